@@ -19,9 +19,19 @@ use clap::Args;
 use clockwise_core::{
     chain::LayoutRecord,
     ids::{MemberNumber, NodeId},
+    limits::SILENT_MS,
     slot::Slot,
 };
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    path::PathBuf,
+    process::ExitCode,
+    thread,
+    time::{Duration, Instant},
+};
+
+/// The others take a moment to notice that a member has stopped, and longer if its machine has closed no connection.
+const MISSED_WITHIN: Duration = Duration::from_millis(3 * SILENT_MS);
+const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Flags of `rejoin`.
 #[derive(Args)]
@@ -64,7 +74,14 @@ impl Rejoin {
             let mut client = connect(&member.addresses.cluster, password.as_deref()).ok()?;
             client.json::<StatusView>(&[b"CW.STATUS"]).ok()
         };
-        let answers: Vec<Option<StatusView>> = others.map(ask).collect();
+        let began = Instant::now();
+        let answers = loop {
+            let answers: Vec<Option<StatusView>> = others.clone().map(ask).collect();
+            if !is_seen(&self.member, &answers) || began.elapsed() > MISSED_WITHIN {
+                break answers;
+            }
+            thread::sleep(ASK_AGAIN);
+        };
         let KnownMember { record, number, node, starts } = known(&self.member, &answers)?;
         let alone = Slot::all().filter(|slot| record.holders(*slot) == [number]).count();
         if alone > 0 && !self.accept_loss {
@@ -109,6 +126,11 @@ fn addresses(asked: &StatusView, record: &LayoutRecord) -> KnownAddresses {
     KnownAddresses { said: said.collect(), told: Vec::new() }
 }
 
+/// Whether a member answers to one of the others.
+fn is_seen(name: &str, answers: &[Option<StatusView>]) -> bool {
+    answers.iter().flatten().flat_map(|view| &view.members).any(|member| member.member == name && member.live)
+}
+
 /// Combines the answers of the other members; `None` stands for a member that did not answer.
 fn known(name: &str, answers: &[Option<StatusView>]) -> Result<KnownMember, String> {
     let said: Vec<&StatusView> = answers.iter().flatten().collect();
@@ -120,8 +142,8 @@ fn known(name: &str, answers: &[Option<StatusView>]) -> Result<KnownMember, Stri
         ));
     }
     let of_it = || said.iter().flat_map(|view| &view.members).filter(|member| member.member == name);
-    if of_it().any(|member| member.live) {
-        return Err(format!("{name} answers to others: its folder is not lost, or it stopped just now"));
+    if is_seen(name, answers) {
+        return Err(format!("{name} answers to others: its folder is not lost"));
     }
     let records = said
         .iter()

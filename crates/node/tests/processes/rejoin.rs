@@ -36,11 +36,9 @@ fn a_lost_folder_is_replaced_and_rebuilt_and_never_served_again() {
     cluster.kill(2);
     let lost = cluster.folder.path().join("lost");
     fs::rename(cluster.data(2), &lost).unwrap();
-    let mut done = None;
-    eventually("the others miss it", Duration::from_secs(10), || {
-        done = Some(rejoin(&cluster, "s3", &cluster.data(2)));
-        done.as_ref().is_some_and(|done| done.code == Some(0))
-    });
+    // At once: the others have not missed it yet.
+    let done = rejoin(&cluster, "s3", &cluster.data(2));
+    assert_eq!(done.code, Some(0), "{done:?}");
     let twice = rejoin(&cluster, "s3", &cluster.data(2));
     assert!(twice.code == Some(1) && twice.err.contains("is a data folder already"), "{twice:?}");
 
