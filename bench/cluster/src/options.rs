@@ -65,6 +65,15 @@ pub struct Options {
     /// The clockwise binary [default: ../../target/release/clockwise, built when absent]
     #[arg(long, value_name = "PATH")]
     pub clockwise: Option<PathBuf>,
+    /// Another clockwise binary, with which `pairs` compares that one too
+    #[arg(long, value_name = "PATH")]
+    pub baseline: Option<PathBuf>,
+    /// Pairs of seconds for each comparison of `pairs`
+    #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
+    pub pairs: u32,
+    /// Only the comparisons of `pairs` whose name contains this text; may be repeated
+    #[arg(long, value_name = "TEXT")]
+    pub only: Vec<String>,
     /// One more argument for `clockwise dev`; may be repeated
     #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
     pub clockwise_arg: Vec<String>,
@@ -111,6 +120,8 @@ impl Options {
 pub struct Programs {
     /// The server under test.
     pub clockwise: Option<PathBuf>,
+    /// Another build of it.
+    pub baseline: Option<PathBuf>,
     /// More arguments for `clockwise dev`.
     pub clockwise_arguments: Vec<String>,
     /// `redis-server`.
@@ -130,6 +141,12 @@ impl Programs {
         match find_clockwise(options) {
             Ok(path) => programs.clockwise = Some(path),
             Err(reason) => programs.absent.push(format!("everything about Clockwise: {reason}")),
+        }
+        if let Some(path) = &options.baseline {
+            match path.canonicalize() {
+                Ok(path) => programs.baseline = Some(path),
+                Err(error) => programs.absent.push(format!("the baseline: {}: {error}", path.display())),
+            }
         }
         if in_path("redis-server").is_none() {
             install_redis();

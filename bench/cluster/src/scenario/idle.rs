@@ -1,4 +1,4 @@
-//! Memory of idle servers.
+//! Memory and CPU of idle servers.
 
 use super::Bench;
 use crate::{
@@ -14,6 +14,10 @@ use std::{thread, time::Duration};
 const IDLE: Duration = Duration::from_secs(10);
 /// The most memory that a server may take.
 const BOUND_MIB: f64 = 64.0;
+/// The share of a core that three servers may take, in percent.
+const BOUND_PERCENT: f64 = 0.5;
+/// Servers that have just started still compare their clocks and their data.
+const STARTED: Duration = Duration::from_secs(5);
 
 /// Starts three servers, waits and reads their memory.
 pub fn idle(bench: &mut Bench) -> Result<()> {
@@ -22,14 +26,20 @@ pub fn idle(bench: &mut Bench) -> Result<()> {
         return Ok(());
     }
     let system = bench.start(form)?;
+    thread::sleep(STARTED);
     let before = process::usage(&system.roots());
     thread::sleep(IDLE);
-    let cpu = process::usage(&system.roots()).since(&before).total_s() / IDLE.as_secs_f64();
+    // The times of threads are exact. Those of processes are in ticks, which are too coarse here.
+    let threads = process::usage(&system.roots()).since(&before).threads;
+    let cpu = threads.values().sum::<f64>() / IDLE.as_secs_f64();
     let resident = Bench::resident_mib(&system)?;
     let most = resident.iter().copied().fold(0.0, f64::max);
     eprintln!("  idle servers: {resident:.1?} MiB resident, {:.2} % of a core together", cpu * 100.0);
-    bench.note("idle", json!({ "resident_mib": resident, "cores_of_all_servers": cpu }));
+    bench
+        .note("idle", json!({ "resident_mib": resident, "cores_of_all_servers": cpu, "threads_s": threads }));
     let name = "memory of an idle server in MiB".to_owned();
     bench.report.goals.push(Goal { name, value: most, bound: BOUND_MIB, at_least: false });
+    let name = "CPU of three idle servers in % of a core".to_owned();
+    bench.report.goals.push(Goal { name, value: cpu * 100.0, bound: BOUND_PERCENT, at_least: false });
     Ok(())
 }

@@ -72,6 +72,7 @@ impl Bench {
     pub fn has(&self, form: Form) -> bool {
         match form {
             Form::Clockwise(_) => self.programs.clockwise.is_some(),
+            Form::Baseline(_) => self.programs.baseline.is_some(),
             Form::RedisReplicated | Form::RedisAlone => self.programs.redis_server.is_some(),
             Form::ValkeyReplicated | Form::ValkeyAlone => self.programs.valkey_server.is_some(),
         }

@@ -3,7 +3,7 @@
 
 use super::Bench;
 use crate::{
-    load::{Kind, Load},
+    load::{Kind, Load, Stretch},
     process,
     report::{Goal, median},
     system::{Durability, Form, System},
@@ -16,8 +16,6 @@ use std::time::Duration;
 const TURN: Duration = Duration::from_secs(1);
 /// Load before that, which does not count.
 const WARM_UP: Duration = Duration::from_millis(100);
-/// Pairs of seconds for each comparison.
-const PAIRS: usize = 15;
 
 const PERIODIC: Form = Form::Clockwise(Durability::Periodic);
 const SYNC: Form = Form::Clockwise(Durability::Sync);
@@ -31,12 +29,21 @@ struct Side {
     at_one: bool,
 }
 
-/// Two sides, and the least ratio of their operations per CPU second that is wanted.
+/// What is measured in a turn.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Figure {
+    /// Operations per second of server CPU, with pipelines of this depth.
+    PerCpu(u32),
+    /// The p99 latency at half of the side's top rate, in microseconds.
+    Tail,
+}
+
+/// Two sides, and the target for the ratio of their figures.
 struct Comparison {
-    name: &'static str,
+    name: String,
     sides: [Side; 2],
-    depth: u32,
-    least: f64,
+    figure: Figure,
+    target: Option<f64>,
 }
 
 fn comparisons() -> Vec<Comparison> {
@@ -46,64 +53,74 @@ fn comparisons() -> Vec<Comparison> {
     let one = Side { at_one: true, ..quorum };
     let replicated = |form| Side { form, kind: Kind::SetThenWait, at_one: false };
     let alone = |form| Side { form, kind: Kind::Get, at_one: false };
-    let all = |name, sides, least: [f64; 2]| {
-        [(1, least[0]), (16, least[1])].map(|(depth, least)| Comparison { name, sides, depth, least })
+    let baseline = |side, durability| [side, Side { form: Form::Baseline(durability), ..side }];
+    let mut all = Vec::new();
+    // There is one comparison for each target: without a pipeline, with one, and of latency.
+    let mut add = |name: &str, sides, targets: &[Option<f64>]| {
+        for (figure, &target) in
+            [Figure::PerCpu(1), Figure::PerCpu(16), Figure::Tail].into_iter().zip(targets)
+        {
+            let name = match figure {
+                Figure::PerCpu(depth) => format!("{name}, depth {depth}, per CPU"),
+                Figure::Tail => format!("{name}, p99 at half rate"),
+            };
+            all.push(Comparison { name, sides, figure, target });
+        }
     };
-    let mut comparisons = Vec::new();
-    comparisons.extend(all(
+    add(
         "quorum SET / Redis SET + WAIT 1",
         [set, replicated(Form::RedisReplicated)],
-        [1.5, 1.6],
-    ));
-    comparisons.extend(all(
-        "quorum SET / Valkey SET + WAIT 1",
-        [set, replicated(Form::ValkeyReplicated)],
-        [0.0; 2],
-    ));
-    comparisons.extend(all("GET at R=1 / Redis GET", [one, alone(Form::RedisAlone)], [1.1, 1.2]));
-    comparisons.extend(all("GET at R=1 / Valkey GET", [one, alone(Form::ValkeyAlone)], [0.0; 2]));
+        &[1.5, 1.6, 1.0].map(Some),
+    );
+    add("quorum SET / Valkey SET + WAIT 1", [set, replicated(Form::ValkeyReplicated)], &[None; 2]);
+    add("GET at R=1 / Redis GET", [one, alone(Form::RedisAlone)], &[1.1, 1.2, 1.0].map(Some));
+    add("GET at R=1 / Valkey GET", [one, alone(Form::ValkeyAlone)], &[None; 2]);
     // The cost of a quorum GET is at most 2.2 and 3 times that of a GET at R=1.
-    comparisons.extend(all("quorum GET / GET at R=1", [quorum, one], [1.0 / 2.2, 1.0 / 3.0]));
-    comparisons.push(Comparison {
-        name: "durability sync / periodic",
-        sides: [synced, set],
-        depth: 1,
-        least: 0.7,
-    });
-    comparisons
+    add("quorum GET / GET at R=1", [quorum, one], &[1.0 / 2.2, 1.0 / 3.0].map(Some));
+    add("durability sync / periodic", [synced, set], &[Some(0.7)]);
+    add("quorum SET / baseline", baseline(set, Durability::Periodic), &[Some(0.97); 2]);
+    add("GET at R=1 / baseline", baseline(one, Durability::Periodic), &[Some(0.97); 2]);
+    add("quorum GET / baseline", baseline(quorum, Durability::Periodic), &[Some(0.97); 2]);
+    add("durability sync / baseline", baseline(synced, Durability::Sync), &[Some(0.97)]);
+    all
 }
 
 /// Runs all comparisons and adds them to the goals.
 pub fn pairs(bench: &mut Bench) -> Result<()> {
-    let comparisons = comparisons();
+    let (mut comparisons, only) = (comparisons(), &bench.options.only);
+    comparisons.retain(|it| only.is_empty() || only.iter().any(|text| it.name.contains(text)));
+    if comparisons.is_empty() {
+        bail!("--only: no comparison has {only:?} in its name");
+    }
+    comparisons.retain(|it| it.sides.iter().all(|side| bench.has(side.form)));
     let mut systems: Vec<System> = Vec::new();
     for form in comparisons.iter().flat_map(|comparison| comparison.sides).map(|side| side.form) {
-        if bench.has(form) && systems.iter().all(|system| system.form != form) {
+        if systems.iter().all(|system| system.form != form) {
             systems.push(bench.start_filled(form)?);
         }
     }
     let mut all = Vec::new();
-    for Comparison { name, sides, depth, least } in comparisons {
+    for Comparison { name, sides, figure, target } in comparisons {
         let found = sides.map(|side| systems.iter().find(|system| system.form == side.form));
         let [Some(ours), Some(theirs)] = found else { continue };
         let mut loads = [load(bench, ours, sides[0])?, load(bench, theirs, sides[1])?];
-        let mut ratios = Vec::new();
-        for pair in 0..PAIRS {
-            let mut rates = [0.0; 2];
+        let mut figures = [Vec::new(), Vec::new()];
+        for pair in 0..bench.options.pairs {
             // Each side is first in every other pair.
             for at in if pair % 2 == 0 { [0, 1] } else { [1, 0] } {
-                rates[at] = second([ours, theirs][at], &mut loads[at], sides[at], depth)?;
+                figures[at].push(turn([ours, theirs][at], &mut loads[at], sides[at], figure)?);
             }
-            ratios.push(rates[0] / rates[1]);
         }
+        let mut ratios: Vec<f64> =
+            figures[0].iter().zip(&figures[1]).map(|(ours, theirs)| ours / theirs).collect();
         ratios.sort_by(f64::total_cmp);
-        let (low, high) = (ratios[PAIRS / 4], ratios[PAIRS - 1 - PAIRS / 4]);
+        let (low, high) = (ratios[ratios.len() / 4], ratios[ratios.len() - 1 - ratios.len() / 4]);
         let value = median(ratios);
-        let name = format!("{name}, depth {depth}, per CPU");
-        eprintln!("  {name:<52} {value:>5.2} ({low:.2} to {high:.2})");
-        all.push(json!({ "name": name, "median": value, "quartiles": [low, high] }));
-        if least > 0.0 {
-            bench.report.goals.push(Goal { name, value, bound: least, at_least: true });
+        let us = figures.map(median).map(|it| if figure == Figure::Tail { it } else { 1e6 / it });
+        eprintln!("  {name:<52} {value:>5.2} ({low:.2} to {high:.2}), {:.2} and {:.2} us", us[0], us[1]);
+        all.push(json!({ "name": name, "median": value, "quartiles": [low, high], "sides_us": us }));
+        if let Some(bound) = target {
+            bench.report.goals.push(Goal { name, value, bound, at_least: figure != Figure::Tail });
         }
     }
     bench.note("pairs", json!(all));
@@ -115,17 +132,29 @@ fn load(bench: &Bench, system: &System, side: Side) -> Result<Load> {
     bench.load(system, bench.options.connections, session)
 }
 
-/// Operations per second of server CPU, in one turn.
-fn second(system: &System, load: &mut Load, side: Side, depth: u32) -> Result<f64> {
+/// Gives one side load for a turn, and returns its figure.
+fn turn(system: &System, load: &mut Load, side: Side, figure: Figure) -> Result<f64> {
+    let Figure::PerCpu(depth) = figure else {
+        load.prepare(side.kind, 1);
+        let top = load.closed(TURN / 2)?;
+        let stretch = load.open(top.operations as f64 / top.wall.as_secs_f64() / 2.0, TURN)?;
+        check(&stretch, side)?;
+        return Ok(stretch.latency_ns.value_at_quantile(0.99) as f64 / 1e3);
+    };
     load.prepare(side.kind, depth);
     load.closed(WARM_UP)?;
     let before = process::usage(&system.roots());
     let stretch = load.closed(TURN)?;
     let usage = process::usage(&system.roots()).since(&before);
     load.drain()?;
+    check(&stretch, side)?;
+    Ok(stretch.operations as f64 / usage.total_s())
+}
+
+fn check(stretch: &Stretch, side: Side) -> Result<()> {
     let missing = if side.at_one { 0 } else { stretch.faults.missing };
     if stretch.faults.errors + missing > 0 {
-        bail!("{}: operations failed: {:?}", system.form.name(), stretch.faults.first);
+        bail!("{}: operations failed: {:?}", side.form.name(), stretch.faults.first);
     }
-    Ok(stretch.operations as f64 / usage.total_s())
+    Ok(())
 }

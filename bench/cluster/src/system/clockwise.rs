@@ -1,6 +1,6 @@
 //! Clockwise: three servers, started by `clockwise dev`. The load is spread over their cluster ports.
 
-use super::{FIRST_PORTS, System, free_port};
+use super::{FIRST_PORTS, Form, System, free_port};
 use crate::options::Programs;
 use anyhow::{Context, Result};
 use clap::ValueEnum;
@@ -20,7 +20,9 @@ pub enum Durability {
 
 /// Starts three servers.
 pub fn start(system: &mut System, programs: &Programs, durability: Durability) -> Result<()> {
-    let program = programs.clockwise.clone().context("there is no clockwise binary")?;
+    let program =
+        if matches!(system.form, Form::Baseline(_)) { &programs.baseline } else { &programs.clockwise };
+    let program = program.clone().context("there is no clockwise binary")?;
     let durability = match durability {
         Durability::Periodic => "periodic",
         Durability::Sync => "sync",

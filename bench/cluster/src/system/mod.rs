@@ -44,6 +44,8 @@ fn free_port(first: u16, offsets: &[i32]) -> Result<u16> {
 pub enum Form {
     /// Three Clockwise servers on this machine.
     Clockwise(Durability),
+    /// The same, of another build.
+    Baseline(Durability),
     /// A Redis primary with two replicas.
     RedisReplicated,
     /// One Redis server.
@@ -60,6 +62,8 @@ impl Form {
         match self {
             Form::Clockwise(Durability::Periodic) => "clockwise",
             Form::Clockwise(Durability::Sync) => "clockwise sync",
+            Form::Baseline(Durability::Periodic) => "baseline",
+            Form::Baseline(Durability::Sync) => "baseline sync",
             Form::RedisReplicated => "redis 1+2",
             Form::RedisAlone => "redis",
             Form::ValkeyReplicated => "valkey 1+2",
@@ -88,7 +92,9 @@ impl System {
         fs::create_dir_all(&folder)?;
         let mut system = Self { form, targets: Vec::new(), roots: Vec::new(), folder };
         let began = match form {
-            Form::Clockwise(durability) => clockwise::start(&mut system, programs, durability),
+            Form::Clockwise(durability) | Form::Baseline(durability) => {
+                clockwise::start(&mut system, programs, durability)
+            }
             Form::RedisReplicated => redis::start(&mut system, programs.redis_server.as_deref(), 2),
             Form::RedisAlone => redis::start(&mut system, programs.redis_server.as_deref(), 0),
             Form::ValkeyReplicated => redis::start(&mut system, programs.valkey_server.as_deref(), 2),
@@ -109,7 +115,7 @@ impl System {
     pub fn servers(&self) -> Vec<i32> {
         match self.form {
             // `dev` only starts the servers. It serves no clients.
-            Form::Clockwise(_) => {
+            Form::Clockwise(_) | Form::Baseline(_) => {
                 self.roots().iter().flat_map(|root| process::tree(*root).into_iter().skip(1)).collect()
             }
             _ => self.roots(),
