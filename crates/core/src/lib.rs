@@ -42,6 +42,7 @@
 //! | [`request`], [`outbox`] | requests and replies of clients; all effects of a shard |
 //! | [`storage`] | what core needs from a storage engine |
 //! | [`ids`], [`slot`] | names: nodes, members, actors, dots, epochs, log positions; slots |
+//! | [`copies`] | short-lived copies of records, without an allocation for each |
 //! | `random` | pseudorandom numbers from a seed |
 //! | `sip` | the keyed hash of keys and records |
 //! | [`varint`] | integers and byte strings in all formats |
@@ -62,6 +63,7 @@ mod clock;
 pub mod collect;
 pub mod config;
 mod coordinator;
+pub mod copies;
 pub mod exchange;
 mod fetch;
 pub mod gossip;

@@ -295,6 +295,8 @@ pub const EARLY_OWNERS: usize = 3;
 pub const SETTLE_AWAITED_MS: u64 = 250;
 /// With this many reads of a slot within a tick, reads of the same key are combined.
 pub const HOT_READS: u8 = 32;
+/// Size of a buffer that short-lived copies of records share, in bytes.
+pub const COPIES_BYTES: usize = 4 * 1024;
 /// Keys of a shard whose reads are combined at a time.
 pub const HOT_LINES: usize = 64;
 /// One of this many reads that need not ask all owners asks them all the same, to repair those that are behind.

@@ -68,6 +68,10 @@ impl Slot {
 /// The part of a key that is hashed: the text between the first `{` and the next `}` if it is not empty, else the whole
 /// key.
 fn hash_tag(key: &[u8]) -> &[u8] {
+    // Most keys have none. Without an early end the compiler compares many bytes at once.
+    if !key.iter().fold(false, |found, &byte| found | (byte == b'{')) {
+        return key;
+    }
     let Some(open) = key.iter().position(|&byte| byte == b'{') else { return key };
     let rest = &key[open + 1..];
     match rest.iter().position(|&byte| byte == b'}') {
@@ -76,25 +80,31 @@ fn hash_tag(key: &[u8]) -> &[u8] {
     }
 }
 
-/// CRC16/XMODEM (polynomial 0x1021, start 0), eight bits a step.
+/// CRC16/XMODEM (polynomial 0x1021, start 0). Each step waits for the one before, so a step takes four bytes.
 fn crc16(bytes: &[u8]) -> u16 {
-    bytes.iter().fold(0u16, |crc, &byte| (crc << 8) ^ TABLE[usize::from((crc >> 8) as u8 ^ byte)])
+    let (words, rest) = bytes.as_chunks::<4>();
+    let of = |zeros: usize, byte: u8| TABLES[zeros][usize::from(byte)];
+    let crc = words.iter().fold(0u16, |crc, &[a, b, c, d]| {
+        of(3, a ^ (crc >> 8) as u8) ^ of(2, b ^ crc as u8) ^ of(1, c) ^ of(0, d)
+    });
+    rest.iter().fold(crc, |crc, &byte| (crc << 8) ^ of(0, (crc >> 8) as u8 ^ byte))
 }
 
-const TABLE: [u16; 256] = {
-    let mut table = [0u16; 256];
+/// The CRC of each byte with no, one, two and three zero bytes after it.
+static TABLES: [[u16; 256]; 4] = {
+    let mut tables = [[0u16; 256]; 4];
     let mut index = 0;
     while index < 256 {
         let mut crc = (index as u16) << 8;
         let mut bit = 0;
-        while bit < 8 {
+        while bit < 32 {
             crc = if crc & 0x8000 != 0 { (crc << 1) ^ 0x1021 } else { crc << 1 };
+            tables[bit / 8][index] = crc;
             bit += 1;
         }
-        table[index] = crc;
         index += 1;
     }
-    table
+    tables
 };
 
 #[cfg(test)]

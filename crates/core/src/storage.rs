@@ -245,10 +245,6 @@ pub trait Storage {
         self.sums(slot).map(|sums| crate::tree::depth(&sums))
     }
 
-    /// The key with this [`crate::tree::key_hash`] is about to be looked up and then changed. This changes nothing. An
-    /// engine may use it to load the sum that will change into the processor's cache.
-    fn expect_change(&self, _slot: Slot, _key_hash: u64) {}
-
     /// Whether writes are accepted at the moment.
     fn admits(&self) -> Result<(), Refusal>;
 

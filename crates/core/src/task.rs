@@ -151,11 +151,6 @@ impl Task {
         };
         asker.until_ms <= now_ms
     }
-
-    /// Whether the task will most likely change the record.
-    pub(crate) fn writes(&self) -> bool {
-        matches!(self, Task::Mint(_) | Task::Enter(_) | Task::ChangeAlone(_) | Task::TakeWrite(..))
-    }
 }
 
 /// A part of a fetch that needs the record of a key.

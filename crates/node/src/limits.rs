@@ -72,6 +72,10 @@ pub const TURN_MOST_US: u64 = 500;
 pub const TURN_LEAST_US: u64 = 50;
 /// Commands of a turn after which the clock is checked.
 pub const TURN_COMMANDS: usize = 16;
+/// Commands of a connection, or messages of a link, whose records are prefetched together.
+pub const EXPECTED_AT_ONCE: usize = 32;
+/// With fewer commands than this, a connection lets other ones announce theirs before it executes them.
+pub const EXPECTED_FEW: usize = 4;
 /// Read buffers of all connections of a shard together, in bytes. Each connection gets its share, within the two limits
 /// for one.
 pub const READS_BYTES: usize = 16 * 1024 * 1024;

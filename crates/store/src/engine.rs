@@ -18,6 +18,7 @@ use crate::{
 use bytes::Bytes;
 use cell::Cell;
 use clockwise_core::{
+    copies::Copies,
     ids::Lsn,
     limits::CELLS,
     slot::Slot,
@@ -31,12 +32,14 @@ mod checkpoint;
 mod compaction;
 mod damage;
 mod erase;
+mod expected;
 mod lookup;
 mod memory;
 pub(crate) mod memtable;
 mod plan;
 mod reclaim;
 mod remembered;
+mod retained;
 mod scan;
 mod stats;
 pub(crate) mod trees;
@@ -59,6 +62,8 @@ pub struct Flushed {
 pub struct Engine {
     shard: usize,
     cells: Vec<Cell>,
+    /// The place of each cell in `cells`. A request needs it many times, and a division takes long.
+    places: [Option<u8>; CELLS as usize],
     settings: Settings,
     next_lsn: u64,
     batch: LogBatch,
@@ -68,6 +73,11 @@ pub struct Engine {
     table_memory: memory::TableMemory,
     active_bytes: usize,
     frozen_bytes: usize,
+    retained_bytes: usize,
+    /// For the records that lookups find in memtables.
+    copies: Copies,
+    /// Lookups that were announced: the place of the cell, and the hash of the key.
+    expected: Vec<(usize, u64)>,
     next_job: u64,
     /// Lookups that [`Engine::take_jobs`] will return as jobs.
     reads: Vec<Job>,
@@ -134,6 +144,7 @@ impl Settings {
 }
 
 /// What the engine knows about the disk's free space, and when to check it again.
+#[derive(Default)]
 struct SpaceWatch {
     nearly_full: bool,
     /// The disk accepted no flush or manifest, whatever free space it reports. True until a manifest has been written.
@@ -169,7 +180,8 @@ impl Engine {
         let settings = Settings {
             shards,
             memtable_bytes,
-            flush_bytes: memtable_bytes * cells.len() / (cells.len() + 1),
+            flush_bytes: ((memtable_bytes * cells.len() / (cells.len() + 1)) as u64).min(memtable::MOST_BYTES)
+                as usize,
             cache_bytes: options.cache_bytes / shards,
             log_bytes: options.log_bytes / shards as u64,
             space_check_bytes: crate::limits::SPACE_CHECK_BYTES.min(options.segment_bytes),
@@ -180,6 +192,7 @@ impl Engine {
         let mut engine = Engine {
             shard,
             cells,
+            places: std::array::from_fn(|cell| (cell % shards == shard).then_some((cell / shards) as u8)),
             settings,
             next_lsn: 0,
             batch: LogBatch { shard: shard as u16, ..LogBatch::default() },
@@ -189,6 +202,9 @@ impl Engine {
             table_memory: memory::TableMemory::default(),
             active_bytes: 0,
             frozen_bytes: 0,
+            retained_bytes: 0,
+            copies: Copies::default(),
+            expected: Vec::new(),
             next_job: 1,
             reads: Vec::new(),
             reads_begun: 0,
@@ -207,15 +223,7 @@ impl Engine {
             flushed: Vec::new(),
             checkpoint: None,
             checkpointed: None,
-            space: SpaceWatch {
-                nearly_full,
-                refuses: false,
-                free_bytes: 0,
-                reserve_bytes: 0,
-                due: false,
-                running: false,
-                checked_at_bytes: 0,
-            },
+            space: SpaceWatch { nearly_full, ..SpaceWatch::default() },
             failed: false,
             damages: damage::Damages::default(),
             refusals: std::cell::Cell::new(0),
@@ -294,6 +302,7 @@ impl Engine {
                 cell.work.reclaim_due |= cell.has_drops();
             }
         }
+        self.copies.release();
         self.savings.earn();
         self.space.due = true;
         self.work_due = true;
@@ -329,19 +338,18 @@ impl Engine {
         flushed.append(&mut self.flushed);
     }
 
-    /// Closes all memtables, so that the next jobs write everything to tables.
+    /// Closes all memtables, so that the next jobs write everything to tables. None of them stays in memory.
     pub fn freeze_all(&mut self) {
         for at in 0..self.cells.len() {
             self.freeze(at);
+            self.retain_nothing(at);
         }
     }
 
     /// The place of a slot's cell in `cells`. The cell must be one of this shard's.
     #[inline]
     fn place(&self, slot: Slot) -> usize {
-        let cell = usize::from(slot.cell());
-        assert_eq!(cell % self.settings.shards, self.shard, "the slot belongs to another shard");
-        cell / self.settings.shards
+        usize::from(self.places[usize::from(slot.cell())].expect("the slot belongs to another shard"))
     }
 
     pub(crate) fn cells(&self) -> &[Cell] {
@@ -427,6 +435,7 @@ impl Storage for Engine {
         let place = self.place(slot);
         if mutations.iter().any(|mutation| matches!(mutation, Mutation::DropSlot)) {
             self.freeze_unless_little_of(place, slot);
+            self.retain_nothing(place);
         }
         let lsn = Lsn(self.next_lsn);
         self.next_lsn += self.settings.shards as u64;
@@ -451,6 +460,7 @@ impl Storage for Engine {
         if self.active_bytes >= self.settings.flush_bytes {
             self.freeze_largest();
         }
+        self.fit_retained();
         lsn
     }
 
@@ -484,11 +494,6 @@ impl Storage for Engine {
 
     fn tree_depth(&self, slot: Slot) -> Option<u8> {
         self.cells[self.place(slot)].tree_depth(slot)
-    }
-
-    #[inline]
-    fn expect_change(&self, slot: Slot, key_hash: u64) {
-        self.cells[self.place(slot)].expect_change(slot, key_hash);
     }
 
     fn admits(&self) -> Result<(), Refusal> {

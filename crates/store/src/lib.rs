@@ -42,6 +42,7 @@ pub mod manifest;
 pub mod meta;
 pub mod open;
 pub mod options;
+mod prefetch;
 pub mod spare;
 mod steady;
 pub mod table;

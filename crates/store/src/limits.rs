@@ -38,6 +38,8 @@ pub const SPACE_CHECK_BYTES: u64 = 8 * 1024 * 1024;
 /// How many lookups an engine announces to the disk before it hands them to a thread, so that the disk works while the
 /// thread wakes up. If more are under way, the threads announce them: a full queue of the disk would delay the shard.
 pub const READS_BEGUN: usize = 48;
+/// Most lookups that are announced and whose entries are not prefetched yet.
+pub const EXPECTED_KEYS: usize = 64;
 /// The fewest tables that a merge takes, unless it removes dropped or forgotten data.
 pub const COMPACT_RUNS: usize = 4;
 /// Tables with notes of forgotten keys are merged at once if that frees one in this many of their bytes.

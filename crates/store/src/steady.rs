@@ -3,7 +3,6 @@
 //! low and highest bits place an entry in its part, others choose the part.
 
 use hashbrown::HashTable;
-use std::{iter::Flatten, vec::IntoIter};
 
 /// How many entries a part has on average. Each part has between half and twice as many. This number and twice this
 /// number are just within what a hash table of its size holds, so parts are between half and nine tenths full most of
@@ -11,9 +10,6 @@ use std::{iter::Flatten, vec::IntoIter};
 const MEAN: usize = 832;
 /// With fewer entries than this in each part on average, parts are joined again.
 const FEW: usize = MEAN / 4;
-
-/// The entries of a table that is taken apart.
-pub(crate) type Entries<T> = Flatten<IntoIter<HashTable<T>>>;
 
 /// The hash table.
 pub(crate) struct SteadyTable<T> {
@@ -58,11 +54,6 @@ impl<T> SteadyTable<T> {
         self.parts[self.part_of(hash)].find(hash, same)
     }
 
-    /// The entries that may have this hash.
-    pub(crate) fn with_hash(&self, hash: u64) -> impl Iterator<Item = &T> {
-        self.parts[self.part_of(hash)].iter_hash(hash)
-    }
-
     /// Like [`SteadyTable::find`]. The caller must not change the hash of the entry.
     #[inline]
     pub(crate) fn find_mut(&mut self, hash: u64, same: impl FnMut(&T) -> bool) -> Option<&mut T> {
@@ -103,16 +94,6 @@ impl<T> SteadyTable<T> {
             self.join(hash_of);
         }
         Some(entry)
-    }
-
-    /// All entries, in no particular order. Their memory is freed along the way.
-    pub(crate) fn into_entries(self) -> Entries<T> {
-        self.parts.into_iter().flatten()
-    }
-
-    /// All entries, in no particular order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
-        self.parts.iter().flatten()
     }
 
     /// The part whose entries were split to create part `at`, and which takes them back.

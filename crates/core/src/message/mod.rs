@@ -83,6 +83,20 @@ pub struct Message {
 }
 
 impl Message {
+    /// For the frequent messages that make the receiver look up a key: the key, and whether its record changes.
+    #[inline]
+    pub fn looks_up(&self) -> Option<(&[u8], bool)> {
+        match &self.body {
+            Body::Read { key, .. } | Body::Promise { key, .. } => Some((key, false)),
+            Body::Overwrite { key, .. } => Some((key, true)),
+            Body::Write { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => {
+                Some((&write.key, true))
+            }
+            Body::Forward { request, .. } => Some((&request.key, request.op.is_write())),
+            _ => None,
+        }
+    }
+
     /// Whether it answers a request of the receiver.
     pub fn is_answer(&self) -> bool {
         matches!(

@@ -43,7 +43,7 @@ pub(crate) use record::{Current, NotKept};
 pub(crate) use votes::UNDER_ONE_PROMISE;
 pub(crate) use waiting::{Lookedup, refusal};
 
-use crate::{config::Durability, hlc::Hlc};
+use crate::{config::Durability, copies::Copies, hlc::Hlc};
 use alloc::vec::Vec;
 use decisions::Awaited;
 use lines::Partials;
@@ -62,6 +62,8 @@ pub(crate) struct Replica {
     awaited: Awaited,
     /// Memory for encoding the next record.
     scratch: Vec<u8>,
+    /// For the records that other owners get as a whole.
+    copies: Copies,
     /// The last number that [`Context::name`] has used.
     names: u32,
 }
@@ -76,6 +78,7 @@ impl Replica {
             votes: Votes::new(clock_floor),
             awaited: Awaited::default(),
             scratch: Vec::new(),
+            copies: Copies::default(),
             names: 0,
         }
     }

@@ -12,7 +12,7 @@ use crate::{
     message::{Body, OpId, WriteVerdict},
     slot::Slot,
     storage::{Mutation, Probe},
-    tree::{self, Item},
+    tree::Item,
     version::{Record, Summary, Write},
 };
 use bytes::Bytes;
@@ -27,8 +27,6 @@ pub(crate) struct Replacement {
 /// A record in memory that a write is about to change.
 pub(crate) struct Whole {
     stored: Bytes,
-    /// See [`tree::key_hash`].
-    hash: u64,
 }
 
 impl Whole {
@@ -51,9 +49,12 @@ impl Context<'_> {
         if !self.steps.is_empty() {
             return None;
         }
-        let hash = tree::key_hash(&self.layout.spec().digest_key, key);
-        self.store.expect_change(slot, hash);
-        Some(Whole { stored: self.find_at_once(slot, key)?, hash })
+        Some(Whole { stored: self.find_at_once(slot, key)? })
+    }
+
+    /// Time passed: no copy of a record stays that could be deleted later.
+    pub(crate) fn release_copies(&mut self) {
+        self.replica.copies.release();
     }
 
     /// Whether records may be replaced without looking at what they hold. Proposals compare it, and some injected bugs
@@ -121,7 +122,7 @@ impl Context<'_> {
             "the coordinator has computed the same record"
         );
         debug_assert_eq!(self.change_of_sum(slot, key, &whole.stored, record), Some(change));
-        let sums = self.hashed_changed(slot, (key, whole.hash), 0, Item::default(), Item::of_leaf(change));
+        let sums = self.tree_changed(slot, key, 0, Item::default(), Item::of_leaf(change));
         let lsn = self.store.apply(slot, &[Mutation::Put { key, record, live: 0, sums: &sums }]);
         self.accept(from, op, slot, lsn);
         true
@@ -153,12 +154,12 @@ impl Context<'_> {
             let item = |summary| Item::of_summary(digest_key, slot, &write.key, summary);
             let (old, new) = (item(before), item(&after));
             let live = 1 - i8::from(before.has_version);
-            let sums = self.hashed_changed(slot, (&write.key, whole.hash), live, old, new);
+            let sums = self.tree_changed(slot, &write.key, live, old, new);
             let put = Mutation::Put { key: &write.key, record: &encoded, live, sums: &sums };
             let lsn = self.store.apply(slot, &[put]);
             let parts = (tells && before.head > 0 && after.expires_ms.is_none()).then(|| {
                 let over = whole.stored.slice(..before.head);
-                (over, new.digest.wrapping_sub(old.digest), Bytes::copy_from_slice(&encoded))
+                (over, new.digest.wrapping_sub(old.digest), self.replica.copies.of(&encoded))
             });
             Replacement { lsn, parts }
         });

@@ -107,18 +107,6 @@ impl Context<'_> {
     /// the change too.
     pub(crate) fn tree_changed(&mut self, slot: Slot, key: &[u8], live: i8, old: Item, new: Item) -> Deltas {
         let hash = tree::key_hash(&self.layout.spec().digest_key, key);
-        self.hashed_changed(slot, (key, hash), live, old, new)
-    }
-
-    /// The same for a key whose [`tree::key_hash`] is known.
-    pub(super) fn hashed_changed(
-        &mut self,
-        slot: Slot,
-        (key, hash): (&[u8], u64),
-        live: i8,
-        old: Item,
-        new: Item,
-    ) -> Deltas {
         if slot.keeps_hints() || self.config.bug.is(Bug::SumsNotKept) {
             return Deltas::new();
         }

@@ -14,7 +14,6 @@ use crate::{
     slot::Slot,
     storage::{Found, JobId, LoadError, Lookup, Probe},
     task::{BufferTask, HintTask, Step, Task, Waiter},
-    tree,
     version::Record,
 };
 use alloc::{
@@ -94,9 +93,6 @@ impl Context<'_> {
                 queue.extend(task.take());
             }
             return None;
-        }
-        if task.as_ref().is_some_and(Task::writes) {
-            self.store.expect_change(slot, tree::key_hash(&self.layout.spec().digest_key, key));
         }
         match self.store.get(slot, key) {
             Lookup::Hit(found) => Some((Ok(Some(found)), Probe::default())),

@@ -254,6 +254,7 @@ impl Shard {
             machines.hints.tick(cx);
             cx.votes_tick();
             cx.reads_tick();
+            cx.release_copies();
             machines.collector.tick(&mut machines.hints, cx);
             machines.catch_up.tick(&mut machines.collector, cx);
             machines.report_ready(cx);

@@ -5,12 +5,12 @@ use super::{
     links::LinkChange,
 };
 use crate::{
-    limits::{PEER_READ_BYTES, PEER_SPARE_BYTES, SLOW_PEER_MS},
+    limits::{EXPECTED_AT_ONCE, PEER_READ_BYTES, PEER_SPARE_BYTES, SLOW_PEER_MS},
     shard::{Crossed, ShardRef, ShardState, output::Output, room_behind},
 };
 use bytes::BytesMut;
 use clockwise_core::ids::MemberNumber;
-use clockwise_wire::peer::FrameParser;
+use clockwise_wire::{error::WireError, peer::FrameParser};
 use std::{io, sync::Arc, time::Duration};
 use tokio::{net::TcpStream, task::spawn_local, time::sleep};
 
@@ -108,24 +108,10 @@ async fn read_on(shard: &ShardRef, name: Name, incoming: &mut Incoming, input: &
                 return "replaced by a newer connection, or not needed any more".to_owned();
             }
             state.begin();
-            let mut messages = 0;
-            loop {
-                let before = input.len();
-                match frames.next(input) {
-                    Ok(Some(message)) => match message.slot.map_or(0, |slot| state.owner_of(slot)) {
-                        owner if owner == state.id => state.on_message(name.peer, message),
-                        owner => {
-                            let bytes = before - input.len();
-                            state.pass_message(owner, name.peer, message, bytes, &mut crossed);
-                        }
-                    },
-                    Ok(None) => break,
-                    Err(error) => return error.to_string(),
-                }
-                messages += 1;
-            }
             state.metrics.peer_bytes_in.add(read as u64);
-            state.metrics.messages_in.add(messages);
+            if let Err(error) = handle_all(&mut state, name.peer, &mut frames, input, &mut crossed) {
+                return error.to_string();
+            }
         }
         room_behind(&shared.gates, crossed).await;
         let pause = shard.borrow().pause(SLOW_PEER_MS, read, &mut owed);
@@ -142,4 +128,38 @@ async fn read_on(shard: &ShardRef, name: Name, incoming: &mut Incoming, input: &
             Err(error) => return error.to_string(),
         };
     }
+}
+
+/// Handles all complete messages of the input. Several are parsed before the first one is handled, so that their records are
+/// prefetched together.
+fn handle_all(
+    state: &mut ShardState,
+    peer: MemberNumber,
+    frames: &mut FrameParser,
+    input: &mut BytesMut,
+    crossed: &mut Crossed,
+) -> Result<(), WireError> {
+    let mut batch = std::mem::take(&mut state.parsed);
+    let ended = loop {
+        let before = input.len();
+        let message = match frames.next(input) {
+            Ok(Some(message)) => message,
+            Ok(None) => break Ok(()),
+            Err(error) => break Err(error),
+        };
+        state.metrics.messages_in.one();
+        match message.slot.map_or(0, |slot| state.owner_of(slot)) {
+            owner if owner == state.id => {
+                state.expect_message(&message);
+                batch.push(message);
+            }
+            owner => state.pass_message(owner, peer, message, before - input.len(), crossed),
+        }
+        if batch.len() == EXPECTED_AT_ONCE {
+            state.on_messages(peer, batch.drain(..));
+        }
+    };
+    state.on_messages(peer, batch.drain(..));
+    state.parsed = batch;
+    ended
 }

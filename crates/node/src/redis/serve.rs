@@ -7,12 +7,12 @@
 use super::{Connection, Port, Session, ahead::ClientInput, execute::Step, transaction::Due};
 use crate::{
     limits::{
-        CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES, DRAIN_MS, INPUT_LARGE_BYTES, INPUT_LOOK_MS, LINGER_MS,
-        READS_BYTES, ROUND_US, SLOW_WRITES_MS, SLOWED_MS, STUCK_MS, TURN_COMMANDS, TURN_LEAST_US,
+        CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES, DRAIN_MS, EXPECTED_FEW, INPUT_LARGE_BYTES, INPUT_LOOK_MS,
+        LINGER_MS, READS_BYTES, ROUND_US, SLOW_WRITES_MS, SLOWED_MS, STUCK_MS, TURN_COMMANDS, TURN_LEAST_US,
         TURN_MOST_US, UNAUTHENTICATED_COMMANDS, UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
     },
     server::Shared,
-    shard::{Key, ShardRef},
+    shard::{Key, ShardRef, ShardState, after_ready_tasks},
 };
 use bytes::BytesMut;
 use clockwise_wire::{
@@ -90,11 +90,11 @@ async fn serve(shard: ShardRef, connection: Key, reader: OwnedReadHalf) {
     let mut parser = RequestParser::new(is_known);
     let mut input = ClientInput::new(reader);
     let (mut held, mut owed) = (None, Duration::ZERO);
-    let (mut unknown, mut came) = (0, 0);
+    let (mut unknown, mut came, mut expected) = (0, 0, 0);
     loop {
-        let mut turn = Turn::new(is_known, shard.borrow().connections.len());
+        let mut turn = Turn::new(is_known, shard.borrow().connections.len(), expected);
         let next = work(&shard, connection, &mut parser, &mut input.buffer, held.take(), &mut turn);
-        is_known = turn.is_known;
+        (is_known, expected) = (turn.is_known, turn.expected);
         match next {
             NextStep::Close => break,
             NextStep::Yield => {
@@ -120,6 +120,10 @@ async fn serve(shard: ShardRef, connection: Key, reader: OwnedReadHalf) {
                 }
                 let Ok(Some(bytes)) = input.next(turn.read_bytes).await else { break };
                 came = bytes;
+                expected = shard.borrow_mut().expect_commands(&input.buffer);
+                if expected < EXPECTED_FEW {
+                    after_ready_tasks().await;
+                }
                 let mut state = shard.borrow_mut();
                 state.begin();
                 state.metrics.client_bytes_in.add(bytes as u64);
@@ -249,31 +253,34 @@ struct Turn {
     /// The client is authenticated, or needs no password.
     is_known: bool,
     commands: usize,
-    began: Instant,
-    /// The longest time that the turn may take.
-    most: Duration,
+    /// How many of the next commands were announced to the engine.
+    expected: usize,
+    /// The longest time that the turn may take, in microseconds.
+    most_us: u64,
     /// The size of the next read after the turn.
     read_bytes: usize,
 }
 
 impl Turn {
     /// The more connections a shard has, the shorter each turn is.
-    fn new(is_known: bool, connections: usize) -> Turn {
+    fn new(is_known: bool, connections: usize, expected: usize) -> Turn {
         let connections = connections.max(1);
         let most_us = (ROUND_US / connections as u64).clamp(TURN_LEAST_US, TURN_MOST_US);
         let read_bytes = (READS_BYTES / connections).clamp(CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES);
         Turn {
             is_known,
             commands: 0,
-            began: Instant::now(),
-            most: Duration::from_micros(most_us),
+            expected,
+            most_us,
             read_bytes: if is_known { read_bytes } else { CLIENT_READ_BYTES },
         }
     }
 
     /// Whether it is the turn of other connections.
-    fn is_over(&self) -> bool {
-        self.commands > 0 && self.commands.is_multiple_of(TURN_COMMANDS) && self.began.elapsed() > self.most
+    fn is_over(&self, state: &ShardState) -> bool {
+        self.commands > 0
+            && self.commands.is_multiple_of(TURN_COMMANDS)
+            && state.shared.clock.read().mono_us > state.reading.mono_us + self.most_us
     }
 }
 
@@ -297,7 +304,7 @@ fn work(
         return NextStep::Wait(None);
     }
     loop {
-        if turn.is_over() {
+        if (in_transaction || !input.is_empty()) && turn.is_over(&state) {
             return NextStep::Yield;
         }
         if next.is_none() && in_transaction {
@@ -306,6 +313,10 @@ fn work(
                 Due::Later => return NextStep::Wait(None),
                 Due::Nothing => in_transaction = false,
             }
+        }
+        if next.is_none() {
+            let expected = if turn.expected > 0 { turn.expected } else { state.expect_commands(input) };
+            turn.expected = expected.saturating_sub(1);
         }
         let parsed = match next.take() {
             Some(command) => Ok(command),

@@ -94,8 +94,9 @@ impl ShardState {
 
     /// Handles messages that arrived on links of another shard.
     pub(super) fn on_crossing(&mut self, crossing: Crossing) {
+        crossing.messages.iter().for_each(|(_, message)| self.expect_message(message));
         for (from, message) in crossing.messages {
-            self.on_message(from, message);
+            self.on_messages(from, [message]);
         }
         self.shared.gates[usize::from(self.id)].leave(crossing.bytes);
     }

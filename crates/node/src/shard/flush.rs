@@ -6,7 +6,7 @@
 //! other shards; last, each socket with new bytes gets one write.
 
 use super::{
-    ShardMessage, ShardRef, ShardState,
+    ShardMessage, ShardRef, ShardState, after_ready_tasks,
     message::LogMessage,
     output::{Progress, Writer, write_when_possible},
 };
@@ -34,6 +34,8 @@ pub(super) async fn flush_loop(shard: ShardRef) {
             Poll::Pending
         })
         .await;
+        // Connections that have only announced their commands are behind this task in the queue.
+        after_ready_tasks().await;
         let blocked = shard.borrow_mut().flush();
         for what in blocked {
             tokio::task::spawn_local(write_when_possible(shard.clone(), what));

@@ -40,6 +40,11 @@ pub(super) async fn receive(shard: ShardRef) {
             }
         }
         shard.borrow_mut().begin();
+        for message in &messages {
+            if let ShardMessage::Request { request, .. } = message {
+                shard.borrow_mut().expect_key(request.slot(), &request.key, request.op.is_write());
+            }
+        }
         for message in messages.drain(..) {
             if matches!(message, ShardMessage::Stop) {
                 // After a failure nothing more may be acknowledged.
@@ -122,10 +127,12 @@ fn handle(shard: &ShardRef, message: ShardMessage) {
 }
 
 impl ShardState {
-    /// Handles a message for this shard from an authenticated peer.
-    pub(crate) fn on_message(&mut self, from: MemberNumber, message: Message) {
+    /// Handles messages for this shard from an authenticated peer.
+    pub(crate) fn on_messages(&mut self, from: MemberNumber, messages: impl IntoIterator<Item = Message>) {
         let Some(core) = &mut self.core else { return };
-        core.on_message(from, message, self.reading.now, &mut self.store, &mut self.outbox);
+        for message in messages {
+            core.on_message(from, message, self.reading.now, &mut self.store, &mut self.outbox);
+        }
         if !self.outbox.gossip.is_empty() {
             self.host_gossip(false);
         }

@@ -20,7 +20,7 @@ use clockwise_core::{
     chain::LayoutRecord,
     gossip::Gossip,
     ids::{Epoch, MemberNumber},
-    message::ChainMessage,
+    message::{ChainMessage, Message},
     outbox::Outbox,
     shard::{LinkState, Shard, ShardConfig},
     slot::Slot,
@@ -96,6 +96,8 @@ pub(crate) struct ShardState {
     /// The flush must run.
     pub(super) due: bool,
     pub(super) flusher: Option<Waker>,
+    /// A buffer for the messages of a link, which is empty between two steps.
+    pub(crate) parsed: Vec<Message>,
     /// Buffers of the flush, which are empty between two runs.
     pub(super) jobs: Vec<Job>,
     pub(super) flushed: Vec<Flushed>,
@@ -153,6 +155,7 @@ impl ShardState {
             reading,
             due: false,
             flusher: None,
+            parsed: Vec::new(),
             jobs: Vec::new(),
             flushed: Vec::new(),
             checkpoint: None,

@@ -114,7 +114,7 @@ impl Storage for Store {
     }
 
     fn get_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
-        self.engine.get_at_once(slot, key)
+        self.engine.get_at_once(slot, key).inspect(|record| self.found = Expected::Known(record.len()))
     }
 
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
@@ -161,10 +161,6 @@ impl Storage for Store {
 
     fn tree_depth(&self, slot: Slot) -> Option<u8> {
         self.engine.tree_depth(slot)
-    }
-
-    fn expect_change(&self, slot: Slot, key_hash: u64) {
-        self.engine.expect_change(slot, key_hash);
     }
 
     fn admits(&self) -> Result<(), Refusal> {

@@ -2,7 +2,7 @@
 //! the newest data first: the active memtable, then closed memtables, then tables. A cell starts no work itself.
 
 use super::{
-    memtable::{self, Memtable},
+    memtable::{self, Entry, Memtable},
     remembered::{Draft, Remembered},
     trees::Trees,
 };
@@ -37,6 +37,10 @@ pub(crate) struct Cell {
     pub(crate) active: Memtable,
     /// Closed memtables, newest first. They are being flushed or wait for it.
     pub(crate) frozen: VecDeque<Arc<Frozen>>,
+    /// The memtable that was flushed last, if it stays for lookups; see [`super::retained`].
+    pub(crate) retained: Option<Arc<Frozen>>,
+    /// The last position of the memtable that is to stay after its flush.
+    pub(crate) to_retain: Option<Lsn>,
     /// Newest first.
     pub(crate) tables: Vec<Arc<Table>>,
     /// How often the list of tables has changed.
@@ -145,6 +149,8 @@ impl Cell {
             number,
             active: Memtable::new(),
             frozen: VecDeque::new(),
+            retained: None,
+            to_retain: None,
             stage: 0,
             stages: vec![0; tables.len()],
             tables,
@@ -216,10 +222,10 @@ impl Cell {
         self.trees.depth(place(slot))
     }
 
-    /// See [`clockwise_core::storage::Storage::expect_change`].
+    /// Prefetches what a change of the slot needs besides the record.
     #[inline]
-    pub(crate) fn expect_change(&self, slot: Slot, key_hash: u64) {
-        self.trees.fetch(place(slot), key_hash);
+    pub(crate) fn prefetch_sums(&self, slot: Slot) {
+        self.trees.prefetch(place(slot));
     }
 
     /// Marks the sums of a slot as unknown, because they may be wrong.
@@ -384,13 +390,20 @@ impl Cell {
         sums.unwrap_or_default()
     }
 
-    /// The newest entry of a key in the memtables: its record (`None` if the key is forgotten) and its position.
+    /// The memtables besides the active one, newest first.
     #[inline]
-    pub(crate) fn in_memory(&self, seed: u64, key: KeyRef<'_>) -> Option<(Option<Bytes>, Lsn)> {
+    pub(crate) fn older(&self) -> impl Iterator<Item = &Memtable> {
+        self.frozen.iter().chain(&self.retained).map(|frozen| &frozen.memtable)
+    }
+
+    /// The newest entry of a key in the memtables.
+    #[inline]
+    pub(crate) fn in_memory(&self, seed: u64, key: KeyRef<'_>) -> Option<Entry<'_>> {
         let hash = memtable::hash(seed, key);
-        let shown = |frozen: &&Arc<Frozen>| !self.hides(key.slot, frozen.memtable.last());
-        let frozen = || self.frozen.iter().filter(shown).find_map(|frozen| frozen.memtable.get(hash, key));
-        self.active.get(hash, key).or_else(frozen)
+        let shown = |older: &&Memtable| !self.hides(key.slot, older.last());
+        self.active
+            .get(hash, key)
+            .or_else(|| self.older().filter(shown).find_map(|older| older.get(hash, key)))
     }
 
     /// Closes the active memtable. Returns its size in bytes.

@@ -62,9 +62,14 @@ impl Engine {
         place: usize,
         key: KeyRef<'_>,
     ) -> Result<(Option<Bytes>, Lsn, Probe), (Unread, Probe)> {
-        if let Some((record, lsn)) = self.cells[place].in_memory(self.settings.hash_seed, key) {
+        self.prefetch_expected();
+        if let Some(entry) = self.cells[place].in_memory(self.settings.hash_seed, key) {
             self.stats.memtable_hits += 1;
-            return Ok((record, lsn, Probe { memtable: true, ..Probe::default() }));
+            return Ok((
+                entry.owned_record(&mut self.copies),
+                entry.lsn(),
+                Probe { memtable: true, ..Probe::default() },
+            ));
         }
         match self.search(place, key) {
             Search::Record(record, probe) => {
@@ -182,9 +187,9 @@ impl Engine {
         let key = KeyRef { slot: job.slot, key: &job.key };
         self.keep_read(place, key, job.stage, &result, blocks);
         let cell = &self.cells[place];
-        let (result, lsn, probe) = if let Some((record, lsn)) = cell.in_memory(self.settings.hash_seed, key) {
+        let (result, lsn, probe) = if let Some(entry) = cell.in_memory(self.settings.hash_seed, key) {
             // Written since the lookup started, so it is newer than anything on disk.
-            (Ok(record), lsn, Probe { memtable: true, ..probe })
+            (Ok(entry.owned_record(&mut self.copies)), entry.lsn(), Probe { memtable: true, ..probe })
         } else if cell.hides(job.slot, job.flushed)
             || cell.drops_over > job.drops_over
             || cell.flushed > job.flushed && self.may_be_newer(place, key, job.flushed)

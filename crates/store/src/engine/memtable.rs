@@ -1,76 +1,141 @@
 //! The newest changes of a cell, in memory: a hash table by slot and key, which is sorted only when it is flushed. A
 //! separate list says which keys belong to which slot. A memtable knows nothing of the log and of tables.
+//!
+//! A lookup mostly waits for main memory, so it visits only two places: a bucket of the [`index`], and the entry in the
+//! [`arena`]. An entry is a header, the key and the record. A record of about the same length replaces it in place, so
+//! readers get a copy. [`large`] records are kept apart and shared.
 
-mod packing;
+mod arena;
+mod index;
+mod large;
 mod slots;
+#[cfg(test)]
+mod tests;
 
-use crate::{
-    steady::{Entries, SteadyTable},
-    table::KeyRef,
-};
+use crate::table::KeyRef;
+use arena::{Arena, Place, size_for};
 use bytes::Bytes;
-use clockwise_core::{ids::Lsn, slot::Slot};
-use packing::{Chunk, pack};
+use clockwise_core::{copies::Copies, ids::Lsn, slot::Slot};
+use index::Index;
+use large::LargeRecords;
 
 /// How many entries one step of the engine may visit. That takes about a millisecond.
 pub(crate) const FEW_ENTRIES: usize = 4_096;
+/// The largest size at which a memtable may be closed, in bytes. The places of an arena reach four times as far.
+pub(crate) const MOST_BYTES: u64 = 16 << 30;
 
-/// What an entry costs beside key and record, in bytes: its place in the hash table (at a mean load of two thirds), the
-/// allocator's overhead, and its place in the list of its slot.
-const ENTRY_OVERHEAD_BYTES: usize = 128;
+/// What an entry costs outside the arena, in bytes: up to three buckets, its place in the list of its slot, and that in the
+/// sorted list of a flush.
+const ENTRY_OVERHEAD_BYTES: usize = 48;
+/// The longest record that is in its entry, in bytes.
+const INLINE_BYTES: u32 = 512;
+const HEADER_BYTES: usize = 16;
 
 /// A memtable.
 pub(crate) struct Memtable {
-    entries: SteadyTable<Entry>,
+    index: Index,
+    arena: Arena,
+    large: LargeRecords,
     slots: slots::Slots,
-    chunk: Chunk,
-    bytes: usize,
     last: Lsn,
 }
 
-/// The newest change of a key.
-pub(crate) struct Entry {
-    /// The key, followed by the record.
-    data: Bytes,
+/// What comes before the key of an entry.
+#[derive(Clone, Copy)]
+struct Header {
     lsn: Lsn,
-    hash: u64,
-    slot: Slot,
+    slot: u16,
     key_bytes: u16,
-    forgotten: bool,
-    /// Its bytes are in a chunk, so they are not freed when the entry is replaced.
-    in_chunk: bool,
+    contents: Contents,
 }
 
-impl Entry {
-    /// How many bytes are freed when the entry is replaced or removed.
-    fn own_bytes(&self) -> usize {
-        if self.in_chunk { 0 } else { self.data.len() }
+/// Where the record of an entry is.
+#[derive(Clone, Copy)]
+enum Contents {
+    /// After the key, with this length.
+    Inline(u32),
+    /// Among the large records, with this number.
+    Large(u32),
+    Forgotten,
+}
+
+impl Header {
+    #[inline]
+    fn read(entry: &[u8]) -> Header {
+        let bits = u128::from_le_bytes(*entry.first_chunk().expect("an entry begins with its header"));
+        let contents = match (bits >> 96) as u32 {
+            length @ ..=INLINE_BYTES => Contents::Inline(length),
+            u32::MAX => Contents::Forgotten,
+            above => Contents::Large(above - INLINE_BYTES - 1),
+        };
+        Header { lsn: Lsn(bits as u64), slot: (bits >> 64) as u16, key_bytes: (bits >> 80) as u16, contents }
     }
 
-    pub(crate) fn key(&self) -> KeyRef<'_> {
-        KeyRef { slot: self.slot, key: &self.data[..usize::from(self.key_bytes)] }
+    #[inline]
+    fn to_bytes(self) -> [u8; HEADER_BYTES] {
+        let contents = match self.contents {
+            Contents::Inline(length) => length,
+            Contents::Forgotten => u32::MAX,
+            Contents::Large(number) => INLINE_BYTES + 1 + number,
+        };
+        let high = u64::from(contents) << 32 | u64::from(self.key_bytes) << 16 | u64::from(self.slot);
+        (u128::from(high) << 64 | u128::from(self.lsn.0)).to_le_bytes()
+    }
+
+    #[inline]
+    fn key_end(self) -> usize {
+        HEADER_BYTES + usize::from(self.key_bytes)
+    }
+
+    #[inline]
+    fn end(self) -> usize {
+        self.key_end() + if let Contents::Inline(length) = self.contents { length as usize } else { 0 }
+    }
+}
+
+/// The newest change of a key.
+#[derive(Clone, Copy)]
+pub(crate) struct Entry<'a> {
+    header: Header,
+    bytes: &'a [u8],
+    large: &'a LargeRecords,
+}
+
+impl<'a> Entry<'a> {
+    #[inline]
+    pub(crate) fn key(&self) -> KeyRef<'a> {
+        let slot = Slot::stored(self.header.slot).expect("it was put with a slot");
+        KeyRef { slot, key: &self.bytes[HEADER_BYTES..self.header.key_end()] }
     }
 
     /// The position of the change.
+    #[inline]
     pub(crate) fn lsn(&self) -> Lsn {
-        self.lsn
-    }
-
-    /// Memory that it takes, in bytes.
-    pub(crate) fn memory_bytes(&self) -> usize {
-        self.data.len() + ENTRY_OVERHEAD_BYTES
+        self.header.lsn
     }
 
     /// The record; `None` if the key was forgotten.
-    pub(crate) fn record(&self) -> Option<&[u8]> {
-        (!self.forgotten).then(|| &self.data[usize::from(self.key_bytes)..])
+    #[inline]
+    pub(crate) fn record(&self) -> Option<&'a [u8]> {
+        match self.header.contents {
+            Contents::Inline(_) => Some(&self.bytes[self.header.key_end()..self.header.end()]),
+            Contents::Large(number) => Some(self.large.get(number)),
+            Contents::Forgotten => None,
+        }
     }
 
-    /// Like [`Entry::record`], but shares the entry's memory.
-    pub(crate) fn shared_record(&self) -> Option<Bytes> {
-        (!self.forgotten).then(|| self.data.slice(usize::from(self.key_bytes)..))
+    /// Like [`Entry::record`], but later changes of the memtable leave it as it is.
+    #[inline]
+    pub(crate) fn owned_record(&self, copies: &mut Copies) -> Option<Bytes> {
+        match self.header.contents {
+            Contents::Large(number) => Some(self.large.get(number).clone()),
+            _ => self.record().map(|record| copies.of(record)),
+        }
     }
 }
+
+/// The allocations of a memtable that is taken apart. Each step frees one, and returns its size in bytes.
+pub(crate) type Freeing = Box<dyn Iterator<Item = usize> + Send + Sync>;
 
 /// The hash of a key in a memtable. The seed does not influence what is written to disk.
 #[inline]
@@ -80,8 +145,8 @@ pub(crate) fn hash(seed: u64, key: KeyRef<'_>) -> u64 {
 
 impl Memtable {
     pub(crate) fn new() -> Memtable {
-        let (entries, slots) = (SteadyTable::new(), slots::Slots::default());
-        Memtable { entries, slots, chunk: Chunk::default(), bytes: 0, last: Lsn(0) }
+        let (arena, large, slots) = Default::default();
+        Memtable { index: Index::new(), arena, large, slots, last: Lsn(0) }
     }
 
     /// The position of the last change; 0 if there is none.
@@ -91,11 +156,11 @@ impl Memtable {
 
     /// Memory that it takes, in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.arena.bytes() + self.large.bytes() + self.len() * ENTRY_OVERHEAD_BYTES
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.entries.len()
+        self.index.len()
     }
 
     /// Whether there was no change at all, so that there is nothing to flush.
@@ -109,66 +174,114 @@ impl Memtable {
         self.last = lsn;
     }
 
-    /// The newest change of a key: its record (or `None` if it was forgotten) and position.
     #[inline]
-    pub(crate) fn get(&self, hash: u64, key: KeyRef<'_>) -> Option<(Option<Bytes>, Lsn)> {
-        let entry = self.entries.find(hash, |entry| entry.hash == hash && entry.key() == key)?;
-        let record = (!entry.forgotten).then(|| entry.data.slice(usize::from(entry.key_bytes)..));
-        Some((record, entry.lsn))
+    fn entry(&self, place: Place) -> Entry<'_> {
+        let bytes = self.arena.at(place);
+        Entry { header: Header::read(bytes), bytes, large: &self.large }
+    }
+
+    #[inline]
+    fn find(&self, hash: u64, key: KeyRef<'_>) -> Option<Place> {
+        self.index.places(hash).find(|place| self.entry(*place).key() == key)
+    }
+
+    /// The newest change of a key.
+    #[inline]
+    pub(crate) fn get(&self, hash: u64, key: KeyRef<'_>) -> Option<Entry<'_>> {
+        self.find(hash, key).map(|place| self.entry(place))
+    }
+
+    /// Prefetches the first place that a lookup visits.
+    #[inline]
+    pub(crate) fn prefetch_bucket(&self, hash: u64) {
+        self.index.prefetch(hash);
+    }
+
+    /// Prefetches the second one. False: the key is not here.
+    #[inline]
+    pub(crate) fn prefetch_entry(&self, hash: u64) -> bool {
+        self.index.places(hash).next().inspect(|place| self.arena.prefetch(*place)).is_some()
     }
 
     /// Puts a record, or notes that the key is forgotten.
     #[inline]
     pub(crate) fn put(&mut self, hash: u64, key: KeyRef<'_>, record: Option<&[u8]>, lsn: Lsn) {
-        let record_bytes = record.unwrap_or_default();
-        let entry = |data, in_chunk| Entry {
-            data,
-            lsn,
-            hash,
-            slot: key.slot,
-            key_bytes: key.key.len() as u16,
-            forgotten: record.is_none(),
-            in_chunk,
-        };
         self.last = lsn;
-        self.bytes += key.key.len() + record_bytes.len();
-        match self.entries.find_mut(hash, |entry| entry.hash == hash && entry.key() == key) {
-            Some(old) => {
-                self.bytes -= old.own_bytes();
-                *old = entry(pack(key.key, record_bytes), false);
+        let old = self.find(hash, key).map(|place| (place, self.remove_record(place)));
+        let (contents, inline) = match record {
+            None => (Contents::Forgotten, &[][..]),
+            Some(record) if record.len() <= INLINE_BYTES as usize => {
+                (Contents::Inline(record.len() as u32), record)
+            }
+            Some(record) => (Contents::Large(self.large.add(record, old.is_none())), &[][..]),
+        };
+        let header = Header { lsn, slot: key.slot.number(), key_bytes: key.key.len() as u16, contents };
+        let size = size_for(header.end());
+        let place = match old {
+            Some((place, old_size)) if old_size == size => place,
+            Some((place, old_size)) => {
+                self.remove_key(hash, place, old_size);
+                self.add_key(hash, key, size)
             }
             None => {
-                let (packed, unused) = self.chunk.pack(key.key, record_bytes, self.bytes);
-                let new = match packed {
-                    Some(data) => entry(data, true),
-                    None => entry(pack(key.key, record_bytes), false),
-                };
-                self.bytes += ENTRY_OVERHEAD_BYTES + unused;
-                self.entries.insert_unique(hash, new, |entry| entry.hash);
                 self.slots.note(key.slot, hash);
+                self.add_key(hash, key, size)
             }
+        };
+        let entry = &mut self.arena.at_mut(place)[..size];
+        entry[..HEADER_BYTES].copy_from_slice(&header.to_bytes());
+        entry[header.key_end()..header.end()].copy_from_slice(inline);
+        // Nothing of a longer record stays.
+        entry[header.end()..].fill(0);
+    }
+
+    fn add_key(&mut self, hash: u64, key: KeyRef<'_>, size: usize) -> Place {
+        let place = self.arena.take(size);
+        self.arena.at_mut(place)[HEADER_BYTES..][..key.key.len()].copy_from_slice(key.key);
+        self.index.insert(hash, place);
+        place
+    }
+
+    fn remove_key(&mut self, hash: u64, place: Place, size: usize) {
+        self.index.remove(hash, place);
+        self.arena.give_back(place, size);
+    }
+
+    /// Frees the record of an entry that is about to be replaced or removed. Returns the size of the entry's place.
+    #[inline]
+    fn remove_record(&mut self, place: Place) -> usize {
+        let header = self.entry(place).header;
+        if let Contents::Large(number) = header.contents {
+            self.large.remove(number);
         }
+        size_for(header.end())
+    }
+
+    /// The places of a slot's entries that may have this hash.
+    fn places_in(&self, slot: Slot, hash: u64) -> impl Iterator<Item = Place> {
+        self.index.places(hash).filter(move |place| self.entry(*place).header.slot == slot.number())
     }
 
     /// Removes all entries of a slot. The caller must hide those that older memtables and tables have.
     pub(crate) fn drop_slot(&mut self, slot: Slot, lsn: Lsn) {
+        // There is one hash for each entry, even if two are the same.
         for hash in self.slots.take(slot) {
-            let of_slot = |entry: &Entry| entry.hash == hash && entry.slot == slot;
-            while let Some(entry) = self.entries.remove(hash, of_slot, |entry| entry.hash) {
-                self.bytes -= entry.own_bytes() + ENTRY_OVERHEAD_BYTES;
-            }
+            let place = self.places_in(slot, hash).next().expect("a key goes only with its slot");
+            let size = self.remove_record(place);
+            self.remove_key(hash, place, size);
         }
         self.last = lsn;
     }
 
-    /// All entries, in no particular order, to be freed a few at a time.
-    pub(crate) fn into_entries(self) -> Entries<Entry> {
-        self.entries.into_entries()
+    /// Takes it apart, to be freed a little at a time.
+    pub(crate) fn into_freeing(self) -> Freeing {
+        let blocks = self.arena.into_blocks().into_iter().map(|block| block.len());
+        Box::new(blocks.chain(self.large.into_records().map(|record| record.len())))
     }
 
     /// All entries, in no particular order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Entry> {
-        self.entries.iter()
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
+        self.index.iter().map(|place| self.entry(place))
     }
 
     /// How many entries a slot has.
@@ -177,18 +290,22 @@ impl Memtable {
     }
 
     /// All entries of a slot, in no particular order.
-    pub(crate) fn of_slot(&self, slot: Slot) -> Vec<&Entry> {
-        let of_hash = |hash| self.entries.with_hash(hash).filter(move |entry| entry.hash == hash);
-        self.slots.of(slot).into_iter().flat_map(of_hash).filter(|entry| entry.slot == slot).collect()
+    pub(crate) fn of_slot(&self, slot: Slot) -> impl Iterator<Item = Entry<'_>> {
+        let mut places: Vec<Place> =
+            self.slots.of(slot).into_iter().flat_map(|hash| self.places_in(slot, hash)).collect();
+        // The index keeps half of each hash, so two hashes may lead to the same entries.
+        places.sort_unstable();
+        places.dedup();
+        places.into_iter().map(|place| self.entry(place))
     }
 
     /// All entries, in the order (slot, key).
-    pub(crate) fn sorted(&self) -> Vec<&Entry> {
-        let mut entries: Vec<&Entry> = self.entries.iter().collect();
-        entries.sort_unstable_by(|left, right| {
-            let (left, right) = (left.key(), right.key());
-            left.slot.cmp(&right.slot).then_with(|| left.key.cmp(right.key))
-        });
-        entries
+    pub(crate) fn sorted(&self) -> impl Iterator<Item = Entry<'_>> {
+        let mut places: Vec<_> =
+            self.index.iter().map(|place| (self.entry(place).header.slot, place)).collect();
+        let key = |place| self.entry(place).key().key;
+        places
+            .sort_unstable_by(|left, right| left.0.cmp(&right.0).then_with(|| key(left.1).cmp(key(right.1))));
+        places.into_iter().map(|(_, place)| self.entry(place))
     }
 }

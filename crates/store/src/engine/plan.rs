@@ -46,8 +46,9 @@ impl Engine {
     pub(super) fn freeze_oldest_of_long_log(&mut self) {
         let (logged, bound) = (self.stats.logged_bytes, self.settings.log_bytes);
         for at in 0..self.cells.len() {
-            let cell = &self.cells[at];
+            let cell = &mut self.cells[at];
             if !cell.active.is_untouched() && logged.saturating_sub(cell.oldest_mark) > bound {
+                cell.to_retain = Some(cell.active.last());
                 self.freeze(at);
             }
         }
@@ -404,9 +405,10 @@ impl Engine {
             cell.flushed = next.flushed;
             cell.work.flushing = false;
             let frozen = cell.frozen.pop_back().expect("the memtable stays until its table is visible");
-            self.dropped.push(frozen);
             self.flushed.push(Flushed { cell: cell.number, lsn: next.flushed });
+            self.retire(at, frozen);
         }
+        let cell = &mut self.cells[at];
         if next.compaction.is_some() {
             self.compacting = None;
             let newest = next.gone.iter().map(|table| table.info().newest).max();

@@ -16,6 +16,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    copies::Copies,
     ids::Lsn,
     slot::Slot,
     storage::{LoadError, PageLimit},
@@ -153,13 +154,14 @@ fn stored(slot: Slot, key: &[u8]) -> Vec<u8> {
 
 /// The entries of a memtable that are in the range, in no particular order.
 fn copied(memtable: &Memtable, range: &ScanRange) -> Vec<Head> {
-    let in_range = |entry: &&Entry| range.holds_key(entry.key());
-    let head = |entry: &Entry| {
+    let in_range = |entry: &Entry<'_>| range.holds_key(entry.key());
+    let mut copies = Copies::default();
+    let head = |entry: Entry<'_>| {
         let key = entry.key();
-        (stored(key.slot, key.key), entry.shared_record().map_or(Value::Forgotten, Value::Record))
+        (stored(key.slot, key.key), entry.owned_record(&mut copies).map_or(Value::Forgotten, Value::Record))
     };
     match range.only_slot() {
-        Some(slot) => memtable.of_slot(slot).into_iter().filter(in_range).map(head).collect(),
+        Some(slot) => memtable.of_slot(slot).filter(in_range).map(head).collect(),
         None => memtable.iter().filter(in_range).map(head).collect(),
     }
 }

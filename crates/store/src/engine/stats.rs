@@ -10,6 +10,8 @@ pub struct EngineStats {
     /// Memory of closed memtables, in bytes, until it is freed after their flush. Memory that only a scan still uses is
     /// not counted.
     pub frozen_bytes: u64,
+    /// Memory of flushed memtables that stay for lookups, in bytes.
+    pub retained_bytes: u64,
     /// Memory of the cache, in bytes: blocks and records.
     pub cache_bytes: u64,
     /// Memory of cached records, in bytes.
@@ -87,6 +89,7 @@ impl Engine {
         stats.refusals = self.backlog_refusals.get();
         stats.active_bytes = self.active_bytes as u64;
         stats.frozen_bytes = self.frozen_bytes as u64;
+        stats.retained_bytes = self.retained_bytes as u64;
         stats.cache_bytes = self.cache.used_bytes() as u64;
         stats.record_bytes = self.cache.record_bytes() as u64;
         stats.records = self.cache.records() as u64;

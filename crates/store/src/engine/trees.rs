@@ -5,7 +5,7 @@
 //! in memory a write touches. The sums of a slot are therefore in one row. The data of all slots that is needed first
 //! is small and is stored together. Only slots with many leaves or buckets have their own list.
 
-use crate::limits::SLOT_SUMS;
+use crate::{limits::SLOT_SUMS, prefetch::prefetch};
 use clockwise_core::{
     hlc::Hlc,
     limits::{CELLS, STORED_SLOTS, TREE_DEPTH, TREE_DEPTH_LEAST},
@@ -112,16 +112,11 @@ impl Trees {
         }
     }
 
-    /// Loads the leaf of a key into the processor's cache. The processor does not wait for it: only a branch that is
-    /// never taken depends on the value. (Not even a store does, because other stores would wait behind it.) A lookup
-    /// waits for memory several times, so this costs next to nothing beside one.
+    /// Prefetches the sums of a slot, if they are in a row. Those of most slots are.
     #[inline]
-    pub(crate) fn fetch(&self, place: usize, key_hash: u64) {
-        // Most slots have a row. For the others this has no effect.
-        let leaf = tree::leaf_place(key_hash, TREE_DEPTH_LEAST);
-        if self.rows.get(place).is_some_and(|row| row.0[leaf] == u128::MAX) {
-            no_sum();
-        }
+    pub(crate) fn prefetch(&self, place: usize) {
+        prefetch(self.depths.get(place));
+        prefetch(self.rows.get(place));
     }
 
     /// A copy for the manifest, which does not keep trees with very many sums. Those are computed again after a start.
@@ -328,14 +323,6 @@ impl Row {
 fn row_place(name: u64) -> Option<usize> {
     let leaf = name.wrapping_sub(ROW_NAME);
     (leaf < ROW_SUMS as u64).then_some(leaf as usize)
-}
-
-/// Called by [`Trees::fetch`] for a sum with the highest value, which hardly any sum has. The compiler would remove a
-/// load whose value is not used.
-#[cold]
-#[inline(never)]
-fn no_sum() {
-    std::hint::black_box(());
 }
 
 #[cfg(test)]

@@ -2,20 +2,17 @@
 //! of allocations at once, another thread has to wait for the allocator, or sort them, at its next allocation.
 
 use super::Done;
-use crate::{
-    engine::{cell::Frozen, memtable::Entry},
-    steady::Entries,
-};
+use crate::engine::{cell::Frozen, memtable::Freeing};
 use std::sync::Arc;
 
-/// How many entries a slice frees. That takes a fraction of a millisecond, here and at the next allocation elsewhere.
-const SLICE_ENTRIES: usize = 1_024;
+/// How many bytes a slice frees. That takes a fraction of a millisecond, here and at the next allocation elsewhere.
+const SLICE_BYTES: usize = 1 << 20;
 
 pub(crate) enum FreeJob {
     /// Nothing is freed yet.
     Whole(Arc<Frozen>),
-    /// The entries that are left, and how many bytes are counted for them.
-    Rest(Box<Entries<Entry>>, usize),
+    /// The allocations that are left, and how many bytes are counted for them.
+    Rest(Freeing, usize),
 }
 
 impl FreeJob {
@@ -24,20 +21,21 @@ impl FreeJob {
             FreeJob::Whole(frozen) => {
                 let bytes = frozen.memtable.bytes();
                 match Arc::into_inner(frozen) {
-                    Some(frozen) => (Box::new(frozen.memtable.into_entries()), bytes),
+                    Some(frozen) => (frozen.memtable.into_freeing(), bytes),
                     // A scan still uses the memtable, and frees it at its end.
                     None => return Done::Freeing { rest: None, bytes },
                 }
             }
             FreeJob::Rest(rest, left) => (rest, left),
         };
-        let (mut count, mut bytes) = (0, 0);
-        for entry in rest.by_ref().take(SLICE_ENTRIES) {
-            count += 1;
-            bytes += entry.memory_bytes();
+        let mut bytes = 0;
+        while bytes < SLICE_BYTES
+            && let Some(freed) = rest.next()
+        {
+            bytes += freed;
         }
         match left.checked_sub(bytes) {
-            Some(left) if count == SLICE_ENTRIES => {
+            Some(left) if bytes >= SLICE_BYTES => {
                 Done::Freeing { rest: Some(FreeJob::Rest(rest, left)), bytes }
             }
             _ => Done::Freeing { rest: None, bytes: left },

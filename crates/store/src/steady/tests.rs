@@ -38,7 +38,7 @@ fn says_what_an_ordered_map_says() {
         }
         assert_eq!(table.len(), map.len());
         assert_eq!(table.allocated, allocated(&table));
-        let mut all: Vec<_> = table.iter().copied().collect();
+        let mut all: Vec<_> = table.parts.iter().flatten().copied().collect();
         all.sort_unstable();
         assert!(all.iter().copied().eq(map.iter().map(|(&key, &value)| (key, value))));
         let find = |key| table.find(hash(key), |entry| entry.0 == key).map(|entry| entry.1);

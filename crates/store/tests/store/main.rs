@@ -17,6 +17,7 @@ mod memory;
 mod model;
 mod pressure;
 mod real;
+mod retained;
 mod scan;
 mod table;
 mod tap;

@@ -6,6 +6,7 @@
 
 mod dropped;
 mod inline;
+mod peek;
 mod reply;
 mod reply_parser;
 mod request;
@@ -14,6 +15,7 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+pub use peek::peek_keys;
 pub use reply::Reply;
 pub use reply_parser::ReplyParser;
 pub use request::{Args, RequestParser};

@@ -127,6 +127,7 @@ numbers! {
     Engine |_, Gauges { engine, .. }| {
         "active_bytes" engine.active_bytes => gauge("engine_active", "Memory of memtables that take writes").bytes();
         "frozen_bytes" engine.frozen_bytes => gauge("engine_frozen", "Memory of memtables being flushed").bytes();
+        "retained_bytes" engine.retained_bytes => gauge("engine_retained", "Memory of flushed memtables that stay for lookups").bytes();
         "cache_bytes" engine.cache_bytes => gauge("engine_cache", "Memory of cached blocks").bytes();
         "record_bytes" engine.record_bytes => gauge("engine_records", "Memory of cached records").bytes();
         "records" engine.records;

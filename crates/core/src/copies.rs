@@ -1,0 +1,52 @@
+//! Short-lived copies of records, without an allocation for each.
+//!
+//! Copies are slices of a buffer. The buffer is used again if all of them are gone when it is full, and stays in memory
+//! as long as one of them exists. So this is not for what is kept for long.
+
+use crate::limits::COPIES_BYTES;
+use bytes::{Bytes, BytesMut};
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Copies {
+    rest: BytesMut,
+}
+
+impl Copies {
+    /// Copies bytes.
+    #[inline]
+    pub fn of(&mut self, bytes: &[u8]) -> Bytes {
+        if bytes.len() > self.rest.capacity() {
+            if bytes.len() > COPIES_BYTES / 4 {
+                return Bytes::copy_from_slice(bytes);
+            }
+            if !self.rest.try_reclaim(COPIES_BYTES) {
+                self.rest = BytesMut::with_capacity(COPIES_BYTES);
+            }
+        }
+        self.rest.extend_from_slice(bytes);
+        self.rest.split().freeze()
+    }
+
+    /// Gives up the buffer, so that values that are deleted later do not stay in it.
+    pub fn release(&mut self) {
+        self.rest = BytesMut::new();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::{vec, vec::Vec};
+
+    #[test]
+    fn copies_stay_as_they_are_while_others_come_and_go() {
+        let (mut copies, mut kept) = (Copies::default(), Vec::new());
+        for length in (0..2 * COPIES_BYTES).step_by(7) {
+            let copy = copies.of(&vec![length as u8; length]);
+            kept.extend((length % 10 == 0).then_some((length, copy)));
+        }
+        copies.release();
+        assert!(kept.iter().all(|(length, copy)| *copy == vec![*length as u8; *length]));
+    }
+}

@@ -1,0 +1,12 @@
+//! Asks the processor to load memory into its cache, without waiting for it. That never changes a result.
+
+/// Begins to load the cache line of a value, if there is a value.
+#[inline]
+pub(crate) fn prefetch<T: Copy>(value: Option<&T>) {
+    let Some(value) = value else { return };
+    #[cfg(target_arch = "x86_64")]
+    safe_arch::prefetch_t0(value);
+    // Stable Rust has no such instruction for other processors. They overlap loads that follow each other closely.
+    #[cfg(not(target_arch = "x86_64"))]
+    std::hint::black_box(*value);
+}

@@ -1,0 +1,58 @@
+//! Guesses the keys of commands that are not parsed yet, so that their records can be prefetched. Nothing is checked: a wrong
+//! guess must only cost time.
+
+use super::request::{Header, header};
+use clockwise_core::limits::KEY_BYTES;
+
+/// The guessing ends at a command with more arguments.
+const ARGUMENTS: usize = 6;
+
+/// The first argument of each complete command at the front of `buf`, and whether more arguments follow, as in a write.
+#[inline]
+pub fn peek_keys(buf: &[u8]) -> impl Iterator<Item = (&[u8], bool)> {
+    let mut at = 0;
+    core::iter::from_fn(move || {
+        let count = number(buf, &mut at, b'*').filter(|count| (2..=ARGUMENTS).contains(count))?;
+        argument(buf, &mut at)?;
+        let key = argument(buf, &mut at).filter(|key| key.len() <= KEY_BYTES)?;
+        for _ in 2..count {
+            argument(buf, &mut at)?;
+        }
+        Some((key, count > 2))
+    })
+}
+
+#[inline]
+fn number(buf: &[u8], at: &mut usize, kind: u8) -> Option<usize> {
+    buf.get(*at).filter(|first| **first == kind)?;
+    let Header::Line(number, next) = header(buf, *at + 1) else { return None };
+    *at = next;
+    usize::try_from(number?).ok()
+}
+
+#[inline]
+fn argument<'a>(buf: &'a [u8], at: &mut usize) -> Option<&'a [u8]> {
+    let length = number(buf, at, b'$')?;
+    let argument = buf.get(*at..)?.get(..length)?;
+    *at += length + 2;
+    Some(argument)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::vec::Vec;
+
+    #[test]
+    fn keys_are_found_up_to_what_is_incomplete_or_wrong() {
+        let input = b"*2\r\n$3\r\nGET\r\n$1\r\na\r\n*3\r\n$3\r\nSET\r\n$2\r\nbc\r\n$1\r\nv\r\n";
+        let all = [(&b"a"[..], false), (b"bc", true)];
+        assert!(peek_keys(input).eq(all));
+        for cut in 0..input.len() {
+            assert!(all.starts_with(&peek_keys(&input[..cut]).collect::<Vec<_>>()));
+        }
+        for wrong in ["GET a\r\n", "*-1\r\n", "*2\r\n$-1\r\n", "*2\r\n$9223372036854775807\r\nx"] {
+            assert_eq!(peek_keys(wrong.as_bytes()).next(), None);
+        }
+    }
+}
