@@ -11,15 +11,16 @@ use clockwise_core::{
     hlc::{Hlc, Now},
     ids::MemberNumber,
     outbox::{Outbox, Send},
-    request::{Basis, Level, Op, Outcome, Request, Ticket},
+    request::{BareKind, Basis, Detail, Level, Op, Outcome, Request, Ticket},
     shard::{Durability, LinkState, Rmw, Shard, ShardConfig},
+    slot::Slot,
     version::Value,
 };
 use clockwise_store::{Engine, Options, SimDisk, open};
 use clockwise_wire::{
     command::Command,
     peer::{FrameParser, cluster_tag, encode_frame},
-    resp::{Protocol, ReplyWriter, RequestParser},
+    resp::{Protocol, ReplyWriter, RequestParser, peek_keys},
 };
 use std::sync::Arc;
 
@@ -122,6 +123,7 @@ impl Server {
     /// Commands of a client have arrived.
     pub fn requests(&mut self, bytes: &[u8], level: Level, now: Now) {
         self.input.extend_from_slice(bytes);
+        peek_keys(bytes).for_each(|(key, changes)| self.engine.expect(Slot::of(key), key, changes));
         while let Ok(Some(arguments)) = self.commands.next(&mut self.input) {
             match Command::parse(&arguments) {
                 Ok(Command::Set { key, value, .. }) => {
@@ -129,7 +131,11 @@ impl Server {
                 }
                 Ok(Command::Get { key }) => {
                     let (store, out) = (&mut self.engine, &mut self.out);
-                    match self.shard.value_at_once(&key, level, now, store, out) {
+                    let alone = level.need.of(self.links.len()) == 1;
+                    match alone
+                        .then(|| self.shard.value_at_once(Slot::of(&key), &key, level, now, store, out))
+                        .flatten()
+                    {
                         Some(value) => self.writer().optional(value.as_deref()),
                         None => self.request(key, Op::Get, level, now),
                     }
@@ -143,7 +149,14 @@ impl Server {
     fn request(&mut self, key: Bytes, op: Op, level: Level, now: Now) {
         self.tickets += 1;
         let request = Request { key, op, level, timeout_ms: 1_500 };
-        self.shard.on_request(Ticket(self.tickets), request, now, &mut self.engine, &mut self.out);
+        self.shard.on_routed(
+            (Ticket(self.tickets), Detail::Bare),
+            request.slot(),
+            request,
+            now,
+            &mut self.engine,
+            &mut self.out,
+        );
     }
 
     /// Messages have arrived at a server that does not coordinate. Callgrind tells what it does apart by the name of this
@@ -160,6 +173,9 @@ impl Server {
         let link = &mut self.links[from];
         link.input.extend_from_slice(bytes);
         while let Ok(Some(message)) = link.frames.next(&mut link.input) {
+            if let (Some(slot), Some((key, changes))) = (message.slot, message.looks_up()) {
+                self.engine.expect(slot, key, changes);
+            }
             self.shard.on_message(member(from), message, now, &mut self.engine, &mut self.out);
         }
         self.flush(now);
@@ -197,6 +213,13 @@ impl Server {
             let mut replies = std::mem::take(&mut self.out.replies);
             replies.drain(..).for_each(|(_, outcome)| self.reply(&outcome, now));
             self.out.replies = replies;
+            for (_, outcome) in self.out.bare_replies.drain(..) {
+                let mut writer = ReplyWriter::new(&mut self.replies, Protocol::Resp2);
+                match outcome.kind {
+                    BareKind::Written => writer.ok(),
+                    BareKind::Read(_) => writer.optional(outcome.into_value().as_deref()),
+                }
+            }
             self.out.actions.clear();
             self.out.events.clear();
         }

@@ -6,7 +6,7 @@ use crate::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
     message::{ChainMessage, Message},
-    request::{Outcome, Ticket},
+    request::{BareOutcome, Outcome, Ticket},
     timekeeper::Pong,
 };
 use alloc::vec::Vec;
@@ -89,6 +89,8 @@ pub struct Outbox {
     pub sends: Vec<Send>,
     /// Replies to clients of this shard.
     pub replies: Vec<(Ticket, Outcome)>,
+    /// The same, for requests that need no whole outcome.
+    pub bare_replies: Vec<(Ticket, BareOutcome)>,
     /// What must be written to disk outside the storage engine.
     pub actions: Vec<Action>,
     /// For metrics and logs.
@@ -103,6 +105,10 @@ pub struct Outbox {
 impl Outbox {
     /// Whether there is nothing to do. `gossip` and `pongs` do not count: they are inputs of other state machines.
     pub fn is_empty(&self) -> bool {
-        self.sends.is_empty() && self.replies.is_empty() && self.actions.is_empty() && self.events.is_empty()
+        self.sends.is_empty()
+            && self.replies.is_empty()
+            && self.bare_replies.is_empty()
+            && self.actions.is_empty()
+            && self.events.is_empty()
     }
 }

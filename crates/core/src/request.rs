@@ -9,7 +9,8 @@ use crate::{
     version::{Record, RetryToken, Token, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
+use core::ops::Range;
 use smallvec::SmallVec;
 
 /// Identifies an open request. The caller chooses it and gets it back with the outcome.
@@ -358,4 +359,50 @@ pub enum Outcome {
         /// How many came.
         acked: u8,
     },
+}
+
+/// How much of its outcome a request needs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Detail {
+    /// The whole [`Outcome`].
+    Whole,
+    /// A [`BareOutcome`] is enough. The request may still end with a whole one.
+    Bare,
+}
+
+/// A read or plain write that is done, with its record not decoded. That is enough to answer `GET` and `SET`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BareOutcome {
+    /// The record that was read or written, in its stored form.
+    pub record: Bytes,
+    /// The owners that have it.
+    pub acks: [Ack; 2],
+    /// Whether it was read or written.
+    pub kind: BareKind,
+}
+
+/// What a request with a [`BareOutcome`] has done.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum BareKind {
+    /// A read, with the place of the value in the record if there is one.
+    Read(Option<Range<usize>>),
+    /// A write.
+    Written,
+}
+
+impl BareOutcome {
+    /// The value that a read has found.
+    #[inline]
+    pub fn into_value(self) -> Option<Bytes> {
+        let BareKind::Read(value) = self.kind else { return None };
+        Some(narrow(self.record, value?))
+    }
+}
+
+/// A part of bytes. Unlike `Bytes::slice`, this does not change a reference count.
+#[inline]
+pub(crate) fn narrow(mut bytes: Bytes, part: Range<usize>) -> Bytes {
+    bytes.truncate(part.end);
+    bytes.advance(part.start);
+    bytes
 }

@@ -237,7 +237,7 @@ pub(crate) enum Waiter {
     /// This server's copy of a write that it coordinates.
     OwnWrite(OpId),
     /// This server's answer to a read that it coordinates.
-    OwnRead(OpId, Record, Bytes),
+    OwnRead(OpId, Box<Record>, Bytes),
     /// This server's copy after a read repair that it coordinates.
     OwnRepair(OpId, RepairVerdict),
     /// An answer to another server.

@@ -8,6 +8,8 @@ mod at_once;
 mod changes;
 #[path = "coordinator/collect.rs"]
 mod collect;
+#[path = "coordinator/compact.rs"]
+mod compact;
 #[path = "coordinator/dcs.rs"]
 mod dcs;
 #[path = "coordinator/decide.rs"]

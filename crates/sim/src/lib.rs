@@ -19,7 +19,7 @@
 //! | `chain`, `layouts`, `wanted` | records of layouts, the ballot for the next one, and what operators want |
 //! | `network`, `links`, `frame` | links and the frames on them |
 //! | `faults` | injects faults |
-//! | `client`, `workload`, `play`, `repeat`, `api` | what clients do, and the API of a server |
+//! | `client`, `workload`, `play`, `repeat`, `api`, `requests` | what clients do, and the API of a server |
 //! | `finale` | heals the cluster and reads every key |
 //! | `history`, [`checkers`] | what clients saw, and checks of what they were promised |
 //! | `trace`, `random` | make runs reproducible |
@@ -65,6 +65,7 @@ pub mod profile;
 pub mod random;
 #[doc(hidden)]
 pub mod repeat;
+mod requests;
 pub mod run;
 #[doc(hidden)]
 pub mod server;

@@ -10,6 +10,7 @@ use crate::{
     joining::MemberState,
     layouts,
     membership::machine,
+    requests,
     storage::{Disk, ShardStore, Work},
 };
 use clockwise_core::{
@@ -22,12 +23,11 @@ use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
     message::{ChainMessage, Message},
     outbox::Outbox,
-    request::{Op, Outcome, Request, Ticket},
+    request::{Request, Ticket},
     shard::{Durability, LinkState, Rmw, Shard, ShardConfig, ShardStats},
     slot::Slot,
     storage::Loaded,
     timekeeper::{Judgement, Standing, Timekeeper},
-    version::Value,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -354,20 +354,7 @@ impl Server {
         let tick = matches!(input, ShardInput::Tick);
         let Some(Unit { shard, store, out }) = process.units.get_mut(shard) else { return };
         match input {
-            ShardInput::Request(ticket, request) => {
-                let reads = request.op == Op::Get;
-                let (key, level) = (&request.key, request.level);
-                let value = reads.then(|| shard.value_at_once(key, level, now, store, out)).flatten();
-                let answer = reads.then(|| shard.read_at_once(key, level, now, store, out)).flatten();
-                if let (Some(value), Some(answer)) = (value, &answer) {
-                    let plain = answer.record.plain(now.wall_ms).map(|version| &version.value);
-                    assert_eq!(value.map(Value::Bytes).as_ref(), plain, "GET and CW.GET have the same value");
-                }
-                match answer {
-                    Some(answer) => out.replies.push((ticket, Outcome::Read(answer))),
-                    None => shard.on_request(ticket, request, now, store, out),
-                }
-            }
+            ShardInput::Request(ticket, request) => requests::begin(shard, ticket, request, now, store, out),
             ShardInput::Message(from, message) => shard.on_message(from, message, now, store, out),
             ShardInput::Loaded(loaded) => shard.on_loaded(loaded, now, store, out),
             ShardInput::Durable => shard.on_durable(now, store, out),
@@ -380,6 +367,7 @@ impl Server {
             ShardInput::Incarnation(incarnation) => shard.on_incarnation(incarnation),
             ShardInput::Reserved(reserved) => shard.on_hlc_reserved(reserved),
         }
+        requests::complete_replies(shard.record().epoch(), now, out);
         if hosts {
             process.host_gossip(tick, now);
             if let Some(ahead_ms) = process.judge_clocks(tick, now) {

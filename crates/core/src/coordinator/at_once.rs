@@ -1,26 +1,28 @@
 //! The shortest ways of a client's request, for when this server owns the key and has its record in memory.
 //!
 //! A read that needs one answer is answered without an operation. A plain write is created at once, if no change of the
-//! layout is under way and enough owners answer. Everything else takes the way that considers all cases.
+//! layout is under way and enough owners answer. Under the same conditions a read may be compact. Everything
+//! else takes the way that considers all cases.
 
 use super::{
     Coordinator,
+    compact::{Asked, other_owners},
     early::may_mint_now,
     mint::time_of_write,
-    operation::{Minted, OperationKind, Origin},
+    operation::{Minted, Origin},
 };
 use crate::{
     ids::MemberNumber,
     limits::{KEY_BYTES, LONE_READS_A_CHECK, VALUE_BYTES},
-    message::{Body, OpId},
+    message::Body,
     replica::{Context, Replacement, Whole},
-    request::{Ack, Basis, Level, Op, ReadAnswer, Receipt, Request},
+    request::{Ack, Basis, Level, Op, ReadAnswer, Receipt, narrow},
     slot::Slot,
     tree,
-    version::{Glance, Intent, MintInput, Payload, Record, Token},
+    version::{Intent, MintInput, Payload, Record, Token, Write},
 };
 use alloc::sync::Arc;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use core::iter;
 
 impl Coordinator {
@@ -43,27 +45,14 @@ impl Coordinator {
     /// that there is no value.
     pub(crate) fn value_at_once(
         &mut self,
+        slot: Slot,
         key: &Bytes,
         level: Level,
         cx: &mut Context<'_>,
     ) -> Option<Option<Bytes>> {
-        let slot = Slot::of(key);
-        let mut stored = self.own_record(slot, key, level, cx)?;
-        let Glance { value, expires_ms } = Record::glance(&stored)?;
-        if let Some(expires_ms) = expires_ms {
-            if expires_ms <= cx.now.wall_ms {
-                return Some(None);
-            }
-            // Other owners may have collected it already, if this server's clock is behind.
-            if expires_ms <= cx.lines(slot).watermark.wall_ms() {
-                return None;
-            }
-        }
-        Some(value.map(|value| {
-            stored.truncate(value.end);
-            stored.advance(value.start);
-            stored
-        }))
+        let stored = self.own_record(slot, key, level, cx)?;
+        let value = Record::value_at(&stored, cx.now.wall_ms, || cx.lines(slot).watermark)?;
+        Some(value.map(|value| narrow(stored, value)))
     }
 
     /// This server's record of a key, in its stored form, if no other answer is needed and the record is in memory.
@@ -85,78 +74,85 @@ impl Coordinator {
         Some(record)
     }
 
-    /// Creates a write of a client at once. Gives the request back if it must be begun like any other; nothing has changed
-    /// then.
-    pub(crate) fn write_at_once(
-        &mut self,
-        origin: Origin,
-        request: Request,
-        cx: &mut Context<'_>,
-    ) -> Option<(Origin, Request)> {
-        let slot = request.slot();
-        let is_plain = match &request.op {
-            Op::Set { basis, value, .. } => *basis == Basis::Plain && value.len() <= VALUE_BYTES,
-            Op::Delete { basis } => *basis == Basis::Plain,
-            _ => false,
-        };
-        let level = request.level;
-        let required = level.need.of(cx.layout.owners(slot).len());
-        let is_calm = is_plain
-            && !level.strict
-            && !level.need.is_by_dc()
+    /// Begins a request of a client on a short way. `None`: nothing has changed, and it must be begun like any other.
+    pub(crate) fn begin_at_once(&mut self, asked: Asked<'_>, cx: &mut Context<'_>) -> Option<()> {
+        let Asked { slot, request, .. } = asked;
+        let is_calm = !request.level.is_owners_only()
             && request.key.len() <= KEY_BYTES
             && cx.record.next().is_none()
+            && cx.config.confirmed
             && cx.owns(slot)
             && !cx.withholds(slot)
             && !cx.clocks.steps_back()
-            && may_mint_now(cx)
-            && cx.live_owners(slot) >= required
             && self.early.is_over(cx.now)
-            && self.forwarded_writes.is_empty()
             && self.operations.has_room();
-        let whole = if is_calm { cx.whole_at_once(slot, &request.key) } else { None };
-        let Some(whole) = whole else { return Some((origin, request)) };
-        let key = request.key.clone();
-        let op = self.insert_write(origin, slot, request, required, cx)?;
-        if !self.mint_whole(op, slot, &key, &whole, cx) {
-            match whole.decode() {
-                Some(current) => self.mint_over_record(op, slot, &key, current, cx),
-                // The usual way handles the damage.
-                None => self.prepare(op, slot, key, cx),
+        match &request.op {
+            _ if !is_calm => None,
+            Op::Get => self.read_compact(asked, cx),
+            Op::Set { basis: Basis::Plain, value, .. } if value.len() <= VALUE_BYTES => {
+                self.write_at_once(asked, cx)
             }
+            Op::Delete { basis: Basis::Plain } => self.write_at_once(asked, cx),
+            _ => None,
         }
-        None
     }
 
-    /// Creates a plain write that replaces the whole record, stores it, and sends it to the other owners. False: nothing has
-    /// changed, and the write must be created like any other.
-    fn mint_whole(&mut self, op: OpId, slot: Slot, key: &Bytes, whole: &Whole, cx: &mut Context<'_>) -> bool {
-        let Some(OperationKind::Write(write)) = self.operations.look(op).map(|operation| &operation.kind)
-        else {
-            return false;
-        };
-        let Some(before) = whole.summary().filter(|_| cx.may_overwrite() && write.payload != Payload::Delete)
-        else {
-            return false;
-        };
-        let Ok(clock) = time_of_write(cx) else { return false };
-        let (me, lines, epoch) = (cx.actor(), cx.lines(slot), cx.layout.epoch());
-        let (intent, payload) = (Intent::Plain { learned: &Token::EMPTY }, write.payload.clone());
-        let input = MintInput { key, me, lines: &lines, clock, intent, payload, epoch };
-        let Some(write) = before.mint(input) else { return false };
-        let tells = cx.overwrites && (cx.has_one_dc() || !cx.passes_writes);
-        let Some(Replacement { lsn, parts }) = cx.overwrite(slot, &write, whole, &before, tells) else {
-            return false;
-        };
-        cx.incarnations.note_use();
-        let existed = before.has_value(cx.now.wall_ms);
-        let body = parts.map(|(over, change, record)| {
-            let key = key.clone();
-            Body::Overwrite { op, key, over, change, record }
-        });
-        self.offer(op, Minted { write: Arc::new(write), lsn, held: false }, existed, body, cx);
-        true
+    /// Creates a plain write, stores it, and sends it to the other owners.
+    fn write_at_once(&mut self, asked: Asked<'_>, cx: &mut Context<'_>) -> Option<()> {
+        let Asked { ticket, slot, request, .. } = asked;
+        let (key, required) = (&request.key, request.level.need.of(cx.layout.replicas()));
+        let others = other_owners(asked, cx);
+        let are_enough = others.is_some() || cx.live_owners(slot) >= required;
+        if !are_enough || !may_mint_now(cx) || !self.forwarded_writes.is_empty() {
+            return None;
+        }
+        let whole = cx.whole_at_once(slot, key)?;
+        let mut minted = mint_whole(asked, &whole, cx);
+        if let (Some((_, _, replacement)), Some(others)) = (&mut minted, others)
+            && let Some(parts) = replacement.parts.take()
+        {
+            self.offer_compact(asked, others, replacement.lsn, parts, cx);
+            return Some(());
+        }
+        let op = self
+            .insert_write(Origin::Client(ticket), slot, request.clone(), required, cx)
+            .expect("it is a write");
+        if let Some((write, existed, Replacement { lsn, parts })) = minted {
+            let body = parts.map(|(over, change, record)| Body::Overwrite {
+                op,
+                key: key.clone(),
+                over,
+                change,
+                record,
+            });
+            self.offer(op, Minted { write: Arc::new(write), lsn, held: false }, existed, body, cx);
+        } else if let Some(current) = whole.decode() {
+            self.mint_over_record(op, slot, key, current, cx);
+        } else {
+            // The usual way handles the damage.
+            self.prepare(op, slot, key.clone(), cx);
+        }
+        Some(())
     }
+}
+
+/// Creates a plain write that replaces the whole record, and stores it. Also returns whether there was a value. `None`: nothing
+/// has changed, and the write must be created like any other.
+#[inline]
+fn mint_whole(asked: Asked<'_>, whole: &Whole, cx: &mut Context<'_>) -> Option<(Write, bool, Replacement)> {
+    let Asked { slot, request, .. } = asked;
+    let Op::Set { value, expires_ms, .. } = &request.op else { return None };
+    let before = whole.summary().filter(|_| cx.may_overwrite())?;
+    let clock = time_of_write(cx).ok()?;
+    let (me, lines, epoch) = (cx.actor(), cx.lines(slot), cx.layout.epoch());
+    let intent = Intent::Plain { learned: &Token::EMPTY };
+    let payload = Payload::Value { bytes: value.clone(), expires_ms: *expires_ms };
+    let write =
+        before.mint(MintInput { key: &request.key, me, lines: &lines, clock, intent, payload, epoch })?;
+    let tells = cx.overwrites && (cx.has_one_dc() || !cx.passes_writes);
+    let replacement = cx.overwrite(slot, &write, whole, &before, tells)?;
+    cx.incarnations.note_use();
+    Some((write, before.has_value(cx.now.wall_ms), replacement))
 }
 
 fn receipt(me: MemberNumber, cx: &Context<'_>) -> Receipt {

@@ -35,11 +35,11 @@ impl Coordinator {
         // With so many operations in flight everything is slow, and more messages would make it slower.
         let crowded = self.operations.len() > OPERATIONS / 2;
         for op in self.operations.ids() {
-            self.pass_late(op, cx);
-            let Some(operation) = self.operations.get(op) else { continue };
-            if operation.began_ms + HEDGE_MS > now_ms {
+            if self.operations.look(op).is_none_or(|operation| operation.began_ms + HEDGE_MS > now_ms) {
                 continue;
             }
+            self.pass_late(op, cx);
+            let Some(operation) = self.operations.get(op) else { continue };
             match &mut operation.kind {
                 OperationKind::Write(write)
                     if !operation.level.strict && write.minted.is_some() && !write.hedged =>

@@ -10,6 +10,7 @@
 mod again;
 mod at_once;
 mod change;
+mod compact;
 mod count;
 mod early;
 mod explain;
@@ -31,6 +32,7 @@ mod stand_in;
 mod unpassed;
 mod write;
 
+pub(crate) use compact::Asked;
 pub(crate) use count::count_live;
 pub(crate) use operation::Origin;
 
@@ -337,6 +339,7 @@ impl Coordinator {
                 self.finish(op, Outcome::Unknown { required, acked }, cx);
             }
             OperationKind::Read(_) => self.read_timed_out(op, cx),
+            OperationKind::Compact(_) => unreachable!("`get` expands it"),
             OperationKind::Forward(forward) if forward.put_off => {
                 self.finish(op, Outcome::Rejected(Rejected::Overloaded), cx);
             }
@@ -360,6 +363,7 @@ impl Coordinator {
         match &operation.kind {
             OperationKind::Write(_) => self.write_failed(op, member, cx),
             OperationKind::Read(_) => self.read_failed(op, member, cx),
+            OperationKind::Compact(_) => unreachable!("`get` expands it"),
             OperationKind::Forward(_) => self.forward_failed(op, member, cx),
             OperationKind::Change(change) => {
                 let number = change.number();
@@ -380,6 +384,7 @@ impl Coordinator {
                 read.outstanding.contains(&member) || read.repairing.contains(&member)
             }
             OperationKind::Forward(forward) => forward.to.contains(&member),
+            OperationKind::Compact(_) => unreachable!("`get` expands it"),
             OperationKind::Change(change) => change.waits_for(member),
             OperationKind::Explain(explain) => explain.outstanding.contains(&member),
             OperationKind::Count(count) => count.outstanding.contains(&member),

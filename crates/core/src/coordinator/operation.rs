@@ -7,7 +7,7 @@ use crate::{
     ids::{Dot, Epoch, Lsn, MemberNumber},
     limits::ALL_OPERATIONS,
     message::{KeyList, OpId, Stamp},
-    request::{Acks, Basis, Holding, KeyPage, Level, ListRequest, Request, Ticket},
+    request::{Ack, Acks, Basis, Holding, KeyPage, Level, ListRequest, Request, Ticket},
     slot::Slot,
     task::Members,
     version::{Payload, Record, Token, Write},
@@ -64,6 +64,66 @@ pub(crate) enum OperationKind {
     Explain(ExplainOp),
     Count(CountOp),
     List(Box<ListOp>),
+    /// Never returned by [`Operations::get`], which turns it into a `Write` or `Read` first.
+    Compact(CompactOp),
+}
+
+/// A plain write or a read that needs two of three owners, as long as nothing unusual has happened to it; see `compact`.
+#[derive(Debug)]
+pub(crate) struct CompactOp {
+    /// This server's record in its stored form. That of a write holds nothing but the write.
+    pub(crate) record: Bytes,
+    pub(crate) me: MemberNumber,
+    /// The other owners. A read has asked the first one and spared the second.
+    pub(crate) others: [MemberNumber; 2],
+    pub(crate) state: CompactState,
+}
+
+/// What else there is to know of a [`CompactOp`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CompactState {
+    /// The log position of this server's copy, and the first acknowledgement.
+    Write { lsn: Lsn, first: Option<Ack> },
+    /// The stamp of this server's record.
+    Read { stamp: Stamp },
+}
+
+impl Operation {
+    /// Turns a compact operation into the general one that is in the same state.
+    #[cold]
+    fn expand(&mut self) {
+        let OperationKind::Compact(CompactOp { ref record, me, others, state }) = self.kind else { return };
+        self.kind = match state {
+            CompactState::Write { lsn, first } => {
+                let write = Write::from_record(self.key.clone(), record.clone(), self.epoch);
+                let write = Arc::new(write.expect("this server has made the record of the write"));
+                let owes = |owner: &MemberNumber| first.is_none_or(|ack| ack.member != *owner);
+                let mut general = Box::new(WriteOp::new(Basis::Plain, write.payload.clone()));
+                general.minted = Some(Minted { write, lsn, held: false });
+                general.acks.extend(first);
+                general.outstanding.extend(others.into_iter().chain([me]).filter(owes));
+                // Only a value that does not expire is replaced by a whole record.
+                (general.existed, general.sent_ms) = (true, self.began_ms);
+                OperationKind::Write(general)
+            }
+            CompactState::Read { stamp } => {
+                let mut general = Box::new(ReadOp { asked: true, ..ReadOp::default() });
+                // A record that cannot be decoded is no answer, and neither is "the same as yours".
+                if let Ok(own) = Record::decode(record.clone()) {
+                    general.own = Some(own);
+                    general.answers.push(Answer {
+                        member: me,
+                        stamp: Some(stamp),
+                        encoded: record.clone(),
+                        record: None,
+                    });
+                    general.outstanding.push(others[0]);
+                }
+                general.spared.push(others[1]);
+                OperationKind::Read(general)
+            }
+        };
+    }
 }
 
 /// A write. It is created once, or twice if a later plain write beats it, and then waits for acknowledgements.
@@ -99,6 +159,32 @@ pub(crate) struct WriteOp {
     pub(crate) decided: Option<Arc<Write>>,
     /// For a decided write: the changes in it, with their answers. The first one is this operation.
     pub(crate) said: Vec<(OpId, Said)>,
+}
+
+impl WriteOp {
+    /// A write that is not created yet.
+    pub(super) fn new(basis: Basis, payload: Payload) -> WriteOp {
+        WriteOp {
+            basis,
+            payload,
+            minted: None,
+            existed: false,
+            acks: SmallVec::new(),
+            outstanding: Members::new(),
+            passed: SmallVec::new(),
+            sent_ms: 0,
+            learned: None,
+            asked: None,
+            second_round: false,
+            first_acks: SmallVec::new(),
+            hinted: SmallVec::new(),
+            unwilling: Members::new(),
+            hedged: false,
+            followers: Vec::new(),
+            decided: None,
+            said: Vec::new(),
+        }
+    }
 }
 
 /// A write that was created here.
@@ -246,6 +332,7 @@ impl Operations {
     }
 
     /// Adds an operation and returns its id.
+    #[inline]
     pub(crate) fn insert(&mut self, operation: Operation) -> OpId {
         let index = self.free.pop().unwrap_or_else(|| {
             self.entries.push(OperationEntry::default());
@@ -256,23 +343,37 @@ impl Operations {
         entry.operation = Some(operation);
         let generation = entry.generation;
         let id = OpId::new(self.starts, index, generation);
-        self.deadlines.entry(deadline_ms >> TICK_SHIFT).or_default().push(id);
+        match self.deadlines.last_entry() {
+            // Most requests have the same timeout.
+            Some(mut last) if *last.key() == deadline_ms >> TICK_SHIFT => last.get_mut().push(id),
+            _ => self.deadlines.entry(deadline_ms >> TICK_SHIFT).or_default().push(id),
+        }
         id
     }
 
-    /// The operation, unless it has ended.
+    /// The operation, unless it has ended. It may be compact.
     pub(crate) fn look(&self, op: OpId) -> Option<&Operation> {
         let index = self.index(op)?;
         self.entries[index].operation.as_ref()
     }
 
-    /// The operation, unless it has ended.
+    /// The operation in its general form, unless it has ended.
     pub(crate) fn get(&mut self, op: OpId) -> Option<&mut Operation> {
+        let operation = self.get_as_it_is(op)?;
+        if matches!(operation.kind, OperationKind::Compact(_)) {
+            operation.expand();
+        }
+        Some(operation)
+    }
+
+    /// The operation, unless it has ended. A compact one stays so.
+    pub(crate) fn get_as_it_is(&mut self, op: OpId) -> Option<&mut Operation> {
         let index = self.index(op)?;
         self.entries[index].operation.as_mut()
     }
 
     /// Ends an operation.
+    #[inline]
     pub(crate) fn remove(&mut self, op: OpId) -> Option<Operation> {
         let index = self.index(op)?;
         let entry = &mut self.entries[index];
@@ -290,10 +391,12 @@ impl Operations {
 
     /// The operation in flight that created this dot of this key.
     pub(crate) fn minting(&mut self, key: &[u8], dot: Dot) -> Option<&mut Operation> {
-        self.entries.iter_mut().filter_map(|entry| entry.operation.as_mut()).find(|operation| {
-            let OperationKind::Write(write) = &operation.kind else { return false };
-            // Dots are counted per key: other keys have the same ones.
-            write.minted.as_ref().is_some_and(|minted| minted.write.dot == dot) && operation.key == key
+        let all = self.entries.iter_mut().filter_map(|entry| entry.operation.as_mut());
+        // Dots are counted per key: other keys have the same ones.
+        all.filter(|operation| operation.key == key).find_map(|operation| {
+            operation.expand();
+            let OperationKind::Write(write) = &operation.kind else { return None };
+            write.minted.as_ref().is_some_and(|minted| minted.write.dot == dot).then_some(operation)
         })
     }
 

@@ -110,7 +110,7 @@ impl Coordinator {
         let me = cx.config.me;
         let Some(operation) = self.operations.look(op) else { return };
         if operation.level.strict && !cx.may_answer(lsn) {
-            return cx.wait(lsn, Waiter::OwnRead(op, record, encoded));
+            return cx.wait(lsn, Waiter::OwnRead(op, Box::new(record), encoded));
         }
         let OperationKind::Read(read) = &operation.kind else { return };
         let alone = cx.tally(operation.slot, operation.level, iter::once(me)) >= operation.required;
@@ -195,6 +195,11 @@ impl Coordinator {
         verdict: ReadVerdict,
         cx: &mut Context<'_>,
     ) {
+        if let ReadVerdict::Same { stamp } = &verdict
+            && self.compact_agreed(op, from, stamp, cx)
+        {
+            return;
+        }
         let answer = match verdict {
             ReadVerdict::Refused => return self.read_failed(op, from, cx),
             ReadVerdict::Same { stamp } => {

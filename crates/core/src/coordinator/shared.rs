@@ -86,6 +86,19 @@ impl SharedReads {
         self.saved
     }
 
+    /// Whether the next read in this slot is certainly not combined with others.
+    pub(super) fn is_cool(&self, slot: Slot) -> bool {
+        self.heat[usize::from(slot.number()) % BUCKETS] < HOT_READS - 1
+            && self.lines.iter().all(|line| line.slot != slot)
+    }
+
+    /// Counts a read. Returns how many there were in its group of slots since the last tick.
+    pub(super) fn count(&mut self, slot: Slot) -> u8 {
+        let heat = &mut self.heat[usize::from(slot.number()) % BUCKETS];
+        *heat = heat.saturating_add(1);
+        *heat
+    }
+
     /// Decides what to do with a read that arrives now.
     pub(super) fn place(
         &mut self,
@@ -97,9 +110,8 @@ impl SharedReads {
         if !matches!(origin, Origin::Client(_) | Origin::Peer(..)) {
             return ReadPlace::Alone;
         }
-        let heat = &mut self.heat[usize::from(slot.number()) % BUCKETS];
-        *heat = heat.saturating_add(1);
-        if *heat < HOT_READS && self.lines.is_empty() {
+        let heat = self.count(slot);
+        if heat < HOT_READS && self.lines.is_empty() {
             return ReadPlace::Alone;
         }
         let waiter = WaitingRead { origin, deadline_ms };
@@ -113,7 +125,7 @@ impl SharedReads {
             line.waiting.push(waiter);
             return ReadPlace::Waits;
         }
-        if *heat < HOT_READS || self.lines.len() >= HOT_LINES {
+        if heat < HOT_READS || self.lines.len() >= HOT_LINES {
             return ReadPlace::Alone;
         }
         self.lines_so_far += 1;

@@ -32,6 +32,23 @@ pub(super) struct Spared {
     attended: bool,
 }
 
+impl Spared {
+    /// Whether reads may spare owners at the moment.
+    pub(super) fn allows(&self, cx: &Context<'_>) -> bool {
+        self.attended && cx.now.mono_ms >= self.from_ms && self.reads.len() < OPERATIONS
+    }
+
+    /// Notes a read that has spared owners.
+    pub(super) fn watch(&mut self, op: OpId, cx: &Context<'_>) {
+        self.reads.push((cx.now.mono_ms, op));
+    }
+}
+
+/// Owners with a lower rank are asked first. If possible these are always the same, so that many questions are sent together.
+pub(super) fn rank(owner: MemberNumber, cx: &Context<'_>) -> (bool, bool, u32) {
+    (is_silent(owner, cx) || cx.is_slow(owner), !cx.is_near(owner), owner.0.wrapping_sub(cx.config.me.0))
+}
+
 impl Coordinator {
     /// Removes those of the other owners that a read need not ask now, and returns them.
     pub(super) fn spare(
@@ -41,15 +58,10 @@ impl Coordinator {
         others: &mut Members,
         cx: &Context<'_>,
     ) -> Members {
-        let now_ms = cx.now.mono_ms;
-        let Spared { reads, from_ms, attended } = &self.spared;
         // While two layouts are valid, the level must be met in both; some levels need owners in each data centre.
         let any_will_do =
             |it: &Operation| cx.record.joint_owners(it.slot).is_none() && it.level.need != Need::EachQuorum;
-        let may = *attended
-            && now_ms >= *from_ms
-            && reads.len() < OPERATIONS
-            && self.operations.look(op).is_some_and(any_will_do);
+        let may = self.spared.allows(cx) && self.operations.look(op).is_some_and(any_will_do);
         if needed == 0 || others.len() <= needed || !may {
             return Members::new();
         }
@@ -57,11 +69,8 @@ impl Coordinator {
         if self.lone_reads.is_multiple_of(LONE_READS_A_CHECK) {
             return Members::new();
         }
-        // If possible always the same ones, so that many questions are sent together.
-        let place = |member: MemberNumber| member.0.wrapping_sub(cx.config.me.0);
-        let last = |member: MemberNumber| is_silent(member, cx) || cx.is_slow(member);
-        others.sort_unstable_by_key(|&other| (last(other), !cx.is_near(other), place(other)));
-        self.spared.reads.push((now_ms, op));
+        others.sort_unstable_by_key(|&other| rank(other, cx));
+        self.spared.watch(op, cx);
         others.drain(needed..).collect()
     }
 
@@ -87,12 +96,15 @@ impl Coordinator {
         self.spared.attended = cx.load.serving;
         let mut reads = core::mem::take(&mut self.spared.reads);
         reads.retain(|&(asked_ms, op)| {
+            if now_ms < asked_ms + SPARED_SILENT_MS {
+                return self.operations.look(op).is_some();
+            }
             let Some(read) = self.reading(op) else { return false };
             if read.answered || read.spared.is_empty() {
                 return false;
             }
             let silent = read.outstanding.iter().any(|&member| is_silent(member, cx));
-            if now_ms < asked_ms + if silent { SPARED_SILENT_MS } else { SPARED_MS } {
+            if !silent && now_ms < asked_ms + SPARED_MS {
                 return true;
             }
             if !silent {

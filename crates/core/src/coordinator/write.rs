@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     bug::Bug,
-    ids::{Dot, MemberNumber},
+    ids::{Dot, Lsn, MemberNumber},
     message::{Body, OpId, WriteVerdict},
     outbox::Event,
     replica::Context,
@@ -19,9 +19,8 @@ use crate::{
     task::{Members, Task, Waiter},
     version::{Payload, Record, Token},
 };
-use alloc::{boxed::Box, vec::Vec};
+use alloc::boxed::Box;
 use bytes::Bytes;
-use smallvec::SmallVec;
 
 impl Coordinator {
     pub(crate) fn begin_write(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
@@ -54,26 +53,7 @@ impl Coordinator {
             Op::Delete { basis } => (basis, Payload::Delete),
             Op::Get | Op::Explain | Op::Change { .. } | Op::Once { .. } => return None,
         };
-        let write = WriteOp {
-            basis,
-            payload,
-            minted: None,
-            existed: false,
-            acks: SmallVec::new(),
-            outstanding: Members::new(),
-            passed: SmallVec::new(),
-            sent_ms: 0,
-            learned: None,
-            asked: None,
-            second_round: false,
-            first_acks: SmallVec::new(),
-            hinted: SmallVec::new(),
-            unwilling: Members::new(),
-            hedged: false,
-            followers: Vec::new(),
-            decided: None,
-            said: Vec::new(),
-        };
+        let write = WriteOp::new(basis, payload);
         Some(self.operations.insert(Operation {
             origin,
             key: request.key,
@@ -154,14 +134,17 @@ impl Coordinator {
         if !own {
             return self.write_stuck(op, cx);
         }
-        if cx.may_answer(lsn) {
-            let durable = cx.answers_are_durable();
-            self.write_acked(op, me, durable, None, cx);
-        } else {
-            cx.wait(lsn, Waiter::OwnWrite(op));
-        }
+        self.count_own(op, lsn, cx);
         if !is_usual {
             self.write_stuck(op, cx);
+        }
+    }
+
+    /// Counts this server's copy of a write, once the log has it.
+    pub(super) fn count_own(&mut self, op: OpId, lsn: Lsn, cx: &mut Context<'_>) {
+        match cx.may_answer(lsn) {
+            true => self.write_acked(op, cx.config.me, cx.answers_are_durable(), None, cx),
+            false => cx.wait(lsn, Waiter::OwnWrite(op)),
         }
     }
 
@@ -178,7 +161,7 @@ impl Coordinator {
         }
         match verdict {
             WriteVerdict::Taken { durable, beaten_by } => {
-                self.write_acked(op, from, durable, beaten_by.map(|token| *token), cx);
+                self.write_acked(op, from, durable, beaten_by, cx);
             }
             WriteVerdict::TooOld => self.again.push((op, from)),
             WriteVerdict::Refused => self.write_failed(op, from, cx),
@@ -195,9 +178,12 @@ impl Coordinator {
         op: OpId,
         from: MemberNumber,
         durable: bool,
-        beaten_by: Option<Token>,
+        beaten_by: Option<Box<Token>>,
         cx: &mut Context<'_>,
     ) {
+        if beaten_by.is_none() && self.compact_acked(op, Ack { member: from, owner: true, durable }, cx) {
+            return;
+        }
         let Some(operation) = self.operations.get(op) else { return };
         let (required, slot) = (operation.required, operation.slot);
         let level = operation.level;
@@ -207,7 +193,7 @@ impl Coordinator {
         let owner = cx.record.holders(slot).contains(&from);
         write.acks.push(Ack { member: from, owner, durable });
         if let Some(token) = beaten_by.filter(|_| write.asked.is_none()) {
-            learn(&mut write.learned, token);
+            learn(&mut write.learned, *token);
         }
         if cx.tally(slot, level, acked(write, &write.acks)) < enough(required, cx) {
             return self.write_stuck(op, cx);

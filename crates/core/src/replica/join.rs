@@ -35,20 +35,23 @@ impl Context<'_> {
     /// Answers another server's read at once if this replica has a record with that digest in memory. False: nothing has
     /// changed, and the read must be answered like any other.
     pub(crate) fn same_at_once(&mut self, asker: Asker, slot: Slot, key: &Bytes, digest: u128) -> bool {
-        let is_usual = self.steps.is_empty()
-            && self.holds(slot)
-            && !self.withholds(slot)
-            && !self.awaits_decision(slot, key, false);
-        let stored = is_usual.then(|| self.find_at_once(slot, key)).flatten();
-        let Some(Summary { seen, mark, .. }) = stored.and_then(|stored| Summary::of(&stored)) else {
-            return false;
-        };
-        if self.layout.spec().digest_key.digest_of(slot, key, &seen, mark, None) != digest {
+        let serves = self.holds(slot) && !self.withholds(slot);
+        if !serves || self.digest_at_once(slot, key).is_none_or(|(_, own)| own != digest) {
             return false;
         }
         let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
         self.send(asker.from, Some(slot), 0, Body::ReadAck { op: asker.op, verdict });
         true
+    }
+
+    /// The stored record of a key with its digest, if it is in memory, has at most one version, and nothing delays a sloppy read.
+    pub(crate) fn digest_at_once(&mut self, slot: Slot, key: &Bytes) -> Option<(Bytes, u128)> {
+        if !self.steps.is_empty() || self.awaits_decision(slot, key, false) {
+            return None;
+        }
+        let stored = self.find_at_once(slot, key)?;
+        let Summary { seen, mark, .. } = &Summary::of(&stored)?;
+        Some((stored, self.layout.spec().digest_key.digest_of(slot, key, seen, *mark, None)))
     }
 
     /// Joins the records that another server has sent for read repair, and answers it.

@@ -6,6 +6,7 @@
 //!
 //! | file | task |
 //! |---|---|
+//! | `requests` | routes requests of clients |
 //! | `messages` | routes messages from other servers |
 //! | `route` | routes steps between state machines, what storage has read, and answers that waited for the log |
 //! | `layouts` | refuses messages under another layout, and exchanges layouts with other servers |
@@ -14,6 +15,7 @@
 mod layouts;
 mod messages;
 mod ready;
+mod requests;
 mod route;
 mod stats;
 
@@ -25,7 +27,7 @@ use crate::{
     catch_up::CatchUp,
     chain::LayoutRecord,
     collect::Collector,
-    coordinator::{Coordinator, Origin},
+    coordinator::Coordinator,
     exchange::Comparer,
     gossip::{Gossip, GossipOut, Verdict},
     hints::{Hints, HintsFor},
@@ -38,7 +40,6 @@ use crate::{
     outbox::{Action, Event, Outbox},
     rebuild::Rebuilds,
     replica::{Context, Load, Server},
-    request::{Level, ListRequest, ReadAnswer, Request, Ticket},
     slot::Slot,
     storage::{Loaded, Storage},
     timekeeper::{Judgement, Standing},
@@ -110,7 +111,9 @@ impl Shard {
         let load = Load { busy: self.machines.coordinator.is_busy(), serving: self.is_serving(now) };
         let cx = &mut self.server.context(now, load, store, out);
         let result = handle(&mut self.machines, cx);
-        self.machines.settle(cx);
+        if !cx.steps.is_empty() {
+            self.machines.settle(cx);
+        }
         result
     }
 
@@ -128,85 +131,6 @@ impl Shard {
     /// The record that is valid now.
     pub fn record(&self) -> &Arc<LayoutRecord> {
         &self.server.record
-    }
-
-    /// A client's request for a key of this shard. The ticket comes back in `out.replies`, exactly once.
-    pub fn on_request(
-        &mut self,
-        ticket: Ticket,
-        request: Request,
-        now: Now,
-        store: &mut dyn Storage,
-        out: &mut Outbox,
-    ) {
-        self.asked_ms = Some(now.mono_ms);
-        self.input(now, store, out, |machines, cx| {
-            let coordinator = &mut machines.coordinator;
-            if let Some((origin, request)) = coordinator.write_at_once(Origin::Client(ticket), request, cx) {
-                coordinator.begin(origin, request, cx);
-            }
-        });
-    }
-
-    /// Answers a read at once if one answer is enough and this server has the record in memory. Otherwise nothing has
-    /// changed, and the read is a request like any other.
-    pub fn read_at_once(
-        &mut self,
-        key: &Bytes,
-        level: Level,
-        now: Now,
-        store: &mut dyn Storage,
-        out: &mut Outbox,
-    ) -> Option<ReadAnswer> {
-        let answer =
-            self.input(now, store, out, |machines, cx| machines.coordinator.read_at_once(key, level, cx));
-        if answer.is_some() {
-            self.asked_ms = Some(now.mono_ms);
-        }
-        answer
-    }
-
-    /// The same for a read that only wants the value. The inner `None` means that there is none.
-    pub fn value_at_once(
-        &mut self,
-        key: &Bytes,
-        level: Level,
-        now: Now,
-        store: &mut dyn Storage,
-        out: &mut Outbox,
-    ) -> Option<Option<Bytes>> {
-        let value =
-            self.input(now, store, out, |machines, cx| machines.coordinator.value_at_once(key, level, cx))?;
-        self.asked_ms = Some(now.mono_ms);
-        Some(value)
-    }
-
-    /// Counts live keys in ranges of slots. `targets` says which member counts which ranges. Only slots of `cell` are
-    /// counted. The outcome is [`Outcome::Counted`](crate::request::Outcome::Counted).
-    pub fn on_count(
-        &mut self,
-        ticket: Ticket,
-        cell: u16,
-        targets: &[(MemberNumber, Vec<(Slot, Slot)>)],
-        now: Now,
-        store: &mut dyn Storage,
-        out: &mut Outbox,
-    ) {
-        self.input(now, store, out, |machines, cx| machines.coordinator.count(ticket, cell, targets, cx));
-    }
-
-    /// A client's request for the keys of a cell of this shard. The outcome is
-    /// [`Outcome::Listed`](crate::request::Outcome::Listed).
-    pub fn on_list(
-        &mut self,
-        ticket: Ticket,
-        request: ListRequest,
-        now: Now,
-        store: &mut dyn Storage,
-        out: &mut Outbox,
-    ) {
-        self.asked_ms = Some(now.mono_ms);
-        self.input(now, store, out, |machines, cx| machines.coordinator.begin_list(ticket, request, cx));
     }
 
     /// The disk has returned the result of a lookup or a scan.

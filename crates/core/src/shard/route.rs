@@ -248,7 +248,7 @@ impl Machines {
                 Waiter::OwnWrite(op) => {
                     coordinator.write_acked(op, me, cx.answers_are_durable(), None, cx);
                 }
-                Waiter::OwnRead(op, record, encoded) => coordinator.read_own(op, record, encoded, lsn, cx),
+                Waiter::OwnRead(op, record, encoded) => coordinator.read_own(op, *record, encoded, lsn, cx),
                 Waiter::OwnRepair(op, verdict) => coordinator.repair_answered(op, me, verdict, cx),
                 Waiter::Answer(to, slot, body) => cx.send(to, Some(slot), 0, body),
                 Waiter::Confirm(slot, coordinator, round) => {

@@ -18,7 +18,9 @@ use clockwise_core::{
     layout::{Addresses, Layout, LayoutSpec, Member},
     message::{Body, Message},
     outbox::{Action, Event, Outbox},
-    request::{Basis, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer},
+    request::{
+        BareOutcome, Basis, Detail, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer,
+    },
     shard::{Durability, LinkState, Rmw, Shard, ShardConfig},
     slot::Slot,
     version::{DigestKey, Token, TokenKey},
@@ -48,6 +50,7 @@ pub struct Cluster {
     pub mono_ms: u64,
     pub queue: VecDeque<Sent>,
     pub replies: BTreeMap<Ticket, Outcome>,
+    pub bare_replies: BTreeMap<Ticket, BareOutcome>,
     pub events: Vec<(MemberNumber, Event)>,
     /// Links that lose every message, as (from, to).
     pub cut: Vec<(u32, u32)>,
@@ -146,6 +149,7 @@ impl Cluster {
             mono_ms: 0,
             queue: VecDeque::new(),
             replies: BTreeMap::new(),
+            bare_replies: BTreeMap::new(),
             events: Vec::new(),
             cut: Vec::new(),
             lost: None,
@@ -188,6 +192,10 @@ impl Cluster {
         for (ticket, outcome) in out.replies {
             assert!(self.answered.insert(ticket), "{ticket:?} is answered twice, now with {outcome:?}");
             self.replies.insert(ticket, outcome);
+        }
+        for (ticket, outcome) in out.bare_replies {
+            assert!(self.answered.insert(ticket), "{ticket:?} is answered twice, now with {outcome:?}");
+            self.bare_replies.insert(ticket, outcome);
         }
         self.events.extend(out.events.into_iter().map(|event| (from, event)));
         for action in out.actions {
@@ -401,10 +409,16 @@ impl Cluster {
 
     /// Starts a request.
     pub fn begin(&mut self, at: u32, key: &str, op: Op, level: Level) -> Ticket {
+        self.begin_for(Detail::Whole, at, key, op, level)
+    }
+
+    pub fn begin_for(&mut self, detail: Detail, at: u32, key: &str, op: Op, level: Level) -> Ticket {
         self.next += 1;
         let ticket = Ticket(self.next);
         let request = Request { key: Bytes::copy_from_slice(key.as_bytes()), op, level, timeout_ms: 5_000 };
-        self.with(at, |shard, now, store, out| shard.on_request(ticket, request, now, store, out));
+        self.with(at, |shard, now, store, out| {
+            shard.on_routed((ticket, detail), request.slot(), request, now, store, out)
+        });
         ticket
     }
 

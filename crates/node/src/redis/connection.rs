@@ -115,10 +115,13 @@ impl PendingWork {
 
 /// A reply that waits for its turn.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly all replies are those to one request")]
 pub(crate) enum Ready {
     /// To be rendered.
-    One(Pending, Outcome),
+    One(Pending, Box<Outcome>),
+    /// The value for a `GET`.
+    Value(Pending, Option<Bytes>),
+    /// A `SET` is done.
+    Done(Pending),
     /// To be rendered; the result is in the pending command.
     Many(Pending),
     /// Rendered already.
@@ -131,7 +134,8 @@ impl Ready {
         match self {
             Ready::One(_, outcome) => outcome_bytes(outcome),
             Ready::Many(Pending { work: PendingWork::Many(gather), .. }) => gather.value_bytes(),
-            Ready::Many(_) => 0,
+            Ready::Value(_, value) => value.as_ref().map_or(0, Bytes::len),
+            Ready::Many(_) | Ready::Done(_) => 0,
             Ready::Bytes(bytes) => bytes.len(),
         }
     }

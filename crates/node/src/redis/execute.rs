@@ -364,7 +364,7 @@ impl ShardState {
         let outcome = Outcome::Read(answer);
         let bytes = outcome_bytes(&outcome);
         let Some(client) = self.connections.get_mut(start.connection) else { return };
-        let ready = Ready::One(pending, outcome);
+        let ready = Ready::One(pending, Box::new(outcome));
         if client.replies.is_empty() && client.takes_reply(bytes) {
             return self.render(start.connection, Some(ready));
         }

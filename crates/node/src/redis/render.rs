@@ -97,21 +97,33 @@ impl ShardState {
             }
             let begin = out.len();
             let mut parts = 1;
-            match &ready {
+            let writer = &mut ReplyWriter::new(out, protocol);
+            let counted = match &ready {
+                Ready::Value(pending, value) => {
+                    writer.optional(value.as_deref());
+                    Some((pending, Verdict::Done))
+                }
+                Ready::Done(pending) => {
+                    writer.ok();
+                    Some((pending, Verdict::Done))
+                }
                 Ready::One(pending @ Pending { work: PendingWork::One(shape), .. }, outcome) => {
-                    stage.count(pending, one(shape, outcome, &stage, &mut ReplyWriter::new(out, protocol)));
-                    ended.push((pending.command, pending.started_us));
+                    Some((pending, one(shape, outcome, &stage, writer)))
                 }
                 Ready::Many(pending @ Pending { work: PendingWork::Many(gather), .. }) => {
                     parts = gather.started().max(1);
-                    stage.count(pending, many(gather, &mut ReplyWriter::new(out, protocol)));
-                    ended.push((pending.command, pending.started_us));
+                    Some((pending, many(gather, writer)))
                 }
-                Ready::Bytes(bytes) => out.extend_from_slice(bytes),
-                Ready::One(..) | Ready::Many(_) => {}
-            }
+                Ready::Bytes(bytes) => {
+                    out.extend_from_slice(bytes);
+                    None
+                }
+                Ready::One(..) | Ready::Many(_) => None,
+            };
             self.metrics.traffic.replied(&out[begin..]);
-            if let Ready::One(pending, _) | Ready::Many(pending) = &ready {
+            if let Some((pending, verdict)) = counted {
+                stage.count(pending, verdict);
+                ended.push((pending.command, pending.started_us));
                 let now_us = self.reading.mono_us;
                 self.shared.admin.slow_log.note(pending, now_us, client.remote, &client.session.name);
             }

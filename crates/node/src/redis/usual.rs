@@ -13,7 +13,7 @@ use crate::{
     limits::{CONNECTION_READS, OUTPUT_CROWDED_BYTES},
     shard::{Key, Requester, ShardState, Turn},
 };
-use clockwise_core::request::{Basis, Op, Request};
+use clockwise_core::request::{Basis, Detail, Op, Request};
 use clockwise_wire::{command::Command, resp::ReplyWriter};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -106,6 +106,7 @@ impl ShardState {
             KeyUse::Reads(hash)
         };
         let Some(client) = self.connections.get_mut(connection) else { return };
+        let detail = if matches!(shape, Shape::Value | Shape::Done) { Detail::Bare } else { Detail::Whole };
         let pending = Pending {
             command: start.kind,
             started_us: self.reading.mono_us,
@@ -117,7 +118,7 @@ impl ShardState {
         if changes {
             client.last_change = Some(seq);
         }
-        let expected = self.submit(Requester::Client { connection, seq, part: 0 }, request);
+        let expected = self.submit_for(detail, Requester::Client { connection, seq, part: 0 }, request);
         if let Some(client) = self.connections.get_mut(connection) {
             let bytes = client.estimate(expected, self.large_reply);
             client.replies.charge(seq, bytes);

@@ -52,6 +52,11 @@ impl Written {
             Outcome::Unknown { acked, .. } => usize::from(*acked),
             _ => return,
         };
+        self.acknowledged(copies);
+    }
+
+    /// Notes that a write has ended with this many copies.
+    pub(crate) fn acknowledged(&mut self, copies: usize) {
         self.copies = Some(self.copies.map_or(copies, |least| least.min(copies)));
     }
 

@@ -117,6 +117,10 @@ impl ShardState {
         for (ticket, outcome) in replies.drain(..) {
             self.deliver(ticket, outcome);
         }
+        let mut bare = std::mem::take(&mut self.outbox.bare_replies);
+        for (ticket, outcome) in bare.drain(..) {
+            self.deliver_bare(ticket, outcome);
+        }
         for action in std::mem::take(&mut self.outbox.actions) {
             let (step, may_drop) = match action {
                 // Peers send these again.
@@ -148,6 +152,9 @@ impl ShardState {
         }
         if self.outbox.replies.is_empty() {
             self.outbox.replies = replies;
+        }
+        if self.outbox.bare_replies.is_empty() {
+            self.outbox.bare_replies = bare;
         }
         self.metrics.send_failures.add(failed.len() as u64);
         if let Some(core) = &mut self.core {

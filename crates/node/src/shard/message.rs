@@ -13,7 +13,7 @@ use clockwise_core::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
     message::ChainMessage,
-    request::{ListRequest, Outcome, Request, Ticket},
+    request::{BareOutcome, Detail, ListRequest, Outcome, Request, Ticket},
     slot::Slot,
     timekeeper::Judgement,
 };
@@ -30,6 +30,15 @@ pub(crate) enum ShardMessage {
         ticket: Ticket,
         /// The request.
         request: Request,
+        /// How much of the outcome is needed.
+        detail: Detail,
+    },
+    /// The answer to a request of this shard that needs no whole outcome.
+    BareReply {
+        /// This shard's ticket.
+        ticket: Ticket,
+        /// How it ended.
+        outcome: BareOutcome,
     },
     /// A client of another shard counts keys.
     Count {

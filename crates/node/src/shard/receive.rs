@@ -61,8 +61,8 @@ pub(super) async fn receive(shard: ShardRef) {
 fn handle(shard: &ShardRef, message: ShardMessage) {
     let mut state = shard.borrow_mut();
     match message {
-        ShardMessage::Request { from, ticket, request } => {
-            state.submit(Requester::Shard(from, ticket), request);
+        ShardMessage::Request { from, ticket, detail, request } => {
+            state.submit_for(detail, Requester::Shard(from, ticket), request);
         }
         ShardMessage::Count { from, ticket, cell, targets, expiring } => {
             state.submit_count(Requester::Shard(from, ticket), cell, &targets, expiring);
@@ -71,6 +71,7 @@ fn handle(shard: &ShardRef, message: ShardMessage) {
             state.submit_list(Requester::Shard(from, ticket), request);
         }
         ShardMessage::Reply { ticket, outcome } => state.on_reply(ticket, outcome),
+        ShardMessage::BareReply { ticket, outcome } => state.deliver_bare(ticket, outcome),
         ShardMessage::Ask(ask) => state.on_ask(*ask),
         ShardMessage::Crossing(crossing) => state.on_crossing(crossing),
         ShardMessage::LinkLost(peer) => state.on_link_lost(peer),

@@ -13,7 +13,9 @@ use bytes::Bytes;
 use clockwise_core::{
     ids::MemberNumber,
     limits::OPERATIONS,
-    request::{Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request, Ticket},
+    request::{
+        BareKind, BareOutcome, Detail, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request, Ticket,
+    },
     slot::Slot,
 };
 use std::sync::Arc;
@@ -76,6 +78,11 @@ impl ShardState {
     /// Sends a request to the shard that owns the key. The outcome goes to `waiting`. Returns the expected size of the
     /// answer.
     pub(crate) fn submit(&mut self, waiting: Requester, request: Request) -> Expected {
+        self.submit_for(Detail::Whole, waiting, request)
+    }
+
+    /// The same for a requester that may need less than the whole outcome.
+    pub(crate) fn submit_for(&mut self, detail: Detail, waiting: Requester, request: Request) -> Expected {
         let crowded = self.tickets.len() >= OPERATIONS;
         let large_bytes = match &request.op {
             Op::Set { value, .. } if value.len() >= LARGE_BYTES => value.len(),
@@ -89,16 +96,24 @@ impl ShardState {
             () if crowded => Rejected::Overloaded,
             () if self.core.is_none() || self.stopping => Rejected::NotReady,
             () => {
-                let owner = self.owner_of(request.slot());
+                let slot = request.slot();
+                let owner = self.owner_of(slot);
                 // Answers to writes are small, except those to changes that return a value.
                 let is_small = request.op.is_write() && !request.op.is_decided();
                 self.store.take_found();
                 if owner == self.id {
                     if let Some(core) = &mut self.core {
-                        core.on_request(ticket, request, self.reading.now, &mut self.store, &mut self.outbox);
+                        core.on_routed(
+                            (ticket, detail),
+                            slot,
+                            request,
+                            self.reading.now,
+                            &mut self.store,
+                            &mut self.outbox,
+                        );
                     }
                 } else {
-                    let message = ShardMessage::Request { from: self.id, ticket, request };
+                    let message = ShardMessage::Request { from: self.id, ticket, detail, request };
                     self.outgoing[usize::from(owner)].requests.push(message);
                 }
                 let found = self.store.take_found();
@@ -123,11 +138,13 @@ impl ShardState {
 
     /// The same for a read that only wants the value. The inner `None` means that there is none.
     pub(crate) fn value_at_once(&mut self, key: &Bytes, level: Level) -> Option<Option<Bytes>> {
-        if self.stopping || self.owner_of(Slot::of(key)) != self.id {
+        let slot = Slot::of(key);
+        if self.stopping || self.owner_of(slot) != self.id {
             return None;
         }
         let now = self.reading.now;
-        let value = self.core.as_mut()?.value_at_once(key, level, now, &mut self.store, &mut self.outbox)?;
+        let value =
+            self.core.as_mut()?.value_at_once(slot, key, level, now, &mut self.store, &mut self.outbox)?;
         self.room.ended(false, 0, now.mono_ms);
         self.room.pace.ended(0);
         Some(value)
@@ -141,14 +158,52 @@ impl ShardState {
         self.flush_later();
     }
 
-    /// Passes an outcome to the requester.
-    pub(super) fn deliver(&mut self, ticket: Ticket, outcome: Outcome) {
-        let open = self.tickets.open.remove(Key::from_number(ticket.0));
-        let Some(Open { waiting, large_bytes, since_ms }) = open else { return };
+    /// Notes that a request has ended, and returns who waits for it.
+    #[inline]
+    fn close_ticket(&mut self, ticket: Ticket) -> Option<Requester> {
+        let Open { waiting, large_bytes, since_ms } = self.tickets.open.remove(Key::from_number(ticket.0))?;
         self.tickets.large_bytes -= large_bytes;
         let now_ms = self.reading.now.mono_ms;
         let took_ms = now_ms.saturating_sub(since_ms);
         self.room.ended(large_bytes > 0, took_ms, now_ms);
+        if matches!(waiting, Requester::Client { .. }) {
+            self.room.pace.ended(took_ms);
+        }
+        Some(waiting)
+    }
+
+    /// Passes the outcome of a `GET` or `SET` to the requester.
+    pub(super) fn deliver_bare(&mut self, ticket: Ticket, outcome: BareOutcome) {
+        let (connection, seq) = match self.close_ticket(ticket) {
+            None => return,
+            Some(Requester::Client { connection, seq, .. }) => (connection, seq),
+            Some(Requester::Shard(from, ticket)) => {
+                let answers = &mut self.outgoing[usize::from(from)].answers;
+                return answers.push(ShardMessage::BareReply { ticket, outcome });
+            }
+            Some(Requester::Thread(_)) => unreachable!("threads ask for whole outcomes"),
+        };
+        let Some(client) = self.connections.get_mut(connection) else { return };
+        let (bytes, read) = match &outcome.kind {
+            BareKind::Read(value) => {
+                self.metrics.traffic.looked_up(value.is_some());
+                (outcome.record.len(), Some(outcome))
+            }
+            BareKind::Written => {
+                client.written.acknowledged(outcome.acks.len());
+                (0, None)
+            }
+        };
+        let next = client.replies.finish(seq, client.takes_reply(bytes), bytes, |pending| match read {
+            Some(read) => Ready::Value(pending, read.into_value()),
+            None => Ready::Done(pending),
+        });
+        self.render(connection, next);
+    }
+
+    /// Passes an outcome to the requester.
+    pub(super) fn deliver(&mut self, ticket: Ticket, outcome: Outcome) {
+        let Some(waiting) = self.close_ticket(ticket) else { return };
         let (connection, seq, part) = match waiting {
             Requester::Client { connection, seq, part } => (connection, seq, part),
             Requester::Shard(from, ticket) => {
@@ -157,7 +212,6 @@ impl ShardState {
             }
             Requester::Thread(asked) => return self.answer_asked(asked, outcome),
         };
-        self.room.pace.ended(took_ms);
         let wall_ms = self.reading.now.wall_ms;
         let Some(client) = self.connections.get_mut(connection) else { return };
         let work = client.replies.get_mut(seq).map(|pending| &mut pending.work);
@@ -186,7 +240,7 @@ impl ShardState {
         let bytes = outcome_bytes(&outcome);
         let next = client
             .replies
-            .finish(seq, client.takes_reply(bytes), bytes, |pending| Ready::One(pending, outcome));
+            .finish(seq, client.takes_reply(bytes), bytes, |pending| Ready::One(pending, Box::new(outcome)));
         self.render(connection, next);
     }
 

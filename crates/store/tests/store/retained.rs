@@ -39,7 +39,7 @@ fn later_changes_hide_what_is_retained() {
     for (change, left) in [
         (Change::Put("key".into(), vec![2], 0), Some(vec![2].into())),
         (Change::Forget("key".into(), 0), None),
-        (Change::Drop, None),
+        (Change::DropSlot, None),
     ] {
         let mut server = server();
         apply(&mut server, SLOT, change);

@@ -129,6 +129,27 @@ impl Summary {
 }
 
 impl Record {
+    /// Where the stored form of a record has the value that a read returns at this instant. The inner `None` means that there is
+    /// no value. `None`: the record must be decoded.
+    #[inline]
+    pub(crate) fn value_at(
+        stored: &[u8],
+        wall_ms: u64,
+        watermark: impl FnOnce() -> Hlc,
+    ) -> Option<Option<Range<usize>>> {
+        let Glance { value, expires_ms } = Record::glance(stored)?;
+        if let Some(expires_ms) = expires_ms {
+            if expires_ms <= wall_ms {
+                return Some(None);
+            }
+            // Other owners may have collected it already, if this server's clock is behind.
+            if expires_ms <= watermark().wall_ms() {
+                return None;
+            }
+        }
+        Some(value)
+    }
+
     /// The value in the stored form of a record. `None`: there are several versions, clients have named
     /// changes of the key, or the bytes are not a record.
     pub fn glance(stored: &[u8]) -> Option<Glance> {

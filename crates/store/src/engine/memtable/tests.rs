@@ -16,7 +16,7 @@ fn compare(keys: usize, mask: u64) {
     let slot_of = |number: usize| Slot::new(number as u16 % 20 * 16).expect("a slot");
     for step in 1..=8 * keys as u64 {
         let number = rng.usize(..keys);
-        let name = number.to_string().repeat(if number % 100 == 0 { number % 1_000 } else { 1 });
+        let name = number.to_string().repeat(if number.is_multiple_of(100) { number % 1_000 } else { 1 });
         let key = KeyRef { slot: slot_of(number), key: name.as_bytes() };
         let (hash, named) = (hash(1, key) & mask, (key.slot, key.key.to_vec()));
         assert_eq!(memtable.get(hash, key).map(|entry| change(entry).1).as_ref(), map.get(&named));

@@ -1,0 +1,89 @@
+//! Compact operations must behave as general ones do, whatever happens while they are under way.
+
+use super::cluster::{Cluster, layout};
+use clockwise_core::{
+    bug::Bug,
+    request::{BareKind, Basis, Detail, Level, Op, Outcome},
+    shard::LinkState,
+    version::Record,
+};
+use std::mem::discriminant;
+
+/// Runs random requests and faults. Returns all that other servers and clients see, and how many outcomes were bare.
+fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
+    let mut rng = fastrand::Rng::with_seed(seed);
+    let members: Vec<u32> = (1..=3 + seed as u32 % 2).collect();
+    let mut cluster = Cluster::new(members.len() as u32, 3, Bug::None);
+    cluster.servers.iter_mut().for_each(|server| server.shard.set_overwrites(true));
+    cluster.pass(10_000);
+    let (mut seen, mut bare, mut epoch) = (Vec::new(), 0, 1);
+    for step in 0..1_500 {
+        let (at, key) = (members[rng.usize(..members.len())], ["a", "b", "c"][rng.usize(..3)]);
+        let set = Op::Set { basis: Basis::Plain, value: step.to_string().into(), expires_ms: None };
+        match rng.u32(..200) {
+            0..25 => drop(cluster.begin_for(detail, at, key, set, Level::DEFAULT)),
+            25..50 => drop(cluster.begin_for(detail, at, key, Op::Get, Level::DEFAULT)),
+            50..56 => drop(cluster.queue.pop_back()),
+            56..60 => cluster.queue.extend(cluster.queue.front().cloned()),
+            60..70 => cluster.pass([10, 10, 60, 300][rng.usize(..4)]),
+            70..73 => {
+                let peer = at % 3 + 1;
+                cluster.link(at, peer, LinkState::Down);
+                cluster.settle();
+                cluster.link(at, peer, LinkState::Up);
+                cluster.pass(6_000);
+            }
+            73 => {
+                epoch += 1;
+                let next = layout(epoch, &members, 3);
+                members.iter().for_each(|at| cluster.install(*at, next.clone()));
+            }
+            74..90 => cluster.settle(),
+            _ => {
+                let next = rng.usize(..cluster.queue.len().max(1));
+                if let Some((from, to, message)) = cluster.queue.remove(next) {
+                    seen.push(format!("{step}: {from} to {to} {:?}", discriminant(&message.body)));
+                    cluster.with(to.0, |shard, now, store, out| {
+                        shard.on_message(from, message, now, store, out)
+                    });
+                }
+            }
+        }
+        bare += cluster.bare_replies.len();
+        seen.extend(take_replies(&mut cluster).into_iter().map(|reply| format!("{step}: {reply}")));
+    }
+    (seen, bare)
+}
+
+/// The replies in a form that is the same for bare and whole ones.
+fn take_replies(cluster: &mut Cluster) -> Vec<String> {
+    let mut replies = Vec::new();
+    for (ticket, bare) in std::mem::take(&mut cluster.bare_replies) {
+        let record = Record::decode(bare.record).expect("a record");
+        replies.push(match bare.kind {
+            BareKind::Read(_) => format!("{ticket:?} {:?} {record:?}", bare.acks),
+            BareKind::Written => format!("{ticket:?} {:?} {:?}", bare.acks, record.token()),
+        });
+    }
+    for (ticket, outcome) in std::mem::take(&mut cluster.replies) {
+        replies.push(match outcome {
+            Outcome::Read(read) => format!("{ticket:?} {:?} {:?}", read.receipt.acks, read.record),
+            Outcome::Written(write) => {
+                format!("{ticket:?} {:?} {:?}", write.receipt.acks, write.reply.token())
+            }
+            other => format!("{ticket:?} {other:?}"),
+        });
+    }
+    replies.sort();
+    replies
+}
+
+#[test]
+fn servers_and_clients_see_the_same_as_with_general_operations() {
+    for seed in 0..20 {
+        let ((general, none), (compact, bare)) = (run(seed, Detail::Whole), run(seed, Detail::Bare));
+        assert_eq!(general.iter().zip(&compact).find(|(left, right)| left != right), None, "seed {seed}");
+        assert_eq!((general.len(), none), (compact.len(), 0), "seed {seed}");
+        assert!(bare > 50, "seed {seed}: {bare} bare outcomes");
+    }
+}

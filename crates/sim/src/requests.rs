@@ -1,0 +1,63 @@
+//! Gives requests to a shard on the ways that `node` takes, and checks that the short ways return what the records say.
+
+use clockwise_core::{
+    hlc::Now,
+    ids::Epoch,
+    outbox::Outbox,
+    request::{BareKind, Detail, Op, Outcome, ReadAnswer, Receipt, Request, Ticket, WriteAnswer},
+    shard::Shard,
+    storage::Storage,
+    version::{Record, Value},
+};
+
+/// One of this many requests wants its whole outcome, as those over HTTP do.
+const WHOLE_EVERY: u64 = 4;
+
+/// Answers a request at once, or begins it.
+pub fn begin(
+    shard: &mut Shard,
+    ticket: Ticket,
+    request: Request,
+    now: Now,
+    store: &mut dyn Storage,
+    out: &mut Outbox,
+) {
+    let (slot, key, level) = (request.slot(), &request.key, request.level);
+    if request.op == Op::Get {
+        let value = shard.value_at_once(slot, key, level, now, store, out);
+        if let Some(answer) = shard.read_at_once(key, level, now, store, out) {
+            value.inspect(|value| check_value(value.as_deref(), &answer.record, now));
+            return out.replies.push((ticket, Outcome::Read(answer)));
+        }
+    }
+    let detail = if ticket.0.is_multiple_of(WHOLE_EVERY) { Detail::Whole } else { Detail::Bare };
+    shard.on_routed((ticket, detail), slot, request, now, store, out);
+}
+
+/// Turns bare outcomes into whole ones, so that the checkers judge both alike.
+pub fn complete_replies(epoch: Epoch, now: Now, out: &mut Outbox) {
+    for (ticket, bare) in out.bare_replies.drain(..) {
+        assert_ne!(bare.acks[0].member, bare.acks[1].member, "an owner counts once");
+        let record = Record::decode(bare.record.clone()).expect("an owner has stored it");
+        let receipt = Receipt { epoch, required: 2, acks: bare.acks.into_iter().collect() };
+        let outcome = match bare.kind {
+            BareKind::Read(_) => {
+                check_value(bare.into_value().as_deref(), &record, now);
+                Outcome::Read(ReadAnswer { record, receipt })
+            }
+            BareKind::Written => Outcome::Written(WriteAnswer {
+                reply: record.token().into(),
+                time: record.hi,
+                existed: true,
+                receipt,
+            }),
+        };
+        out.replies.push((ticket, outcome));
+    }
+}
+
+fn check_value(value: Option<&[u8]>, record: &Record, now: Now) {
+    let value = value.map(|value| Value::Bytes(value.to_vec().into()));
+    let plain = record.plain(now.wall_ms).map(|version| &version.value);
+    assert_eq!(value.as_ref(), plain, "GET and CW.GET have the same value");
+}
