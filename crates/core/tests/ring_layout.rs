@@ -331,3 +331,10 @@ fn stand_ins_follow_the_owners_clockwise() {
     let few = Layout::new(LayoutSpec { replicas: 3, ..golden_spec() }).expect("valid");
     assert!(Slot::all().all(|slot| few.stand_ins(slot).is_empty()), "everybody owns it");
 }
+
+#[test]
+fn the_owners_of_single_slots_are_those_of_the_table() {
+    let (layout, slots) = (Layout::new(golden_spec()).expect("a layout"), Vec::from_iter(Slot::all()));
+    let owners = golden_spec().owners_of(&slots).expect("a layout");
+    assert!(slots.iter().map(|slot| layout.owners(*slot)).eq(owners));
+}

@@ -72,7 +72,7 @@ impl World {
         for action in out.actions {
             let process_number = self.servers[server].process_number;
             let late = 500 + self.link_rng.u64(0..5_000) * self.servers[server].disk_slowness;
-            self.queue.after(late, Event::Acted { server, process_number, action });
+            self.queue.after(late, Event::Acted { server, process_number, action: Box::new(action) });
         }
         for event in out.events {
             self.count(event);

@@ -30,7 +30,7 @@ pub enum Event {
     /// A job of the storage engine is done.
     Job { server: usize, process_number: u64, job: u64 },
     /// A durable step outside the engine is done.
-    Acted { server: usize, process_number: u64, action: Action },
+    Acted { server: usize, process_number: u64, action: Box<Action> },
     /// The next fault.
     Fault,
     /// A fault ends.

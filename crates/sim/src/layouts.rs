@@ -24,7 +24,8 @@ fn decode(stored: &Bytes) -> Option<Arc<LayoutRecord>> {
         if let Some((_, record)) = known.iter().find(|(bytes, _)| bytes == stored) {
             return Some(Arc::clone(record));
         }
-        let record = Arc::new(LayoutRecord::decode(stored.clone()).ok()?);
+        let newest = known.front().map(|(_, record)| &**record);
+        let record = Arc::new(LayoutRecord::decode_after(stored.clone(), newest).ok()?);
         known.truncate(LAYOUTS - 1);
         known.push_front((stored.clone(), Arc::clone(&record)));
         Some(record)

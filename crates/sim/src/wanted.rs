@@ -21,6 +21,7 @@ impl World {
     pub fn wanted_layout(&mut self, present: &Layout) -> LayoutSpec {
         let keys = self.history.keys.iter().filter(|key| key.phase == self.history.phase);
         let slots: BTreeSet<Slot> = keys.map(|key| Slot::of(&key.name)).collect();
+        let slots = Vec::from_iter(slots);
         let mut best = (0, present.spec().clone());
         for _ in 0..CANDIDATES {
             let mut wanted = present.spec().clone();
@@ -30,8 +31,9 @@ impl World {
                 1 | 2 if !present.has_one_dc() => wanted.replicas_by_dc = by_dc(&wanted, &mut self.fault_rng),
                 _ => wanted.members[member].weight = self.fault_rng.u16(WEIGHT - 2..=WEIGHT + 2),
             }
-            let Ok(layout) = Layout::like(wanted.clone(), &[present]) else { continue };
-            let moves = slots.iter().filter(|slot| layout.owners(**slot) != present.owners(**slot)).count();
+            let Ok(owners) = wanted.clone().owners_of(&slots) else { continue };
+            let moves =
+                slots.iter().zip(owners).filter(|(slot, owners)| owners != present.owners(**slot)).count();
             if moves > best.0 {
                 best = (moves, wanted);
             }

@@ -199,7 +199,7 @@ impl World {
             }
             Event::Acted { server, process_number, action } => {
                 if self.alive(server, process_number) {
-                    self.acted(server, action);
+                    self.acted(server, *action);
                 }
             }
             Event::Fault => self.next_fault(),

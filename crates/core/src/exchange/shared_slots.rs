@@ -46,6 +46,10 @@ impl Common {
         self.0.iter().all(|word| *word == 0)
     }
 
+    fn and(self, other: Common) -> Common {
+        Common(core::array::from_fn(|at| self.0[at] & other.0[at]))
+    }
+
     fn insert(&mut self, slot: Slot) {
         self.0[place(slot) / WORD] |= 1 << (place(slot) % WORD);
     }
@@ -82,32 +86,29 @@ impl Comparer {
         if self.asking.common_of == epoch {
             return;
         }
-        let me = cx.config.me;
         self.asking.common.clear();
+        let members: Vec<MemberNumber> = cx.record.everyone().iter().map(|member| member.number).collect();
         for cell in (cx.config.shard..CELLS).step_by(usize::from(cx.config.shards)) {
-            // Lists are enough: there are few other owners. They are searched for every slot, so the numbers are together.
-            let (mut others, mut shared) = (Vec::new(), Vec::<Shared>::new());
+            let Ok(me) = members.binary_search(&cx.config.me) else { break };
+            // For each member the slots that it keeps, and those that it owns.
+            let mut slots = alloc::vec![(Common::default(), Common::default()); members.len()];
             for slot in Slot::of_cell(cell) {
-                let (holders, owners) = (cx.record.holders(slot), cx.layout.owners(slot));
-                if !holders.contains(&me) {
-                    continue;
-                }
-                let served = owners.contains(&me);
-                for &holder in holders.iter().filter(|holder| **holder != me) {
-                    let at = others.iter().position(|other| *other == holder).unwrap_or_else(|| {
-                        others.push(holder);
-                        shared.push(Shared::default());
-                        others.len() - 1
-                    });
-                    if owners.contains(&holder) {
-                        shared[at].asked.insert(slot);
-                    }
-                    if served {
-                        shared[at].served.insert(slot);
+                for (rank, holder) in cx.record.holders(slot).iter().enumerate() {
+                    let (kept, owned) = &mut slots[members.partition_point(|member| member < holder)];
+                    kept.insert(slot);
+                    // The present owners come first.
+                    if rank < cx.layout.replicas() {
+                        owned.insert(slot);
                     }
                 }
             }
-            self.asking.common.extend(others.into_iter().map(|owner| (owner, cell)).zip(shared));
+            let (kept_here, owned_here) = slots[me];
+            for (&member, (kept, owned)) in members.iter().zip(slots) {
+                if member != cx.config.me && !kept.and(kept_here).is_empty() {
+                    let shared = Shared { asked: owned.and(kept_here), served: kept.and(owned_here) };
+                    self.asking.common.insert((member, cell), shared);
+                }
+            }
         }
         self.asking.common_of = epoch;
     }

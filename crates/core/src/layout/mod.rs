@@ -114,6 +114,25 @@ impl fmt::Display for LayoutError {
 impl core::error::Error for LayoutError {}
 
 impl LayoutSpec {
+    /// The owners that these slots would have. For a few slots this takes a fraction of the time of [`Layout::new`].
+    pub fn owners_of(mut self, slots: &[Slot]) -> Result<Vec<Vec<MemberNumber>>, LayoutError> {
+        self.check()?;
+        Ok(ring::owners(&self, slots))
+    }
+
+    /// Sorts the members by number, and checks everything.
+    fn check(&mut self) -> Result<(), LayoutError> {
+        if self.epoch.0 == 0 {
+            return Err(LayoutError::BadEpoch);
+        }
+        if self.replicas == 0 || usize::from(self.replicas) > REPLICAS {
+            return Err(LayoutError::BadReplicas);
+        }
+        self.members.sort_by_key(|member| member.number);
+        member::check(&self.members)?;
+        by_dc::check(self)
+    }
+
     /// Whether the keys have the same owners and stand-ins as with other contents. Node ids and addresses do not matter.
     fn places_keys_like(&self, other: &LayoutSpec) -> bool {
         let place = |it: &Member| (it.number, it.token_seed, it.weight);
@@ -134,15 +153,7 @@ impl Layout {
     /// Like [`Layout::new`], but takes the owners from a known layout that places the keys in the same way, if there is
     /// one. To compute them takes milliseconds.
     pub fn like(mut spec: LayoutSpec, known: &[&Layout]) -> Result<Layout, LayoutError> {
-        if spec.epoch.0 == 0 {
-            return Err(LayoutError::BadEpoch);
-        }
-        if spec.replicas == 0 || usize::from(spec.replicas) > REPLICAS {
-            return Err(LayoutError::BadReplicas);
-        }
-        spec.members.sort_by_key(|member| member.number);
-        member::check(&spec.members)?;
-        by_dc::check(&spec)?;
+        spec.check()?;
         let known = known.iter().find(|known| known.spec.places_keys_like(&spec));
         let placement = known.map(|known| Arc::clone(&known.placement));
         let placement = placement.unwrap_or_else(|| Arc::new(Placement::new(&spec)));

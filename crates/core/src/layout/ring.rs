@@ -106,16 +106,34 @@ pub(super) fn tables(spec: &LayoutSpec) -> (Table, Table) {
             owners.repeat();
             continue;
         }
-        let clockwise = ring[start..].iter().chain(&ring[..start]).map(|node| node.member);
-        let list = spread.choose(clockwise.clone());
-        stand_ins.push(spread.stand_ins(&list, clockwise), members);
+        let list = spread.choose(clockwise(&ring, start));
+        stand_ins.push(spread.stand_ins(&list, clockwise(&ring, start)), members);
         owners.push(list, members);
     }
     (owners.finish(spread.width()), stand_ins.finish(spread.stand_ins_width()))
 }
 
+/// Computes the owners of some slots only, under the same conditions.
+pub(super) fn owners(spec: &LayoutSpec, slots: &[Slot]) -> Vec<Vec<MemberNumber>> {
+    let (spread, ring) = (Spread::new(spec), runs(&spec.members));
+    let of = |slot: &Slot| {
+        let start = ring.partition_point(|node| node.position < u64::from(slot.number()) * SLOT_STEP);
+        spread
+            .choose(clockwise(&ring, start))
+            .iter()
+            .map(|&at| spec.members[usize::from(at)].number)
+            .collect()
+    };
+    slots.iter().map(of).collect()
+}
+
+/// The members that a walk once around the ring meets.
+fn clockwise(ring: &[VirtualNode], start: usize) -> impl Iterator<Item = u16> + Clone {
+    ring[start..].iter().chain(&ring[..start]).map(|node| node.member)
+}
+
 /// A virtual node: its position, and the index of its member.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy)]
 struct VirtualNode {
     position: u64,
     member: u16,
@@ -131,7 +149,8 @@ fn runs(members: &[Member]) -> Vec<VirtualNode> {
             ring.push(VirtualNode { position: position(member.token_seed, index), member: at as u16 });
         }
     }
-    ring.sort_unstable();
+    // As one number they are compared without a branch.
+    ring.sort_unstable_by_key(|node| u128::from(node.position) << 16 | u128::from(node.member));
     let mut kept = 0;
     for at in 0..ring.len() {
         if kept > 0 && ring[kept - 1].member == ring[at].member {

@@ -231,6 +231,9 @@ fn lacking(shared: &Shared) -> Option<String> {
              `clockwise force-complete`"
         ));
     }
+    if topology.live.len() == topology.layout.spec().members.len() {
+        return None;
+    }
     let short = clockwise_core::slot::Slot::all().filter(|&slot| {
         let owners = topology.layout.owners(slot);
         let live = owners.iter().filter(|&&owner| topology.is_live(owner)).count();

@@ -57,7 +57,7 @@ impl Copied {
             let slot = Slot::stored(at as u16 * CELLS + self.cell)?;
             let lines = lines.next_if(|(place, _)| **place == at).map(|(_, lines)| lines.clone());
             let dropped = dropped.next_if(|(place, _)| **place == at).map_or(Lsn(0), |(_, lsn)| *lsn);
-            if live == 0 && lines.is_none() && dropped.0 == 0 && self.trees.is_zero(at) {
+            if live == 0 && lines.is_none() && dropped.0 == 0 && !self.trees.is_summed(at) {
                 return None;
             }
             Some(SlotInfo { slot, live, lines, dropped, sums: self.trees.shared(at) })

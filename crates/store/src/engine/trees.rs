@@ -139,8 +139,13 @@ impl Trees {
         kept
     }
 
+    /// Whether the slot has a sum, or its sums are not known.
+    pub(crate) fn is_summed(&self, place: usize) -> bool {
+        self.summed.has(place)
+    }
+
     /// Whether the slot is known to have no sums.
-    pub(crate) fn is_zero(&self, place: usize) -> bool {
+    fn is_zero(&self, place: usize) -> bool {
         let zero = |row: &Row| row.0.iter().all(|&sum| sum == 0);
         self.depths[place] == ROW && self.rows.get(place).is_none_or(zero)
     }

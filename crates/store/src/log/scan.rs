@@ -128,5 +128,8 @@ fn pieces(number: u64, bytes: &[u8], limit: usize) -> (Vec<Piece>, u64, usize) {
 
 /// The offset behind the last byte that is not zero.
 fn written_end(bytes: &[u8]) -> usize {
-    bytes.iter().rposition(|&byte| byte != 0).map_or(0, |at| at + 1)
+    // Most of a new segment is zeros, which are passed in blocks.
+    const ZEROS: [u8; 256] = [0; 256];
+    let zeros = bytes.rchunks_exact(ZEROS.len()).take_while(|block| **block == ZEROS).count() * ZEROS.len();
+    bytes[..bytes.len() - zeros].iter().rposition(|&byte| byte != 0).map_or(0, |at| at + 1)
 }
