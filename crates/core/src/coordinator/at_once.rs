@@ -46,7 +46,7 @@ impl Coordinator {
     pub(crate) fn value_at_once(
         &mut self,
         slot: Slot,
-        key: &Bytes,
+        key: &[u8],
         level: Level,
         cx: &mut Context<'_>,
     ) -> Option<Option<Bytes>> {
@@ -56,16 +56,15 @@ impl Coordinator {
     }
 
     /// This server's record of a key, in its stored form, if no other answer is needed and the record is in memory.
-    fn own_record(&mut self, slot: Slot, key: &Bytes, level: Level, cx: &mut Context<'_>) -> Option<Bytes> {
+    fn own_record(&mut self, slot: Slot, key: &[u8], level: Level, cx: &mut Context<'_>) -> Option<Bytes> {
         let me = cx.config.me;
-        let owners = cx.layout.owners(slot);
         if level.strict || cx.needed(slot, level.need) != 1 || key.len() > KEY_BYTES {
             return None;
         }
         let lone_reads = self.lone_reads.wrapping_add(1);
         let is_checked = lone_reads.is_multiple_of(LONE_READS_A_CHECK);
         let enough = cx.tally(slot, level, iter::once(me)) >= 1;
-        let serves = owners.contains(&me) && enough && !cx.withholds(slot) && !cx.clocks.steps_back();
+        let serves = cx.owns(slot) && enough && !cx.withholds(slot) && !cx.clocks.steps_back();
         if is_checked || !serves || !cx.config.confirmed || !self.early.is_over(cx.now) {
             return None;
         }

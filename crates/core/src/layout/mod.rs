@@ -196,6 +196,13 @@ impl Layout {
         self.placement.owners.list(slot)
     }
 
+    /// Whether a member owns a slot.
+    pub(crate) fn is_owner(&self, member: MemberNumber, slot: Slot) -> bool {
+        // If all slots have the same owners, one that is in the processor's cache stands for all.
+        let slot = if self.replicas() == self.spec.members.len() { Slot::FIRST } else { slot };
+        self.owners(slot).contains(&member)
+    }
+
     /// How many owners every slot has.
     pub fn replicas(&self) -> usize {
         self.placement.owners.width

@@ -184,12 +184,15 @@ impl Context<'_> {
 
     /// Whether this server owns a slot in the present layout.
     pub(crate) fn owns(&self, slot: Slot) -> bool {
-        self.layout.owners(slot).contains(&self.config.me)
+        self.layout.is_owner(self.config.me, slot)
     }
 
     /// Whether this server keeps a slot: as an owner, or because a change of the layout makes it one.
     pub(crate) fn holds(&self, slot: Slot) -> bool {
-        self.record.holders(slot).contains(&self.config.me)
+        match self.record.next() {
+            None => self.owns(slot),
+            Some(_) => self.record.holders(slot).contains(&self.config.me),
+        }
     }
 
     /// Whether this server keeps a slot that another server owns.

@@ -14,7 +14,7 @@ impl Context<'_> {
     /// How many answers a level needs of the present owners of a slot. It may be more than there are.
     pub(crate) fn needed(&self, slot: Slot, need: Need) -> usize {
         match need.is_by_dc() {
-            false => need.of(self.layout.owners(slot).len()),
+            false => need.of(self.layout.replicas()),
             true => self.parts(self.layout, slot, need).iter().map(|part| part.needed).sum(),
         }
     }

@@ -109,9 +109,9 @@ impl Context<'_> {
     }
 
     /// The record of a key, if no disk must be read and no task waits for the key.
-    pub(crate) fn find_at_once(&mut self, slot: Slot, key: &Bytes) -> Option<Bytes> {
+    pub(crate) fn find_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
         let parked = &self.replica.parked.keys;
-        if !parked.is_empty() && parked.contains_key(&(slot, key.clone())) {
+        if !parked.is_empty() && parked.contains_key(&(slot, self.replica.copies.of(key))) {
             return None;
         }
         self.store.get_at_once(slot, key)

@@ -72,7 +72,7 @@ impl Shard {
     pub fn value_at_once(
         &mut self,
         slot: Slot,
-        key: &Bytes,
+        key: &[u8],
         level: Level,
         now: Now,
         store: &mut dyn Storage,

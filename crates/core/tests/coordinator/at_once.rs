@@ -43,7 +43,7 @@ fn it_has_the_same_answer_as_a_request() {
     assert_eq!(at_once(&mut cluster, 1, "siblings", ONE).unwrap().record.versions.len(), 2);
     let mut value = |key: &'static str| {
         cluster.with(1, |shard, now, store, out| {
-            shard.value_at_once(Slot::of(key.as_bytes()), &key.into(), ONE, now, store, out)
+            shard.value_at_once(Slot::of(key.as_bytes()), key.as_bytes(), ONE, now, store, out)
         })
     };
     for key in ["plain", "expiring"] {

@@ -59,13 +59,15 @@ pub(crate) const COUNTED: [&str; 52] = [
     "unparsable",
 ];
 
+/// The index of `GET`.
+pub(super) const GET: usize = 0;
 /// The index for commands that could not be parsed.
 pub(crate) const UNPARSABLE: usize = COUNTED.len() - 1;
 
 /// The index in [`COUNTED`] for a command.
 pub(crate) fn counted_as(command: &Command) -> usize {
     match command {
-        Command::Get { .. } => 0,
+        Command::Get { .. } => GET,
         Command::Set { .. } => 1,
         Command::Delete { .. } => 2,
         Command::Exists { .. } => 3,

@@ -14,7 +14,7 @@ use crate::{
     server::Shared,
     shard::{Key, ShardRef, ShardState, after_ready_tasks},
 };
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use clockwise_wire::{
     command::Command,
     resp::{Protocol, RequestParser},
@@ -276,6 +276,12 @@ impl Turn {
         }
     }
 
+    /// Announces further commands, unless the next one is announced already.
+    fn expect_next(&mut self, state: &mut ShardState, input: &[u8]) {
+        let expected = if self.expected > 0 { self.expected } else { state.expect_commands(input) };
+        self.expected = expected.saturating_sub(1);
+    }
+
     /// Whether it is the turn of other connections.
     fn is_over(&self, state: &ShardState) -> bool {
         self.commands > 0
@@ -315,8 +321,12 @@ fn work(
             }
         }
         if next.is_none() {
-            let expected = if turn.expected > 0 { turn.expected } else { state.expect_commands(input) };
-            turn.expected = expected.saturating_sub(1);
+            turn.expect_next(&mut state, input);
+            if let Some(length) = state.answer_get(connection, parser, input) {
+                input.advance(length);
+                turn.commands += 1;
+                continue;
+            }
         }
         let parsed = match next.take() {
             Some(command) => Ok(command),

@@ -3,7 +3,7 @@
 
 use super::{
     Connection, Pending, PendingWork,
-    counted::counted_as,
+    counted::{COUNTED, GET, counted_as},
     execute::{Start, short_hash},
     render::Shape,
     replies::KeyUse,
@@ -13,8 +13,11 @@ use crate::{
     limits::{CONNECTION_READS, OUTPUT_CROWDED_BYTES},
     shard::{Key, Requester, ShardState, Turn},
 };
-use clockwise_core::request::{Basis, Detail, Op, Request};
-use clockwise_wire::{command::Command, resp::ReplyWriter};
+use clockwise_core::request::{Basis, Detail, Level, Op, Request};
+use clockwise_wire::{
+    command::Command,
+    resp::{ReplyWriter, RequestParser},
+};
 use std::sync::atomic::Ordering::Relaxed;
 
 impl Connection {
@@ -39,6 +42,21 @@ impl Connection {
 }
 
 impl ShardState {
+    /// The connection, if its commands may take the short way.
+    #[inline]
+    fn at_ease(&self, connection: Key) -> Option<&Connection> {
+        let admin = &self.shared.admin;
+        self.connections.get(connection).filter(|client| {
+            client.is_at_ease(self.shared.map_number())
+                && !admin.pause.holds(true, self.reading.now.mono_ms)
+                && admin.slow_log.from_us.load(Relaxed) != 0
+        })
+    }
+
+    fn needs_one(&self, level: Level) -> bool {
+        self.core.as_ref().is_some_and(|core| level.need.of(core.layout().replicas()) == 1)
+    }
+
     /// Executes a `GET` or `SET` if nothing but the usual has to be considered. Otherwise nothing has changed, and the command
     /// is given back.
     pub(super) fn execute_usual(&mut self, connection: Key, command: Command) -> Option<Command> {
@@ -47,28 +65,23 @@ impl ShardState {
             Command::Set { key, value, .. } => (key, Some(value.len())),
             _ => return Some(command),
         };
-        let (now, map, admin) = (self.reading.now, self.shared.map_number(), &self.shared.admin);
-        let at_ease = |client: &&mut Connection| {
-            client.is_at_ease(map)
-                && !admin.pause.holds(true, now.mono_ms)
-                && admin.slow_log.from_us.load(Relaxed) != 0
-        };
-        let Some(client) = self.connections.get_mut(connection).filter(at_ease) else { return Some(command) };
+        let now = self.reading.now;
+        let Some(client) = self.at_ease(connection) else { return Some(command) };
         let session = &client.session;
         let (level, timeout_ms) =
             (if value_bytes.is_some() { session.write } else { session.read }, session.timeout_ms);
-        // Then this server may have the answer.
-        let needs_one = self.core.as_ref().is_some_and(|core| level.need.of(core.layout().replicas()) == 1);
         let may_start = match value_bytes {
-            None if needs_one => client.replies.is_empty(),
+            // This server may have the answer, which must then wait for those before it.
+            None if self.needs_one(level) => client.replies.is_empty(),
             // It must find what the writes before it have written.
             None => !client.replies.writes(short_hash(key)),
             // A change computes from the value that it finds, which must not be that of a later command. Nor may a read
             // return that.
             Some(_) => !client.changes() && !client.replies.reads(short_hash(key)),
         };
+        let open = client.replies.open();
         if !may_start
-            || !self.room.pace.allows(client.replies.open(), self.tickets.len())
+            || !self.room.pace.allows(open, self.tickets.len())
             || value_bytes.is_some_and(|bytes| !self.may_write_at_once(connection, bytes))
         {
             return Some(command);
@@ -79,11 +92,7 @@ impl ShardState {
         let start = Start { connection, kind: counted_as(&command) };
         match command {
             Command::Get { key } => {
-                if needs_one && let Some(value) = self.value_at_once(&key, level) {
-                    self.answer_value(start, value.as_deref());
-                } else {
-                    self.begin_request(start, Request { key, op: Op::Get, level, timeout_ms }, Shape::Value);
-                }
+                self.begin_request(start, Request { key, op: Op::Get, level, timeout_ms }, Shape::Value);
             }
             Command::Set { key, value, expiry } => {
                 let expires_ms = expiry.map(|expiry| expiry.at_ms(now.wall_ms));
@@ -125,18 +134,31 @@ impl ShardState {
         }
     }
 
-    /// Answers a `GET` before which no reply is owed.
-    fn answer_value(&mut self, start: Start, value: Option<&[u8]>) {
-        let Some(client) = self.connections.get_mut(start.connection) else { return };
+    /// Answers the next command of the input if it is a `GET` that this shard can answer alone and from memory, and no reply is
+    /// owed before it. Returns its length.
+    #[inline]
+    pub(super) fn answer_get(
+        &mut self,
+        connection: Key,
+        parser: &RequestParser,
+        input: &[u8],
+    ) -> Option<usize> {
+        let level = self.connections.get(connection).filter(|client| client.replies.is_empty())?.session.read;
+        let (key, length) = parser.peek_get(input).filter(|_| self.needs_one(level))?;
+        self.at_ease(connection)?;
+        let value = self.value_at_once(key, level)?;
+        let client = self.connections.get_mut(connection)?;
+        (client.active_ms, client.last_command) = (self.reading.now.mono_ms, COUNTED[GET]);
         let out = client.output.buffer();
         let begin = out.len();
-        ReplyWriter::new(out, client.session.protocol).optional(value);
+        ReplyWriter::new(out, client.session.protocol).optional(value.as_deref());
         let bytes = out.len() - begin;
         client.replied(bytes);
         self.large_reply = self.large_reply.max(bytes);
         self.metrics.traffic.looked_up(value.is_some());
-        self.metrics.commands[start.kind].done.one();
-        self.ended.push((start.kind, self.reading.mono_us));
-        self.touch_client(start.connection);
+        self.metrics.commands[GET].done.one();
+        self.ended.push((GET, self.reading.mono_us));
+        self.touch_client(connection);
+        Some(length)
     }
 }

@@ -49,9 +49,16 @@ impl Clock {
     }
 
     pub(crate) fn read(&self) -> Reading {
+        self.read_after(None)
+    }
+
+    /// The same, but the wall clock is not read again in the millisecond of the last reading.
+    pub(crate) fn read_after(&self, last: Option<Now>) -> Reading {
         let mono_us = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);
         let mono_ms = mono_us / 1000;
-        Reading { now: Now { mono_ms, wall_ms: self.shown_ms(mono_ms), machine_ms: wall_ms() }, mono_us }
+        let machine_ms =
+            last.filter(|last| last.mono_ms == mono_ms).map_or_else(wall_ms, |last| last.machine_ms);
+        Reading { now: Now { mono_ms, wall_ms: self.shown_ms(mono_ms), machine_ms }, mono_us }
     }
 
     /// The server's time. After a small step back, it stands still until the clock has caught up.

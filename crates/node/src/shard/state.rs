@@ -179,7 +179,7 @@ impl ShardState {
 
     /// Reads the clocks. Called at the beginning of every step that handles an input.
     pub(crate) fn begin(&mut self) {
-        self.reading = self.shared.clock.read();
+        self.reading = self.shared.clock.read_after(Some(self.reading.now));
     }
 
     /// Which shard of this server owns a slot.

@@ -137,7 +137,7 @@ impl ShardState {
     }
 
     /// The same for a read that only wants the value. The inner `None` means that there is none.
-    pub(crate) fn value_at_once(&mut self, key: &Bytes, level: Level) -> Option<Option<Bytes>> {
+    pub(crate) fn value_at_once(&mut self, key: &[u8], level: Level) -> Option<Option<Bytes>> {
         let slot = Slot::of(key);
         if self.stopping || self.owner_of(slot) != self.id {
             return None;

@@ -16,6 +16,7 @@ use crate::{
 };
 use alloc::{borrow::Cow, format};
 use bytes::{Buf, Bytes, BytesMut};
+use clockwise_core::limits::KEY_BYTES;
 use smallvec::SmallVec;
 
 /// The position of an argument in the bytes of its command.
@@ -200,6 +201,20 @@ impl RequestParser {
         let frame = buf.split_to(self.at).freeze();
         self.at = 0;
         Ok(Some(Args::new(frame, core::mem::take(&mut self.spans))))
+    }
+
+    /// If the next command is a complete and valid `GET`: its key, and its length in `buf`. The caller may remove it from `buf`
+    /// instead of calling [`RequestParser::next`].
+    #[inline]
+    pub fn peek_get<'a>(&self, buf: &'a [u8]) -> Option<(&'a [u8], usize)> {
+        const START: usize = b"*2\r\n$3\r\nGET\r\n$".len();
+        let start = buf.first_chunk::<START>().filter(|_| self.missing == 0 && self.authenticated)?;
+        if start != b"*2\r\n$3\r\nGET\r\n$" && start != b"*2\r\n$3\r\nget\r\n$" {
+            return None;
+        }
+        let Header::Line(length, from) = header(buf, START) else { return None };
+        let end = from + usize::try_from(length?).ok().filter(|length| *length <= KEY_BYTES)? + 2;
+        Some((buf.get(from..end)?.strip_suffix(b"\r\n")?, end))
     }
 
     /// Reads the rest of a command that is too large. Returns its error once the whole command was read.

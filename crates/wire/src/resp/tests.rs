@@ -364,3 +364,22 @@ fn malformed_replies_close_the_connection_whatever_the_split() {
     let long = vec![b'+'; limits::REPLY_LINE_BYTES + 1];
     assert!(replies([&long[..]]).1.is_some());
 }
+
+#[test]
+fn a_peeked_get_is_the_next_command() {
+    let whole = b"*2\r\n$3\r\nGET\r\n$10\r\n0123456789\r\n";
+    assert_eq!(RequestParser::new(true).peek_get(whole), Some((&b"0123456789"[..], whole.len())));
+    for (at, byte) in (0..whole.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+        let (mut parser, mut changed) = (RequestParser::new(true), *whole);
+        assert_eq!(parser.peek_get(&whole[..at]), None);
+        changed[at] = byte;
+        if let Some((key, _)) = parser.peek_get(&changed) {
+            let args = parser.next(&mut changed[..].into()).ok().flatten();
+            assert_eq!(args, Some(super::Args::from_slices(&[b"GET", key])));
+        }
+    }
+    // The same bytes in a value that is too long, and is being dropped.
+    let mut parser = RequestParser::new(true);
+    assert!(matches!(parser.next(&mut b"*1\r\n$400000000\r\n"[..].into()), Ok(None)));
+    assert_eq!(parser.peek_get(whole), None);
+}
