@@ -188,7 +188,9 @@ pub const WAIT_AGAIN_MS: u64 = 50;
 pub const TICK_MS: u64 = 10;
 /// The same while nothing is in flight. It is a little more than the time between two pings and between two rounds of gossip,
 /// so that one wake-up and one system call for each peer are enough for both.
-pub const REST_MS: u64 = 255;
+pub const REST_MS: u64 = 320;
+/// Such a tick may come this much earlier if the shard is awake anyway.
+pub const REST_EARLY_MS: u64 = 65;
 /// A tick that is later than this is counted and logged, in milliseconds.
 pub(crate) const LATE_TICK_MS: u64 = 500;
 /// Shards publish their gauges this often, in milliseconds.
@@ -292,7 +294,8 @@ const _: () =
 // Two round trips, as strict writes need, must leave time for the work, and a server that is far away must not look silent.
 const _: () = assert!(DELAY_MS * 5 < DEFAULT_TIMEOUT_MS && DELAY_MS * 4 <= SILENT_MS);
 const _: () = assert!(LINK_LEAVES_MS >= DEFAULT_TIMEOUT_MS);
-const _: () = assert!(REST_MS > PING_MS && REST_MS > GOSSIP_INTERVAL_MS * 9 / 8 && REST_MS * 3 < SILENT_MS);
+const _: () = assert!(REST_MS - REST_EARLY_MS > PING_MS && PING_MS > GOSSIP_INTERVAL_MS * 9 / 8);
+const _: () = assert!(REST_MS * 3 < SILENT_MS);
 const _: () = assert!(GATHER_WINDOW <= CONNECTION_OPERATIONS && CONNECTION_OPERATIONS < OPERATIONS);
 const _: () = assert!(REDIAL_FIRST_MS < REDIAL_LAST_MS && REDIAL_LAST_MS <= SILENT_MS);
 // The longest key with every byte encoded as `%XX`, a context, a password in base64, and other headers.

@@ -27,10 +27,10 @@ pub fn idle(bench: &mut Bench) -> Result<()> {
     }
     let system = bench.start(form)?;
     thread::sleep(STARTED);
-    let before = process::usage(&system.roots());
+    let before = process::usage(&system.servers());
     thread::sleep(IDLE);
     // The times of threads are exact. Those of processes are in ticks, which are too coarse here.
-    let threads = process::usage(&system.roots()).since(&before).threads;
+    let threads = process::usage(&system.servers()).since(&before).threads;
     let cpu = threads.values().sum::<f64>() / IDLE.as_secs_f64();
     let resident = Bench::resident_mib(&system)?;
     let most = resident.iter().copied().fold(0.0, f64::max);

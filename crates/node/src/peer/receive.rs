@@ -161,5 +161,6 @@ fn handle_all(
     };
     state.on_messages(peer, batch.drain(..));
     state.parsed = batch;
+    state.tick_if_near();
     ended
 }

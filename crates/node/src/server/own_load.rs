@@ -4,7 +4,7 @@
 //! A share of 1,000 permille means that there is no more: all cores that the shards can use are busy, indexes and filters
 //! take all memory for caches, or the data fills the disk up to the reserve.
 
-use super::{metrics::Load, process::cpu};
+use super::{metrics::Load, process::cpu_s};
 use clockwise_core::scale::{self, Meter, Sample};
 use std::thread::available_parallelism;
 
@@ -47,8 +47,7 @@ impl OwnLoad {
         if self.before.is_some_and(|before| now_ms < before.at_ms + EVERY_MS) {
             return;
         }
-        let used = cpu();
-        let now = Before { at_ms: now_ms, cpu_s: used.user + used.system, operations: load.operations };
+        let now = Before { at_ms: now_ms, cpu_s: cpu_s(), operations: load.operations };
         if let Some(before) = self.before.replace(now) {
             self.meter.take(self.sample(before, now, load), now_ms);
         }

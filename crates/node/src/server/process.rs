@@ -45,6 +45,12 @@ pub(crate) fn cpu() -> Cpu {
     Cpu { user: seconds(11), system: seconds(12) }
 }
 
+/// The sum of both kinds of CPU time, in seconds. It takes one system call instead of nine.
+pub(crate) fn cpu_s() -> f64 {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
+}
+
 /// Name and release of the operating system, and the kind of machine.
 pub(crate) fn system() -> String {
     let release = read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();

@@ -104,7 +104,8 @@ async fn tick_loop(shard: ShardRef) {
         tick.clear_ready();
         let mut state = shard.borrow_mut();
         state.begin();
-        let late_ms = state.ticker.late_ms();
+        // The message of a peer may have brought this tick forward in the same wake-up.
+        let Some(late_ms) = state.ticker.late_ms() else { continue };
         if late_ms > LATE_TICK_MS {
             state.metrics.late_ticks.one();
             tracing::warn!(
@@ -113,11 +114,6 @@ async fn tick_loop(shard: ShardRef) {
                 "this shard did not run for a while: too little CPU, or a long step"
             );
         }
-        state.on_tick();
-        state.bound_client_memory();
-        state.gather_on();
-        state.make_room(true);
-        state.publish();
-        state.tick_later();
+        state.tick();
     }
 }

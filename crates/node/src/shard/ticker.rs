@@ -4,7 +4,7 @@
 //! up to three times for each. [`ShardState::rests`] decides whether the shard rests. Work that arrives ends the rest.
 
 use super::ShardState;
-use crate::limits::{REST_MS, TICK_MS};
+use crate::limits::{REST_EARLY_MS, REST_MS, TICK_MS};
 use rustix::time::{
     ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, clock_gettime,
     timerfd_create, timerfd_settime,
@@ -42,9 +42,9 @@ impl Ticker {
         AsyncFd::with_interest(Rc::clone(&self.timer), Interest::READABLE)
     }
 
-    /// How long ago the last tick was due, in milliseconds.
-    pub(super) fn late_ms(&self) -> u64 {
-        now_ns().saturating_sub(self.due_ns) / NS_A_MS
+    /// How long ago the last tick was due, in milliseconds. `None`: no tick is due.
+    pub(super) fn late_ms(&self) -> Option<u64> {
+        Some(now_ns().checked_sub(self.due_ns)? / NS_A_MS)
     }
 
     /// Sets the next tick. Ticks that were missed are left out.
@@ -71,10 +71,30 @@ fn now_ns() -> u64 {
 }
 
 impl ShardState {
-    /// After a tick: sets the next one.
-    pub(super) fn tick_later(&mut self) {
+    /// Ticks, and sets the next tick.
+    pub(super) fn tick(&mut self) {
+        self.on_tick();
+        self.bound_client_memory();
+        self.gather_on();
+        self.make_room(true);
+        self.publish();
         let rests = self.rests();
         self.ticker.next(rests);
+    }
+
+    /// A peer has woken the shard. If the shard rests and its tick is near, it ticks now. That saves a wake-up, and its pings
+    /// leave together with its answers.
+    pub(crate) fn tick_if_near(&mut self) {
+        if self.ticker.rests
+            && self
+                .ticker
+                .due_ns
+                .checked_sub(now_ns())
+                .is_some_and(|left_ns| left_ns <= REST_EARLY_MS * NS_A_MS)
+        {
+            self.ticker.due_ns = now_ns();
+            self.tick();
+        }
     }
 
     /// Something has happened: if the shard rests and has work now, it ticks soon.
