@@ -62,7 +62,7 @@ pub struct Options {
     /// Only these parts [default: all; quick: all but pairs, tools and levels]
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     pub scenario: Vec<Scenario>,
-    /// The clockwise binary [default: ../../target/release/clockwise, built when absent]
+    /// The clockwise binary [default: ../../target/dist/clockwise, built when absent]
     #[arg(long, value_name = "PATH")]
     pub clockwise: Option<PathBuf>,
     /// Another clockwise binary, with which `pairs` compares that one too
@@ -178,10 +178,10 @@ fn find_clockwise(options: &Options) -> Result<PathBuf, String> {
         return path.canonicalize().map_err(|error| format!("{}: {error}", path.display()));
     }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let binary = root.join("target/release/clockwise");
+    let binary = root.join("target/dist/clockwise");
     if !binary.exists() {
         eprintln!("building clockwise ...");
-        let built = Command::new("cargo").args(["build", "--release"]).current_dir(&root).status();
+        let built = Command::new("cargo").args(["build", "--profile", "dist"]).current_dir(&root).status();
         if !built.is_ok_and(|status| status.success()) {
             return Err("it could not be built".to_owned());
         }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 pub struct Malformed;
 
 /// Appends `value` in 1 to 10 bytes.
+#[inline]
 pub fn put_u64(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -18,6 +19,7 @@ pub fn put_u64(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// Appends a length and the bytes.
+#[inline]
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_u64(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
@@ -79,11 +81,13 @@ impl Reader {
     }
 
     /// A LEB128 integer that must fit 32 bits.
+    #[inline]
     pub fn u32(&mut self) -> Result<u32, Malformed> {
         u32::try_from(self.u64()?).map_err(|_| Malformed)
     }
 
     /// `count` bytes, sharing the buffer.
+    #[inline]
     pub fn take(&mut self, count: usize) -> Result<Bytes, Malformed> {
         if count > self.remaining() {
             return Err(Malformed);
@@ -94,6 +98,7 @@ impl Reader {
     }
 
     /// A length and that many bytes.
+    #[inline]
     pub fn bytes(&mut self) -> Result<Bytes, Malformed> {
         let count = usize::try_from(self.u64()?).map_err(|_| Malformed)?;
         self.take(count)
@@ -108,6 +113,7 @@ impl Reader {
     }
 
     /// Fails if bytes are left.
+    #[inline]
     pub fn end(&self) -> Result<(), Malformed> {
         if self.remaining() == 0 { Ok(()) } else { Err(Malformed) }
     }

@@ -38,7 +38,7 @@ pub(crate) struct Asked<'a> {
 
 /// The other owners, if a request for a slot of this server may be compact.
 pub(super) fn other_owners(asked: Asked<'_>, cx: &Context<'_>) -> Option<[MemberNumber; 2]> {
-    let &[first, second, third] = cx.layout.owners(asked.slot) else { return None };
+    let &[first, second, third] = cx.layout.owner_set(asked.slot) else { return None };
     let me = cx.config.me;
     let others = [if first == me { second } else { first }, if third == me { second } else { third }];
     let is_usual = asked.detail == Detail::Bare

@@ -196,11 +196,11 @@ impl Layout {
         self.placement.owners.list(slot)
     }
 
-    /// Whether a member owns a slot.
-    pub(crate) fn is_owner(&self, member: MemberNumber, slot: Slot) -> bool {
+    /// The owners of a slot in any order.
+    pub(crate) fn owner_set(&self, slot: Slot) -> &[MemberNumber] {
         // If all slots have the same owners, one that is in the processor's cache stands for all.
         let slot = if self.replicas() == self.spec.members.len() { Slot::FIRST } else { slot };
-        self.owners(slot).contains(&member)
+        self.owners(slot)
     }
 
     /// How many owners every slot has.

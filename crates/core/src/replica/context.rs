@@ -184,7 +184,7 @@ impl Context<'_> {
 
     /// Whether this server owns a slot in the present layout.
     pub(crate) fn owns(&self, slot: Slot) -> bool {
-        self.layout.is_owner(self.config.me, slot)
+        self.layout.owner_set(slot).contains(&self.config.me)
     }
 
     /// Whether this server keeps a slot: as an owner, or because a change of the layout makes it one.

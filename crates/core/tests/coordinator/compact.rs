@@ -20,6 +20,8 @@ fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
     for step in 0..1_500 {
         let (at, key) = (members[rng.usize(..members.len())], ["a", "b", "c"][rng.usize(..3)]);
         let set = Op::Set { basis: Basis::Plain, value: step.to_string().into(), expires_ms: None };
+        // The receivers of one message may be listed in any order.
+        cluster.queue.make_contiguous().sort_by_key(|(_, to, _)| *to);
         match rng.u32(..200) {
             0..25 => drop(cluster.begin_for(detail, at, key, set, Level::DEFAULT)),
             25..50 => drop(cluster.begin_for(detail, at, key, Op::Get, Level::DEFAULT)),

@@ -56,6 +56,7 @@ impl Args {
     }
 
     /// The number of arguments, including the command's name.
+    #[inline]
     pub fn len(&self) -> usize {
         self.spans.len()
     }
@@ -66,12 +67,14 @@ impl Args {
     }
 
     /// The bytes of an argument.
+    #[inline]
     pub fn get(&self, index: usize) -> Option<&[u8]> {
         let span = self.spans.get(index)?;
         self.frame.get(span.start as usize..span.end as usize)
     }
 
     /// The bytes of an argument, without a copy: they share the buffer.
+    #[inline]
     pub fn bytes(&self, index: usize) -> Option<Bytes> {
         let span = self.spans.get(index)?;
         Some(self.frame.slice(span.start as usize..span.end as usize))

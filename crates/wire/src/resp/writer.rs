@@ -51,6 +51,7 @@ impl<'a> ReplyWriter<'a> {
     }
 
     /// `+OK`.
+    #[inline]
     pub fn ok(&mut self) {
         self.out.extend_from_slice(b"+OK\r\n");
     }
@@ -82,6 +83,7 @@ impl<'a> ReplyWriter<'a> {
     }
 
     /// A byte string, or null.
+    #[inline]
     pub fn optional(&mut self, bytes: Option<&[u8]>) {
         match bytes {
             Some(bytes) => self.bulk(bytes),
