@@ -13,6 +13,7 @@ use crate::{
     peer::Links,
     redis::{Connection, Seq},
     server::{MapKeeper, OwnLoad, Shared, clock::Reading, metrics::ShardMetrics},
+    yielder::Yielder,
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -120,6 +121,7 @@ pub(crate) struct ShardState {
     /// The epoch of the last record of which everything is on disk.
     entered: Epoch,
     pub(super) ticker: Ticker,
+    pub(super) yielder: Yielder,
     /// When the gauges were set, in monotonic milliseconds.
     published_ms: u64,
 }
@@ -172,6 +174,7 @@ impl ShardState {
             disk_full: false,
             entered: Epoch(0),
             ticker,
+            yielder: Yielder::default(),
             published_ms: 0,
             shared,
         }
