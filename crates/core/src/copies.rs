@@ -34,6 +34,11 @@ impl Copies {
     }
 }
 
+/// For bytes that may be part of such a copy and are kept for long: the same bytes, in memory of about their own size.
+pub fn detached(bytes: &Bytes) -> Bytes {
+    if bytes.len() > COPIES_BYTES / 4 { bytes.clone() } else { Bytes::copy_from_slice(bytes) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -127,7 +127,7 @@ impl Liveness {
         let Some(trip_ms) = now.mono_ms.checked_sub(sent_ms) else { return };
         peer.took(trip_ms, now);
         peer.fastest_ms = Some(peer.fastest_ms.map_or(trip_ms, |fastest_ms| fastest_ms.min(trip_ms)));
-        // Pings are answered in order, and one was sent every `PING_MS`.
+        // Pings are answered in order, and one was sent about every `PING_MS`.
         if peer.asked_ms.is_some_and(|asked_ms| asked_ms <= sent_ms) {
             peer.asked_ms = peer.pinged_ms.filter(|last_ms| *last_ms > sent_ms).map(|_| sent_ms + PING_MS);
         }

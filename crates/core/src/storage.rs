@@ -16,7 +16,7 @@ pub struct JobId(pub u64);
 /// How a record was looked up, for `explain` and for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Probe {
-    /// Whether a memtable had the record, perhaps one that is being flushed.
+    /// Whether a memtable had the record, perhaps one that is being flushed or has been.
     pub memtable: bool,
     /// Tables that a Bloom filter or key range ruled out.
     pub bloom_skips: u16,
@@ -31,7 +31,7 @@ pub struct Probe {
 pub struct Found {
     /// The encoded record.
     pub record: Bytes,
-    /// The log position of the write that stored it; [`Lsn`] 0 once it is in a table.
+    /// The log position of the write that stored it; [`Lsn`] 0 if it was found in a table.
     pub lsn: Lsn,
     /// How it was found.
     pub probe: Probe,

@@ -1,8 +1,8 @@
 //! All limits of the data path, with the relations that must hold between them.
 
 use clockwise_core::limits::{
-    DEFAULT_TIMEOUT_MS, GOSSIP_INTERVAL_MS, KEY_BYTES, OPERATIONS, PING_MS, RECORD_BYTES, SILENT_MS,
-    VALUE_BYTES,
+    CLOCK_SETTLE_MS, DEFAULT_TIMEOUT_MS, GOSSIP_INTERVAL_MS, KEY_BYTES, OPERATIONS, PING_MS, RECORD_BYTES,
+    SILENT_MS, VALUE_BYTES,
 };
 use clockwise_wire::limits::{CONTEXT_TEXT_BYTES, CREDENTIAL_BYTES};
 
@@ -192,9 +192,9 @@ pub const WAIT_AGAIN_MS: u64 = 50;
 pub const TICK_MS: u64 = 10;
 /// The same while nothing is in flight. It is a little more than the time between two pings and between two rounds of gossip,
 /// so that one wake-up and one system call for each peer are enough for both.
-pub const REST_MS: u64 = 320;
+pub const REST_MS: u64 = 295;
 /// Such a tick may come this much earlier if the shard is awake anyway.
-pub const REST_EARLY_MS: u64 = 65;
+pub const REST_EARLY_MS: u64 = 40;
 /// A tick that is later than this is counted and logged, in milliseconds.
 pub(crate) const LATE_TICK_MS: u64 = 500;
 /// Shards publish their gauges this often, in milliseconds.
@@ -299,7 +299,7 @@ const _: () =
 const _: () = assert!(DELAY_MS * 5 < DEFAULT_TIMEOUT_MS && DELAY_MS * 4 <= SILENT_MS);
 const _: () = assert!(LINK_LEAVES_MS >= DEFAULT_TIMEOUT_MS);
 const _: () = assert!(REST_MS - REST_EARLY_MS > PING_MS && PING_MS > GOSSIP_INTERVAL_MS * 9 / 8);
-const _: () = assert!(REST_MS * 3 < SILENT_MS);
+const _: () = assert!(REST_MS * 3 < SILENT_MS && REST_MS * 2 < CLOCK_SETTLE_MS);
 const _: () = assert!(GATHER_WINDOW <= CONNECTION_OPERATIONS && CONNECTION_OPERATIONS < OPERATIONS);
 const _: () = assert!(REDIAL_FIRST_MS < REDIAL_LAST_MS && REDIAL_LAST_MS <= SILENT_MS);
 // The longest key with every byte encoded as `%XX`, a context, a password in base64, and other headers.

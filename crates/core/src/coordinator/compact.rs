@@ -1,5 +1,5 @@
 //! Compact operations: plain writes and reads that need two of three healthy owners. Most `GET`s and `SET`s are of
-//! this kind. They keep the stored form of the record, need no memory on the heap, and end with a [`BareOutcome`].
+//! this kind. They keep the stored form of the record, need no allocation for small values, and end with a [`BareOutcome`].
 //!
 //! This module handles only the expected answers: "taken" for a write, "the same as yours" for a read. Everything else goes
 //! through `Operations::get`, which first turns the operation into a general one in the same state: other answers, slow

@@ -31,6 +31,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    copies::detached,
     request::{Level, Outcome},
     version::{Record, Value},
 };
@@ -129,6 +130,22 @@ pub(crate) enum Ready {
 }
 
 impl Ready {
+    /// For a reply that may wait as long as the client likes: its values keep no other records in memory.
+    fn detach(&mut self) {
+        match self {
+            Ready::Value(_, Some(value)) => *value = detached(value),
+            Ready::One(_, outcome) => {
+                let Outcome::Read(read) = &mut **outcome else { return };
+                for version in &mut read.record.versions {
+                    if let Value::Bytes(value) = &mut version.value {
+                        *value = detached(value);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// About how much memory it holds, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match self {
@@ -266,6 +283,30 @@ impl Connection {
     pub(crate) fn takes_reply(&self, bytes: usize) -> bool {
         let most = if bytes <= SMALL_REPLY_BYTES { CONNECTION_REPLY_BYTES } else { OUTPUT_SOFT_BYTES };
         self.output.waiting() < most
+    }
+
+    /// Finishes a command with a reply of about this many bytes. Returns the reply if it may be rendered now.
+    #[inline]
+    pub(crate) fn finish(
+        &mut self,
+        seq: Seq,
+        bytes: usize,
+        reply: impl FnOnce(Pending) -> Ready,
+    ) -> Option<Ready> {
+        let leaves = self.takes_reply(bytes) && self.replies.is_first(seq);
+        self.replies.finish(seq, leaves, bytes, |pending| {
+            let mut ready = reply(pending);
+            if !leaves {
+                ready.detach();
+            }
+            ready
+        })
+    }
+
+    /// Keeps the reply of a command that needed no request until its turn.
+    pub(super) fn keep(&mut self, mut ready: Ready, bytes: usize) {
+        ready.detach();
+        self.replies.push(ready, bytes);
     }
 
     /// The next reply whose turn it is, if there is room for it.

@@ -368,7 +368,7 @@ impl ShardState {
         if client.replies.is_empty() && client.takes_reply(bytes) {
             return self.render(start.connection, Some(ready));
         }
-        client.replies.push(ready, bytes);
+        client.keep(ready, bytes);
         self.account(start.connection);
     }
 

@@ -8,6 +8,7 @@ use super::{failure::Failure, info::Report, memory::SetAside};
 use crate::limits::{CONNECTION_REPLY_BYTES, GATHER_BYTES, GATHER_WINDOW};
 use bytes::Bytes;
 use clockwise_core::{
+    copies::detached,
     request::{Basis, Level, Op, Outcome, Request},
     version::Value,
 };
@@ -248,7 +249,7 @@ impl Gather {
             self.values = Vec::new();
             self.value_bytes = 0;
         } else if let Some(place) = self.values.get_mut(part as usize) {
-            *place = Some(value.clone());
+            *place = Some(detached(value));
         }
     }
 

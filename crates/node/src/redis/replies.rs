@@ -146,6 +146,11 @@ impl<O, D> ReplyQueue<O, D> {
         self.places.iter().any(|place| place.uses == Some(uses))
     }
 
+    /// Whether all replies before this place have left.
+    pub(crate) fn is_first(&self, seq: Seq) -> bool {
+        seq == self.first
+    }
+
     /// Whether the reply of this place has not left yet.
     pub(crate) fn has(&self, seq: Seq) -> bool {
         seq.checked_sub(self.first).is_some_and(|index| index < self.places.len() as u64)
@@ -178,7 +183,7 @@ impl<O, D> ReplyQueue<O, D> {
         bytes: usize,
         reply: impl FnOnce(O) -> D,
     ) -> Option<D> {
-        let first = may_leave && seq == self.first;
+        let first = may_leave && self.is_first(seq);
         let place = self.place(seq)?;
         let ReplyState::Open(open) = std::mem::replace(&mut place.state, ReplyState::Moved) else {
             return None;

@@ -104,7 +104,7 @@ async fn tick_loop(shard: ShardRef) {
         tick.clear_ready();
         let mut state = shard.borrow_mut();
         state.begin();
-        // The message of a peer may have brought this tick forward in the same wake-up.
+        // Another task may have set the timer again in the same wake-up.
         let Some(late_ms) = state.ticker.late_ms() else { continue };
         if late_ms > LATE_TICK_MS {
             state.metrics.late_ticks.one();

@@ -194,7 +194,7 @@ impl ShardState {
                 (0, None)
             }
         };
-        let next = client.replies.finish(seq, client.takes_reply(bytes), bytes, |pending| match read {
+        let next = client.finish(seq, bytes, |pending| match read {
             Some(read) => Ready::Value(pending, read.into_value()),
             None => Ready::Done(pending),
         });
@@ -238,9 +238,7 @@ impl ShardState {
             return self.account(connection);
         }
         let bytes = outcome_bytes(&outcome);
-        let next = client
-            .replies
-            .finish(seq, client.takes_reply(bytes), bytes, |pending| Ready::One(pending, Box::new(outcome)));
+        let next = client.finish(seq, bytes, |pending| Ready::One(pending, Box::new(outcome)));
         self.render(connection, next);
     }
 
@@ -263,7 +261,7 @@ impl ShardState {
         if client.barrier == Some(seq) {
             client.barrier = None;
         }
-        let next = client.replies.finish(seq, client.takes_reply(bytes), bytes, Ready::Many);
+        let next = client.finish(seq, bytes, Ready::Many);
         self.render(connection, next);
     }
 

@@ -1,5 +1,5 @@
 //! One of the 16 cells of a data folder: its memtables, its tables, and what is remembered of each slot. Lookups ask
-//! the newest data first: the active memtable, then closed memtables, then tables. A cell starts no work itself.
+//! the newest data first: the active memtable, closed ones, a retained one, then tables. A cell starts no work itself.
 
 use super::{
     memtable::{self, Entry, Memtable},

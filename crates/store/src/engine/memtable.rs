@@ -134,8 +134,9 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// The allocations of a memtable that is taken apart. Each step frees one, and returns its size in bytes.
-pub(crate) type Freeing = Box<dyn Iterator<Item = usize> + Send + Sync>;
+/// The allocations of a memtable that is taken apart. Each step frees one, and returns about how many entries and how
+/// many bytes that was.
+pub(crate) type Freeing = Box<dyn Iterator<Item = (usize, usize)> + Send + Sync>;
 
 /// The hash of a key in a memtable. The seed does not influence what is written to disk.
 #[inline]
@@ -275,8 +276,11 @@ impl Memtable {
 
     /// Takes it apart, to be freed a little at a time.
     pub(crate) fn into_freeing(self) -> Freeing {
-        let blocks = self.arena.into_blocks().into_iter().map(|block| block.len());
-        Box::new(blocks.chain(self.large.into_records().map(|record| record.len())))
+        let mean_bytes =
+            self.arena.bytes().div_ceil(self.len().max(1)).clamp(HEADER_BYTES, INLINE_BYTES as usize);
+        let blocks =
+            self.arena.into_blocks().into_iter().map(move |block| (block.len() / mean_bytes, block.len()));
+        Box::new(blocks.chain(self.large.into_records().map(|record| (1, record.len()))))
     }
 
     /// All entries, in no particular order.

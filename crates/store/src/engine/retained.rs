@@ -23,16 +23,23 @@ impl Engine {
         self.fit_retained();
     }
 
-    /// Frees retained memtables while the active ones need their memory.
+    /// Frees retained memtables while the others need their memory.
     #[inline]
     pub(super) fn fit_retained(&mut self) {
         let mut cells = 0..self.cells.len();
         while self.retained_bytes > 0
-            && self.active_bytes + self.retained_bytes > self.settings.flush_bytes
+            && self.is_short_of_memory()
             && let Some(at) = cells.next()
         {
             self.free_retained(at);
         }
+    }
+
+    fn is_short_of_memory(&self) -> bool {
+        let kept = self.active_bytes + self.retained_bytes;
+        // Frozen memtables go soon, unless flushes are behind.
+        let most = self.settings.memtable_bytes + self.settings.excess_bytes() / 2;
+        kept > self.settings.flush_bytes || kept + self.frozen_bytes > most
     }
 
     /// None of the closed memtables of a cell may stay.

@@ -5,8 +5,8 @@ use super::Done;
 use crate::engine::{cell::Frozen, memtable::Freeing};
 use std::sync::Arc;
 
-/// How many bytes a slice frees. That takes a fraction of a millisecond, here and at the next allocation elsewhere.
-const SLICE_BYTES: usize = 1 << 20;
+/// About how many entries a slice frees. That takes a fraction of a millisecond, here and at the next allocation elsewhere.
+const SLICE_ENTRIES: usize = 1_024;
 
 pub(crate) enum FreeJob {
     /// Nothing is freed yet.
@@ -28,14 +28,15 @@ impl FreeJob {
             }
             FreeJob::Rest(rest, left) => (rest, left),
         };
-        let mut bytes = 0;
-        while bytes < SLICE_BYTES
-            && let Some(freed) = rest.next()
+        let (mut count, mut bytes) = (0, 0);
+        while count < SLICE_ENTRIES
+            && let Some((entries, freed)) = rest.next()
         {
+            count += entries;
             bytes += freed;
         }
         match left.checked_sub(bytes) {
-            Some(left) if bytes >= SLICE_BYTES => {
+            Some(left) if count >= SLICE_ENTRIES => {
                 Done::Freeing { rest: Some(FreeJob::Rest(rest, left)), bytes }
             }
             _ => Done::Freeing { rest: None, bytes: left },

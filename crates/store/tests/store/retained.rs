@@ -62,6 +62,16 @@ fn the_memory_goes_to_new_keys() {
 }
 
 #[test]
+fn nothing_is_retained_when_flushes_are_so_far_behind_that_writes_are_refused() {
+    let mut server = server();
+    while server.engines[0].admits().is_ok() {
+        server.apply(&Op { slot: SLOT, changes: vec![Change::Put("hot".into(), vec![0; 2_000], 0)] });
+        server.commit().expect("no fault");
+    }
+    assert_eq!(server.engines[0].stats().retained_bytes, 0);
+}
+
+#[test]
 fn nothing_stays_after_a_flush_of_everything() {
     let mut server = server();
     server.engines[0].freeze_all();

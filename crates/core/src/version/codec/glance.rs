@@ -7,7 +7,8 @@ use super::{
 use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
-    version::{DotRange, DotSet, Mark, Record, Summary},
+    limits::DOT_RANGES,
+    version::{COUNTER_MAX, DotRange, DotSet, Mark, Record, Summary},
 };
 use core::ops::Range;
 
@@ -62,11 +63,13 @@ impl Rest<'_> {
     /// A set with one range for each actor, from 1. Nearly all sets are like that.
     fn dots(&mut self) -> Option<DotSet> {
         let (mut dots, mut member) = (DotSet::EMPTY, 0);
-        for _ in 0..self.u64()? {
+        // A write may add a range, and its record is not checked again.
+        for _ in 0..self.u64().filter(|actors| *actors < DOT_RANGES as u64)? {
             let head = self.u64()?;
             member += head >> 2;
             let actor = self.actor(member, head & 2 != 0)?;
-            let fits = head & 1 == 0 && dots.push_behind(DotRange { actor, lo: 1, hi: self.u64()? });
+            let hi = self.u64().filter(|hi| (1..=COUNTER_MAX).contains(hi))?;
+            let fits = head & 1 == 0 && dots.push_behind(DotRange { actor, lo: 1, hi });
             fits.then_some(())?;
         }
         Some(dots)
@@ -181,5 +184,20 @@ impl Record {
         let length = usize::try_from(rest.u64()?).ok()?;
         let value = Some(stored.len().checked_sub(length)?..stored.len());
         (rest.0.len() == length).then_some(Glance { value, expires_ms })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::varint::put_u64;
+
+    #[test]
+    fn a_set_that_could_not_be_decoded_has_no_summary() {
+        for (counter, is_valid) in [(0, false), (1, true), (COUNTER_MAX, true), (COUNTER_MAX + 1, false)] {
+            let mut set = alloc::vec![1, 1 << 2];
+            put_u64(&mut set, counter);
+            assert_eq!(Rest(&set).dots().is_some(), is_valid, "{counter}");
+        }
     }
 }

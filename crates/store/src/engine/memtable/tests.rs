@@ -36,7 +36,7 @@ fn compare(keys: usize, mask: u64) {
     by_slot.sort_unstable();
     assert!(by_slot == all);
     let counted = memtable.bytes();
-    let freed: usize = memtable.into_freeing().sum();
+    let freed: usize = memtable.into_freeing().map(|(_, bytes)| bytes).sum();
     assert!((counted / 2..=counted).contains(&freed), "{freed} of {counted} bytes");
 }
 
