@@ -3,7 +3,7 @@
 use super::Pipe;
 use clockwise_wire::resp::Reply;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     net::SocketAddr,
     sync::{
@@ -24,6 +24,9 @@ pub struct Acknowledged {
     pub once: BTreeMap<String, String>,
     /// The key that is written again and again, and the last number that was acknowledged.
     pub counter: (String, u64),
+    /// Numbers that got `-UNKNOWN` or no reply. Such a write may take effect at any later time, also after one
+    /// that another server has acknowledged.
+    unknown: BTreeSet<u64>,
     /// Longest time between two acknowledgements.
     pub longest_pause: Duration,
     /// Error replies by their first word.
@@ -99,6 +102,7 @@ fn write(name: &str, servers: &[SocketAddr], stop: &AtomicBool, count: &AtomicUs
                 .iter()
                 .map(|(key, value)| vec![&b"SET"[..], key.as_bytes(), value.as_bytes()])
                 .collect();
+            told.unknown.extend(next - DEPTH as u64..next);
             if pipe.send(&commands).is_err() || !read_replies(&mut pipe, &batch, &mut told, &mut last, count)
             {
                 break;
@@ -132,10 +136,14 @@ fn read_replies(
                 let text = String::from_utf8_lossy(&text).into_owned();
                 let code = text.split(' ').next().unwrap_or_default().to_owned();
                 *told.errors.entry(code).or_default() += 1;
+                if text.starts_with("UNKNOWN") {
+                    continue;
+                }
             }
             Ok(other) => panic!("SET was answered {other:?}"),
             Err(_) => return false,
         }
+        told.unknown.remove(&value.parse().unwrap());
     }
     true
 }
@@ -154,7 +162,7 @@ fn in_the_end(pipe: &mut Pipe, key: &str, mut reply: Reply) -> Result<Reply, Str
 
 impl Acknowledged {
     /// Checks that every acknowledged write is there: keys that were written once have their value, and the counter has
-    /// its last acknowledged number or a later one.
+    /// its last acknowledged number, a later one, or one whose outcome is unknown.
     pub fn check(&self, pipe: &mut Pipe) -> Result<(), String> {
         let keys: Vec<(&String, &String)> = self.once.iter().collect();
         for chunk in keys.chunks(200) {
@@ -181,7 +189,7 @@ impl Acknowledged {
             Reply::Null if *acknowledged == 0 => Ok(()),
             Reply::Bulk(found) => {
                 let found: u64 = String::from_utf8_lossy(&found).parse().map_err(|_| format!("{found:?}"))?;
-                if found >= *acknowledged {
+                if found >= *acknowledged || self.unknown.contains(&found) {
                     Ok(())
                 } else {
                     Err(format!("{key} is {found} after {acknowledged} was acknowledged"))
