@@ -21,7 +21,6 @@
 //! | [`signals`] | how the process reacts to signals |
 //! | [`logging`] | structured logs |
 //! | `stderr` | writes to standard error without holding up other threads |
-//! | `yielder` | when a busy thread yields its core |
 //! | `arenas` | how many heaps the allocator keeps |
 //! | `limits` | every limit of the data path |
 //! | `hex` | bytes as hex digits |
@@ -46,4 +45,3 @@ mod shard;
 mod shown;
 pub mod signals;
 mod stderr;
-mod yielder;

@@ -76,10 +76,6 @@ pub const TURN_COMMANDS: usize = 16;
 pub const EXPECTED_AT_ONCE: usize = 32;
 /// With fewer commands than this, a connection lets other ones announce theirs before it executes them.
 pub const EXPECTED_FEW: usize = 4;
-/// A yield of the core that takes longer than this, in microseconds, ...
-pub const YIELD_LONG_US: u64 = 1_500;
-/// ... is followed by this many times as long without one.
-pub const YIELD_REST: u32 = 128;
 /// Read buffers of all connections of a shard together, in bytes. Each connection gets its share, within the two limits
 /// for one.
 pub const READS_BYTES: usize = 16 * 1024 * 1024;

@@ -79,7 +79,6 @@ impl ShardState {
         let mut blocked = Vec::new();
         let mut links = std::mem::take(&mut self.dirty_links);
         let mut clients = std::mem::take(&mut self.dirty_clients);
-        let is_busy = links.len() + clients.len() > 1 && self.connections.len() > 1;
         let dirty = links.drain(..).map(|(peer, shard)| Writer::Link(peer, shard));
         for what in dirty.chain(clients.drain(..).map(Writer::Client)) {
             let Some(output) = self.output_of(what) else { continue };
@@ -104,9 +103,6 @@ impl ShardState {
         }
         self.make_room(false);
         self.end_rest();
-        if is_busy && !self.due {
-            self.yielder.give_way();
-        }
         blocked
     }
 

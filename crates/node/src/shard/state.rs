@@ -13,7 +13,6 @@ use crate::{
     peer::Links,
     redis::{Connection, Seq},
     server::{MapKeeper, OwnLoad, Shared, clock::Reading, metrics::ShardMetrics},
-    yielder::Yielder,
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -121,7 +120,6 @@ pub(crate) struct ShardState {
     /// The epoch of the last record of which everything is on disk.
     entered: Epoch,
     pub(super) ticker: Ticker,
-    pub(super) yielder: Yielder,
     /// When the gauges were set, in monotonic milliseconds.
     published_ms: u64,
 }
@@ -174,7 +172,6 @@ impl ShardState {
             disk_full: false,
             entered: Epoch(0),
             ticker,
-            yielder: Yielder::default(),
             published_ms: 0,
             shared,
         }
