@@ -2,7 +2,7 @@
 //! parses commands and messages, carries out the effects of each batch at once, and writes replies.
 
 use anyhow::{Result, anyhow};
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use clockwise_core::{
     bug::Bug,
     chain::LayoutRecord,
@@ -124,26 +124,31 @@ impl Server {
     pub fn requests(&mut self, bytes: &[u8], level: Level, now: Now) {
         self.input.extend_from_slice(bytes);
         peek_keys(bytes).for_each(|(key, changes)| self.engine.expect(Slot::of(key), key, changes));
-        while let Ok(Some(arguments)) = self.commands.next(&mut self.input) {
+        loop {
+            if self.answer_get(level, now).is_some() {
+                continue;
+            }
+            let Ok(Some(arguments)) = self.commands.next(&mut self.input) else { break };
             match Command::parse(&arguments) {
                 Ok(Command::Set { key, value, .. }) => {
                     self.request(key, Op::Set { basis: Basis::Plain, value, expires_ms: None }, level, now);
                 }
-                Ok(Command::Get { key }) => {
-                    let (store, out) = (&mut self.engine, &mut self.out);
-                    let alone = level.need.of(self.links.len()) == 1;
-                    match alone
-                        .then(|| self.shard.value_at_once(Slot::of(&key), &key, level, now, store, out))
-                        .flatten()
-                    {
-                        Some(value) => self.writer().optional(value.as_deref()),
-                        None => self.request(key, Op::Get, level, now),
-                    }
-                }
+                Ok(Command::Get { key }) => self.request(key, Op::Get, level, now),
                 _ => self.writer().error("ERR no such command here"),
             }
         }
         self.flush(now);
+    }
+
+    /// Answers the next command if it is a `GET` that needs no other server.
+    fn answer_get(&mut self, level: Level, now: Now) -> Option<()> {
+        let (key, length) =
+            self.commands.peek_get(&self.input).filter(|_| level.need.of(self.links.len()) == 1)?;
+        let value =
+            self.shard.value_at_once(Slot::of(key), key, level, now, &mut self.engine, &mut self.out)?;
+        self.writer().optional(value.as_deref());
+        self.input.advance(length);
+        Some(())
     }
 
     fn request(&mut self, key: Bytes, op: Op, level: Level, now: Now) {
