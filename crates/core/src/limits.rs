@@ -301,6 +301,10 @@ pub const COPIES_BYTES: usize = 4 * 1024;
 pub const HOT_LINES: usize = 64;
 /// One of this many reads that need not ask all owners asks them all the same, to repair those that are behind.
 pub const LONE_READS_A_CHECK: u32 = 256;
+/// So many of these reads follow each other, ...
+pub const CHECKS_TOGETHER: u32 = 16;
+/// ... if they would all be due within this time, in milliseconds.
+pub const CHECKS_TOGETHER_MS: u64 = 500;
 /// A strict read starts again at most this often because its read repair has found something newer.
 pub const READS_AGAIN: u8 = 16;
 /// Default timeout of a request, in milliseconds. It is below the default socket timeouts of common clients, which

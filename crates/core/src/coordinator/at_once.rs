@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     ids::MemberNumber,
-    limits::{KEY_BYTES, LONE_READS_A_CHECK, VALUE_BYTES},
+    limits::{KEY_BYTES, VALUE_BYTES},
     message::Body,
     replica::{Context, Replacement, Whole},
     request::{Ack, Basis, Level, Op, ReadAnswer, Receipt, narrow},
@@ -61,15 +61,14 @@ impl Coordinator {
         if level.strict || cx.needed(slot, level.need) != 1 || key.len() > KEY_BYTES {
             return None;
         }
-        let lone_reads = self.lone_reads.wrapping_add(1);
-        let is_checked = lone_reads.is_multiple_of(LONE_READS_A_CHECK);
+        let is_checked = self.checks.is_due();
         let enough = cx.tally(slot, level, iter::once(me)) >= 1;
         let serves = cx.owns(slot) && enough && !cx.withholds(slot) && !cx.clocks.steps_back();
         if is_checked || !serves || !cx.config.confirmed || !self.early.is_over(cx.now) {
             return None;
         }
         let record = cx.find_at_once(slot, key)?;
-        self.lone_reads = lone_reads;
+        self.checks.count(cx.now.mono_ms);
         Some(record)
     }
 

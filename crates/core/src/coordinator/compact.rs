@@ -14,7 +14,6 @@ use super::{
 use crate::{
     bug::Bug,
     ids::{Lsn, MemberNumber},
-    limits::LONE_READS_A_CHECK,
     message::{Body, OpId, Stamp},
     replica::Context,
     request::{Ack, BareKind, BareOutcome, Detail, Request, Ticket},
@@ -121,16 +120,12 @@ impl Coordinator {
     /// must be begun like any other.
     pub(super) fn read_compact(&mut self, asked: Asked<'_>, cx: &mut Context<'_>) -> Option<()> {
         let (slot, key) = (asked.slot, &asked.request.key);
-        let lone_reads = self.lone_reads.wrapping_add(1);
-        if lone_reads.is_multiple_of(LONE_READS_A_CHECK)
-            || !self.spared.allows(cx)
-            || !self.shared.is_cool(slot)
-        {
+        if self.checks.is_due() || !self.spared.allows(cx) || !self.shared.is_cool(slot) {
             return None;
         }
         let mut others = other_owners(asked, cx)?;
         let (record, digest) = cx.digest_at_once(slot, key)?;
-        self.lone_reads = lone_reads;
+        self.checks.count(cx.now.mono_ms);
         self.shared.count(slot);
         if rank(others[1], cx) < rank(others[0], cx) {
             others.reverse();

@@ -10,6 +10,7 @@
 mod again;
 mod at_once;
 mod change;
+mod checks;
 mod compact;
 mod count;
 mod early;
@@ -77,8 +78,7 @@ pub(crate) struct Coordinator {
     hedged_ms: u64,
     /// Requests that were also sent to another server, or moved to it, because the first one was slow.
     hedged: u64,
-    /// Reads that did not need the answers of all owners.
-    lone_reads: u32,
+    checks: checks::Checks,
     /// Messages to send again at the next tick, because the receiver was not ready.
     again: Vec<(OpId, MemberNumber)>,
     /// Writes that start again with the next tick, because this server could not create them.
@@ -102,7 +102,7 @@ impl Coordinator {
             refusals: BTreeMap::new(),
             hedged_ms: 0,
             hedged: 0,
-            lone_reads: 0,
+            checks: checks::Checks::default(),
             again: Vec::new(),
             unready: Vec::new(),
             lists: 0,

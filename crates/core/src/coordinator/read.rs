@@ -8,7 +8,7 @@ use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::{Lsn, MemberNumber},
-    limits::{LONE_READS_A_CHECK, OPERATIONS},
+    limits::OPERATIONS,
     message::{Body, OpId, ReadVerdict},
     replica::Context,
     request::{Ack, Acks, Need, Outcome, ReadAnswer, Receipt, Rejected, Request},
@@ -136,10 +136,9 @@ impl Coordinator {
     }
 
     /// Whether a read that needs only one answer asks the other owners too, to repair those that are behind. One of
-    /// [`LONE_READS_A_CHECK`] does. The client does not wait for it.
+    /// [`LONE_READS_A_CHECK`](crate::limits::LONE_READS_A_CHECK) does. The client does not wait for it.
     fn is_checked(&mut self, cx: &Context<'_>) -> bool {
-        self.lone_reads = self.lone_reads.wrapping_add(1);
-        self.lone_reads.is_multiple_of(LONE_READS_A_CHECK) && !cx.load.busy
+        self.checks.count_unless(cx.load.busy, cx.now.mono_ms)
     }
 
     /// Takes the answer of this server as a stand-in, from its hints.

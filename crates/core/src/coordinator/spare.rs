@@ -4,7 +4,7 @@
 //! - after [`SPARED_SILENT_MS`], if nothing is heard from an owner that was asked: it may be frozen;
 //! - after [`SPARED_MS`] in any case. The owner may wait for its disk, so reads then spare nobody for [`SPARE_NONE_MS`].
 //!
-//! One of [`LONE_READS_A_CHECK`] reads spares nobody, to repair owners that are behind.
+//! One of [`LONE_READS_A_CHECK`](crate::limits::LONE_READS_A_CHECK) reads spares nobody, to repair owners that are behind.
 
 use super::Coordinator;
 use super::{
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     ids::MemberNumber,
-    limits::{LONE_READS_A_CHECK, OPERATIONS, SPARE_NONE_MS, SPARED_MS, SPARED_SILENT_MS},
+    limits::{OPERATIONS, SPARE_NONE_MS, SPARED_MS, SPARED_SILENT_MS},
     message::{Body, OpId},
     replica::Context,
     request::Need,
@@ -65,8 +65,7 @@ impl Coordinator {
         if needed == 0 || others.len() <= needed || !may {
             return Members::new();
         }
-        self.lone_reads = self.lone_reads.wrapping_add(1);
-        if self.lone_reads.is_multiple_of(LONE_READS_A_CHECK) {
+        if self.checks.count(cx.now.mono_ms) {
             return Members::new();
         }
         others.sort_unstable_by_key(|&other| rank(other, cx));

@@ -1,0 +1,81 @@
+//! Chooses the reads that ask all owners although they need not, to repair those that are behind: one of
+//! [`LONE_READS_A_CHECK`].
+//!
+//! Each such read wakes the other owners, which costs as much as dozens of reads from memory. So at a high rate of reads the
+//! chosen ones follow each other, and their messages travel together.
+
+use crate::limits::{CHECKS_TOGETHER, CHECKS_TOGETHER_MS, LONE_READS_A_CHECK};
+
+const PERIOD: u32 = CHECKS_TOGETHER * LONE_READS_A_CHECK;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Checks {
+    /// Reads since the period began.
+    reads: u32,
+    began_ms: u64,
+    /// The last period was short.
+    together: bool,
+    /// The shard was busy at the first of the chosen reads that follow each other.
+    was_busy: bool,
+}
+
+impl Checks {
+    /// Whether the next read is chosen.
+    #[inline]
+    pub(super) fn is_due(&self) -> bool {
+        if self.together {
+            self.reads < CHECKS_TOGETHER
+        } else {
+            (self.reads + 1).is_multiple_of(LONE_READS_A_CHECK)
+        }
+    }
+
+    /// Counts a read. Returns whether it is chosen.
+    #[inline]
+    pub(super) fn count(&mut self, now_ms: u64) -> bool {
+        let is_due = self.is_due();
+        self.reads += 1;
+        if self.reads == PERIOD {
+            self.together = now_ms < self.began_ms + CHECKS_TOGETHER_MS;
+            (self.reads, self.began_ms) = (0, now_ms);
+        }
+        is_due
+    }
+
+    /// The same, but a busy shard chooses none. Reads that follow each other make it busy themselves, which does not count.
+    pub(super) fn count_unless(&mut self, is_busy: bool, now_ms: u64) -> bool {
+        if !self.together || self.reads == 0 {
+            self.was_busy = is_busy;
+        }
+        self.count(now_ms) && !self.was_busy
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::vec::Vec;
+
+    #[test]
+    fn only_other_work_keeps_reads_from_being_chosen() {
+        for (busy_from, expected) in [(0, 0), (5, CHECKS_TOGETHER)] {
+            let mut checks = Checks { together: true, ..Checks::default() };
+            assert_eq!(
+                (0..PERIOD).filter(|read| checks.count_unless(*read >= busy_from, 0)).count() as u32,
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn the_share_is_the_same_at_every_rate() {
+        for (reads_a_ms, distance) in [(1, LONE_READS_A_CHECK), (100, 1)] {
+            let mut checks = Checks::default();
+            let chosen: Vec<_> =
+                (0..5 * PERIOD).filter(|read| checks.count(u64::from(read / reads_a_ms))).collect();
+            assert_eq!(chosen.len() as u32, 5 * PERIOD / LONE_READS_A_CHECK);
+            assert_eq!(chosen[chosen.len() - 1] - chosen[chosen.len() - 2], distance);
+        }
+    }
+}
