@@ -76,8 +76,8 @@ pub struct Engine {
     retained_bytes: usize,
     /// For the records that lookups find in memtables.
     copies: Copies,
-    /// Lookups that were announced: the place of the cell, and the hash of the key.
-    expected: Vec<(usize, u64)>,
+    /// Lookups that were announced: the place of the cell, the hash of the key, and its slot if the record changes.
+    expected: Vec<(usize, u64, Option<Slot>)>,
     next_job: u64,
     /// Lookups that [`Engine::take_jobs`] will return as jobs.
     reads: Vec<Job>,

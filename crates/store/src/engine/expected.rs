@@ -1,7 +1,8 @@
 //! Lookups that are announced before they are made, so that those of a batch wait for main memory together.
 //!
-//! An announcement prefetches the key's bucket in the memtables. The next lookup, of whichever key, reads these buckets and
-//! prefetches all their entries. No result depends on any of this.
+//! The next lookup, of whichever key, prefetches the buckets of all announced keys in the memtables, and then their entries.
+//! Each is a short loop of its own, because a processor overlaps only the misses of instructions that are close to each
+//! other. No result depends on any of this.
 
 use super::{Engine, memtable};
 use crate::{limits::EXPECTED_KEYS, table::KeyRef};
@@ -15,19 +16,19 @@ impl Engine {
             self.prefetch_expected();
         }
         let (place, hash) = (self.place(slot), memtable::hash(self.settings.hash_seed, KeyRef { slot, key }));
-        let cell = &self.cells[place];
-        cell.active.prefetch_bucket(hash);
-        cell.older().for_each(|older| older.prefetch_bucket(hash));
-        if changes {
-            cell.prefetch_sums(slot);
-        }
-        self.expected.push((place, hash));
+        self.expected.push((place, hash, changes.then_some(slot)));
     }
 
     /// Prefetches the entries of the keys that were announced.
     #[inline]
     pub(super) fn prefetch_expected(&mut self) {
-        for &(place, hash) in &self.expected {
+        for &(place, hash, changed) in &self.expected {
+            let cell = &self.cells[place];
+            cell.active.prefetch_bucket(hash);
+            cell.older().for_each(|older| older.prefetch_bucket(hash));
+            changed.into_iter().for_each(|slot| cell.prefetch_sums(slot));
+        }
+        for &(place, hash, _) in &self.expected {
             let cell = &self.cells[place];
             let _found =
                 cell.active.prefetch_entry(hash) || cell.older().any(|older| older.prefetch_entry(hash));
