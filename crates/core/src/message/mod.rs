@@ -4,6 +4,7 @@
 //! has left, and the sender's hybrid logical time. A server serves requests about data only under its own epoch (rule
 //! R10).
 
+mod borrowed;
 mod chain;
 mod exchange;
 mod gossip;
@@ -11,6 +12,7 @@ mod keys;
 mod rounds;
 mod vote;
 
+pub use borrowed::{BodyRef, MessageRef};
 pub use chain::{AcceptedRecord, BallotMessage, BallotStep, ChainMessage, ProposalNumber};
 pub use exchange::{Exchange, Lines};
 pub use gossip::{Ability, Beat, Contents, Entry, GossipMessage, Mark, Suspicion};

@@ -36,7 +36,7 @@ impl Replica {
 impl Context<'_> {
     /// Whether a read must wait because the key may have been decided without this server's record.
     #[inline]
-    pub(crate) fn awaits_decision(&self, slot: Slot, key: &Bytes, strict: bool) -> bool {
+    pub(crate) fn awaits_decision(&self, slot: Slot, key: &[u8], strict: bool) -> bool {
         self.may_be_decided(slot, key, strict) && !self.config.bug.is(Bug::DecisionsNotAwaited)
     }
 

@@ -34,18 +34,25 @@ impl Context<'_> {
 
     /// Answers another server's read at once if this replica has a record with that digest in memory. False: nothing has
     /// changed, and the read must be answered like any other.
-    pub(crate) fn same_at_once(&mut self, asker: Asker, slot: Slot, key: &Bytes, digest: u128) -> bool {
+    pub(crate) fn same_at_once(
+        &mut self,
+        from: MemberNumber,
+        op: OpId,
+        slot: Slot,
+        key: &[u8],
+        digest: u128,
+    ) -> bool {
         let serves = self.holds(slot) && !self.withholds(slot);
         if !serves || self.digest_at_once(slot, key).is_none_or(|(_, own)| own != digest) {
             return false;
         }
         let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
-        self.send(asker.from, Some(slot), 0, Body::ReadAck { op: asker.op, verdict });
+        self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
         true
     }
 
     /// The stored record of a key with its digest, if it is in memory, has at most one version, and nothing delays a sloppy read.
-    pub(crate) fn digest_at_once(&mut self, slot: Slot, key: &Bytes) -> Option<(Bytes, u128)> {
+    pub(crate) fn digest_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<(Bytes, u128)> {
         if !self.steps.is_empty() || self.awaits_decision(slot, key, false) {
             return None;
         }

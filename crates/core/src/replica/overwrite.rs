@@ -44,7 +44,7 @@ impl Whole {
 
 impl Context<'_> {
     /// The record that a write is about to change, if it is in memory and nothing waits for it.
-    pub(crate) fn whole_at_once(&mut self, slot: Slot, key: &Bytes) -> Option<Whole> {
+    pub(crate) fn whole_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<Whole> {
         // Steps that were queued before may change the record.
         if !self.steps.is_empty() {
             return None;
@@ -86,7 +86,7 @@ impl Context<'_> {
     }
 
     /// The record that a write of another server with this time may replace.
-    fn whole_to_replace(&mut self, slot: Slot, key: &Bytes, time: Hlc) -> Option<Whole> {
+    fn whole_to_replace(&mut self, slot: Slot, key: &[u8], time: Hlc) -> Option<Whole> {
         let is_usual =
             self.may_overwrite() && self.holds(slot) && !self.withholds(slot) && self.admits().is_ok();
         let lines = self.stored_lines(slot);
@@ -105,8 +105,8 @@ impl Context<'_> {
         &mut self,
         from: MemberNumber,
         op: OpId,
-        (slot, key): (Slot, &Bytes),
-        (over, change, record): (&[u8], u128, &Bytes),
+        (slot, key): (Slot, &[u8]),
+        (over, change, record): (&[u8], u128, &[u8]),
     ) -> bool {
         let Some(time) = Record::time_of(record) else { return false };
         let Some(whole) = self.whole_to_replace(slot, key, time) else { return false };
@@ -117,8 +117,12 @@ impl Context<'_> {
             return false;
         }
         debug_assert!(
-            Write::from_record(key.clone(), record.clone(), self.layout.epoch())
-                .is_some_and(|write| is_joined(&whole.stored, &write, record)),
+            Write::from_record(
+                Bytes::copy_from_slice(key),
+                Bytes::copy_from_slice(record),
+                self.layout.epoch()
+            )
+            .is_some_and(|write| is_joined(&whole.stored, &write, record)),
             "the coordinator has computed the same record"
         );
         debug_assert_eq!(self.change_of_sum(slot, key, &whole.stored, record), Some(change));
@@ -129,8 +133,9 @@ impl Context<'_> {
     }
 
     /// What a change adds to the sum of the key's leaf.
-    fn change_of_sum(&self, slot: Slot, key: &[u8], old: &Bytes, new: &Bytes) -> Option<u128> {
-        let item = |stored: &Bytes| Some(self.item(slot, key, &Record::decode(stored.clone()).ok()?).digest);
+    fn change_of_sum(&self, slot: Slot, key: &[u8], old: &[u8], new: &[u8]) -> Option<u128> {
+        let item =
+            |stored| Some(self.item(slot, key, &Record::decode(Bytes::copy_from_slice(stored)).ok()?).digest);
         Some(item(new)?.wrapping_sub(item(old)?))
     }
 

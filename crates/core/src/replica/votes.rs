@@ -263,13 +263,20 @@ impl Context<'_> {
     /// proposer answers no change before its own record has it. Where a read need not be strict, that counts only until a
     /// majority would have decided the key again.
     #[inline]
-    pub(super) fn may_be_decided(&self, slot: Slot, key: &Bytes, strict: bool) -> bool {
+    pub(super) fn may_be_decided(&self, slot: Slot, key: &[u8], strict: bool) -> bool {
         let votes = &self.replica.votes;
         let recent = |since_ms: u64| strict || self.now.mono_ms < since_ms + SETTLE_MS;
         let Some(unread) = &votes.unread else { return self.live(slot.hints()) > 0 };
         if unread.is_empty() && votes.accepted.is_empty() {
             return false;
         }
+        // Few slots have proposals, so the key is rarely copied.
+        let first = votes.accepted.range((slot, Bytes::new())..).next();
+        let key = &if first.is_some_and(|((of, _), _)| *of == slot) {
+            Bytes::copy_from_slice(key)
+        } else {
+            Bytes::new()
+        };
         let accepted = votes.accepted.get(&(slot, key.clone()));
         let is_open = accepted.is_some_and(|it| {
             !it.known && recent(it.accepted_ms) && !self.holds_promise(key, it.write.dot.counter)

@@ -6,7 +6,7 @@ use crate::{
     coordinator::{Origin, count_live},
     hlc::Now,
     ids::MemberNumber,
-    message::{Body, Exchange, Message, OpId, WriteVerdict},
+    message::{Body, BodyRef, Exchange, Message, MessageRef, OpId, ReadVerdict, WriteVerdict},
     outbox::{Action, Outbox},
     rebuild::PageQuestion,
     replica::Context,
@@ -51,37 +51,88 @@ impl Shard {
         if serves(&message.body) {
             self.asked_ms = Some(now.mono_ms);
         }
+        self.input(now, store, out, |machines, cx| machines.message(from, message, cx));
+    }
+
+    /// Messages from a peer. The result is that of [`Shard::on_message`] for each of them, in order.
+    pub fn on_batch(
+        &mut self,
+        from: MemberNumber,
+        messages: &[MessageRef<'_>],
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) {
+        self.server.liveness.heard(from, now, &mut out.events);
+        if messages.iter().any(|message| message.looks_up().is_some()) {
+            self.asked_ms = Some(now.mono_ms);
+        }
         self.input(now, store, out, |machines, cx| {
-            let epoch = cx.layout.epoch();
-            let old_is_fine = cx.config.bug.is(Bug::StaleEpochAccepted);
-            if let Some(op) = asks(&message.body) {
-                if message.epoch != epoch && !(message.epoch < epoch && old_is_fine) {
-                    machines.layouts.told_newer(from, message.epoch, cx);
-                    let asker = match message.body {
-                        Body::PassedWrite { coordinator, .. } => coordinator,
-                        _ => from,
-                    };
-                    return layouts::refuse_epoch(asker, message.epoch, op, message.slot, cx);
+            for message in messages {
+                cx.clock.observe(message.time, now);
+                if message.epoch != cx.layout.epoch() || !machines.at_once(from, message, cx) {
+                    machines.message(from, message.to_message(), cx);
                 }
-                if let Some(slot) = message.slot {
-                    let until_ms = match message.deadline_ms {
-                        0 => u64::MAX,
-                        left_ms => cx.now.mono_ms + u64::from(left_ms),
-                    };
-                    machines.question(from, slot, until_ms, message.body, cx);
+                if !cx.steps.is_empty() {
+                    machines.settle(cx);
                 }
-                return;
-            }
-            // An answer that was given under another layout does not count. The operation starts again with the newer
-            // layout.
-            if message.epoch == epoch || old_is_fine || !answers(&message.body) {
-                machines.answer(from, message, cx);
             }
         });
     }
 }
 
 impl Machines {
+    /// Handles a message of the present epoch without keeping its bytes. False: nothing has changed.
+    #[inline]
+    fn at_once(&mut self, from: MemberNumber, message: &MessageRef<'_>, cx: &mut Context<'_>) -> bool {
+        let MessageRef { op, slot, .. } = *message;
+        match message.body {
+            BodyRef::Overwrite { key, over, change, record } => {
+                return cx.replace_at_once(from, op, (slot, key), (over, change, record));
+            }
+            BodyRef::Read { key, digest } => return cx.same_at_once(from, op, slot, key, digest),
+            BodyRef::Taken { durable } => {
+                self.coordinator.write_answered(
+                    op,
+                    from,
+                    WriteVerdict::Taken { durable, beaten_by: None },
+                    cx,
+                );
+            }
+            BodyRef::Same(stamp) => self.coordinator.read_answered(op, from, ReadVerdict::Same { stamp }, cx),
+        }
+        true
+    }
+
+    /// Handles any message.
+    fn message(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
+        let epoch = cx.layout.epoch();
+        let old_is_fine = cx.config.bug.is(Bug::StaleEpochAccepted);
+        if let Some(op) = asks(&message.body) {
+            if message.epoch != epoch && !(message.epoch < epoch && old_is_fine) {
+                self.layouts.told_newer(from, message.epoch, cx);
+                let asker = match message.body {
+                    Body::PassedWrite { coordinator, .. } => coordinator,
+                    _ => from,
+                };
+                return layouts::refuse_epoch(asker, message.epoch, op, message.slot, cx);
+            }
+            if let Some(slot) = message.slot {
+                let until_ms = match message.deadline_ms {
+                    0 => u64::MAX,
+                    left_ms => cx.now.mono_ms + u64::from(left_ms),
+                };
+                self.question(from, slot, until_ms, message.body, cx);
+            }
+            return;
+        }
+        // An answer that was given under another layout does not count. The operation starts again with the newer
+        // layout.
+        if message.epoch == epoch || old_is_fine || !answers(&message.body) {
+            self.answer(from, message, cx);
+        }
+    }
+
     /// Handles a request of a peer, which waits for the answer until `until_ms`.
     fn question(&mut self, from: MemberNumber, slot: Slot, until_ms: u64, body: Body, cx: &mut Context<'_>) {
         match body {
@@ -104,7 +155,7 @@ impl Machines {
             }
             Body::Read { op, key, digest, durable } => {
                 let asker = Asker { from, op, until_ms };
-                if durable || !digest.is_some_and(|digest| cx.same_at_once(asker, slot, &key, digest)) {
+                if durable || !digest.is_some_and(|digest| cx.same_at_once(from, op, slot, &key, digest)) {
                     self.task(slot, key, Task::AnswerRead(asker, digest, durable), cx);
                 }
             }

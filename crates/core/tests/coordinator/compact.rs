@@ -1,4 +1,4 @@
-//! Compact operations must behave as general ones do, whatever happens while they are under way.
+//! Compact operations and batches must behave as general operations and single messages do, whatever happens while they are under way.
 
 use super::cluster::{Cluster, layout};
 use clockwise_core::{
@@ -43,18 +43,27 @@ fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
             74..90 => cluster.settle(),
             _ => {
                 let next = rng.usize(..cluster.queue.len().max(1));
-                if let Some((from, to, message)) = cluster.queue.remove(next) {
-                    seen.push(format!("{step}: {from} to {to} {:?}", discriminant(&message.body)));
-                    cluster.with(to.0, |shard, now, store, out| {
-                        shard.on_message(from, message, now, store, out)
-                    });
-                }
+                seen.extend(deliver(&mut cluster, next, rng.usize(1..4), detail == Detail::Bare));
             }
         }
         bare += cluster.bare_replies.len();
         seen.extend(take_replies(&mut cluster).into_iter().map(|reply| format!("{step}: {reply}")));
     }
     (seen, bare)
+}
+
+/// Delivers a message, and up to `most` in all that follow it on its link. Returns their kinds.
+fn deliver(cluster: &mut Cluster, next: usize, most: usize, as_batch: bool) -> Option<String> {
+    let &(from, to, _) = cluster.queue.get(next)?;
+    let count = cluster.queue.range(next..).take(most).take_while(|it| (it.0, it.1) == (from, to)).count();
+    let messages: Vec<_> = cluster.queue.drain(next..next + count).map(|(.., message)| message).collect();
+    let batch: Option<Vec<_>> = messages.iter().map(|message| message.borrowed()).collect();
+    cluster.with(to.0, |shard, now, store, out| match batch.filter(|_| as_batch) {
+        Some(batch) => shard.on_batch(from, &batch, now, store, out),
+        None => messages.iter().for_each(|message| shard.on_message(from, message.clone(), now, store, out)),
+    });
+    let kinds: Vec<_> = messages.iter().map(|message| discriminant(&message.body)).collect();
+    Some(format!("{from} to {to} {kinds:?}"))
 }
 
 /// The replies in a form that is the same for bare and whole ones.
