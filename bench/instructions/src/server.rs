@@ -19,7 +19,7 @@ use clockwise_core::{
 use clockwise_store::{Engine, Options, SimDisk, open};
 use clockwise_wire::{
     command::Command,
-    peer::{FrameParser, cluster_tag, encode_frame},
+    peer::{BatchWriter, Frame, FrameParser, batchable, cluster_tag, encode_frame},
     resp::{Protocol, ReplyWriter, RequestParser, peek_keys},
 };
 use std::sync::Arc;
@@ -39,13 +39,12 @@ pub struct Server {
     commands: RequestParser,
     input: BytesMut,
     replies: Vec<u8>,
-    /// An encoded message, on its way to all its receivers.
-    frame: Vec<u8>,
     tickets: u64,
 }
 
 struct Link {
     output: Vec<u8>,
+    batch: BatchWriter,
     input: BytesMut,
     frames: FrameParser,
 }
@@ -88,8 +87,12 @@ impl Server {
         let mut opened = open(Arc::new(SimDisk::new(1)), options)?;
         let engine = opened.engines.pop().ok_or_else(|| anyhow!("there is no shard"))?;
         let cluster_tag = cluster_tag(&record.layout().spec().cluster);
-        let link =
-            |_| Link { output: Vec::new(), input: BytesMut::new(), frames: FrameParser::new(cluster_tag) };
+        let link = |_| Link {
+            output: Vec::new(),
+            batch: BatchWriter::default(),
+            input: BytesMut::new(),
+            frames: FrameParser::new(cluster_tag),
+        };
         let mut shard = Shard::new(config(at), Arc::clone(record));
         shard.set_overwrites(true);
         Ok(Server {
@@ -102,7 +105,6 @@ impl Server {
             commands: RequestParser::new(true),
             input: BytesMut::new(),
             replies: Vec::new(),
-            frame: Vec::new(),
             tickets: 0,
         })
     }
@@ -177,7 +179,21 @@ impl Server {
     pub fn messages(&mut self, from: usize, bytes: &[u8], now: Now) {
         let link = &mut self.links[from];
         link.input.extend_from_slice(bytes);
-        while let Ok(Some(message)) = link.frames.next(&mut link.input) {
+        while let Ok(Some(frame)) = link.frames.next(&mut link.input) {
+            let message = match frame {
+                Frame::One(message) => message,
+                Frame::Batch(batch) => {
+                    let mut messages = Vec::with_capacity(32);
+                    for message in batch.messages().flatten() {
+                        if let Some((key, changes)) = message.looks_up() {
+                            self.engine.expect(message.slot, key, changes);
+                        }
+                        messages.push(message);
+                    }
+                    self.shard.on_batch(member(from), &messages, now, &mut self.engine, &mut self.out);
+                    continue;
+                }
+            };
             if let (Some(slot), Some((key, changes))) = (message.slot, message.looks_up()) {
                 self.engine.expect(slot, key, changes);
             }
@@ -206,14 +222,22 @@ impl Server {
                 self.shard.on_durable(now, &mut self.engine, &mut self.out);
             }
             if self.out.is_empty() {
+                self.links.iter_mut().for_each(|link| link.batch.close(&mut link.output));
                 return;
             }
             let mut sends = std::mem::take(&mut self.out.sends);
-            for Send { to, message } in sends.drain(..) {
-                self.frame.clear();
-                encode_frame(&message, self.cluster_tag, &mut self.frame).expect("no message here is long");
-                to.iter().for_each(|to| self.links[to.0 as usize - 1].output.extend_from_slice(&self.frame));
+            for Send { to, message } in &sends {
+                for to in to {
+                    let Link { batch, output, .. } = &mut self.links[to.0 as usize - 1];
+                    if let Some(message) = batchable(message) {
+                        batch.push(&message, self.cluster_tag, output);
+                    } else {
+                        batch.close(output);
+                        encode_frame(message, self.cluster_tag, output).expect("no message here is long");
+                    }
+                }
             }
+            sends.clear();
             self.out.sends = sends;
             let mut replies = std::mem::take(&mut self.out.replies);
             replies.drain(..).for_each(|(_, outcome)| self.reply(&outcome, now));

@@ -4,7 +4,7 @@
 //! would keep its peak memory for as long as it runs, with deleted values in it. Other systems have no such call, and
 //! [`give_back`] does nothing there.
 //!
-//! This is the only crate with unsafe code. It knows nothing of Clockwise.
+//! This crate has unsafe code. It knows nothing of Clockwise.
 #![deny(unsafe_code)]
 
 mod wiping;

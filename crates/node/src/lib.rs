@@ -21,6 +21,7 @@
 //! | [`signals`] | how the process reacts to signals |
 //! | [`logging`] | structured logs |
 //! | `stderr` | writes to standard error without holding up other threads |
+//! | `policy` | whether busy threads preempt others |
 //! | `arenas` | how many heaps the allocator keeps |
 //! | `limits` | every limit of the data path |
 //! | `hex` | bytes as hex digits |
@@ -38,6 +39,7 @@ mod limits;
 mod log;
 pub mod logging;
 mod peer;
+mod policy;
 mod redis;
 pub mod server;
 pub mod settings;

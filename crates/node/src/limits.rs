@@ -74,8 +74,16 @@ pub const TURN_LEAST_US: u64 = 50;
 pub const TURN_COMMANDS: usize = 16;
 /// Commands of a connection, or messages of a link, whose records are prefetched together.
 pub const EXPECTED_AT_ONCE: usize = 32;
-/// With fewer commands than this, a connection lets other ones announce theirs before it executes them.
-pub const EXPECTED_FEW: usize = 4;
+/// How often a shard or the log thread chooses its scheduling policy.
+pub const POLICY_LOOK_MS: u64 = 20;
+/// The thread does not preempt others while it handles requests in at least so many of these milliseconds, ...
+pub const POLICY_ACTIVE_MS: u64 = 9;
+/// ... and its mean batch is larger than this, in tenths of a request.
+pub const POLICY_BATCH_TENTHS: u64 = 15;
+/// The longest time until a thread that had to wait for its core tries that again.
+pub const POLICY_PAUSE_MS: u64 = 4_000;
+/// The commands of an input up to this length are announced together with those of other connections.
+pub const EXPECTED_FEW_BYTES: usize = 256;
 /// Read buffers of all connections of a shard together, in bytes. Each connection gets its share, within the two limits
 /// for one.
 pub const READS_BYTES: usize = 16 * 1024 * 1024;
@@ -100,6 +108,8 @@ pub const PEER_FILES: usize = 1_024;
 /// Lowest limit on open files with which a server can work. Half of them are then reserved for the server itself, which
 /// needs some tables for each of its 16 cells.
 pub const FILES_LEAST: u64 = 128;
+/// With a lower limit on open files, shards take none for io_uring.
+pub const FILES_MANY: u64 = 1_024;
 /// Bytes that may wait for one link to a peer, without large frames. A message that finds the link full is offered
 /// again later.
 pub const LINK_BYTES: usize = 8 * 1024 * 1024;
@@ -154,6 +164,8 @@ pub const KEEP_CLIENT_BUFFER_BYTES: usize = 16 * 1024;
 pub const CLIENT_READ_BYTES: usize = 1024;
 /// Most space that is added to a client's read buffer at a time.
 pub const CLIENT_READ_MOST_BYTES: usize = 64 * 1024;
+/// A link gets batches once gossip has said so often, a second apart, that its peer reads them.
+pub const BATCHES_AFTER_LOOKS: u8 = 3;
 /// Space that is added to a peer's read buffer when there is too little.
 pub const PEER_READ_BYTES: usize = 64 * 1024;
 /// Least free space in a peer's read buffer.

@@ -355,7 +355,10 @@ impl Server {
         let Some(Unit { shard, store, out }) = process.units.get_mut(shard) else { return };
         match input {
             ShardInput::Request(ticket, request) => requests::begin(shard, ticket, request, now, store, out),
-            ShardInput::Message(from, message) => shard.on_message(from, message, now, store, out),
+            ShardInput::Message(from, message) => match crate::frame::batched(&message) {
+                Some(message) => shard.on_batch(from, &[message], now, store, out),
+                None => shard.on_message(from, message, now, store, out),
+            },
             ShardInput::Loaded(loaded) => shard.on_loaded(loaded, now, store, out),
             ShardInput::Durable => shard.on_durable(now, store, out),
             ShardInput::Tick => shard.on_tick(now, store, out),

@@ -46,6 +46,10 @@ pub const LCS_CELLS: usize = 4 * 1024 * 1024;
 /// Longest text form of a context token, in bytes.
 pub const CONTEXT_TEXT_BYTES: usize = TOKEN_BYTES.div_ceil(3) * 4;
 
+/// A message with more bytes of key and records gets a frame of its own. A receiver may have to copy what is in a batch.
+pub const BATCHED_BYTES: usize = 4 * 1024;
+/// A batch of this length takes no further message, so that the receiver need not wait long for its checksum.
+pub const BATCH_BYTES: usize = 16 * 1024;
 /// Longest frame between servers, in bytes, without its length field.
 pub const FRAME_BYTES: usize = 32 * 1024 * 1024;
 /// Longest frame before the peer is authenticated, in bytes.
@@ -104,3 +108,4 @@ const _: () = assert!(CHANGE_BYTES > VALUE_BYTES + 64 * CHANGES && CHANGE_BYTES 
 const _: () = assert!(HANDSHAKE_BYTES > 8 * NAME_BYTES);
 const _: () = assert!(LAYOUT_BYTES > MEMBERS * 1500);
 const _: () = assert!(DOT_RANGES * 30 < RECORD_BYTES);
+const _: () = assert!(BATCHED_BYTES <= KEY_BYTES && BATCHED_BYTES <= u16::MAX as usize);

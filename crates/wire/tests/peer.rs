@@ -1,5 +1,6 @@
 //! Frames and handshake between servers: encoded messages are decoded whatever the split, damaged ones are refused.
 
+mod batches;
 mod messages;
 
 use bytes::{Bytes, BytesMut};
@@ -22,8 +23,8 @@ use clockwise_wire::{
     error::WireError,
     limits::{FRAME_BYTES, HANDSHAKE_BYTES},
     peer::{
-        FrameParser, Handshake, HandshakeParser, Hello, PEER_VERSION, Purpose, Side, TooLarge, cluster_tag,
-        encode_frame, encode_handshake, signed_bytes,
+        Frame, FrameParser, Handshake, HandshakeParser, Hello, PEER_VERSION, Purpose, Side, TooLarge,
+        cluster_tag, encode_frame, encode_handshake, signed_bytes,
     },
 };
 use fastrand::Rng;
@@ -46,7 +47,10 @@ fn feed<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> (Vec<Message>, Option
         buf.extend_from_slice(piece);
         loop {
             match parser.next(&mut buf) {
-                Ok(Some(message)) => messages.push(message),
+                Ok(Some(frame)) => match frame.into_messages() {
+                    Ok(more) => messages.extend(more),
+                    Err(error) => return (messages, Some(error)),
+                },
                 Ok(None) => break,
                 Err(error) => return (messages, Some(error)),
             }
@@ -242,7 +246,7 @@ fn records_share_the_buffer() {
     let bytes = frame(&Message { body: Body::ReadAck { op: OpId(1), verdict }, ..ping() });
     let mut buf = BytesMut::from(&bytes[..]);
     let range = buf.as_ptr_range();
-    let Some(Message { body: Body::ReadAck { verdict: ReadVerdict::Record(read), .. }, .. }) =
+    let Some(Frame::One(Message { body: Body::ReadAck { verdict: ReadVerdict::Record(read), .. }, .. })) =
         FrameParser::new(TAG).next(&mut buf).unwrap()
     else {
         panic!("not a record")

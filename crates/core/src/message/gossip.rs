@@ -90,6 +90,8 @@ impl Ability {
     pub const DECIDE: Ability = Ability(128);
     /// To take writes as whole records.
     pub const OVERWRITE: Ability = Ability(256);
+    /// To read frames with several messages.
+    pub const BATCHES: Ability = Ability(512);
     /// All that this version can do.
     const ALL: u64 = Ability::CHANGE_LAYOUT.0
         | Ability::LEVELS_BY_DC.0
@@ -97,7 +99,8 @@ impl Ability {
         | Ability::REPLICAS_BY_DC.0
         | Ability::LIST_KEYS.0
         | Ability::DECIDE.0
-        | Ability::OVERWRITE.0;
+        | Ability::OVERWRITE.0
+        | Ability::BATCHES.0;
 }
 
 /// The load of a server that has just started.

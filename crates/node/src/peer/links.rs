@@ -4,35 +4,19 @@
 //! connection replaces an older one, never the other way round. When the other members change, a connection may no
 //! longer be needed. It is then *leaving*: it takes no new messages, but those under way on it arrive.
 
-use super::pairs::{Form, Pairing};
-use crate::{
-    limits::{
-        KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES, LINK_LARGE_BYTES, LINK_NEXT_BYTES,
-        LINK_PATIENCE,
-    },
-    shard::output::Output,
+use super::{
+    link::{Encoded, Link, Unsent},
+    pairs::{Form, Pairing},
 };
-use bytes::Bytes;
+use crate::shard::output::Output;
 use clockwise_core::{ids::MemberNumber, message::Message, shard::LinkState};
-use clockwise_wire::peer::encode_frame;
+use clockwise_wire::peer::batchable;
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
+    os::fd::BorrowedFd,
     rc::Rc,
 };
 use tokio::sync::Notify;
-
-/// An open connection.
-#[derive(Debug)]
-struct Link {
-    output: Output,
-    session: u64,
-    /// Large frames that are not in the output yet, so that small messages can overtake them. Links share the bytes of
-    /// a frame.
-    large: VecDeque<Bytes>,
-    large_bytes: usize,
-    /// Writes since the last large frame went into the output.
-    writes: u8,
-}
 
 /// The state of the link to one remote shard.
 #[derive(Debug, Default)]
@@ -77,23 +61,6 @@ pub(super) struct LinkChange {
     pub(super) concerns_all: bool,
 }
 
-/// Why a message could not be queued on a link.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Unsent {
-    /// There is no link, or the message is too long for a frame.
-    Missing,
-    /// The link is full.
-    Full,
-}
-
-/// An encoded message.
-struct Encoded {
-    /// The frame if it is small; else empty.
-    small: Vec<u8>,
-    /// The frame if it is large.
-    large: Option<Bytes>,
-}
-
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Links {
@@ -103,51 +70,8 @@ pub(crate) struct Links {
     peers: BTreeMap<MemberNumber, Peer>,
     /// Those of them that are no members any more.
     departing: BTreeSet<MemberNumber>,
-    scratch: Vec<u8>,
-}
-
-impl Link {
-    fn new(output: Output, session: u64) -> Link {
-        Link { output, session, large: VecDeque::new(), large_bytes: 0, writes: 0 }
-    }
-
-    /// Queues a frame for the socket.
-    fn append(&mut self, frame: &Encoded, is_answer: bool) -> Result<(), Unsent> {
-        // A peer that was away comes back to a full link, and its requests must still be answered. So answers have a
-        // higher limit.
-        match &frame.large {
-            Some(frame) => {
-                let most = if is_answer { 2 * LINK_LARGE_BYTES } else { LINK_LARGE_BYTES };
-                if self.large_bytes >= most {
-                    return Err(Unsent::Full);
-                }
-                self.large_bytes += frame.len();
-                self.large.push_back(frame.clone());
-            }
-            None => {
-                let most = if is_answer { LINK_BYTES + LINK_ANSWER_BYTES } else { LINK_BYTES };
-                if self.output.waiting() >= most {
-                    return Err(Unsent::Full);
-                }
-                self.output.buffer().extend_from_slice(&frame.small);
-            }
-        }
-        Ok(())
-    }
-
-    /// Moves the next large frame into the output if it is its turn.
-    fn next_large(&mut self) -> bool {
-        let waits = self.output.waiting() >= LINK_NEXT_BYTES && self.writes < LINK_PATIENCE;
-        self.writes = self.writes.saturating_add(1);
-        if waits {
-            return false;
-        }
-        let Some(frame) = self.large.pop_front() else { return false };
-        self.writes = 0;
-        self.large_bytes -= frame.len();
-        self.output.buffer().extend_from_slice(&frame);
-        true
-    }
+    /// The message that is being sent, so that it is encoded only once.
+    frame: Encoded,
 }
 
 impl Links {
@@ -158,7 +82,7 @@ impl Links {
             cluster_tag: 0,
             peers: BTreeMap::new(),
             departing: BTreeSet::new(),
-            scratch: Vec::new(),
+            frame: Encoded::default(),
         }
     }
 
@@ -262,7 +186,7 @@ impl Links {
         }
         let mut change = LinkChange::default();
         if let Some(mut old) = place.link.replace(Link::new(output, session)) {
-            old.output.shut_down();
+            old.output().shut_down();
             change = found.lost();
         }
         change.states.extend(found.judge());
@@ -288,7 +212,12 @@ impl Links {
 
     /// The output of a link.
     pub(crate) fn output(&mut self, peer: MemberNumber, shard: u16) -> Option<&mut Output> {
-        Some(&mut self.peers.get_mut(&peer)?.places.get_mut(&shard)?.link.as_mut()?.output)
+        Some(self.peers.get_mut(&peer)?.places.get_mut(&shard)?.link.as_mut()?.output())
+    }
+
+    /// See [`Link::unsent`].
+    pub(crate) fn unsent(&self, peer: MemberNumber, shard: u16) -> Option<(BorrowedFd<'_>, &[u8])> {
+        Some(self.peers.get(&peer)?.places.get(&shard)?.link.as_ref()?.unsent())
     }
 
     /// Appends a message to the link of each receiver. Adds links that were empty to `dirty`, and receivers whose link
@@ -296,37 +225,29 @@ impl Links {
     pub(crate) fn send(
         &mut self,
         to: &[MemberNumber],
-        message: Message,
+        message: &Message,
         dirty: &mut Vec<(MemberNumber, u16)>,
         failed: &mut Vec<(MemberNumber, Message, Unsent)>,
     ) {
-        let mut frame = Encoded { small: std::mem::take(&mut self.scratch), large: None };
-        frame.small.clear();
-        if encode_frame(&message, self.cluster_tag, &mut frame.small).is_err() {
-            failed.extend(to.iter().map(|&peer| (peer, message.clone(), Unsent::Missing)));
-        } else {
-            if frame.small.len() >= LARGE_BYTES {
-                frame.large = Some(Bytes::from(std::mem::take(&mut frame.small)));
-            }
-            for &peer in to {
-                if let Err(why) = self.append(peer, &message, &frame, dirty) {
-                    failed.push((peer, message.clone(), why));
-                }
+        for &peer in to {
+            if let Err(why) = self.append(peer, message, dirty) {
+                failed.push((peer, message.clone(), why));
             }
         }
-        if frame.small.capacity() <= KEEP_BUFFER_BYTES {
-            // Wiped like an empty output, so that no deleted value is left in it.
-            frame.small.fill(0);
-            self.scratch = frame.small;
-        }
+        self.frame.clear();
     }
 
-    /// Appends a frame to the right link to a peer.
+    /// Notes whether all members read batches, as far as gossip knows. To be called once a second.
+    pub(crate) fn note_ability(&mut self, read_batches: bool) {
+        let places = self.peers.values_mut().flat_map(|peer| peer.places.values_mut());
+        places.filter_map(|place| place.link.as_mut()).for_each(|link| link.note_ability(read_batches));
+    }
+
+    /// Appends a message to the right link to a peer.
     fn append(
         &mut self,
         peer: MemberNumber,
         message: &Message,
-        frame: &Encoded,
         dirty: &mut Vec<(MemberNumber, u16)>,
     ) -> Result<(), Unsent> {
         let found = self.peers.get_mut(&peer).ok_or(Unsent::Missing)?;
@@ -334,8 +255,11 @@ impl Links {
         let mut append = |shard| {
             let place = found.places.get_mut(&shard);
             let link = place.and_then(|place| place.link.as_mut()).ok_or(Unsent::Missing)?;
-            link.append(frame, message.is_answer())?;
-            if !std::mem::replace(&mut link.output.dirty, true) {
+            match batchable(message).filter(|_| link.takes_batches()) {
+                Some(message) => link.push(&message, self.cluster_tag)?,
+                None => link.append(self.frame.fill(message, self.cluster_tag)?, message.is_answer())?,
+            }
+            if link.mark() {
                 dirty.push((peer, shard));
             }
             Ok(())
@@ -390,7 +314,7 @@ impl RemoteShard {
     /// Closes the connection and ends the task.
     fn close(&mut self) {
         if let Some(mut link) = self.link.take() {
-            link.output.shut_down();
+            link.output().shut_down();
         }
         self.changed.notify_one();
     }

@@ -10,7 +10,11 @@ use crate::{
 };
 use bytes::BytesMut;
 use clockwise_core::ids::MemberNumber;
-use clockwise_wire::{error::WireError, peer::FrameParser};
+use clockwise_wire::{
+    error::WireError,
+    peer::{Batch, Frame, FrameParser},
+};
+use smallvec::SmallVec;
 use std::{io, sync::Arc, time::Duration};
 use tokio::{net::TcpStream, task::spawn_local, time::sleep};
 
@@ -139,11 +143,18 @@ fn handle_all(
     input: &mut BytesMut,
     crossed: &mut Crossed,
 ) -> Result<(), WireError> {
-    let mut batch = std::mem::take(&mut state.parsed);
+    let mut parsed = std::mem::take(&mut state.parsed);
     let ended = loop {
         let before = input.len();
         let message = match frames.next(input) {
-            Ok(Some(message)) => message,
+            Ok(Some(Frame::One(message))) => message,
+            Ok(Some(Frame::Batch(batch))) => {
+                state.on_messages(peer, parsed.drain(..));
+                match handle_batch(state, peer, &batch, crossed) {
+                    Ok(()) => continue,
+                    Err(error) => break Err(error),
+                }
+            }
             Ok(None) => break Ok(()),
             Err(error) => break Err(error),
         };
@@ -151,16 +162,45 @@ fn handle_all(
         match message.slot.map_or(0, |slot| state.owner_of(slot)) {
             owner if owner == state.id => {
                 state.expect_message(&message);
-                batch.push(message);
+                parsed.push(message);
             }
             owner => state.pass_message(owner, peer, message, before - input.len(), crossed),
         }
-        if batch.len() == EXPECTED_AT_ONCE {
-            state.on_messages(peer, batch.drain(..));
+        if parsed.len() == EXPECTED_AT_ONCE {
+            state.on_messages(peer, parsed.drain(..));
         }
     };
-    state.on_messages(peer, batch.drain(..));
-    state.parsed = batch;
+    state.on_messages(peer, parsed.drain(..));
+    state.parsed = parsed;
     state.tick_if_near();
     ended
+}
+
+/// Handles the messages of a batch in the same way.
+fn handle_batch(
+    state: &mut ShardState,
+    peer: MemberNumber,
+    batch: &Batch,
+    crossed: &mut Crossed,
+) -> Result<(), WireError> {
+    let mut parsed = SmallVec::<[_; EXPECTED_AT_ONCE]>::new();
+    for message in batch.messages() {
+        let message = message?;
+        state.metrics.messages_in.one();
+        let owner = state.owner_of(message.slot);
+        if owner != state.id {
+            state.pass_message(owner, peer, message.to_message(), message.bytes(), crossed);
+            continue;
+        }
+        if let Some((key, changes)) = message.looks_up() {
+            state.expect_key(message.slot, key, changes);
+        }
+        parsed.push(message);
+        if parsed.len() == EXPECTED_AT_ONCE {
+            state.on_batch(peer, &parsed);
+            parsed.clear();
+        }
+    }
+    state.on_batch(peer, &parsed);
+    Ok(())
 }

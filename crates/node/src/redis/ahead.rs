@@ -4,21 +4,19 @@
 //! the commands are kept as they arrived, because most commands take less memory than their replies. A silent client
 //! takes no buffer.
 
-use crate::limits::{CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES};
-use bytes::BytesMut;
-use std::{
-    collections::VecDeque,
-    future::{Future, poll_fn},
-    io,
-    pin::pin,
-    task::ready,
+use super::reads::{Arrived, Wanted, read_together};
+use crate::{
+    limits::{CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES},
+    shard::{Key, ShardRef},
 };
-use tokio::{io::AsyncReadExt, net::tcp::OwnedReadHalf};
+use bytes::BytesMut;
+use std::{collections::VecDeque, future::poll_fn, io, rc::Rc};
+use tokio::net::tcp::OwnedReadHalf;
 
 /// See the module.
 #[derive(Debug)]
 pub(super) struct ClientInput {
-    reader: OwnedReadHalf,
+    reader: Rc<OwnedReadHalf>,
     /// The bytes that are being parsed.
     pub(super) buffer: BytesMut,
     /// The bytes after [`ClientInput::buffer`].
@@ -33,7 +31,7 @@ pub(super) struct ClientInput {
 impl ClientInput {
     pub(super) fn new(reader: OwnedReadHalf) -> ClientInput {
         ClientInput {
-            reader,
+            reader: Rc::new(reader),
             buffer: BytesMut::new(),
             ahead: VecDeque::new(),
             ahead_bytes: 0,
@@ -48,8 +46,14 @@ impl ClientInput {
     }
 
     /// Adds bytes to the buffer: those that were read ahead, or else new ones, at most `most`. Returns how many new
-    /// bytes arrived, or `None` at the end.
-    pub(super) async fn next(&mut self, most: usize) -> io::Result<Option<usize>> {
+    /// bytes arrived, or `None` at the end. `begins`: see [`Wanted`].
+    pub(super) async fn next(
+        &mut self,
+        shard: &ShardRef,
+        connection: Key,
+        most: usize,
+        begins: bool,
+    ) -> io::Result<Option<Arrived>> {
         if let Some(piece) = self.ahead.pop_front() {
             self.ahead_bytes -= piece.len();
             if self.buffer.is_empty() {
@@ -57,20 +61,27 @@ impl ClientInput {
             } else {
                 self.buffer.extend_from_slice(&piece);
             }
-            return Ok(Some(0));
+            return Ok(Some(Arrived::default()));
         }
         if self.ended {
             return Ok(None);
         }
         let room = self.room.min(most);
-        let bytes = read(&mut self.reader, &mut self.buffer, room).await?;
+        let arrived @ Arrived { bytes, .. } = loop {
+            match read_together(shard, connection, &self.reader, &mut self.buffer, Wanted { room, begins })
+                .await
+            {
+                Ok(arrived) => break arrived,
+                Err(error) => try_again(error, &mut self.buffer)?,
+            }
+        };
         if bytes >= room {
             self.room = (self.room * 2).min(CLIENT_READ_MOST_BYTES);
         } else if bytes < room / 4 {
             self.room = (self.room / 2).max(CLIENT_READ_BYTES);
         }
         self.ended = bytes == 0;
-        Ok((!self.ended).then_some(bytes))
+        Ok((!self.ended).then_some(arrived))
     }
 
     /// Reads ahead while the commands that are already there must wait. Once the client has closed its side, this never
@@ -85,7 +96,7 @@ impl ClientInput {
         }
         let Some(piece) = self.ahead.back_mut() else { return Ok(0) };
         let room = if piece.is_empty() { CLIENT_READ_MOST_BYTES } else { CLIENT_READ_BYTES };
-        let bytes = read(&mut self.reader, piece, room).await?;
+        let bytes = read(&self.reader, piece, room).await?;
         self.ahead_bytes += bytes;
         self.ended = bytes == 0;
         Ok(bytes)
@@ -98,26 +109,31 @@ impl ClientInput {
         while !self.ended {
             self.buffer = BytesMut::new();
             self.ended =
-                !matches!(read(&mut self.reader, &mut self.buffer, CLIENT_READ_MOST_BYTES).await, Ok(1..));
+                !matches!(read(&self.reader, &mut self.buffer, CLIENT_READ_MOST_BYTES).await, Ok(1..));
         }
     }
 }
 
-/// Reads what has arrived. Memory is reserved only then, so a silent client takes none.
-async fn read(reader: &mut OwnedReadHalf, buffer: &mut BytesMut, room: usize) -> io::Result<usize> {
+/// Fails unless the error only says that nothing was read.
+fn try_again(error: io::Error, buffer: &mut BytesMut) -> io::Result<()> {
+    if buffer.is_empty() {
+        *buffer = BytesMut::new();
+    }
+    if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) {
+        Ok(())
+    } else {
+        Err(error)
+    }
+}
+
+/// Reads what has arrived. This may be cancelled.
+async fn read(reader: &OwnedReadHalf, buffer: &mut BytesMut, room: usize) -> io::Result<usize> {
     loop {
-        let read = poll_fn(|cx| {
-            ready!(reader.as_ref().poll_read_ready(cx))?;
-            buffer.reserve(room);
-            let read = pin!(reader.read_buf(buffer)).poll(cx);
-            if read.is_pending() && buffer.is_empty() {
-                *buffer = BytesMut::new();
-            }
-            read
-        });
-        match read.await {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            other => return other,
+        poll_fn(|cx| reader.as_ref().poll_read_ready(cx)).await?;
+        buffer.reserve(room);
+        match reader.try_read_buf(buffer) {
+            Ok(bytes) => return Ok(bytes),
+            Err(error) => try_again(error, buffer)?,
         }
     }
 }

@@ -13,6 +13,7 @@ use super::{
     clients::Roll,
     gather::Gather,
     moved::Told,
+    reads::Reader,
     render::Shape,
     replies::{ReplyQueue, Seq},
     silence::Silence,
@@ -187,6 +188,8 @@ pub(crate) struct Connection {
     pub(crate) remote: SocketAddr,
     pub(crate) connected_ms: u64,
     pub(crate) session: Session,
+    /// `None` before the first read, and during each.
+    pub(super) reader: Option<Box<Reader>>,
     pub(crate) output: Output,
     pub(crate) replies: ReplyQueue<Pending, Ready>,
     /// A command over several keys that is not finished. Until then no other command starts.
@@ -244,6 +247,7 @@ impl Connection {
             remote,
             connected_ms: crate::server::clock::wall_ms(),
             session,
+            reader: None,
             output: Output::to_client(socket),
             replies: ReplyQueue::new(),
             barrier: None,

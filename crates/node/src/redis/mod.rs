@@ -24,6 +24,7 @@ mod memory_stats;
 mod moved;
 mod once;
 mod others;
+mod reads;
 mod render;
 mod replies;
 mod scripts;
@@ -46,6 +47,7 @@ pub(crate) use counted::{COUNTED, counted_request, is_write};
 pub(crate) use failure::Failure;
 pub(crate) use gather::{EXPIRING_PARTS, Gather, GatherKind, KeysLeft, Requests};
 pub(crate) use memory::ClientMemory;
+pub(crate) use reads::{ReadySockets, read_loop};
 pub(crate) use replies::Seq;
 pub(crate) use serve::welcome;
 

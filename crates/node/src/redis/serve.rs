@@ -7,12 +7,12 @@
 use super::{Connection, Port, Session, ahead::ClientInput, execute::Step, transaction::Due};
 use crate::{
     limits::{
-        CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES, DRAIN_MS, EXPECTED_FEW, INPUT_LARGE_BYTES, INPUT_LOOK_MS,
-        LINGER_MS, READS_BYTES, ROUND_US, SLOW_WRITES_MS, SLOWED_MS, STUCK_MS, TURN_COMMANDS, TURN_LEAST_US,
+        CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES, DRAIN_MS, INPUT_LARGE_BYTES, INPUT_LOOK_MS, LINGER_MS,
+        READS_BYTES, ROUND_US, SLOW_WRITES_MS, SLOWED_MS, STUCK_MS, TURN_COMMANDS, TURN_LEAST_US,
         TURN_MOST_US, UNAUTHENTICATED_COMMANDS, UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
     },
     server::Shared,
-    shard::{Key, ShardRef, ShardState, after_ready_tasks},
+    shard::{Key, ShardRef, ShardState},
 };
 use bytes::{Buf, BytesMut};
 use clockwise_wire::{
@@ -118,15 +118,12 @@ async fn serve(shard: ShardRef, connection: Key, reader: OwnedReadHalf) {
                 if input.waiting() > INPUT_LARGE_BYTES {
                     until_it_may_read_on(&shard, connection, input.waiting()).await;
                 }
-                let Ok(Some(bytes)) = input.next(turn.read_bytes).await else { break };
-                came = bytes;
-                expected = shard.borrow_mut().expect_commands(&input.buffer);
-                if expected < EXPECTED_FEW {
-                    after_ready_tasks().await;
-                }
-                let mut state = shard.borrow_mut();
-                state.begin();
-                state.metrics.client_bytes_in.add(bytes as u64);
+                let begins = parser.is_between_commands() && input.buffer.is_empty();
+                let Ok(Some(arrived)) = input.next(&shard, connection, turn.read_bytes, begins).await else {
+                    break;
+                };
+                (came, expected) = (arrived.bytes, arrived.expected);
+                shard.borrow_mut().begin();
             }
         }
     }
@@ -322,7 +319,9 @@ fn work(
         }
         if next.is_none() {
             turn.expect_next(&mut state, input);
-            if let Some(length) = state.answer_get(connection, parser, input) {
+            if parser.is_between_commands()
+                && let Some(length) = state.answer_get(connection, input)
+            {
                 input.advance(length);
                 turn.commands += 1;
                 continue;

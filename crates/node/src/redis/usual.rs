@@ -134,17 +134,12 @@ impl ShardState {
         }
     }
 
-    /// Answers the next command of the input if it is a `GET` that this shard can answer alone and from memory, and no reply is
+    /// Answers the command with which the input begins if it is a `GET` that this shard can answer alone and from memory, and no reply is
     /// owed before it. Returns its length.
     #[inline]
-    pub(super) fn answer_get(
-        &mut self,
-        connection: Key,
-        parser: &RequestParser,
-        input: &[u8],
-    ) -> Option<usize> {
+    pub(super) fn answer_get(&mut self, connection: Key, input: &[u8]) -> Option<usize> {
         let level = self.connections.get(connection).filter(|client| client.replies.is_empty())?.session.read;
-        let (key, length) = parser.peek_get(input).filter(|_| self.needs_one(level))?;
+        let (key, length) = RequestParser::leading_get(input).filter(|_| self.needs_one(level))?;
         self.at_ease(connection)?;
         let value = self.value_at_once(key, level)?;
         let client = self.connections.get_mut(connection)?;

@@ -5,7 +5,7 @@
 //! A client whose socket has a number in the reserved part is refused. HTTP connections and handshakes on the peer port
 //! get small parts of the reserve.
 
-use crate::limits::{FILES_LEAST, PEER_FILES, SHARDS};
+use crate::limits::{FILES_LEAST, FILES_MANY, PEER_FILES, SHARDS};
 use clockwise_store::limits::OPEN_TABLES;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{
@@ -79,6 +79,11 @@ impl Files {
     /// Files that are reserved for the server.
     fn own(&self) -> u64 {
         OWN_FILES.min(self.limit / 2)
+    }
+
+    /// Whether each shard may take a file that only makes it faster.
+    pub(crate) fn are_many(&self) -> bool {
+        self.limit >= FILES_MANY
     }
 
     /// Whether a client may keep the socket with this number.

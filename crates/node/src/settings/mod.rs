@@ -177,6 +177,16 @@ pub struct Settings {
     )]
     #[serde(rename = "client_memory", deserialize_with = "given::size")]
     pub client_memory_bytes: usize,
+    /// Reads and writes many sockets in one system call, where the system allows io_uring [default: true]
+    #[arg(long, value_name = "BOOL", env = "CLOCKWISE_IO_URING", help_heading = "Safety")]
+    #[arg(value_parser = parse_bool, action = ArgAction::Set)]
+    #[serde(deserialize_with = "given::yes_or_no")]
+    pub io_uring: bool,
+    /// Lets busy threads wait for their core instead of preempting others [default: true]
+    #[arg(long, value_name = "BOOL", env = "CLOCKWISE_BATCH_SCHEDULING", help_heading = "Safety")]
+    #[arg(value_parser = parse_bool, action = ArgAction::Set)]
+    #[serde(deserialize_with = "given::yes_or_no")]
+    pub batch_scheduling: bool,
 
     /// Acknowledge a write after the sync of its log, or at once and sync from time to time [default: sync]
     #[arg(
@@ -445,6 +455,8 @@ impl Default for Settings {
             node_id: None,
             max_connections: 10_000,
             client_memory_bytes: CLIENT_MEMORY_BYTES,
+            io_uring: true,
+            batch_scheduling: true,
             durability: Durability::Sync,
             sync_every_ms: 1_000,
             memory: None,

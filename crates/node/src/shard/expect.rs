@@ -6,11 +6,10 @@ use super::ShardState;
 use crate::limits::EXPECTED_AT_ONCE;
 use clockwise_core::{message::Message, slot::Slot};
 use clockwise_wire::resp::peek_keys;
-use std::{future::poll_fn, task::Poll};
 
 impl ShardState {
     #[inline]
-    pub(super) fn expect_key(&mut self, slot: Slot, key: &[u8], changes: bool) {
+    pub(crate) fn expect_key(&mut self, slot: Slot, key: &[u8], changes: bool) {
         if self.owner_of(slot) == self.id {
             self.store.engine.expect(slot, key, changes);
         }
@@ -33,17 +32,4 @@ impl ShardState {
             self.expect_key(slot, key, changes);
         }
     }
-}
-
-/// Lets the tasks that are ready run first. Unlike `yield_now`, it does not make the runtime poll the sockets.
-pub(crate) async fn after_ready_tasks() {
-    let mut queued = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut queued, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }

@@ -6,7 +6,7 @@
 //! other shards; last, each socket with new bytes gets one write.
 
 use super::{
-    ShardMessage, ShardRef, ShardState, after_ready_tasks,
+    ShardMessage, ShardRef, ShardState,
     message::LogMessage,
     output::{Progress, Writer, write_when_possible},
 };
@@ -34,13 +34,26 @@ pub(super) async fn flush_loop(shard: ShardRef) {
             Poll::Pending
         })
         .await;
-        // Connections that have only announced their commands are behind this task in the queue.
+        // Connections whose sockets were just read may be behind this task in the queue.
         after_ready_tasks().await;
         let blocked = shard.borrow_mut().flush();
         for what in blocked {
             tokio::task::spawn_local(write_when_possible(shard.clone(), what));
         }
     }
+}
+
+/// Lets the tasks that are ready run first. Unlike `yield_now`, it does not make the runtime poll the sockets.
+async fn after_ready_tasks() {
+    let mut queued = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut queued, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 impl ShardState {
@@ -79,8 +92,13 @@ impl ShardState {
         let mut blocked = Vec::new();
         let mut links = std::mem::take(&mut self.dirty_links);
         let mut clients = std::mem::take(&mut self.dirty_clients);
-        let dirty = links.drain(..).map(|(peer, shard)| Writer::Link(peer, shard));
-        for what in dirty.chain(clients.drain(..).map(Writer::Client)) {
+        // A connection that has replaced another one has listed its link again, and no bytes may be sent twice.
+        links.sort_unstable();
+        links.dedup();
+        let dirty = links.iter().map(|&(peer, shard)| Writer::Link(peer, shard));
+        let dirty = dirty.chain(clients.iter().copied().map(Writer::Client));
+        self.write_together(dirty.clone());
+        for what in dirty {
             let Some(output) = self.output_of(what) else { continue };
             output.dirty = false;
             if output.blocked {
@@ -94,6 +112,8 @@ impl ShardState {
                 Progress::Broken => self.break_off(what),
             }
         }
+        links.clear();
+        clients.clear();
         // The buffers are kept, unless writing filled new ones.
         if self.dirty_links.is_empty() {
             self.dirty_links = links;
@@ -103,16 +123,18 @@ impl ShardState {
         }
         self.make_room(false);
         self.end_rest();
+        self.policy.adapt(self.reading.now.mono_ms);
         blocked
     }
 
     fn carry_out(&mut self) {
         let mut failed: Vec<(MemberNumber, Message, Unsent)> = Vec::new();
         let mut sends = std::mem::take(&mut self.outbox.sends);
-        for Send { to, message } in sends.drain(..) {
+        for Send { to, message } in &sends {
             self.metrics.messages_out.add(to.len() as u64);
-            self.links.send(&to, message, &mut self.dirty_links, &mut failed);
+            self.links.send(to, message, &mut self.dirty_links, &mut failed);
         }
+        sends.clear();
         let mut replies = std::mem::take(&mut self.outbox.replies);
         for (ticket, outcome) in replies.drain(..) {
             self.deliver(ticket, outcome);

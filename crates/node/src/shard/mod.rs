@@ -26,7 +26,6 @@ mod tickets;
 pub(crate) use arena::Key;
 pub(crate) use ask::Ask;
 pub(crate) use crossing::{Crossed, Gate, room_behind};
-pub(crate) use expect::after_ready_tasks;
 pub(crate) use mailbox::Mailbox;
 pub(crate) use message::{LogMessage, ShardMessage};
 pub(crate) use room::{Crowding, Turn, WantedWrite};
@@ -82,6 +81,7 @@ pub(crate) fn start_shard(
 }
 
 async fn run(shard: ShardRef, listeners: Option<Listeners>) {
+    spawn_local(crate::redis::read_loop(shard.clone()));
     spawn_local(flush::flush_loop(shard.clone()));
     spawn_local(tick_loop(shard.clone()));
     if let Some(listeners) = listeners {

@@ -6,7 +6,14 @@
 use super::{Key, ShardRef, ShardState};
 use crate::limits::{KEEP_BUFFER_BYTES, KEEP_CLIENT_BUFFER_BYTES};
 use clockwise_core::ids::MemberNumber;
-use std::{io, net::Shutdown, rc::Rc};
+use clockwise_kernel::{CALLS_AT_ONCE, SocketCalls};
+use smallvec::SmallVec;
+use std::{
+    io,
+    net::Shutdown,
+    os::fd::{AsFd, BorrowedFd},
+    rc::Rc,
+};
 use tokio::net::{TcpStream, tcp::OwnedWriteHalf};
 
 /// How a write ended.
@@ -27,6 +34,8 @@ pub(crate) struct Output {
     bytes: Vec<u8>,
     /// How many of `bytes` the socket has accepted.
     sent: usize,
+    /// How many of them the next [`Output::write`] has to report.
+    unreported: usize,
     /// The largest capacity that an empty buffer keeps.
     keep: usize,
     /// A task waits for the socket.
@@ -38,7 +47,15 @@ pub(crate) struct Output {
 impl Output {
     pub(crate) fn new(socket: OwnedWriteHalf) -> Output {
         let socket = Rc::new(socket);
-        Output { socket, bytes: Vec::new(), sent: 0, keep: KEEP_BUFFER_BYTES, blocked: false, dirty: false }
+        Output {
+            socket,
+            bytes: Vec::new(),
+            sent: 0,
+            unreported: 0,
+            keep: KEEP_BUFFER_BYTES,
+            blocked: false,
+            dirty: false,
+        }
     }
 
     /// An output to a client, which keeps a smaller buffer.
@@ -66,9 +83,14 @@ impl Output {
         Rc::clone(&self.socket)
     }
 
+    /// The socket, and the bytes that wait for it.
+    pub(crate) fn unsent(&self) -> (BorrowedFd<'_>, &[u8]) {
+        ((*self.socket).as_ref().as_fd(), &self.bytes[self.sent..])
+    }
+
     /// Writes as much as the socket accepts. Returns how many bytes that was.
     pub(crate) fn write(&mut self) -> (Progress, usize) {
-        let before = self.sent;
+        let before = self.sent - std::mem::take(&mut self.unreported);
         let progress = loop {
             if self.sent == self.bytes.len() {
                 break Progress::Done;
@@ -111,7 +133,7 @@ impl Output {
     /// Closes the socket in both directions. The task that reads from it sees the end.
     pub(crate) fn shut_down(&mut self) {
         self.bytes = Vec::new();
-        self.sent = 0;
+        (self.sent, self.unreported) = (0, 0);
         let socket: &TcpStream = (*self.socket).as_ref();
         // It may be closed already.
         let _ = socket2::SockRef::from(socket).shutdown(Shutdown::Both);
@@ -146,7 +168,41 @@ pub(super) async fn write_when_possible(shard: ShardRef, what: Writer) {
     }
 }
 
+/// The io_uring of a shard, if the system allows one.
+pub(super) fn socket_calls(shard: u16) -> Option<SocketCalls> {
+    let calls = SocketCalls::new();
+    if let Err(error) = &calls {
+        tracing::info!(shard, %error, "io_uring is not available: each socket takes its own system calls");
+    }
+    calls.ok()
+}
+
 impl ShardState {
+    /// Writes outputs in one system call, if that is possible. [`ShardState::write_output`] must follow for each: it handles
+    /// what a socket has not accepted, and errors.
+    pub(super) fn write_together(&mut self, mut writers: impl Iterator<Item = Writer>) {
+        if self.socket_calls.take_if(|calls| calls.has_failed()).is_some() {
+            tracing::warn!(shard = self.id, "io_uring has failed: each socket takes its own system calls");
+        }
+        while self.socket_calls.is_some() {
+            let has_bytes =
+                |what: &Writer| self.output_of(*what).is_some_and(|it| !it.blocked && it.waiting() > 0);
+            let batch: SmallVec<[Writer; CALLS_AT_ONCE]> =
+                writers.by_ref().filter(has_bytes).take(CALLS_AT_ONCE).collect();
+            let Some(calls) = self.socket_calls.as_mut().filter(|_| batch.len() > 1) else { return };
+            let results = calls.send(batch.iter().map_while(|what| match *what {
+                Writer::Client(connection) => Some(self.connections.get(connection)?.output.unsent()),
+                Writer::Link(peer, shard) => self.links.unsent(peer, shard),
+            }));
+            let sent: SmallVec<[usize; CALLS_AT_ONCE]> = results.map(|result| result.unwrap_or(0)).collect();
+            for (&what, &bytes) in batch.iter().zip(&sent) {
+                let Some(output) = self.output_of(what) else { continue };
+                output.sent += bytes;
+                output.unreported += bytes;
+            }
+        }
+    }
+
     /// Marks a connection for the next flush, because it has something to write or may continue.
     pub(crate) fn touch_client(&mut self, connection: Key) {
         let Some(client) = self.connections.get_mut(connection) else { return };

@@ -5,7 +5,7 @@ use crate::{limits::DRAIN_MS, peer, redis, server::BACKUP};
 use clockwise_core::{
     hlc::Hlc,
     ids::MemberNumber,
-    message::Message,
+    message::{Message, MessageRef},
     request::{Outcome, Ticket},
 };
 use clockwise_store::{JobDone, checkpoint::Part};
@@ -137,6 +137,13 @@ impl ShardState {
         if !self.outbox.gossip.is_empty() {
             self.host_gossip(false);
         }
+        self.flush_later();
+    }
+
+    /// The same for messages of a batch.
+    pub(crate) fn on_batch(&mut self, from: MemberNumber, messages: &[MessageRef<'_>]) {
+        let Some(core) = self.core.as_mut().filter(|_| !messages.is_empty()) else { return };
+        core.on_batch(from, messages, self.reading.now, &mut self.store, &mut self.outbox);
         self.flush_later();
     }
 

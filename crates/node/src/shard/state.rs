@@ -5,13 +5,14 @@
 //! longer than one step of a task.
 
 use super::{
-    Key, ShardMessage, arena::Arena, crossing::Crossing, room::Room, store::Store, ticker::Ticker,
-    tickets::Tickets,
+    Key, ShardMessage, arena::Arena, crossing::Crossing, output::socket_calls, room::Room, store::Store,
+    ticker::Ticker, tickets::Tickets,
 };
 use crate::{
     limits::PUBLISH_MS,
     peer::Links,
-    redis::{Connection, Seq},
+    policy::ThreadPolicy,
+    redis::{Connection, ReadySockets, Seq},
     server::{MapKeeper, OwnLoad, Shared, clock::Reading, metrics::ShardMetrics},
 };
 use bytes::Bytes;
@@ -25,6 +26,7 @@ use clockwise_core::{
     shard::{LinkState, Shard, ShardConfig},
     slot::Slot,
 };
+use clockwise_kernel::SocketCalls;
 use clockwise_store::{Engine, Flushed, Job, checkpoint::Part};
 use std::{
     cell::RefCell,
@@ -61,6 +63,10 @@ pub(crate) struct ShardState {
     /// Writes of clients that wait for their turn.
     pub(crate) room: Room,
     pub(crate) links: Links,
+    pub(crate) ready_sockets: ReadySockets,
+    /// `None` without io_uring.
+    pub(crate) socket_calls: Option<SocketCalls>,
+    pub(crate) policy: ThreadPolicy,
     /// The messages for each shard of this server.
     pub(super) outgoing: Vec<Outgoing>,
     /// The largest recent reply, in bytes; halved every second.
@@ -138,6 +144,11 @@ impl ShardState {
             connections: Arena::new(),
             room: Room::new(),
             links: Links::new(id, shared.shards),
+            ready_sockets: ReadySockets::default(),
+            socket_calls: (shared.settings.io_uring && shared.files.are_many())
+                .then(|| socket_calls(id))
+                .flatten(),
+            policy: ThreadPolicy::new(shared.settings.batch_scheduling),
             outgoing,
             large_reply: 0,
             ended: Vec::new(),
@@ -310,6 +321,7 @@ impl ShardState {
         self.publish_membership();
         let membership = self.shared.membership();
         let (passes_writes, overwrites) = (membership.passes_writes(), membership.overwrites());
+        self.links.note_ability(membership.read_batches);
         drop(membership);
         if let Some(core) = &mut self.core {
             core.set_passes_writes(passes_writes);

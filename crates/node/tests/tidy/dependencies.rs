@@ -6,7 +6,8 @@ use crate::{
 };
 
 /// The crates on which each crate may depend, not counting dev-dependencies. `None`: all that are not forbidden.
-const ALLOWED: [Wall; 7] = [
+const ALLOWED: [Wall; 8] = [
+    ("kernel", Some(&["bytes", "io-uring", "libc"]), &[]),
     ("heap", Some(&[]), &[]),
     ("core", Some(&["bytes", "siphasher", "smallvec"]), &[]),
     ("wire", Some(&["clockwise-core", "base64", "bytes", "crc32c", "memchr", "smallvec"]), &[]),
@@ -16,6 +17,7 @@ const ALLOWED: [Wall; 7] = [
         &[
             "clockwise-wire",
             "clockwise-heap",
+            "clockwise-kernel",
             "clockwise-node",
             "clockwise-sim",
             "tokio",
@@ -28,9 +30,22 @@ const ALLOWED: [Wall; 7] = [
     (
         "script",
         None,
-        &["clockwise-heap", "clockwise-store", "clockwise-node", "clockwise-sim", "tokio", "mio", "socket2"],
+        &[
+            "clockwise-heap",
+            "clockwise-kernel",
+            "clockwise-store",
+            "clockwise-node",
+            "clockwise-sim",
+            "tokio",
+            "mio",
+            "socket2",
+        ],
     ),
-    ("sim", None, &["clockwise-node", "clockwise-heap", "tokio", "mio", "socket2", "hyper", "axum"]),
+    (
+        "sim",
+        None,
+        &["clockwise-node", "clockwise-heap", "clockwise-kernel", "tokio", "mio", "socket2", "hyper", "axum"],
+    ),
     ("node", None, &["clockwise-sim"]),
 ];
 

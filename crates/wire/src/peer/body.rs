@@ -28,7 +28,7 @@ use clockwise_core::{
 };
 use smallvec::SmallVec;
 
-// The number is the kind in the envelope. Numbers are never used again for another message.
+// The number is the kind in the envelope. Numbers are never used again for another message. 35 is a batch.
 variants! {
     Body {
         1 => Write { op: OpId, write: Shared<Write> },

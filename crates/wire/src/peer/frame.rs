@@ -1,11 +1,12 @@
-//! Frames: one message each. A buffer may contain any number of frames.
+//! Frames: one message each, or a batch. A buffer may contain any number of frames.
 
 use super::{
+    batch::{self, Batch},
     envelope::{self, TooLarge, malformed},
     field::Variants,
 };
 use crate::{error::WireError, limits::FRAME_BYTES};
-use alloc::vec::Vec;
+use alloc::{vec, vec::Vec};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
     hlc::Hlc,
@@ -46,6 +47,25 @@ pub fn encode_frame(message: &Message, cluster_tag: u64, out: &mut Vec<u8>) -> R
     envelope::close(out, start, FRAME_BYTES)
 }
 
+/// A frame that has arrived.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Frame {
+    /// One message of any kind.
+    One(Message),
+    /// Messages of the most frequent kinds.
+    Batch(Batch),
+}
+
+impl Frame {
+    /// Its messages, for callers that keep them.
+    pub fn into_messages(self) -> Result<Vec<Message>, WireError> {
+        match self {
+            Frame::One(message) => Ok(vec![message]),
+            Frame::Batch(batch) => batch.messages().map(|message| Ok(message?.to_message())).collect(),
+        }
+    }
+}
+
 /// Parses the input of an authenticated link. Keeps no state between calls, because a frame starts with its length.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameParser {
@@ -58,16 +78,20 @@ impl FrameParser {
         FrameParser { cluster_tag }
     }
 
-    /// Removes the next complete message from the front of `buf`; `None` if more bytes are needed. After an error the
+    /// Removes the next complete frame from the front of `buf`; `None` if more bytes are needed. After an error the
     /// link must be closed.
-    pub fn next(&mut self, buf: &mut BytesMut) -> Result<Option<Message>, WireError> {
+    pub fn next(&mut self, buf: &mut BytesMut) -> Result<Option<Frame>, WireError> {
         let expected = self.cluster_tag.to_le_bytes();
         let screen = |content: &[u8]| match content.first_chunk::<TAG_BYTES>() {
             Some(tag) if *tag != expected => Err(WireError::close("peer frame is of another cluster")),
             _ => Ok(()),
         };
         let Some((kind, content)) = envelope::take(buf, FRAME_BYTES, screen)? else { return Ok(None) };
-        decode(kind, content).map(Some).map_err(|Malformed| malformed(kind))
+        let frame = match kind {
+            batch::KIND => Batch::of(content).map(Frame::Batch),
+            _ => decode(kind, content).ok().map(Frame::One),
+        };
+        frame.map(Some).ok_or_else(|| malformed(kind))
     }
 }
 

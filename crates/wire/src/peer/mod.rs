@@ -1,4 +1,4 @@
-//! The protocol between servers: a handshake, then frames with one message each.
+//! The protocol between servers: a handshake, then frames with one message or a [`batch`] of them.
 //!
 //! `docs/formats/peer.md` describes the bytes. Both handshake steps and frames are in an [`envelope`] (length, version,
 //! kind, checksum). A frame that is damaged, of another version or of another cluster closes the link. So does a
@@ -9,6 +9,7 @@
 //! Cryptography is not part of this module: it only determines which bytes are signed, and the node computes the MACs.
 //! The node also chooses links and decides about order and retries.
 
+mod batch;
 mod body;
 mod chain;
 mod change;
@@ -23,8 +24,9 @@ mod parts;
 mod request;
 mod rounds;
 
+pub use batch::{Batch, BatchWriter, batchable};
 pub use envelope::{PEER_VERSION, TooLarge};
-pub use frame::{FrameParser, cluster_tag, encode_frame};
+pub use frame::{Frame, FrameParser, cluster_tag, encode_frame};
 pub use handshake::{
     Handshake, HandshakeParser, Hello, Invitation, MAC_BYTES, NO_CLUSTER, NONCE_BYTES, Purpose, Side,
     encode_handshake, signed_bytes,

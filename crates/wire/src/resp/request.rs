@@ -210,8 +210,20 @@ impl RequestParser {
     /// instead of calling [`RequestParser::next`].
     #[inline]
     pub fn peek_get<'a>(&self, buf: &'a [u8]) -> Option<(&'a [u8], usize)> {
+        if self.is_between_commands() { RequestParser::leading_get(buf) } else { None }
+    }
+
+    /// Whether the client is authenticated, and the buffer begins with a command.
+    #[inline]
+    pub fn is_between_commands(&self) -> bool {
+        self.missing == 0 && self.authenticated
+    }
+
+    /// [`RequestParser::peek_get`] for a caller that has checked [`RequestParser::is_between_commands`].
+    #[inline]
+    pub fn leading_get(buf: &[u8]) -> Option<(&[u8], usize)> {
         const START: usize = b"*2\r\n$3\r\nGET\r\n$".len();
-        let start = buf.first_chunk::<START>().filter(|_| self.missing == 0 && self.authenticated)?;
+        let start = buf.first_chunk::<START>()?;
         if start != b"*2\r\n$3\r\nGET\r\n$" && start != b"*2\r\n$3\r\nget\r\n$" {
             return None;
         }

@@ -9,7 +9,10 @@ use clockwise_wire::{
     context,
     error::WireError,
     glob,
-    peer::{FrameParser, Handshake, HandshakeParser, Side, encode_frame, encode_handshake, signed_bytes},
+    peer::{
+        BatchWriter, Frame, FrameParser, Handshake, HandshakeParser, Side, batchable, encode_frame,
+        encode_handshake, signed_bytes,
+    },
     resp::{Args, Protocol, Reply, ReplyParser, ReplyWriter, RequestParser, encode_command},
 };
 use fastrand::Rng;
@@ -227,11 +230,11 @@ fn frame(input: &[u8], rng: &mut Rng) {
         let mut parser = FrameParser::new(TAG);
         move |buf: &mut BytesMut| parser.next(buf)
     });
-    for message in messages {
+    for message in messages.into_iter().flat_map(Frame::into_messages).flatten() {
         let mut again = Vec::new();
         encode_frame(&message, TAG, &mut again).expect("decoded from a frame");
         let read = FrameParser::new(TAG).next(&mut BytesMut::from(&again[..]));
-        assert_eq!(read, Ok(Some(message)));
+        assert_eq!(read, Ok(Some(Frame::One(message))));
     }
 }
 
@@ -239,7 +242,10 @@ fn frame_sample(rng: &mut Rng) -> Vec<u8> {
     let mut out = Vec::new();
     for _ in 0..rng.usize(1..3) {
         let kind = rng.u8(..messages::KINDS);
-        encode_frame(&messages::message(rng, kind), TAG, &mut out).expect("a small message");
+        let (message, mut batch) = (messages::message(rng, kind), BatchWriter::default());
+        encode_frame(&message, TAG, &mut out).expect("a small message");
+        batchable(&message).iter().for_each(|message| batch.push(message, TAG, &mut out));
+        batch.close(&mut out);
     }
     out
 }

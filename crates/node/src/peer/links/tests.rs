@@ -47,7 +47,7 @@ fn taken(links: &mut Links, cell: u16) -> Option<u16> {
         body: Body::Ping { sent_ms: 1 },
     };
     let (mut dirty, mut failed) = (Vec::new(), Vec::new());
-    links.send(&[PEER], message, &mut dirty, &mut failed);
+    links.send(&[PEER], &message, &mut dirty, &mut failed);
     assert_eq!(dirty.len() + failed.len(), 1);
     for &(peer, shard) in &dirty {
         links.output(peer, shard).expect("it was just used").dirty = false;

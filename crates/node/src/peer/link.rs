@@ -1,0 +1,162 @@
+//! The sending side of one connection to a peer: what waits for its socket, in which order, and how much may wait.
+
+use crate::{
+    limits::{
+        BATCHES_AFTER_LOOKS, KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES, LINK_LARGE_BYTES,
+        LINK_NEXT_BYTES, LINK_PATIENCE,
+    },
+    shard::output::Output,
+};
+use bytes::Bytes;
+use clockwise_core::message::{Message, MessageRef};
+use clockwise_wire::peer::{BatchWriter, encode_frame};
+use std::{collections::VecDeque, os::fd::BorrowedFd};
+
+/// An open connection.
+#[derive(Debug)]
+pub(super) struct Link {
+    output: Output,
+    /// The batch at the end of the output.
+    batch: BatchWriter,
+    /// How often in a row gossip has said that the peer reads batches.
+    able_looks: u8,
+    pub(super) session: u64,
+    /// Large frames that are not in the output yet, so that small messages can overtake them. Links share the bytes of
+    /// a frame.
+    large: VecDeque<Bytes>,
+    pub(super) large_bytes: usize,
+    /// Writes since the last large frame went into the output.
+    writes: u8,
+}
+
+/// Why a message could not be queued on a link.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Unsent {
+    /// There is no link, or the message is too long for a frame.
+    Missing,
+    /// The link is full.
+    Full,
+}
+
+/// An encoded message.
+#[derive(Debug, Default)]
+pub(super) struct Encoded {
+    /// The frame if it is small; else empty.
+    small: Vec<u8>,
+    /// The frame if it is large.
+    large: Option<Bytes>,
+}
+
+impl Encoded {
+    /// Encodes a message, unless that is done already.
+    pub(super) fn fill(&mut self, message: &Message, cluster_tag: u64) -> Result<&Encoded, Unsent> {
+        if self.small.is_empty() && self.large.is_none() {
+            encode_frame(message, cluster_tag, &mut self.small).map_err(|_| Unsent::Missing)?;
+            if self.small.len() >= LARGE_BYTES {
+                self.large = Some(Bytes::from(std::mem::take(&mut self.small)));
+            }
+        }
+        Ok(self)
+    }
+
+    /// Forgets the message.
+    #[inline]
+    pub(super) fn clear(&mut self) {
+        self.large = None;
+        if self.small.capacity() > KEEP_BUFFER_BYTES {
+            self.small = Vec::new();
+        } else if !self.small.is_empty() {
+            // Wiped like an empty output, so that no deleted value is left in it.
+            self.small.fill(0);
+            self.small.clear();
+        }
+    }
+}
+
+impl Link {
+    pub(super) fn new(output: Output, session: u64) -> Link {
+        Link {
+            output,
+            batch: BatchWriter::default(),
+            able_looks: 0,
+            session,
+            large: VecDeque::new(),
+            large_bytes: 0,
+            writes: 0,
+        }
+    }
+
+    /// The output, which then ends with a whole frame.
+    pub(super) fn output(&mut self) -> &mut Output {
+        self.batch.close(self.output.buffer());
+        &mut self.output
+    }
+
+    /// The socket and the bytes that wait for it. Nothing may have been queued since [`Link::output`].
+    pub(super) fn unsent(&self) -> (BorrowedFd<'_>, &[u8]) {
+        self.output.unsent()
+    }
+
+    /// Marks the link for the next flush. False if it is marked already.
+    pub(super) fn mark(&mut self) -> bool {
+        !std::mem::replace(&mut self.output.dirty, true)
+    }
+
+    /// Notes what gossip says about the peer's version.
+    pub(super) fn note_ability(&mut self, reads_batches: bool) {
+        self.able_looks = if reads_batches { self.able_looks.saturating_add(1) } else { 0 };
+    }
+
+    /// Whether batches may be sent. A new connection may be that of an older version, which gossip does not know yet.
+    pub(super) fn takes_batches(&self) -> bool {
+        self.able_looks >= BATCHES_AFTER_LOOKS
+    }
+
+    /// Queues a message in a batch.
+    #[inline]
+    pub(super) fn push(&mut self, message: &MessageRef<'_>, cluster_tag: u64) -> Result<(), Unsent> {
+        self.check_room(message.looks_up().is_none())?;
+        self.batch.push(message, cluster_tag, self.output.buffer());
+        Ok(())
+    }
+
+    fn check_room(&self, is_answer: bool) -> Result<(), Unsent> {
+        let most = if is_answer { LINK_BYTES + LINK_ANSWER_BYTES } else { LINK_BYTES };
+        if self.output.waiting() < most { Ok(()) } else { Err(Unsent::Full) }
+    }
+
+    /// Queues a frame for the socket.
+    pub(super) fn append(&mut self, frame: &Encoded, is_answer: bool) -> Result<(), Unsent> {
+        // A peer that was away comes back to a full link, and its requests must still be answered. So answers have a
+        // higher limit.
+        match &frame.large {
+            Some(frame) => {
+                let most = if is_answer { 2 * LINK_LARGE_BYTES } else { LINK_LARGE_BYTES };
+                if self.large_bytes >= most {
+                    return Err(Unsent::Full);
+                }
+                self.large_bytes += frame.len();
+                self.large.push_back(frame.clone());
+            }
+            None => {
+                self.check_room(is_answer)?;
+                self.output().buffer().extend_from_slice(&frame.small);
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves the next large frame into the output if it is its turn.
+    pub(super) fn next_large(&mut self) -> bool {
+        let waits = self.output.waiting() >= LINK_NEXT_BYTES && self.writes < LINK_PATIENCE;
+        self.writes = self.writes.saturating_add(1);
+        if waits {
+            return false;
+        }
+        let Some(frame) = self.large.pop_front() else { return false };
+        self.writes = 0;
+        self.large_bytes -= frame.len();
+        self.output().buffer().extend_from_slice(&frame);
+        true
+    }
+}

@@ -1,0 +1,109 @@
+//! Decides whether a shard or the log thread may preempt other threads when it wakes up.
+//!
+//! Busy threads that share a core preempt one another for each request, and that costs more than the request. So while
+//! requests arrive in batches anyway, the thread has the policy `SCHED_BATCH`. Beside a thread that never sleeps, it would
+//! then wait for a whole time slice each time. That shows as gaps between its wake-ups, and the normal policy returns for a while.
+//! On a core of its own the policy changes nothing.
+
+use crate::limits::{POLICY_ACTIVE_MS, POLICY_BATCH_TENTHS, POLICY_LOOK_MS, POLICY_PAUSE_MS};
+use clockwise_kernel::Policy;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct ThreadPolicy {
+    /// `None`: the policy is left as it is.
+    present: Option<Policy>,
+    /// Since the last look: how many batches the thread has handled, and how many requests were in them.
+    batches: u64,
+    requests: u64,
+    /// In how many milliseconds that happened, and the last of them.
+    active_ms: u64,
+    last_ms: u64,
+    looked_ms: u64,
+    /// The normal policy stays at least until then, in monotonic milliseconds.
+    normal_until_ms: u64,
+    /// For how long it stays the next time.
+    pause_ms: u64,
+}
+
+impl ThreadPolicy {
+    /// For the calling thread. A policy that the operator has chosen stays.
+    pub(crate) fn new(may_change: bool) -> ThreadPolicy {
+        let present = may_change.then(Policy::of_thread).flatten().filter(|it| *it == Policy::Normal);
+        // A filter of system calls that ends the process must do so now, not on all servers at the first peak.
+        let present = present.filter(|it| it.apply().is_ok());
+        ThreadPolicy {
+            present,
+            batches: 0,
+            requests: 0,
+            active_ms: 0,
+            last_ms: 0,
+            looked_ms: 0,
+            normal_until_ms: 0,
+            pause_ms: 0,
+        }
+    }
+
+    /// As many sockets were read together, or as many changes written.
+    pub(crate) fn note_batch(&mut self, requests: usize, now_ms: u64) {
+        self.active_ms += u64::from(std::mem::replace(&mut self.last_ms, now_ms) != now_ms);
+        self.batches += 1;
+        self.requests += requests as u64;
+    }
+
+    /// Changes the policy if that is due. To be called after every wake-up.
+    pub(crate) fn adapt(&mut self, now_ms: u64) {
+        if let Some(wanted) = self.look(now_ms) {
+            self.present = (Policy::of_thread() == self.present && wanted.apply().is_ok()).then_some(wanted);
+        }
+    }
+
+    /// The policy to change to.
+    fn look(&mut self, now_ms: u64) -> Option<Policy> {
+        let passed_ms = now_ms.saturating_sub(self.looked_ms);
+        let present = self.present.filter(|_| passed_ms >= POLICY_LOOK_MS)?;
+        let are_batched = 10 * self.requests > POLICY_BATCH_TENTHS * self.batches;
+        let runs_often = self.active_ms * POLICY_LOOK_MS >= POLICY_ACTIVE_MS * passed_ms;
+        (self.batches, self.requests, self.active_ms, self.looked_ms) = (0, 0, 0, now_ms);
+        if present == Policy::Batch && runs_often {
+            self.pause_ms /= 4;
+        } else if present == Policy::Batch && are_batched {
+            self.normal_until_ms = now_ms + self.pause_ms;
+            self.pause_ms = (4 * self.pause_ms).clamp(POLICY_LOOK_MS, POLICY_PAUSE_MS);
+        }
+        let batches = are_batched && runs_often && now_ms >= self.normal_until_ms;
+        Some(if batches { Policy::Batch } else { Policy::Normal }).filter(|wanted| *wanted != present)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// For how many thousandths of a minute the policy is `Batch`. `load` returns the time to the next wake-up in microseconds,
+    /// and how many sockets are ready then.
+    fn share(policy: &mut ThreadPolicy, load: impl Fn(bool) -> (u64, usize)) -> u64 {
+        let (began_ms, mut passed_us, mut batch_us) = (policy.looked_ms, 0, 0);
+        while passed_us < 60_000_000 {
+            let batches = policy.present == Some(Policy::Batch);
+            let (gap_us, sockets) = load(batches);
+            (passed_us, batch_us) = (passed_us + gap_us, batch_us + gap_us * u64::from(batches));
+            (0..sockets.div_ceil(64))
+                .for_each(|_| policy.note_batch(sockets.min(64), began_ms + passed_us / 1_000));
+            policy.present = policy.look(began_ms + passed_us / 1_000).or(policy.present);
+        }
+        batch_us / 60_000
+    }
+
+    #[test]
+    fn only_a_busy_shard_that_gets_its_core_soon_stops_preempting() {
+        assert_eq!(share(&mut ThreadPolicy::new(false), |_| (200, 8)), 0, "switched off");
+        let policy = &mut ThreadPolicy { present: Some(Policy::Normal), ..ThreadPolicy::new(false) };
+        assert_eq!(share(policy, |_| (100, 1)), 0, "requests come one by one");
+        assert_eq!(share(policy, |_| (50_000, 40)), 0, "rare bursts");
+        assert!(share(policy, |_| (200, 8)) > 990, "busy");
+        let beside_a_hog = |batches| if batches { (3_000, 200) } else { (200, 8) };
+        assert!(share(policy, beside_a_hog) < 10, "too rare to show in the 99th percentile");
+        assert!(share(policy, |_| (200, 8)) > 900, "the other thread has ended");
+    }
+}

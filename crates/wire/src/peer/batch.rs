@@ -1,0 +1,161 @@
+//! Batches: frames with several of the most frequent messages, which share the envelope and its checksum.
+//!
+//! All fields have a fixed size, and a reader borrows keys and records from the frame. The sender must know that the
+//! receiver's version reads batches.
+
+use super::envelope::{self, malformed};
+use crate::{
+    error::WireError,
+    limits::{BATCH_BYTES, BATCHED_BYTES, FRAME_BYTES},
+};
+use alloc::vec::Vec;
+use bytes::{Buf, Bytes};
+use clockwise_core::{
+    hlc::Hlc,
+    ids::{Epoch, MemberNumber},
+    message::{BodyRef, Message, MessageRef, OpId, Stamp},
+    slot::Slot,
+};
+
+/// The kind in the envelope.
+pub(super) const KIND: u8 = 35;
+
+const TAKEN: u8 = 0;
+const TAKEN_DURABLY: u8 = 1;
+const OVERWRITE: u8 = 2;
+const READ: u8 = 3;
+const SAME: u8 = 4;
+
+/// Appends integers with all their bytes. One check for room is enough for all of them.
+macro_rules! put {
+    ($out:expr, $($number:expr),*) => {{
+        let (mut bytes, mut end) = ([0; 32], 0);
+        $(
+            let field = $number.to_le_bytes();
+            bytes[end..end + field.len()].copy_from_slice(&field);
+            end += field.len();
+        )*
+        $out.extend_from_slice(&bytes[..end]);
+    }};
+}
+
+/// The form in which a message goes into a batch. `None`: it needs a frame of its own.
+#[inline]
+pub fn batchable(message: &Message) -> Option<MessageRef<'_>> {
+    message.borrowed().filter(|message| message.bytes() <= BATCHED_BYTES)
+}
+
+/// Writes batches at the end of a buffer. [`BatchWriter::close`] must be called before anything else is done with the
+/// buffer.
+#[derive(Debug, Default)]
+pub struct BatchWriter {
+    /// Where the open batch starts, and the epoch of its messages.
+    open: Option<(usize, Epoch)>,
+}
+
+impl BatchWriter {
+    /// Appends a message that [`batchable`] has returned.
+    #[inline]
+    pub fn push(&mut self, message: &MessageRef<'_>, cluster_tag: u64, out: &mut Vec<u8>) {
+        assert!(message.bytes() <= BATCHED_BYTES, "the message needs a frame of its own");
+        if self.open.is_none_or(|(start, epoch)| epoch != message.epoch || out.len() - start >= BATCH_BYTES) {
+            self.close(out);
+            self.open = Some((envelope::open(out, KIND), message.epoch));
+            put!(out, cluster_tag, message.epoch.0);
+        }
+        let code = match message.body {
+            BodyRef::Taken { durable: false } => TAKEN,
+            BodyRef::Taken { durable: true } => TAKEN_DURABLY,
+            BodyRef::Overwrite { .. } => OVERWRITE,
+            BodyRef::Read { .. } => READ,
+            BodyRef::Same(_) => SAME,
+        };
+        put!(out, code, message.slot.number(), message.deadline_ms, message.time.0, message.op.0);
+        match message.body {
+            BodyRef::Taken { .. } => {}
+            BodyRef::Overwrite { key, over, change, record } => {
+                put!(out, change, key.len() as u16, over.len() as u16, record.len() as u16);
+                [key, over, record].into_iter().for_each(|bytes| out.extend_from_slice(bytes));
+            }
+            BodyRef::Read { key, digest } => {
+                put!(out, digest, key.len() as u16);
+                out.extend_from_slice(key);
+            }
+            BodyRef::Same(stamp) => {
+                put!(out, stamp.epoch.0, stamp.sender.0, stamp.incarnation, stamp.fence.0, stamp.watermark.0);
+            }
+        }
+    }
+
+    /// Completes the open batch, if there is one.
+    #[inline]
+    pub fn close(&mut self, out: &mut Vec<u8>) {
+        if let Some((start, _)) = self.open.take() {
+            envelope::close(out, start, FRAME_BYTES).expect("a batch ends far below the limit");
+        }
+    }
+}
+
+/// A batch that has arrived.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Batch {
+    epoch: Epoch,
+    messages: Bytes,
+}
+
+impl Batch {
+    pub(super) fn of(mut content: Bytes) -> Option<Batch> {
+        let (_cluster_tag, epoch) = (content.try_get_u64_le().ok()?, content.try_get_u64_le().ok()?);
+        Some(Batch { epoch: Epoch(epoch), messages: content })
+    }
+
+    /// Its messages. An error is the last item, and the link must be closed then.
+    #[inline]
+    pub fn messages(&self) -> impl Iterator<Item = Result<MessageRef<'_>, WireError>> {
+        let mut rest = &self.messages[..];
+        core::iter::from_fn(move || {
+            (!rest.is_empty()).then(|| {
+                take_message(self.epoch, &mut rest).ok_or_else(|| {
+                    rest = &[];
+                    malformed(KIND)
+                })
+            })
+        })
+    }
+}
+
+/// Removes an integer with all its bytes from the front, or returns `None` from the function.
+macro_rules! take {
+    ($rest:expr, $type:ty) => {
+        <$type>::from_le_bytes(*$rest.split_off(..size_of::<$type>())?.first_chunk()?)
+    };
+}
+
+#[inline]
+fn take_message<'a>(epoch: Epoch, rest: &mut &'a [u8]) -> Option<MessageRef<'a>> {
+    let (code, slot, deadline_ms) = (take!(rest, u8), Slot::new(take!(rest, u16))?, take!(rest, u32));
+    let (time, op) = (Hlc(take!(rest, u64)), OpId(take!(rest, u64)));
+    let body = match code {
+        TAKEN | TAKEN_DURABLY => BodyRef::Taken { durable: code == TAKEN_DURABLY },
+        OVERWRITE => {
+            let (change, key, over, record) =
+                (take!(rest, u128), take!(rest, u16), take!(rest, u16), take!(rest, u16));
+            let mut bytes = |length| rest.split_off(..usize::from(length));
+            BodyRef::Overwrite { change, key: bytes(key)?, over: bytes(over)?, record: bytes(record)? }
+        }
+        READ => {
+            let (digest, length) = (take!(rest, u128), take!(rest, u16));
+            BodyRef::Read { digest, key: rest.split_off(..usize::from(length))? }
+        }
+        SAME => BodyRef::Same(Stamp {
+            epoch: Epoch(take!(rest, u64)),
+            sender: MemberNumber(take!(rest, u32)),
+            incarnation: take!(rest, u32),
+            fence: Hlc(take!(rest, u64)),
+            watermark: Hlc(take!(rest, u64)),
+        }),
+        _ => return None,
+    };
+    Some(MessageRef { epoch, deadline_ms, time, slot, op, body })
+        .filter(|message| message.bytes() <= BATCHED_BYTES)
+}

@@ -1,0 +1,113 @@
+//! Frames with several messages.
+
+use super::{TAG, feed, messages, ping};
+use clockwise_core::{
+    hlc::Hlc,
+    ids::{Epoch, MemberNumber},
+    message::{BodyRef, Message, MessageRef, OpId, Stamp},
+    slot::Slot,
+};
+use clockwise_wire::{
+    error::WireError,
+    limits::{BATCH_BYTES, BATCHED_BYTES},
+    peer::{BatchWriter, batchable, encode_frame},
+};
+use fastrand::Rng;
+
+const STAMP: Stamp =
+    Stamp { epoch: Epoch(1), sender: MemberNumber(2), incarnation: 3, fence: Hlc(4), watermark: Hlc(5) };
+const BODIES: [BodyRef<'_>; 5] = [
+    BodyRef::Taken { durable: false },
+    BodyRef::Taken { durable: true },
+    BodyRef::Overwrite { key: b"k", over: b"ov", change: 6, record: b"rec" },
+    BodyRef::Read { key: b"key", digest: 7 },
+    BodyRef::Same(STAMP),
+];
+
+fn message(body: BodyRef<'_>) -> Message {
+    let slot = Slot::new(258).expect("a slot");
+    MessageRef { epoch: Epoch(3), deadline_ms: 9, time: Hlc(10), slot, op: OpId(11), body }.to_message()
+}
+
+fn encode(messages: &[Message]) -> Vec<u8> {
+    let (mut batch, mut out) = (BatchWriter::default(), Vec::new());
+    for message in messages {
+        if let Some(message) = batchable(message) {
+            batch.push(&message, TAG, &mut out);
+        } else {
+            batch.close(&mut out);
+            encode_frame(message, TAG, &mut out).expect("a small message");
+        }
+    }
+    batch.close(&mut out);
+    out
+}
+
+/// A valid envelope around the bytes of messages.
+fn envelope(messages: &[u8]) -> Vec<u8> {
+    let length = (22 + messages.len() as u32).to_le_bytes();
+    let bytes = [&length[..], &[1, 35], &TAG.to_le_bytes(), &3u64.to_le_bytes(), messages].concat();
+    [&bytes[..], &crc32c::crc32c(&bytes).to_le_bytes()].concat()
+}
+
+fn golden() -> [Vec<u8>; 5] {
+    let entry = |code, rest: &[&[u8]]| {
+        [&[code, 2, 1, 9, 0, 0, 0][..], &10u64.to_le_bytes(), &11u64.to_le_bytes(), &rest.concat()].concat()
+    };
+    [
+        entry(0, &[]),
+        entry(1, &[]),
+        entry(2, &[&6u128.to_le_bytes(), &[1, 0, 2, 0, 3, 0], b"kovrec"]),
+        entry(3, &[&7u128.to_le_bytes(), &[3, 0], b"key"]),
+        entry(4, &[&1u64.to_le_bytes(), &[2, 0, 0, 0, 3, 0, 0, 0], &4u64.to_le_bytes(), &5u64.to_le_bytes()]),
+    ]
+}
+
+#[test]
+fn golden_batch() {
+    assert_eq!(encode(&BODIES.map(message)), envelope(&golden().concat()));
+}
+
+#[test]
+fn messages_keep_their_order_among_other_frames_and_epochs() {
+    let mut rng = Rng::with_seed(35);
+    let mut sent = Vec::new();
+    for _ in 0..3_000 {
+        let kind = rng.u8(..messages::KINDS);
+        sent.push(match rng.u8(..8) {
+            0 | 1 => messages::message(&mut rng, kind),
+            2 => Message { epoch: Epoch(4), ..message(BODIES[rng.usize(..5)]) },
+            _ => message(BODIES[rng.usize(..5)]),
+        });
+    }
+    let bytes = encode(&sent);
+    for piece in [1, 7, 4_096] {
+        assert_eq!(feed(bytes.chunks(piece)), (sent.clone(), None));
+    }
+}
+
+#[test]
+fn batches_and_their_messages_have_limits() {
+    let write =
+        |length| message(BodyRef::Overwrite { key: b"", over: b"", change: 0, record: &vec![1; length] });
+    assert_eq!((batchable(&write(BATCHED_BYTES + 1)), batchable(&ping())), (None, None));
+    let sent = vec![write(BATCHED_BYTES); 50];
+    let bytes = encode(&sent);
+    assert_eq!(feed([&bytes[..BATCH_BYTES + BATCHED_BYTES]]).0.len(), BATCH_BYTES / BATCHED_BYTES);
+    assert_eq!(feed([&bytes[..]]), (sent, None));
+}
+
+#[test]
+fn a_malformed_batch_closes_the_link() {
+    let golden = golden();
+    let mut wrong: Vec<_> =
+        golden.iter().flat_map(|entry| (1..entry.len()).map(|end| entry[..end].to_vec())).collect();
+    // An unknown code, no slot, and a key over the limit.
+    wrong.push([&[5], &golden[0][1..]].concat());
+    wrong.push([&[0, 0, 0x40], &golden[0][3..]].concat());
+    wrong.push([&golden[3][..39], &[1, 0x10], &[0; 0x1001]].concat());
+    for bytes in wrong {
+        let error = WireError::Close("peer frame of kind 35 is malformed".into());
+        assert_eq!(feed([&envelope(&bytes)[..]]), (vec![], Some(error)), "{bytes:?}");
+    }
+}
