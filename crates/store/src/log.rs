@@ -39,6 +39,8 @@ const SHORT_SEGMENT_BYTES: u64 = 16 * 1024;
 /// With this many bytes the time of a sync depends on the bytes alone. It would not be faster if their blocks existed
 /// already, and preparing the next segment would only take the disk away from it.
 const BULK_BYTES: u64 = 256 * 1024;
+/// So few bytes are left to the sync at the end of a segment.
+const LAST_SYNC_BYTES: u64 = 64 * 1024;
 /// Most files of freed segments that wait to be reused. Cells are flushed in bursts, so several segments may become
 /// free while one is filled.
 const SPARES: usize = 8;
@@ -93,6 +95,8 @@ struct NextSegment {
 pub struct Syncing {
     /// The file to sync; `None` if everything in it is synced already.
     pub file: Option<Arc<dyn DiskFile>>,
+    segment: u64,
+    is_early: bool,
     end: u64,
     written: Vec<Lsn>,
 }
@@ -260,16 +264,34 @@ impl Log {
         let current = &self.current;
         Ok(Syncing {
             file: (current.synced < current.end).then(|| Arc::clone(&current.file)),
+            segment: current.number,
+            is_early: self.in_bulk && self.wants_sync(),
             end: current.end,
             written: self.shards.iter().map(|shard| shard.written).collect(),
         })
+    }
+
+    /// Whether a sync should begin now, whenever the next one is due. A segment is synced before the next one begins, and
+    /// all writes wait for that. So syncs come more and more often towards its end, and leave little to the last one.
+    pub fn wants_sync(&self) -> bool {
+        let Current { length, end, synced, .. } = self.current;
+        end - synced >= LAST_SYNC_BYTES.max(2 * length.saturating_sub(end))
+    }
+
+    /// Whether [`Log::write`] would begin a new segment. That must not happen between [`Log::begin_sync`] and
+    /// [`Log::end_sync`].
+    pub fn needs_segment(&self) -> bool {
+        let waiting = self.frames.len() as u64 + self.pending.iter().map(Batch::frame_bytes).sum::<u64>();
+        self.current.end + waiting > self.current.length
     }
 
     /// Takes the result of a sync. After an error the log stays failed and nothing more is synced.
     pub fn end_sync(&mut self, syncing: Syncing, synced: io::Result<()>) -> Result<(), LogError> {
         self.unless_failed(|log| {
             synced.map_err(LogError::of("syncing frames"))?;
-            log.in_bulk = syncing.end.saturating_sub(log.current.synced) >= BULK_BYTES;
+            assert_eq!(syncing.segment, log.current.number, "no segment begins during a sync");
+            // The syncs towards the end of a segment are small although much is written.
+            log.in_bulk = syncing.is_early || syncing.end.saturating_sub(log.current.synced) >= BULK_BYTES;
             log.current.synced = syncing.end;
             log.stats.syncs += u64::from(syncing.file.is_some());
             for (shard, written) in log.shards.iter_mut().zip(syncing.written) {

@@ -6,6 +6,7 @@
 
 mod jobs;
 mod prepare;
+mod syncer;
 mod thread;
 
 pub(crate) use jobs::{JobQueue, start_job_threads, sync_and_rest};

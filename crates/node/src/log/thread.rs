@@ -6,9 +6,13 @@
 //!
 //! While the disk accepts no writes, the thread keeps what it has, unacknowledged, and writes it once there is space.
 
-use super::prepare::Preparer;
+use super::{
+    prepare::Preparer,
+    syncer::{Synced, Syncer, sync},
+};
 use crate::{
     limits::{LOG_BACKLOG_BYTES, LOG_RETRY_MS, LOG_SLOW_BYTES},
+    policy::ThreadPolicy,
     server::Shared,
     shard::{LogMessage, ShardMessage},
 };
@@ -36,6 +40,8 @@ const QUIET: Duration = Duration::from_millis(100);
 struct WaitingMessages {
     messages: Vec<LogMessage>,
     closed: bool,
+    /// The thread waits for a message. To wake it takes a system call even if it does not.
+    sleeps: bool,
 }
 
 /// The commit log, and the queue of its thread.
@@ -109,9 +115,11 @@ impl LogQueue {
             return None;
         };
         let log = guard.as_mut()?;
+        let wanted_sync = log.wants_sync();
         let message = match log.write_at_once(batch) {
             AtOnce::Written => {
-                let (written, look) = (log.written(shard), log.wants_preparing());
+                let (written, look) =
+                    (log.written(shard), log.wants_preparing() || !wanted_sync && log.wants_sync());
                 drop(guard);
                 if !self.unsynced.swap(true, Relaxed) || look {
                     self.post(LogMessage::Touched);
@@ -132,7 +140,7 @@ impl LogQueue {
             self.backlog_bytes.fetch_add(batch.bytes(), Relaxed);
         }
         let mut waiting = self.lock();
-        let sleeping = waiting.messages.is_empty();
+        let sleeping = std::mem::take(&mut waiting.sleeps);
         waiting.messages.push(message);
         drop(waiting);
         if sleeping {
@@ -150,6 +158,7 @@ impl LogQueue {
     pub(crate) fn take(&self, messages: &mut Vec<LogMessage>, deadline: Option<Instant>) -> bool {
         let mut waiting = self.lock();
         while waiting.messages.is_empty() && !waiting.closed {
+            waiting.sleeps = true;
             waiting = match deadline {
                 None => self.arrived.wait(waiting).unwrap_or_else(PoisonError::into_inner),
                 Some(deadline) => {
@@ -178,6 +187,8 @@ pub(crate) fn start_log_thread(shared: &Arc<Shared>, log: Log) -> io::Result<Joi
     let shared = Arc::clone(shared);
     shared.log.open(log);
     let preparer = Preparer::start(&shared)?;
+    let is_periodic = shared.settings.durability == Durability::Periodic;
+    let syncer = is_periodic.then(|| Syncer::start(&shared)).transpose()?;
     thread::Builder::new().name("log".to_owned()).spawn(move || {
         let _guard = shared.watch("the log thread");
         let queue = Arc::clone(&shared.log);
@@ -194,6 +205,7 @@ pub(crate) fn start_log_thread(shared: &Arc<Shared>, log: Log) -> io::Result<Joi
             retry_at: None,
             forgotten: None,
             preparer,
+            syncer,
         };
         let ended = writer.run();
         // No other thread may have the log when it is closed.
@@ -227,19 +239,24 @@ struct LogWriter {
     /// Set while the log still holds forgotten keys: when the first and the last of them were forgotten.
     forgotten: Option<(Instant, Instant)>,
     preparer: Preparer,
+    /// `None`: this thread syncs, and the batches that arrive meanwhile share the next sync.
+    syncer: Option<Syncer>,
 }
 
 impl LogWriter {
     fn run(&mut self) -> Result<(), LogError> {
         let (queue, mut messages) = (Arc::clone(&self.queue), Vec::new());
+        let mut policy = ThreadPolicy::new(self.shared.settings.batch_scheduling);
         self.erase()?;
         while queue.take(&mut messages, self.retry_at.or_else(|| self.next_step())) {
+            let mut changes = 0;
             self.unwritten_bytes += self.with_log(|log| {
                 let mut bytes = 0;
                 for message in messages.drain(..) {
                     match message {
                         LogMessage::Batch(batch) => {
                             bytes += batch.bytes();
+                            changes += batch.applied();
                             log.append(batch);
                         }
                         LogMessage::Flushed(flushed) => log.on_flushed(flushed),
@@ -248,6 +265,9 @@ impl LogWriter {
                 }
                 bytes
             });
+            let now_ms = self.shared.clock.read().now.mono_ms;
+            policy.note_batch(changes, now_ms);
+            policy.adapt(now_ms);
             if self.retry_at.is_some_and(|at| at > Instant::now()) {
                 continue;
             }
@@ -259,7 +279,7 @@ impl LogWriter {
                 }
             }
         }
-        Ok(())
+        self.take_sync(true)
     }
 
     /// Locks the log for one step.
@@ -269,6 +289,8 @@ impl LogWriter {
 
     /// Writes what is waiting, syncs if that is due, and informs the shards.
     fn write_and_sync(&mut self) -> Result<(), LogError> {
+        // Shards write nothing while batches wait, so the answer holds until they are written.
+        self.take_sync(self.is_syncing() && self.with_log(|log| log.needs_segment()))?;
         let shards = self.told.len();
         let written: Vec<Lsn> = self.with_log(|log| {
             log.write()?;
@@ -292,19 +314,36 @@ impl LogWriter {
                 }
             }
         }
-        if self.next_sync().is_none_or(|at| at > Instant::now()) {
+        if self.next_sync().is_none_or(|at| at > Instant::now() && !self.with_log(|log| log.wants_sync())) {
             return Ok(());
         }
         // This sync may miss what shards write from now on.
         self.queue.unsynced.store(false, Relaxed);
-        let began = Instant::now();
         let syncing = self.with_log(Log::begin_sync)?;
-        let result = syncing.file.as_ref().map_or(Ok(()), |file| file.sync());
+        (self.unsynced, self.note_at) = (false, None);
+        let Some(syncer) = &mut self.syncer else { return self.on_synced(sync(syncing)) };
+        syncer.begin(syncing);
+        Ok(())
+    }
+
+    fn is_syncing(&self) -> bool {
+        self.syncer.as_ref().is_some_and(Syncer::is_busy)
+    }
+
+    /// Takes the result of a sync on the other thread, if there is one.
+    fn take_sync(&mut self, waits: bool) -> Result<(), LogError> {
+        self.syncer
+            .as_mut()
+            .and_then(|syncer| syncer.take(waits))
+            .map_or(Ok(()), |synced| self.on_synced(synced))
+    }
+
+    /// Tells the shards what a sync has made durable.
+    fn on_synced(&mut self, Synced { syncing, result, took }: Synced) -> Result<(), LogError> {
         self.with_log(|log| log.end_sync(syncing, result))?;
         self.synced_at = Instant::now();
         self.note_at = Some(self.synced_at + QUIET);
-        self.unsynced = false;
-        self.shared.metrics.log_syncs.record(began.elapsed());
+        self.shared.metrics.log_syncs.record(took);
         for (shard, told) in self.told.iter_mut().enumerate() {
             let synced = self.queue.log().as_ref().map_or(Lsn(0), |log| log.synced(shard));
             if synced > *told {
@@ -335,6 +374,7 @@ impl LogWriter {
         let mut noted = self.with_log(Log::take_forgotten);
         if self.next_erasure().is_some_and(|at| at <= now) {
             self.forgotten = None;
+            self.take_sync(true)?;
             if self.with_log(Log::turn_over)? {
                 self.shared.mailboxes.iter().for_each(|mailbox| mailbox.post(ShardMessage::Flush));
             } else {
@@ -360,7 +400,7 @@ impl LogWriter {
 
     /// When to sync what is written.
     fn next_sync(&self) -> Option<Instant> {
-        if !self.unsynced {
+        if !self.unsynced || self.is_syncing() {
             return None;
         }
         Some(match self.shared.settings.durability {

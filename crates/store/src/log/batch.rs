@@ -43,6 +43,8 @@ pub struct LogBatch {
     /// The last position of each cell; 0 for cells without a change in the batch.
     pub(crate) cells: [u64; CELLS as usize],
     pub(crate) payload: Vec<u8>,
+    /// How many calls of `apply` it holds.
+    pub(crate) applied: usize,
     /// Whether it removes a key.
     pub(crate) forgets: bool,
     /// Whether it only notes a clean stop.
@@ -97,6 +99,11 @@ impl LogBatch {
         self.payload.len()
     }
 
+    /// How many calls of `apply` the batch holds.
+    pub fn applied(&self) -> usize {
+        self.applied
+    }
+
     /// Whether the batch removes a key. Then what the log has of that key should leave the disk.
     pub fn forgets(&self) -> bool {
         self.forgets
@@ -108,6 +115,7 @@ impl LogBatch {
 
     /// Adds the changes of one `apply`. Positions must increase.
     pub(crate) fn push(&mut self, lsn: Lsn, slot: Slot, mutations: &[Mutation<'_>]) {
+        self.applied += 1;
         if self.payload.is_empty() {
             self.first = lsn;
             self.last = lsn;
