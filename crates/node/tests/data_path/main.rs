@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod administration;
+mod batches;
 mod bursts;
 mod changes;
 mod connections;
@@ -16,3 +17,4 @@ mod levels;
 mod ordering;
 mod protocol;
 mod random;
+mod slow_syncs;
