@@ -11,7 +11,7 @@ use serde_json::json;
 
 const CLOCKWISE: Form = Form::Clockwise(Durability::Periodic);
 
-/// Runs all rounds and adds the goals.
+/// Runs all rounds. The targets are those of `pairs`, whose ratios depend less on the machine.
 pub fn speed(bench: &mut Bench) -> Result<()> {
     for round in 1..=bench.options.rounds {
         if bench.has(CLOCKWISE) {
@@ -21,7 +21,6 @@ pub fn speed(bench: &mut Bench) -> Result<()> {
             redis(bench, round)?;
         }
     }
-    goals(bench);
     Ok(())
 }
 
@@ -100,28 +99,4 @@ fn gets(bench: &mut Bench, system: &System, load: &mut Load, may_miss: bool, rou
         }
     }
     Ok(())
-}
-
-fn goals(bench: &mut Bench) {
-    let report = &mut bench.report;
-    let cpu = |report: &crate::report::Report, case: &str, form: Form| {
-        report.medians(case, form.name()).map(|medians| medians.per_cpu_s)
-    };
-    for (depth, bound) in [(1, 1.0), (16, 1.0)] {
-        let case = format!("SET depth {depth}");
-        let (ours, theirs) = (cpu(report, &case, CLOCKWISE), cpu(report, &case, Form::RedisReplicated));
-        let name = format!("quorum SET / Redis SET + WAIT 1, depth {depth}, per CPU (goal 2)");
-        report.compare(&name, ours, theirs, bound, true);
-    }
-    for depth in [1, 16] {
-        let case = format!("GET depth {depth}");
-        let (ours, theirs) = (cpu(report, &case, CLOCKWISE), cpu(report, &case, Form::RedisAlone));
-        report.compare(&format!("GET R=1 / Redis GET, depth {depth}, per CPU"), ours, theirs, 0.7, true);
-    }
-    for (command, form) in [("SET", Form::RedisReplicated), ("GET", Form::RedisAlone)] {
-        let case = format!("{command} at half of the top rate");
-        let p99 = |form: Form| report.medians(&case, form.name()).map(|medians| medians.latency_us[1]);
-        let (ours, theirs) = (p99(CLOCKWISE), p99(form));
-        report.compare(&format!("p99 of {case} / Redis'"), ours, theirs, 2.0, false);
-    }
 }
