@@ -78,8 +78,12 @@ pub const EXPECTED_AT_ONCE: usize = 32;
 pub const POLICY_LOOK_MS: u64 = 20;
 /// The thread does not preempt others while it handles requests in at least so many of these milliseconds, ...
 pub const POLICY_ACTIVE_MS: u64 = 9;
+/// ... or uses at least this share of a core, ...
+pub const POLICY_BUSY_PERCENT: u64 = 20;
 /// ... and its mean batch is larger than this, in tenths of a request.
 pub const POLICY_BATCH_TENTHS: u64 = 15;
+/// A thread that stays busy with single requests tries for one of so many looks whether batches form.
+pub const POLICY_TRY_LOOKS: u64 = 32;
 /// The longest time until a thread that had to wait for its core tries that again.
 pub const POLICY_PAUSE_MS: u64 = 4_000;
 /// The commands of an input up to this length are announced together with those of other connections.

@@ -3,10 +3,16 @@
 //! Busy threads that share a core preempt one another for each request, and that costs more than the request. So while
 //! requests arrive in batches anyway, the thread has the policy `SCHED_BATCH`. Beside a thread that never sleeps, it would
 //! then wait for a whole time slice each time. That shows as gaps between its wake-ups, and the normal policy returns for a while.
+//! A thread that uses much of a core itself has such gaps under either policy, and keeps `SCHED_BATCH`.
+//! A busy thread may also get single requests only because it preempts their sender, so it tries `SCHED_BATCH` now and then.
 //! On a core of its own the policy changes nothing.
 
-use crate::limits::{POLICY_ACTIVE_MS, POLICY_BATCH_TENTHS, POLICY_LOOK_MS, POLICY_PAUSE_MS};
+use crate::limits::{
+    POLICY_ACTIVE_MS, POLICY_BATCH_TENTHS, POLICY_BUSY_PERCENT, POLICY_LOOK_MS, POLICY_PAUSE_MS,
+    POLICY_TRY_LOOKS,
+};
 use clockwise_kernel::Policy;
+use rustix::time::{ClockId, clock_gettime};
 
 /// See the module.
 #[derive(Debug)]
@@ -20,10 +26,14 @@ pub(crate) struct ThreadPolicy {
     active_ms: u64,
     last_ms: u64,
     looked_ms: u64,
+    /// The CPU time of the thread at the last look.
+    used_us: u64,
     /// The normal policy stays at least until then, in monotonic milliseconds.
     normal_until_ms: u64,
     /// For how long it stays the next time.
     pause_ms: u64,
+    /// For how many looks in a row the thread was busy with single requests.
+    single_looks: u64,
 }
 
 impl ThreadPolicy {
@@ -39,8 +49,10 @@ impl ThreadPolicy {
             active_ms: 0,
             last_ms: 0,
             looked_ms: 0,
+            used_us: 0,
             normal_until_ms: 0,
             pause_ms: 0,
+            single_looks: 0,
         }
     }
 
@@ -53,17 +65,20 @@ impl ThreadPolicy {
 
     /// Changes the policy if that is due. To be called after every wake-up.
     pub(crate) fn adapt(&mut self, now_ms: u64) {
-        if let Some(wanted) = self.look(now_ms) {
+        if let Some(wanted) = self.look(now_ms, used_us) {
             self.present = (Policy::of_thread() == self.present && wanted.apply().is_ok()).then_some(wanted);
         }
     }
 
     /// The policy to change to.
-    fn look(&mut self, now_ms: u64) -> Option<Policy> {
+    fn look(&mut self, now_ms: u64, used_us: impl FnOnce() -> u64) -> Option<Policy> {
         let passed_ms = now_ms.saturating_sub(self.looked_ms);
         let present = self.present.filter(|_| passed_ms >= POLICY_LOOK_MS)?;
+        let has_requests = self.requests > 0;
         let are_batched = 10 * self.requests > POLICY_BATCH_TENTHS * self.batches;
-        let runs_often = self.active_ms * POLICY_LOOK_MS >= POLICY_ACTIVE_MS * passed_ms;
+        let before_us = std::mem::replace(&mut self.used_us, used_us());
+        let is_busy = self.used_us.saturating_sub(before_us) >= 10 * POLICY_BUSY_PERCENT * passed_ms;
+        let runs_often = is_busy || self.active_ms * POLICY_LOOK_MS >= POLICY_ACTIVE_MS * passed_ms;
         (self.batches, self.requests, self.active_ms, self.looked_ms) = (0, 0, 0, now_ms);
         if present == Policy::Batch && runs_often {
             self.pause_ms /= 4;
@@ -71,9 +86,18 @@ impl ThreadPolicy {
             self.normal_until_ms = now_ms + self.pause_ms;
             self.pause_ms = (4 * self.pause_ms).clamp(POLICY_LOOK_MS, POLICY_PAUSE_MS);
         }
-        let batches = are_batched && runs_often && now_ms >= self.normal_until_ms;
+        self.single_looks = if is_busy && !are_batched && has_requests { self.single_looks + 1 } else { 0 };
+        let tries = matches!(self.single_looks, 1 | 4)
+            || self.single_looks % POLICY_TRY_LOOKS == POLICY_TRY_LOOKS / 2;
+        let batches = (are_batched || tries) && runs_often && now_ms >= self.normal_until_ms;
         Some(if batches { Policy::Batch } else { Policy::Normal }).filter(|wanted| *wanted != present)
     }
+}
+
+/// The CPU time of the calling thread, in microseconds.
+fn used_us() -> u64 {
+    let used = clock_gettime(ClockId::ThreadCPUTime);
+    used.tv_sec as u64 * 1_000_000 + used.tv_nsec as u64 / 1_000
 }
 
 #[cfg(test)]
@@ -81,16 +105,18 @@ mod tests {
     use super::*;
 
     /// For how many thousandths of a minute the policy is `Batch`. `load` returns the time to the next wake-up in microseconds,
-    /// and how many sockets are ready then.
+    /// and how many sockets are ready then. Each takes 5 microseconds.
     fn share(policy: &mut ThreadPolicy, load: impl Fn(bool) -> (u64, usize)) -> u64 {
         let (began_ms, mut passed_us, mut batch_us) = (policy.looked_ms, 0, 0);
+        let mut used_us = policy.used_us;
         while passed_us < 60_000_000 {
             let batches = policy.present == Some(Policy::Batch);
             let (gap_us, sockets) = load(batches);
             (passed_us, batch_us) = (passed_us + gap_us, batch_us + gap_us * u64::from(batches));
             (0..sockets.div_ceil(64))
                 .for_each(|_| policy.note_batch(sockets.min(64), began_ms + passed_us / 1_000));
-            policy.present = policy.look(began_ms + passed_us / 1_000).or(policy.present);
+            used_us += 5 * sockets as u64;
+            policy.present = policy.look(began_ms + passed_us / 1_000, || used_us).or(policy.present);
         }
         batch_us / 60_000
     }
@@ -102,8 +128,12 @@ mod tests {
         assert_eq!(share(policy, |_| (100, 1)), 0, "requests come one by one");
         assert_eq!(share(policy, |_| (50_000, 40)), 0, "rare bursts");
         assert!(share(policy, |_| (200, 8)) > 990, "busy");
-        let beside_a_hog = |batches| if batches { (3_000, 200) } else { (200, 8) };
+        let beside_a_hog = |batches| if batches { (3_000, 90) } else { (200, 8) };
         assert!(share(policy, beside_a_hog) < 10, "too rare to show in the 99th percentile");
         assert!(share(policy, |_| (200, 8)) > 900, "the other thread has ended");
+        assert!(share(policy, |_| (6_000, 400)) > 990, "three busy shards take turns on a core");
+        assert!(share(policy, |_| (10, 1)) < 40, "busy with single requests under either policy");
+        let preempts_sender = |batches| if batches { (200, 16) } else { (15, 1) };
+        assert!(share(policy, preempts_sender) > 980, "batches form only without preemption");
     }
 }
