@@ -84,6 +84,10 @@ pub const POLICY_BUSY_PERCENT: u64 = 20;
 pub const POLICY_BATCH_TENTHS: u64 = 15;
 /// A thread that stays busy with single requests tries for one of so many looks whether batches form.
 pub const POLICY_TRY_LOOKS: u64 = 32;
+/// A batch of so many requests is worth a wake-up.
+pub const POLICY_FULL_BATCH: u64 = 8;
+/// How long a shard on a crowded core sleeps after a smaller one. The kernel adds up to 50 microseconds.
+pub const POLICY_SLEEP_US: u64 = 150;
 /// The longest time until a thread that had to wait for its core tries that again.
 pub const POLICY_PAUSE_MS: u64 = 4_000;
 /// The commands of an input up to this length are announced together with those of other connections.

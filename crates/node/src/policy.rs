@@ -5,14 +5,16 @@
 //! then wait for a whole time slice each time. That shows as gaps between its wake-ups, and the normal policy returns for a while.
 //! A thread that uses much of a core itself has such gaps under either policy, and keeps `SCHED_BATCH`.
 //! A busy thread may also get single requests only because it preempts their sender, so it tries `SCHED_BATCH` now and then.
+//! If large batches formed but the wait was too long, a shard sleeps for a moment after each small batch instead.
 //! On a core of its own the policy changes nothing.
 
 use crate::limits::{
-    POLICY_ACTIVE_MS, POLICY_BATCH_TENTHS, POLICY_BUSY_PERCENT, POLICY_LOOK_MS, POLICY_PAUSE_MS,
-    POLICY_TRY_LOOKS,
+    POLICY_ACTIVE_MS, POLICY_BATCH_TENTHS, POLICY_BUSY_PERCENT, POLICY_FULL_BATCH, POLICY_LOOK_MS,
+    POLICY_PAUSE_MS, POLICY_SLEEP_US, POLICY_TRY_LOOKS,
 };
 use clockwise_kernel::Policy;
 use rustix::time::{ClockId, clock_gettime};
+use std::time::Duration;
 
 /// See the module.
 #[derive(Debug)]
@@ -32,6 +34,10 @@ pub(crate) struct ThreadPolicy {
     normal_until_ms: u64,
     /// For how long it stays the next time.
     pause_ms: u64,
+    /// The thread has many clients, and shares its core with a thread that rarely sleeps.
+    is_crowded: bool,
+    /// Requests since the last call of [`ThreadPolicy::sleep_for`].
+    latest: u64,
     /// For how many looks in a row the thread was busy with single requests.
     single_looks: u64,
 }
@@ -52,6 +58,8 @@ impl ThreadPolicy {
             used_us: 0,
             normal_until_ms: 0,
             pause_ms: 0,
+            is_crowded: false,
+            latest: 0,
             single_looks: 0,
         }
     }
@@ -60,6 +68,7 @@ impl ThreadPolicy {
     pub(crate) fn note_batch(&mut self, requests: usize, now_ms: u64) {
         self.active_ms += u64::from(std::mem::replace(&mut self.last_ms, now_ms) != now_ms);
         self.batches += 1;
+        self.latest += requests as u64;
         self.requests += requests as u64;
     }
 
@@ -70,11 +79,19 @@ impl ThreadPolicy {
         }
     }
 
+    /// How long the thread should sleep, now that it has handled all requests, so that the next ones arrive together.
+    pub(crate) fn sleep_for(&mut self) -> Option<Duration> {
+        let were_few = (1..POLICY_FULL_BATCH).contains(&std::mem::take(&mut self.latest));
+        (were_few && self.is_crowded && self.present == Some(Policy::Normal))
+            .then_some(Duration::from_micros(POLICY_SLEEP_US))
+    }
+
     /// The policy to change to.
     fn look(&mut self, now_ms: u64, used_us: impl FnOnce() -> u64) -> Option<Policy> {
         let passed_ms = now_ms.saturating_sub(self.looked_ms);
         let present = self.present.filter(|_| passed_ms >= POLICY_LOOK_MS)?;
         let has_requests = self.requests > 0;
+        let are_full = self.requests >= POLICY_FULL_BATCH * self.batches;
         let are_batched = 10 * self.requests > POLICY_BATCH_TENTHS * self.batches;
         let before_us = std::mem::replace(&mut self.used_us, used_us());
         let is_busy = self.used_us.saturating_sub(before_us) >= 10 * POLICY_BUSY_PERCENT * passed_ms;
@@ -83,8 +100,12 @@ impl ThreadPolicy {
         if present == Policy::Batch && runs_often {
             self.pause_ms /= 4;
         } else if present == Policy::Batch && are_batched {
+            self.is_crowded = are_full;
             self.normal_until_ms = now_ms + self.pause_ms;
             self.pause_ms = (4 * self.pause_ms).clamp(POLICY_LOOK_MS, POLICY_PAUSE_MS);
+        } else if !runs_often || !are_batched {
+            // Sleeping has gathered nothing.
+            self.is_crowded = false;
         }
         self.single_looks = if is_busy && !are_batched && has_requests { self.single_looks + 1 } else { 0 };
         let tries = matches!(self.single_looks, 1 | 4)
@@ -119,6 +140,22 @@ mod tests {
             policy.present = policy.look(began_ms + passed_us / 1_000, || used_us).or(policy.present);
         }
         batch_us / 60_000
+    }
+
+    #[test]
+    fn a_shard_sleeps_only_while_that_gathers_the_requests_of_many_clients() {
+        let sleeps = |waited, slept| {
+            let policy = &mut ThreadPolicy { present: Some(Policy::Normal), ..ThreadPolicy::new(false) };
+            share(policy, |batches| if batches { (4_000, waited) } else { (200, 4) });
+            let began_ms = policy.looked_ms;
+            for now_ms in began_ms..began_ms + 3 * POLICY_LOOK_MS {
+                policy.look(now_ms, || 0);
+                policy.sleep_for();
+                policy.note_batch(slept, now_ms);
+            }
+            policy.sleep_for().is_some()
+        };
+        assert_eq!([sleeps(16, 4), sleeps(4, 4), sleeps(16, 1), sleeps(16, 16)], [true, false, false, false]);
     }
 
     #[test]

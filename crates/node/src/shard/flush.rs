@@ -124,6 +124,10 @@ impl ShardState {
         self.make_room(false);
         self.end_rest();
         self.policy.adapt(self.reading.now.mono_ms);
+        if let Some(moment) = self.policy.sleep_for().filter(|_| !self.due && self.tickets.len() == 0) {
+            // No request of this shard's clients is under way. A timer of the runtime would not keep sockets from waking it.
+            std::thread::sleep(moment);
+        }
         blocked
     }
 

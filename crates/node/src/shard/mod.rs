@@ -2,7 +2,7 @@
 //!
 //! Bytes from clients become requests (`redis`), requests go to `core` ([`state`]), and its effects are carried out
 //! once per wake-up ([`flush`]). Nothing on this thread blocks: other threads wait for the disk, and other shards are
-//! reached through mailboxes.
+//! reached through mailboxes. The only exception is a short sleep on a crowded core, see [`crate::policy`].
 
 mod arena;
 mod ask;
