@@ -68,6 +68,8 @@ pub struct Engine {
     next_lsn: u64,
     batch: LogBatch,
     batch_capacity: usize,
+    /// The empty buffer of a batch that is written, for the next but one.
+    spare_payload: Vec<u8>,
     durable: Lsn,
     cache: Cache,
     table_memory: memory::TableMemory,
@@ -197,6 +199,7 @@ impl Engine {
             next_lsn: 0,
             batch: LogBatch { shard: shard as u16, ..LogBatch::default() },
             batch_capacity: 0,
+            spare_payload: Vec::new(),
             durable: Lsn(0),
             cache: Cache::new(options.cache_bytes / shards),
             table_memory: memory::TableMemory::default(),
@@ -248,7 +251,8 @@ impl Engine {
         let bytes = self.batch.bytes();
         // The next batch will probably be as large as this one. A single huge batch must not set the size for good.
         self.batch_capacity = (self.batch_capacity / 2 + bytes).min(1 << 20);
-        let payload = Vec::with_capacity(self.batch_capacity);
+        let mut payload = std::mem::take(&mut self.spare_payload);
+        payload.reserve(self.batch_capacity);
         let next = LogBatch { shard: self.batch.shard, payload, ..LogBatch::default() };
         self.stats.logged_bytes += bytes as u64;
         self.freeze_oldest_of_long_log();
@@ -258,6 +262,16 @@ impl Engine {
             self.work_due = true;
         }
         Some(std::mem::replace(&mut self.batch, next))
+    }
+
+    /// Takes back a batch that is written, so that a later one needs no allocation.
+    pub fn reuse(&mut self, LogBatch { mut payload, .. }: LogBatch) {
+        if payload.capacity() <= crate::limits::REUSED_BATCH_BYTES {
+            // Wiped, so that no value that is deleted later stays in memory.
+            payload.fill(0);
+            payload.clear();
+            self.spare_payload = payload;
+        }
     }
 
     /// Learns from the log that this shard's changes up to a position are durable.

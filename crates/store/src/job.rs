@@ -6,6 +6,7 @@ use crate::{
     checkpoint::Part,
     disk::{Disk, Space, remove_if_there},
     engine::Draft,
+    limits::PAUSE_BYTES,
     manifest, meta,
     table::{Damage, Table},
 };
@@ -192,7 +193,11 @@ impl Job {
 
     /// Whether nobody waits for the job, so that it should leave the processor to others.
     pub fn is_patient(&self) -> bool {
-        matches!(&self.work, Work::Compact(job) if !job.urgent)
+        match &self.work {
+            Work::Flush(job) => !job.urgent,
+            Work::Compact(job) => !job.urgent,
+            _ => false,
+        }
     }
 
     /// Tells the disk what a lookup reads first, without waiting. A thread that has taken several jobs calls this for
@@ -208,11 +213,17 @@ impl Job {
 
     /// Does the work. This may wait for the disk, for any time.
     pub fn run(self, disk: &dyn Disk) -> JobDone {
+        self.run_with_pauses(disk, &mut || {})
+    }
+
+    /// The same, but a [patient](Job::is_patient) job calls `pause` after each [`PAUSE_BYTES`] of its work.
+    pub fn run_with_pauses(self, disk: &dyn Disk, pause: &mut dyn FnMut()) -> JobDone {
+        let progress = &mut Progress { pause: self.is_patient().then_some(pause), bytes: 0 };
         let done = match self.work {
             Work::Read(job) => Done::Read(job.run()),
             Work::Scan(job) => job.run(),
-            Work::Flush(job) => job.run(disk),
-            Work::Compact(job) => job.run(disk),
+            Work::Flush(job) => job.run(disk, progress),
+            Work::Compact(job) => job.run(disk, progress),
             Work::Checkpoint(job) => Done::Checkpoint(job.run(disk)),
             Work::Install(manifests) => {
                 let cells = manifests.iter().map(|(cell, _)| *cell).collect();
@@ -224,6 +235,24 @@ impl Job {
             Work::Survey(table) => Done::Survey { owner: table.owner(), damage: table.damage() },
         };
         JobDone { shard: self.shard, done }
+    }
+}
+
+/// Counts the work of a flush or a merge, and pauses in between.
+struct Progress<'a> {
+    /// `None`: the job is urgent.
+    pause: Option<&'a mut dyn FnMut()>,
+    /// Since the last pause.
+    bytes: usize,
+}
+
+impl Progress<'_> {
+    fn add(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        if self.bytes >= PAUSE_BYTES {
+            self.bytes = 0;
+            self.pause.iter_mut().for_each(|pause| pause());
+        }
     }
 }
 

@@ -14,6 +14,8 @@ pub const BLOCK_TARGET_BYTES: usize = 64 * 1024;
 pub const INDEX_BYTES: usize = 1024 * 1024 * 1024;
 /// Bytes for the log that an engine collects before it refuses writes, until the log takes them.
 pub const PENDING_LOG_BYTES: usize = 64 * 1024 * 1024;
+/// The largest buffer of a batch for the log that an engine uses again, in bytes.
+pub const REUSED_BATCH_BYTES: usize = 256 * 1024;
 /// Longest payload of a log frame that recovery accepts, in bytes.
 pub const FRAME_BYTES: usize = 1024 * 1024 * 1024;
 /// Most tables of one cell that a manifest may list.
@@ -27,6 +29,8 @@ pub const SHARDS: usize = CELLS as usize;
 pub const SYNC_EVERY_BYTES: usize = 256 * 1024;
 /// Keys and records that one slice of a merge takes, in bytes: some milliseconds of work.
 pub const SLICE_BYTES: usize = 1024 * 1024;
+/// Keys and records after which a patient flush or merge may pause, in bytes: about a tenth of a millisecond of work.
+pub const PAUSE_BYTES: usize = 16 * 1024;
 /// How many bytes merges read and write at once.
 pub const STREAM_BYTES: usize = 256 * 1024;
 /// Room that a data folder reserves for starts, stops and its small records on a full disk, in bytes.

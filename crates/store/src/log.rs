@@ -41,6 +41,8 @@ const SHORT_SEGMENT_BYTES: u64 = 16 * 1024;
 const BULK_BYTES: u64 = 256 * 1024;
 /// So few bytes are left to the sync at the end of a segment.
 const LAST_SYNC_BYTES: u64 = 64 * 1024;
+/// The size of a block of common file systems, in bytes.
+const BLOCK_BYTES: u64 = 4096;
 /// Most files of freed segments that wait to be reused. Cells are flushed in bursts, so several segments may become
 /// free while one is filled.
 const SPARES: usize = 8;
@@ -55,6 +57,8 @@ pub struct Log {
     next: Arc<Mutex<NextSegment>>,
     /// Whether the last sync had so much to write that preparing the next segment is not worth it.
     in_bulk: bool,
+    /// Whether writes wait for syncs. Otherwise it is not worth it either.
+    syncs_are_awaited: bool,
     /// Segments before the current one, oldest first.
     old: VecDeque<Kept>,
     /// Segments of the full length that no cell needs, oldest first, to be reused. Until then a file keeps its old
@@ -141,8 +145,8 @@ pub(crate) struct Start {
 /// The result of [`Log::write_at_once`].
 #[derive(Debug)]
 pub enum AtOnce {
-    /// The operating system has it.
-    Written,
+    /// The operating system has it. The batch is for [`Engine::reuse`](crate::Engine::reuse).
+    Written(LogBatch),
     /// The disk did not accept it. [`Log::write`] tries again, or returns the error.
     Kept,
     /// It must be appended, because others wait before it or the segment has no room for it.
@@ -170,6 +174,7 @@ impl Log {
             current: Current::new(blank),
             next: Arc::new(Mutex::new(NextSegment { blank: None, number: number + 1 })),
             in_bulk: false,
+            syncs_are_awaited: true,
             old: start.found.kept.into(),
             spares: VecDeque::new(),
             erased_below: 0,
@@ -190,10 +195,26 @@ impl Log {
     /// Adds a batch, in memory only. The batches of a shard must come in the order in which its engine returned them.
     pub fn append(&mut self, batch: LogBatch) {
         if !batch.is_empty() && self.failed.is_none() {
-            self.shards[batch.shard()].appended = batch.last;
-            self.forgotten |= batch.forgets;
+            self.note_appended(&batch);
             self.pending.push_back(batch);
         }
+    }
+
+    fn note_appended(&mut self, batch: &Batch) {
+        self.shards[batch.shard()].appended = batch.last;
+        self.forgotten |= batch.forgets;
+    }
+
+    /// Adds the frame of a batch to those that wait to be written. The segment must have room for it.
+    fn add_frame(&mut self, batch: &Batch) {
+        for (last, &lsn) in self.current.last.iter_mut().zip(&batch.cells) {
+            if lsn > 0 {
+                *last = lsn;
+            }
+        }
+        let offset = self.current.end + self.frames.len() as u64;
+        batch.frame(self.current.number, offset, self.current.synced, &mut self.frames);
+        self.stats.batches += 1;
     }
 
     /// Writes what was appended to the file. Nothing is synced, except a segment that is full. After an error the log
@@ -205,18 +226,10 @@ impl Log {
                 while log.pending.front().is_some_and(|batch| log.has_room(batch))
                     && let Some(batch) = log.pending.pop_front()
                 {
-                    for (last, &lsn) in log.current.last.iter_mut().zip(&batch.cells) {
-                        if lsn > 0 {
-                            *last = lsn;
-                        }
-                    }
-                    let offset = log.current.end + log.frames.len() as u64;
-                    batch.frame(log.current.number, offset, log.current.synced, &mut log.frames);
-                    log.stats.batches += 1;
+                    log.add_frame(&batch);
                 }
                 if !log.frames.is_empty() {
-                    let result = log.current.file.write_at(&log.frames, log.current.end);
-                    result.map_err(LogError::unless_it_waits("writing frames"))?;
+                    log.write_frames().map_err(LogError::unless_it_waits("writing frames"))?;
                     log.current.end += log.frames.len() as u64;
                     log.stats.bytes += log.frames.len() as u64;
                     log.frames.clear();
@@ -234,6 +247,19 @@ impl Log {
         })
     }
 
+    /// Writes the frames at the end of the segment. If they begin a block, zeros fill it. The system may have dropped a
+    /// reused or prepared file from its cache, and would then read each block from the disk before it changes a part of it.
+    fn write_frames(&mut self) -> io::Result<()> {
+        let (Current { file, end, length, .. }, bytes) = (&self.current, self.frames.len());
+        let block_end = (end + bytes as u64).next_multiple_of(BLOCK_BYTES);
+        if block_end > end.next_multiple_of(BLOCK_BYTES) {
+            self.frames.resize((block_end.min(*length) - end) as usize, 0);
+        }
+        let written = file.write_at(&self.frames, *end);
+        self.frames.truncate(bytes);
+        written
+    }
+
     /// Writes a batch without a sync, if that takes only a write to the current segment. For callers that answer as
     /// soon as the operating system has the batch.
     pub fn write_at_once(&mut self, batch: LogBatch) -> AtOnce {
@@ -241,9 +267,12 @@ impl Log {
         if waiting || self.failed.is_some() || !self.has_room(&batch) {
             return AtOnce::Refused(batch);
         }
-        self.append(batch);
+        if !batch.is_empty() {
+            self.note_appended(&batch);
+            self.add_frame(&batch);
+        }
         match self.write() {
-            Ok(()) => AtOnce::Written,
+            Ok(()) => AtOnce::Written(batch),
             Err(_) => AtOnce::Kept,
         }
     }

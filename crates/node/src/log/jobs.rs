@@ -21,8 +21,10 @@ fn threads_of(lane: JobLane) -> (&'static str, usize) {
     }
 }
 
-/// Longest pause between two slices of a merge that is not urgent.
-const PATIENCE: Duration = Duration::from_millis(50);
+/// A flush or merge that is not urgent pauses when it has run for this long, ...
+const TURN: Duration = Duration::from_micros(200);
+/// ... for as long as it has run, but no longer than this.
+const PATIENCE: Duration = Duration::from_millis(2);
 
 /// Longest pause after a part of a table was synced.
 const REST: Duration = Duration::from_millis(20);
@@ -153,16 +155,23 @@ fn run_lane(shared: &Shared, disk: &dyn Disk, lane: &JobLaneQueue) {
         drop(waiting);
         // The first job reads at once, so only the others are announced.
         jobs.iter().skip(1).for_each(|(_, job)| job.announce());
-        let (patient, began) = (jobs.iter().any(|(_, job)| job.is_patient()), Instant::now());
+        let mut since = Instant::now();
         for (shard, job) in jobs.drain(..) {
-            done[usize::from(shard)].push(ShardMessage::JobDone(Box::new(job.run(disk))));
+            let result = job.run_with_pauses(disk, &mut || pause_if_due(&mut since));
+            done[usize::from(shard)].push(ShardMessage::JobDone(Box::new(result)));
         }
         for (mailbox, done) in shared.mailboxes.iter().zip(&mut done) {
             mailbox.post_all(done);
         }
-        if patient {
-            // A merge that is not urgent uses half of a processor at most, in short slices.
-            thread::sleep(began.elapsed().min(PATIENCE));
-        }
+    }
+}
+
+/// Leaves the processor to others for half of the time. Without pauses, a shard on the same core would wait for whole time
+/// slices of the scheduler, which are milliseconds. `since`: the end of the last pause.
+fn pause_if_due(since: &mut Instant) {
+    let ran = since.elapsed();
+    if ran >= TURN {
+        thread::sleep(ran.min(PATIENCE));
+        *since = Instant::now();
     }
 }

@@ -105,9 +105,9 @@ impl LogQueue {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes a batch to the operating system now. Returns the position up to which this shard's changes are written.
-    /// `None` means that the log thread will write the batch and then report it in a message.
-    pub(crate) fn write_at_once(&self, shard: usize, batch: LogBatch) -> Option<Lsn> {
+    /// Writes a batch to the operating system now. Returns the position up to which this shard's changes are written,
+    /// and the batch. `None` means that the log thread will write the batch and then report it in a message.
+    pub(crate) fn write_at_once(&self, shard: usize, batch: LogBatch) -> Option<(Lsn, LogBatch)> {
         // Batches that this shard has left for the thread come first. They count in the backlog until they are written.
         let free = if self.backlog_bytes() == 0 { self.log.try_lock().ok() } else { None };
         let Some(mut guard) = free else {
@@ -117,14 +117,14 @@ impl LogQueue {
         let log = guard.as_mut()?;
         let wanted_sync = log.wants_sync();
         let message = match log.write_at_once(batch) {
-            AtOnce::Written => {
+            AtOnce::Written(batch) => {
                 let (written, look) =
                     (log.written(shard), log.wants_preparing() || !wanted_sync && log.wants_sync());
                 drop(guard);
                 if !self.unsynced.swap(true, Relaxed) || look {
                     self.post(LogMessage::Touched);
                 }
-                return Some(written);
+                return Some((written, batch));
             }
             AtOnce::Kept => LogMessage::Touched,
             AtOnce::Refused(batch) => LogMessage::Batch(batch),
@@ -183,11 +183,14 @@ impl LogQueue {
 }
 
 /// Starts the thread; it ends when the queue is closed, with the log synced and closed.
-pub(crate) fn start_log_thread(shared: &Arc<Shared>, log: Log) -> io::Result<JoinHandle<()>> {
+pub(crate) fn start_log_thread(shared: &Arc<Shared>, mut log: Log) -> io::Result<JoinHandle<()>> {
     let shared = Arc::clone(shared);
+    let is_periodic = shared.settings.durability == Durability::Periodic;
+    if is_periodic {
+        log.syncs_in_background();
+    }
     shared.log.open(log);
     let preparer = Preparer::start(&shared)?;
-    let is_periodic = shared.settings.durability == Durability::Periodic;
     let syncer = is_periodic.then(|| Syncer::start(&shared)).transpose()?;
     thread::Builder::new().name("log".to_owned()).spawn(move || {
         let _guard = shared.watch("the log thread");
@@ -372,9 +375,10 @@ impl LogWriter {
     fn erase(&mut self) -> Result<(), LogError> {
         let now = Instant::now();
         let mut noted = self.with_log(Log::take_forgotten);
-        if self.next_erasure().is_some_and(|at| at <= now) {
+        // All writes wait for the sync that ends the segment, so one in the background comes first.
+        let is_synced = |at| self.syncer.is_none() || !self.unsynced || self.synced_at >= at;
+        if self.next_erasure().is_some_and(|at| at <= now && is_synced(at)) {
             self.forgotten = None;
-            self.take_sync(true)?;
             if self.with_log(Log::turn_over)? {
                 self.shared.mailboxes.iter().for_each(|mailbox| mailbox.post(ShardMessage::Flush));
             } else {
@@ -388,9 +392,10 @@ impl LogWriter {
         Ok(())
     }
 
-    /// When to begin a new segment, so that the old ones with forgotten keys can be removed.
+    /// When to begin a new segment, so that the old ones with forgotten keys can be removed. Not during a sync.
     fn next_erasure(&self) -> Option<Instant> {
-        self.forgotten.map(|(first, last)| (first + ERASE_AFTER).min(last + ERASE_QUIET))
+        let (first, last) = self.forgotten.filter(|_| !self.is_syncing())?;
+        Some((first + ERASE_AFTER).min(last + ERASE_QUIET))
     }
 
     /// When the next step is due, if no message arrives before.
@@ -403,12 +408,13 @@ impl LogWriter {
         if !self.unsynced || self.is_syncing() {
             return None;
         }
-        Some(match self.shared.settings.durability {
-            Durability::Sync => self.synced_at,
-            Durability::Periodic => {
-                self.synced_at + Duration::from_millis(self.shared.settings.sync_every_ms)
-            }
-        })
+        let regular = self.synced_at + Duration::from_millis(self.shared.settings.sync_every_ms);
+        match (self.shared.settings.durability, self.next_erasure()) {
+            (Durability::Sync, _) => Some(self.synced_at),
+            (Durability::Periodic, None) => Some(regular),
+            // If a sync has ended since the erasure became due, the erasure comes next and syncs the rest.
+            (Durability::Periodic, Some(at)) => (self.synced_at < at).then_some(regular.min(at)),
+        }
     }
 
     /// The disk accepted nothing. Everything is kept, and tried again in a moment.

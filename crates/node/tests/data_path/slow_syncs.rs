@@ -19,6 +19,7 @@ struct Syncs {
     /// No sync of frames ends while this is set.
     are_held: AtomicBool,
     under_way: AtomicUsize,
+    ended: AtomicUsize,
     /// The bytes of frames in each sync for which the thread that writes the log has waited.
     awaited: Mutex<Vec<usize>>,
 }
@@ -98,6 +99,7 @@ impl DiskFile for WatchedFile {
             thread::sleep(Duration::from_millis(5));
         }
         syncs.under_way.fetch_sub(1, SeqCst);
+        syncs.ended.fetch_add(1, SeqCst);
         Ok(())
     }
 }
@@ -108,6 +110,7 @@ fn start(sync_every_ms: u64) -> (Cluster, Arc<Syncs>) {
         (settings.durability, settings.sync_every_ms) = (Durability::Periodic, sync_every_ms);
         (settings.memory_bytes, settings.timeout_ms) = (320 << 20, 5_000);
     });
+    wait_until("the server takes writes", || cluster.servers[0].plain_client().text("SET a a") == "OK");
     let (server, syncs) = (&mut cluster.servers[0], Arc::new(Syncs::default()));
     server.stop();
     let mut folder = Folder::open(&server.settings).unwrap();
@@ -139,4 +142,15 @@ fn little_is_left_to_sync_at_the_end_of_a_segment() {
     (0..800).for_each(|_| assert_eq!(client.text(&command), "OK"));
     let awaited = syncs.awaited.lock().unwrap().clone();
     assert!(!awaited.is_empty() && awaited.iter().all(|bytes| *bytes < 512 << 10), "{awaited:?}");
+}
+
+#[test]
+fn little_is_left_to_sync_when_deleted_keys_leave_the_log() {
+    // Five seconds after a start the log removes its old segments, which may hold such keys.
+    let (cluster, syncs) = start(8_000);
+    let mut client = cluster.servers[0].plain_client();
+    assert_eq!(client.text(&format!("SET a {}", "v".repeat(300_000))), "OK");
+    wait_until("the log is synced", || syncs.ended.load(SeqCst) > 0);
+    let awaited = syncs.awaited.lock().unwrap().clone();
+    assert!(awaited.iter().all(|bytes| *bytes < 100_000), "{awaited:?}");
 }

@@ -173,7 +173,7 @@ impl Engine {
             self.flushing = true;
             let keys = memtables.iter().map(|flushing| flushing.frozen.memtable.len() as u64).sum();
             let builder = self.promise(Builds::Flush, keys, memtables.len());
-            let job = FlushJob { memtables, builder };
+            let job = FlushJob { memtables, builder, urgent: self.pressure() > 0 };
             jobs.push(Job::of(self.shard, Work::Flush(job)));
         }
     }

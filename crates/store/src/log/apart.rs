@@ -46,6 +46,12 @@ impl Preparing {
 }
 
 impl Log {
+    /// Says that writes do not wait for syncs. New segments are then not filled with zeros where room can be reserved: that
+    /// makes syncs faster, but takes the processor and the disk for milliseconds.
+    pub fn syncs_in_background(&mut self) {
+        self.syncs_are_awaited = false;
+    }
+
     /// The next step in preparing the next segment. The preparation starts when the current one is half full, and is a
     /// little faster than that fills up. The caller must run the step and pass the result to [`Log::end_preparing`].
     pub fn begin_preparing(&mut self) -> Option<Preparing> {
@@ -69,8 +75,9 @@ impl Log {
         let goal = self.current.end.checked_sub(self.current.length / 2)?.saturating_mul(BLANK_PACE);
         // If this is locked, a segment is being prepared.
         let next = self.next.try_lock().ok()?;
+        let wants_zeros = self.syncs_are_awaited && !self.in_bulk;
         let ready = match &next.blank {
-            Some(blank) if blank.ready >= blank.length || self.in_bulk && blank.is_whole() => return None,
+            Some(blank) if blank.ready >= blank.length || !wants_zeros && blank.is_whole() => return None,
             Some(blank) => blank.ready,
             None => 0,
         };

@@ -1,5 +1,6 @@
 //! Tests of the engine from outside, on the simulated disk unless a module says otherwise.
 
+mod blocks;
 mod cached;
 mod check;
 mod checkpoints;
@@ -15,6 +16,7 @@ mod harness;
 mod healing;
 mod memory;
 mod model;
+mod pauses;
 mod pressure;
 mod real;
 mod retained;

@@ -44,6 +44,9 @@ pub trait Tap: Send + Sync {
     }
 
     fn after(&self, _op: Op) {}
+
+    /// Shows what a write is about to change.
+    fn writes(&self, _bytes: &[u8], _offset: u64) {}
 }
 
 #[derive(Clone)]
@@ -126,6 +129,7 @@ impl DiskFile for TappedFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.tap.writes(bytes, offset);
         match self.tap.before(Op::Write) {
             Verdict::Go => {
                 let result = self.file.write_at(bytes, offset);

@@ -33,8 +33,10 @@ const fn threads_of(lane: Lane) -> (&'static str, usize) {
         Lane::Free => ("free", 1),
     }
 }
-/// Longest pause between two slices of a merge that can wait, as in the server.
-const PATIENCE: Duration = Duration::from_millis(50);
+/// As in the server, a flush or merge that can wait pauses when it has run for this long, ...
+const TURN: Duration = Duration::from_micros(200);
+/// ... for as long as it has run, but no longer than this.
+const PATIENCE: Duration = Duration::from_millis(2);
 const _: () = assert!(threads_of(Lane::Flush).1 + threads_of(Lane::Merge).1 == BACKGROUND_THREADS);
 
 /// A message for the log thread.
@@ -183,19 +185,22 @@ impl LaneThread {
         while self.shared.lanes[self.lane as usize].pop_some(&mut jobs, goes_along) {
             // The first job reads at once, so only the others announce their reads.
             jobs.iter().skip(1).for_each(Job::announce);
-            let mut patient = false;
-            let began = Instant::now();
+            let mut since = Instant::now();
+            let mut pause = || {
+                if self.merging == Merging::AsInTheServer && since.elapsed() >= TURN {
+                    thread::sleep(since.elapsed().min(PATIENCE));
+                    since = Instant::now();
+                }
+            };
             for job in jobs.drain(..) {
-                patient = job.is_patient() && self.merging == Merging::AsInTheServer;
-                let result = self.shared.activity.during(Work::of(job.kind()), || job.run(&*self.disk));
+                let work = Work::of(job.kind());
+                let result =
+                    self.shared.activity.during(work, || job.run_with_pauses(&*self.disk, &mut pause));
                 done[result.shard()].push(result);
             }
             for (inbox, done) in self.inboxes.iter().zip(&mut done).filter(|(_, done)| !done.is_empty()) {
                 // A driver that has ended needs no results.
                 let _not_wanted = inbox.send(Letter::Done(std::mem::take(done)));
-            }
-            if patient {
-                thread::sleep(began.elapsed().min(PATIENCE));
             }
         }
     }
