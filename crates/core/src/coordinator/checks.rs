@@ -14,7 +14,7 @@ pub(super) struct Checks {
     /// Reads since the period began.
     reads: u32,
     began_ms: u64,
-    /// The last period was short.
+    /// The last period was short, and this one may still be.
     together: bool,
     /// The shard was busy at the first of the chosen reads that follow each other.
     was_busy: bool,
@@ -36,9 +36,10 @@ impl Checks {
     pub(super) fn count(&mut self, now_ms: u64) -> bool {
         let is_due = self.is_due();
         self.reads += 1;
+        let is_fast = now_ms < self.began_ms + CHECKS_TOGETHER_MS;
+        self.together &= is_fast;
         if self.reads == PERIOD {
-            self.together = now_ms < self.began_ms + CHECKS_TOGETHER_MS;
-            (self.reads, self.began_ms) = (0, now_ms);
+            (self.together, self.reads, self.began_ms) = (is_fast, 0, now_ms);
         }
         is_due
     }
@@ -66,6 +67,13 @@ mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn after_a_burst_the_chosen_reads_are_spread_again() {
+        let mut checks = Checks::default();
+        (0..PERIOD + CHECKS_TOGETHER).for_each(|_| _ = checks.count(0));
+        assert_eq!((0..2 * LONE_READS_A_CHECK).filter(|_| checks.count(CHECKS_TOGETHER_MS)).count(), 2);
     }
 
     #[test]
