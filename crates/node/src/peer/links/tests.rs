@@ -2,14 +2,16 @@
 //! a cluster of five servers, one in a cluster of six.
 
 use super::{Followed, LinkChange, Links};
-use crate::shard::output::Output;
+use crate::{limits::BATCHES_AFTER_LOOKS, shard::output::Output};
+use bytes::BytesMut;
 use clockwise_core::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
-    message::{Body, Message},
+    message::{Body, Message, OpId, WriteVerdict},
     shard::LinkState::{Down, Up},
     slot::Slot,
 };
+use clockwise_wire::peer::{Frame, FrameParser};
 use std::net::Ipv4Addr;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -112,5 +114,37 @@ fn a_leaving_link_takes_no_new_connection_and_stays_if_it_is_needed_again() {
         let followed = follow(&mut links, 4, 5);
         assert_eq!(of_peer(&followed.needed), [0]);
         assert!(followed.leaving.is_empty() && !links.is_connected(PEER, 1));
+    });
+}
+
+/// Whether an acknowledgement leaves in a batch.
+fn is_batched(links: &mut Links) -> bool {
+    let verdict = WriteVerdict::Taken { durable: false, beaten_by: None };
+    let body = Body::WriteAck { op: OpId(1), verdict };
+    let message = Message { epoch: Epoch(1), deadline_ms: 0, time: Hlc(1), slot: Slot::new(0), body };
+    links.send(&[PEER], &message, &mut Vec::new(), &mut Vec::new());
+    let sent = std::mem::take(links.output(PEER, 0).expect("it is connected").buffer());
+    let frame = FrameParser::new(links.cluster_tag()).next(&mut BytesMut::from(&sent[..]));
+    matches!(frame.expect("it is sound").expect("it is whole"), Frame::Batch(_))
+}
+
+#[test]
+fn a_peer_that_may_run_an_older_version_gets_no_batches() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    runtime.block_on(async {
+        let (outputs, _others) = outputs(2).await;
+        let mut links = Links::new(0, 1);
+        follow(&mut links, 2, 1);
+        // The second connection may be that of an older version, which gossip has not reported yet.
+        for (session, output) in (1..).zip(outputs) {
+            links.connect(PEER, 0, session, output).expect("it is needed");
+            for _ in 0..BATCHES_AFTER_LOOKS {
+                assert!(!is_batched(&mut links));
+                links.note_ability(true);
+            }
+            assert!(is_batched(&mut links));
+        }
+        links.note_ability(false);
+        assert!(!is_batched(&mut links));
     });
 }
