@@ -182,7 +182,8 @@ pub struct Settings {
     #[arg(value_parser = parse_bool, action = ArgAction::Set)]
     #[serde(deserialize_with = "given::yes_or_no")]
     pub io_uring: bool,
-    /// Lets busy threads wait for their core instead of preempting others [default: true]
+    /// Lets busy threads wait for their core instead of preempting others, and sleep for a moment on a crowded core
+    /// [default: true]
     #[arg(long, value_name = "BOOL", env = "CLOCKWISE_BATCH_SCHEDULING", help_heading = "Safety")]
     #[arg(value_parser = parse_bool, action = ArgAction::Set)]
     #[serde(deserialize_with = "given::yes_or_no")]
@@ -199,7 +200,7 @@ pub struct Settings {
     )]
     #[serde(deserialize_with = "given::durability")]
     pub durability: Durability,
-    /// Milliseconds between syncs with --durability periodic [default: 1000]
+    /// Most milliseconds between syncs with --durability periodic [default: 1000]
     #[arg(long, value_name = "MS", env = "CLOCKWISE_SYNC_EVERY_MS", help_heading = "Storage")]
     #[serde(deserialize_with = "given::number")]
     pub sync_every_ms: u64,

@@ -168,9 +168,10 @@ pub(super) async fn write_when_possible(shard: ShardRef, what: Writer) {
     }
 }
 
-/// The io_uring of a shard, if the system allows one.
-pub(super) fn socket_calls(shard: u16) -> Option<SocketCalls> {
-    let calls = SocketCalls::new();
+/// The io_uring of a shard, if the system allows one. It takes an open file, which clients need more if there are few.
+pub(super) fn socket_calls(shard: u16, many_files: bool) -> Option<SocketCalls> {
+    let calls =
+        if many_files { SocketCalls::new() } else { Err(io::Error::other("too few files may be open")) };
     if let Err(error) = &calls {
         tracing::info!(shard, %error, "io_uring is not available: each socket takes its own system calls");
     }

@@ -145,8 +145,10 @@ impl ShardState {
             room: Room::new(),
             links: Links::new(id, shared.shards),
             ready_sockets: ReadySockets::default(),
-            socket_calls: (shared.settings.io_uring && shared.files.are_many())
-                .then(|| socket_calls(id))
+            socket_calls: shared
+                .settings
+                .io_uring
+                .then(|| socket_calls(id, shared.files.are_many()))
                 .flatten(),
             policy: ThreadPolicy::new(shared.settings.batch_scheduling),
             outgoing,
