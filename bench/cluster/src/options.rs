@@ -62,7 +62,7 @@ pub struct Options {
     /// Only these parts [default: all; quick: all but pairs, tools and levels]
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     pub scenario: Vec<Scenario>,
-    /// The clockwise binary [default: ../../target/dist/clockwise, built when absent]
+    /// The clockwise binary [default: ../../target/dist/clockwise, built first]
     #[arg(long, value_name = "PATH")]
     pub clockwise: Option<PathBuf>,
     /// Another clockwise binary, with which `pairs` compares that one too
@@ -179,12 +179,12 @@ fn find_clockwise(options: &Options) -> Result<PathBuf, String> {
     }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let binary = root.join("target/dist/clockwise");
-    if !binary.exists() {
-        eprintln!("building clockwise ...");
-        let built = Command::new("cargo").args(["build", "--profile", "dist"]).current_dir(&root).status();
-        if !built.is_ok_and(|status| status.success()) {
-            return Err("it could not be built".to_owned());
-        }
+    // A binary that is there may be older than the code.
+    eprintln!("building clockwise ...");
+    let mut build = Command::new("cargo");
+    build.args(["build", "--profile", "dist", "--target-dir", "target"]).current_dir(&root);
+    if !build.status().is_ok_and(|status| status.success()) {
+        return Err("it could not be built".to_owned());
     }
     binary.canonicalize().map_err(|error| format!("{}: {error}", binary.display()))
 }

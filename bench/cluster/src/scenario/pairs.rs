@@ -34,6 +34,8 @@ struct Side {
 enum Figure {
     /// Operations per second of server CPU, with pipelines of this depth.
     PerCpu(u32),
+    /// Microseconds of server CPU for an operation, with pipelines of this depth.
+    Cost(u32),
     /// The p99 latency at half of the side's top rate, in microseconds.
     Tail,
 }
@@ -57,11 +59,11 @@ fn comparisons() -> Vec<Comparison> {
     let mut all = Vec::new();
     // There is one comparison for each target: without a pipeline, with one, and of latency.
     let mut add = |name: &str, sides, targets: &[Option<f64>]| {
-        for (figure, &target) in
-            [Figure::PerCpu(1), Figure::PerCpu(16), Figure::Tail].into_iter().zip(targets)
-        {
+        let cpu = if name.starts_with("cost of") { Figure::Cost } else { Figure::PerCpu };
+        for (figure, &target) in [cpu(1), cpu(16), Figure::Tail].into_iter().zip(targets) {
             let name = match figure {
                 Figure::PerCpu(depth) => format!("{name}, depth {depth}, per CPU"),
+                Figure::Cost(depth) => format!("{name}, depth {depth}"),
                 Figure::Tail => format!("{name}, p99 at half rate"),
             };
             all.push(Comparison { name, sides, figure, target });
@@ -75,8 +77,7 @@ fn comparisons() -> Vec<Comparison> {
     add("quorum SET / Valkey SET + WAIT 1", [set, replicated(Form::ValkeyReplicated)], &[None; 2]);
     add("GET at R=1 / Redis GET", [one, alone(Form::RedisAlone)], &[1.1, 1.2, 1.0].map(Some));
     add("GET at R=1 / Valkey GET", [one, alone(Form::ValkeyAlone)], &[None; 2]);
-    // The cost of a quorum GET is at most 2.2 and 3 times that of a GET at R=1.
-    add("quorum GET / GET at R=1", [quorum, one], &[1.0 / 2.2, 1.0 / 3.0].map(Some));
+    add("cost of a quorum GET / GET at R=1", [quorum, one], &[2.2, 3.0].map(Some));
     add("durability sync / periodic", [synced, set], &[Some(0.7)]);
     add("quorum SET / baseline", baseline(set, Durability::Periodic), &[Some(0.97); 2]);
     add("GET at R=1 / baseline", baseline(one, Durability::Periodic), &[Some(0.97); 2]);
@@ -116,11 +117,12 @@ pub fn pairs(bench: &mut Bench) -> Result<()> {
         ratios.sort_by(f64::total_cmp);
         let (low, high) = (ratios[ratios.len() / 4], ratios[ratios.len() - 1 - ratios.len() / 4]);
         let value = median(ratios);
-        let us = figures.map(median).map(|it| if figure == Figure::Tail { it } else { 1e6 / it });
+        let at_least = matches!(figure, Figure::PerCpu(_));
+        let us = figures.map(median).map(|it| if at_least { 1e6 / it } else { it });
         eprintln!("  {name:<52} {value:>5.2} ({low:.2} to {high:.2}), {:.2} and {:.2} us", us[0], us[1]);
         all.push(json!({ "name": name, "median": value, "quartiles": [low, high], "sides_us": us }));
         if let Some(bound) = target {
-            bench.report.goals.push(Goal { name, value, bound, at_least: figure != Figure::Tail });
+            bench.report.goals.push(Goal { name, value, bound, at_least });
         }
     }
     bench.note("pairs", json!(all));
@@ -134,7 +136,7 @@ fn load(bench: &Bench, system: &System, side: Side) -> Result<Load> {
 
 /// Gives one side load for a turn, and returns its figure.
 fn turn(system: &System, load: &mut Load, side: Side, figure: Figure) -> Result<f64> {
-    let Figure::PerCpu(depth) = figure else {
+    let (Figure::PerCpu(depth) | Figure::Cost(depth)) = figure else {
         load.prepare(side.kind, 1);
         let top = load.closed(TURN / 2)?;
         let stretch = load.open(top.operations as f64 / top.wall.as_secs_f64() / 2.0, TURN)?;
@@ -148,7 +150,8 @@ fn turn(system: &System, load: &mut Load, side: Side, figure: Figure) -> Result<
     let usage = process::usage(&system.roots()).since(&before);
     load.drain()?;
     check(&stretch, side)?;
-    Ok(stretch.operations as f64 / usage.total_s())
+    let per_cpu = stretch.operations as f64 / usage.total_s();
+    Ok(if figure == Figure::Cost(depth) { 1e6 / per_cpu } else { per_cpu })
 }
 
 fn check(stretch: &Stretch, side: Side) -> Result<()> {
