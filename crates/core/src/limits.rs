@@ -51,13 +51,18 @@ pub const UNPASSED_MS: u64 = 1_000;
 pub const UNPASSED_WRITES: usize = 8_192;
 /// ... and most bytes of their keys and values.
 pub const UNPASSED_BYTES: usize = 16 * 1024 * 1024;
+/// A read that was forwarded goes to other owners too if nothing is heard from the first one for this long, in milliseconds.
+/// It leaves that owner the time to ask a second one.
+pub const FORWARD_SILENT_MS: u64 = 20;
 /// A read that has asked only some owners asks the others after this time if nothing is heard from one of the first, in
 /// milliseconds.
-pub const SPARED_SILENT_MS: u64 = 20;
+pub const SPARED_SILENT_MS: u64 = 5;
 /// It asks the others after this time in any case, in milliseconds.
 pub const SPARED_MS: u64 = 50;
 /// After that, all reads ask all owners at once for this long, in milliseconds.
 pub const SPARE_NONE_MS: u64 = 5_000;
+/// An owner from which nothing was heard for this long is asked last, in milliseconds.
+pub const SPARED_LAST_MS: u64 = 20;
 /// A stand-in that had no room for the hints of an owner is not asked again for this long, in milliseconds.
 pub const REFUSAL_MS: u64 = 1_000;
 /// Most hints in one delivery.

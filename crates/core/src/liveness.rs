@@ -72,6 +72,11 @@ impl Liveness {
         self.peers.get(&peer).is_none_or(|peer| peer.heard_ms + for_ms <= now.mono_ms)
     }
 
+    /// The fastest answer of a peer to a ping, in milliseconds; 0 if there was none yet.
+    pub(crate) fn fastest_ms(&self, peer: MemberNumber) -> u64 {
+        self.peers.get(&peer).and_then(|peer| peer.fastest_ms).unwrap_or(0)
+    }
+
     /// Whether a peer answers much later than usual, while another one does not.
     pub(crate) fn is_slow(&self, peer: MemberNumber, now: Now) -> bool {
         let is_late = self.peers.get(&peer).is_some_and(|peer| peer.is_late(now));

@@ -1,7 +1,7 @@
 //! Forwards requests to an owner, from a server that owns no replica of the slot or cannot coordinate with its own.
 //!
 //! A request is with only one owner at a time, so that no write is created twice. Only a read that takes long is also
-//! sent to a second owner. The first answer counts, later ones are ignored.
+//! sent to other owners. The first answer counts, later ones are ignored.
 
 use super::{Coordinator, deadline_ms, remaining_ms, stand_in::healthy_stand_ins};
 use super::{
@@ -12,7 +12,7 @@ use crate::{
     ids::MemberNumber,
     message::{Body, OpId},
     replica::Context,
-    request::{Level, Outcome, Rejected, Request},
+    request::{Level, Op, Outcome, Rejected, Request},
     slot::Slot,
     task::Members,
 };
@@ -98,6 +98,9 @@ impl Coordinator {
         forward.put_off = false;
         let mut request = forward.request.clone();
         request.timeout_ms = u64::from(left_ms);
+        if request.op == Op::Get && forward.to.len() == 1 {
+            self.watch_forwarded(op, cx);
+        }
         cx.send(to, Some(slot), left_ms, Body::Forward { op, request: Box::new(request) });
     }
 

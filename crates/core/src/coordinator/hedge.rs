@@ -9,7 +9,8 @@
 //! - a read that was forwarded to an owner is also sent to the next one;
 //! - a write that is not created yet, because it waits for this server's own disk, is forwarded to another owner.
 //!
-//! Reads that have asked only some of the other owners ask the rest sooner; see `spare`.
+//! Reads that have asked only some of the other owners ask the rest sooner; see `spare`. So does a read that was forwarded to
+//! an owner from which nothing at all is heard.
 //!
 //! A late answer is ignored, or shows that its sender is behind.
 //! A write that was forwarded to another owner stays there, because it may exist already.
@@ -17,12 +18,41 @@
 use super::Coordinator;
 use super::operation::OperationKind;
 use crate::{
-    limits::{HEDGE_MS, OPERATIONS},
+    limits::{FORWARD_SILENT_MS, HEDGE_MS, OPERATIONS},
+    message::OpId,
     replica::Context,
     request::Op,
 };
 
 impl Coordinator {
+    /// Notes a read that was forwarded to its first owner.
+    pub(super) fn watch_forwarded(&mut self, op: OpId, cx: &Context<'_>) {
+        if self.forwarded_reads.len() < OPERATIONS {
+            self.forwarded_reads.push((cx.now.mono_ms, op));
+        }
+    }
+
+    /// Time passed: reads that were forwarded to an owner that seems frozen go to other owners too.
+    pub(crate) fn hedge_forwarded(&mut self, cx: &mut Context<'_>) {
+        let mut reads = core::mem::take(&mut self.forwarded_reads);
+        let crowded = self.operations.len() > OPERATIONS / 2;
+        reads.retain(|&(asked_ms, op)| {
+            let Some(operation) = self.operations.look(op) else { return false };
+            let OperationKind::Forward(forward) = &operation.kind else { return false };
+            let [owner] = forward.to[..] else { return false };
+            let patience_ms = FORWARD_SILENT_MS + cx.liveness.fastest_ms(owner);
+            let is_late = cx.now.mono_ms >= asked_ms + patience_ms;
+            if crowded || !is_late || !cx.liveness.is_silent(owner, FORWARD_SILENT_MS, cx.now) {
+                return true;
+            }
+            // Each owner asks `required - 1` others first, in turn after itself. So one of these does not ask the frozen one.
+            let asked = (0..operation.required).take_while(|_| self.hand_over_too(op, cx)).count();
+            self.hedged += u64::from(asked > 0);
+            false
+        });
+        self.forwarded_reads = reads;
+    }
+
     /// Time passed: finds operations that have waited for too long.
     pub(crate) fn hedge(&mut self, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;

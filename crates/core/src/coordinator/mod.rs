@@ -68,6 +68,8 @@ pub(crate) struct Coordinator {
     early: Early,
     shared: SharedReads,
     spared: Spared,
+    /// Reads that one owner has, with the times at which it got them, in monotonic milliseconds.
+    forwarded_reads: Vec<(u64, OpId)>,
     forwarded_writes: ForwardedWrites,
     unpassed: Unpassed,
     changes: Changes,
@@ -96,6 +98,7 @@ impl Coordinator {
             early: Early::default(),
             shared: SharedReads::default(),
             spared: Spared::default(),
+            forwarded_reads: Vec::new(),
             forwarded_writes: ForwardedWrites::default(),
             unpassed: Unpassed::default(),
             changes: Changes::default(),
@@ -124,6 +127,7 @@ impl Coordinator {
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.begin_early(cx);
         self.ask_slow_spared(cx);
+        self.hedge_forwarded(cx);
         self.hedge(cx);
         self.tick_shared(cx);
         self.tick_unpassed(cx);

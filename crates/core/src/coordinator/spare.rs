@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     ids::MemberNumber,
-    limits::{OPERATIONS, SPARE_NONE_MS, SPARED_MS, SPARED_SILENT_MS},
+    limits::{OPERATIONS, SPARE_NONE_MS, SPARED_LAST_MS, SPARED_MS, SPARED_SILENT_MS},
     message::{Body, OpId},
     replica::Context,
     request::Need,
@@ -46,7 +46,8 @@ impl Spared {
 
 /// Owners with a lower rank are asked first. If possible these are always the same, so that many questions are sent together.
 pub(super) fn rank(owner: MemberNumber, cx: &Context<'_>) -> (bool, bool, u32) {
-    (is_silent(owner, cx) || cx.is_slow(owner), !cx.is_near(owner), owner.0.wrapping_sub(cx.config.me.0))
+    let is_doubtful = cx.liveness.is_silent(owner, SPARED_LAST_MS, cx.now) || cx.is_slow(owner);
+    (is_doubtful, !cx.is_near(owner), owner.0.wrapping_sub(cx.config.me.0))
 }
 
 impl Coordinator {

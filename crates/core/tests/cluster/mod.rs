@@ -398,13 +398,18 @@ impl Cluster {
     pub fn pass(&mut self, ms: u64) {
         for _ in 0..ms / 10 {
             self.mono_ms += 10;
-            for number in 1..=self.servers.len() as u32 {
-                if self.servers[number as usize - 1].up {
-                    self.with(number, |shard, now, store, out| shard.on_tick(now, store, out));
-                }
-            }
-            self.settle();
+            self.tick();
         }
+    }
+
+    /// All servers that run tick now.
+    pub fn tick(&mut self) {
+        for number in 1..=self.servers.len() as u32 {
+            if self.servers[number as usize - 1].up {
+                self.with(number, |shard, now, store, out| shard.on_tick(now, store, out));
+            }
+        }
+        self.settle();
     }
 
     /// Starts a request.

@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, level};
 use clockwise_core::{
     bug::Bug,
-    limits::{LONE_READS_A_CHECK, SPARE_NONE_MS, SPARED_MS, SPARED_SILENT_MS},
+    limits::{LONE_READS_A_CHECK, SPARE_NONE_MS, SPARED_LAST_MS, SPARED_MS, SPARED_SILENT_MS},
     message::Body,
     request::{Basis, Level, Op, Outcome, Ticket},
     slot::Slot,
@@ -62,9 +62,10 @@ fn a_frozen_server_delays_reads_by_a_few_milliseconds_and_only_a_few_of_them() {
     cluster.settle();
     assert!(!is_read(&cluster, ticket));
     // A tick comes every 10 ms.
-    cluster.pass(SPARED_SILENT_MS + 10);
+    cluster.pass(SPARED_SILENT_MS.next_multiple_of(10));
     assert!(is_read(&cluster, ticket));
     assert_eq!(cluster.servers[0].shard.stats().hedged, 1);
+    cluster.pass(SPARED_LAST_MS - 10);
     for _ in 0..100 {
         let (ticket, asked) = read(&mut cluster);
         assert_eq!(asked, [3], "the one that answers");
@@ -82,9 +83,11 @@ fn a_server_that_waits_for_its_disk_delays_only_a_few_reads() {
     assert_eq!(asked, [2]);
     for _ in 0..SPARED_MS / 10 {
         assert!(!is_read(&cluster, ticket));
-        // Other answers still come from it.
+        // Other answers still come from it, also shortly before each tick.
+        cluster.mono_ms += 9;
         cluster.set(1, "other", "v", Basis::Plain, level(3, true));
-        cluster.pass(10);
+        cluster.mono_ms += 1;
+        cluster.tick();
     }
     assert!(is_read(&cluster, ticket));
     for _ in 0..SPARE_NONE_MS / 100 - 1 {

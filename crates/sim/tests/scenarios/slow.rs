@@ -1,13 +1,14 @@
-//! One server is slow: it answers, but needs a hundred times as long as the others for each message. What the others can
-//! do without it does not wait for it.
+//! One server is slow: it answers, but needs a hundred times as long as the others for each message. Or it is frozen. What the
+//! others can do without it does not wait for it.
 
 use super::{Lab, QUORUM, STRICT, plain};
 use clockwise_core::{
     bug::Bug,
     limits::{PING_MS, SLOW_MS, SPARED_MS},
-    request::{Level, Op},
+    request::{Level, Need, Op},
 };
-use clockwise_sim::{client::Answer, history::value_of};
+use clockwise_sim::{client::Answer, history::value_of, server::ProcessState};
+use std::collections::BTreeMap;
 
 /// How long the slow server needs for a message, in microseconds. A real one needs less than 50. So it cannot keep up with
 /// the writes, and its links fill up.
@@ -17,6 +18,10 @@ const NOTICED_MS: usize = (PING_MS + SLOW_MS + 50) as usize;
 /// The longest time that 99 % of the requests may take, in milliseconds. A read that still asks the slow server asks another
 /// one after `SPARED_MS`.
 const P99_MS: u64 = SPARED_MS + 10;
+/// The longest time that any request may take, in milliseconds.
+const LONGEST_MS: u64 = 2 * SPARED_MS;
+/// The longest time that a frozen server may cost a read, in milliseconds.
+const FROZEN_MS: u64 = 50;
 /// Requests of each kind.
 const REQUESTS: usize = 4_000;
 /// So many keys that every server is the first owner of some.
@@ -73,7 +78,52 @@ fn a_slow_server_delays_no_request_that_others_can_serve() {
             let took = latencies(&mut lab, level, op);
             let (p99, longest) = (took[took.len() * 99 / 100], took[took.len() - 1]);
             println!("{servers} servers, {name}: p99 {p99} ms, longest {longest} ms");
-            assert!(p99 <= P99_MS, "{servers} servers, {name}: p99 {p99} ms, longest {longest} ms");
+            let is_fast = p99 <= P99_MS && longest <= LONGEST_MS;
+            assert!(is_fast, "{servers} servers, {name}: p99 {p99} ms, longest {longest} ms");
+        }
+    }
+}
+
+/// Reads through each server but the first, with pauses in between. The first one freezes half-way. Returns the longest time
+/// that a read took, in milliseconds.
+fn longest_read(servers: usize, level: Level, pause_ms: u64) -> u64 {
+    let mut lab = Lab::new(servers, Bug::None);
+    lab.wait_ms(4_000);
+    for key in 0..KEYS {
+        lab.use_key(&format!("page:{key}"));
+        lab.set(2, STRICT);
+    }
+    let (mut asked_ms, mut longest) = (BTreeMap::new(), 0);
+    for now_ms in 0..1_200 {
+        if now_ms == 300 {
+            lab.world.servers[0].state = ProcessState::Paused;
+        }
+        if now_ms < 700 && now_ms % pause_ms == 0 {
+            let number = (now_ms / pause_ms) as usize;
+            lab.use_key(&format!("page:{}", number / (servers - 1) % KEYS));
+            asked_ms.insert(lab.send(2 + number % (servers - 1), Op::Get, level, None), now_ms);
+        }
+        lab.wait_ms(1);
+        for (number, answer) in std::mem::take(&mut lab.world.inbox) {
+            assert!(matches!(&answer, Answer::Read { seen, .. } if seen.len() == 1), "{answer:?}");
+            longest = longest.max(now_ms + 1 - asked_ms.remove(&number).expect("it was asked"));
+        }
+    }
+    assert!(asked_ms.is_empty(), "{asked_ms:?}");
+    longest
+}
+
+#[test]
+fn a_frozen_server_costs_no_read_more_than_50_ms() {
+    // With five servers some reads are forwarded to the frozen one.
+    for servers in [3, 5] {
+        for level in [Level { need: Need::One, strict: false }, QUORUM, STRICT] {
+            // At a low rate the servers that run are silent too.
+            for pause_ms in [1, 3, 9] {
+                let longest = longest_read(servers, level, pause_ms);
+                println!("{servers} servers, {level:?}, a read each {pause_ms} ms: longest {longest} ms");
+                assert!(longest <= FROZEN_MS, "{servers} servers, {level:?}, {pause_ms} ms: {longest} ms");
+            }
         }
     }
 }
