@@ -24,7 +24,12 @@ pub(super) struct ChainKeeper {
     entering: Option<Epoch>,
     /// When this server has entered a record without itself.
     left: Option<Instant>,
+    /// When an operator or a peer last said something about the layout.
+    asked: Option<Instant>,
 }
+
+/// A ballot may go on for this long without a message, and needs ticks meanwhile.
+const ATTENDS: Duration = Duration::from_secs(60);
 
 /// For this long at least after it has left, a server still passes requests on to the others.
 const LEAVES: Duration = Duration::from_millis(LINK_LEAVES_MS / 2);
@@ -109,6 +114,7 @@ impl ChainKeeper {
         shared: &Shared,
         folder: &mut Folder,
     ) -> io::Result<()> {
+        self.asked = Some(Instant::now());
         self.with(shared, folder, |chain, now_ms, stored| chain.on_message(from, message, now_ms, stored))
     }
 
@@ -119,6 +125,7 @@ impl ChainKeeper {
         shared: &Shared,
         folder: &mut Folder,
     ) -> io::Result<()> {
+        self.asked = Some(Instant::now());
         self.with(shared, folder, |chain, now_ms, _| chain.told_newer(from, now_ms))
     }
 
@@ -129,6 +136,7 @@ impl ChainKeeper {
         shared: &Shared,
         folder: &mut Folder,
     ) -> io::Result<Result<(), String>> {
+        self.asked = Some(Instant::now());
         let mut told = Err("this server follows no layout".to_owned());
         self.with(shared, folder, |chain, now_ms, _| {
             let proposed = chain.change(change, now_ms);
@@ -136,6 +144,13 @@ impl ChainKeeper {
             proposed.unwrap_or_default()
         })?;
         Ok(told)
+    }
+
+    /// Whether no change of the layout is under way or proposed, so that [`ChainKeeper::tend`] may come rarely.
+    pub(super) fn rests(&self) -> bool {
+        let is_stable =
+            self.chain.as_ref().is_some_and(|chain| chain.newest().next().is_none() && !chain.has_left());
+        is_stable && self.entering.is_none() && self.asked.is_none_or(|at| at.elapsed() > ATTENDS)
     }
 
     /// Time passed, or a shard has changed to a new layout.

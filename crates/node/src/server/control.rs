@@ -10,7 +10,8 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    chain::LayoutRecord, hlc::Hlc, ids::MemberNumber, layout::Layout, message::ChainMessage, outbox::Forgets,
+    chain::LayoutRecord, hlc::Hlc, ids::MemberNumber, layout::Layout, limits::HLC_RESERVE_MS,
+    message::ChainMessage, outbox::Forgets,
 };
 use clockwise_store::takes_nothing;
 use std::{
@@ -27,6 +28,8 @@ use std::{
 
 /// Pause before a step is tried again for which the disk had no room.
 const AGAIN: Duration = Duration::from_millis(500);
+/// The longest sleep while nothing is under way. The next reservation of the clock wakes the thread earlier.
+const REST: Duration = Duration::from_millis(HLC_RESERVE_MS);
 /// Steps that may wait at the same time. Shards ask for few of them; the rest comes from clients.
 const WAITING: usize = 256;
 
@@ -215,7 +218,8 @@ pub(crate) fn start_control_thread(
         keeper.begin_chain();
         let mut heap = Heap::new(Instant::now());
         loop {
-            match steps.recv_timeout(AGAIN) {
+            let rests = keeper.put_off.is_empty() && keeper.chain.rests();
+            match steps.recv_timeout(if rests { REST } else { AGAIN }) {
                 Ok(Control::End) | Err(RecvTimeoutError::Disconnected) => break,
                 Ok(step) => keeper.step(step),
                 Err(RecvTimeoutError::Timeout) => {}

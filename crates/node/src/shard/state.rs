@@ -128,6 +128,8 @@ pub(crate) struct ShardState {
     pub(super) ticker: Ticker,
     /// When the gauges were set, in monotonic milliseconds.
     published_ms: u64,
+    /// The number of live keys, and after how many changes they were counted. Counting visits every slot.
+    live_keys: Option<(u64, u64)>,
 }
 
 impl ShardState {
@@ -186,6 +188,7 @@ impl ShardState {
             entered: Epoch(0),
             ticker,
             published_ms: 0,
+            live_keys: None,
             shared,
         }
     }
@@ -291,8 +294,10 @@ impl ShardState {
         self.metrics.links_wanted.set(wanted);
         self.store.engine.tick();
         self.store.touch();
-        let live_keys = self.store.engine.live_keys();
         let mut engine = self.store.engine.stats();
+        self.live_keys.take_if(|(_, changes)| *changes != engine.applies);
+        let count = || (self.store.engine.live_keys(), engine.applies);
+        let (live_keys, _) = *self.live_keys.get_or_insert_with(count);
         engine.disk_full |= self.shared.log.is_stalled();
         let part = self.shared.cache_parts.report(
             usize::from(self.id),
