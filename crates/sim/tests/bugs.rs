@@ -24,7 +24,7 @@ fn catch_by_seed(bug: Bug) {
 }
 
 /// How many bugs the seeds catch. Each has a test below.
-const BY_SEEDS: usize = 23;
+const BY_SEEDS: usize = 22;
 
 /// The effort to catch each bug: operations and virtual milliseconds.
 static CAUGHT: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
@@ -101,11 +101,6 @@ fn sums_not_kept() {
 #[test]
 fn stand_ins_count_at_strict_levels() {
     catch_by_seed(Bug::StandInsCountAtStrictLevels);
-}
-
-#[test]
-fn hint_leaves_no_lines() {
-    catch_by_seed(Bug::HintLeavesNoLines);
 }
 
 #[test]

@@ -95,9 +95,9 @@ fn a_hint_for_a_server_that_left_goes_to_the_present_owners() {
     assert_eq!(lab.alone(newcomer.expect("somebody took the place")), [number]);
 }
 
-#[test]
-fn a_stand_in_delivers_and_stands_in_again_for_the_same_key() {
-    let (mut lab, owners, others) = five();
+/// Returns the values that a stand-in has acknowledged, and those that the owners have at the end.
+fn after_standing_in_again(bug: Bug) -> (Vec<u64>, Vec<u64>) {
+    let (mut lab, owners, others) = with_owners(Lab::new(5, bug));
     let mut written = Vec::new();
     for _ in 0..4 {
         lab.stop_all(&owners, Stop::Clean);
@@ -106,7 +106,15 @@ fn a_stand_in_delivers_and_stands_in_again_for_the_same_key() {
         lab.wait_ms(3_000);
         assert_eq!(lab.all_held(), 0);
     }
-    assert_eq!(lab.values(owners[0], STRICT), written);
+    (written, lab.values(owners[0], STRICT))
+}
+
+#[test]
+fn a_stand_in_delivers_and_stands_in_again_for_the_same_key() {
+    let (written, kept) = after_standing_in_again(Bug::None);
+    assert_eq!(kept, written);
+    let (written, kept) = after_standing_in_again(Bug::HintLeavesNoLines);
+    assert!(written.iter().any(|value| !kept.contains(value)), "the bug loses an acknowledged write");
 }
 
 #[test]
