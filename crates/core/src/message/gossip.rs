@@ -92,6 +92,8 @@ impl Ability {
     pub const OVERWRITE: Ability = Ability(256);
     /// To read frames with several messages.
     pub const BATCHES: Ability = Ability(512);
+    /// To read the messages, changes and records that keep locks, watched keys and retry tokens right at every level.
+    pub const PROMISES_KEPT: Ability = Ability(1024);
     /// All that this version can do.
     const ALL: u64 = Ability::CHANGE_LAYOUT.0
         | Ability::LEVELS_BY_DC.0
@@ -100,7 +102,8 @@ impl Ability {
         | Ability::LIST_KEYS.0
         | Ability::DECIDE.0
         | Ability::OVERWRITE.0
-        | Ability::BATCHES.0;
+        | Ability::BATCHES.0
+        | Ability::PROMISES_KEPT.0;
 }
 
 /// The load of a server that has just started.
