@@ -39,6 +39,8 @@ pub(crate) struct Context<'a> {
     pub(crate) passes_writes: bool,
     /// Whether all members are able to take writes as whole records.
     pub(crate) overwrites: bool,
+    /// Whether all members have [`crate::gossip::Ability::PROMISES_KEPT`].
+    pub(crate) promises_kept: bool,
     /// What is known of the clocks of this server and of the others.
     pub(crate) clocks: &'a Judgement,
     pub(crate) load: Load,
@@ -61,6 +63,8 @@ pub(crate) struct Server {
     pub(crate) passes_writes: bool,
     /// Whether all members are able to take writes as whole records.
     pub(crate) overwrites: bool,
+    /// Whether all members have [`crate::gossip::Ability::PROMISES_KEPT`].
+    pub(crate) promises_kept: bool,
     pub(crate) clocks: Judgement,
     pub(crate) clock: Clock,
     pub(crate) incarnations: Incarnations,
@@ -78,6 +82,7 @@ impl Server {
             reports: BTreeMap::new(),
             passes_writes: false,
             overwrites: false,
+            promises_kept: false,
             clocks: Judgement::default(),
             clock: Clock::new(config.clock_floor, config.clock_reserved),
             incarnations: Incarnations::new(Actor { member: config.me, incarnation: config.incarnation }),
@@ -106,6 +111,7 @@ impl Server {
             reports: &self.reports,
             passes_writes: self.passes_writes,
             overwrites: self.overwrites,
+            promises_kept: self.promises_kept,
             clocks: &self.clocks,
             load,
             clock: &mut self.clock,

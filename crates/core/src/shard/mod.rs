@@ -289,6 +289,11 @@ impl Shard {
         self.server.overwrites = overwrites;
     }
 
+    /// Whether all members have [`crate::gossip::Ability::PROMISES_KEPT`].
+    pub fn set_promises_kept(&mut self, promises_kept: bool) {
+        self.server.promises_kept = promises_kept;
+    }
+
     /// Limits how many bytes a second this shard copies for changes of the layout. 0 pauses the copying; `None` leaves it
     /// to the shard, which copies slowly while it serves clients.
     pub fn limit_copies(&mut self, bytes_per_s: Option<u64>) {

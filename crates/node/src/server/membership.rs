@@ -31,6 +31,8 @@ pub(crate) struct MembershipView {
     passes_writes: bool,
     /// Whether all members are able to take writes as whole records.
     overwrites: bool,
+    /// Whether all members are known to have [`Ability::PROMISES_KEPT`].
+    pub(crate) promises_kept: bool,
     /// Whether all members are known to read batches.
     pub(crate) read_batches: bool,
     /// Members whose version cannot read layouts with numbers of replicas by data centre.
@@ -51,11 +53,13 @@ impl MembershipView {
         .map(|ability| lacking(gossip, ability));
         let unheard = gossip.reports().map(|(member, _)| member);
         let unheard = unheard.filter(|member| gossip.contents(*member).is_none()).collect();
-        let [passes_writes, overwrites, read_batches] =
-            [Ability::PASS_WRITES, Ability::OVERWRITE, Ability::BATCHES].map(|ability| {
-                let can = |member| gossip.contents(member).is_some_and(|contents| contents.can(ability));
-                gossip.reports().all(|(member, _)| can(member))
-            });
+        let [passes_writes, overwrites, read_batches, promises_kept] =
+            [Ability::PASS_WRITES, Ability::OVERWRITE, Ability::BATCHES, Ability::PROMISES_KEPT].map(
+                |ability| {
+                    let can = |member| gossip.contents(member).is_some_and(|contents| contents.can(ability));
+                    gossip.reports().all(|(member, _)| can(member))
+                },
+            );
         let contents = gossip.reports().filter_map(|(member, _)| Some((member, gossip.contents(member)?)));
         let reports = contents.map(|(member, contents)| (member, contents.report())).collect();
         let stalls = gossip.stalls();
@@ -70,6 +74,7 @@ impl MembershipView {
             evenly_only,
             passes_writes,
             overwrites,
+            promises_kept,
             read_batches,
             stalls,
         }

@@ -328,11 +328,13 @@ impl ShardState {
         self.publish_membership();
         let membership = self.shared.membership();
         let (passes_writes, overwrites) = (membership.passes_writes(), membership.overwrites());
+        let promises_kept = membership.promises_kept;
         self.links.note_ability(membership.read_batches);
         drop(membership);
         if let Some(core) = &mut self.core {
             core.set_passes_writes(passes_writes);
             core.set_overwrites(overwrites);
+            core.set_promises_kept(promises_kept);
         }
         self.repair_damage();
     }
