@@ -48,7 +48,7 @@ impl Copied {
         let identity = Identity::decode(record(IDENTITY)?).map_err(|_| damaged(IDENTITY))?;
         let layout = Layout::decode(record(LAYOUT)?).map_err(|_| damaged(LAYOUT))?;
         if layout.by_node(identity.node).is_none() {
-            return Err(not_a_copy("its layout does not contain its server".to_owned()));
+            return Err(not_a_copy("its server is still joining its cluster, or has left it".to_owned()));
         }
         Ok(Copied { path: path.to_path_buf(), disk, identity, layout })
     }

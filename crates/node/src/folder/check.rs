@@ -1,10 +1,11 @@
 //! Checks the records of a data folder without starting on it, and so without changing its incarnation: part of
 //! `clockwise check`.
 
-use super::{IDENTITY, LAYOUT, LAYOUT_RECORDS, VOTE, WITNESS, format};
+use super::{IDENTITY, LAYOUT, LAYOUT_RECORDS, VOTE, WITNESS, format, layout_record};
 use clockwise_core::{
     chain::{LayoutRecord, Vote},
     identity::Identity,
+    ids::{Epoch, NodeId},
     layout::Layout,
     witness::Witness,
 };
@@ -26,8 +27,14 @@ pub(crate) fn check(disk: &dyn Disk, report: &mut Report) -> Result<(), String> 
     let names = disk.list("").map_err(|error| error.to_string())?;
     let is_record =
         |name: &&String| name.strip_prefix(LAYOUT_RECORDS).is_some_and(|epoch| epoch.parse::<u64>().is_ok());
+    let mut records = Vec::new();
     for name in names.iter().filter(is_record) {
-        record(disk, name, report, LayoutRecord::decode)?;
+        records.extend(record(disk, name, report, LayoutRecord::decode)?);
+    }
+    // Folders of the first release have no record of their only layout.
+    let needed = layout.as_ref().map(Layout::epoch).filter(|epoch| *epoch > Epoch(1)).map(layout_record);
+    if let Some(name) = needed.filter(|name| !names.contains(name)) {
+        report.add(&name, None, What::RecordMissing, all());
     }
     let begun = layout.is_some() || names.iter().any(|name| name == "log");
     let Some(identity) = identity else {
@@ -38,7 +45,7 @@ pub(crate) fn check(disk: &dyn Disk, report: &mut Report) -> Result<(), String> 
         return Ok(());
     };
     match layout {
-        Some(layout) if layout.by_node(identity.node).is_none() => {
+        Some(layout) if !belongs(identity.node, &layout, &records) => {
             report.add(LAYOUT, None, What::Contradiction("it does not contain the folder's node"), all());
         }
         Some(layout) if layout.epoch() < identity.epoch => {
@@ -50,6 +57,13 @@ pub(crate) fn check(disk: &dyn Disk, report: &mut Report) -> Result<(), String> 
         _ => {}
     }
     Ok(())
+}
+
+/// Whether the node is or was a server of the layout's cluster. The layout does not name a server that is joining or has
+/// left: only the records of the change do.
+fn belongs(node: NodeId, layout: &Layout, records: &[LayoutRecord]) -> bool {
+    let mut of_cluster = records.iter().filter(|it| it.layout().spec().cluster == layout.spec().cluster);
+    layout.by_node(node).is_some() || of_cluster.any(|record| record.by_node(node).is_some())
 }
 
 /// Without one of these the server does not start at all.

@@ -1,6 +1,9 @@
 //! `clockwise check` on the folder of a real server: good, in use, damaged.
 
-use super::harness::{Finished, TestCluster, beside, finish, ok};
+use super::{
+    cluster::{done, start_new},
+    harness::{Finished, TestCluster, beside, eventually, finish, ok},
+};
 use std::{
     fs,
     path::Path,
@@ -103,6 +106,53 @@ fn damage_to_the_last_synced_write_is_not_taken_for_a_torn_tail() {
         damaged.code == Some(1) && damaged.out.contains("a batch that had been synced is damaged"),
         "{damaged:?}"
     );
+}
+
+#[test]
+fn the_folder_of_a_server_that_joins_or_has_left_is_good() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(2, &["--disk-reserve", "16MiB"]);
+    cluster.serves();
+    let joins = start_new(&mut cluster, &[]);
+    let data = cluster.data(2);
+    done(&cluster, 0, &["pause"]);
+    done(&cluster, 0, &["plan", "--add", &joins, "--commit"]);
+    eventually("the new server has a layout", Duration::from_secs(20), || data.join("layout").exists());
+    cluster.stop(2);
+    assert!(!data.join("layout-3").exists(), "the pause holds the change in its first stage");
+    let joining = check(&data, &[]);
+    assert!(joining.code == Some(0) && joining.out.contains("is good"), "{joining:?}");
+
+    cluster.start(2, &[]);
+    cluster.wait_until_it_answers(2);
+    done(&cluster, 0, &["resume"]);
+    eventually("the change is complete", Duration::from_secs(30), || data.join("layout-4").exists());
+    done(&cluster, 2, &["plan", "--remove", "s3", "--commit", "--wait"]);
+    assert!(cluster.wait(2, Duration::from_secs(20)).success(), "{}", cluster.log(2));
+    let left = check(&data, &[]);
+    assert!(left.code == Some(0) && left.out.contains("is good"), "{left:?}");
+
+    // No server starts without the record of its layout.
+    cluster.stop(0);
+    fs::remove_file(cluster.data(0).join("layout-7")).unwrap();
+    let lacking = check(&cluster.data(0), &[]);
+    assert!(
+        lacking.code == Some(1) && lacking.out.contains("layout-7: the record is missing"),
+        "{lacking:?}"
+    );
+}
+
+#[test]
+fn the_layout_of_another_cluster_is_damage() {
+    let _turn = beside();
+    let [one, other] = [(); 2].map(|()| {
+        let mut cluster = TestCluster::ready(1, &[]);
+        cluster.stop(0);
+        cluster
+    });
+    fs::copy(other.data(0).join("layout"), one.data(0).join("layout")).unwrap();
+    let mixed = check(&one.data(0), &[]);
+    assert!(mixed.code == Some(1) && mixed.out.contains("does not contain the folder's node"), "{mixed:?}");
 }
 
 #[test]

@@ -74,6 +74,20 @@ fn status_shows_which_servers_answer() {
 }
 
 #[test]
+fn init_warns_of_fewer_servers_than_replicas_unless_they_are_accepted() {
+    let _turn = beside();
+    let cluster = TestCluster::servers(1, &[]);
+    cluster.wait_until_it_answers(0);
+    let server = cluster.cluster(0).to_string();
+    let warned = finish(["init", "--server", &server]);
+    assert!(warned.code == Some(0) && warned.out.contains("made of 1 servers"), "{warned:?}");
+    assert!(warned.err.contains("warning: 3 replicas need 3 servers"), "{warned:?}");
+    cluster.serves();
+    let accepted = finish(["init", "--server", &server, "--accept-fewer-servers"]);
+    assert!(accepted.code == Some(0) && accepted.err.is_empty(), "{accepted:?}");
+}
+
+#[test]
 fn init_can_be_repeated_and_refuses_servers_of_other_clusters() {
     let _turn = beside();
     let mut cluster = TestCluster::servers(3, &[]);

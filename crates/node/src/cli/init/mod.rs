@@ -22,7 +22,7 @@ use crate::{
 };
 use clap::Args;
 use clockwise_core::layout::Layout;
-use plan::{Copies, Plan, plan};
+use plan::{Plan, plan, too_few_servers};
 use std::{
     collections::BTreeMap,
     fmt,
@@ -45,7 +45,7 @@ pub struct Init {
     /// Copies of every key, on as many different servers: a number, or one for each data centre, like west=3,east=2
     #[arg(long, value_name = "N", default_value = "3")]
     replicas: Replicas,
-    /// Make a cluster of fewer servers than replicas: each key has as many copies as there are servers
+    /// Do not warn of fewer servers than replicas, where each key has as many copies as there are servers
     #[arg(long)]
     accept_fewer_servers: bool,
     #[command(flatten)]
@@ -65,6 +65,8 @@ pub struct Initialised {
     pub replicas: u8,
     /// How many of them are in each data centre; empty if they are spread evenly.
     pub replicas_by_dc: BTreeMap<String, u8>,
+    /// Warnings if there are fewer servers than replicas.
+    pub too_few_servers: Vec<String>,
 }
 
 /// Why there is no cluster of these servers.
@@ -85,9 +87,11 @@ impl Init {
     /// Makes the cluster, waits until it serves, and says so.
     pub fn run(self) -> Done {
         let password = self.password.read()?;
-        let copies = Copies { replicas: self.replicas, fewer_servers: self.accept_fewer_servers };
-        let (done, mut contacts) = form(&self.servers, copies, password.as_deref())?;
-        let Initialised { cluster, before, servers, replicas, replicas_by_dc } = done;
+        let (done, mut contacts) = form(&self.servers, &self.replicas, password.as_deref())?;
+        let Initialised { cluster, before, servers, replicas, replicas_by_dc, too_few_servers } = done;
+        if !self.accept_fewer_servers {
+            too_few_servers.iter().for_each(|why| out::complain(&format!("warning: {why}")));
+        }
         let by_dc = in_brackets(&replicas_by_dc);
         let made = match before {
             0 => format!(
@@ -113,13 +117,12 @@ pub fn initialise(
     replicas: u8,
     password: Option<&str>,
 ) -> Result<Initialised, InitError> {
-    let copies = Copies { replicas: Replicas::InAll(replicas), fewer_servers: true };
-    form(servers, copies, password).map(|(done, _)| done)
+    form(servers, &Replicas::InAll(replicas), password).map(|(done, _)| done)
 }
 
 fn form(
     servers: &[String],
-    copies: Copies,
+    replicas: &Replicas,
     password: Option<&str>,
 ) -> Result<(Initialised, Vec<Contact>), InitError> {
     let failed = |(server, error)| InitError::Server { server, error };
@@ -127,7 +130,7 @@ fn form(
     wait_for_names(&mut contacts).map_err(failed)?;
     let known: Vec<(String, Identified)> =
         contacts.iter().map(|contact| (contact.server.clone(), contact.identified.clone())).collect();
-    let Plan { layout, missing } = plan(&known, &copies, &mut random).map_err(InitError::Plan)?;
+    let Plan { layout, missing } = plan(&known, replicas, &mut random).map_err(InitError::Plan)?;
     for at in &missing {
         let Contact { server, client, .. } = &mut contacts[*at];
         install(client, &layout).map_err(|error| InitError::Server { server: server.clone(), error })?;
@@ -140,6 +143,7 @@ fn form(
         servers: servers.len(),
         replicas: layout.spec().replicas,
         replicas_by_dc: layout.spec().replicas_by_dc.clone(),
+        too_few_servers: too_few_servers(layout.spec()),
     };
     Ok((done, contacts))
 }

@@ -21,21 +21,13 @@ pub(super) struct Plan {
     pub(super) missing: Vec<usize>,
 }
 
-/// The number of copies of every key.
-#[derive(Clone, Debug)]
-pub(super) struct Copies {
-    pub(super) replicas: Replicas,
-    /// Allows fewer servers than replicas.
-    pub(super) fewer_servers: bool,
-}
-
 /// Fills a buffer with random bytes.
 pub(super) type Random<'a> = &'a mut dyn FnMut(&mut [u8]) -> Result<(), String>;
 
 /// Uses the layout that one of the servers has, or creates the first one.
 pub(super) fn plan(
     servers: &[(String, Identified)],
-    Copies { replicas, fewer_servers }: &Copies,
+    replicas: &Replicas,
     random: Random<'_>,
 ) -> Result<Plan, String> {
     let mut nodes = Vec::new();
@@ -57,9 +49,6 @@ pub(super) fn plan(
             let mut in_dcs = Servers::new();
             servers.iter().for_each(|(_, it)| *in_dcs.entry(it.dc.clone()).or_default() += 1);
             let numbers = replicas.numbers(&in_dcs)?;
-            if !fewer_servers {
-                are_enough(&numbers, &in_dcs)?;
-            }
             are_free(servers)?;
             let layout = mint(servers, &nodes, numbers, random)?;
             if let Some((server, old)) = servers.iter().find(|(_, it)| !it.can_read(layout.spec())) {
@@ -74,23 +63,23 @@ pub(super) fn plan(
     Ok(Plan { layout, missing })
 }
 
-/// Checks that there are as many servers as copies, in each data centre if these have numbers.
-fn are_enough(numbers: &Numbers, in_dcs: &Servers) -> Result<(), String> {
-    let (replicas, count) = (numbers.replicas, in_dcs.values().sum::<usize>());
+/// Warnings if there are fewer servers than copies: in all, or in each data centre if these have numbers.
+pub(super) fn too_few_servers(spec: &LayoutSpec) -> Vec<String> {
+    let numbers = Numbers { replicas: spec.replicas, by_dc: spec.replicas_by_dc.clone() };
+    let (replicas, count) = (spec.replicas, spec.members.len());
     if numbers.by_dc.is_empty() && count < usize::from(replicas) {
-        return Err(format!(
-            "{replicas} replicas of every key need {replicas} servers, and {count} {}: name the others with \
-             --server as well, or say --replicas {count}. To have {replicas} as soon as there are more servers, say \
-             --accept-fewer-servers",
-            if count == 1 { "is given" } else { "are given" }
-        ));
+        return vec![format!(
+            "{replicas} replicas need {replicas} servers, and the cluster has {count}: every key has one copy on each \
+             server, until `clockwise cluster plan --add` adds more"
+        )];
     }
-    let Some((dc, replicas, count)) = numbers.too_many(in_dcs).next() else { return Ok(()) };
-    let possible = numbers.possible(in_dcs).map_or(String::new(), |it| format!(", or say --replicas {it}"));
-    Err(format!(
-        "the data centre {dc} has too few servers for its replicas (servers {count}, replicas {replicas}): name the others \
-         with --server as well{possible}. To have {replicas} as soon as there are more servers, say --accept-fewer-servers"
-    ))
+    let warn = |(dc, replicas, count)| {
+        format!(
+            "the data centre {dc} has too few servers for its replicas (servers {count}, replicas {replicas}), until \
+             `clockwise cluster plan --add` adds servers"
+        )
+    };
+    numbers.too_many(&servers_of(&spec.members)).map(warn).collect()
 }
 
 /// Checks that no server waits for another cluster, and that the advertised addresses resolve and differ.

@@ -1,6 +1,6 @@
 //! Plans for new servers, after an interrupted and a complete `init`, and for servers of other clusters.
 
-use super::plan::{Copies, Plan, plan};
+use super::plan::{Plan, plan, too_few_servers};
 use crate::{
     cli::replicas::Replicas,
     client::{Identified, ServerAddresses},
@@ -47,7 +47,7 @@ fn source() -> impl FnMut(&mut [u8]) -> Result<(), String> {
 }
 
 fn planned(servers: &[(String, Identified)], replicas: u8) -> Result<Plan, String> {
-    plan(servers, &Copies { replicas: Replicas::InAll(replicas), fewer_servers: false }, &mut source())
+    plan(servers, &Replicas::InAll(replicas), &mut source())
 }
 
 /// Changes the server as an install does.
@@ -82,16 +82,14 @@ fn a_half_done_init_is_completed() {
 }
 
 #[test]
-fn fewer_servers_than_replicas_are_a_mistake_unless_they_are_meant() {
-    let two = &servers()[..2];
-    let refused = planned(two, 3).unwrap_err();
-    assert!(refused.contains("--replicas 2") && refused.contains("--accept-fewer-servers"), "{refused}");
-    let meant =
-        plan(two, &Copies { replicas: Replicas::InAll(3), fewer_servers: true }, &mut source()).unwrap();
-    assert_eq!(meant.layout.spec().replicas, 3);
-    // Such a cluster is completed without the flag.
-    let mut two = two.to_vec();
-    install(&mut two[0], &meant);
+fn fewer_servers_than_replicas_make_a_cluster_and_a_warning() {
+    let mut two = servers()[..2].to_vec();
+    let made = planned(&two, 3).unwrap();
+    assert_eq!(made.layout.spec().replicas, 3);
+    let warnings = too_few_servers(made.layout.spec());
+    assert!(warnings.len() == 1 && warnings[0].contains("the cluster has 2"), "{warnings:?}");
+    assert!(too_few_servers(planned(&two, 2).unwrap().layout.spec()).is_empty());
+    install(&mut two[0], &made);
     assert_eq!(planned(&two, 3).unwrap().missing, [1]);
 }
 
@@ -139,32 +137,30 @@ fn in_dcs(sizes: &[(&str, usize)]) -> Vec<(String, Identified)> {
 
 #[test]
 fn each_data_centre_may_have_its_own_number() {
-    let by_dc = |servers: &[(String, Identified)], replicas: &str, fewer_servers| {
-        plan(servers, &Copies { replicas: replicas.parse()?, fewer_servers }, &mut source())
-    };
+    let by_dc =
+        |servers: &[(String, Identified)], replicas: &str| plan(servers, &replicas.parse()?, &mut source());
     let mut servers = in_dcs(&[("west", 3), ("east", 2)]);
-    let planned = by_dc(&servers, "West=2, east=1", false).unwrap();
+    let planned = by_dc(&servers, "West=2, east=1").unwrap();
     let spec = planned.layout.spec();
     assert_eq!((spec.replicas, spec.replicas_by_dc["west"], spec.replicas_by_dc["east"]), (3, 2, 1));
-    for (replicas, why) in [
-        (
-            "west=3,east=3",
-            "the data centre east has too few servers for its replicas (servers 2, replicas 3)",
-        ),
-        ("west=3,east=3", "or say --replicas east=2,west=3. To have 3"),
-        ("west=3", "--replicas east=0,west=3"),
-        ("west=3,north=1", "there are east, west"),
-    ] {
-        let refused = by_dc(&servers, replicas, false).unwrap_err();
+    for (replicas, why) in
+        [("west=3", "--replicas east=0,west=3"), ("west=3,north=1", "there are east, west")]
+    {
+        let refused = by_dc(&servers, replicas).unwrap_err();
         assert!(refused.contains(why), "{refused}");
     }
-    assert_eq!(by_dc(&servers, "west=3,east=3", true).unwrap().layout.replicas(), 5);
+    assert!(too_few_servers(spec).is_empty());
+    let short = by_dc(&servers, "west=3,east=3").unwrap().layout;
+    assert_eq!(short.replicas(), 5);
+    let warnings = too_few_servers(short.spec());
+    let east = "east has too few servers for its replicas (servers 2, replicas 3)";
+    assert!(warnings.len() == 1 && warnings[0].contains(east), "{warnings:?}");
     servers[4].1.layout_format = 0;
-    assert!(by_dc(&servers, "west=2,east=1", false).unwrap_err().contains("upgrade it first"));
-    assert!(by_dc(&servers, "3", false).is_ok(), "an older server reads that");
+    assert!(by_dc(&servers, "west=2,east=1").unwrap_err().contains("upgrade it first"));
+    assert!(by_dc(&servers, "3").is_ok(), "an older server reads that");
     install(&mut servers[0], &planned);
-    assert_eq!(by_dc(&servers, "east=1,west=2", false).unwrap().missing, [1, 2, 3, 4]);
-    let other = by_dc(&servers, "3", false).unwrap_err();
+    assert_eq!(by_dc(&servers, "east=1,west=2").unwrap().missing, [1, 2, 3, 4]);
+    let other = by_dc(&servers, "3").unwrap_err();
     assert!(
         other.contains("keeps east=1,west=2 replicas, not 3: run init with --replicas east=1,west=2"),
         "{other}"
