@@ -65,7 +65,11 @@ impl World {
             record.process_number = process_number;
             record.owner = owner;
         }
-        self.trace.line(at_us, || format!("s{} takes {operation}: {request:?}", server + 1));
+        let call = self.apps.as_mut().map(|apps| apps.note_handed(operation, (server, process_number)));
+        self.trace.line(at_us, || {
+            let call = call.map_or(String::new(), |call| format!(" (call {call})"));
+            format!("s{} takes {operation}{call}: {request:?}", server + 1)
+        });
         self.drive(server, shard, ShardInput::Request(Ticket(operation), request));
     }
 
@@ -105,6 +109,7 @@ impl World {
             key.and_then(|key| self.history.keys.get(key)).map(|key| key.name.clone()).unwrap_or_default();
         let seal = |token: &Token| token.seal(&layout.spec().token_key, &key).ok().map(Bytes::from);
         let answer = match outcome {
+            _ if self.apps.is_some() => Answer::Outcome { outcome: Box::new(outcome), wall_ms },
             Outcome::Read(read) => {
                 Answer::Read { seen: seen_in(&read.record, wall_ms), context: seal(&read.record.token()) }
             }

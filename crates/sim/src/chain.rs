@@ -140,6 +140,7 @@ impl World {
             for unit in units {
                 unit.shard.set_passes_writes(true);
                 unit.shard.set_overwrites(true);
+                unit.shard.set_promises_kept(true);
             }
         }
         let out = self.servers[server].on_chain(at_us, |chain, now_ms, _| chain.on_tick(now_ms));

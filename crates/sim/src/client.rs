@@ -8,7 +8,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     hlc::Hlc,
-    request::{Level, Rejected},
+    request::{Level, Outcome, Rejected},
     version::Record,
 };
 use fastrand::Rng;
@@ -28,6 +28,8 @@ pub enum Answer {
     Changed(Vec<u64>),
     /// What each owner holds.
     Explained(Vec<(u32, Option<Record>)>),
+    /// For an application: the whole outcome, and the time by which its server hides expired values.
+    Outcome { outcome: Box<Outcome>, wall_ms: u64 },
     /// Certainly not applied.
     Rejected(Rejected),
     /// May have been applied.

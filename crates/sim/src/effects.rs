@@ -2,7 +2,7 @@
 
 use crate::{
     event::Event,
-    network::{Frame, Sent},
+    network::{Frame, LARGE_BYTES, Sent},
     random::span,
     server::{ProcessState, ShardInput},
     world::World,
@@ -51,6 +51,7 @@ impl World {
                 // A message that is too large for a frame never arrives.
                 bytes: crate::frame::pack(message, self.cluster_tag).unwrap_or_default(),
                 lane: message.slot.map_or(0, |slot| slot.cell()),
+                is_answer: message.is_answer(),
                 // A second copy of a refusal would make the sender offer a write again that was taken meanwhile.
                 once: matches!(
                     message.body,
@@ -87,6 +88,8 @@ impl World {
             return Sent::Failed;
         };
         self.stats.frames += 1;
+        self.stats.batches += u64::from(crate::frame::batched(message).is_some());
+        self.stats.large_frames += u64::from(frame.bytes.len() >= LARGE_BYTES);
         let sent = self.network.send(server, peer, frame, now_us);
         self.trace.line(now_us, || format!("{me} -> {to} {sent:?} {:?}", message.body));
         if let Sent::Arrives { session, at_us } = &sent {

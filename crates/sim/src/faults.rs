@@ -57,10 +57,14 @@ pub enum FaultKind {
     Unsynced,
     /// One operator or two at the same time propose the next record of a layout.
     Operators,
+    /// The cluster splits into two parts, and one server still reaches both.
+    Bridge,
+    /// All frames from a server, or to it, are late by up to some tenths of a second.
+    Lag,
 }
 
 /// How many kinds there are.
-pub const KINDS: usize = 21;
+pub const KINDS: usize = 23;
 
 const ALL: [FaultKind; KINDS] = [
     FaultKind::Restart,
@@ -84,6 +88,8 @@ const ALL: [FaultKind; KINDS] = [
     FaultKind::Lost,
     FaultKind::Unsynced,
     FaultKind::Operators,
+    FaultKind::Bridge,
+    FaultKind::Lag,
 ];
 
 /// Longest time that a fault lasts in most profiles: too short for gossip to declare a server down.
@@ -120,6 +126,8 @@ const BACK_US: u64 = 250_000;
 const RELAPSE_US: u64 = 20_000;
 /// How often they lose their power again.
 const RELAPSES: u8 = 3;
+/// Longest time that a frame of a server that lags usually travels.
+const LAG_US: u64 = 500_000;
 /// How far beyond the usual bound a clock may jump.
 const BEYOND_US: u64 = 2_000_000;
 
@@ -168,12 +176,12 @@ impl World {
             FaultKind::OneWay => self.cut_for_a_while(&[(one, other)]),
             FaultKind::Pair => self.cut_for_a_while(&[(one, other), (other, one)]),
             FaultKind::Split => self.split(),
+            FaultKind::Bridge => self.bridge(one),
             FaultKind::Slow => {
                 let slowness = self.fault_rng.u64(5..=100);
-                self.network.slow(one, other, slowness);
-                let lasts = self.lasts();
-                self.queue.after(lasts, Event::FaultEnds(FaultEnd::Speed { from: one, to: other }));
+                self.slow_for_a_while(&[(one, other)], slowness);
             }
+            FaultKind::Lag => self.lag(one),
             FaultKind::SlowDisk => {
                 self.servers[one].disk_slowness = self.fault_rng.u64(5..=60);
                 let lasts = self.lasts();
@@ -286,11 +294,9 @@ impl World {
 
     /// The owners of a key that clients use now.
     fn owners_of_a_key(&mut self) -> Vec<usize> {
-        let phase = self.history.phase;
-        let keys: Vec<usize> =
-            (0..self.history.keys.len()).filter(|key| self.history.keys[*key].phase == phase).collect();
-        let key = keys[self.fault_rng.usize(0..keys.len())];
-        let owners = self.record.layout().owners(Slot::of(&self.history.keys[key].name));
+        let slots = self.slots_in_use();
+        let slot = slots.get(self.fault_rng.usize(0..slots.len().max(1)));
+        let owners = self.record.layout().owners(slot.copied().unwrap_or(Slot::of(b"")));
         owners.iter().map(|owner| owner.0 as usize - 1).collect()
     }
 
@@ -346,6 +352,31 @@ impl World {
         let side = |server| if dcs > 1 { server % dcs == 0 } else { self.fault_rng.bool() };
         let sides: Vec<bool> = (0..servers).map(side).collect();
         self.separate(&sides);
+    }
+
+    fn bridge(&mut self, middle: usize) {
+        let mut others: Vec<usize> = (0..self.servers.len()).filter(|server| *server != middle).collect();
+        self.fault_rng.shuffle(&mut others);
+        let (left, right) = others.split_at(others.len() / 2);
+        let pairs = left.iter().flat_map(|a| right.iter().flat_map(|b| [(*a, *b), (*b, *a)]));
+        self.cut_for_a_while(&pairs.collect::<Vec<_>>());
+    }
+
+    fn lag(&mut self, server: usize) {
+        let outwards = self.fault_rng.bool();
+        let peers = (0..self.servers.len()).filter(|peer| *peer != server);
+        let directions: Vec<_> =
+            peers.map(|peer| if outwards { (server, peer) } else { (peer, server) }).collect();
+        let slowness = self.fault_rng.u64(LAG_US / 10..=LAG_US) / self.plan.style.delay_high_us;
+        self.slow_for_a_while(&directions, slowness);
+    }
+
+    fn slow_for_a_while(&mut self, directions: &[(usize, usize)], slowness: u64) {
+        let lasts = self.lasts();
+        for &(from, to) in directions {
+            self.network.slow(from, to, slowness);
+            self.queue.after(lasts, Event::FaultEnds(FaultEnd::Speed { from, to }));
+        }
     }
 
     fn separate(&mut self, sides: &[bool]) {

@@ -171,7 +171,7 @@ impl World {
     }
 
     /// Waits until every hint is delivered, every damaged slot is rebuilt, and every accepted proposal is decided.
-    fn drain_hints(&mut self) {
+    pub fn drain_hints(&mut self) {
         let until_us = self.queue.now_us() + DRAIN_US;
         let left = |world: &World| {
             let held = world.hints_held() + world.slots_to_rebuild() + world.open_proposals();

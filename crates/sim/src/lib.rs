@@ -20,6 +20,7 @@
 //! | `network`, `links`, `frame` | links and the frames on them |
 //! | `faults` | injects faults |
 //! | `client`, `workload`, `play`, `repeat`, `api`, `requests` | what clients do, and the API of a server |
+//! | [`apps`], `attend` | clients that use locks, counters, tokens, `WATCH` and pipelines, with their checkers |
 //! | `finale` | heals the cluster and reads every key |
 //! | `history`, [`checkers`] | what clients saw, and checks of what they were promised |
 //! | `trace`, `random` | make runs reproducible |
@@ -29,6 +30,8 @@
 
 #[doc(hidden)]
 pub mod api;
+pub mod apps;
+mod attend;
 pub mod catch;
 #[doc(hidden)]
 pub mod chain;

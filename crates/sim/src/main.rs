@@ -17,7 +17,8 @@ usage: cargo run --release -p clockwise-sim --example sim --
   --seeds N      how many seeds to run, from --seed on (default 20)
   --seed S       the first seed (default 1)
   --profile NAME calm, network, crash, clock, layout, members, data-centres, everything, stand-in, decide, long,
-                 deletes, rot or storm (default: each in turn)
+                 deletes, rot, storm, apps-three, apps-five, apps-strict or apps-healthy; `apps` runs those
+                 with applications in turn (default: each in turn)
   --bug NAME     switch on a known bug; `all` runs the same seeds with each of them
   --operations N more client operations in each seed than the thousand that it has by itself
   --trace        print what happens
@@ -26,7 +27,8 @@ usage: cargo run --release -p clockwise-sim --example sim --
 struct Arguments {
     seeds: u64,
     first: u64,
-    profile: Option<Profile>,
+    /// The seeds take them in turn.
+    profiles: Vec<Profile>,
     bugs: Vec<Bug>,
     operations: u64,
     trace: bool,
@@ -55,7 +57,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Arguments, Strin
     let mut wanted = Arguments {
         seeds: 20,
         first: 1,
-        profile: None,
+        profiles: Profile::ALL.to_vec(),
         bugs: vec![Bug::None],
         operations: 0,
         trace: false,
@@ -69,7 +71,10 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Arguments, Strin
             "--seed" => wanted.first = number(value()?)?,
             "--profile" | "--mix" => {
                 let name = value()?;
-                wanted.profile = Some(Profile::parse(&name).ok_or(format!("there is no profile {name}"))?);
+                wanted.profiles = match name.as_str() {
+                    "apps" => Profile::ALL.into_iter().filter(|profile| profile.has_apps()).collect(),
+                    _ => vec![Profile::parse(&name).ok_or(format!("there is no profile {name}"))?],
+                };
             }
             "--bug" | "--canary" => {
                 let name = value()?;
@@ -142,6 +147,9 @@ struct Totals {
     faults: u64,
     syncs_failed: u64,
     frames: u64,
+    batches: u64,
+    large_frames: u64,
+    bare_replies: u64,
     second_rounds: u64,
     read_repairs: u64,
     hints: u64,
@@ -160,7 +168,7 @@ fn run_seeds(wanted: &Arguments, bug: Bug) -> bool {
     let began = Instant::now();
     let mut totals = Totals::default();
     for seed in wanted.first..wanted.first.saturating_add(wanted.seeds) {
-        let profile = wanted.profile.unwrap_or(Profile::ALL[(seed % Profile::ALL.len() as u64) as usize]);
+        let profile = wanted.profiles[(seed % wanted.profiles.len() as u64) as usize];
         let report = run(Options { profile, seed, bug, operations: wanted.operations, trace: wanted.trace });
         totals.add(&report);
         show(&report);
@@ -183,6 +191,10 @@ fn run_seeds(wanted: &Arguments, bug: Bug) -> bool {
         "            {} hints refused for want of room, {} records collected, {done} rounds, {void} void",
         totals.hints_refused, totals.collected
     );
+    println!(
+        "            {} batches, {} large frames, {} replies on a fast path",
+        totals.batches, totals.large_frames, totals.bare_replies
+    );
     println!("simulated   {:.1} s in {seconds:.1} s", totals.simulated_us as f64 / 1e6);
     println!("speed       {:.0} operations a second", operations as f64 / seconds);
     totals.violations == 0
@@ -196,6 +208,9 @@ impl Totals {
         self.faults += report.faults;
         self.syncs_failed += report.syncs_failed;
         self.frames += report.frames;
+        self.batches += report.batches;
+        self.large_frames += report.large_frames;
+        self.bare_replies += report.bare_replies;
         self.second_rounds += report.second_rounds;
         self.read_repairs += report.read_repairs;
         self.hints += report.hints;

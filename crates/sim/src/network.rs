@@ -11,6 +11,12 @@ use fastrand::Rng;
 /// How many lanes a link has. Each lane keeps its own order, like a connection between two shards.
 const LANES: usize = 4;
 
+/// From this size on a frame waits in a queue of its own, as on a link of `node`. Smaller frames overtake it, and it
+/// overtakes none.
+pub const LARGE_BYTES: usize = 16 * 1024;
+/// Longest time that a large frame waits in that queue, in microseconds.
+const LARGE_WAITS_US: u64 = 5_000;
+
 /// Longest time that a frame travels, in microseconds.
 const LONGEST_US: u64 = 2_000_000;
 
@@ -33,6 +39,8 @@ pub struct Style {
     pub lingers: bool,
     /// How many frames one direction of a link holds before it is full.
     pub budget: usize,
+    /// How many more it holds if they are answers.
+    pub answer_room: usize,
 }
 
 /// What a cut does to frames.
@@ -47,7 +55,9 @@ pub enum Cut {
 /// One direction of a link.
 #[derive(Debug, Default)]
 struct Direction {
+    /// When the last small frame of each lane arrives.
     last_us: [u64; LANES],
+    last_large_us: [u64; LANES],
     stalled: Vec<(u64, Bytes)>,
     /// The active cut and its number. The number tells whether a heal is meant for this cut or an older one.
     cut: Option<(Cut, u64)>,
@@ -76,6 +86,8 @@ pub struct Frame {
     /// Whether it must not be doubled even in a wild network. That holds for forwarded requests: unlike joins, they may
     /// not happen twice.
     pub once: bool,
+    /// Whether it answers a request of the peer.
+    pub is_answer: bool,
 }
 
 /// What happens to a frame.
@@ -125,7 +137,9 @@ impl Network {
         if !way.up {
             return Sent::Failed;
         }
-        if way.in_flight + way.stalled.len() >= style.budget {
+        if way.in_flight + way.stalled.len()
+            >= style.budget + if frame.is_answer { style.answer_room } else { 0 }
+        {
             return Sent::Full;
         }
         if !alive {
@@ -147,7 +161,7 @@ impl Network {
             _ => 1,
         };
         for copy in 0..copies {
-            at_us.push(way.arrival(lane, &style, copy > 0, &mut rng, now_us));
+            at_us.push(way.arrival((lane, frame.bytes.len()), &style, copy > 0, &mut rng, now_us));
         }
         way.in_flight += copies;
         self.rng = rng;
@@ -199,7 +213,9 @@ impl Network {
         way.in_flight += stalled.len();
         let arrivals = stalled
             .into_iter()
-            .map(|(lane, frame)| (way.arrival(lane as usize, &style, false, &mut rng, now_us), frame))
+            .map(|(lane, frame)| {
+                (way.arrival((lane as usize, frame.len()), &style, false, &mut rng, now_us), frame)
+            })
             .collect();
         (session, arrivals)
     }
@@ -216,7 +232,9 @@ impl Network {
         };
         let mut cut = Vec::new();
         for (index, link) in self.links.iter_mut().enumerate() {
-            let late = |way: &Direction| way.last_us.iter().any(|last_us| *last_us > now_us + 50_000);
+            let late = |way: &Direction| {
+                way.last_us.iter().chain(&way.last_large_us).any(|last_us| *last_us > now_us + 50_000)
+            };
             if link.lanes.iter().any(|way| way.cut.is_some() || late(way)) {
                 cut.push((index / self.servers, index % self.servers));
             }
@@ -277,7 +295,7 @@ impl Network {
         let stale = [link.lanes[direction].up, link.lanes[1 - direction].up];
         for way in &mut link.lanes {
             way.up = true;
-            way.last_us = [0; LANES];
+            (way.last_us, way.last_large_us) = ([0; LANES], [0; LANES]);
             way.in_flight = 0;
             way.stalled.clear();
         }
@@ -294,7 +312,14 @@ impl Network {
 }
 
 impl Direction {
-    fn arrival(&mut self, lane: usize, style: &Style, again: bool, rng: &mut Rng, now_us: u64) -> u64 {
+    fn arrival(
+        &mut self,
+        (lane, bytes): (usize, usize),
+        style: &Style,
+        again: bool,
+        rng: &mut Rng,
+        now_us: u64,
+    ) -> u64 {
         let mut delay = span(rng, style.delay_low_us, style.delay_high_us);
         if chance(rng, style.straggle_per_mille) {
             delay *= rng.u64(2..=40);
@@ -307,6 +332,11 @@ impl Direction {
             return at_us;
         }
         let at_us = at_us.max(self.last_us[lane] + 1);
+        if bytes >= LARGE_BYTES {
+            let at_us = (at_us + rng.u64(0..LARGE_WAITS_US)).max(self.last_large_us[lane] + 1);
+            self.last_large_us[lane] = at_us;
+            return at_us;
+        }
         self.last_us[lane] = at_us;
         at_us
     }

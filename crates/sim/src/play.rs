@@ -301,6 +301,11 @@ impl World {
         if self.stats.operations >= (u64::from(self.history.phase) + 1) * PHASE_OPERATIONS {
             self.begin_phase();
         }
+        self.heal_when_due();
+    }
+
+    /// Ends the faults if the run has had enough of them, and enough operations.
+    pub fn heal_when_due(&mut self) {
         let done = self.stats.operations >= self.plan.operations && self.stats.faults >= self.plan.faults;
         if done && !self.healing {
             self.heal();

@@ -1,9 +1,11 @@
 //! Fault profiles: which faults a run has, and how often. Profile and seed decide the plan, and the plan decides the
 //! run.
 
+mod apps;
 mod faults;
 
 use crate::{
+    apps::Workload,
     faults::{KINDS, LASTS_US, LONG_US},
     network::Style,
     random::{chance, stream},
@@ -45,11 +47,19 @@ pub enum Profile {
     Rot,
     /// All kinds of faults together, including disks that rot or get lost, on five or seven servers.
     Storm,
+    /// Applications at the default level on three servers, among faults of servers and links.
+    AppsThree,
+    /// The same with more servers than copies, and changes of the layout.
+    AppsFive,
+    /// Applications at a strict level on three or five servers, among the same faults.
+    AppsStrict,
+    /// Applications at the default level, and no fault: no outcome may be unknown.
+    AppsHealthy,
 }
 
-/// How many seeds of each profile the tests run, from 1 on: 1,000 in all. `clock` has many because few of its seeds need
+/// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 14] = [
+pub const TESTED: [(Profile, u64); 18] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -64,6 +74,10 @@ pub const TESTED: [(Profile, u64); 14] = [
     (Profile::Deletes, 30),
     (Profile::Rot, 20),
     (Profile::Storm, 188),
+    (Profile::AppsThree, 100),
+    (Profile::AppsFive, 100),
+    (Profile::AppsStrict, 100),
+    (Profile::AppsHealthy, 100),
 ];
 
 impl Profile {
@@ -73,7 +87,7 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Profile; 14] = [
+    pub const ALL: [Profile; 18] = [
         Profile::Calm,
         Profile::Network,
         Profile::Crash,
@@ -88,7 +102,16 @@ impl Profile {
         Profile::Deletes,
         Profile::Rot,
         Profile::Storm,
+        Profile::AppsThree,
+        Profile::AppsFive,
+        Profile::AppsStrict,
+        Profile::AppsHealthy,
     ];
+
+    /// Whether its clients are applications.
+    pub fn has_apps(self) -> bool {
+        self.name().starts_with("apps-")
+    }
 
     /// Its name on the command line.
     pub fn name(self) -> &'static str {
@@ -107,6 +130,10 @@ impl Profile {
             Profile::Rot => "rot",
             Profile::Storm => "storm",
             Profile::Deletes => "deletes",
+            Profile::AppsThree => "apps-three",
+            Profile::AppsFive => "apps-five",
+            Profile::AppsStrict => "apps-strict",
+            Profile::AppsHealthy => "apps-healthy",
         }
     }
 
@@ -181,6 +208,8 @@ pub struct Plan {
     pub hints: HintBudget,
     /// How changes of a value take effect.
     pub rmw: Rmw,
+    /// What applications do, if they take the place of the clients.
+    pub apps: Option<Workload>,
 }
 
 /// The speed of the events in a profile.
@@ -225,7 +254,7 @@ impl Plan {
         // One in eight seeds of `storm` also leaves keys alone for long enough to be collected during the run.
         let deletes = profile == Profile::Deletes || storm && seed.is_multiple_of(8);
         let pace = Pace::of(profile, deletes, cuts_only);
-        Plan {
+        let plan = Plan {
             seed,
             profile,
             bug,
@@ -267,7 +296,9 @@ impl Plan {
             turn_us: if deletes { 12_000_000 } else { 0 },
             hints: budget(profile, seed),
             rmw: Rmw::Linearizable,
-        }
+            apps: None,
+        };
+        if profile.has_apps() { apps::plan(plan) } else { plan }
     }
 }
 
@@ -284,6 +315,7 @@ impl Plan {
             ordered: true,
             lingers: false,
             budget: 4_096,
+            answer_room: 0,
         };
         Plan {
             shards: vec![1; servers],
@@ -364,6 +396,7 @@ fn style(profile: Profile, seed: u64, rng: &mut Rng) -> Style {
         ordered: !wild,
         lingers: profile == Profile::Storm,
         budget: if chance(rng, 200) { 16 } else { 512 },
+        answer_room: 0,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Runs a plan to its end and reports what happened.
 
 use crate::{
+    apps,
     checkers::{self, Violation},
     profile::{OPERATIONS, Plan, Profile},
     server::Server,
@@ -49,6 +50,12 @@ pub struct Report {
     pub epochs: u64,
     /// Frames between servers.
     pub frames: u64,
+    /// How many of them were batches.
+    pub batches: u64,
+    /// How many of them were so large that small ones could overtake them.
+    pub large_frames: u64,
+    /// Requests that ended on a fast path, with a bare outcome.
+    pub bare_replies: u64,
     /// Plain writes that needed a second round.
     pub second_rounds: u64,
     /// Records that reads repaired.
@@ -104,7 +111,26 @@ fn play(world: &mut World) {
     if !world.healing && world.broken.is_none() {
         world.broken = Some("the clients never get through".to_owned());
     }
-    world.read_all();
+    if world.apps.is_some() { world.end_applications() } else { world.read_all() }
+}
+
+/// The promises that a run has broken.
+fn judge(world: &mut World) -> Vec<Violation> {
+    world.history.owners = usize::from(world.plan.replicas);
+    world.history.stand_ins = world.servers.len() > world.history.owners;
+    let mut violations = checkers::check(&world.history);
+    if let Some(applications) = world.apps.take() {
+        world.stats.repeats = applications.repeats();
+        let history = applications.into_history();
+        for (number, call) in history.calls.iter().enumerate() {
+            world.note(|| format!("call {number} of {:?}: {call}", history.keys[call.key].name));
+        }
+        violations.extend(apps::checkers::check(&history));
+    }
+    if let Some(what) = world.broken.take() {
+        violations.insert(0, Violation { checker: "run", key: String::new(), what });
+    }
+    violations
 }
 
 /// Runs a plan to its end and checks what the clients saw.
@@ -125,12 +151,7 @@ pub fn run(options: Options) -> Report {
         let text = text.or(panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
         world.broken = Some(format!("panic: {}", text.unwrap_or_default()));
     }
-    world.history.owners = usize::from(world.plan.replicas);
-    world.history.stand_ins = world.servers.len() > world.history.owners;
-    let mut violations = checkers::check(&world.history);
-    if let Some(what) = world.broken.take() {
-        violations.insert(0, Violation { checker: "run", key: String::new(), what });
-    }
+    let violations = judge(&mut world);
     Report {
         profile,
         seed,
@@ -143,6 +164,9 @@ pub fn run(options: Options) -> Report {
         syncs_failed: world.stats.syncs_failed,
         epochs: world.stats.epochs,
         frames: world.stats.frames,
+        batches: world.stats.batches,
+        large_frames: world.stats.large_frames,
+        bare_replies: world.servers.iter().map(|server| server.bare_replies).sum(),
         second_rounds: world.stats.second_rounds,
         read_repairs: world.stats.read_repairs,
         repeats: world.stats.repeats,

@@ -6,7 +6,6 @@
 use crate::{
     clock::Clock,
     event::Event,
-    history::append,
     joining::MemberState,
     layouts,
     membership::machine,
@@ -16,6 +15,7 @@ use crate::{
 use clockwise_core::{
     bug::Bug,
     chain::{Chain, LayoutRecord},
+    change::Apply,
     gossip::{Gossip, Verdict},
     hints::HintBudget,
     hlc::{Hlc, Now},
@@ -139,6 +139,9 @@ pub struct Server {
     collect: bool,
     hints: HintBudget,
     rmw: Rmw,
+    apply: Apply,
+    /// Requests that its processes ended with a bare outcome.
+    pub bare_replies: u64,
     /// Hints that its earlier processes refused.
     refused: u64,
     pub(crate) bug: Bug,
@@ -172,6 +175,8 @@ pub struct Build {
     pub hints: HintBudget,
     /// How changes take effect.
     pub rmw: Rmw,
+    /// Applies the changes of clients.
+    pub apply: Apply,
     /// The injected bug.
     pub bug: Bug,
 }
@@ -199,6 +204,8 @@ impl Server {
             collect: build.collect,
             hints: build.hints,
             rmw: build.rmw,
+            apply: build.apply,
+            bare_replies: 0,
             refused: 0,
             bug: build.bug,
         }
@@ -247,7 +254,7 @@ impl Server {
                     exchange: self.exchange,
                     collect: self.collect,
                     rmw: self.rmw,
-                    apply: append,
+                    apply: self.apply,
                     bug: self.bug,
                 };
                 let mut shard = Shard::new(config, Arc::clone(&record));
@@ -370,6 +377,7 @@ impl Server {
             ShardInput::Incarnation(incarnation) => shard.on_incarnation(incarnation),
             ShardInput::Reserved(reserved) => shard.on_hlc_reserved(reserved),
         }
+        self.bare_replies += out.bare_replies.len() as u64;
         requests::complete_replies(shard.record().epoch(), now, out);
         if hosts {
             process.host_gossip(tick, now);

@@ -1,8 +1,10 @@
 //! Sets up the cluster with which a run begins.
 
 use crate::{
+    apps,
     chain::WEIGHT,
     clock::Clock,
+    history::append,
     profile::Plan,
     random::stream,
     server::{Build, Server},
@@ -52,6 +54,7 @@ pub fn new_server(plan: &Plan, index: usize, record: &LayoutRecord, rng: &mut Rn
         collect: plan.collect,
         hints: plan.hints,
         rmw: plan.rmw,
+        apply: if plan.apps.is_some() { apps::apply } else { append },
         bug: plan.bug,
     };
     let mut clock = Clock::default();

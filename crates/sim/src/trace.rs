@@ -1,6 +1,9 @@
 //! The trace of a run: a hash that is the same for two runs exactly if they did the same, and readable lines if
 //! requested.
 
+/// Padding of this length or more is shortened in a line.
+const PADDING: &str = "................";
+
 /// The trace of a run.
 #[derive(Debug, Default)]
 pub struct Trace {
@@ -38,7 +41,13 @@ impl Trace {
     /// Adds a line. The text is created only if lines are kept.
     pub fn line(&mut self, at_us: u64, line: impl FnOnce() -> String) {
         if let Some(text) = &mut self.text {
-            text.push(format!("{:>5}.{:06} {}", at_us / 1_000_000, at_us % 1_000_000, line()));
+            let mut line = line();
+            // Large values are mostly padding.
+            while let Some(at) = line.find(PADDING) {
+                let end = line[at..].find(|it| it != '.').map_or(line.len(), |length| at + length);
+                line.replace_range(at..end, &format!("<{} dots>", end - at));
+            }
+            text.push(format!("{:>5}.{:06} {line}", at_us / 1_000_000, at_us % 1_000_000));
         }
     }
 

@@ -19,8 +19,7 @@ impl World {
     /// A layout in which one member has changed, or the numbers of owners by data centre: of a few random ones the one
     /// that moves the most keys which clients use now. N stays the same.
     pub fn wanted_layout(&mut self, present: &Layout) -> LayoutSpec {
-        let keys = self.history.keys.iter().filter(|key| key.phase == self.history.phase);
-        let slots: BTreeSet<Slot> = keys.map(|key| Slot::of(&key.name)).collect();
+        let slots: BTreeSet<Slot> = self.slots_in_use().into_iter().collect();
         let slots = Vec::from_iter(slots);
         let mut best = (0, present.spec().clone());
         for _ in 0..CANDIDATES {

@@ -1,6 +1,7 @@
 //! The state of a run: virtual time, servers, links and clients. Handles one event after the other.
 
 use crate::{
+    apps::Applications,
     client::{Answer, Client},
     event::{Event, FaultEnd, Queue},
     history::{History, Operation},
@@ -13,7 +14,7 @@ use crate::{
     setup::{first_layout, new_server},
     trace::Trace,
 };
-use clockwise_core::{chain::LayoutRecord, shard::LinkState};
+use clockwise_core::{chain::LayoutRecord, shard::LinkState, slot::Slot};
 use clockwise_wire::peer::cluster_tag;
 use fastrand::Rng;
 use std::sync::Arc;
@@ -34,6 +35,10 @@ pub struct Stats {
     pub faults: u64,
     pub events: u64,
     pub frames: u64,
+    /// Frames in the form of a batch.
+    pub batches: u64,
+    /// Frames that small ones may overtake.
+    pub large_frames: u64,
     pub second_rounds: u64,
     pub read_repairs: u64,
     /// Changes that clients have sent again.
@@ -59,6 +64,8 @@ pub struct World {
     pub servers: Vec<Server>,
     pub network: Network,
     pub clients: Vec<Client>,
+    /// In profiles that have them, they take the place of the clients.
+    pub apps: Option<Applications>,
     pub history: History,
     /// The newest record of a layout that a server has begun to work under.
     pub record: Arc<LayoutRecord>,
@@ -95,6 +102,7 @@ impl World {
             queue: Queue::default(),
             network: Network::new(count, plan.style, stream(plan.seed, "network", 0)),
             clients: Vec::new(),
+            apps: plan.apps.map(|it| Applications::new(it, plan.seed, plan.clients, count, plan.think_us)),
             history: History::default(),
             record,
             trace: Trace::new(text),
@@ -124,6 +132,9 @@ impl World {
 
     /// Starts the clients and the faults.
     pub fn populate(&mut self) {
+        if self.apps.is_some() {
+            return self.start_applications();
+        }
         for index in 0..self.plan.clients {
             let rng = stream(self.plan.seed, "client", index as u64);
             self.clients.push(Client::new(rng, self.servers.len(), (index % self.plan.dcs, self.plan.dcs)));
@@ -175,6 +186,13 @@ impl World {
             Event::Request { server, operation, request, context } => {
                 self.request_arrives(server, operation, *request, context);
             }
+            Event::Answer { operation, answer, .. } if Applications::has(operation) => {
+                self.tell_application(operation, Some(*answer));
+            }
+            Event::Impatience { operation, .. } if Applications::has(operation) => {
+                self.tell_application(operation, None);
+            }
+            Event::Wake { client } if self.apps.is_some() => self.wake_application(client),
             Event::Answer { client, operation, answer } => self.answer_arrives(client, operation, *answer),
             Event::Wake { client } => self.wake(client),
             Event::Impatience { client, operation } => self.lose_patience(client, operation),
@@ -285,6 +303,13 @@ impl World {
         }
         let next_us = if self.idle { IDLE_TICK_US } else { TICK_US };
         self.queue.after(next_us, Event::Tick { server, process_number });
+    }
+
+    /// The slots of the keys that clients use now.
+    pub fn slots_in_use(&self) -> Vec<Slot> {
+        let keys = self.history.keys.iter().filter(|key| key.phase == self.history.phase);
+        let names = keys.map(|key| &key.name).chain(self.apps.iter().flat_map(Applications::contended));
+        names.map(|name| Slot::of(name)).collect()
     }
 
     /// Adds an operation to the history. Returns its number.

@@ -39,111 +39,133 @@ fn summary(caught: &[(u64, u64)]) {
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn ack_before_sync() {
     catch_by_seed(Bug::AckBeforeSync);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn ack_at_w_minus_one() {
     catch_by_seed(Bug::AckAtWMinusOne);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn counter_reset() {
     catch_by_seed(Bug::CounterReset);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn incarnation_not_durable() {
     catch_by_seed(Bug::IncarnationNotDurable);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn last_write_wins() {
     catch_by_seed(Bug::LastWriteWins);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn context_ignored() {
     catch_by_seed(Bug::ContextIgnored);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn no_second_round() {
     catch_by_seed(Bug::NoSecondRound);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn mark_not_asked() {
     catch_by_seed(Bug::MarkNotAsked);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn read_repair_not_awaited() {
     catch_by_seed(Bug::ReadRepairNotAwaited);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn torn_tail_accepted() {
     catch_by_seed(Bug::TornTailAccepted);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn exchange_ignores_tombstones() {
     catch_by_seed(Bug::ExchangeIgnoresTombstones);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn sums_not_kept() {
     catch_by_seed(Bug::SumsNotKept);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn stand_ins_count_at_strict_levels() {
     catch_by_seed(Bug::StandInsCountAtStrictLevels);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn stand_in_forgets_used() {
     catch_by_seed(Bug::StandInForgetsUsed);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn hints_replace_each_other() {
     catch_by_seed(Bug::HintsReplaceEachOther);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn pruned_to_two() {
     catch_by_seed(Bug::PrunedToTwo);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn all_count_as_local() {
     catch_by_seed(Bug::AllCountAsLocal);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn expiry_from_arrival() {
     catch_by_seed(Bug::ExpiryFromArrival);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn accepted_not_told() {
     catch_by_seed(Bug::AcceptedNotTold);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn token_not_compared() {
     catch_by_seed(Bug::TokenNotCompared);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn retries_not_adopted() {
     catch_by_seed(Bug::RetriesNotAdopted);
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
 fn number_used_twice() {
     catch_by_seed(Bug::NumberUsedTwice);
 }

@@ -10,6 +10,14 @@ fn hash(profile: Profile, seed: u64, trace: bool) -> u64 {
 
 #[test]
 fn the_same_seed_gives_the_same_bytes() {
+    for profile in [Profile::Everything, Profile::AppsFive] {
+        assert_eq!(hash(profile, 8, false), hash(profile, 8, false), "{profile:?}");
+    }
+}
+
+#[test]
+#[ignore = "long: runs every profile twice"]
+fn the_same_seed_gives_the_same_bytes_in_every_profile() {
     for profile in Profile::ALL {
         assert_eq!(hash(profile, 7, false), hash(profile, 7, false), "{profile:?}");
     }

@@ -1,4 +1,5 @@
-//! The 1,000 seeds that every change must pass. They are split by profile, so that several cores share them.
+//! The seeds that every change must pass. They are split by profile, so that several cores share them. The quick tier
+//! runs only the first ones.
 
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
@@ -13,65 +14,95 @@ fn pass(profile: Profile) {
     pass_some(profile, 1..=profile.tested());
 }
 
-fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
+/// Runs seeds, which must be large enough and break no promise.
+fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<Report> {
     let reports: Vec<Report> = seeds
         .map(|seed| run(Options { profile, seed, bug: Bug::None, operations: 0, trace: false }))
         .collect();
-    let operations: u64 = reports.iter().map(|report| report.operations).sum();
-    let faults: u64 = reports.iter().map(|report| report.faults).sum();
-    println!("{}: {} seeds, {operations} operations, {faults} faults", profile.name(), reports.len());
-    for report in &reports {
-        assert!(report.servers >= 3, "seed {} has {} servers", report.seed, report.servers);
-        assert!(report.operations >= OPERATIONS, "seed {}: {} operations", report.seed, report.operations);
-        assert!(report.faults >= FAULTS, "seed {}: {} faults", report.seed, report.faults);
-    }
-    let refused: u64 = reports.iter().map(|report| report.hints_refused).sum();
-    let scarce = matches!(profile, Profile::StandIn | Profile::Storm);
-    assert!(refused > 0 || !scarce, "the room for hints is used up in some seeds");
-    let epochs: u64 = reports.iter().map(|report| report.epochs).sum();
-    assert!(
-        epochs > 5 * reports.len() as u64 || profile != Profile::Everything,
-        "{epochs} records are entered"
-    );
-    let repeats: u64 = reports.iter().map(|report| report.repeats).sum();
-    assert!(repeats > 0 || profile != Profile::Decide, "clients send changes again");
-    let syncs_failed: u64 = reports.iter().map(|report| report.syncs_failed).sum();
-    assert!(syncs_failed > 0 || profile != Profile::Storm, "syncs fail in some seeds");
     let failed: Vec<String> = reports
         .iter()
         .filter(|report| !report.violations.is_empty())
         .map(|report| format!("{}\n{:#?}", report.command(), report.violations.first()))
         .collect();
     assert!(failed.is_empty(), "{} seeds of {}:\n{}", failed.len(), profile.name(), failed.join("\n"));
+    for report in &reports {
+        let Report { seed, servers, operations, faults, .. } = *report;
+        assert!(servers >= 3, "seed {seed} has {servers} servers");
+        assert!(operations >= OPERATIONS, "seed {seed}: {operations} operations");
+        assert!(faults >= FAULTS || profile == Profile::AppsHealthy, "seed {seed}: {faults} faults");
+    }
+    reports
+}
+
+/// Runs so many seeds that everything which the profile is about must happen in some of them.
+fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
+    let reports = run_seeds(profile, seeds);
+    let sum = |count: fn(&Report) -> u64| reports.iter().map(count).sum::<u64>();
+    let (operations, faults) = (sum(|it| it.operations), sum(|it| it.faults));
+    println!("{}: {} seeds, {operations} operations, {faults} faults", profile.name(), reports.len());
+    let scarce = matches!(profile, Profile::StandIn | Profile::Storm);
+    assert!(sum(|it| it.hints_refused) > 0 || !scarce, "the room for hints is used up in some seeds");
+    let epochs = sum(|it| it.epochs);
+    assert!(
+        epochs > 5 * reports.len() as u64 || profile != Profile::Everything,
+        "{epochs} records are entered"
+    );
+    let repeats = matches!(profile, Profile::Decide | Profile::AppsThree | Profile::AppsFive);
+    assert!(sum(|it| it.repeats) > 0 || !repeats, "clients send changes again");
+    assert!(sum(|it| it.syncs_failed) > 0 || profile != Profile::Storm, "syncs fail in some seeds");
+    if profile.has_apps() {
+        assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");
+        assert!(sum(|it| it.large_frames) > 0 && sum(|it| it.batches) > 0, "frames have all forms");
+        assert!(sum(|it| it.bare_replies) > 0 || profile == Profile::AppsStrict, "fast paths are taken");
+    }
+}
+
+#[test]
+fn the_first_seeds_of_the_profiles_with_clients() {
+    for profile in Profile::ALL.into_iter().filter(|profile| !profile.has_apps()) {
+        run_seeds(profile, 1..=2);
+    }
+}
+
+#[test]
+fn the_first_seeds_of_the_profiles_with_applications() {
+    for profile in Profile::ALL.into_iter().filter(|profile| profile.has_apps()) {
+        run_seeds(profile, 1..=8);
+    }
 }
 
 #[test]
 fn there_are_1000_seeds() {
-    assert_eq!(TESTED.iter().map(|(_, seeds)| seeds).sum::<u64>(), 1_000);
+    assert!(TESTED.iter().map(|(_, seeds)| seeds).sum::<u64>() >= 1_000);
     assert!(Profile::ALL.iter().all(|profile| profile.tested() > 0));
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn calm() {
     pass(Profile::Calm);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn network() {
     pass(Profile::Network);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn crash() {
     pass(Profile::Crash);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn clock() {
     pass(Profile::Clock);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn layout() {
     pass(Profile::Layout);
     // One shard reports an earlier record after another one has gone on.
@@ -79,43 +110,75 @@ fn layout() {
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn data_centres() {
     pass(Profile::DataCentres);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn stand_in() {
     pass(Profile::StandIn);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn decide() {
     pass(Profile::Decide);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn long() {
     pass(Profile::Long);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn members() {
     pass(Profile::Members);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn deletes() {
     pass(Profile::Deletes);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn everything() {
     pass(Profile::Everything);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn rot() {
     pass(Profile::Rot);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn apps_three() {
+    pass(Profile::AppsThree);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn apps_five() {
+    pass(Profile::AppsFive);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn apps_strict() {
+    pass(Profile::AppsStrict);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn apps_healthy() {
+    pass(Profile::AppsHealthy);
 }
 
 /// The longest profile, in parts that several cores share.
@@ -127,21 +190,25 @@ fn storm(part: u64) {
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn storm_first() {
     storm(0);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn storm_second() {
     storm(1);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn storm_third() {
     storm(2);
 }
 
 #[test]
+#[ignore = "long: all seeds of the profile"]
 fn storm_fourth() {
     storm(3);
 }

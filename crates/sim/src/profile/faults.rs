@@ -55,6 +55,9 @@ impl Profile {
             ],
             Profile::Layout | Profile::Members => LAYOUT,
             Profile::DataCentres => DATA_CENTRES,
+            Profile::AppsThree => &APPS[..APPS.len() - OF_MORE_SERVERS],
+            Profile::AppsFive | Profile::AppsStrict => APPS,
+            Profile::AppsHealthy => &[],
             Profile::Long => LONG,
             Profile::Storm => STORM,
             Profile::Rot => ROT,
@@ -74,6 +77,30 @@ impl Profile {
         }
     }
 }
+
+/// Faults of servers and links, for applications.
+const APPS: &[(FaultKind, u32)] = &[
+    (FaultKind::Restart, 2),
+    (FaultKind::Kill, 3),
+    (FaultKind::Power, 2),
+    (FaultKind::Pause, 4),
+    (FaultKind::Reset, 2),
+    (FaultKind::OneWay, 4),
+    (FaultKind::Bridge, 4),
+    (FaultKind::Split, 2),
+    (FaultKind::Slow, 4),
+    (FaultKind::Lag, 5),
+    (FaultKind::SlowDisk, 2),
+    (FaultKind::Jump, 1),
+    (FaultKind::CutOwners, 2),
+    (FaultKind::Operators, 2),
+];
+/// How many faults at the end of [`APPS`] need more servers than copies.
+const OF_MORE_SERVERS: usize = 2;
+
+/// Servers, links and disks are slow, but no link breaks.
+pub const APPS_LINKS_STAY: &[(FaultKind, u32)] =
+    &[(FaultKind::Pause, 3), (FaultKind::Slow, 3), (FaultKind::Lag, 5), (FaultKind::SlowDisk, 2)];
 
 /// The layout changes all the time, while all kinds of faults hit single servers and links.
 const LAYOUT: &[(FaultKind, u32)] = &[

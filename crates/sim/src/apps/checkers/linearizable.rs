@@ -1,0 +1,74 @@
+//! Checks that the calls of a key have an order in which Redis gives the same replies, and in which each call takes effect
+//! once, between its start and its reply. This file says what is promised of which call, and `search` looks for the order.
+//!
+//! - A write with an unknown outcome takes effect at any later time, or never. So does one that a stand-in acknowledged.
+//! - A sloppy `GET` counts only if owners answered it and no write of the key was under way.
+//! - The count of `DEL` is compared only where it is exact.
+
+use super::{
+    Case,
+    search::{Entry, search},
+};
+use crate::apps::history::{Call, Command, Reply};
+
+pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
+    if search(&entries(case, true)).is_err() {
+        found.extend(search(&entries(case, false)).err());
+    }
+}
+
+/// Checks that acknowledged writes and changes that one process got one after another take effect in that order.
+pub fn check_order(case: &Case<'_>, found: &mut Vec<String>) {
+    // Without any order there is nothing to add to what `check` reports.
+    found.extend(search(&entries(case, true)).err().filter(|_| search(&entries(case, false)).is_ok()));
+}
+
+fn is_certain(call: &Call) -> bool {
+    call.reply.is_done() && !call.by_stand_in
+}
+
+fn writes(call: &Call) -> bool {
+    !matches!(call.command, Command::Get | Command::Look)
+}
+
+fn counts(call: &Call, case: &Case<'_>) -> bool {
+    let is_under_way = |other: &Call| {
+        other.invoked_us <= call.ended_us && (!is_certain(other) || other.ended_us >= call.invoked_us)
+    };
+    let is_quiet = || !case.calls.iter().any(|(_, other)| writes(other) && is_under_way(other));
+    match call.command {
+        Command::Get => is_certain(call) && (call.strict || is_quiet()),
+        Command::Look | Command::Expire => is_certain(call),
+        _ => true,
+    }
+}
+
+/// Whether one process got both calls, `first` before `second`. Reads are not ordered, because `node` holds them back.
+fn is_queued_before(first: &Call, second: &Call) -> bool {
+    let handed = first.handed.zip(second.handed);
+    handed.is_some_and(|(first, second)| first.process == second.process && first.order < second.order)
+        && [first, second].iter().all(|call| is_certain(call) && call.command != Command::Get)
+}
+
+fn entries<'a>(case: &Case<'a>, keeps_queues: bool) -> Vec<Entry<'a>> {
+    let calls: Vec<(u64, &Call)> =
+        case.calls.iter().copied().filter(|(_, call)| counts(call, case)).collect();
+    let entry = |&(number, call): &(u64, &'a Call)| {
+        let precedes = |other: &Call| {
+            is_certain(other) && other.ended_us < call.invoked_us
+                || keeps_queues && is_queued_before(other, call)
+        };
+        let after = calls.iter().enumerate().filter(|(_, (_, other))| precedes(other));
+        let is_compared = is_certain(call)
+            && call.reply != Reply::Done
+            && (call.command != Command::Del || case.counts_exactly(call));
+        Entry {
+            number,
+            call,
+            after: after.fold(0, |set, (at, _)| set | 1 << at),
+            is_certain: is_certain(call),
+            is_compared,
+        }
+    };
+    calls.iter().map(entry).collect()
+}

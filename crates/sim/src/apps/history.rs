@@ -1,0 +1,172 @@
+//! What applications did and which replies they got, in the terms of Redis. The checkers look only at this.
+
+use bytes::Bytes;
+use std::fmt;
+
+/// What applications use a key for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Use {
+    /// Taken by `SET NX`, released by `DEL` or by compare-and-delete.
+    Lock,
+    /// `INCR`, also with `CW.ONCE`.
+    Counter,
+    /// One `SET`, then `DEL`s and `GETDEL`s that race.
+    Token,
+    /// `WATCH` and `GET`, then a transaction that sets the next value.
+    Watch,
+    /// One client sends writes and changes without waiting for replies.
+    Pipeline,
+    /// All clients send `SET`, `DEL` and changes.
+    Mixed,
+}
+
+impl Use {
+    /// Whether its keys are written by `SET`, and not only by changes and `DEL`.
+    pub fn has_sets(self) -> bool {
+        matches!(self, Use::Token | Use::Pipeline | Use::Mixed)
+    }
+}
+
+/// A key of an application.
+#[derive(Clone, Debug)]
+pub struct Key {
+    /// Its name.
+    pub name: Bytes,
+    /// What it is used for.
+    pub used_as: Use,
+}
+
+/// The value of a key.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Value {
+    /// The key does not exist.
+    Absent,
+    /// A counter.
+    Number(i64),
+    /// The call that set the value, then the calls that appended to it.
+    List(Vec<u64>),
+}
+
+/// A command. One that brings a value writes the number of its call, so that a reader knows which call it sees.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Command {
+    /// `GET`.
+    Get,
+    /// `SET`.
+    Set,
+    /// `DEL`.
+    Del,
+    /// `SETNX`.
+    SetNx,
+    /// `GETSET`.
+    GetSet,
+    /// `GETDEL`.
+    GetDel,
+    /// `APPEND` and `GET` in one transaction.
+    Append,
+    /// `EXPIRE`, with a time that is longer than any run.
+    Expire,
+    /// `GET` in a transaction: a change that changes nothing.
+    Look,
+    /// `INCR`.
+    Incr,
+    /// `SET` in a transaction that has watched this value.
+    SetIf(Value),
+    /// `DEL` in a transaction that has watched this value.
+    DelIf(Value),
+}
+
+/// How a call ended.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Reply {
+    /// The value that the command returns.
+    Value(Value),
+    /// Whether the condition of the command held. For `DEL`: whether it counted the key.
+    Flag(bool),
+    /// Done, with nothing more to tell.
+    Done,
+    /// Certainly not applied.
+    Rejected,
+    /// The server replied that the write may have been applied.
+    Unknown,
+    /// No reply came: the connection broke, or the client gave up or still waits.
+    Missing,
+}
+
+impl Reply {
+    /// Whether the command is known to be done.
+    pub fn is_done(&self) -> bool {
+        matches!(self, Reply::Value(_) | Reply::Flag(_) | Reply::Done)
+    }
+
+    /// Whether the command may take effect at any later time, or never.
+    pub fn is_unclear(&self) -> bool {
+        matches!(self, Reply::Unknown | Reply::Missing)
+    }
+}
+
+/// Where and when a shard got a call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Handed {
+    /// The index of the server, and the number of its process.
+    pub process: (usize, u64),
+    /// Rises with each call that any shard gets.
+    pub order: u64,
+}
+
+/// One command of one client, with all its tries.
+#[derive(Clone, Debug)]
+pub struct Call {
+    /// The client that sent it.
+    pub client: usize,
+    /// Index into [`History::keys`].
+    pub key: usize,
+    /// What the client asked for.
+    pub command: Command,
+    /// Whether its level is strict.
+    pub strict: bool,
+    /// When the client sent it first, in microseconds of the run.
+    pub invoked_us: u64,
+    /// When it ended; `u64::MAX` until then.
+    pub ended_us: u64,
+    /// `None` if no shard got it, or if it was sent more than once.
+    pub handed: Option<Handed>,
+    /// How it ended.
+    pub reply: Reply,
+    /// Whether a stand-in is in its receipt.
+    pub by_stand_in: bool,
+}
+
+impl fmt::Display for Call {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Call { client, command, reply, invoked_us, ended_us, .. } = self;
+        write!(out, "{command:?} -> {reply:?} (client {client}, {invoked_us} to {ended_us} us")?;
+        if let Some(handed) = self.handed {
+            write!(out, ", through s{}", handed.process.0 + 1)?;
+        }
+        out.write_str(if self.by_stand_in { ", by a stand-in)" } else { ")" })
+    }
+}
+
+/// What goes wrong in a cluster. The less does, the more is promised.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Health {
+    /// Nothing.
+    Healthy,
+    /// One server after the other is stopped on request and started again.
+    Restarts,
+    /// Anything.
+    #[default]
+    Faults,
+}
+
+/// Everything that the checkers look at.
+#[derive(Clone, Debug, Default)]
+pub struct History {
+    /// All keys.
+    pub keys: Vec<Key>,
+    /// All calls, in the order in which they began. The index is the number of the call.
+    pub calls: Vec<Call>,
+    /// What went wrong in the cluster.
+    pub health: Health,
+}

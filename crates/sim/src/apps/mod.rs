@@ -1,0 +1,297 @@
+//! Applications: clients that use locks, counters, one-time tokens, `WATCH` and pipelines as users of Redis do.
+//!
+//! They know nothing of servers. They get the time and replies, and say what to send and when to wake them.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `program`, `keys` | what a client does next, and with which key |
+//! | `protocol` | the request for a command, and the reply for an outcome |
+//! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
+
+pub mod checkers;
+pub mod history;
+mod keys;
+mod program;
+mod protocol;
+
+pub use program::WORKS;
+pub use protocol::apply;
+
+use crate::{
+    client::Answer,
+    clock::WALL_BASE_MS,
+    event::{Event, Queue},
+    random::{chance, stream},
+};
+use bytes::Bytes;
+use clockwise_core::{
+    limits::DEFAULT_TIMEOUT_MS,
+    request::{Level, Need, Request},
+    version::RetryToken,
+};
+use fastrand::Rng;
+use history::{Call, Command, Handed, Health, History, Reply};
+use keys::Keys;
+use program::{Naming, Program, Step};
+
+/// The ticket of the first request. Those below it belong to the operations of other clients.
+const FIRST_TICKET: u64 = 1 << 32;
+/// How often a client sends a named change.
+const TRIES: u8 = 6;
+/// How long a client waits after the deadline of its request, in milliseconds.
+const PATIENCE_MS: u64 = 500;
+/// Longest time that a request takes to its server, in microseconds.
+const DOORSTEP_US: u64 = 400;
+
+/// What the applications of a run do, and what they may expect.
+#[derive(Clone, Copy, Debug)]
+pub struct Workload {
+    /// Whether reads and writes are strict. All need a quorum.
+    pub strict: bool,
+    /// What goes wrong in the cluster.
+    pub health: Health,
+    /// How often clients take a lock, count on a hot key, count on many keys, issue a token, watch a key, send a
+    /// pipeline and use a mixed key.
+    pub weights: [u32; WORKS],
+}
+
+/// One client.
+#[derive(Debug)]
+struct Client {
+    rng: Rng,
+    program: Program,
+    /// The server of its connection.
+    home: usize,
+    /// The last call that it has sent.
+    last: Option<u64>,
+    /// How many of its calls have not ended.
+    open: usize,
+}
+
+/// One try of a call.
+#[derive(Debug)]
+struct Try {
+    call: u64,
+    /// Kept if the call may be sent again.
+    again: Option<Request>,
+    /// Which try it is, from 1.
+    count: u8,
+    is_over: bool,
+}
+
+/// All applications of a run.
+#[derive(Debug)]
+pub struct Applications {
+    workload: Workload,
+    servers: usize,
+    think_us: u64,
+    clients: Vec<Client>,
+    keys: Keys,
+    calls: Vec<Call>,
+    /// By ticket.
+    tries: Vec<Try>,
+    handed: u64,
+    /// After healing: the keys that still need their last read.
+    unread: Option<Vec<usize>>,
+}
+
+impl Applications {
+    /// Clients that have not done anything yet.
+    pub fn new(workload: Workload, seed: u64, clients: usize, servers: usize, think_us: u64) -> Applications {
+        let client = |index| {
+            let mut rng = stream(seed, "application", index as u64);
+            Client { home: rng.usize(0..servers), rng, program: Program::default(), last: None, open: 0 }
+        };
+        Applications {
+            workload,
+            servers,
+            think_us,
+            clients: (0..clients).map(client).collect(),
+            keys: Keys::default(),
+            calls: Vec::new(),
+            tries: Vec::new(),
+            handed: 0,
+            unread: None,
+        }
+    }
+
+    /// Whether a ticket is that of an application.
+    pub fn has(ticket: u64) -> bool {
+        ticket >= FIRST_TICKET
+    }
+
+    /// The keys for which clients compete now.
+    pub fn contended(&self) -> impl Iterator<Item = &Bytes> {
+        self.keys.contended()
+    }
+
+    /// A client sends its next commands, unless it waits for replies.
+    pub fn wake(&mut self, client: usize, queue: &mut Queue) {
+        let Some(who) = self.clients.get_mut(client).filter(|who| who.open == 0) else { return };
+        let steps = match &mut self.unread {
+            Some(unread) => {
+                let read = |key| Step { key, command: Command::Get, padding: 0, once: None, apart: true };
+                unread.pop().map(read).into_iter().collect()
+            }
+            None => loop {
+                let last = who.last.take().map(|number| (number, &self.calls[number as usize]));
+                let mut steps = who.program.next(last, &self.workload.weights, &mut self.keys, &mut who.rng);
+                steps.retain(|step| self.keys.admit(step.key));
+                if !steps.is_empty() {
+                    break steps;
+                }
+            },
+        };
+        if chance(&mut who.rng, 100) {
+            who.home = who.rng.usize(0..self.servers);
+        }
+        let is_alone = steps.len() == 1;
+        // The commands of a pipeline arrive in their order, together or one by one.
+        let gap_us = [0, 0, 300, 5_000][who.rng.usize(0..4)];
+        let mut late_us = 0;
+        for step in steps {
+            late_us += self.clients[client].rng.u64(0..=gap_us);
+            self.begin(client, step, is_alone, late_us, queue);
+        }
+    }
+
+    fn begin(&mut self, client: usize, step: Step, is_alone: bool, late_us: u64, queue: &mut Queue) {
+        let Step { key, command, padding, once, apart } = step;
+        let (number, now_us) = (self.calls.len() as u64, queue.now_us());
+        let who = &mut self.clients[client];
+        (who.last, who.open) = (Some(number), who.open + 1);
+        let name = |made_us: u64, rest: u64| {
+            u128::from(WALL_BASE_MS + made_us / 1_000) << 80 | 7 << 76 | u128::from(rest)
+        };
+        let token = once.map(|naming| match naming {
+            Naming::Fresh => RetryToken { name: name(now_us, number), number: 0 },
+            Naming::Counted => RetryToken { name: name(0, client as u64), number },
+        });
+        let strict = self.workload.strict || self.unread.is_some();
+        let is_hurried = self.workload.health == Health::Faults && chance(&mut who.rng, 200);
+        let request = Request {
+            key: self.keys.all[key].name.clone(),
+            op: protocol::op(&command, number, padding, token),
+            level: Level { need: Need::Quorum, strict },
+            timeout_ms: if is_hurried { who.rng.u64(100..700) } else { DEFAULT_TIMEOUT_MS },
+        };
+        let server = if apart { who.rng.usize(0..self.servers) } else { who.home };
+        let (invoked_us, ended_us, reply) = (now_us, u64::MAX, Reply::Missing);
+        let (handed, by_stand_in) = (None, false);
+        self.calls.push(Call {
+            client,
+            key,
+            command,
+            strict,
+            invoked_us,
+            ended_us,
+            handed,
+            reply,
+            by_stand_in,
+        });
+        let again = (is_alone && token.is_some()).then(|| request.clone());
+        self.send(Try { call: number, again, count: 1, is_over: false }, server, request, late_us, queue);
+    }
+
+    fn send(&mut self, attempt: Try, server: usize, request: Request, late_us: u64, queue: &mut Queue) {
+        let (operation, client) =
+            (FIRST_TICKET + self.tries.len() as u64, self.calls[attempt.call as usize].client);
+        self.tries.push(attempt);
+        let late_us = late_us + DOORSTEP_US;
+        queue.after(
+            late_us + (request.timeout_ms + PATIENCE_MS) * 1_000,
+            Event::Impatience { client, operation },
+        );
+        queue.after(late_us, Event::Request { server, operation, request: Box::new(request), context: None });
+    }
+
+    /// A shard of this process gets a request. Returns the number of its call.
+    pub fn note_handed(&mut self, ticket: u64, process: (usize, u64)) -> u64 {
+        let attempt = &self.tries[(ticket - FIRST_TICKET) as usize];
+        self.handed += 1;
+        let handed = Handed { process, order: self.handed };
+        self.calls[attempt.call as usize].handed = (attempt.count == 1).then_some(handed);
+        attempt.call
+    }
+
+    /// A try ends with an answer, or with `None` because the client gives up. Returns the reply if the call has ended.
+    /// An error if the answer does not fit the command.
+    pub fn end(
+        &mut self,
+        ticket: u64,
+        answer: Option<Answer>,
+        queue: &mut Queue,
+    ) -> Result<Option<&Reply>, String> {
+        let attempt = &mut self.tries[(ticket - FIRST_TICKET) as usize];
+        if std::mem::replace(&mut attempt.is_over, true) {
+            return Ok(None);
+        }
+        let (number, count, again) = (attempt.call, attempt.count, attempt.again.take());
+        let call = &mut self.calls[number as usize];
+        let (reply, by_stand_in) = match answer {
+            Some(Answer::Outcome { outcome, wall_ms }) => protocol::reply(&call.command, &outcome, wall_ms)?,
+            Some(Answer::Refused) => (Reply::Rejected, false),
+            _ => (Reply::Missing, false),
+        };
+        // After a try that may have been applied, a rejection tells nothing.
+        if count == 1 || reply != Reply::Rejected {
+            (call.reply, call.by_stand_in) = (reply, by_stand_in);
+        }
+        let who = &mut self.clients[call.client];
+        if !call.reply.is_done() {
+            who.home = who.rng.usize(0..self.servers);
+        }
+        // Where nothing fails, the checker must see an unknown outcome.
+        let repeats = call.reply.is_unclear() && count < TRIES && self.workload.health == Health::Faults;
+        if let Some(request) = again.filter(|_| repeats) {
+            let (server, late_us) = (who.home, who.rng.u64(0..50_000));
+            call.handed = None;
+            let attempt =
+                Try { call: number, again: Some(request.clone()), count: count + 1, is_over: false };
+            self.send(attempt, server, request, late_us, queue);
+            return Ok(None);
+        }
+        call.ended_us = queue.now_us();
+        self.keys.note(call.key, &call.reply, call.by_stand_in);
+        if let Some(unread) = self.unread.as_mut().filter(|_| !call.reply.is_done()) {
+            unread.push(call.key);
+        }
+        who.open -= 1;
+        if who.open == 0 {
+            let think_us = if self.unread.is_some() && call.reply.is_done() { 0 } else { self.think_us };
+            queue.after(who.rng.u64(0..=think_us), Event::Wake { client: call.client });
+        }
+        Ok(Some(&self.calls[number as usize].reply))
+    }
+
+    /// Whether a call has not ended.
+    pub fn waits(&self) -> bool {
+        self.clients.iter().any(|client| client.open > 0)
+    }
+
+    /// From now on the clients only read each key once, at a strict level.
+    pub fn begin_last_reads(&mut self, queue: &mut Queue) {
+        self.unread = Some((0..self.keys.all.len()).collect());
+        (0..self.clients.len()).for_each(|client| queue.after(0, Event::Wake { client }));
+    }
+
+    /// Whether the last reads have begun.
+    pub fn reads_last(&self) -> bool {
+        self.unread.is_some()
+    }
+
+    /// Whether every key has had its last read.
+    pub fn has_read_all(&self) -> bool {
+        self.unread.as_ref().is_some_and(Vec::is_empty) && !self.waits()
+    }
+
+    /// How many changes were sent again.
+    pub fn repeats(&self) -> u64 {
+        (self.tries.len() - self.calls.len()) as u64
+    }
+
+    /// What the clients saw.
+    pub fn into_history(self) -> History {
+        History { keys: self.keys.all, calls: self.calls, health: self.workload.health }
+    }
+}

@@ -1,0 +1,101 @@
+//! Turns commands into requests and outcomes into replies, as `node` does. Changes are those of `wire`.
+
+use super::history::{Command, Reply, Value};
+use crate::history::{list_in, value_of};
+use bytes::Bytes;
+use clockwise_core::{
+    change::{Changed, Valued},
+    request::{Basis, Op, Outcome, Receipt},
+    version::{self, RetryToken},
+};
+use clockwise_wire::change::{self, Change, Look, Said, Tells, no_scripts};
+
+/// A time to live that is longer than any run, in milliseconds.
+const LONG_MS: i64 = 24 * 3_600_000;
+
+/// Applies a change, for [`ShardConfig`](clockwise_core::shard::ShardConfig).
+pub fn apply(change: &Bytes, old: Option<&Valued>, wall_ms: u64) -> Changed {
+    change::apply(change, old, wall_ms, no_scripts)
+}
+
+/// The request for the command of a call. `padding`: how many bytes its value has after the number of the call.
+pub fn op(command: &Command, call: u64, padding: usize, token: Option<RetryToken>) -> Op {
+    let value = value_of(call, padding);
+    let set =
+        |value, only_if, tells| Change::Set { value, expiry: None, keeps_expiry: false, only_if, tells };
+    let change = match command {
+        Command::Get => return Op::Get,
+        Command::Set => return Op::Set { basis: Basis::Plain, value, expires_ms: None },
+        Command::Del => return Op::Delete { basis: Basis::Plain },
+        Command::SetNx => set(value, Some(false), Tells::Number),
+        Command::GetSet => set(value, None, Tells::Old),
+        Command::GetDel => Change::Take,
+        Command::Append => Change::All(vec![Change::Append { bytes: value }, Change::Look(Look::Value)]),
+        Command::Expire => Change::Expire { ms: LONG_MS, from_now: true, only_if: None },
+        Command::Look => Change::Look(Look::Value),
+        Command::Incr => Change::Add { by: 1 },
+        Command::SetIf(watched) => Change::All(vec![since(watched), set(value, None, Tells::Status)]),
+        Command::DelIf(watched) => Change::All(vec![since(watched), Change::Remove]),
+    };
+    match token {
+        Some(token) => Op::Once { token, change: change.encode() },
+        None => Op::Change { change: change.encode() },
+    }
+}
+
+/// The condition of a transaction. Values that are watched have no padding and no expiry.
+fn since(watched: &Value) -> Change {
+    let bytes = match watched {
+        Value::Absent => None,
+        Value::Number(number) => Some(Bytes::from(number.to_string())),
+        Value::List(list) => Some(list.iter().flat_map(|call| value_of(*call, 0)).collect()),
+    };
+    Change::Since { digest: bytes.map(|bytes| Valued { bytes, expires_ms: None }.digest()) }
+}
+
+/// The reply to a command, and whether a stand-in is in its receipt. An error if the outcome does not fit the command.
+pub fn reply(command: &Command, outcome: &Outcome, wall_ms: u64) -> Result<(Reply, bool), String> {
+    let by_stand_in = |receipt: &Receipt| receipt.acks.iter().any(|ack| !ack.owner);
+    let fitting = match (command, outcome) {
+        (_, Outcome::Rejected(_)) => Some((Reply::Rejected, false)),
+        (_, Outcome::Unknown { .. }) => Some((Reply::Unknown, false)),
+        (Command::Get, Outcome::Read(read)) => {
+            let value = match read.record.plain(wall_ms).map(|version| &version.value) {
+                Some(version::Value::Bytes(bytes)) => Some(value_in(bytes)),
+                Some(version::Value::Freed) => None,
+                None => Some(Value::Absent),
+            };
+            value.map(|value| (Reply::Value(value), by_stand_in(&read.receipt)))
+        }
+        (Command::Del, Outcome::Written(it)) => Some((Reply::Flag(it.existed), by_stand_in(&it.receipt))),
+        (Command::Set, Outcome::Written(it)) => Some((Reply::Done, by_stand_in(&it.receipt))),
+        (Command::Get | Command::Set | Command::Del, _) => None,
+        // A repeated change whose answer is not known any more.
+        (_, Outcome::Written(_)) => Some((Reply::Done, false)),
+        (_, Outcome::Changed(changed)) => {
+            Said::decode(&changed.said).and_then(|said| told(command, said)).map(|reply| (reply, false))
+        }
+        _ => None,
+    };
+    fitting.ok_or_else(|| format!("{command:?} ends with {outcome:?}"))
+}
+
+fn told(command: &Command, said: Said) -> Option<Reply> {
+    Some(match (command, said) {
+        (Command::Incr, Said::Number(number)) => Reply::Value(Value::Number(number)),
+        (Command::SetNx | Command::Expire, Said::Number(number)) => Reply::Flag(number == 1),
+        (Command::SetIf(_) | Command::DelIf(_), Said::Changed) => Reply::Flag(false),
+        (Command::SetIf(_) | Command::DelIf(_), Said::All(_)) => Reply::Flag(true),
+        (Command::Append, Said::All(mut all)) => return told(&Command::Look, all.pop()?),
+        (Command::GetSet | Command::GetDel | Command::Look, Said::Nothing) => Reply::Value(Value::Absent),
+        (Command::GetSet | Command::GetDel | Command::Look, Said::Bytes(bytes)) => {
+            Reply::Value(value_in(&bytes))
+        }
+        _ => return None,
+    })
+}
+
+fn value_in(bytes: &[u8]) -> Value {
+    let number = std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
+    number.map_or_else(|| Value::List(list_in(bytes)), Value::Number)
+}

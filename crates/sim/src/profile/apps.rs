@@ -1,0 +1,56 @@
+//! The plans of the profiles whose clients are applications.
+
+use super::{
+    Plan, Profile,
+    faults::{APPS_LINKS_STAY, weights},
+};
+use crate::{
+    apps::{WORKS, Workload, history::Health},
+    network::Style,
+    random::{chance, stream},
+};
+use clockwise_core::limits::OPERATIONS;
+use fastrand::Rng;
+
+/// Turns a plan into one for applications.
+pub fn plan(base: Plan) -> Plan {
+    let (profile, seed) = (base.profile, base.seed);
+    let mut rng = stream(seed, "applications", 0);
+    let health = match profile {
+        Profile::AppsHealthy => Health::Healthy,
+        _ => Health::Faults,
+    };
+    let servers = match profile {
+        Profile::AppsThree => 3,
+        Profile::AppsFive => [4, 5, 5, 5, 6][rng.usize(0..5)],
+        _ => [3, 5][rng.usize(0..2)],
+    };
+    // A server takes no fast path for three seconds after it has lost a link. So in some seeds no link is lost.
+    let links_stay = health == Health::Faults && seed.is_multiple_of(3);
+    // Without a fault no frame takes long, and a peer takes the answers that it has asked for.
+    let (stragglers, answer_room) = match health {
+        Health::Faults => (base.style.straggle_per_mille, base.style.budget / 2),
+        _ => (0, OPERATIONS),
+    };
+    Plan {
+        apps: Some(Workload { strict: profile == Profile::AppsStrict, health, weights: works(&mut rng) }),
+        shards: (0..servers).map(|_| rng.u16(1..=2)).collect(),
+        replicas: 3,
+        style: Style { straggle_per_mille: stragglers, answer_room, ..base.style },
+        faults: if health == Health::Healthy { 0 } else { base.faults },
+        weights: if links_stay { weights(APPS_LINKS_STAY) } else { base.weights },
+        // Time costs more than operations. So many clients work fast, and a run has only some dozens of faults.
+        clients: 2 * base.clients,
+        think_us: base.think_us / 2,
+        gap_us: 2 * base.gap_us,
+        cold: chance(&mut rng, 100),
+        ..base
+    }
+}
+
+/// Half of the seeds leave out some kinds of work, so that the others meet more often.
+fn works(rng: &mut Rng) -> [u32; WORKS] {
+    const USUAL: [u32; WORKS] = [16, 8, 1, 3, 8, 5, 24];
+    let (all, kept) = (rng.bool(), rng.usize(0..WORKS));
+    std::array::from_fn(|work| if all || work == kept || chance(rng, 300) { USUAL[work] } else { 0 })
+}

@@ -1,0 +1,165 @@
+//! Tests the checkers of applications, on histories that are written out. Each has one that is right and one that is
+//! wrong in a single reply.
+
+use clockwise_sim::apps::{
+    checkers,
+    history::{
+        Call,
+        Command::{self, *},
+        Handed, Health, History, Key,
+        Reply::{self, Done, Flag, Missing, Rejected, Unknown},
+        Use, Value,
+    },
+};
+
+const NONE: [&str; 0] = [];
+const ABSENT: Reply = Reply::Value(Value::Absent);
+
+/// A call at the default level that lasts from one instant to another.
+fn call(client: usize, (invoked_us, ended_us): (u64, u64), command: Command, reply: Reply) -> Call {
+    Call {
+        client,
+        key: 0,
+        command,
+        strict: false,
+        invoked_us,
+        ended_us,
+        handed: None,
+        reply,
+        by_stand_in: false,
+    }
+}
+
+/// Calls of one client, each after the reply to the one before.
+fn in_turn(calls: &[(Command, Reply)]) -> Vec<Call> {
+    let turn =
+        |(at, (command, reply)): (u64, (Command, Reply))| call(0, (10 * at, 10 * at + 5), command, reply);
+    (0..).zip(calls.iter().cloned()).map(turn).collect()
+}
+
+fn list(calls: &[u64]) -> Reply {
+    Reply::Value(Value::List(calls.to_vec()))
+}
+
+fn number(number: i64) -> Reply {
+    Reply::Value(Value::Number(number))
+}
+
+/// The checkers that find a violation.
+fn found_in(health: Health, used_as: Use, calls: Vec<Call>) -> Vec<&'static str> {
+    let history = History { keys: vec![Key { name: "k".into(), used_as }], calls, health };
+    let mut names: Vec<_> = checkers::check(&history).into_iter().map(|it| it.checker).collect();
+    names.dedup();
+    names
+}
+
+fn found(used_as: Use, calls: Vec<Call>) -> Vec<&'static str> {
+    found_in(Health::Faults, used_as, calls)
+}
+
+#[test]
+fn two_holders_of_a_lock_are_found_unless_a_delete_is_unknown() {
+    let calls = |release| {
+        let take = |client, at_us| call(client, (at_us, at_us + 1), SetNx, Flag(true));
+        vec![take(0, 0), call(0, (2, 3), Del, release), take(1, 4), take(2, 6)]
+    };
+    assert_eq!(found(Use::Lock, calls(Flag(true))), ["lock", "linearizable"]);
+    assert_eq!(found(Use::Lock, calls(Flag(true))[..3].to_vec()), NONE);
+    assert_eq!(found(Use::Lock, calls(Rejected)[..3].to_vec()), ["lock", "linearizable"]);
+    // Even an unknown delete takes effect only once.
+    assert_eq!(found(Use::Lock, calls(Unknown)), ["linearizable"]);
+}
+
+#[test]
+fn a_counter_counts_what_is_done_and_may_count_what_is_unknown() {
+    let ends_at = |last| {
+        let calls = [(Incr, Unknown), (Incr, number(1)), (Incr, Rejected), (Incr, number(last))];
+        found(Use::Counter, in_turn(&calls))
+    };
+    assert_eq!([ends_at(2), ends_at(3)], [NONE; 2]);
+    assert_eq!([ends_at(1), ends_at(4)], [["counter", "linearizable"]; 2]);
+}
+
+#[test]
+fn a_token_has_one_winner_where_deletes_count_exactly() {
+    let race = |command: Command, first, second| {
+        vec![
+            call(0, (0, 1), Set, Done),
+            call(0, (2, 5), command.clone(), first),
+            call(0, (2, 5), command, second),
+        ]
+    };
+    let healthy = |calls| found_in(Health::Healthy, Use::Token, calls);
+    assert_eq!(healthy(race(Del, Flag(false), Flag(true))), NONE);
+    assert_eq!(healthy(race(Del, Flag(true), Flag(true))), ["token", "linearizable"]);
+    assert_eq!(healthy(race(Del, Flag(false), Flag(false))), ["token", "linearizable"]);
+    assert_eq!(found(Use::Token, race(Del, Flag(true), Flag(true))), NONE);
+    assert_eq!(found(Use::Token, race(GetDel, list(&[0]), list(&[0]))), ["token", "linearizable"]);
+    let strict = race(Del, Flag(true), Flag(true)).into_iter().map(|call| Call { strict: true, ..call });
+    assert_eq!(found(Use::Token, strict.collect()), ["token", "linearizable"]);
+}
+
+#[test]
+fn two_commits_on_one_watched_value_are_found() {
+    let first = || SetIf(Value::List(vec![0]));
+    let calls =
+        |last| in_turn(&[(SetIf(Value::Absent), Flag(true)), (first(), Flag(true)), (first(), Flag(last))]);
+    assert_eq!(found(Use::Watch, calls(false)), NONE);
+    assert_eq!(found(Use::Watch, calls(true)), ["watch", "linearizable"]);
+}
+
+#[test]
+fn a_write_that_overtakes_another_is_found_only_within_one_process() {
+    let calls = |process, seen| {
+        let set =
+            |process, order| Call { handed: Some(Handed { process, order }), ..call(0, (0, 5), Set, Done) };
+        vec![set((0, 1), 1), set(process, 2), call(0, (6, 7), Get, list(&[seen]))]
+    };
+    assert_eq!(found(Use::Pipeline, calls((0, 1), 1)), NONE);
+    assert_eq!(found(Use::Pipeline, calls((0, 1), 0)), ["pipeline"]);
+    assert_eq!(found(Use::Pipeline, calls((1, 1), 0)), NONE);
+}
+
+#[test]
+fn a_change_sees_a_set_unless_a_stand_in_acknowledged_it() {
+    let mut calls = in_turn(&[(Set, Done), (Append, list(&[1])), (Look, list(&[0]))]);
+    assert_eq!(found(Use::Mixed, calls.clone()), ["linearizable"]);
+    calls[0].by_stand_in = true;
+    assert_eq!(found(Use::Mixed, calls), NONE);
+}
+
+#[test]
+fn a_write_takes_effect_once_at_most_and_a_rejected_one_never() {
+    for first in [Done, Unknown] {
+        let calls =
+            |last: &[u64]| in_turn(&[(Set, first.clone()), (Append, list(&[0, 1])), (Append, list(last))]);
+        assert_eq!(found(Use::Mixed, calls(&[0, 1, 2])), NONE);
+        assert_eq!(found(Use::Mixed, calls(&[0, 2])), ["linearizable"]);
+    }
+    assert_eq!(found(Use::Mixed, in_turn(&[(Set, Unknown), (Look, ABSENT), (Look, list(&[0]))])), NONE);
+    assert_eq!(found(Use::Mixed, in_turn(&[(Set, Rejected), (Look, list(&[0]))])), ["linearizable"]);
+}
+
+#[test]
+fn many_unknown_writes_do_not_hide_a_violation() {
+    let mut calls: Vec<_> =
+        [Set, Append, Del, GetSet].into_iter().cycle().take(24).map(|it| (it, Unknown)).collect();
+    calls.extend([(Expire, Flag(true)), (Look, list(&[0, 5, 1])), (Look, ABSENT)]);
+    assert_eq!(found(Use::Mixed, in_turn(&calls)), NONE);
+    calls.push((Look, list(&[0])));
+    let history = History {
+        keys: vec![Key { name: "k".into(), used_as: Use::Mixed }],
+        calls: in_turn(&calls),
+        ..History::default()
+    };
+    assert!(checkers::check(&history)[0].what.starts_with("no order fits"));
+}
+
+#[test]
+fn an_unknown_outcome_is_found_where_nothing_fails() {
+    for reply in [Unknown, Missing] {
+        let calls = in_turn(&[(Incr, reply)]);
+        assert_eq!(found(Use::Counter, calls.clone()), NONE);
+        assert_eq!(found_in(Health::Healthy, Use::Counter, calls), ["unknown"]);
+    }
+}
