@@ -63,6 +63,7 @@ fn config(at: usize) -> ShardConfig {
         confirmed: true,
         hints: HintBudget::default(),
         far_bytes_per_s: None,
+        capacity: Default::default(),
         exchange: false,
         collect: false,
         rmw: Rmw::Linearizable,

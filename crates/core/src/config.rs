@@ -1,6 +1,6 @@
 //! Settings of a shard, fixed when it starts.
 
-use crate::{bug::Bug, change::Apply, hlc::Hlc, ids::MemberNumber};
+use crate::{bug::Bug, change::Apply, hlc::Hlc, ids::MemberNumber, limits};
 
 /// When a write counts as acknowledged by a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,6 +46,8 @@ pub struct ShardConfig {
     /// Whether it is proven that no later process of this server exists. If not, the shard creates no write until
     /// `on_confirmed`.
     pub confirmed: bool,
+    /// How much work the shard holds at a time.
+    pub capacity: Capacity,
     /// Limits for the hints that the shard holds.
     pub hints: HintBudget,
     /// Most bytes that the shard fetches in a second from other data centres, to repair its data and for changes of the
@@ -61,6 +63,33 @@ pub struct ShardConfig {
     pub apply: Apply,
     /// The injected bug, for tests.
     pub bug: Bug,
+}
+
+/// The sizes of a shard's tables. Servers use the default; the simulator shrinks them, so that every table fills.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Capacity {
+    /// At least 2 and at most [`limits::OPERATIONS`].
+    pub operations: usize,
+    /// At least 1; see [`limits::PROMISES`].
+    pub promises: usize,
+    /// At least 1; see [`limits::PROPOSALS`].
+    pub proposals: usize,
+    /// See [`limits::HELD_KEYS`].
+    pub held_keys: usize,
+    /// At least 1; see [`limits::CHANGE_RIDERS`].
+    pub riders: usize,
+}
+
+impl Default for Capacity {
+    fn default() -> Capacity {
+        Capacity {
+            operations: limits::OPERATIONS,
+            promises: limits::PROMISES,
+            proposals: limits::PROPOSALS,
+            held_keys: limits::HELD_KEYS,
+            riders: limits::CHANGE_RIDERS,
+        }
+    }
 }
 
 /// Most bytes that one shard holds as hints.

@@ -12,6 +12,8 @@ pub const KEY_BYTES: usize = 4 * 1024;
 pub const VALUE_BYTES: usize = 1024 * 1024;
 /// Longest encoded change, and longest answer to one, in bytes. One change may write or read several values.
 pub const CHANGE_BYTES: usize = 4 * 1024 * 1024;
+/// Smaller messages may overtake a message of this many bytes on a link between servers.
+pub const LARGE_MESSAGE_BYTES: usize = 16 * 1024;
 /// Most concurrent versions of one key; a write that would add another is refused.
 pub const SIBLINGS: usize = 64;
 /// Longest encoded record, in bytes; a write that would exceed it is refused.

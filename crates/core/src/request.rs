@@ -126,6 +126,12 @@ impl Op {
         !matches!(self, Op::Get | Op::Explain)
     }
 
+    /// Whether several writes like this one may be in flight for one key and one connection, at one level. The shard keeps
+    /// their order. Any other write must wait for the connection's earlier writes of its key, and later ones for it.
+    pub fn may_overlap(&self) -> bool {
+        matches!(self, Op::Set { basis: Basis::Plain, .. })
+    }
+
     /// Whether it depends on the old value, so that a majority of the owners decides on it.
     pub fn is_decided(&self) -> bool {
         match self {

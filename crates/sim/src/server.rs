@@ -135,6 +135,7 @@ pub struct Server {
     /// After the disk was lost: the next node id, and how many processes have started before.
     pub lost: Option<(NodeId, u32)>,
     shards: u16,
+    capacity: Default::default(),
     exchange: bool,
     collect: bool,
     hints: HintBudget,

@@ -40,9 +40,7 @@ pub(super) fn other_owners(asked: Asked<'_>, cx: &Context<'_>) -> Option<[Member
     let &[first, second, third] = cx.layout.owner_set(asked.slot) else { return None };
     let me = cx.config.me;
     let others = [if first == me { second } else { first }, if third == me { second } else { third }];
-    let is_usual = asked.detail == Detail::Bare
-        && asked.request.level.need.of(3) == REQUIRED
-        && cx.config.bug == Bug::None;
+    let is_usual = asked.detail == Detail::Bare && asked.request.level.need.of(3) == REQUIRED;
     (is_usual && are_live(others, cx)).then_some(others)
 }
 
@@ -100,7 +98,7 @@ impl Coordinator {
         if !is_owner || first.is_some_and(|first| first.member == ack.member) {
             return false;
         }
-        let Some(first) = *first else {
+        let Some(first) = first.or(cx.config.bug.is(Bug::AckAtWMinusOne).then_some(ack)) else {
             *first = Some(ack);
             return true;
         };

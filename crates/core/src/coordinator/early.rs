@@ -13,7 +13,7 @@ use super::{Coordinator, deadline_ms, remaining_ms};
 use crate::{
     hlc::Now,
     ids::MemberNumber,
-    limits::{AWAIT_MS, OPERATIONS, STARTING_MS},
+    limits::{AWAIT_MS, STARTING_MS},
     replica::Context,
     request::{Op, Outcome, Rejected, Request},
     task::Members,
@@ -94,7 +94,7 @@ impl Coordinator {
 
     /// Keeps a request until it can be served.
     pub(super) fn keep_early(&mut self, origin: Origin, request: Request, cx: &mut Context<'_>) {
-        if self.early.waiting.len() >= OPERATIONS {
+        if self.early.waiting.len() >= cx.config.capacity.operations {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::Overloaded), cx);
         }
         let deadline_ms = deadline_ms(request.timeout_ms, cx.now.mono_ms);

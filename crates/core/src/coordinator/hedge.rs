@@ -18,7 +18,7 @@
 use super::Coordinator;
 use super::operation::OperationKind;
 use crate::{
-    limits::{FORWARD_SILENT_MS, HEDGE_MS, OPERATIONS},
+    limits::{FORWARD_SILENT_MS, HEDGE_MS},
     message::OpId,
     replica::Context,
     request::Op,
@@ -27,7 +27,7 @@ use crate::{
 impl Coordinator {
     /// Notes a read that was forwarded to its first owner.
     pub(super) fn watch_forwarded(&mut self, op: OpId, cx: &Context<'_>) {
-        if self.forwarded_reads.len() < OPERATIONS {
+        if self.forwarded_reads.len() < cx.config.capacity.operations {
             self.forwarded_reads.push((cx.now.mono_ms, op));
         }
     }
@@ -35,7 +35,7 @@ impl Coordinator {
     /// Time passed: reads that were forwarded to an owner that seems frozen go to other owners too.
     pub(crate) fn hedge_forwarded(&mut self, cx: &mut Context<'_>) {
         let mut reads = core::mem::take(&mut self.forwarded_reads);
-        let crowded = self.operations.len() > OPERATIONS / 2;
+        let crowded = self.operations.is_crowded();
         reads.retain(|&(asked_ms, op)| {
             let Some(operation) = self.operations.look(op) else { return false };
             let OperationKind::Forward(forward) = &operation.kind else { return false };
@@ -63,7 +63,7 @@ impl Coordinator {
         self.forwarded_writes.expire(now_ms);
         self.refusals.retain(|_, until_ms| *until_ms > now_ms);
         // With so many operations in flight everything is slow, and more messages would make it slower.
-        let crowded = self.operations.len() > OPERATIONS / 2;
+        let crowded = self.operations.is_crowded();
         for op in self.operations.ids() {
             if self.operations.look(op).is_none_or(|operation| operation.began_ms + HEDGE_MS > now_ms) {
                 continue;

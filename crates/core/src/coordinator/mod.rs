@@ -40,9 +40,7 @@ pub(crate) use operation::Origin;
 use crate::{
     bug::Bug,
     ids::MemberNumber,
-    limits::{
-        BUSY_OPERATIONS, CHANGE_BYTES, KEY_BYTES, MAX_TIMEOUT_MS, OPERATIONS, RETRY_AHEAD_MS, VALUE_BYTES,
-    },
+    limits::{BUSY_OPERATIONS, CHANGE_BYTES, KEY_BYTES, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, VALUE_BYTES},
     message::{Body, OpId, Vote},
     replica::Context,
     request::{Level, Op, Outcome, Rejected, Request},
@@ -91,9 +89,9 @@ pub(crate) struct Coordinator {
 
 impl Coordinator {
     /// `starts`: how many processes have started on this server's data folder.
-    pub(crate) fn new(starts: u32) -> Coordinator {
+    pub(crate) fn new(starts: u32, capacity: usize) -> Coordinator {
         Coordinator {
-            operations: Operations::new(starts),
+            operations: Operations::new(starts, capacity),
             asking: Asking::default(),
             early: Early::default(),
             shared: SharedReads::default(),
@@ -248,7 +246,7 @@ impl Coordinator {
         }
         // Forwarded requests may use only half of the room, so that this server's own clients always find some. Other
         // servers offer again what was refused.
-        let handed_over = matches!(origin, Origin::Peer(..)) && self.operations.len() >= OPERATIONS / 2;
+        let handed_over = matches!(origin, Origin::Peer(..)) && self.operations.is_crowded();
         if handed_over || !self.operations.has_room() {
             return Err(Rejected::Overloaded);
         }

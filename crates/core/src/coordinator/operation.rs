@@ -5,7 +5,7 @@
 use super::change::{ChangeOp, Said};
 use crate::{
     ids::{Dot, Epoch, Lsn, MemberNumber},
-    limits::ALL_OPERATIONS,
+    limits::{ALL_OPERATIONS, OPERATIONS},
     message::{KeyList, OpId, Stamp},
     request::{Ack, Acks, Basis, Holding, KeyPage, Level, ListRequest, Request, Ticket},
     slot::Slot,
@@ -301,6 +301,8 @@ pub(crate) struct Operations {
     /// Which process of the server this is. It is part of every id, because peers may still answer to an earlier
     /// process.
     starts: u32,
+    /// How many requests may be in flight.
+    capacity: usize,
     entries: Vec<OperationEntry>,
     free: Vec<u32>,
     deadlines: BTreeMap<u64, Vec<OpId>>,
@@ -311,8 +313,9 @@ const TICK_SHIFT: u32 = 4;
 
 impl Operations {
     /// Without operations. `starts`: how many processes have started on this server's data folder.
-    pub(crate) fn new(starts: u32) -> Operations {
-        Operations { starts, entries: Vec::new(), free: Vec::new(), deadlines: BTreeMap::new() }
+    pub(crate) fn new(starts: u32, capacity: usize) -> Operations {
+        assert!((2..=OPERATIONS).contains(&capacity), "ids have room for so many operations");
+        Operations { starts, capacity, entries: Vec::new(), free: Vec::new(), deadlines: BTreeMap::new() }
     }
 
     /// The entry of an operation that has not ended.
@@ -328,7 +331,12 @@ impl Operations {
 
     /// Whether another one may begin.
     pub(crate) fn has_room(&self) -> bool {
-        self.len() < ALL_OPERATIONS
+        self.len() < self.capacity * (ALL_OPERATIONS / OPERATIONS)
+    }
+
+    /// Whether half of the capacity is in use. Then work that can wait does, and other servers' requests are refused.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.len() >= self.capacity / 2
     }
 
     /// Adds an operation and returns its id.
@@ -441,7 +449,7 @@ mod tests {
 
     #[test]
     fn a_late_answer_never_matches_another_operation() {
-        let mut operations = Operations::new(1);
+        let mut operations = Operations::new(1, OPERATIONS);
         let first = operations.insert(operation(100));
         assert!(operations.remove(first).is_some());
         let second = operations.insert(operation(100));
@@ -453,7 +461,7 @@ mod tests {
 
     #[test]
     fn deadlines_pass_within_a_tick_and_only_for_operations_in_flight() {
-        let mut operations = Operations::new(1);
+        let mut operations = Operations::new(1, OPERATIONS);
         let ended = operations.insert(operation(100));
         let open = operations.insert(operation(100));
         operations.remove(ended);
@@ -464,9 +472,9 @@ mod tests {
 
     #[test]
     fn an_answer_to_an_earlier_process_matches_nothing() {
-        let mut before = Operations::new(7);
+        let mut before = Operations::new(7, OPERATIONS);
         let late = before.insert(operation(100));
-        let mut operations = Operations::new(8);
+        let mut operations = Operations::new(8, OPERATIONS);
         operations.insert(operation(100));
         assert!(operations.get(late).is_none());
         assert!(operations.remove(late).is_none());

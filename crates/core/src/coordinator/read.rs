@@ -8,7 +8,6 @@ use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::{Lsn, MemberNumber},
-    limits::OPERATIONS,
     message::{Body, OpId, ReadVerdict},
     replica::Context,
     request::{Ack, Acks, Need, Outcome, ReadAnswer, Receipt, Rejected, Request},
@@ -357,7 +356,7 @@ impl Coordinator {
 
     /// Ends a read whose client has its answer, if no replica is left to wait for or too many operations are in flight.
     pub(super) fn linger(&mut self, op: OpId) {
-        let crowded = self.operations.len() > OPERATIONS / 2;
+        let crowded = self.operations.is_crowded();
         let Some(read) = self.reading(op) else { return };
         if read.answered && (read.outstanding.is_empty() || crowded) {
             self.operations.remove(op);

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     ids::MemberNumber,
-    limits::{OPERATIONS, SPARE_NONE_MS, SPARED_LAST_MS, SPARED_MS, SPARED_SILENT_MS},
+    limits::{SPARE_NONE_MS, SPARED_LAST_MS, SPARED_MS, SPARED_SILENT_MS},
     message::{Body, OpId},
     replica::Context,
     request::Need,
@@ -35,7 +35,7 @@ pub(super) struct Spared {
 impl Spared {
     /// Whether reads may spare owners at the moment.
     pub(super) fn allows(&self, cx: &Context<'_>) -> bool {
-        self.attended && cx.now.mono_ms >= self.from_ms && self.reads.len() < OPERATIONS
+        self.attended && cx.now.mono_ms >= self.from_ms && self.reads.len() < cx.config.capacity.operations
     }
 
     /// Notes a read that has spared owners.

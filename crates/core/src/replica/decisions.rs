@@ -5,7 +5,7 @@
 //! answer already.
 
 use super::{Context, Replica};
-use crate::{bug::Bug, ids::MemberNumber, limits::OPERATIONS, message::OpId, slot::Slot, task::Task};
+use crate::{bug::Bug, ids::MemberNumber, message::OpId, slot::Slot, task::Task};
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
@@ -49,7 +49,7 @@ impl Context<'_> {
         strict: bool,
     ) -> Result<(), Box<Task>> {
         let awaited = &mut self.replica.awaited;
-        if awaited.count >= OPERATIONS {
+        if awaited.count >= self.config.capacity.operations {
             return Err(Box::new(task));
         }
         awaited.count += 1;

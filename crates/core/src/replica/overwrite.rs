@@ -57,10 +57,9 @@ impl Context<'_> {
         self.replica.copies.release();
     }
 
-    /// Whether records may be replaced without looking at what they hold. Proposals compare it, and some injected bugs
-    /// change it.
+    /// Whether records may be replaced without looking at what they hold. Proposals compare it.
     pub(crate) fn may_overwrite(&self) -> bool {
-        self.has_no_votes() && self.config.bug == Bug::None
+        self.has_no_votes()
     }
 
     /// Takes a write of another server that replaces the whole record, and answers it. False: nothing has changed, and the
@@ -125,7 +124,10 @@ impl Context<'_> {
             .is_some_and(|write| is_joined(&whole.stored, &write, record)),
             "the coordinator has computed the same record"
         );
-        debug_assert_eq!(self.change_of_sum(slot, key, &whole.stored, record), Some(change));
+        debug_assert!(
+            self.change_of_sum(slot, key, &whole.stored, record) == Some(change)
+                || self.config.bug.is(Bug::SumsNotKept)
+        );
         let sums = self.tree_changed(slot, key, 0, Item::default(), Item::of_leaf(change));
         let lsn = self.store.apply(slot, &[Mutation::Put { key, record, live: 0, sums: &sums }]);
         self.accept(from, op, slot, lsn);

@@ -12,7 +12,7 @@ use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::{Actor, Lsn, MemberNumber},
-    limits::{CHANGE_TRIES, PROMISES, PROPOSALS, SETTLE_AWAITED_MS, SETTLE_MS},
+    limits::{CHANGE_TRIES, SETTLE_AWAITED_MS, SETTLE_MS},
     message::{Body, Lines, StampedRecord, Vote},
     slot::Slot,
     storage::{Mutation, Page},
@@ -81,12 +81,12 @@ impl Votes {
         self.promised.get(key).map_or((self.floor, None), |&(number, to)| (number, Some(to)))
     }
 
-    fn promise(&mut self, key: &Bytes, number: u64, to: MemberNumber) -> Result<(), u64> {
+    fn promise(&mut self, key: &Bytes, number: u64, to: MemberNumber, most: usize) -> Result<(), u64> {
         let (highest, holder) = self.promised(key);
         if number < highest || number == highest && holder != Some(to) {
             return Err(highest);
         }
-        if self.promised.len() >= PROMISES {
+        if self.promised.len() >= most {
             let highest = self.promised.values().map(|(number, _)| *number).max();
             self.floor = self.floor.max(highest.unwrap_or(0));
             self.promised.clear();
@@ -131,7 +131,7 @@ impl Context<'_> {
         }
         // Rule R5: raise the slot lines first, then read.
         self.raise_lines(slot, lines);
-        match self.replica.votes.promise(&key, number, asker.from) {
+        match self.replica.votes.promise(&key, number, asker.from, self.config.capacity.promises) {
             Err(highest) => self.vote((asker, slot, number), Lsn(0), Vote::Behind { number: highest }),
             // What is read after the promise includes every proposal that this owner has accepted before.
             Ok(()) => self.look_up(slot, key, Task::Promise(asker, number)),
@@ -190,7 +190,9 @@ impl Context<'_> {
             let record = StampedRecord { stamp: self.stamp(slot), record: current.encoded };
             return self.vote((asker, slot, number), Lsn(0), Vote::Uncovered(record));
         }
-        if self.admits().is_err() || before.is_none() && self.replica.votes.accepted.len() >= PROPOSALS {
+        if self.admits().is_err()
+            || before.is_none() && self.replica.votes.accepted.len() >= self.config.capacity.proposals
+        {
             return self.vote((asker, slot, number), Lsn(0), Vote::Refused);
         }
         let lsn = self.store_proposal(slot, &write.key, Some(&write), i8::from(before.is_none()));

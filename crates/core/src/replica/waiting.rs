@@ -9,7 +9,6 @@ use crate::{
     bug::Bug,
     config::Durability,
     ids::{Lsn, MemberNumber},
-    limits::OPERATIONS,
     message::{Body, OpId, ReadVerdict, RepairVerdict, WriteVerdict},
     slot::Slot,
     storage::{Found, JobId, LoadError, Lookup, Probe},
@@ -88,7 +87,7 @@ impl Context<'_> {
         if !parked.keys.is_empty()
             && let Some(queue) = parked.keys.get_mut(&(slot, key.clone()))
         {
-            if parked.tasks < OPERATIONS {
+            if parked.tasks < self.config.capacity.operations {
                 parked.tasks += 1;
                 queue.extend(task.take());
             }
@@ -98,7 +97,7 @@ impl Context<'_> {
             Lookup::Hit(found) => Some((Ok(Some(found)), Probe::default())),
             Lookup::Miss(probe) => Some((Ok(None), probe)),
             Lookup::Job(job) => {
-                if parked.tasks < OPERATIONS {
+                if parked.tasks < self.config.capacity.operations {
                     parked.tasks += 1;
                     parked.jobs.insert(job, (slot, key.clone()));
                     parked.keys.entry((slot, key.clone())).or_default().extend(task.take());

@@ -19,7 +19,7 @@ mod requests;
 mod route;
 mod stats;
 
-pub use crate::config::{Durability, Rmw, ShardConfig};
+pub use crate::config::{Capacity, Durability, Rmw, ShardConfig};
 pub use stats::ShardStats;
 
 use crate::{
@@ -87,7 +87,7 @@ impl Shard {
         let seed = u64::from(config.me.0) << 40 ^ u64::from(config.starts) << 8 ^ u64::from(config.shard);
         let starts = if config.bug.is(Bug::OldSessionAccepted) { 0 } else { config.starts };
         let machines = Machines {
-            coordinator: Coordinator::new(starts),
+            coordinator: Coordinator::new(starts, config.capacity.operations),
             hints: Hints::default(),
             rebuilds: Rebuilds::default(),
             comparer: Comparer::new(seed),

@@ -120,6 +120,7 @@ fn config(number: u32, bug: Bug) -> ShardConfig {
         confirmed: true,
         hints: HintBudget::default(),
         far_bytes_per_s: None,
+        capacity: Default::default(),
         exchange: false,
         collect: false,
         rmw: Rmw::Linearizable,

@@ -420,6 +420,7 @@ impl ShardState {
                     hints: self.shared.hint_budget(),
                     far_bytes_per_s: (self.shared.settings.dc_copy_limit)
                         .map(|bytes| (bytes / u64::from(self.shared.shards)).max(1)),
+                    capacity: Default::default(),
                     exchange: true,
                     collect: true,
                     rmw: self.shared.settings.rmw,

@@ -5,7 +5,7 @@ use super::{Asks, Said, Stage, wanted::Wanted};
 use crate::ids::MemberNumber;
 use crate::{
     coordinator::{Coordinator, operation::OperationKind, remaining_ms},
-    limits::{CHANGE_AGAIN_MS, CHANGE_RIDERS},
+    limits::CHANGE_AGAIN_MS,
     message::{Body, Lines, OpId, Vote},
     replica::{Context, UNDER_ONE_PROMISE},
     request::Outcome,
@@ -99,8 +99,8 @@ impl Coordinator {
     }
 
     /// The changes that the next proposal of a key contains, in order.
-    pub(super) fn line_of(&self, key: &Bytes) -> Vec<(OpId, Wanted)> {
-        let line = self.changes.keys.get(key).into_iter().flatten().take(CHANGE_RIDERS);
+    pub(super) fn line_of(&self, key: &Bytes, cx: &Context<'_>) -> Vec<(OpId, Wanted)> {
+        let line = self.changes.keys.get(key).into_iter().flatten().take(cx.config.capacity.riders);
         let (mut taken, mut level) = (Vec::new(), None);
         for op in line.copied() {
             let Some(operation) = self.operations.look(op) else { continue };

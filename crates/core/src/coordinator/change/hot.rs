@@ -9,7 +9,7 @@ use crate::{
     bug::Bug,
     coordinator::{Coordinator, operation::OperationKind},
     ids::{Actor, Dot},
-    limits::{CHANGE_TRIES, HELD_KEYS, HELD_MS},
+    limits::{CHANGE_TRIES, HELD_MS},
     message::OpId,
     replica::{Context, Current, UNDER_ONE_PROMISE},
     slot::Slot,
@@ -40,12 +40,12 @@ impl Coordinator {
     pub(super) fn hold_promises(&mut self, key: &Bytes, decided: Dot, cx: &Context<'_>) {
         let held = &mut self.changes.held;
         let now_ms = cx.now.mono_ms;
-        if held.len() >= HELD_KEYS {
+        if held.len() >= cx.config.capacity.held_keys {
             held.retain(|_, (_, since_ms)| *since_ms + HELD_MS > now_ms);
         }
         // The next change must have enough numbers for all its tries.
         let left = UNDER_ONE_PROMISE - 1 - decided.counter % UNDER_ONE_PROMISE;
-        if held.len() < HELD_KEYS && left > u64::from(CHANGE_TRIES) {
+        if held.len() < cx.config.capacity.held_keys && left > u64::from(CHANGE_TRIES) {
             held.insert(key.clone(), (decided, now_ms));
         }
     }
@@ -82,7 +82,7 @@ impl Coordinator {
             Arc::make_mut(retries).carry_on(false, cx.now.wall_ms);
         }
         let lines = cx.shared_lines(slot);
-        let changes = self.line_of(key);
+        let changes = self.line_of(key, cx);
         let applied = apply(&changes, &base, lines.watermark, cx);
         if applied.changes_nothing() {
             // What a majority has can be found out without a write.

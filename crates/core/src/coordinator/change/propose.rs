@@ -39,7 +39,7 @@ impl Coordinator {
         if let Some((_, retries)) = &mut base.retries {
             Arc::make_mut(retries).carry_on(is_unclear, cx.now.wall_ms);
         }
-        let changes = self.line_of(&key);
+        let changes = self.line_of(&key, cx);
         let applied = apply(&changes, &base, asks.lines.watermark, cx);
         // If all who have promised have the same, that is what a majority has now. The client of a write that is outdated
         // gets the answer of a strict read, which sees to that.
