@@ -276,8 +276,12 @@ pub const CHANGE_TRIES: u8 = 8;
 /// After two servers have proposed changes of a key at the same time, one tries again after this time and another one after
 /// up to four times as long, in milliseconds.
 pub const CHANGE_AGAIN_MS: u64 = 10;
-/// Names of changes that a key remembers, so that none of them takes effect twice.
+/// Names of changes that a key remembers at least, so that none of them takes effect twice, ...
 pub const RETRIES: usize = 128;
+/// ... and at most, while many clients change it.
+pub const RETRIES_IN_USE: usize = 1_024;
+/// Names without a number stay beyond [`RETRIES`] for this long, in milliseconds.
+pub const RETRY_SINGLE_MS: u64 = 60_000;
 /// Longest answer to a change that is remembered with its name.
 pub const RETRY_ANSWER_BYTES: usize = 64;
 /// For how long a key remembers the name of a change at least, unless it has too many, in milliseconds.
@@ -467,6 +471,7 @@ const _: () = assert!(
 );
 const _: () = assert!(SCALE_HELD >= SCALE_AT_ONCE as usize && SCALE_TURN_MS > 2 * GOSSIP_LOAD_MS);
 const _: () = assert!(SCALE_SETTLE_MS >= 3 * SCALE_SMOOTH_MS && SCALE_COOL_DOWN_LEAST_MS >= SCALE_SETTLE_MS);
+const _: () = assert!(RETRIES <= RETRIES_IN_USE / 2 && RETRY_SINGLE_MS < RETRY_MS);
 const _: () = assert!(HLC_RESERVE_MS > 4 * CLOCK_SKEW_MS);
 const _: () = assert!(CLOCK_SETTLE_MS > 2 * PING_MS && CLOCK_PATIENCE_MS > CLOCK_SETTLE_MS);
 const _: () = assert!(CLOCK_MEMORY_MS > CLOCK_TRIP_MS + PING_MS);

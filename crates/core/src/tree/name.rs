@@ -82,6 +82,11 @@ pub fn collectable_from(record: &Record) -> Option<Hlc> {
     end(bucket(die(record)?, record.hi.wall_ms()))
 }
 
+/// The GC watermark below which no record goes that has a write of this time or a later one.
+pub fn kept_until(written_ms: u64) -> Hlc {
+    end(bucket(written_ms, written_ms)).expect("it is a bucket")
+}
+
 /// How many bits of items and sums count records. The others are from the digest.
 const COUNT_BITS: u32 = 32;
 

@@ -13,6 +13,7 @@
 //! | `write` | a single write, as it is sent |
 //! | `summary` | writes that replace a whole record, which nearly all plain writes do |
 //! | `retries` | the names of changes that a client may send again |
+//! | `revision` | whether a key was written between two reads |
 //! | `token` | a context, as clients have it |
 //! | `mint` | creating a write at its coordinator |
 //! | `lines` | slot lines: what a replica remembers of a slot beside its records |
@@ -35,6 +36,7 @@ mod lines;
 mod mint;
 mod record;
 mod retries;
+mod revision;
 mod summary;
 mod token;
 mod trim;
@@ -48,6 +50,7 @@ pub use lines::{SlotLines, SlotState};
 pub use mint::{Intent, MintError, MintInput, amnesia, mint};
 pub use record::{Kind, Mark, Record, Value, Version};
 pub use retries::{Ended, Known, Retries, Retry, RetryToken};
+pub use revision::{Repeated, Revision};
 pub(crate) use summary::Summary;
 pub use token::{Token, TokenError, TokenKey};
 pub use write::{Payload, Write};

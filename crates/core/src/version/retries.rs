@@ -3,8 +3,12 @@
 //!
 //! Only decided writes change it, and each of them carries all of it. So of two records the one with the later decision
 //! has what both know. It outlives plain writes and deletes of the key.
+//!
+//! A name that is not in the list is either new or at most the floor. Older versions know only the first form, which has no
+//! times of use and so forgets names in the order in which they were made.
 
-use crate::limits::{RETRIES, RETRY_ANSWER_BYTES, RETRY_MS};
+use super::Repeated;
+use crate::limits::{RETRIES, RETRIES_IN_USE, RETRY_ANSWER_BYTES, RETRY_MS, RETRY_SINGLE_MS};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
@@ -46,15 +50,28 @@ pub struct Retry {
     pub ended: Ended,
     /// It entered with the very write that carries it.
     pub is_new: bool,
+    /// When the change took effect, in wall-clock milliseconds. Never before the name was made; in the first form just that.
+    pub used_ms: u64,
+}
+
+impl Retry {
+    /// Whether the client has given no number, and so will hardly use the name for another change.
+    fn is_single(&self) -> bool {
+        self.number == 0
+    }
 }
 
 /// See the module.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Retries {
-    /// Names up to this one may have been forgotten.
+    /// Names up to this one that are not in the list may have been forgotten.
     pub floor: u128,
-    /// In the order of the names; at most [`RETRIES`].
+    /// In the order of the names; at most [`RETRIES`] in the first form, else [`RETRIES_IN_USE`].
     pub list: Vec<Retry>,
+    /// The second form: names are forgotten by their last use. Only if all members can read it.
+    pub by_use: bool,
+    /// Set if the write that carries this has only decided the same value again. Only in the second form.
+    pub repeated: Option<Repeated>,
 }
 
 /// What is known of a change.
@@ -81,21 +98,55 @@ impl Retries {
         }
     }
 
-    /// Remembers a change that takes effect now. If there are too many names, the oldest one is forgotten.
-    pub fn note(&mut self, token: RetryToken, answer: &Bytes) {
+    /// Remembers a change that takes effect now. If there are too many names, another one is forgotten.
+    pub fn note(&mut self, token: RetryToken, answer: &Bytes, wall_ms: u64) {
         let ended = match answer.len() <= RETRY_ANSWER_BYTES {
             // A copy, because the bytes may be part of a large buffer.
             true => Ended::Said(Bytes::copy_from_slice(answer)),
             false => Ended::Done,
         };
-        let retry = Retry { name: token.name, number: token.number, ended, is_new: true };
+        // A name from a clock that is ahead goes last: the floor would rise above the names that others make now.
+        let used_ms = RetryToken::made_ms(token.name).max(if self.by_use { wall_ms } else { 0 });
+        let retry = Retry { name: token.name, number: token.number, ended, is_new: true, used_ms };
         match self.list.binary_search_by_key(&token.name, |retry| retry.name) {
             Ok(at) => self.list[at] = retry,
             Err(at) => self.list.insert(at, retry),
         }
-        if self.list.len() > RETRIES {
-            self.floor = self.floor.max(self.list.remove(0).name);
+        if self.list.len() <= self.most() {
+            return;
         }
+        if !self.by_use {
+            return self.forget(0);
+        }
+        // However many single changes come, they leave half of the room to the clients that count.
+        let only_singles = self.singles() > RETRIES_IN_USE / 2;
+        let may_go = |retry: &Retry| retry.name != token.name && (retry.is_single() || !only_singles);
+        if let Some(at) = self.least_recently_used(may_go) {
+            self.forget(at);
+        }
+    }
+
+    /// Whether the name is in the list.
+    pub fn remembers(&self, name: u128) -> bool {
+        self.list.binary_search_by_key(&name, |retry| retry.name).is_ok()
+    }
+
+    /// How many names the list may have.
+    pub(super) fn most(&self) -> usize {
+        if self.by_use { RETRIES_IN_USE } else { RETRIES }
+    }
+
+    fn singles(&self) -> usize {
+        self.list.iter().filter(|retry| retry.is_single()).count()
+    }
+
+    fn least_recently_used(&self, may_go: impl Fn(&Retry) -> bool) -> Option<usize> {
+        let places = self.list.iter().enumerate().filter(|(_, retry)| may_go(retry));
+        places.min_by_key(|(_, retry)| retry.used_ms).map(|(at, _)| at)
+    }
+
+    fn forget(&mut self, at: usize) {
+        self.floor = self.floor.max(self.list.remove(at).name);
     }
 
     /// Another write is to carry this on. `adopted`: whether the last one may have been decided without a plain write that is
@@ -107,17 +158,28 @@ impl Retries {
                 retry.ended = Ended::Unclear;
             }
         }
-        let old = |retry: &Retry| RetryToken::made_ms(retry.name) + RETRY_MS < wall_ms;
-        let gone = self.list.iter().take_while(|retry| old(retry)).count();
-        if let Some(last) = self.list.drain(..gone).last() {
-            self.floor = self.floor.max(last.name);
+        let mut floor = self.floor;
+        self.list.retain(|retry| {
+            let stays = retry.used_ms.saturating_add(RETRY_MS) >= wall_ms;
+            floor = floor.max(if stays { 0 } else { retry.name });
+            stays
+        });
+        self.floor = floor;
+        // Each decided write carries the whole list, so it is long only while many clients need that.
+        let is_idle =
+            |retry: &Retry| retry.is_single() && retry.used_ms.saturating_add(RETRY_SINGLE_MS) < wall_ms;
+        for _ in RETRIES..self.singles() {
+            let Some(at) = self.least_recently_used(is_idle) else { break };
+            self.forget(at);
         }
     }
 
-    /// Until when the record must stay, in wall-clock milliseconds: a name that is an hour old is not looked for any more.
+    /// Until when the record must stay, in wall-clock milliseconds: an hour after the last use of a name. By then all its
+    /// names are an hour old, and such a name never counts as new.
     pub fn stays_ms(&self) -> u64 {
-        let last = self.list.last().map_or(self.floor, |retry| retry.name.max(self.floor));
-        RetryToken::made_ms(last).saturating_add(RETRY_MS)
+        let forgotten = (self.floor > 0).then(|| RetryToken::made_ms(self.floor));
+        let last = self.list.iter().map(|retry| retry.used_ms).chain(forgotten).max();
+        last.map_or(0, |last| last.saturating_add(RETRY_MS))
     }
 
     /// Whether the names are in order and within the limits.
@@ -126,9 +188,14 @@ impl Retries {
             Ended::Said(answer) => answer.len() <= RETRY_ANSWER_BYTES,
             Ended::Done | Ended::Unclear => true,
         };
-        self.list.len() <= RETRIES
+        let fits_form = |retry: &Retry| match self.by_use {
+            true => retry.used_ms >= RetryToken::made_ms(retry.name),
+            false => retry.used_ms == RetryToken::made_ms(retry.name) && retry.name > self.floor,
+        };
+        self.list.len() <= self.most()
+            && (self.by_use || self.repeated.is_none())
             && self.list.is_sorted_by(|a, b| a.name < b.name)
-            && self.list.iter().all(|retry| retry.name > self.floor && short(retry))
+            && self.list.iter().all(|retry| fits_form(retry) && short(retry))
     }
 }
 
@@ -147,10 +214,10 @@ mod tests {
     #[test]
     fn a_change_is_known_by_name_and_number() {
         let mut retries = Retries::default();
-        retries.note(token(5, 0), &"a".into());
+        retries.note(token(5, 0), &"a".into(), 0);
         assert_eq!(retries.look(token(5, 0)), said("a"));
         assert_eq!((retries.look(token(5, 2)), retries.look(token(4, 0))), (Known::New, Known::New));
-        retries.note(token(5, 2), &Bytes::from(alloc::vec![1; RETRY_ANSWER_BYTES + 1]));
+        retries.note(token(5, 2), &Bytes::from(alloc::vec![1; RETRY_ANSWER_BYTES + 1]), 0);
         assert_eq!(retries.look(token(5, 2)), Known::Before(Ended::Done));
         assert_eq!(retries.look(token(5, 0)), Known::Forgotten, "its client has gone on");
     }
@@ -159,7 +226,7 @@ mod tests {
     fn what_is_forgotten_is_never_taken_for_new() {
         let mut retries = Retries::default();
         for made_ms in 1..=RETRIES as u64 + 2 {
-            retries.note(token(made_ms, 0), &"x".into());
+            retries.note(token(made_ms, 0), &"x".into(), 0);
         }
         assert!(retries.is_well_formed());
         assert_eq!(
@@ -176,11 +243,56 @@ mod tests {
     #[test]
     fn only_the_last_answers_become_unclear() {
         let mut retries = Retries::default();
-        retries.note(token(1, 0), &"a".into());
+        retries.note(token(1, 0), &"a".into(), 0);
         retries.carry_on(false, 0);
-        retries.note(token(2, 0), &"b".into());
+        retries.note(token(2, 0), &"b".into(), 0);
         retries.carry_on(true, 0);
         assert_eq!(retries.look(token(1, 0)), said("a"));
         assert_eq!(retries.look(token(2, 0)), Known::Before(Ended::Unclear));
+    }
+
+    fn by_use() -> Retries {
+        Retries { by_use: true, ..Retries::default() }
+    }
+
+    #[test]
+    fn the_name_that_was_used_longest_ago_is_forgotten() {
+        let (mut retries, most) = (by_use(), RETRIES_IN_USE as u64);
+        (1..=most).for_each(|made_ms| retries.note(token(made_ms, 1), &"x".into(), made_ms));
+        retries.note(token(1, 2), &"y".into(), most + 1);
+        retries.note(token(most + 2, 1), &"x".into(), most + 2);
+        assert!(retries.is_well_formed());
+        assert_eq!(
+            [1, 2, 3].map(|number| retries.look(token(1, number))),
+            [Known::Forgotten, said("y"), Known::New]
+        );
+        assert_eq!([1, 2].map(|number| retries.look(token(2, number))), [Known::Forgotten, Known::Forgotten]);
+    }
+
+    #[test]
+    fn single_changes_do_not_push_out_a_client_that_counts() {
+        let mut retries = by_use();
+        retries.note(token(1, 1), &"a".into(), 1);
+        // From a clock that is ahead.
+        retries.note(token(50_000, 0), &"b".into(), 1);
+        let last_ms = 3 * RETRIES_IN_USE as u64;
+        (2..=last_ms).for_each(|made_ms| retries.note(token(made_ms, 0), &"x".into(), made_ms));
+        assert_eq!((retries.look(token(1, 1)), retries.look(token(2, 0))), (said("a"), Known::Forgotten));
+        assert_eq!(retries.look(token(last_ms + 1, 0)), Known::New);
+        retries.carry_on(false, last_ms + RETRY_SINGLE_MS + 1);
+        assert_eq!((retries.list.len(), retries.look(token(1, 2))), (RETRIES + 1, Known::New));
+        assert!((2..=last_ms).all(|made_ms| retries.look(token(made_ms, 0)) != Known::New));
+    }
+
+    #[test]
+    fn a_name_stays_for_an_hour_after_its_last_use() {
+        let mut retries = by_use();
+        retries.note(token(1, 1), &"a".into(), RETRY_MS);
+        retries.note(token(2, 1), &"b".into(), 2);
+        assert_eq!(retries.stays_ms(), 2 * RETRY_MS);
+        retries.carry_on(false, 2 * RETRY_MS);
+        assert_eq!((retries.look(token(1, 1)), retries.look(token(2, 2))), (said("a"), Known::Forgotten));
+        retries.carry_on(false, 2 * RETRY_MS + 1);
+        assert_eq!(retries.look(token(1, 2)), Known::Forgotten);
     }
 }

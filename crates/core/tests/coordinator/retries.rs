@@ -1,23 +1,27 @@
 //! Changes that clients send again (rule R34).
 
 use super::{
-    cluster::{Cluster, Sent, level},
-    decide::{owners, settle_without},
+    cluster::{BLIND, Cluster, Sent, level},
+    decide::{change, owners, settle_without},
     values,
 };
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    limits::RETRIES,
+    limits::{RETRIES, RETRIES_IN_USE, RETRY_MS},
     message::{Body, Vote},
     request::{Basis, Op, Outcome, Ticket},
-    version::RetryToken,
+    version::{RetryToken, Revision},
 };
 
 /// A change whose name was made this long after the start, in milliseconds.
 fn named(made_ms: u64, text: &str) -> Op {
+    numbered(made_ms, 0, text)
+}
+
+fn numbered(made_ms: u64, number: u64, text: &str) -> Op {
     let name = u128::from(1_000_000 + made_ms) << 80 | 1;
-    Op::Once { token: RetryToken { name, number: 0 }, change: Bytes::copy_from_slice(text.as_bytes()) }
+    Op::Once { token: RetryToken { name, number }, change: Bytes::copy_from_slice(text.as_bytes()) }
 }
 
 /// The answer of a change; `None` if its outcome is unknown.
@@ -133,4 +137,99 @@ fn repeated_after_many(bug: Bug) -> Option<String> {
 fn what_is_forgotten_is_not_done_again() {
     assert_eq!(repeated_after_many(Bug::None), None);
     assert_eq!(repeated_after_many(Bug::RetryFloorStays), Some((RETRIES + 2).to_string()), "the bug shows");
+}
+
+fn upgraded() -> Cluster {
+    let mut cluster = Cluster::new(5, 3, Bug::None);
+    cluster.servers.iter_mut().for_each(|server| server.shard.set_promises_kept(true));
+    cluster.pass(100);
+    cluster
+}
+
+fn count(cluster: &mut Cluster, made_ms: u64, number: u64) -> Option<String> {
+    answer(&cluster.run(1, "k", numbered(made_ms, number, "+1"), level(2, false)))
+}
+
+#[test]
+fn a_token_in_use_outlasts_any_number_of_others() {
+    let mut cluster = upgraded();
+    let mut sum = 0;
+    for number in 1..=RETRIES_IN_USE as u64 / 100 + 2 {
+        sum += 1;
+        assert_eq!(count(&mut cluster, 0, number), Some(sum.to_string()));
+        for _ in 0..100 {
+            sum += 1;
+            assert_eq!(count(&mut cluster, sum, 0), Some(sum.to_string()));
+        }
+    }
+    assert_eq!(count(&mut cluster, 2, 0), None, "it is forgotten, and not done again");
+    assert_eq!(value(&mut cluster), [sum.to_string()]);
+}
+
+#[test]
+fn many_clients_count_on_one_key_in_any_order() {
+    let (mut cluster, clients) = (upgraded(), 3 * RETRIES as u64);
+    for number in 0..2 {
+        assert!((0..clients).rev().all(|made_ms| count(&mut cluster, made_ms, number).is_some()));
+    }
+    assert_eq!(value(&mut cluster), [(2 * clients).to_string()]);
+}
+
+#[test]
+fn a_token_in_use_outlasts_its_first_hour() {
+    let mut cluster = upgraded();
+    cluster.collect(Bug::None);
+    cluster.servers.iter_mut().for_each(|server| server.shard.set_promises_kept(true));
+    cluster.pass_with_disks(300);
+    assert_eq!(count(&mut cluster, 1, 1).as_deref(), Some("1"));
+    for number in 1..=4 {
+        assert_eq!(count(&mut cluster, 0, number), Some((number + 1).to_string()));
+        // The GC watermark of the slot rises only if there is something to collect.
+        cluster.run(1, "{k}other", Op::Delete { basis: Basis::Plain }, level(3, false));
+        cluster.mono_ms += RETRY_MS / 2;
+        cluster.pass_with_disks(10_000);
+        assert!(cluster.get(1, "{k}other", level(3, false)).record.is_empty());
+    }
+    assert_eq!(count(&mut cluster, 0, 4).as_deref(), Some("5"));
+    assert_eq!(count(&mut cluster, 1, 1), None, "a token that has rested for two hours");
+}
+
+#[test]
+fn the_second_form_waits_for_all_members_and_then_stays() {
+    let mut cluster = Cluster::new(3, 3, Bug::None);
+    cluster.pass(100);
+    for (number, all_can, by_use) in [(1, false, false), (2, true, true), (3, false, true)] {
+        cluster.servers.iter_mut().for_each(|server| server.shard.set_promises_kept(all_can));
+        assert_eq!(count(&mut cluster, 0, number), Some(number.to_string()));
+        cluster.run(1, "k", numbered(1, number, "="), level(2, false));
+        let (_, retries) = cluster.get(2, "k", level(3, true)).record.retries.expect("it has names");
+        assert_eq!((retries.by_use, retries.repeated.is_some()), (by_use, all_can));
+    }
+}
+
+#[test]
+fn only_writes_that_clients_can_notice_raise_the_revision() {
+    let mut cluster = upgraded();
+    let writes: [(&str, &[Op]); 6] = [
+        ("an absent key", &[]),
+        ("a plain value", &[Op::Set { basis: Basis::Plain, value: "1".into(), expires_ms: None }]),
+        ("there and back", &[change("+1"), change("+-1")]),
+        ("a plain delete", &[Op::Delete { basis: Basis::Plain }]),
+        ("a causal value", &[Op::Set { basis: BLIND, value: "1".into(), expires_ms: None }]),
+        ("a sibling", &[Op::Set { basis: BLIND, value: "1".into(), expires_ms: None }]),
+    ];
+    let mut before = Revision::default();
+    for (number, (what, ops)) in (1..).zip(writes) {
+        for op in ops {
+            cluster.run(1, "k", op.clone(), level(3, false));
+        }
+        let written = cluster.get(2, "k", level(3, true)).record;
+        assert_eq!(written.revision().is_after(&before), !ops.is_empty(), "{what}");
+        before = written.revision();
+        for made_ms in 0..2 {
+            cluster.run(1, "k", numbered(made_ms, number, "="), level(2, false));
+            let repeated = cluster.get(2, "k", level(3, true)).record;
+            assert!(repeated.hi > written.hi && repeated.revision() == before, "{what}");
+        }
+    }
 }

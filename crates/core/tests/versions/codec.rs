@@ -8,7 +8,8 @@ use clockwise_core::{
     limits::{KEY_BYTES, VALUE_BYTES},
     varint::{Malformed, Reader},
     version::{
-        DotSet, Ended, Kind, Mark, Payload, Record, Retries, Retry, SlotLines, Token, Value, Version, Write,
+        DotSet, Ended, Kind, Mark, Payload, Record, Repeated, Retries, Retry, RetryToken, Revision,
+        SlotLines, Token, Value, Version, Write,
     },
 };
 use std::{sync::Arc, vec::Vec};
@@ -49,12 +50,17 @@ fn some_record(rng: &mut fastrand::Rng) -> Record {
 }
 
 fn some_retries(rng: &mut fastrand::Rng) -> Arc<Retries> {
-    let mut retries = Retries { floor: rng.u128(..9), ..Retries::default() };
+    let mut retries = Retries { floor: rng.u128(..9), by_use: rng.bool(), ..Retries::default() };
+    if retries.by_use && rng.bool() {
+        let revision = Revision { hi: Hlc(rng.u64(..)), mark: some_mark(rng) };
+        retries.repeated = Some(Repeated { revision, undecided: rng.u64(..) });
+    }
     for _ in 0..rng.usize(..4) {
         let name = retries.list.last().map_or(retries.floor, |last| last.name) + rng.u128(1..1 << 90);
         let ended =
             [Ended::Said(some_bytes(rng).slice(..0)), Ended::Done, Ended::Unclear][rng.usize(..3)].clone();
-        retries.list.push(Retry { name, number: rng.u64(..), ended, is_new: rng.bool() });
+        let used_ms = RetryToken::made_ms(name) + if retries.by_use { rng.u64(..1 << 40) } else { 0 };
+        retries.list.push(Retry { name, number: rng.u64(..), ended, is_new: rng.bool(), used_ms });
     }
     Arc::new(retries)
 }

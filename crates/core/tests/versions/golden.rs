@@ -7,7 +7,8 @@ use clockwise_core::{
     ids::{Actor, Dot, Epoch},
     slot::Slot,
     version::{
-        DigestKey, Ended, Intent, Record, Retries, Retry, SlotLines, SlotState, Token, TokenKey, Value, Write,
+        DigestKey, Ended, Intent, Record, Repeated, Retries, Retry, Revision, SlotLines, SlotState, Token,
+        TokenKey, Value, Write,
     },
 };
 use std::{format, string::String, sync::Arc, vec::Vec};
@@ -92,8 +93,8 @@ fn writes() {
 #[test]
 fn retries() {
     let list = [(5, 0, Ended::Said("1".into()), false), (6, 300, Ended::Done, true)];
-    let list = list.map(|(name, number, ended, is_new)| Retry { name, number, ended, is_new });
-    let retries = Some(Arc::new(Retries { floor: 4, list: list.into() }));
+    let list = list.map(|(name, number, ended, is_new)| Retry { name, number, ended, is_new, used_ms: 0 });
+    let retries = Some(Arc::new(Retries { floor: 4, list: list.into(), ..Retries::default() }));
     let dot = Dot { actor: Actor::decider(Epoch(1)), counter: 32 };
     let write = Write { dot, lo: 32, retries, ..plain().1 };
     let names = "04000000000000000000000000000000020500000000000000000000000000000000\
@@ -104,6 +105,27 @@ fn retries() {
     );
     let record = "020907060504030201020401f9ffffff3f011f0001feffffff1f2001011bfeffffff1f2000e807010201010142feffffff1f20";
     assert_eq!(of_record(&write.delta()), format!("{record}{names}"));
+}
+
+/// A write that repeats the value and has a name below the floor.
+#[test]
+fn retries_in_the_second_form() {
+    let list = vec![Retry { name: 5, number: 2, ended: Ended::Done, is_new: true, used_ms: 300 }];
+    let (before, write) = plain();
+    let revision = Revision { hi: write.time, mark: Some((write.time, write.dot)) };
+    let repeated = Some(Repeated { revision, undecided: 7 });
+    let retries = Some(Arc::new(Retries { floor: 9, list, by_use: true, repeated }));
+    let dot = Dot { actor: Actor::decider(Epoch(1)), counter: 32 };
+    let write = Write { dot, lo: 32, retries, ..write };
+    let names = "090000000000000000000000000000008101010500000000000000000000000000000002ac0205\
+                 010907060504030201010401000700000000000000";
+    assert_eq!(
+        of_write(&write),
+        format!("010b036b6579feffffff1f200009070605040302010101040101020101e8070142{names}")
+    );
+    let record = "020907060504030201020401f9ffffff3f011f0001feffffff1f2001011bfeffffff1f2000e807010201010142feffffff1f20";
+    assert_eq!(of_record(&write.delta()), format!("{record}{names}"));
+    assert_eq!(Repeated::of(&before.record).undecided, 5_078_832_384_509_297_035, "it is stored, so it never changes");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::{
     message::OpId,
     replica::Context,
     request::{Basis, Op},
-    version::{Ended, Kind, Known, Payload, Record, Retries, RetryToken, Token, Value, Version},
+    version::{Ended, Kind, Known, Payload, Record, Repeated, Retries, RetryToken, Token, Value, Version},
 };
 use alloc::{sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
@@ -108,6 +108,17 @@ fn has_seen_all(token: &Token, record: &Record, cx: &Context<'_>) -> bool {
 
 /// Applies changes one after another, to what was read under this GC watermark.
 pub(super) fn apply(changes: &[(OpId, Wanted)], base: &Record, watermark: Hlc, cx: &Context<'_>) -> Applied {
+    let mut applied = apply_each(changes, base, watermark, cx);
+    // Clients that watch the key must not take a write that repeats the value for a change.
+    let repeated = (applied.payload.is_none() && cx.promises_kept).then(|| Repeated::of(base));
+    if repeated != applied.retries.as_ref().and_then(|retries| retries.repeated) {
+        let retries = Arc::make_mut(applied.retries.get_or_insert_default());
+        (retries.by_use, retries.repeated) = (true, repeated);
+    }
+    applied
+}
+
+fn apply_each(changes: &[(OpId, Wanted)], base: &Record, watermark: Hlc, cx: &Context<'_>) -> Applied {
     let wall_ms = cx.now.wall_ms;
     let mut value = base.plain(wall_ms).and_then(valued);
     let mut retries = base.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
@@ -143,7 +154,8 @@ pub(super) fn apply(changes: &[(OpId, Wanted)], base: &Record, watermark: Hlc, c
         if let Wanted::Once(token, _) = wanted {
             let retries = Arc::make_mut(retries.get_or_insert_default());
             let floor = retries.floor;
-            retries.note(*token, &result.said);
+            retries.by_use |= cx.promises_kept;
+            retries.note(*token, &result.said, wall_ms);
             if cx.config.bug.is(Bug::RetryFloorStays) {
                 retries.floor = floor;
             }
@@ -160,10 +172,13 @@ pub(super) fn apply(changes: &[(OpId, Wanted)], base: &Record, watermark: Hlc, c
     Applied { said, payload: changed.then(|| payload(value)), retries, has_new_name }
 }
 
-/// What is known of a change. A record goes an hour after its youngest name, and not before the GC watermark has come there.
+/// What is known of a change. A record goes an hour after the last use of a name, and not before the GC watermark has come
+/// there.
 fn look(retries: Option<&Retries>, token: RetryToken, watermark: Hlc) -> Known {
+    let is_old = RetryToken::made_ms(token.name) + RETRY_MS <= watermark.wall_ms();
+    let is_listed = retries.is_some_and(|retries| retries.remembers(token.name));
     match retries.map_or(Known::New, |retries| retries.look(token)) {
-        Known::New if RetryToken::made_ms(token.name) + RETRY_MS <= watermark.wall_ms() => Known::Forgotten,
+        Known::New if is_old && !is_listed => Known::Forgotten,
         known => known,
     }
 }

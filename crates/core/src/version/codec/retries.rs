@@ -1,10 +1,11 @@
-//! The names of changes in a record or a write: `floor · number of names · name …`.
+//! The names of changes in a record or a write: `floor · number of names · name …`, or in the second form
+//! `floor · 129 · number of names · name … · repeated`.
 
-use super::{get_bytes, minimal_u64};
+use super::{get_bytes, get_mark, get_time, minimal_u64, put_mark, put_time};
 use crate::{
     limits::{RETRIES, RETRY_ANSWER_BYTES},
     varint::{Malformed, Reader, put_bytes, put_u64},
-    version::{Ended, Retries, Retry},
+    version::{Ended, Repeated, Retries, Retry, RetryToken, Revision},
 };
 use alloc::vec::Vec;
 
@@ -13,18 +14,28 @@ const DONE: u8 = 1;
 const UNCLEAR: u8 = 2;
 const NEW: u8 = 1 << 2;
 
+/// Stands where the first form has its number of names.
+const SECOND_FORM: u64 = 129;
+const _: () = assert!(SECOND_FORM > RETRIES as u64);
+
 impl Retries {
     /// About how long the encoded form is.
     pub(super) fn encoded_bytes(&self) -> usize {
-        32 + self.list.len() * (32 + RETRY_ANSWER_BYTES)
+        80 + self.list.len() * (32 + RETRY_ANSWER_BYTES)
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.floor.to_le_bytes());
+        if self.by_use {
+            put_u64(out, SECOND_FORM);
+        }
         put_u64(out, self.list.len() as u64);
         for retry in &self.list {
             out.extend_from_slice(&retry.name.to_le_bytes());
             put_u64(out, retry.number);
+            if self.by_use {
+                put_u64(out, retry.used_ms.saturating_sub(RetryToken::made_ms(retry.name)));
+            }
             let code = match &retry.ended {
                 Ended::Said(_) => SAID,
                 Ended::Done => DONE,
@@ -35,18 +46,25 @@ impl Retries {
                 put_bytes(out, answer);
             }
         }
+        if self.by_use {
+            put_repeated(out, self.repeated);
+        }
     }
 
     pub(super) fn decode(reader: &mut Reader) -> Result<Retries, Malformed> {
         let floor = reader.array().map(u128::from_le_bytes)?;
-        let count = minimal_u64(reader)?;
-        if count > RETRIES as u64 {
+        let head = minimal_u64(reader)?;
+        let by_use = head == SECOND_FORM;
+        let count = if by_use { minimal_u64(reader)? } else { head };
+        let mut retries = Retries { floor, by_use, ..Retries::default() };
+        if count > retries.most() as u64 {
             return Err(Malformed);
         }
-        let mut list: Vec<Retry> = Vec::new();
         for _ in 0..count {
             let name = reader.array().map(u128::from_le_bytes)?;
             let number = minimal_u64(reader)?;
+            let age_ms = if by_use { minimal_u64(reader)? } else { 0 };
+            let used_ms = RetryToken::made_ms(name).checked_add(age_ms).ok_or(Malformed)?;
             let code = reader.u8()?;
             let ended = match code & !NEW {
                 SAID => Ended::Said(get_bytes(reader, RETRY_ANSWER_BYTES)?),
@@ -54,11 +72,32 @@ impl Retries {
                 UNCLEAR => Ended::Unclear,
                 _ => return Err(Malformed),
             };
-            if name <= list.last().map_or(floor, |last| last.name) {
-                return Err(Malformed);
-            }
-            list.push(Retry { name, number, ended, is_new: code & NEW != 0 });
+            retries.list.push(Retry { name, number, ended, is_new: code & NEW != 0, used_ms });
         }
-        Ok(Retries { floor, list })
+        if by_use {
+            retries.repeated = get_repeated(reader)?;
+        }
+        if retries.is_well_formed() { Ok(retries) } else { Err(Malformed) }
+    }
+}
+
+fn put_repeated(out: &mut Vec<u8>, repeated: Option<Repeated>) {
+    out.push(u8::from(repeated.is_some()));
+    if let Some(Repeated { revision, undecided }) = repeated {
+        put_time(out, revision.hi);
+        put_mark(out, revision.mark, revision.hi);
+        out.extend_from_slice(&undecided.to_le_bytes());
+    }
+}
+
+fn get_repeated(reader: &mut Reader) -> Result<Option<Repeated>, Malformed> {
+    match reader.u8()? {
+        0 => Ok(None),
+        1 => {
+            let hi = get_time(reader)?;
+            let revision = Revision { hi, mark: get_mark(reader, hi)? };
+            Ok(Some(Repeated { revision, undecided: reader.array().map(u64::from_le_bytes)? }))
+        }
+        _ => Err(Malformed),
     }
 }

@@ -1,0 +1,62 @@
+//! Tells whether a key was written between two reads, also if it has the same value again. `WATCH` needs that.
+//!
+//! A decided write that only repeats the value is no write for clients. It carries the revision that the key had before, and
+//! the record has that revision until anything else is written. A collected record has the revision of an empty one: callers
+//! must read often enough to see a tombstone before it goes.
+
+use super::{Mark, Record};
+use crate::{hlc::Hlc, sip::Sip};
+
+/// How far the writes of a key have come. Every write that changes what `GET` returns raises one of the two parts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Revision {
+    /// As in [`Record`].
+    pub hi: Hlc,
+    /// As in [`Record`].
+    pub mark: Mark,
+}
+
+impl Revision {
+    /// Whether this includes a write that the other one lacks.
+    pub fn is_after(&self, other: &Revision) -> bool {
+        self.hi > other.hi || self.mark > other.mark
+    }
+}
+
+/// What a decided write notes if it changes nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Repeated {
+    /// The revision of the record from which it was computed.
+    pub revision: Revision,
+    /// A digest of the dots of that record, without those of decided writes. It shows later causal writes, which leave the
+    /// mark as it is.
+    pub undecided: u64,
+}
+
+impl Repeated {
+    /// For a write that repeats the value of this record.
+    pub fn of(record: &Record) -> Repeated {
+        Repeated { revision: record.revision(), undecided: undecided(record) }
+    }
+}
+
+impl Record {
+    /// See [`Revision`].
+    pub fn revision(&self) -> Revision {
+        let last = self.retries.as_ref().filter(|(by, _)| self.mark.is_some_and(|(_, dot)| dot == *by));
+        match last.and_then(|(_, retries)| retries.repeated) {
+            Some(repeated) if repeated.undecided == undecided(self) => repeated.revision,
+            _ => Revision { hi: self.hi, mark: self.mark },
+        }
+    }
+}
+
+fn undecided(record: &Record) -> u64 {
+    let mut sip = Sip::new(&[0; 16]);
+    for range in record.seen.ranges().iter().filter(|range| !range.actor.decides()) {
+        sip.word(u64::from(range.actor.member.0) << 32 | u64::from(range.actor.incarnation));
+        sip.word(range.lo);
+        sip.word(range.hi);
+    }
+    sip.finish()
+}
