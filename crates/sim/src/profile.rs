@@ -11,7 +11,11 @@ use crate::{
     random::{chance, stream},
     workload::Shares,
 };
-use clockwise_core::{bug::Bug, hints::HintBudget, shard::Rmw};
+use clockwise_core::{
+    bug::Bug,
+    hints::HintBudget,
+    shard::{Capacity, Rmw},
+};
 use fastrand::Rng;
 use faults::{CUTS, weights};
 
@@ -206,6 +210,8 @@ pub struct Plan {
     pub sync_us: (u64, u64),
     /// The most bytes of hints that a shard holds.
     pub hints: HintBudget,
+    /// The sizes of the tables of each shard.
+    pub capacity: Capacity,
     /// How changes of a value take effect.
     pub rmw: Rmw,
     /// What applications do, if they take the place of the clients.
@@ -295,6 +301,7 @@ impl Plan {
             awaits_collection: deletes || storm,
             turn_us: if deletes { 12_000_000 } else { 0 },
             hints: budget(profile, seed),
+            capacity: Capacity::default(),
             rmw: Rmw::Linearizable,
             apps: None,
         };

@@ -24,7 +24,7 @@ use clockwise_core::{
     message::{ChainMessage, Message},
     outbox::Outbox,
     request::{Request, Ticket},
-    shard::{Durability, LinkState, Rmw, Shard, ShardConfig, ShardStats},
+    shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig, ShardStats},
     slot::Slot,
     storage::Loaded,
     timekeeper::{Judgement, Standing, Timekeeper},
@@ -135,10 +135,10 @@ pub struct Server {
     /// After the disk was lost: the next node id, and how many processes have started before.
     pub lost: Option<(NodeId, u32)>,
     shards: u16,
-    capacity: Default::default(),
     exchange: bool,
     collect: bool,
     hints: HintBudget,
+    capacity: Capacity,
     rmw: Rmw,
     apply: Apply,
     /// Requests that its processes ended with a bare outcome.
@@ -174,6 +174,8 @@ pub struct Build {
     pub collect: bool,
     /// The most bytes of hints that a shard holds.
     pub hints: HintBudget,
+    /// The sizes of the tables of each shard.
+    pub capacity: Capacity,
     /// How changes take effect.
     pub rmw: Rmw,
     /// Applies the changes of clients.
@@ -204,6 +206,7 @@ impl Server {
             exchange: build.exchange,
             collect: build.collect,
             hints: build.hints,
+            capacity: build.capacity,
             rmw: build.rmw,
             apply: build.apply,
             bare_replies: 0,
@@ -250,6 +253,7 @@ impl Server {
                     clock_floor,
                     clock_reserved: identity.reserved,
                     confirmed: true,
+                    capacity: self.capacity,
                     hints: self.hints,
                     far_bytes_per_s: Some(FAR_BYTES_PER_S),
                     exchange: self.exchange,

@@ -53,6 +53,7 @@ pub fn new_server(plan: &Plan, index: usize, record: &LayoutRecord, rng: &mut Rn
         exchange: plan.exchange,
         collect: plan.collect,
         hints: plan.hints,
+        capacity: plan.capacity,
         rmw: plan.rmw,
         apply: if plan.apps.is_some() { apps::apply } else { append },
         bug: plan.bug,

@@ -9,8 +9,9 @@ use crate::{
     network::Style,
     random::{chance, stream},
 };
-use clockwise_core::limits::OPERATIONS;
+use clockwise_core::{hints::HintBudget, limits::OPERATIONS, shard::Capacity};
 use fastrand::Rng;
+use std::ops::RangeInclusive;
 
 /// Turns a plan into one for applications.
 pub fn plan(base: Plan) -> Plan {
@@ -43,8 +44,30 @@ pub fn plan(base: Plan) -> Plan {
         clients: 2 * base.clients,
         think_us: base.think_us / 2,
         gap_us: 2 * base.gap_us,
+        capacity: capacity(&mut rng),
+        hints: if chance(&mut rng, 150) {
+            HintBudget { target_bytes: 2_000, total_bytes: 4_000 }
+        } else {
+            base.hints
+        },
         cold: chance(&mut rng, 100),
         ..base
+    }
+}
+
+/// In three of four seeds, some tables are so small that they fill.
+fn capacity(rng: &mut Rng) -> Capacity {
+    let usual = Capacity::default();
+    let shrunk_per_mille = if chance(rng, 750) { 500 } else { 0 };
+    let mut size = |small: RangeInclusive<usize>, usual| {
+        if chance(rng, shrunk_per_mille) { rng.usize(small) } else { usual }
+    };
+    Capacity {
+        operations: size(4..=32, usual.operations),
+        promises: size(1..=24, usual.promises),
+        proposals: size(1..=12, usual.proposals),
+        held_keys: size(0..=8, usual.held_keys),
+        riders: size(1..=4, usual.riders),
     }
 }
 
