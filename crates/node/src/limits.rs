@@ -1,8 +1,8 @@
 //! All limits of the data path, with the relations that must hold between them.
 
 use clockwise_core::limits::{
-    CLOCK_SETTLE_MS, DEFAULT_TIMEOUT_MS, GOSSIP_INTERVAL_MS, KEY_BYTES, OPERATIONS, PING_MS, RECORD_BYTES,
-    SILENT_MS, VALUE_BYTES,
+    CLOCK_SETTLE_MS, CLOCK_SKEW_MS, DEFAULT_TIMEOUT_MS, GOSSIP_INTERVAL_MS, KEY_BYTES, OPERATIONS, PING_MS,
+    RECORD_BYTES, ROUND_MARGIN_MS, SILENT_MS, VALUE_BYTES,
 };
 use clockwise_wire::limits::{CONTEXT_TEXT_BYTES, CREDENTIAL_BYTES};
 
@@ -49,6 +49,12 @@ pub const CLIENT_MEMORY_LEAST_BYTES: usize = 96 * 1024 * 1024;
 pub const TRANSACTION_BYTES: usize = 32 * 1024 * 1024;
 /// Most keys that a connection can watch.
 pub const WATCHED_KEYS: usize = 1_000;
+/// Absent watched keys that a shard reads at a time before tombstones can go, ...
+pub const WATCH_READS: usize = 256;
+/// ... how often it looks for such keys then, ...
+pub const WATCH_TRIES: u64 = 3;
+/// ... and the pause between two looks, in milliseconds.
+pub const WATCH_AGAIN_MS: u64 = 400;
 /// Most Lua scripts that a server remembers for `EVALSHA`, ...
 pub const SCRIPTS: usize = 1_000;
 /// ... and how long they may be together, in bytes.
@@ -313,6 +319,7 @@ const _: () =
     assert!(LOG_LARGE_BYTES < LOG_SLOW_BYTES && LARGE_PRESSURE < WRITE_PRESSURE && WRITE_PRESSURE < 1_000);
 // Two round trips, as strict writes need, must leave time for the work, and a server that is far away must not look silent.
 const _: () = assert!(DELAY_MS * 5 < DEFAULT_TIMEOUT_MS && DELAY_MS * 4 <= SILENT_MS);
+const _: () = assert!(WATCH_TRIES * WATCH_AGAIN_MS + CLOCK_SKEW_MS < ROUND_MARGIN_MS);
 const _: () = assert!(LINK_LEAVES_MS >= DEFAULT_TIMEOUT_MS);
 const _: () = assert!(REST_MS - REST_EARLY_MS > PING_MS && PING_MS > GOSSIP_INTERVAL_MS * 9 / 8);
 const _: () = assert!(REST_MS * 3 < SILENT_MS && REST_MS * 2 < CLOCK_SETTLE_MS);

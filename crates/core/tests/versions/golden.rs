@@ -125,7 +125,11 @@ fn retries_in_the_second_form() {
     );
     let record = "020907060504030201020401f9ffffff3f011f0001feffffff1f2001011bfeffffff1f2000e807010201010142feffffff1f20";
     assert_eq!(of_record(&write.delta()), format!("{record}{names}"));
-    assert_eq!(Repeated::of(&before.record).undecided, 5_078_832_384_509_297_035, "it is stored, so it never changes");
+    assert_eq!(
+        Repeated::of(&before.record).undecided,
+        5_078_832_384_509_297_035,
+        "it is stored, so it never changes"
+    );
 }
 
 #[test]

@@ -53,7 +53,7 @@ impl ShardState {
             Command::Discard => self.end_transaction(start, false),
             Command::Unwatch => {
                 if let Some(client) = self.connections.get_mut(start.connection) {
-                    client.session.watched = Vec::new();
+                    client.session.watched.clear();
                 }
                 self.say(start, |writer| writer.ok());
             }

@@ -330,7 +330,9 @@ impl ShardState {
         let Some(client) = self.connections.get_mut(connection) else { return };
         let default = if op.is_write() { client.session.write } else { client.session.read };
         let timeout_ms = wish.timeout_ms.unwrap_or(client.session.timeout_ms);
-        let level = wish.level(default);
+        client.session.note_own(&key, &op);
+        let is_watched = op == Op::Get && client.session.watches(&key);
+        let level = if is_watched { self.watch_level(wish.level(default)) } else { wish.level(default) };
         if self.refuses_level(start, level) {
             return;
         }
@@ -420,11 +422,16 @@ impl ShardState {
                 return;
             }
             let Some(gather) = self.gather(connection, seq) else { return };
-            let Some((part, request)) = gather.start_next() else { return };
+            let Some((part, mut request)) = gather.start_next() else { return };
             let waiting = Requester::Client { connection, seq, part };
             if turn == Turn::Late {
                 self.reject(waiting, Rejected::Overloaded);
                 return;
+            }
+            let Some(client) = self.connections.get_mut(connection) else { return };
+            client.session.note_own(&request.key, &request.op);
+            if request.op == Op::Get && client.session.watches(&request.key) {
+                request.level = self.watch_level(request.level);
             }
             if request.op.is_write() {
                 self.note_written(connection, &request.key);

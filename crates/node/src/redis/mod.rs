@@ -38,6 +38,7 @@ mod users;
 mod usual;
 mod wait;
 mod walk;
+mod watch;
 
 pub(crate) use accept::accept;
 pub(crate) use admin::Admin;
@@ -50,6 +51,7 @@ pub(crate) use memory::ClientMemory;
 pub(crate) use reads::{ReadySockets, read_loop};
 pub(crate) use replies::Seq;
 pub(crate) use serve::welcome;
+pub(crate) use watch::watch_loop;
 
 /// Which port a client came through.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -60,7 +60,10 @@ impl ShardState {
 
     /// Whether a command must wait for the end of a pause. `CLIENT` itself never does, so that a pause can be ended.
     pub(super) fn is_paused(&mut self, start: Start, command: &Command) -> bool {
-        let is_write = is_write(start.kind) == Some(true);
+        // After `WATCH`, `EXEC` itself may change the watched key.
+        let watches =
+            || self.connections.get(start.connection).is_some_and(|it| !it.session.watched.is_empty());
+        let is_write = is_write(start.kind) == Some(true) || matches!(command, Command::Exec) && watches();
         let holds = !matches!(command, Command::Client(_))
             && self.shared.admin.pause.holds(is_write, self.reading.now.mono_ms);
         if holds {

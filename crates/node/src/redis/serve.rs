@@ -60,7 +60,7 @@ pub(super) fn new_session(shared: &Shared) -> Session {
         write: settings.write_level,
         timeout_ms: settings.timeout_ms,
         transaction: None,
-        watched: Vec::new(),
+        watched: Default::default(),
         silence: Default::default(),
     }
 }

@@ -2,16 +2,18 @@
 //!
 //! [`Steps`] says what each needs next. Later commands of the connection wait for all of it.
 
-use super::{Failure, Pending, PendingWork, Ready, Seq, execute::Start, transaction::Transaction};
+use super::{
+    Failure, Pending, PendingWork, Ready, Seq,
+    execute::Start,
+    transaction::{Form, Transaction},
+    watch::{sighting, valued},
+};
 use crate::{
     limits::WATCHED_KEYS,
     shard::{Key, Requester, ShardState},
 };
-use clockwise_core::{
-    change::Valued,
-    request::{Level, Need, Op, Outcome, Request},
-    version::Value,
-};
+use bytes::Bytes;
+use clockwise_core::request::{Op, Outcome, Rejected, Request};
 use clockwise_wire::{
     change::Said,
     command::{Step, Stepped, Steps},
@@ -24,8 +26,29 @@ pub(crate) struct PendingSteps {
     steps: Steps,
     /// One of its writes was applied.
     wrote: bool,
-    /// For `EXEC`: what is executed if no watched value has changed.
+    /// For `EXEC`: what is executed if no watched key was written.
     transaction: Option<Box<Transaction>>,
+    /// The request of the present step.
+    asked: Option<Asked>,
+}
+
+#[derive(Clone, Debug)]
+struct Asked {
+    key: Bytes,
+    op: Op,
+    purpose: Purpose,
+    /// When it was first sent, in wall-clock milliseconds.
+    since_ms: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Purpose {
+    /// To read or change a value.
+    Value,
+    /// To read a key for `WATCH` or `EXEC`.
+    Sight,
+    /// The same after no majority of the owners has answered: stand-ins count, if the connection's level allows that.
+    SloppySight,
 }
 
 impl PendingSteps {
@@ -37,6 +60,31 @@ impl PendingSteps {
     /// Whether a transaction waits for it.
     pub(super) fn has_transaction(&self) -> bool {
         self.transaction.is_some()
+    }
+
+    /// The next step. A transaction may begin with a change of its watched key.
+    fn next(&mut self, answer: Stepped) -> Step {
+        let Some(transaction) = &mut self.transaction else { return self.steps.next(answer) };
+        let has_majority = self.asked.as_ref().is_some_and(|asked| asked.purpose == Purpose::Sight);
+        match (std::mem::take(&mut transaction.form), answer) {
+            (Form::Guarding(guarded), Stepped::Said(Said::All(answers))) => {
+                transaction.fill_in(guarded, answers);
+                Step::Begin(true)
+            }
+            // The commands are too much for one change. Nothing was applied, so they are executed one by one.
+            (Form::Guarding(_), Stepped::Said(Said::Failed(_))) => Step::Begin(true),
+            (Form::Guarding(_), _) => Step::Begin(false),
+            (form, answer) => match (self.steps.next(answer), form) {
+                (Step::Begin(true), Form::Guarded(key, guarded, change)) if has_majority => {
+                    transaction.form = Form::Guarding(guarded);
+                    Step::Change(key, change)
+                }
+                (step, form) => {
+                    transaction.form = form;
+                    step
+                }
+            },
+        }
     }
 }
 
@@ -55,10 +103,11 @@ impl ShardState {
                 return self.say(start, |writer| writer.error(&text));
             }
         }
-        if writes && (self.refuses_change(start) || self.refuses_level(start, level)) {
+        let guards = transaction.as_ref().is_some_and(|it| matches!(it.form, Form::Guarded(..)));
+        if (writes || guards) && (self.refuses_change(start) || self.refuses_level(start, level)) {
             return;
         }
-        let steps = PendingSteps { steps, wrote: false, transaction };
+        let steps = PendingSteps { steps, wrote: false, transaction, asked: None };
         let pending = Pending::new(start.kind, self.reading.mono_us, PendingWork::Steps(Box::new(steps)));
         let Some(client) = self.connections.get_mut(start.connection) else { return };
         let seq = client.replies.start(pending, None);
@@ -70,19 +119,29 @@ impl ShardState {
     pub(crate) fn on_step(&mut self, connection: Key, seq: Seq, outcome: Outcome) {
         let wall_ms = self.reading.now.wall_ms;
         let Some(client) = self.connections.get_mut(connection) else { return };
+        let is_strict = client.session.read.strict;
         let Some(Pending { work: PendingWork::Steps(it), .. }) = client.replies.get_mut(seq) else { return };
+        let Some(asked) = &mut it.asked else { return };
         if let Some(failure) = Failure::of(&outcome) {
+            let no_majority = matches!(
+                failure,
+                Failure::Rejected(Rejected::NoQuorum { .. } | Rejected::ReadTimeout { .. })
+            );
+            let needs_majority = it.transaction.as_ref().is_some_and(|it| matches!(it.form, Form::AtOnce));
+            if no_majority && asked.purpose == Purpose::Sight && !is_strict && !needs_majority {
+                asked.purpose = Purpose::SloppySight;
+                return self.send_step(connection, seq);
+            }
             let text = if it.wrote { failure.in_part().text() } else { failure.text() };
             return self.end_steps(connection, seq, |writer| writer.error(&text));
         }
         let answer = match outcome {
+            Outcome::Read(read) if asked.purpose == Purpose::Value => {
+                Stepped::Value(valued(&read.record, wall_ms))
+            }
             Outcome::Read(read) => {
-                Stepped::Value(read.record.plain(wall_ms).and_then(|version| match &version.value {
-                    Value::Bytes(bytes) => {
-                        Some(Valued { bytes: bytes.clone(), expires_ms: version.expires_ms })
-                    }
-                    Value::Freed => None,
-                }))
+                let is_sloppy = asked.purpose == Purpose::SloppySight;
+                Stepped::Sighted(sighting(&read.record, asked.since_ms, wall_ms, is_sloppy))
             }
             Outcome::Changed(changed) => {
                 it.wrote = true;
@@ -94,35 +153,50 @@ impl ShardState {
     }
 
     fn step(&mut self, connection: Key, seq: Seq, answer: Stepped) {
+        let since_ms = self.reading.now.wall_ms;
         let Some(client) = self.connections.get_mut(connection) else { return };
         let Some(Pending { work: PendingWork::Steps(it), .. }) = client.replies.get_mut(seq) else { return };
-        let (key, op) = match it.steps.next(answer) {
-            Step::Read(key) => (key, Op::Get),
-            Step::Change(key, change) => (key, Op::Change { change: change.encode() }),
+        let (key, op, purpose) = match it.next(answer) {
+            Step::Read(key) => (key, Op::Get, Purpose::Value),
+            Step::Sight(key) => (key, Op::Get, Purpose::Sight),
+            Step::Change(key, change) => (key, Op::Change { change: change.encode() }, Purpose::Value),
             Step::Reply(reply) => return self.end_steps(connection, seq, |writer| writer.reply(&reply)),
             Step::Watch(watched) => {
-                client.session.watched.extend(watched);
+                // A key that is watched again keeps its first watch.
+                for (key, watch) in watched {
+                    client.session.watched.entry(key).or_insert(watch);
+                }
                 return self.end_steps(connection, seq, |writer| writer.ok());
             }
             Step::Begin(unchanged) => {
                 let transaction = it.transaction.take().filter(|_| unchanged);
-                let commands = transaction.as_ref().map(|transaction| transaction.len());
+                let begins = transaction.as_ref().map(|it| (matches!(it.form, Form::AtOnce), it.len()));
                 client.due = transaction;
-                return self.end_steps(connection, seq, |writer| match commands {
+                return self.end_steps(connection, seq, |writer| match begins {
+                    Some((true, _)) => {}
                     // Each command adds its answer to the list that begins here.
-                    Some(commands) => writer.array(commands),
+                    Some((false, commands)) => writer.array(commands),
                     None => writer.null_array(),
                 });
             }
         };
-        let writes = op.is_write();
-        // What a majority has decided must be seen, whatever the level of reads is.
-        let level = match client.session.read {
-            _ if writes => client.session.write,
-            Level { need: Need::One | Need::Count(_), strict } => Level { need: Need::Quorum, strict },
-            level => level,
+        it.asked = Some(Asked { key, op, purpose, since_ms });
+        self.send_step(connection, seq);
+    }
+
+    /// Sends the request of the present step.
+    fn send_step(&mut self, connection: Key, seq: Seq) {
+        let Some(client) = self.connections.get(connection) else { return };
+        let Some(Pending { work: PendingWork::Steps(it), .. }) = client.replies.get(seq) else { return };
+        let Some(Asked { key, op, purpose, .. }) = it.asked.clone() else { return };
+        let (session, writes) = (&client.session, op.is_write());
+        let level = match purpose {
+            _ if writes => session.write,
+            Purpose::Sight => self.watch_level(session.read),
+            Purpose::Value if session.watches(&key) => self.watch_level(session.read),
+            Purpose::Value | Purpose::SloppySight => self.majority_level(session.read),
         };
-        let timeout_ms = client.session.timeout_ms;
+        let timeout_ms = session.timeout_ms;
         if writes {
             self.note_written(connection, &key);
         }

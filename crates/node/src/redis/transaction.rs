@@ -3,15 +3,17 @@
 //! Commands that all have the same key become one change of that key, so they take effect at once or not at all. All others
 //! are executed one after another, like commands that a client sends without waiting for answers.
 //!
-//! A change on one key also compares the values that `WATCH` has read of it, in the same step. Otherwise `EXEC` reads them
-//! again before it begins.
+//! After `WATCH`, `EXEC` first reads the watched keys again: that finds every write that the client can have seen. If one key
+//! is watched, the commands on it also compare its value, in the same step in which they take effect.
 
 use super::{counted::counted_as, execute::Start};
 use crate::{
     limits::TRANSACTION_BYTES,
     shard::{Key, ShardState},
 };
+use bytes::Bytes;
 use clockwise_wire::{
+    change::{Change, Guarded, Said},
     command::{ClientCommand, Command, Steps},
     error::WireError,
     resp::Reply,
@@ -32,6 +34,22 @@ pub(crate) struct Transaction {
     bytes: usize,
     /// A command was refused, so none will be executed.
     aborted: bool,
+    /// How it goes on if no watched key was written.
+    pub(super) form: Form,
+}
+
+/// How the commands of a transaction are executed.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Form {
+    /// One after another. Each adds its answer to a list.
+    #[default]
+    OneByOne,
+    /// They have become one command, whose answer is that of the transaction.
+    AtOnce,
+    /// This change of the watched key has not started. The other commands follow one by one.
+    Guarded(Bytes, Guarded, Change),
+    /// That change is under way.
+    Guarding(Guarded),
 }
 
 /// What a connection has to execute before its further input.
@@ -65,6 +83,11 @@ impl Transaction {
             self.commands.push_back(command);
         }
         has_room
+    }
+
+    /// The change of the watched key has taken effect, with these answers.
+    pub(super) fn fill_in(&mut self, guarded: Guarded, answers: Vec<Said>) {
+        guarded.fill_in(self.commands.make_contiguous(), answers);
     }
 
     fn pop(&mut self) -> Option<Command> {
@@ -167,14 +190,21 @@ impl ShardState {
             }
         }
         match Command::all_at_once(transaction.commands.iter(), &watched) {
-            // The answer of this command is that of the transaction.
-            Some(Ok(command)) => transaction.commands = VecDeque::from([command]),
+            Some(Ok(command)) => (transaction.commands, transaction.form) = ([command].into(), Form::AtOnce),
             Some(Err(error)) => return self.say(start, |writer| writer.error(error.text())),
-            None if !watched.is_empty() => {
-                return self.start_steps(start, Steps::Compare { watched, read: 0 }, Some(transaction));
+            None if watched.is_empty() => self.say(start, |writer| writer.array(transaction.commands.len())),
+            None => {
+                if let Some((key, watch)) = watched.first_key_value().filter(|_| watched.len() == 1)
+                    && let Some((guarded, change)) =
+                        Guarded::plan(transaction.commands.make_contiguous(), key, watch.digest())
+                    && self.shared.membership().unable_to_decide().is_empty()
+                {
+                    transaction.form = Form::Guarded(key.clone(), guarded, change);
+                }
             }
-            // Each command adds its answer to the list that begins here.
-            None => self.say(start, |writer| writer.array(transaction.commands.len())),
+        }
+        if !watched.is_empty() {
+            return self.start_steps(start, Steps::Compare { watched }, Some(transaction));
         }
         if let Some(client) = self.connections.get_mut(start.connection) {
             client.due = Some(transaction);

@@ -26,6 +26,7 @@ impl Connection {
         let session = &self.session;
         let is_plain = session.authenticated
             && session.transaction.is_none()
+            && session.watched.is_empty()
             && session.silence == Silence::Nothing
             && !session.read.need.is_by_dc()
             && !session.write.need.is_by_dc();

@@ -82,6 +82,7 @@ pub(crate) fn start_shard(
 
 async fn run(shard: ShardRef, listeners: Option<Listeners>) {
     spawn_local(crate::redis::read_loop(shard.clone()));
+    spawn_local(crate::redis::watch_loop(shard.clone()));
     spawn_local(flush::flush_loop(shard.clone()));
     spawn_local(tick_loop(shard.clone()));
     if let Some(listeners) = listeners {

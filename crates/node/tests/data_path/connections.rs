@@ -154,13 +154,9 @@ fn a_refused_command_aborts_its_transaction() {
 fn a_change_of_a_watched_key_stops_the_transaction() {
     let cluster = Cluster::start_with(&[1], |_| {});
     let [mut client, mut other] = [(); 2].map(|()| cluster.servers[0].client());
-    for (meanwhile, answer, value) in [
-        ("GET a", "OK", "1"),
-        ("SET a 2", "(nil)", "2"),
-        // Values are compared, not versions.
-        ("SET a 0", "OK", "1"),
-        ("SET b 2", "OK", "1"),
-    ] {
+    for (meanwhile, answer, value) in
+        [("GET a", "OK", "1"), ("SET a 2", "(nil)", "2"), ("SET a 0", "(nil)", "0"), ("SET b 2", "OK", "1")]
+    {
         assert_eq!(client.text("SET a 0"), "OK");
         assert_eq!(client.text("WATCH a"), "OK");
         other.text(meanwhile);

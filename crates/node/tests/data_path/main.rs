@@ -18,3 +18,4 @@ mod ordering;
 mod protocol;
 mod random;
 mod slow_syncs;
+mod watching;

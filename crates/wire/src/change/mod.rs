@@ -7,12 +7,14 @@ mod apply;
 mod decimal;
 mod draft;
 mod fields;
+mod guarded;
 mod said;
 mod transaction;
 
 pub(crate) use apply::BUSY;
 pub use draft::Draft;
 pub use fields::{FieldAct, FieldStep, Overflow};
+pub use guarded::Guarded;
 
 use crate::command::{Expiry, Span};
 use alloc::{boxed::Box, vec::Vec};

@@ -17,6 +17,11 @@ use clockwise_core::change::{Effect, Valued};
 /// Room for the form of each change or answer beside its bytes.
 const FORM_BYTES: usize = 64;
 
+/// Whether a transaction of this many changes is within the limits.
+pub(super) fn fits(all: &Change, count: usize) -> bool {
+    count <= CHANGES && all.value_bytes() + count * FORM_BYTES <= CHANGE_BYTES
+}
+
 impl Command {
     /// One command that does the same as these and takes effect at once, if the watched values are still the same.
     /// `None` if they do not all have the same key, or if one of them can only be executed by itself.
@@ -28,12 +33,12 @@ impl Command {
         if count < 2 || commands.len() == 0 {
             return None;
         }
-        let mut only = watched.first().map(|(key, _)| key);
-        if watched.iter().any(|(key, _)| Some(key) != only) {
+        let mut only = watched.keys().next();
+        if watched.len() > 1 {
             return None;
         }
         let mut changes = Vec::with_capacity(count);
-        changes.extend(watched.iter().map(|(_, digest)| Change::Since { digest: *digest }));
+        changes.extend(watched.values().map(|watch| Change::Since { digest: watch.digest() }));
         for command in commands {
             if let Command::Answer { reply: Reply::Error(error), .. } = command {
                 changes.push(Change::Wrong { error: error.clone() });
@@ -46,7 +51,7 @@ impl Command {
             changes.push(change);
         }
         let (key, change) = (only?.clone(), Change::All(changes));
-        Some(if count > CHANGES || change.value_bytes() + count * FORM_BYTES > CHANGE_BYTES {
+        Some(if !fits(&change, count) {
             let most = CHANGE_BYTES / 1024 / 1024;
             Err(WireError::Answer(Text::Owned(format!(
                 "ERR a transaction on one key has at most {CHANGES} commands and {most} MiB; nothing was applied"
@@ -146,7 +151,10 @@ pub(super) fn apply(changes: Vec<Change>, old: Option<&Valued>, wall_ms: u64, ru
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{change::no_scripts, command::Span};
+    use crate::{
+        change::no_scripts,
+        command::{Sighting, Span, Watch},
+    };
     use alloc::vec;
 
     fn valued(text: &'static str) -> Valued {
@@ -210,7 +218,8 @@ mod tests {
 
     #[test]
     fn nothing_is_done_if_a_watched_value_has_changed() {
-        let watched = vec![(Bytes::from("k"), Some(valued("1").digest()))];
+        let watched =
+            Watched::from([(Bytes::from("k"), Watch::new(Sighting::at(0, Some(valued("1").digest()), 1)))]);
         let add = Command::Modify { key: "k".into(), change: Change::Add { by: 1 } };
         let Some(Ok(Command::Modify { change, .. })) = Command::all_at_once([add].iter(), &watched) else {
             panic!("it has one key")

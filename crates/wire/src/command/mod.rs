@@ -94,6 +94,7 @@ mod time;
 mod ttl;
 mod type_of;
 mod wait;
+mod watched;
 
 #[cfg(test)]
 mod answer_tests;
@@ -124,8 +125,9 @@ pub use row::Row;
 pub use scan::Scan;
 pub use script::ScriptCommand;
 pub use slowlog::SlowLogCommand;
-pub use steps::{Step, Stepped, Steps, Watched, watched_bytes};
+pub use steps::{Step, Stepped, Steps};
 pub use ttl::time_to_live;
+pub use watched::{Sighting, Watch, Watched, watched_bytes};
 
 use crate::{
     change::Change,

@@ -41,13 +41,17 @@ pub struct SetNew {
 }
 
 impl SetNew {
+    pub(super) fn uses(&self, key: &Bytes) -> bool {
+        self.pairs.iter().any(|(other, _)| other == key)
+    }
+
     pub(super) fn held(&self) -> usize {
         self.pairs.iter().map(|(key, value)| key.len() + value.len() + size_of::<(Bytes, Bytes)>()).sum()
     }
 
     pub(super) fn next(&mut self, answer: Stepped) -> Step {
         match answer {
-            Stepped::Begun => {}
+            Stepped::Begun | Stepped::Sighted(_) => {}
             Stepped::Value(None) => self.looked += 1,
             Stepped::Value(Some(_)) => return Step::Reply(Reply::Integer(0)),
             Stepped::Said(_) if self.gives_up => self.written -= 1,

@@ -1,7 +1,6 @@
 //! `MULTI`, `EXEC`, `DISCARD`, `WATCH`, `UNWATCH`.
 
-use super::{Command, Row, Steps};
-use alloc::vec::Vec;
+use super::{Command, Row, Steps, Watched};
 
 const BASE: Row = Row {
     flags: &["noscript", "loading", "stale", "fast", "allow_busy"],
@@ -45,7 +44,7 @@ pub(super) static WATCH: Row = Row {
     summary: "Executes the next transaction only if these keys have not changed until then",
     syntax: "key [key ...]",
     since: "2.2.0",
-    parse: |args| Ok(Command::Steps(Steps::Watch { keys: args.keys()?, watched: Vec::new() })),
+    parse: |args| Ok(Command::Steps(Steps::Watch { keys: args.keys()?, read: 0, watched: Watched::new() })),
     ..BASE
 };
 

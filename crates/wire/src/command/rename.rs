@@ -59,6 +59,10 @@ impl Rename {
         if self.only_new { "renamenx" } else { "rename" }
     }
 
+    pub(super) fn uses(&self, key: &Bytes) -> bool {
+        self.from == key || self.to == key
+    }
+
     pub(super) fn held(&self) -> usize {
         self.replaced.as_ref().map_or(0, |value| value.bytes.len())
     }

@@ -3,7 +3,7 @@
 //! Nothing holds the keys meanwhile, so other clients may see the steps. What each command does if somebody else writes at
 //! the same time is said with the command.
 
-use super::{BitOperation, Keys, msetnx::SetNew, rename::Rename};
+use super::{BitOperation, Keys, Sighting, Watch, Watched, msetnx::SetNew, rename::Rename, watched_bytes};
 use crate::{
     change::{Change, Said, Tells},
     command::Expiry,
@@ -12,9 +12,6 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::change::Valued;
-
-/// Values that clients have watched: keys with the digests of their values; `None`: the key did not exist.
-pub type Watched = Vec<(Bytes, Option<u128>)>;
 
 /// A command with its progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,15 +46,15 @@ pub enum Steps {
     Watch {
         /// The keys.
         keys: Keys,
-        /// Those that have been read.
+        /// How many have been read.
+        read: usize,
+        /// What was found.
         watched: Watched,
     },
-    /// `EXEC` after `WATCH`, if the transaction is not a change of one watched key.
+    /// `EXEC` after `WATCH`.
     Compare {
-        /// What was watched.
+        /// The watched keys that have not been read again.
         watched: Watched,
-        /// How many keys have been read again.
-        read: usize,
     },
 }
 
@@ -66,6 +63,8 @@ pub enum Steps {
 pub enum Step {
     /// The value of a key.
     Read(Bytes),
+    /// How far the writes of a key have come.
+    Sight(Bytes),
     /// A change of a key.
     Change(Bytes, Change),
     /// Nothing more: this is the reply.
@@ -83,6 +82,8 @@ pub enum Stepped {
     Begun,
     /// The value of the key.
     Value(Option<Valued>),
+    /// What was found of a key that is watched.
+    Sighted(Sighting),
     /// What the change has answered.
     Said(Said),
 }
@@ -97,6 +98,18 @@ impl Steps {
             Steps::SetNew(_) => "msetnx",
             Steps::Watch { .. } => "watch",
             Steps::Compare { .. } => "exec",
+        }
+    }
+
+    /// Whether the command reads or writes this key.
+    pub fn uses(&self, key: &Bytes) -> bool {
+        match self {
+            Steps::Copy { from, to, .. } => from == key || to == key,
+            Steps::Rename(rename) => rename.uses(key),
+            Steps::Combine { to, from, .. } => to == key || from.contains(key),
+            Steps::SetNew(new) => new.uses(key),
+            Steps::Watch { keys, .. } => keys.contains(key),
+            Steps::Compare { watched } => watched.contains_key(key),
         }
     }
 
@@ -118,7 +131,7 @@ impl Steps {
         }
         match self {
             Steps::Copy { from, to, replaces } => match answer {
-                Stepped::Begun => Step::Read(from.clone()),
+                Stepped::Begun | Stepped::Sighted(_) => Step::Read(from.clone()),
                 Stepped::Value(None) => Step::Reply(Reply::Integer(0)),
                 Stepped::Value(Some(value)) => {
                     Step::Change(to.clone(), set(value, (!*replaces).then_some(false)))
@@ -128,7 +141,7 @@ impl Steps {
             Steps::Rename(rename) => rename.next(answer),
             Steps::Combine { operation, to, from, read, result } => {
                 match answer {
-                    Stepped::Begun => {}
+                    Stepped::Begun | Stepped::Sighted(_) => {}
                     Stepped::Value(value) => {
                         let bytes = value.map(|value| value.bytes).unwrap_or_default();
                         *result = Some(operation.combine(result.take(), &bytes));
@@ -150,32 +163,30 @@ impl Steps {
                 Step::Change(to.clone(), change)
             }
             Steps::SetNew(new) => new.next(answer),
-            Steps::Watch { keys, watched } => {
-                if let (Stepped::Value(value), Some(key)) = (answer, keys.get(watched.len())) {
+            Steps::Watch { keys, read, watched } => {
+                if let (Stepped::Sighted(first), Some(key)) = (answer, keys.get(*read)) {
                     // A copy: the key keeps the buffer in which the command came.
-                    watched.push((Bytes::copy_from_slice(key), value.map(|value| value.digest())));
+                    watched.entry(Bytes::copy_from_slice(key)).or_insert(Watch::new(first));
+                    *read += 1;
                 }
-                match keys.get(watched.len()) {
-                    Some(key) => Step::Read(key.clone()),
+                match keys.get(*read) {
+                    Some(key) => Step::Sight(key.clone()),
                     None => Step::Watch(core::mem::take(watched)),
                 }
             }
-            Steps::Compare { watched, read } => {
-                if let (Stepped::Value(value), Some((_, digest))) = (answer, watched.get(*read)) {
-                    if value.map(|value| value.digest()) != *digest {
+            Steps::Compare { watched } => {
+                if let Stepped::Sighted(now) = answer
+                    && let Some((_, mut watch)) = watched.pop_first()
+                {
+                    watch.see(now);
+                    if !watch.holds() {
                         return Step::Begin(false);
                     }
-                    *read += 1;
                 }
-                watched.get(*read).map_or(Step::Begin(true), |(key, _)| Step::Read(key.clone()))
+                watched.keys().next().map_or(Step::Begin(true), |key| Step::Sight(key.clone()))
             }
         }
     }
-}
-
-/// Memory of watched values.
-pub fn watched_bytes(watched: &Watched) -> usize {
-    watched.iter().map(|(key, _)| key.len() + size_of::<(Bytes, Option<u128>)>()).sum()
 }
 
 pub(super) fn set(value: Valued, only_if: Option<bool>) -> Change {
@@ -194,6 +205,7 @@ mod tests {
 
     fn carry_out(keys: &mut Keys, step: Step) -> Result<Stepped, Box<Step>> {
         match step {
+            Step::Sight(key) => Ok(Stepped::Sighted(Sighting::at(0, keys.get(&key).map(Valued::digest), 1))),
             Step::Read(key) => Ok(Stepped::Value(keys.get(&key).cloned())),
             Step::Change(key, change) => {
                 let (said, effect) = change.apply(keys.get(&key), 1_000, no_scripts);
@@ -333,9 +345,9 @@ mod tests {
     fn watched_values_are_compared_when_the_transaction_begins() {
         let mut store = keys(&[("a", "1")]);
         let names: super::Keys = ["a", "b"].map(Bytes::from).into_iter().collect();
-        let watch = Steps::Watch { keys: names, watched: Vec::new() };
+        let watch = Steps::Watch { keys: names, read: 0, watched: Watched::new() };
         let Step::Watch(watched) = run(&mut store, watch, |_, _| {}) else { panic!("it watches") };
-        let compare = || Steps::Compare { watched: watched.clone(), read: 0 };
+        let compare = || Steps::Compare { watched: watched.clone() };
         assert_eq!(run(&mut store, compare(), |_, _| {}), Step::Begin(true));
         store.extend(keys(&[("b", "new")]));
         assert_eq!(run(&mut store, compare(), |_, _| {}), Step::Begin(false));

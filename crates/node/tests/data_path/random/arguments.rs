@@ -181,12 +181,6 @@ impl Draft {
         }
     }
 
-    /// A value that no key has yet.
-    pub fn new_value(&mut self) -> &mut Draft {
-        let value = format!("only {}", self.random.u64(..));
-        self.add(value)
-    }
-
     /// An integer, also at the limits.
     pub fn number(&mut self) -> &mut Draft {
         match self.random.u32(..8) {

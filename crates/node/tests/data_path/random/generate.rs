@@ -124,8 +124,7 @@ fn next(it: &mut Draft, state: State) -> Words {
         State::Queuing if roll < 12 => return begin("exec"),
         State::Queuing if roll < 14 => return begin("nosuch"),
         State::Watching if roll < 50 => return begin("multi"),
-        // In Redis a watched value counts as changed after any write, here if it differs. So writes bring new values.
-        State::Watching if roll < 70 => return it.begin(begin("set")).key().new_value().take(),
+        State::Watching if roll < 70 => return it.begin(begin("set")).key().value().take(),
         State::Watching if roll < 80 => return begin("unwatch"),
         State::Watching if roll < 85 => return it.begin(begin("watch")).keys().take(),
         State::Watching => return it.begin(begin("mget")).keys().take(),

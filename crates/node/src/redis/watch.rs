@@ -1,0 +1,129 @@
+//! The reads behind `WATCH`: their level, and those that keep the watch of an absent key alive.
+//!
+//! `WATCH` reads a majority of the owners, and leaves what it finds on a majority. The connection's further reads of the key and
+//! the read of `EXEC` do the same. So none of them returns something older than the one before, and `EXEC` finds every write
+//! that the client has seen. [`Watch`] judges what the reads find.
+
+use super::Session;
+use crate::{
+    limits::{WATCH_AGAIN_MS, WATCH_READS, WATCH_TRIES},
+    server::clock::wall_ms,
+    shard::{Ask, Key, ShardMessage, ShardRef, ShardState},
+};
+use bytes::Bytes;
+use clockwise_core::{
+    change::Valued,
+    request::{Level, Need, Op, Outcome, Request},
+    shard::Rmw,
+    version::{Record, Value},
+};
+use clockwise_wire::command::{Sighting, Watch};
+use std::time::Duration;
+use tokio::{sync::oneshot, time::sleep};
+
+/// The value that `GET` returns.
+pub(super) fn valued(record: &Record, wall_ms: u64) -> Option<Valued> {
+    let version = record.plain(wall_ms)?;
+    let Value::Bytes(bytes) = &version.value else { return None };
+    Some(Valued { bytes: bytes.clone(), expires_ms: version.expires_ms })
+}
+
+/// What a read has found. Its times are in wall-clock milliseconds.
+pub(super) fn sighting(record: &Record, asked_ms: u64, answered_ms: u64, is_sloppy: bool) -> Sighting {
+    let digest = valued(record, answered_ms).map(|value| value.digest());
+    Sighting { digest, revision: record.revision(), asked_ms, answered_ms, is_sloppy }
+}
+
+impl Session {
+    /// Whether reads of this key need [`ShardState::watch_level`].
+    pub(super) fn watches(&self, key: &Bytes) -> bool {
+        self.watched.get(key).is_some_and(|watch| !watch.is_sloppy())
+    }
+
+    /// A request of the connection starts.
+    pub(super) fn note_own(&mut self, key: &Bytes, op: &Op) {
+        if let Some(watch) = self.watched.get_mut(key) {
+            watch.note_own(op);
+        }
+    }
+}
+
+impl ShardState {
+    /// The level of a read that must see what a majority has decided.
+    pub(super) fn majority_level(&self, level: Level) -> Level {
+        let replicas = self.core.as_ref().map_or(0, |core| core.layout().replicas());
+        let need = match level.need {
+            Need::Count(count) if 2 * usize::from(count) > replicas => level.need,
+            Need::One | Need::Count(_) => Need::Quorum,
+            need => need,
+        };
+        Level { need, ..level }
+    }
+
+    /// The level of reads of a watched key.
+    pub(super) fn watch_level(&self, level: Level) -> Level {
+        match (self.majority_level(level), self.shared.settings.rmw) {
+            // Changes go on without a majority, so their reads do too.
+            (level, Rmw::Available) => level,
+            (Level { need: Need::LocalQuorum, .. }, _) => Level { need: Need::Quorum, strict: true },
+            (level, _) => Level { strict: true, ..level },
+        }
+    }
+
+    /// The watched keys that must be read again now, each with its connection.
+    fn due_watches(&self, now_ms: u64) -> Vec<(Key, Bytes)> {
+        let mut due = Vec::new();
+        for connection in self.connections.keys() {
+            let watched = self.connections.get(connection).into_iter().flat_map(|it| &it.session.watched);
+            let keys = watched.filter(|(_, watch)| is_due(watch, now_ms));
+            due.extend(keys.map(|(key, _)| (connection, key.clone())));
+        }
+        due
+    }
+
+    fn read_watched(&self, connection: Key, key: &Bytes) -> oneshot::Receiver<Outcome> {
+        let (reply, outcome) = oneshot::channel();
+        if let Some(client) = self.connections.get(connection) {
+            let (level, timeout_ms) = (self.watch_level(client.session.read), client.session.timeout_ms);
+            let request = Request { key: key.clone(), op: Op::Get, level, timeout_ms };
+            let ask = Ask { request, deadline_ms: None, reply, held: None };
+            self.shared.mailboxes[usize::from(self.id)].post(ShardMessage::Ask(Box::new(ask)));
+        }
+        outcome
+    }
+}
+
+fn is_due(watch: &Watch, now_ms: u64) -> bool {
+    watch.due_ms().is_some_and(|due_ms| due_ms <= now_ms)
+}
+
+/// The task of a shard that reads absent watched keys, each time before tombstones can go.
+pub(crate) async fn watch_loop(shard: ShardRef) {
+    loop {
+        let now_ms = wall_ms();
+        sleep(Duration::from_millis(Watch::next_due_ms(now_ms).saturating_sub(now_ms) + 1)).await;
+        // Further tries are for reads that have failed, and for a `WATCH` that was under way.
+        for _ in 0..WATCH_TRIES {
+            let due = shard.borrow().due_watches(wall_ms());
+            for some in due.chunks(WATCH_READS) {
+                read_again(&shard, some).await;
+            }
+            sleep(Duration::from_millis(WATCH_AGAIN_MS)).await;
+        }
+    }
+}
+
+async fn read_again(shard: &ShardRef, keys: &[(Key, Bytes)]) {
+    let asked_ms = wall_ms();
+    let reads: Vec<_> =
+        keys.iter().map(|(connection, key)| shard.borrow().read_watched(*connection, key)).collect();
+    for ((connection, key), read) in keys.iter().zip(reads) {
+        let Ok(Outcome::Read(read)) = read.await else { continue };
+        let mut state = shard.borrow_mut();
+        let watch = state.connections.get_mut(*connection).and_then(|it| it.session.watched.get_mut(key));
+        // A watch that is not due has begun after this read.
+        if let Some(watch) = watch.filter(|watch| is_due(watch, asked_ms)) {
+            watch.see(sighting(&read.record, asked_ms, wall_ms(), false));
+        }
+    }
+}
