@@ -203,7 +203,7 @@ impl ShardState {
     }
 
     /// The deadline that the client has set for the command or the connection.
-    fn named_deadline_ms(&self, connection: Key, command: Option<u64>) -> Option<u64> {
+    pub(super) fn named_deadline_ms(&self, connection: Key, command: Option<u64>) -> Option<u64> {
         let session = self.connections.get(connection)?.session.timeout_ms;
         command.or_else(|| (session != self.shared.settings.timeout_ms).then_some(session))
     }
@@ -411,6 +411,7 @@ impl ShardState {
             let Some(gather) = self.gather(connection, seq).filter(|gather| gather.may_start()) else {
                 return;
             };
+            gather.resend.deadline_ms = deadline_ms;
             let running = gather.running();
             let write =
                 gather.next_write().map(|(key, bytes)| shard::WantedWrite::new(key, bytes, deadline_ms));

@@ -2,14 +2,20 @@
 //! flight if the answers are large.
 //!
 //! If one key is not available, the whole command fails, and no further request starts. If a write fails after another
-//! one was applied, the outcome of the whole command is unknown, never "not applied".
+//! one was applied, the outcome of the whole command is unknown, never "not applied". Overload only slows such a command
+//! down: see [`Resend`].
 
-use super::{failure::Failure, info::Report, memory::SetAside};
+use super::{
+    failure::Failure,
+    info::Report,
+    memory::SetAside,
+    resend::{KeyWrite, Resend},
+};
 use crate::limits::{CONNECTION_REPLY_BYTES, GATHER_BYTES, GATHER_WINDOW};
 use bytes::Bytes;
 use clockwise_core::{
     copies::detached,
-    request::{Basis, Level, Op, Outcome, Request},
+    request::{Basis, Level, Op, Outcome, Rejected, Request},
     version::Value,
 };
 use clockwise_wire::command::{Keys, Lcs};
@@ -84,6 +90,7 @@ pub(crate) struct Gather {
     expiring: u64,
     wrote: bool,
     failure: Option<Failure>,
+    pub(super) resend: Resend,
     /// An `INFO` that waits for the count.
     pub(crate) report: Option<Report>,
 }
@@ -107,17 +114,27 @@ impl KeysLeft {
 }
 
 impl Requests {
-    fn next(&mut self) -> Option<Request> {
-        let (key, op) = match &mut self.keys {
-            KeysLeft::Get(keys) => (keys.next()?, Op::Get),
-            KeysLeft::Delete(keys) => (keys.next()?, Op::Delete { basis: Basis::Plain }),
-            KeysLeft::Set(pairs) => {
-                let (key, value) = pairs.next()?;
-                (key, Op::Set { basis: Basis::Plain, value, expires_ms: None })
-            }
+    fn next(&mut self, resend: &mut Resend) -> Option<Request> {
+        let write = match &mut self.keys {
+            KeysLeft::Get(keys) => return keys.next().map(|key| self.request(key, Op::Get)),
+            KeysLeft::Delete(keys) => (keys.next()?, None),
+            KeysLeft::Set(pairs) => pairs.next().map(|(key, value)| (key, Some(value)))?,
             KeysLeft::Nothing => return None,
         };
-        Some(Request { key, op, level: self.level, timeout_ms: self.timeout_ms })
+        resend.note_sent(write.clone());
+        Some(self.write(write))
+    }
+
+    fn write(&self, (key, value): KeyWrite) -> Request {
+        let basis = Basis::Plain;
+        match value {
+            Some(value) => self.request(key, Op::Set { basis, value, expires_ms: None }),
+            None => self.request(key, Op::Delete { basis }),
+        }
+    }
+
+    fn request(&self, key: Bytes, op: Op) -> Request {
+        Request { key, op, level: self.level, timeout_ms: self.timeout_ms }
     }
 }
 
@@ -138,6 +155,7 @@ impl Gather {
             expiring: 0,
             wrote: false,
             failure: None,
+            resend: Resend::default(),
             report: None,
         }
     }
@@ -157,12 +175,21 @@ impl Gather {
     pub(crate) fn may_start(&self) -> bool {
         let is_full = self.running >= GATHER_WINDOW || self.running_bytes >= CONNECTION_REPLY_BYTES;
         let is_first = self.first.as_ref().is_some_and(|first| self.running >= first.values());
-        self.failure.is_none() && !is_full && !is_first
+        self.failure.is_none() && !is_full && !is_first && !self.resend.rests()
     }
 
-    /// Key and length of the value that the next request writes, if it writes any.
+    /// Whether only the next tick can make the command go on.
+    pub(crate) fn waits_for_tick(&self) -> bool {
+        self.running == 0 && self.resend.rests()
+    }
+
+    /// Key and length of the value that the next request writes, if it writes.
     pub(crate) fn next_write(&self) -> Option<(&Bytes, usize)> {
+        if let Some((key, value)) = self.resend.peek() {
+            return Some((key, value.as_ref().map_or(0, Bytes::len)));
+        }
         match &self.requests.keys {
+            KeysLeft::Delete(keys) => keys.as_slice().first().map(|key| (key, 0)),
             KeysLeft::Set(pairs) => pairs.as_slice().first().map(|(key, value)| (key, value.len())),
             _ => None,
         }
@@ -174,7 +201,11 @@ impl Gather {
         if !self.may_start() {
             return None;
         }
-        let request = self.requests.next()?;
+        if let Some((part, write)) = self.resend.pop() {
+            self.running += 1;
+            return Some((part, self.requests.write(write)));
+        }
+        let request = self.requests.next(&mut self.resend)?;
         let part = self.next;
         self.next += 1;
         self.running += 1;
@@ -210,11 +241,18 @@ impl Gather {
         self.running = self.running.saturating_sub(1);
         self.first = None;
         self.take(part, outcome, wall_ms);
+        if self.waits_for_tick() && self.resend.progress_ms.is_none() {
+            // Nothing was applied, so the command can be refused as a whole.
+            self.failure.get_or_insert(Failure::Rejected(Rejected::Overloaded));
+        }
         // The values received so far show how large the others may be.
         self.running_bytes = self.running_bytes.max(self.running * self.mean());
     }
 
     fn take(&mut self, part: u32, outcome: Outcome, wall_ms: u64) {
+        if matches!(outcome, Outcome::Rejected(Rejected::Overloaded)) && self.resend.keeps(part, wall_ms) {
+            return;
+        }
         if let Some(failure) = Failure::of(&outcome) {
             let unknown = matches!(failure, Failure::Unknown { .. });
             if self.failure.is_none() || unknown {
@@ -228,7 +266,7 @@ impl Gather {
                 found => self.count += u64::from(found.is_some()),
             },
             Outcome::Written(written) => {
-                self.wrote = true;
+                (self.wrote, self.resend.progress_ms) = (true, Some(wall_ms));
                 self.count += u64::from(written.existed);
             }
             Outcome::Counted(keys) if part >= EXPIRING_PARTS => self.expiring += keys,
@@ -255,7 +293,8 @@ impl Gather {
 
     /// Whether no request is in flight and none will start.
     pub(crate) fn is_finished(&self) -> bool {
-        self.running == 0 && (self.failure.is_some() || self.requests.keys.len() == 0)
+        let all_done = self.requests.keys.len() == 0 && self.resend.peek().is_none();
+        self.running == 0 && (self.failure.is_some() || all_done)
     }
 
     /// How the answers are combined into the reply.
@@ -276,7 +315,7 @@ impl Gather {
 
     /// Bytes of the received values, the expected ones and the command itself.
     pub(crate) fn held(&self) -> usize {
-        self.value_bytes + self.running_bytes + self.input_bytes
+        self.value_bytes + self.running_bytes + self.input_bytes + self.resend.held()
     }
 
     /// Requests that have started.
@@ -303,10 +342,11 @@ impl Gather {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::SLOWED_MS;
     use clockwise_core::{
         hlc::Hlc,
         limits::VALUE_BYTES,
-        request::{Receipt, Rejected, WriteAnswer},
+        request::{Receipt, WriteAnswer},
         version::Token,
     };
 
@@ -389,6 +429,47 @@ mod tests {
         assert_eq!(gather.failure(), Some(Failure::ReplyTooLarge));
         let text = Failure::ReplyTooLarge.text();
         assert!(text.starts_with("TOOLARGE") && text.contains(&GATHER_BYTES.to_string()));
+    }
+
+    const OVERLOADED: Outcome = Outcome::Rejected(Rejected::Overloaded);
+
+    fn start_all(gather: &mut Gather) -> Vec<u32> {
+        std::iter::from_fn(|| gather.start_next()).map(|(part, _)| part).collect()
+    }
+
+    #[test]
+    fn overload_slows_down_a_command_that_has_written() {
+        let mut gather = deletes(3);
+        assert_eq!(start_all(&mut gather), [0, 1, 2]);
+        gather.answer(0, OVERLOADED, 0);
+        gather.answer(1, written(true), 0);
+        gather.answer(2, OVERLOADED, 0);
+        assert!(gather.waits_for_tick() && !gather.is_finished() && start_all(&mut gather).is_empty());
+        gather.resend.wake();
+        assert_eq!(start_all(&mut gather), [0, 2]);
+        [0, 2].into_iter().for_each(|part| gather.answer(part, written(true), 10));
+        assert_eq!((gather.is_finished(), gather.failure(), gather.count()), (true, None, 3));
+    }
+
+    #[test]
+    fn a_value_that_is_sent_again_does_not_replace_a_later_one() {
+        let pairs = [("a", "1"), ("b", "2"), ("a", "3")].map(|(key, value)| (key.into(), value.into()));
+        let keys = KeysLeft::Set(Vec::from(pairs).into_iter());
+        let mut gather =
+            Gather::new(GatherKind::Done, Requests { keys, level: Level::DEFAULT, timeout_ms: 1 });
+        start_all(&mut gather);
+        gather.answer(2, written(true), 0);
+        [0, 1].into_iter().for_each(|part| gather.answer(part, OVERLOADED, 0));
+        gather.resend.wake();
+        let (_, again) = gather.start_next().unwrap();
+        let set = Op::Set { basis: Basis::Plain, value: "2".into(), expires_ms: None };
+        assert_eq!((&again.key[..], again.op), (&b"b"[..], set));
+        assert!(gather.start_next().is_none());
+        gather.answer(1, OVERLOADED, SLOWED_MS);
+        assert!(
+            gather.is_finished() && matches!(gather.failure(), Some(Failure::Unknown { .. })),
+            "it gives up"
+        );
     }
 
     #[test]

@@ -27,6 +27,7 @@ mod others;
 mod reads;
 mod render;
 mod replies;
+mod resend;
 mod scripts;
 mod serve;
 mod session;

@@ -5,6 +5,7 @@
 use super::{
     Failure, Pending, PendingWork, Ready, Seq,
     execute::Start,
+    resend::has_patience,
     transaction::{Form, Transaction},
     watch::{sighting, valued},
 };
@@ -117,7 +118,7 @@ impl ShardState {
 
     /// The answer to the last step has arrived.
     pub(crate) fn on_step(&mut self, connection: Key, seq: Seq, outcome: Outcome) {
-        let wall_ms = self.reading.now.wall_ms;
+        let (wall_ms, deadline_ms) = (self.reading.now.wall_ms, self.named_deadline_ms(connection, None));
         let Some(client) = self.connections.get_mut(connection) else { return };
         let is_strict = client.session.read.strict;
         let Some(Pending { work: PendingWork::Steps(it), .. }) = client.replies.get_mut(seq) else { return };
@@ -131,6 +132,10 @@ impl ShardState {
             if no_majority && asked.purpose == Purpose::Sight && !is_strict && !needs_majority {
                 asked.purpose = Purpose::SloppySight;
                 return self.send_step(connection, seq);
+            }
+            let is_overloaded = failure == Failure::Rejected(Rejected::Overloaded);
+            if is_overloaded && it.wrote && has_patience(asked.since_ms, deadline_ms, wall_ms) {
+                return self.resting.push((connection, seq));
             }
             let text = if it.wrote { failure.in_part().text() } else { failure.text() };
             return self.end_steps(connection, seq, |writer| writer.error(&text));
@@ -185,7 +190,7 @@ impl ShardState {
     }
 
     /// Sends the request of the present step.
-    fn send_step(&mut self, connection: Key, seq: Seq) {
+    pub(super) fn send_step(&mut self, connection: Key, seq: Seq) {
         let Some(client) = self.connections.get(connection) else { return };
         let Some(Pending { work: PendingWork::Steps(it), .. }) = client.replies.get(seq) else { return };
         let Some(Asked { key, op, purpose, .. }) = it.asked.clone() else { return };

@@ -10,6 +10,7 @@
 
 use super::{
     Failure, Gather, GatherKind, KeysLeft, Pending, PendingWork, Port, Ready, Requests, Seq, execute::Start,
+    resend::has_patience,
 };
 use crate::{
     limits::{GATHER_BYTES, SCAN_BYTES, SCAN_KEYS},
@@ -19,7 +20,7 @@ use bytes::Bytes;
 use clockwise_core::{
     limits::LIST_KEYS,
     point::Point,
-    request::{KeyPage, ListRequest, Outcome},
+    request::{KeyPage, ListRequest, Outcome, Rejected},
     slot::Slot,
 };
 use clockwise_wire::{
@@ -60,8 +61,10 @@ pub(crate) struct Walk {
     bytes: usize,
     /// For `FLUSHALL`: the deletes in flight, ...
     pub(crate) deletes: Option<Gather>,
-    /// ... and where the next page begins.
+    /// ... where the next page begins, ...
     after: Option<Point>,
+    /// ... and when it last got on, in wall-clock milliseconds. `None` until it has deleted something.
+    progress_ms: Option<u64>,
 }
 
 impl Walk {
@@ -171,6 +174,7 @@ impl ShardState {
     pub(crate) fn on_deleted(&mut self, connection: Key, seq: Seq) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         let Some(Pending { work: PendingWork::Walk(walk), .. }) = client.replies.get_mut(seq) else { return };
+        walk.progress_ms = Some(self.reading.now.wall_ms);
         let failure = walk.deletes.take().and_then(|deletes| deletes.failure());
         match (failure, walk.after) {
             (Some(failure), _) => {
@@ -215,6 +219,7 @@ impl ShardState {
             bytes: 0,
             deletes: None,
             after: None,
+            progress_ms: None,
         };
         let pending = Pending::new(start.kind, self.reading.mono_us, PendingWork::Walk(Box::new(walk)));
         let Some(client) = self.connections.get_mut(start.connection) else { return };
@@ -230,10 +235,20 @@ impl ShardState {
         Some(own.map(|row| (row.first, row.last)).collect())
     }
 
+    /// Asks again for the page that an overloaded server has refused.
+    pub(super) fn list_again(&mut self, connection: Key, seq: Seq) {
+        let pending = self.connections.get(connection).and_then(|client| client.replies.get(seq));
+        let Some(Pending { work: PendingWork::Walk(walk), .. }) = pending else { return };
+        if let Some(from) = walk.after {
+            self.list_from(connection, seq, from);
+        }
+    }
+
     fn list_from(&mut self, connection: Key, seq: Seq, from: Point) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         let (level, timeout_ms) = (client.session.read, client.session.timeout_ms);
         let Some(Pending { work: PendingWork::Walk(walk), .. }) = client.replies.get_mut(seq) else { return };
+        walk.after = Some(from);
         let (ranges, wanted) = (walk.ranges.clone(), walk.next_count());
         let request = ListRequest { from, ranges, wanted, level, timeout_ms };
         self.submit_list(Requester::Client { connection, seq, part: u32::from(from.slot.cell()) }, request);
@@ -241,17 +256,29 @@ impl ShardState {
 
     /// A page has arrived, of this cell.
     pub(crate) fn on_listed(&mut self, connection: Key, seq: Seq, cell: u32, outcome: Outcome) {
+        let (wall_ms, deadline_ms) = (self.reading.now.wall_ms, self.named_deadline_ms(connection, None));
         let Some(client) = self.connections.get_mut(connection) else { return };
         let Some(Pending { work: PendingWork::Walk(walk), .. }) = client.replies.get_mut(seq) else { return };
         let page = match (Failure::of(&outcome), outcome) {
             (None, Outcome::Listed(page)) => page,
+            (Some(Failure::Rejected(Rejected::Overloaded)), _)
+                if walk
+                    .progress_ms
+                    .is_some_and(|progress_ms| has_patience(progress_ms, deadline_ms, wall_ms)) =>
+            {
+                return self.resting.push((connection, seq));
+            }
             (failure, _) => {
-                let text =
+                let mut text =
                     failure.map_or_else(|| "ERR internal: not a list of keys".to_owned(), Failure::text);
+                if walk.progress_ms.is_some() {
+                    text.push_str("; not all keys are deleted");
+                }
                 return self.answer_walk(connection, seq, |_, writer| writer.error(&text));
             }
         };
         let next = walk.take(page, cell as u16);
+        walk.progress_ms = walk.progress_ms.map(|_| wall_ms);
         if walk.held() > GATHER_BYTES {
             let text = format!("TOOLARGE more than {GATHER_BYTES} bytes of keys match: use SCAN");
             return self.answer_walk(connection, seq, |_, writer| writer.error(&text));
@@ -261,7 +288,9 @@ impl ShardState {
             (walk.after, walk.bytes) = (next, 0);
             let keys = KeysLeft::Delete(keys.into_iter());
             let (level, timeout_ms) = (client.session.write, client.session.timeout_ms);
-            walk.deletes = Some(Gather::new(GatherKind::Present, Requests { keys, level, timeout_ms }));
+            let deletes =
+                walk.deletes.insert(Gather::new(GatherKind::Present, Requests { keys, level, timeout_ms }));
+            deletes.resend.progress_ms = walk.progress_ms;
             return self.start_parts(connection, seq);
         }
         match next.filter(|_| !walk.is_done()) {
@@ -322,6 +351,7 @@ mod tests {
             bytes: 0,
             deletes: None,
             after: None,
+            progress_ms: None,
         }
     }
 

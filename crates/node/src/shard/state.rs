@@ -80,6 +80,8 @@ pub(crate) struct ShardState {
     pub(crate) waits: Vec<(Key, Seq)>,
     /// Connections whose command waits for the end of a pause.
     pub(crate) paused: Vec<Key>,
+    /// Commands that overload has held up until the next tick; at most one for each connection.
+    pub(crate) resting: Vec<(Key, Seq)>,
     /// Connections that are to be closed once their last reply is sent.
     pub(crate) leaving: Vec<Key>,
     /// Links with something to write.
@@ -159,6 +161,7 @@ impl ShardState {
             dirty_clients: Vec::new(),
             waits: Vec::new(),
             paused: Vec::new(),
+            resting: Vec::new(),
             leaving: Vec::new(),
             dirty_links: Vec::new(),
             large_gathers: Vec::new(),
@@ -229,6 +232,7 @@ impl ShardState {
             || !self.large_gathers.is_empty()
             || !self.map_waits.is_empty()
             || !self.paused.is_empty()
+            || !self.resting.is_empty()
             || !self.leaving.is_empty()
             || self.map.is_computing();
         // Clients whose memory is counted are checked with every tick.
@@ -239,6 +243,7 @@ impl ShardState {
     /// Handles a tick.
     pub(super) fn on_tick(&mut self) {
         self.see_to_waits();
+        self.resend_refused();
         self.see_to_others();
         self.see_entered();
         self.judge_clocks();

@@ -234,6 +234,9 @@ impl ShardState {
             if gather.is_finished() {
                 return self.gathered(connection, seq);
             }
+            if gather.waits_for_tick() {
+                self.resting.push((connection, seq));
+            }
             self.start_parts(connection, seq);
             return self.account(connection);
         }
@@ -243,7 +246,7 @@ impl ShardState {
     }
 
     /// All requests of a command are answered.
-    fn gathered(&mut self, connection: Key, seq: Seq) {
+    pub(crate) fn gathered(&mut self, connection: Key, seq: Seq) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         self.shared.client_memory.gathered(client.id);
         let bytes = match client.replies.get_mut(seq).map(|pending| &mut pending.work) {

@@ -1,0 +1,115 @@
+//! Backpressure for commands that write several keys. Once one write is applied, the command cannot be refused any more. So a
+//! request that an overloaded server refuses is sent again with the next tick.
+//!
+//! Only requests that were certainly not applied are sent again. A command that makes no progress for long fails.
+
+use super::{PendingWork, Seq};
+use crate::{
+    limits::SLOWED_MS,
+    shard::{Key, ShardState},
+};
+use bytes::Bytes;
+use std::collections::{BTreeSet, HashSet};
+
+/// The key of a write, with its value; `None` for a delete.
+pub(super) type KeyWrite = (Bytes, Option<Bytes>);
+
+/// Whether a command still waits for overloaded servers. `progress_ms`: when it last got on, in wall-clock milliseconds.
+/// `deadline_ms`: the deadline that the client has set, if any.
+pub(super) fn has_patience(progress_ms: u64, deadline_ms: Option<u64>, wall_ms: u64) -> bool {
+    wall_ms.abs_diff(progress_ms) < deadline_ms.unwrap_or(SLOWED_MS)
+}
+
+/// The writes of one command that may have to be sent again.
+#[derive(Debug, Default)]
+pub(crate) struct Resend {
+    /// All that have started, by their numbers.
+    sent: Vec<KeyWrite>,
+    refused: BTreeSet<u32>,
+    /// Nothing starts until the next tick.
+    rests: bool,
+    /// When a write was last applied, in wall-clock milliseconds.
+    pub(super) progress_ms: Option<u64>,
+    /// The deadline that the client has set, if any.
+    pub(super) deadline_ms: Option<u64>,
+}
+
+impl Resend {
+    /// The next write starts for the first time.
+    pub(super) fn note_sent(&mut self, write: KeyWrite) {
+        self.sent.push(write);
+    }
+
+    /// A request was refused because of overload. Returns whether it is kept.
+    pub(super) fn keeps(&mut self, part: u32, wall_ms: u64) -> bool {
+        let keeps = (part as usize) < self.sent.len()
+            && self
+                .progress_ms
+                .is_none_or(|progress_ms| has_patience(progress_ms, self.deadline_ms, wall_ms));
+        if keeps {
+            self.refused.insert(part);
+            self.rests = true;
+        }
+        keeps
+    }
+
+    pub(super) fn rests(&self) -> bool {
+        self.rests
+    }
+
+    /// Ends the rest. Nothing is in flight. A value is dropped if the command has sent a later one for its key.
+    pub(super) fn wake(&mut self) {
+        self.rests = false;
+        let Some(&first) = self.refused.first() else { return };
+        let mut later = HashSet::new();
+        for (part, (key, value)) in self.sent.iter().enumerate().skip(first as usize).rev() {
+            if !later.insert(key) && value.is_some() {
+                self.refused.remove(&(part as u32));
+            }
+        }
+    }
+
+    /// The write that is sent again next.
+    pub(super) fn peek(&self) -> Option<&KeyWrite> {
+        self.sent.get(*self.refused.first()? as usize)
+    }
+
+    /// Takes that write, with its number.
+    pub(super) fn pop(&mut self) -> Option<(u32, KeyWrite)> {
+        let write = self.peek()?.clone();
+        Some((self.refused.pop_first()?, write))
+    }
+
+    /// Memory besides keys and values.
+    pub(super) fn held(&self) -> usize {
+        self.sent.len() * size_of::<KeyWrite>()
+    }
+}
+
+impl ShardState {
+    /// Lets the commands go on that overload has held up; called with each tick.
+    pub(crate) fn resend_refused(&mut self) {
+        for (connection, seq) in std::mem::take(&mut self.resting) {
+            self.go_on(connection, seq);
+        }
+    }
+
+    fn go_on(&mut self, connection: Key, seq: Seq) {
+        let Some(pending) = self.connections.get_mut(connection).and_then(|it| it.replies.get_mut(seq))
+        else {
+            return;
+        };
+        match &mut pending.work {
+            PendingWork::Steps(_) => self.send_step(connection, seq),
+            PendingWork::Walk(walk) if walk.deletes.is_none() => self.list_again(connection, seq),
+            work => {
+                let Some(gather) = work.gather() else { return };
+                gather.resend.wake();
+                if gather.is_finished() {
+                    return self.gathered(connection, seq);
+                }
+                self.start_parts(connection, seq);
+            }
+        }
+    }
+}
