@@ -2,7 +2,7 @@
 
 use crate::{
     event::Event,
-    network::{Frame, LARGE_BYTES, Sent},
+    network::{Frame, Sent},
     random::span,
     server::{ProcessState, ShardInput},
     world::World,
@@ -10,6 +10,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     ids::MemberNumber,
+    limits::LARGE_MESSAGE_BYTES,
     message::{Body, Message},
     outbox::{Action, Outbox},
 };
@@ -89,7 +90,7 @@ impl World {
         };
         self.stats.frames += 1;
         self.stats.batches += u64::from(crate::frame::batched(message).is_some());
-        self.stats.large_frames += u64::from(frame.bytes.len() >= LARGE_BYTES);
+        self.stats.large_frames += u64::from(frame.bytes.len() >= LARGE_MESSAGE_BYTES);
         let sent = self.network.send(server, peer, frame, now_us);
         self.trace.line(now_us, || format!("{me} -> {to} {sent:?} {:?}", message.body));
         if let Sent::Arrives { session, at_us } = &sent {

@@ -6,15 +6,14 @@
 
 use crate::random::{chance, span};
 use bytes::Bytes;
+use clockwise_core::limits::LARGE_MESSAGE_BYTES;
 use fastrand::Rng;
 
 /// How many lanes a link has. Each lane keeps its own order, like a connection between two shards.
 const LANES: usize = 4;
 
-/// From this size on a frame waits in a queue of its own, as on a link of `node`. Smaller frames overtake it, and it
-/// overtakes none.
-pub const LARGE_BYTES: usize = 16 * 1024;
-/// Longest time that a large frame waits in that queue, in microseconds.
+/// Longest time that a large frame waits in a queue of its own, in microseconds. As on a link of `node`, smaller frames
+/// overtake it, and it overtakes none.
 const LARGE_WAITS_US: u64 = 5_000;
 
 /// Longest time that a frame travels, in microseconds.
@@ -332,7 +331,7 @@ impl Direction {
             return at_us;
         }
         let at_us = at_us.max(self.last_us[lane] + 1);
-        if bytes >= LARGE_BYTES {
+        if bytes >= LARGE_MESSAGE_BYTES {
             let at_us = (at_us + rng.u64(0..LARGE_WAITS_US)).max(self.last_large_us[lane] + 1);
             self.last_large_us[lane] = at_us;
             return at_us;

@@ -64,6 +64,8 @@ struct Client {
     home: usize,
     /// The last call that it has sent.
     last: Option<u64>,
+    /// Commands of its pipeline that wait for replies to earlier ones.
+    held: Vec<Step>,
     /// How many of its calls have not ended.
     open: usize,
 }
@@ -100,7 +102,14 @@ impl Applications {
     pub fn new(workload: Workload, seed: u64, clients: usize, servers: usize, think_us: u64) -> Applications {
         let client = |index| {
             let mut rng = stream(seed, "application", index as u64);
-            Client { home: rng.usize(0..servers), rng, program: Program::default(), last: None, open: 0 }
+            Client {
+                home: rng.usize(0..servers),
+                rng,
+                program: Program::default(),
+                last: None,
+                held: Vec::new(),
+                open: 0,
+            }
         };
         Applications {
             workload,
@@ -133,7 +142,11 @@ impl Applications {
                 let read = |key| Step { key, command: Command::Get, padding: 0, once: None, apart: true };
                 unread.pop().map(read).into_iter().collect()
             }
+            None if !who.held.is_empty() => std::mem::take(&mut who.held),
             None => loop {
+                if chance(&mut who.rng, 100) {
+                    who.home = who.rng.usize(0..self.servers);
+                }
                 let last = who.last.take().map(|number| (number, &self.calls[number as usize]));
                 let mut steps = who.program.next(last, &self.workload.weights, &mut self.keys, &mut who.rng);
                 steps.retain(|step| self.keys.admit(step.key));
@@ -142,9 +155,8 @@ impl Applications {
                 }
             },
         };
-        if chance(&mut who.rng, 100) {
-            who.home = who.rng.usize(0..self.servers);
-        }
+        let (steps, held) = hold_back(steps);
+        who.held = held;
         let is_alone = steps.len() == 1;
         // The commands of a pipeline arrive in their order, together or one by one.
         let gap_us = [0, 0, 300, 5_000][who.rng.usize(0..4)];
@@ -258,7 +270,8 @@ impl Applications {
         }
         who.open -= 1;
         if who.open == 0 {
-            let think_us = if self.unread.is_some() && call.reply.is_done() { 0 } else { self.think_us };
+            let goes_on = if self.unread.is_some() { call.reply.is_done() } else { !who.held.is_empty() };
+            let think_us = if goes_on { 0 } else { self.think_us };
             queue.after(who.rng.u64(0..=think_us), Event::Wake { client: call.client });
         }
         Ok(Some(&self.calls[number as usize].reply))
@@ -294,4 +307,16 @@ impl Applications {
     pub fn into_history(self) -> History {
         History { keys: self.keys.all, calls: self.calls, health: self.workload.health }
     }
+}
+
+/// Divides a pipeline as `node` does, into the commands that the shards get now and those that wait for the replies.
+fn hold_back(steps: Vec<Step>) -> (Vec<Step>, Vec<Step>) {
+    let (mut now, mut held) = (Vec::<Step>::new(), Vec::<Step>::new());
+    for step in steps {
+        let overlaps = |other: &Step| [other, &step].iter().all(|it| protocol::may_overlap(&it.command));
+        let waits = held.iter().any(|other| other.key == step.key)
+            || now.iter().any(|other| other.key == step.key && !overlaps(other));
+        if waits && !step.apart { held.push(step) } else { now.push(step) }
+    }
+    (now, held)
 }

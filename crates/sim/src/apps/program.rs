@@ -117,7 +117,7 @@ impl Program {
         let (key, is_plain) = own.unwrap_or_else(|| (keys.fresh(Use::Pipeline, rng), chance(rng, 400)));
         self.own = Some((key, is_plain));
         let commands = [Set, Del, Append, GetSet, SetNx, GetDel, Expire];
-        let weights: &[u32] = if is_plain { &[8, 2] } else { &[8, 3, 6, 2, 2, 1, 1] };
+        let weights: &[u32] = if is_plain { &[8, 2] } else { &[14, 3, 4, 1, 2, 1, 1] };
         let length = rng.usize(2..=6);
         let next = |_| {
             let at = weighted(rng, weights);
@@ -145,7 +145,7 @@ fn count(key: usize, rng: &mut Rng) -> Vec<Step> {
     match rng.u32(0..6) {
         0 => vec![Step { once: Some(Naming::Fresh), ..incr }],
         1 => vec![Step { once: Some(Naming::Counted), ..incr }],
-        2 => vec![incr; rng.usize(2..=6)],
+        2 => vec![Step { apart: rng.bool(), ..incr }; rng.usize(2..=6)],
         _ => vec![incr],
     }
 }

@@ -43,6 +43,11 @@ pub fn op(command: &Command, call: u64, padding: usize, token: Option<RetryToken
     }
 }
 
+/// Whether a connection may have several such commands of one key in flight.
+pub fn may_overlap(command: &Command) -> bool {
+    op(command, 0, 0, None).may_overlap()
+}
+
 /// The condition of a transaction. Values that are watched have no padding and no expiry.
 fn since(watched: &Value) -> Change {
     let bytes = match watched {

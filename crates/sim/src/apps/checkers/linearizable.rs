@@ -17,7 +17,7 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     }
 }
 
-/// Checks that acknowledged writes and changes that one process got one after another take effect in that order.
+/// Checks that acknowledged `SET`s that one process got one after another take effect in that order.
 pub fn check_order(case: &Case<'_>, found: &mut Vec<String>) {
     // Without any order there is nothing to add to what `check` reports.
     found.extend(search(&entries(case, true)).err().filter(|_| search(&entries(case, false)).is_ok()));
@@ -43,11 +43,12 @@ fn counts(call: &Call, case: &Case<'_>) -> bool {
     }
 }
 
-/// Whether one process got both calls, `first` before `second`. Reads are not ordered, because `node` holds them back.
+/// Whether one process got both calls, `first` before `second`. Only `SET`s overlap. `node` holds back every other
+/// command until the earlier ones are answered, so those are ordered by time.
 fn is_queued_before(first: &Call, second: &Call) -> bool {
     let handed = first.handed.zip(second.handed);
     handed.is_some_and(|(first, second)| first.process == second.process && first.order < second.order)
-        && [first, second].iter().all(|call| is_certain(call) && call.command != Command::Get)
+        && [first, second].iter().all(|call| is_certain(call) && call.command == Command::Set)
 }
 
 fn entries<'a>(case: &Case<'a>, keeps_queues: bool) -> Vec<Entry<'a>> {
