@@ -50,7 +50,6 @@ pub fn plan(base: Plan) -> Plan {
         } else {
             base.hints
         },
-        cold: chance(&mut rng, 100),
         ..base
     }
 }
