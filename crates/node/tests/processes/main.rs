@@ -31,6 +31,7 @@ mod link_cap;
 mod manual;
 mod membership;
 mod moving;
+mod outside;
 mod paused;
 mod peers;
 mod redis_clients;

@@ -40,7 +40,7 @@ pub struct World {
     pub layout: Layout,
     pub servers: Vec<SocketAddr>,
     /// How many processes of each server have started.
-    pub process_numbers: Vec<AtomicU64>,
+    pub process_numbers: Arc<[AtomicU64]>,
     pub stop: AtomicBool,
     pub seed: u64,
 }

@@ -2,7 +2,6 @@
 
 use super::{
     between::Between,
-    clients::World,
     clocks::{Clocks, SKEW_MS},
     disks::{RESERVE, SmallDisk},
     harness::{Pipe, TestCluster},
@@ -12,13 +11,16 @@ use clockwise_sim::random::{chance, span, weighted};
 use fastrand::Rng;
 use std::{
     collections::BTreeMap,
-    sync::{Arc, atomic::Ordering::SeqCst},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
     time::{Duration, Instant},
 };
 
 /// A kind of fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum FaultKind {
+pub enum FaultKind {
     Kill,
     KillAll,
     Restart,
@@ -29,13 +31,15 @@ enum FaultKind {
     Pair,
     Split,
     SplitOneWay,
+    /// Two groups reach each other only through one server, which both reach.
+    Bridge,
     Delay,
     Throttle,
     Full,
     Skew,
 }
 
-const KINDS: [(FaultKind, &str, u32); 14] = [
+const KINDS: [(FaultKind, &str, u32); 15] = [
     (FaultKind::Kill, "kill -9", 6),
     (FaultKind::KillAll, "kill -9 of all", 1),
     (FaultKind::Restart, "restart", 2),
@@ -46,11 +50,19 @@ const KINDS: [(FaultKind, &str, u32); 14] = [
     (FaultKind::Pair, "two servers cut off from each other", 4),
     (FaultKind::Split, "split in two", 3),
     (FaultKind::SplitOneWay, "split in one direction", 2),
+    (FaultKind::Bridge, "bridge", 3),
     (FaultKind::Delay, "slow links", 4),
     (FaultKind::Throttle, "narrow links", 2),
     (FaultKind::Full, "full disk", 3),
     (FaultKind::Skew, "clock off", 3),
 ];
+
+impl FaultKind {
+    /// The name under which faults of this kind are counted.
+    pub fn name(self) -> &'static str {
+        KINDS.iter().find(|(kind, ..)| *kind == self).expect("all kinds are listed").1
+    }
+}
 
 /// The state of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,6 +70,10 @@ enum ServerState {
     Runs,
     Stands,
     Down,
+    /// It is being removed from the cluster, and ends by itself. Only its links get faults.
+    Leaves,
+    /// Ports and folder are free for a server that joins.
+    Absent,
 }
 
 /// The action that ends a fault.
@@ -78,7 +94,8 @@ pub struct Faults {
     pub cluster: TestCluster,
     pub between: Between,
     clocks: Option<Clocks>,
-    world: Arc<World>,
+    /// How many processes of each server have started.
+    pub process_numbers: Arc<[AtomicU64]>,
     rng: Rng,
     states: Vec<ServerState>,
     undo: Vec<(Instant, Undo)>,
@@ -95,13 +112,14 @@ impl Faults {
         between: Between,
         disks: BTreeMap<usize, SmallDisk>,
         clocks: Option<Clocks>,
-        world: Arc<World>,
         rng: Rng,
     ) -> Faults {
-        let states = vec![ServerState::Runs; cluster.servers.len()];
+        let state = |process: &Option<_>| process.as_ref().map_or(ServerState::Absent, |_| ServerState::Runs);
+        let states: Vec<ServerState> = cluster.servers.iter().map(state).collect();
+        let process_numbers = states.iter().map(|_| AtomicU64::new(1)).collect();
         let disks = disks.into_iter().map(|(server, disk)| (server, (disk, false))).collect();
         let (undo, rolling, counts, died) = (Vec::new(), Vec::new(), BTreeMap::new(), Vec::new());
-        Faults { disks, cluster, between, clocks, world, rng, states, undo, rolling, counts, died }
+        Faults { disks, cluster, between, clocks, process_numbers, rng, states, undo, rolling, counts, died }
     }
 
     /// Flags that the servers need for these faults.
@@ -112,6 +130,25 @@ impl Faults {
     /// Servers that are running and not paused.
     pub fn running(&self) -> Vec<usize> {
         (0..self.states.len()).filter(|server| self.states[*server] == ServerState::Runs).collect()
+    }
+
+    /// Servers that belong to the cluster, or are joining or leaving it.
+    pub fn present(&self) -> Vec<usize> {
+        (0..self.states.len()).filter(|server| self.states[*server] != ServerState::Absent).collect()
+    }
+
+    /// Starts a server with an empty data folder in a free place, and returns that place.
+    pub fn add(&mut self) -> usize {
+        let server = self.states.iter().position(|state| *state == ServerState::Absent);
+        let server = server.expect("a place is free");
+        self.start(server);
+        server
+    }
+
+    /// Expects a server that runs to end by itself, because it is being removed.
+    pub fn let_leave(&mut self, server: usize) {
+        assert_eq!(self.states[server], ServerState::Runs);
+        self.states[server] = ServerState::Leaves;
     }
 
     /// Ends the faults that are due.
@@ -128,24 +165,36 @@ impl Faults {
             self.rolling.pop();
             self.stop(server, Duration::from_millis(200));
         }
-        for server in self.running() {
-            if self.cluster.servers[server].as_mut().is_some_and(|process| !process.is_running()) {
+        for server in self.present() {
+            if self.cluster.servers[server].take_if(|process| !process.is_running()).is_none() {
+                continue;
+            }
+            if self.states[server] == ServerState::Leaves {
+                std::fs::remove_dir_all(self.cluster.data(server)).expect("no process uses the folder");
+                self.states[server] = ServerState::Absent;
+            } else {
                 self.died.push(format!("server {server} ended by itself:\n{}", self.cluster.log(server)));
-                self.cluster.servers[server] = None;
                 self.start(server);
             }
         }
     }
 
-    /// Begins a fault. `left` is the remaining time of the run.
+    /// Begins a fault of a random kind. `left` is the remaining time of the run.
     pub fn begin(&mut self, left: Duration) {
         let weights: Vec<u32> =
             KINDS.iter().map(|(kind, _, weight)| weight * u32::from(self.can(*kind))).collect();
         if weights.iter().all(|weight| *weight == 0) {
             return;
         }
-        let (kind, name, _) = KINDS[weighted(&mut self.rng, &weights)];
-        *self.counts.entry(name).or_default() += 1;
+        let (kind, ..) = KINDS[weighted(&mut self.rng, &weights)];
+        self.inject(kind, left);
+    }
+
+    /// Begins a fault that lasts for at most `left`, unless no server runs.
+    pub fn inject(&mut self, kind: FaultKind, left: Duration) {
+        if self.running().is_empty() {
+            return;
+        }
         let until = Instant::now() + self.span(200, 8_000).min(left);
         let servers = self.states.len();
         match kind {
@@ -157,7 +206,7 @@ impl Faults {
             FaultKind::KillAll => {
                 for server in 0..servers {
                     let until = Instant::now() + self.span(0, 2_000).min(left);
-                    if self.states[server] != ServerState::Down {
+                    if matches!(self.states[server], ServerState::Runs | ServerState::Stands) {
                         self.kill(server, until);
                     }
                 }
@@ -166,7 +215,9 @@ impl Faults {
                 let running = self.running();
                 let server = running[self.rng.usize(0..running.len())];
                 let away = self.span(0, 4_000).min(left);
-                self.stop(server, away);
+                if !self.stop(server, away) {
+                    return;
+                }
             }
             FaultKind::Rolling => self.rolling = (0..servers).collect(),
             FaultKind::Pause => self.pause(left),
@@ -174,6 +225,7 @@ impl Faults {
             FaultKind::Skew => self.skew(until),
             _ => self.links(kind, until),
         }
+        *self.counts.entry(kind.name()).or_default() += 1;
     }
 
     fn can(&self, kind: FaultKind) -> bool {
@@ -194,19 +246,18 @@ impl Faults {
     }
 
     fn links(&mut self, kind: FaultKind, until: Instant) {
-        let servers = self.states.len();
-        let a = self.rng.usize(0..servers);
-        let b = (a + self.rng.usize(1..servers)) % servers;
+        let mut servers = self.present();
+        self.rng.shuffle(&mut servers);
+        let (a, b) = (servers[0], servers[1]);
         let silent = self.rng.bool();
         let cut = move |direction: &mut Direction| match silent {
             true => direction.silent = true,
             false => direction.cut = true,
         };
-        let part: Vec<usize> = (0..servers).filter(|server| *server == a || *server == b).collect();
-        let across = |both: bool| {
-            let of = |from: &usize, to: &usize| part.contains(from) && !part.contains(to);
-            let all = (0..servers).flat_map(move |from| (0..servers).map(move |to| (from, to)));
-            all.filter(|(from, to)| of(from, to) || both && of(to, from)).collect::<Vec<_>>()
+        let across = |(some, others): (&[usize], &[usize]), both: bool| {
+            let there = some.iter().flat_map(|from| others.iter().map(|to| (*from, *to)));
+            let back = there.clone().filter(|_| both).map(|(from, to)| (to, from));
+            there.chain(back).collect::<Vec<_>>()
         };
         let directions = match kind {
             FaultKind::Reset => {
@@ -215,8 +266,11 @@ impl Faults {
             }
             FaultKind::OneWay => self.change(&[(a, b)], |direction| direction.silent = true),
             FaultKind::Pair => self.change(&[(a, b), (b, a)], cut),
-            FaultKind::Split => self.change(&across(true), cut),
-            FaultKind::SplitOneWay => self.change(&across(false), |direction| direction.silent = true),
+            FaultKind::Split => self.change(&across(servers.split_at(2), true), cut),
+            FaultKind::Bridge => self.change(&across(servers[1..].split_at(servers.len() / 2), true), cut),
+            FaultKind::SplitOneWay => {
+                self.change(&across(servers.split_at(2), false), |direction| direction.silent = true)
+            }
             FaultKind::Delay => {
                 let delay_us = span(&mut self.rng, 1_000, 300_000);
                 let jitter_us = span(&mut self.rng, 0, 100_000);
@@ -236,7 +290,7 @@ impl Faults {
 
     /// All directions to and from a server, or some of them.
     fn some_directions(&mut self, server: usize) -> Vec<(usize, usize)> {
-        let others = (0..self.states.len()).filter(|other| *other != server);
+        let others = self.present().into_iter().filter(|other| *other != server);
         let mut all: Vec<(usize, usize)> =
             others.flat_map(|other| [(server, other), (other, server)]).collect();
         if self.rng.bool() {
@@ -262,11 +316,12 @@ impl Faults {
         pipe.set_patience(Duration::from_secs(1)).is_ok() && pipe.call(&[b"PING"]).is_ok()
     }
 
-    /// Stops a server cleanly, which must not take long, and starts it again after `away`.
-    fn stop(&mut self, server: usize, away: Duration) {
+    /// Stops a server cleanly, which must not take long, and starts it again after `away`. Returns false if the
+    /// server cannot be stopped now.
+    fn stop(&mut self, server: usize, away: Duration) -> bool {
         // A process that has just started cannot stop cleanly yet, because it does not handle signals.
         if self.states[server] != ServerState::Runs || !self.answers(server) {
-            return;
+            return false;
         }
         self.forget_process(server);
         let process = self.cluster.servers[server].take().expect("it runs");
@@ -274,6 +329,7 @@ impl Faults {
             self.died.push(format!("server {server} does not stop cleanly:\n{}", self.cluster.log(server)));
         }
         self.undo.push((Instant::now() + away, Undo::Start(server)));
+        true
     }
 
     fn forget_process(&mut self, server: usize) {
@@ -282,7 +338,7 @@ impl Faults {
     }
 
     fn start(&mut self, server: usize) {
-        self.world.process_numbers[server].fetch_add(1, SeqCst);
+        self.process_numbers[server].fetch_add(1, SeqCst);
         self.cluster.start(server, &[]);
         self.states[server] = ServerState::Runs;
     }

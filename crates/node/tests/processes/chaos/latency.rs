@@ -166,7 +166,7 @@ fn load_average() -> String {
 
 #[test]
 #[ignore = "a measurement: docs/performance.md"]
-fn latency_from_a_kill_to_the_recovery() {
+fn by_hand_latency_from_a_kill_to_the_recovery() {
     let _turn = alone();
     println!("load average before: {}", load_average());
     for servers in [3, 5] {
@@ -202,7 +202,7 @@ fn latency_from_a_kill_to_the_recovery() {
 
 #[test]
 #[ignore = "a measurement: docs/performance.md"]
-fn latency_while_hints_are_handed_over() {
+fn by_hand_latency_while_hints_are_handed_over() {
     let _turn = alone();
     println!("load average before: {}", load_average());
     let megabytes = setting("CLOCKWISE_HINT_MB", 100);

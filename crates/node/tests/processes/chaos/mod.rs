@@ -27,7 +27,11 @@ use crate::{
     clocks,
     harness::{self, alone, skipped},
 };
+pub use between::Between;
+pub use faults::{FaultKind, Faults};
+pub use finale::sum;
 pub use namespaces::Namespaces;
+pub use proxy::{FRONT, Proxy};
 use run::{Plan, Run};
 use std::time::Duration;
 
@@ -58,13 +62,14 @@ fn plan(seconds: u64, namespaces: bool) -> Plan {
 }
 
 #[test]
+#[ignore = "long: two minutes of faults"]
 fn five_servers_keep_their_promises_under_faults() {
     plays(plan(120, false));
 }
 
 #[test]
 #[ignore = "needs root, `ip` and `nft`, and half a minute: docs/testing.md"]
-fn five_servers_keep_their_promises_in_network_namespaces() {
+fn by_hand_five_servers_keep_their_promises_in_network_namespaces() {
     let _turn = alone();
     plays(plan(20, true));
 }

@@ -5,6 +5,7 @@
 //! begins every connection. It does not look at other bytes, and while a connection is open none is lost or reordered.
 //! Bytes that a silent direction holds back are delivered when the silence ends, as TCP would deliver them late.
 
+use super::harness::TestCluster;
 use bytes::BytesMut;
 use clockwise_wire::peer::{Handshake, HandshakeParser};
 use socket2::SockRef;
@@ -28,6 +29,8 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
+/// The host that the servers must advertise. The proxy listens there.
+pub const FRONT: &str = "127.0.0.2";
 /// Bytes that are passed on at a time.
 const CHUNK_BYTES: usize = 16 * 1024;
 /// Chunks that a direction of a connection may hold back before it stops reading.
@@ -66,6 +69,7 @@ pub struct Traffic {
 #[derive(Debug)]
 struct Net {
     directions: Vec<Vec<watch::Sender<Direction>>>,
+    /// The peer port of each server.
     targets: Vec<SocketAddr>,
     traffic: Traffic,
     ending: AtomicBool,
@@ -80,28 +84,35 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Listens on the first address of each server and passes on to the second.
-    pub fn start(servers: &[(SocketAddr, SocketAddr)], seed: u64) -> io::Result<Proxy> {
+    /// Listens on [`FRONT`] at the peer port of each server, also of those that do not run yet.
+    pub fn start(cluster: &TestCluster, seed: u64) -> io::Result<Proxy> {
+        let servers: Vec<SocketAddr> =
+            (0..cluster.servers.len()).map(|server| cluster.peer(server)).collect();
         let row = || servers.iter().map(|_| watch::Sender::new(Direction::default())).collect();
         let net = Arc::new(Net {
             directions: servers.iter().map(|_| row()).collect(),
-            targets: servers.iter().map(|(_, target)| *target).collect(),
+            targets: servers.clone(),
             traffic: Traffic::default(),
             ending: AtomicBool::new(false),
             noise: Mutex::new(fastrand::Rng::with_seed(seed)),
         });
         let listeners = servers
             .iter()
-            .map(|(front, _)| std::net::TcpListener::bind(front))
+            .map(|server| std::net::TcpListener::bind((FRONT, server.port())))
+            .collect::<io::Result<Vec<_>>>()?;
+        let bypasses = (0..servers.len())
+            .map(|server| cluster.cluster(server))
+            .map(|target| Ok((std::net::TcpListener::bind((FRONT, target.port()))?, target)))
             .collect::<io::Result<Vec<_>>>()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let shared = Arc::clone(&net);
         let thread = std::thread::Builder::new().name("proxy".to_owned()).spawn(move || {
             runtime.block_on(async {
                 for (server, listener) in listeners.into_iter().enumerate() {
-                    listener.set_nonblocking(true).expect("a socket takes this");
-                    let listener = TcpListener::from_std(listener).expect("a runtime is here");
-                    tokio::spawn(accept(Arc::clone(&shared), listener, server));
+                    tokio::spawn(accept(Arc::clone(&shared), nonblocking(listener), server));
+                }
+                for (listener, target) in bypasses {
+                    tokio::spawn(bypass(nonblocking(listener), target));
                 }
                 while !shared.ending.load(Relaxed) {
                     sleep(LOOK).await;
@@ -139,6 +150,21 @@ impl Drop for Proxy {
     }
 }
 
+fn nonblocking(listener: std::net::TcpListener) -> TcpListener {
+    listener.set_nonblocking(true).expect("a socket takes this");
+    TcpListener::from_std(listener).expect("a runtime is here")
+}
+
+/// Passes connections to a cluster port on, without faults: `clockwise cluster` asks members at the advertised host.
+async fn bypass(listener: TcpListener, target: SocketAddr) {
+    while let Ok((mut client, _)) = listener.accept().await {
+        tokio::spawn(async move {
+            let mut server = TcpStream::connect(target).await?;
+            tokio::io::copy_bidirectional(&mut client, &mut server).await
+        });
+    }
+}
+
 async fn accept(net: Arc<Net>, listener: TcpListener, to: usize) {
     loop {
         match listener.accept().await {
@@ -160,11 +186,10 @@ async fn carry(net: &Arc<Net>, mut dialer: TcpStream, to: usize) -> io::Result<(
     dialer.set_nodelay(true)?;
     reset_when_dropped(&dialer)?;
     let mut first = BytesMut::new();
-    let from = hello(&mut dialer, &mut first).await?;
-    let (from, there) = match from.checked_sub(1).and_then(|from| Some((from, net.directions.get(from)?))) {
-        Some((from, row)) if from != to => (from, row[to].subscribe()),
-        _ => return Err(io::ErrorKind::InvalidData.into()),
-    };
+    let port = hello(&mut dialer, &mut first).await?;
+    let from = net.targets.iter().position(|target| target.port() == port);
+    let from = from.filter(|from| *from != to).ok_or(io::ErrorKind::InvalidData)?;
+    let there = net.directions[from][to].subscribe();
     let back = net.directions[to][from].subscribe();
     if there.borrow().cut || back.borrow().cut {
         net.traffic.resets.fetch_add(1, Relaxed);
@@ -199,15 +224,16 @@ fn reset_when_dropped(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_linger(Some(Duration::ZERO))
 }
 
-/// Reads the hello of the server that dials, and returns its member number. The bytes stay in `bytes`.
-async fn hello(dialer: &mut TcpStream, bytes: &mut BytesMut) -> io::Result<usize> {
+/// Reads the hello of the server that dials, and returns its peer port. The bytes stay in `bytes`.
+async fn hello(dialer: &mut TcpStream, bytes: &mut BytesMut) -> io::Result<u16> {
     while bytes.len() < HELLO_BYTES {
         if dialer.read_buf(bytes).await? == 0 {
             break;
         }
         match HandshakeParser.next(&mut bytes.clone()) {
             Ok(Some(Handshake::Hello(hello))) => {
-                return Ok(hello.member.map_or(0, |member| member.0 as usize));
+                let address: SocketAddr = hello.addresses.peer.parse().map_err(io::Error::other)?;
+                return Ok(address.port());
             }
             Ok(None) => {}
             Ok(Some(_)) | Err(_) => break,

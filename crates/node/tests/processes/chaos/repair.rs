@@ -57,7 +57,7 @@ fn quiet(cluster: &TestCluster) {
 
 #[test]
 #[ignore = "a measurement: docs/performance.md"]
-fn repair_costs_what_differs() {
+fn by_hand_repair_costs_what_differs() {
     let _turn = alone();
     let keys = setting("CLOCKWISE_REPAIR_KEYS", 1_000_000);
     let mut cluster = TestCluster::ready(3, &FLAGS);

@@ -10,7 +10,7 @@ use super::{
     finale,
     harness::{TestCluster, finish},
     namespaces::Namespaces,
-    proxy::Proxy,
+    proxy::{FRONT, Proxy},
     recorder::{Recorded, Recorder},
 };
 use clockwise::client::{Client, Identified};
@@ -27,15 +27,13 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
+        atomic::{AtomicBool, Ordering::SeqCst},
     },
     time::{Duration, Instant},
 };
 
 const SERVERS: usize = 5;
 const CLIENTS: usize = 20;
-/// The address that the servers advertise, on which the proxy listens.
-const FRONT: [u8; 4] = [127, 0, 0, 2];
 /// Shards of each server.
 const SHARDS: u16 = 2;
 /// Longest pause between two faults, in milliseconds.
@@ -81,18 +79,12 @@ impl Run {
     pub fn new(plan: Plan) -> Result<Run, String> {
         let mut flags = vec!["--memory", "40MiB"];
         flags.extend(Faults::flags());
-        let host = FRONT.map(|part| part.to_string()).join(".");
         if !plan.namespaces {
-            flags.extend(["--advertise-host", &host]);
+            flags.extend(["--advertise-host", FRONT]);
         }
         let mut cluster = TestCluster::planned(SERVERS, SHARDS, &flags);
         let between = match plan.namespaces {
-            false => {
-                let front = |server| SocketAddr::from((FRONT, cluster.peer(server).port()));
-                let fronts: Vec<_> =
-                    (0..SERVERS).map(|server| (front(server), cluster.peer(server))).collect();
-                Between::Proxy(Proxy::start(&fronts, plan.seed).map_err(|error| error.to_string())?)
-            }
+            false => Between::Proxy(Proxy::start(&cluster, plan.seed).map_err(|error| error.to_string())?),
             true => {
                 let namespaces = Namespaces::new(SERVERS)?;
                 cluster.ports.hosts.clone_from(&namespaces.hosts);
@@ -118,16 +110,16 @@ impl Run {
         assert_eq!(done.code, Some(0), "{done:?}");
         cluster.wait_until_ready();
         cluster.wait_until_all_meet();
+        let faults = Faults::new(cluster, between, disks, clocks, stream(plan.seed, "faults", 0));
+        let cluster = &faults.cluster;
         let world = Arc::new(World {
             recorder: Recorder::new(plan.seed, usize::from(OWNERS)),
-            layout: layout(&cluster),
+            layout: layout(cluster),
             servers: (0..SERVERS).map(|server| cluster.cluster(server)).collect(),
-            process_numbers: (0..SERVERS).map(|_| AtomicU64::new(1)).collect(),
+            process_numbers: Arc::clone(&faults.process_numbers),
             stop: AtomicBool::new(false),
             seed: plan.seed,
         });
-        let rng = stream(plan.seed, "faults", 0);
-        let faults = Faults::new(cluster, between, disks, clocks, Arc::clone(&world), rng);
         Ok(Run { plan, world, faults, delivered: BTreeMap::new(), skipped })
     }
 

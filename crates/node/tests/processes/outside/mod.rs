@@ -1,0 +1,105 @@
+//! Checks real servers from outside: clients use locks, counters, tokens, transactions and pipelines as applications
+//! do, under faults and layout changes, and a linearizability checker that others wrote judges what they saw.
+//!
+//! It uses the proxy and the faults of `chaos`. `CLOCKWISE_OUTSIDE_SECONDS` and `CLOCKWISE_OUTSIDE_SEED` set the length
+//! and the seed of a run. Nothing here expires, and clocks and disks are sound: `chaos` covers these.
+
+mod clients;
+mod connection;
+mod control;
+mod history;
+mod judge;
+mod model;
+mod operator;
+mod record;
+mod run;
+mod schedule;
+mod stand_ins;
+mod world;
+
+use crate::{
+    chaos::{
+        FaultKind::{
+            Bridge, Delay, Kill, KillAll, OneWay, Pair, Pause, Reset, Restart, Split, SplitOneWay, Throttle,
+        },
+        setting,
+    },
+    harness::beside,
+};
+use history::Workload;
+use run::Plan;
+use schedule::Menu;
+use std::{thread, time::Duration};
+
+const STRICT: &[&str] = &["--read-level", "quorum:strict", "--write-level", "quorum:strict"];
+
+const ALL_FAULTS: Menu = Menu {
+    required: &[Kill, Restart, Pause, Delay, OneWay, Bridge, Split],
+    more: &[KillAll, Reset, Pair, SplitOneWay, Throttle],
+    changes_layout: true,
+};
+
+fn plan(servers: usize, is_strict: bool, seconds: u64) -> Plan {
+    Plan {
+        servers,
+        flags: if is_strict { STRICT } else { &[] },
+        is_strict,
+        menu: ALL_FAULTS,
+        length: Duration::from_secs(setting("CLOCKWISE_OUTSIDE_SECONDS", seconds)),
+        seed: setting("CLOCKWISE_OUTSIDE_SEED", 1),
+    }
+}
+
+/// Performs a run and returns its report.
+fn check(plan: Plan) -> Result<String, String> {
+    let record = run::play(plan);
+    let report = record.verdict()?;
+    control::forgeries_are_noticed(&record);
+    Ok(report)
+}
+
+#[test]
+fn five_servers_at_the_default_level() {
+    let _turn = beside();
+    match check(plan(5, false, 11)) {
+        Ok(report) => println!("{report}"),
+        Err(report) => panic!("{report}"),
+    }
+}
+
+#[test]
+#[ignore = "long: four clusters under faults for a minute"]
+fn three_and_five_servers_at_default_and_strict_levels() {
+    let _turn = beside();
+    let mut plans =
+        [(3, false), (3, true), (5, false), (5, true)].map(|(servers, strict)| plan(servers, strict, 45));
+    // Each cluster gets other faults.
+    plans.iter_mut().zip(0..).for_each(|(plan, at)| plan.seed = plan.seed.wrapping_mul(4).wrapping_add(at));
+    let runs = plans.map(|plan| thread::spawn(move || check(plan)));
+    let mut failed = 0;
+    for (run, plan) in runs.into_iter().zip(plans) {
+        let verdict = run.join().unwrap_or_else(|_| Err(format!("the run panicked: {plan:?}")));
+        failed += usize::from(verdict.is_err());
+        println!("{}", verdict.unwrap_or_else(|report| report));
+    }
+    assert_eq!(failed, 0, "runs that failed");
+}
+
+/// With these settings both sides of a partition go on counting and locking.
+#[test]
+#[ignore = "long: a cluster under partitions for ten seconds"]
+fn a_cluster_that_promises_less_fails_the_check() {
+    let _turn = beside();
+    let record = run::play(Plan {
+        flags: &["--rmw", "available", "--read-level", "one", "--write-level", "one"],
+        menu: Menu { required: &[Split], more: &[], changes_layout: false },
+        length: Duration::from_secs(10),
+        ..plan(3, false, 0)
+    });
+    let decided =
+        record.histories.iter().filter(|it| matches!(it.workload, Workload::Counter | Workload::Lock));
+    let violations = decided.filter_map(|history| record.judge.check(history));
+    let broken = violations.filter(|violation| violation.check == "linearizable").count();
+    assert!(broken > 0 && record.verdict().is_err(), "{:?}", record.verdict());
+    println!("{broken} counters and locks are not linearizable");
+}
