@@ -28,7 +28,8 @@ fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<Report> {
     for report in &reports {
         let Report { seed, servers, operations, faults, .. } = *report;
         assert!(servers >= 3, "seed {seed} has {servers} servers");
-        assert!(operations >= OPERATIONS, "seed {seed}: {operations} operations");
+        let least = if profile.has_apps() { OPERATIONS / 2 } else { OPERATIONS };
+        assert!(operations >= least, "seed {seed}: {operations} operations");
         assert!(faults >= FAULTS || profile == Profile::AppsHealthy, "seed {seed}: {faults} faults");
     }
     reports

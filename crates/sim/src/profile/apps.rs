@@ -41,6 +41,8 @@ pub fn plan(base: Plan) -> Plan {
         faults: if health == Health::Healthy { 0 } else { base.faults },
         weights: if links_stay { weights(APPS_LINKS_STAY) } else { base.weights },
         // Time costs more than operations. So many clients work fast, and a run has only some dozens of faults.
+        operations: base.operations / 2,
+        exchange: chance(&mut rng, 250),
         clients: 2 * base.clients,
         think_us: base.think_us / 2,
         gap_us: 2 * base.gap_us,
