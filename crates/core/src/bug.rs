@@ -152,6 +152,32 @@ pub enum Bug {
     DecisionsNotAwaited,
     /// A proposer of a hot key gives a proposal the number of the one before.
     NumberUsedTwice,
+    /// A change that changes nothing is answered from promises that were given before it arrived.
+    LateChangesAnswered,
+    /// Each write of a key is forwarded by itself, whatever has become of the one before.
+    ForwardsOvertake,
+    /// A forwarded write is created although its sender has stopped waiting.
+    LateForwardsApplied,
+    /// A plain write has a second round although a change may have been computed from the first.
+    SecondRoundUnchecked,
+    /// `DEL` is a plain write of the server that gets it.
+    DeleteAnywhere,
+    /// The proposer deletes with a plain write whatever its record holds.
+    DecidedValueDeletedPlainly,
+    /// A full table of promises forgets those of proposals under way too, and their proposers give up.
+    AllPromisesForgotten,
+    /// An owner that refuses a proposal or never gets it counts as one that may hold it, and the proposer gives up.
+    RefusalLeavesDoubt,
+    /// A proposer applies changes again although another one has adopted its proposal.
+    AdoptionNotNoticed,
+    /// A request is rejected if the first owner that gets it has no quorum.
+    OnlyFirstOwnerAsked,
+    /// A deleted record is collected although a proposal for its key is held.
+    CollectedUnderProposal,
+    /// The first change after a collection ranks below the delete that some owners still have.
+    CollectedMarkForgotten,
+    /// The master in the routing map passes changes on to the first owner.
+    MasterDoesNotPropose,
 }
 
 impl Bug {
@@ -241,6 +267,23 @@ impl Bug {
         Bug::RetryFloorStays,
         Bug::AnswersStay,
         Bug::DecisionsNotAwaited,
+    ];
+
+    /// Bugs that break the promises of the default level. `core/tests/coordinator/defaults` catches each step by step.
+    pub const OF_DEFAULTS: [Bug; 13] = [
+        Bug::LateChangesAnswered,
+        Bug::ForwardsOvertake,
+        Bug::LateForwardsApplied,
+        Bug::SecondRoundUnchecked,
+        Bug::DeleteAnywhere,
+        Bug::DecidedValueDeletedPlainly,
+        Bug::AllPromisesForgotten,
+        Bug::RefusalLeavesDoubt,
+        Bug::AdoptionNotNoticed,
+        Bug::OnlyFirstOwnerAsked,
+        Bug::CollectedUnderProposal,
+        Bug::CollectedMarkForgotten,
+        Bug::MasterDoesNotPropose,
     ];
 
     /// Whether `bug` is the injected one. Always false without the feature `bugs`.

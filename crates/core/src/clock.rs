@@ -12,6 +12,8 @@ pub(crate) struct Clock {
     last: Hlc,
     reserved: Hlc,
     asked: Hlc,
+    /// A number that this server was asked to promise, and could not.
+    needed: Hlc,
     /// This process has made a reservation, which it does only when its wall clock has been compared with others. From
     /// then on a leap of the wall clock beyond the reservation is not followed until a new reservation is on disk.
     follows: bool,
@@ -20,7 +22,7 @@ pub(crate) struct Clock {
 impl Clock {
     /// Gives out times above `floor`, up to `reserved`.
     pub(crate) fn new(floor: Hlc, reserved: Hlc) -> Clock {
-        Clock { last: floor, reserved, asked: reserved, follows: false }
+        Clock { last: floor, reserved, asked: reserved, needed: Hlc::ZERO, follows: false }
     }
 
     /// The time to put on a message. It may be given out again.
@@ -64,7 +66,7 @@ impl Clock {
     /// follow the wall clock. If this clock is ahead of the wall clock, it gets only a small margin: a process starts
     /// above the reservation, so a larger one would push the clock further ahead with every restart.
     pub(crate) fn wants(&mut self, now: Now) -> Option<Hlc> {
-        let (wall_ms, last_ms) = (now.wall_ms, self.last.wall_ms());
+        let (wall_ms, last_ms) = (now.wall_ms, self.last.max(self.needed).wall_ms());
         let enough = (wall_ms + HLC_RESERVE_MS / 2).max(last_ms + HLC_MARGIN_MS / 2);
         if Hlc::from_wall_ms(enough) <= self.asked {
             return None;
@@ -82,6 +84,14 @@ impl Clock {
     /// Whether the clock of the next process begins above this time.
     pub(crate) fn covers(&self, time: Hlc) -> bool {
         time <= self.reserved
+    }
+
+    /// Lets the next reservation cover a time, unless no right clock can have given it out. A process that has just started
+    /// is ahead by up to a reservation.
+    pub(crate) fn need(&mut self, time: Hlc, now: Now) {
+        if time.wall_ms() <= now.wall_ms + HLC_RESERVE_MS + 2 * CLOCK_SKEW_MS {
+            self.needed = self.needed.max(time);
+        }
     }
 
     /// A reservation is on disk.

@@ -64,6 +64,7 @@ pub mod collect;
 pub mod config;
 mod coordinator;
 pub mod copies;
+mod drain;
 pub mod exchange;
 mod fetch;
 pub mod gossip;

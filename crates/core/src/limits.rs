@@ -276,6 +276,23 @@ pub const CHANGE_TRIES: u8 = 8;
 /// After two servers have proposed changes of a key at the same time, one tries again after this time and another one after
 /// up to four times as long, in milliseconds.
 pub const CHANGE_AGAIN_MS: u64 = 10;
+/// After one owner has refused a round of a change, the others are awaited for this long, in milliseconds. The time doubles with
+/// each of the first three rounds that fail.
+pub const CHANGE_PATIENCE_MS: u64 = 50;
+/// Proposals of other servers that a proposer remembers, to find out whether one of its own has taken effect.
+pub const ATTEMPT_LINKS: usize = 4_096;
+/// If it still cannot tell after this many failed rounds, the outcome is unknown.
+pub const UNCLEAR_TRIES: u8 = 16;
+/// A write is neither forwarded nor proposed in the last third of its time, or in at most this many milliseconds.
+pub const LAST_START_MS: u64 = 500;
+/// A forwarded write ends this much earlier at the other server, in milliseconds, so that a refusal gets back in time.
+pub const ANSWER_MS: u64 = 100;
+/// A plain write that one owner finds beaten waits this long for the other owners, in milliseconds.
+pub const CONTESTED_MS: u64 = 20;
+/// Recent plain writes whose fate a shard remembers.
+pub const OBSERVED_WRITES: usize = 32_768;
+/// A full disk takes writes of other servers for this long, in milliseconds: they learn of it with their next ping.
+pub const FULL_GRACE_MS: u64 = 2 * PING_MS;
 /// Names of changes that a key remembers at least, so that none of them takes effect twice, ...
 pub const RETRIES: usize = 128;
 /// ... and at most, while many clients change it.
@@ -339,6 +356,8 @@ pub const PING_MS: u64 = 250;
 pub const SLOW_MS: u64 = 100;
 /// ... for this long.
 pub const SLOW_MEMORY_MS: u64 = 5_000;
+/// A peer that leaves a ping unanswered for this long gets no deletes, in milliseconds.
+pub const STALLED_MS: u64 = 500;
 /// Default milliseconds between two rounds of gossip.
 pub const GOSSIP_INTERVAL_MS: u64 = 200;
 /// A heartbeat that stands still for this long is stale by default, in milliseconds.

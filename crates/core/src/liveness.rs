@@ -1,6 +1,6 @@
 //! Which peers answer this server: the part of failure detection that is faster than gossip.
 //!
-//! A peer is *suspected* if its link is down or if it has been silent for [`SILENT_MS`]. Suspected peers, and those
+//! A peer is *suspected* if its link is down, if it stops, or if it has been silent for [`SILENT_MS`]. Suspected peers, and those
 //! that are down according to gossip, are asked last and left out of the routing map. This changes neither who owns a
 //! slot nor how many answers are a quorum.
 //!
@@ -9,9 +9,9 @@
 
 use crate::{
     gossip::Verdict,
-    hlc::Now,
+    hlc::{Hlc, Now},
     ids::MemberNumber,
-    limits::{PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS},
+    limits::{CLOCK_SKEW_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS},
     outbox::Event,
 };
 use alloc::{
@@ -29,10 +29,18 @@ struct Peer {
     live: bool,
     /// When the oldest ping without an answer was sent.
     asked_ms: Option<u64>,
+    /// When the last answer to a ping came.
+    answered_ms: u64,
     /// The fastest answer to a ping over this link. Far servers need longer than near ones.
     fastest_ms: Option<u64>,
     /// It has been late, and is avoided until then.
     late_until_ms: u64,
+    /// It has said over this link that it stops.
+    stopping: bool,
+    /// Its disk counts as full until then.
+    full_until_ms: u64,
+    /// How far this machine's clock is ahead of the peer's, by the last answer to a ping that was not late.
+    behind_ms: Option<i64>,
 }
 
 impl Peer {
@@ -54,6 +62,8 @@ pub(crate) struct Liveness {
     peers: BTreeMap<MemberNumber, Peer>,
     /// Members that are down according to gossip.
     down: BTreeSet<MemberNumber>,
+    /// The latest [`Peer::full_until_ms`].
+    full_until_ms: u64,
 }
 
 impl Liveness {
@@ -83,6 +93,62 @@ impl Liveness {
         is_late && self.peers.values().any(|other| other.live && !other.is_late(now))
     }
 
+    /// Whether a ping has been without an answer for [`STALLED_MS`].
+    pub(crate) fn is_stalled(&self, peer: MemberNumber, now: Now) -> bool {
+        self.is_unanswered(peer, STALLED_MS, now)
+    }
+
+    /// Whether a ping has been without an answer for [`SILENT_MS`]. Messages of the peer may arrive all the same.
+    pub(crate) fn is_deaf(&self, peer: MemberNumber, now: Now) -> bool {
+        self.is_unanswered(peer, SILENT_MS, now)
+    }
+
+    fn is_unanswered(&self, peer: MemberNumber, for_ms: u64, now: Now) -> bool {
+        let since_ms =
+            |peer: &Peer| Some(peer.asked_ms?.max(peer.answered_ms) + peer.fastest_ms.unwrap_or(0));
+        self.peers.get(&peer).and_then(since_ms).is_some_and(|since_ms| since_ms + for_ms <= now.mono_ms)
+    }
+
+    /// A peer stops. It is suspected until it has a new link.
+    pub(crate) fn stops(&mut self, number: MemberNumber, now: Now, events: &mut Vec<Event>) {
+        if let Some(peer) = self.peers.get_mut(&number) {
+            peer.stopping = true;
+            Self::judge(number, peer, now, events);
+        }
+    }
+
+    /// Whether a peer has said that it stops.
+    pub(crate) fn is_stopping(&self, peer: MemberNumber) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.stopping)
+    }
+
+    /// A peer's disk is full. It says so again with each answer to a ping.
+    pub(crate) fn fills(&mut self, number: MemberNumber, now: Now) {
+        if let Some(peer) = self.peers.get_mut(&number) {
+            self.full_until_ms = now.mono_ms + 2 * PING_MS;
+            peer.full_until_ms = self.full_until_ms;
+        }
+    }
+
+    /// Whether the disk of some peer is full.
+    #[inline]
+    pub(crate) fn has_full_peer(&self, now: Now) -> bool {
+        now.mono_ms < self.full_until_ms
+    }
+
+    /// Whether the disk of a peer is full.
+    pub(crate) fn is_full(&self, peer: MemberNumber, now: Now) -> bool {
+        self.has_full_peer(now) && self.peers.get(&peer).is_some_and(|peer| now.mono_ms < peer.full_until_ms)
+    }
+
+    /// How much longer than usual a message of a peer was under way, by the time on it, in milliseconds. 0 if that cannot be
+    /// told.
+    pub(crate) fn delay_ms(&self, peer: MemberNumber, sent: Hlc, now: Now) -> u64 {
+        let behind_ms = self.peers.get(&peer).and_then(|peer| peer.behind_ms);
+        let Some(behind_ms) = behind_ms.filter(|ms| ms.unsigned_abs() <= 2 * CLOCK_SKEW_MS) else { return 0 };
+        now.machine_ms.saturating_sub(sent.wall_ms().saturating_add_signed(behind_ms))
+    }
+
     /// Whether a peer is down according to gossip.
     pub(crate) fn is_down(&self, peer: MemberNumber) -> bool {
         self.down.contains(&peer)
@@ -106,6 +172,11 @@ impl Liveness {
         self.peers.get(&peer).is_some_and(|peer| peer.up)
     }
 
+    /// The peers whose links are up.
+    pub(crate) fn linked(&self) -> impl Iterator<Item = MemberNumber> + '_ {
+        self.peers.iter().filter(|(_, peer)| peer.up).map(|(number, _)| *number)
+    }
+
     /// A link came up or went down.
     pub(crate) fn link(&mut self, number: MemberNumber, up: bool, now: Now, events: &mut Vec<Event>) {
         let peer = self.peers.entry(number).or_default();
@@ -126,11 +197,15 @@ impl Liveness {
         }
     }
 
-    /// A peer has answered the ping that was sent at this time.
-    pub(crate) fn answered(&mut self, number: MemberNumber, sent_ms: u64, now: Now) {
+    /// A peer has answered the ping that was sent at this time, when its clock showed `wall_ms`.
+    pub(crate) fn answered(&mut self, number: MemberNumber, sent_ms: u64, wall_ms: u64, now: Now) {
         let Some(peer) = self.peers.get_mut(&number) else { return };
         let Some(trip_ms) = now.mono_ms.checked_sub(sent_ms) else { return };
         peer.took(trip_ms, now);
+        peer.answered_ms = now.mono_ms;
+        if trip_ms < peer.fastest_ms.unwrap_or(0) + SLOW_MS {
+            peer.behind_ms = now.machine_ms.checked_signed_diff(wall_ms);
+        }
         peer.fastest_ms = Some(peer.fastest_ms.map_or(trip_ms, |fastest_ms| fastest_ms.min(trip_ms)));
         // Pings are answered in order, and one was sent about every `PING_MS`.
         if peer.asked_ms.is_some_and(|asked_ms| asked_ms <= sent_ms) {
@@ -162,7 +237,7 @@ impl Liveness {
     }
 
     fn judge(number: MemberNumber, peer: &mut Peer, now: Now, events: &mut Vec<Event>) {
-        let live = peer.up && now.mono_ms.saturating_sub(peer.heard_ms) < SILENT_MS;
+        let live = peer.up && !peer.stopping && now.mono_ms.saturating_sub(peer.heard_ms) < SILENT_MS;
         if live != peer.live {
             peer.live = live;
             events.push(if live { Event::PeerAlive(number) } else { Event::PeerSuspected(number) });
@@ -210,7 +285,7 @@ mod tests {
                 now_ms += 10;
                 for (_, peer, sent_ms) in under_way.extract_if(.., |(at_ms, ..)| *at_ms <= now_ms) {
                     liveness.heard(peer, at(now_ms), &mut Vec::new());
-                    liveness.answered(peer, sent_ms, at(now_ms));
+                    liveness.answered(peer, sent_ms, 0, at(now_ms));
                 }
                 let pings = liveness.tick(at(now_ms), &mut Vec::new());
                 let trip = |peer| if peer == A { a_ms } else { b_ms };

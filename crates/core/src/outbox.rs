@@ -72,6 +72,8 @@ pub enum Event {
     SecondRound,
     /// A plain write below a majority met a later one. It is not written a second time: the later timestamp wins.
     BeatenBelowMajority,
+    /// A plain write has arrived late, and has replaced changes that were made after it (rule R32).
+    ChangesUndone,
     /// A record was repaired by a read.
     ReadRepair,
     /// A printed version clock was cut to the configured number of pairs.

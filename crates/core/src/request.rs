@@ -68,6 +68,9 @@ impl Level {
         self.strict || self.need.is_by_dc()
     }
 
+    /// A majority of the owners.
+    pub const MAJORITY: Level = Level { need: Need::Quorum, strict: true };
+
     /// The default of both reads and writes.
     pub const DEFAULT: Level = Level { need: Need::Quorum, strict: false };
 }

@@ -43,6 +43,8 @@ pub(crate) enum Step {
     Listed(OpId, Option<KeyList>),
     /// This server has answered a question of its own with this number.
     Voted(OpId, u64, Vote),
+    /// The first change of a key has ended, so the next one may begin.
+    NextChange(Bytes),
     /// A proposal for a key was accepted long ago, and nobody seems to see to it.
     Settle(Slot, Bytes),
     /// The fetch from an old owner of a slot has ended; whether this server now has all that the owner has.
@@ -59,10 +61,11 @@ pub(crate) struct Asker {
 }
 
 /// A write that takes effect once a majority has accepted it: see [`Body::Propose`].
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Proposal {
     pub(crate) watermark: Hlc,
     pub(crate) repeats: bool,
+    pub(crate) current: bool,
     pub(crate) write: Arc<Write>,
 }
 

@@ -129,7 +129,7 @@ pub const FILES_MANY: u64 = 1_024;
 pub const LINK_BYTES: usize = 8 * 1024 * 1024;
 /// Size from which a frame to a peer, or a value, counts as large. Other messages do not wait behind large frames, and
 /// clients that write large values are slowed down before anything is full.
-pub const LARGE_BYTES: usize = 16 * 1024;
+pub const LARGE_BYTES: usize = clockwise_core::limits::LARGE_MESSAGE_BYTES;
 /// Large frames that may wait for one link to a peer, in bytes.
 pub const LINK_LARGE_BYTES: usize = 32 * 1024 * 1024;
 /// The next large frame is sent when fewer bytes than this wait for the socket, ...

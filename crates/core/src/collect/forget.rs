@@ -160,7 +160,9 @@ impl Collector {
     }
 
     fn forget_record(&mut self, slot: Slot, key: &Bytes, current: &Current, cx: &mut Context<'_>) {
-        if may_go(slot, &current.record, cx) && cx.admits().is_ok() {
+        // A proposal may have been computed from the value that the record has deleted.
+        let is_needed = cx.may_hold_proposal(slot, key) && !cx.config.bug.is(Bug::CollectedUnderProposal);
+        if may_go(slot, &current.record, cx) && !is_needed && cx.admits().is_ok() {
             cx.forget(slot, key, current);
             self.tally.collected += 1;
             self.tally.expired += u64::from(!current.record.versions.is_empty());

@@ -1,16 +1,14 @@
 //! Operations that are sent again: to a member that was not ready, or to all owners under a new layout. They keep the
 //! writes that they have already created.
 
-use super::{Coordinator, operation::OperationKind, remaining_ms};
+use super::{Again, Coordinator, operation::OperationKind};
 use crate::{
     bug::Bug,
     ids::MemberNumber,
     message::{Body, OpId},
     replica::Context,
-    request::{Op, Outcome, Rejected, Request},
-    version::Payload,
+    request::{Outcome, Rejected},
 };
-use alloc::boxed::Box;
 
 impl Coordinator {
     /// A new layout is valid from now on, also for operations that are under way.
@@ -19,23 +17,15 @@ impl Coordinator {
         for op in self.operations.ids() {
             self.begin_again(op, cx);
         }
-        self.changes_go_on(cx);
+        self.advance_all(cx);
     }
 
-    /// A member refused a request because of its newer layout.
-    pub(crate) fn refused_by_layout(&mut self, op: OpId, from: MemberNumber) {
-        if let Some(operation) = self.operations.get(op)
-            && let OperationKind::Forward(forward) = &mut operation.kind
-            && !forward.refused.contains(&from)
-        {
-            // The member has applied nothing. The request starts again when this server has installed the newer layout.
-            forward.refused.push(from);
+    /// A member has applied nothing of an operation, because it has another layout or its link is full. `is_due`: the same
+    /// message may succeed with the next tick. Otherwise the operation starts again under the member's newer layout.
+    pub(crate) fn offer_later(&mut self, op: OpId, to: MemberNumber, is_due: bool, cx: &mut Context<'_>) {
+        if !self.hand_back(op, to, Again::Soon, cx) && is_due {
+            self.again.push((op, to));
         }
-    }
-
-    /// Sends an operation to a member again at the next tick.
-    pub(crate) fn offer_later(&mut self, op: OpId, to: MemberNumber) {
-        self.again.push((op, to));
     }
 
     /// Sends an operation again to a member that was not ready. Its id and the write stay the same.
@@ -45,11 +35,6 @@ impl Coordinator {
         if operation.deadline_ms <= cx.now.mono_ms {
             // It ends with this tick or the next one.
             return;
-        }
-        if let OperationKind::Forward(forward) = &mut operation.kind {
-            forward.put_off = false;
-            // From now on it may have the request.
-            forward.refused.retain(|refused| *refused != to);
         }
         let (slot, key, durable) = (operation.slot, operation.key.clone(), operation.level.strict);
         let left_ms = operation.deadline_ms.saturating_sub(cx.now.mono_ms).max(1) as u32;
@@ -61,30 +46,14 @@ impl Coordinator {
             OperationKind::Read(read) if read.outstanding.contains(&to) => {
                 Body::Read { op, key, digest: None, durable }
             }
-            OperationKind::Forward(forward) if forward.to.contains(&to) => {
-                let mut request = forward.request.clone();
-                request.timeout_ms = u64::from(left_ms);
-                Body::Forward { op, request: Box::new(request) }
-            }
+            OperationKind::Forward(forward) if forward.to.is_empty() => return self.send_on(op, cx),
+            // The refusal does not say which round it belongs to.
+            OperationKind::Change(_) => return self.round_answered(op, to, None, cx),
             OperationKind::Explain(explain) if explain.outstanding.contains(&to) => Body::Probe { op, key },
             OperationKind::List(list) if list.outstanding.contains(&to) => list.question(op),
             _ => return,
         };
         cx.send(to, Some(slot), left_ms, body);
-    }
-
-    /// Starts a write again that is not created yet.
-    pub(super) fn write_again(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.remove(op) else { return };
-        let OperationKind::Write(write) = operation.kind else { return };
-        self.asking.forget(&operation.key, op);
-        let op = match write.payload {
-            Payload::Value { bytes, expires_ms } => Op::Set { basis: write.basis, value: bytes, expires_ms },
-            Payload::Delete => Op::Delete { basis: write.basis },
-        };
-        let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
-        let request = Request { key: operation.key, op, level: operation.level, timeout_ms };
-        self.begin(operation.origin, request, cx);
     }
 
     fn begin_again(&mut self, op: OpId, cx: &mut Context<'_>) {
@@ -98,7 +67,7 @@ impl Coordinator {
             OperationKind::Write(write) if write.decided.is_some() => operation.required = required,
             // This server may not create the write any more, so a present owner does.
             OperationKind::Write(write) if write.minted.is_none() && !may_create => {
-                self.write_again(op, cx);
+                self.requeue(op, false, cx);
             }
             // The write is not created yet, or its second round is being prepared. It will be created under the new
             // layout.
@@ -107,13 +76,17 @@ impl Coordinator {
             {
                 operation.required = required;
             }
-            OperationKind::Write(_) if cx.config.bug.is(Bug::WriteCreatedAgain) => self.write_again(op, cx),
+            OperationKind::Write(write) if cx.config.bug.is(Bug::WriteCreatedAgain) => {
+                write.minted = None;
+                self.requeue(op, false, cx);
+            }
             OperationKind::Write(write) => {
                 operation.required = required;
                 if !cx.config.bug.is(Bug::OldAcksCount) {
                     write.acks.clear();
                 }
                 write.hinted.clear();
+                write.beaten.clear();
                 write.unwilling.clear();
                 let (minted, existed) = (write.minted.take(), write.existed);
                 if let (Some(op), Some(minted)) = (self.operations.rename(op), minted) {
@@ -130,11 +103,14 @@ impl Coordinator {
                     self.ask(op, cx);
                 }
             }
-            OperationKind::Forward(forward)
-                if forward.to.iter().all(|to| forward.refused.contains(to))
-                    || !forward.request.op.is_write() =>
-            {
-                self.forward_again(op, cx);
+            OperationKind::Forward(forward) if forward.is_queued && forward.to.is_empty() => {
+                forward.refused.clear();
+                forward.paused_until_ms = 0;
+            }
+            OperationKind::Forward(forward) if forward.to.is_empty() || !forward.request.op.is_write() => {
+                if let Some((origin, request)) = self.take_forward(op, cx) {
+                    self.begin(origin, request, cx);
+                }
             }
             // An owner coordinates the write, and its answer will be right under any layout.
             OperationKind::Forward(_) | OperationKind::Explain(_) => {}

@@ -6,6 +6,7 @@
 
 use super::{
     Coordinator,
+    change::needs_proposer,
     compact::{Asked, other_owners},
     early::may_mint_now,
     mint::time_of_write,
@@ -90,7 +91,9 @@ impl Coordinator {
             Op::Set { basis: Basis::Plain, value, .. } if value.len() <= VALUE_BYTES => {
                 self.write_at_once(asked, cx)
             }
-            Op::Delete { basis: Basis::Plain } => self.write_at_once(asked, cx),
+            Op::Delete { basis: Basis::Plain } if !needs_proposer(request, slot, cx) => {
+                self.write_at_once(asked, cx)
+            }
             _ => None,
         }
     }
@@ -101,7 +104,8 @@ impl Coordinator {
         let (key, required) = (&request.key, request.level.need.of(cx.layout.replicas()));
         let others = other_owners(asked, cx);
         let are_enough = others.is_some() || cx.live_owners(slot) >= required;
-        if !are_enough || !may_mint_now(cx) || !self.forwarded_writes.is_empty() {
+        let is_first = !self.queues.has(&Origin::Client(ticket), slot, key);
+        if !are_enough || !may_mint_now(cx) || !is_first || cx.liveness.has_full_peer(cx.now) {
             return None;
         }
         let whole = cx.whole_at_once(slot, key)?;

@@ -58,6 +58,11 @@ impl Early {
         self.expects_until_ms = now.mono_ms + AWAIT_MS;
     }
 
+    /// Whether a missing server may be back soon.
+    pub(super) fn is_expecting(&self, now: Now) -> bool {
+        now.mono_ms < self.expects_until_ms
+    }
+
     /// Whether requests wait.
     pub(crate) fn waits(&self) -> bool {
         !self.waiting.is_empty()
@@ -83,7 +88,7 @@ impl Coordinator {
     /// Whether a request must wait. That is only possible for a short time after the start or the loss of a server, or
     /// until this process is confirmed.
     pub(super) fn is_early(&self, origin: &Origin, request: &Request, cx: &Context<'_>) -> bool {
-        let expects = cx.now.mono_ms < self.early.expects_until_ms || !cx.config.confirmed;
+        let expects = self.early.is_expecting(cx.now) || !cx.config.confirmed;
         if !expects && self.early.waiting.is_empty() {
             return false;
         }
@@ -131,7 +136,7 @@ impl Coordinator {
 
     /// The reason for which a request would be refused now, if waiting can help. It cannot help if the level needs more
     /// owners than there are.
-    fn lacks(&self, origin: &Origin, request: &Request, cx: &Context<'_>) -> Option<Rejected> {
+    pub(super) fn lacks(&self, origin: &Origin, request: &Request, cx: &Context<'_>) -> Option<Rejected> {
         let (slot, level, writes) = (request.slot(), request.level, request.op.is_write());
         let owners = cx.layout.owners(slot);
         let required = cx.needed(slot, level.need);
@@ -154,7 +159,8 @@ impl Coordinator {
                     .then(|| no_quorum(required, 0));
             }
         };
-        if alive < required {
+        // Waiting does not empty a disk.
+        if alive < required && self.required(level, slot, writes, cx) != Err(Rejected::DiskFull) {
             return Some(no_quorum(required, alive));
         }
         (writes && !may_mint_now(cx) && !self.may_hand_on(origin, slot, level.need, cx))

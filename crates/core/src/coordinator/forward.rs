@@ -1,15 +1,24 @@
-//! Forwards requests to an owner, from a server that owns no replica of the slot or cannot coordinate with its own.
+//! Forwards requests to an owner, from a server that owns no replica of the slot or cannot coordinate with its own, and
+//! changes to their proposer.
 //!
 //! A request is with only one owner at a time, so that no write is created twice. Only a read that takes long is also
-//! sent to other owners. The first answer counts, later ones are ignored.
+//! sent to other owners. The first answer counts, later ones are ignored. A request that an owner certainly has not applied goes
+//! to the next one. Plain and causal writes are sent through `order`.
 
-use super::{Coordinator, deadline_ms, remaining_ms, stand_in::healthy_stand_ins};
 use super::{
+    Coordinator,
+    change::{proposer, reaches_majority},
+    deadline_ms,
     operation::{ForwardOp, Operation, OperationKind, Origin},
     read::take,
+    remaining_ms,
+    stand_in::healthy_stand_ins,
 };
 use crate::{
+    bug::Bug,
+    config::Rmw,
     ids::MemberNumber,
+    limits::ANSWER_MS,
     message::{Body, OpId},
     replica::Context,
     request::{Level, Op, Outcome, Rejected, Request},
@@ -18,16 +27,46 @@ use crate::{
 };
 use alloc::boxed::Box;
 
+/// When a request that a server has not applied is sent again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Again {
+    /// With the next tick. The server had no room, or another layout.
+    Soon,
+    /// At once, to another server.
+    Elsewhere,
+}
+
 impl Coordinator {
-    /// Forwards the request to the first healthy owner, a slow one last. If there is none and the level is sloppy, the
-    /// first healthy stand-in gets it.
+    /// Forwards a change to its proposer, and a read to the first healthy owner, a slow one last. If there is none and the
+    /// level of the read is sloppy, the first healthy stand-in gets it.
     pub(crate) fn forward(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
-        let Some(to) = self.who_takes(&request, slot, &Members::new(), cx) else {
-            let required = cx.needed(slot, request.level.need).min(255) as u8;
-            let reason = Rejected::NoQuorum { required, alive: 0 };
-            return self.answer_origin(origin, Outcome::Rejected(reason), cx);
-        };
-        let op = self.operations.insert(Operation {
+        let op = self.insert_forward(origin, slot, ForwardOp::new(request, false), cx);
+        self.send_on(op, cx);
+    }
+
+    /// Forwards a change although this server is its proposer.
+    pub(super) fn forward_past_self(
+        &mut self,
+        origin: Origin,
+        slot: Slot,
+        request: Request,
+        cx: &mut Context<'_>,
+    ) {
+        let mut forward = ForwardOp::new(request, false);
+        forward.refused.push(cx.config.me);
+        let op = self.insert_forward(origin, slot, forward, cx);
+        self.send_on(op, cx);
+    }
+
+    pub(super) fn insert_forward(
+        &mut self,
+        origin: Origin,
+        slot: Slot,
+        forward: ForwardOp,
+        cx: &Context<'_>,
+    ) -> OpId {
+        let request = &forward.request;
+        self.operations.insert(Operation {
             origin,
             key: request.key.clone(),
             slot,
@@ -36,27 +75,48 @@ impl Coordinator {
             epoch: cx.layout.epoch(),
             began_ms: cx.now.mono_ms,
             deadline_ms: deadline_ms(request.timeout_ms, cx.now.mono_ms),
-            kind: OperationKind::Forward(Box::new(ForwardOp {
-                request,
-                to: Members::new(),
-                refused: Members::new(),
-                put_off: false,
-            })),
-        });
-        self.hand_over(op, to, cx);
+            kind: OperationKind::Forward(Box::new(forward)),
+        })
     }
 
-    /// The server that gets a request: the proposer of a change, or any that can coordinate.
-    fn who_takes(
-        &self,
-        request: &Request,
-        slot: Slot,
-        refused: &Members,
-        cx: &Context<'_>,
-    ) -> Option<MemberNumber> {
-        match request.op.is_decided() {
-            true => self.proposer(slot, refused, cx).filter(|member| *member != cx.config.me),
-            false => self.whom_to_ask(slot, request.level, refused, cx),
+    /// Ends a forwarding without an outcome. Returns its request, with the time that is left.
+    pub(super) fn take_forward(&mut self, op: OpId, cx: &Context<'_>) -> Option<(Origin, Request)> {
+        let operation = self.operations.remove(op)?;
+        let OperationKind::Forward(forward) = operation.kind else { return None };
+        let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
+        Some((operation.origin, Request { timeout_ms, ..forward.request }))
+    }
+
+    /// Sends a request that no server has to the next one. That may be this server.
+    pub(super) fn send_on(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.look(op) else { return };
+        let OperationKind::Forward(forward) = &operation.kind else { return };
+        if forward.is_queued {
+            return self.advance(&operation.queue(), cx);
+        }
+        let (slot, request, me) = (operation.slot, &forward.request, cx.config.me);
+        let is_change = request.op.is_write();
+        if is_change && operation.is_late(cx.now.mono_ms) {
+            return self.finish(op, Outcome::Rejected(forward.reason.unwrap_or(Rejected::Overloaded)), cx);
+        }
+        let next = match is_change {
+            true => proposer(request, slot, &forward.refused, cx),
+            false => self.whom_to_ask(slot, request.level, &forward.refused, cx),
+        };
+        // The owners may not reach each other, although this server reaches them.
+        let may_do_it = || {
+            let is_fit = if is_change { cx.config.rmw == Rmw::Linearizable } else { request.op == Op::Get };
+            let has_asked = matches!(forward.reason, Some(Rejected::NoQuorum { .. }));
+            is_fit && has_asked && !cx.holds(slot) && reaches_majority(slot, Level::MAJORITY, cx).is_ok()
+        };
+        match next.or_else(|| may_do_it().then_some(me)) {
+            None => self.finish(op, Outcome::Rejected(forward.refusal(operation.required)), cx),
+            Some(next) if next != me => self.hand_over(op, next, cx),
+            Some(_) => match self.take_forward(op, cx) {
+                Some((origin, request)) if is_change => self.propose_here(origin, slot, request, cx),
+                Some((origin, request)) => self.begin_read(origin, slot, request, cx),
+                None => {}
+            },
         }
     }
 
@@ -79,36 +139,32 @@ impl Coordinator {
         let stand_in =
             || healthy_stand_ins(slot, cx).find(|member| !level.is_owners_only() && usable(member));
         // A member that leaves may be gone before it answers.
-        let stays = |owner: &MemberNumber| cx.is_right(*owner) && !cx.record.leaves(*owner);
+        let stays =
+            |owner: &MemberNumber| cx.is_right(*owner) && !cx.record.leaves(*owner) && !cx.is_full(*owner);
         owners()
             .find(|owner| stays(owner) && !cx.is_slow(*owner))
             .or_else(|| owners().find(stays))
             .or_else(|| owners().find(|&owner| cx.is_right(owner)))
             .or_else(|| owners().find(|&owner| cx.liveness.is_live(owner)))
             .or_else(stand_in)
-            .or_else(|| owners().find(|&owner| cx.liveness.is_up(owner)))
+            .or_else(|| owners().find(|&owner| cx.liveness.is_up(owner) && !cx.liveness.is_stopping(owner)))
     }
 
-    fn hand_over(&mut self, op: OpId, to: MemberNumber, cx: &mut Context<'_>) {
+    pub(super) fn hand_over(&mut self, op: OpId, to: MemberNumber, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.get(op) else { return };
         let (slot, deadline_ms) = (operation.slot, operation.deadline_ms);
         let OperationKind::Forward(forward) = &mut operation.kind else { return };
         let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
         forward.to.push(to);
-        forward.put_off = false;
         let mut request = forward.request.clone();
         request.timeout_ms = u64::from(left_ms);
-        if request.op == Op::Get && forward.to.len() == 1 {
+        if request.op.is_write() {
+            // If the other server rejects the write at its deadline, the answer must still arrive before this one.
+            request.timeout_ms -= (ANSWER_MS + cx.liveness.fastest_ms(to)).min(request.timeout_ms / 4);
+        } else if request.op == Op::Get && forward.to.len() == 1 {
             self.watch_forwarded(op, cx);
         }
         cx.send(to, Some(slot), left_ms, Body::Forward { op, request: Box::new(request) });
-    }
-
-    /// Notes that no server has the request: it could not be sent, and will be sent again.
-    pub(crate) fn put_off(&mut self, op: OpId) {
-        if let Some(Operation { kind: OperationKind::Forward(forward), .. }) = self.operations.get(op) {
-            forward.put_off = forward.to.len() == 1;
-        }
     }
 
     /// Also forwards a read to the next healthy owner. Returns false if there is none.
@@ -133,51 +189,59 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         let Some(operation) = self.operations.get(op) else { return };
+        let is_owner = cx.layout.owners(operation.slot).contains(&from);
         let OperationKind::Forward(forward) = &mut operation.kind else { return };
         if !forward.to.contains(&from) {
             return;
         }
-        let overloaded = outcome == Outcome::Rejected(Rejected::Overloaded) && forward.to.len() == 1;
-        // Nothing was applied, and an owner will have room soon. A stand-in may not, so its answer is passed on.
-        if overloaded && cx.layout.owners(operation.slot).contains(&from) {
-            forward.put_off = true;
-            return self.again.push((op, from));
-        }
-        let others_have_it = matches!(outcome, Outcome::Rejected(_)) && forward.to.len() > 1;
-        if others_have_it || outcome == Outcome::Rejected(Rejected::NotReady) && self.others_left(op, cx) {
-            // Nothing was applied, and another server may be able to take the request.
-            return self.forward_refused(op, from, cx);
-        }
-        self.finish(op, outcome, cx);
-    }
-
-    /// Whether there is another server that could take the request.
-    fn others_left(&self, op: OpId, cx: &Context<'_>) -> bool {
-        let Some(operation) = self.operations.look(op) else { return false };
-        let OperationKind::Forward(forward) = &operation.kind else { return false };
-        self.who_takes(&forward.request, operation.slot, &forward.tried(), cx).is_some()
-    }
-
-    /// A server certainly did not apply the request: it refused, or the message was never sent. Another one is tried.
-    pub(crate) fn forward_refused(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let (slot, required) = (operation.slot, operation.required);
-        let OperationKind::Forward(forward) = &mut operation.kind else { return };
-        if !take(&mut forward.to, member) {
-            return;
-        }
-        forward.refused.push(member);
-        if !forward.to.is_empty() {
-            return;
-        }
-        let (refused, request) = (forward.refused.clone(), forward.request.clone());
-        let Some(next) = self.who_takes(&request, slot, &refused, cx) else {
-            let reason = Rejected::NoQuorum { required: required.min(255) as u8, alive: 0 };
-            return self.finish(op, Outcome::Rejected(reason), cx);
+        let Outcome::Rejected(reason) = outcome else { return self.finish(op, outcome, cx) };
+        let again = match reason {
+            _ if forward.to.len() > 1 => Again::Elsewhere,
+            // An owner will have room soon. A stand-in may not, so its answer is passed on.
+            Rejected::Overloaded if is_owner => Again::Soon,
+            // Another owner may reach more of the others.
+            Rejected::NoQuorum { .. } if !cx.config.bug.is(Bug::OnlyFirstOwnerAsked) => Again::Elsewhere,
+            Rejected::NotReady => Again::Elsewhere,
+            _ => return self.finish(op, outcome, cx),
         };
+        if !matches!(forward.reason, Some(Rejected::NoQuorum { .. })) || again == Again::Soon {
+            forward.reason = Some(reason);
+        }
+        self.hand_back(op, from, again, cx);
+    }
+
+    /// A server certainly has not applied a request: it has refused, or the message was never sent. Returns false if the
+    /// operation is no forwarding.
+    pub(crate) fn hand_back(
+        &mut self,
+        op: OpId,
+        member: MemberNumber,
+        again: Again,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let Some(forward) = self.operations.forward(op) else { return false };
+        if !take(&mut forward.to, member) {
+            return true;
+        }
+        match again {
+            Again::Soon if forward.to.is_empty() => forward.paused_until_ms = cx.now.mono_ms + 1,
+            Again::Soon | Again::Elsewhere => forward.refused.push(member),
+        }
+        if !forward.to.is_empty() {
+            return true;
+        }
+        let is_queued = forward.is_queued;
         // So that late answers to the old id are ignored.
-        let Some(op) = self.operations.rename(op) else { return };
-        self.hand_over(op, next, cx);
+        let Some(renamed) = self.operations.rename(op) else { return true };
+        let queue = self.operations.look(renamed).filter(|_| is_queued).map(Operation::queue);
+        match again {
+            _ if queue.is_some_and(|id| !self.queues.hand_back(&id, op, renamed)) => {
+                self.finish(renamed, Outcome::Rejected(Rejected::Overloaded), cx);
+            }
+            Again::Elsewhere => self.send_on(renamed, cx),
+            Again::Soon => self.again.extend((!is_queued).then_some((renamed, member))),
+        }
+        true
     }
 
     /// The link to the server that has the request went down. A read can be sent to another one. A write may have been
@@ -186,22 +250,9 @@ impl Coordinator {
         let Some(operation) = self.operations.get(op) else { return };
         let required = operation.required.min(255) as u8;
         let OperationKind::Forward(forward) = &operation.kind else { return };
-        if !forward.to.contains(&member) {
-            return;
-        }
-        if forward.request.op.is_write() {
+        if forward.to.contains(&member) && forward.request.op.is_write() {
             return self.finish(op, Outcome::Unknown { required, acked: 0 }, cx);
         }
-        self.forward_refused(op, member, cx);
-    }
-
-    /// Starts a forwarded request again under a newer layout. Only for reads and requests that were certainly not
-    /// applied.
-    pub(crate) fn forward_again(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.remove(op) else { return };
-        let OperationKind::Forward(forward) = operation.kind else { return };
-        let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
-        let request = Request { timeout_ms: u64::from(left_ms), ..forward.request };
-        self.begin(operation.origin, request, cx);
+        self.hand_back(op, member, Again::Elsewhere, cx);
     }
 }

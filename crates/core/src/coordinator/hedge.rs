@@ -60,7 +60,6 @@ impl Coordinator {
             return;
         }
         self.hedged_ms = now_ms;
-        self.forwarded_writes.expire(now_ms);
         self.refusals.retain(|_, until_ms| *until_ms > now_ms);
         // With so many operations in flight everything is slow, and more messages would make it slower.
         let crowded = self.operations.is_crowded();
@@ -78,8 +77,9 @@ impl Coordinator {
                     self.reinforce(op, cx);
                 }
                 OperationKind::Write(write) if write.minted.is_none() && !crowded => {
-                    self.forward_writes(op, cx)
+                    self.forward_parked(op, cx)
                 }
+                OperationKind::Change(_) if !crowded => self.hedge_delete(op, cx),
                 OperationKind::Read(read) if !read.asked && !crowded => {
                     self.hedged += 1;
                     self.ask_others(op, None, cx);

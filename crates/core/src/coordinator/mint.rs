@@ -8,7 +8,6 @@ use super::{
 use crate::{
     hints::{HeldKey, Hints},
     hlc::Hlc,
-    ids::{Actor, Dot},
     message::OpId,
     outbox::Forgets,
     replica::{Context, Current, NotKept},
@@ -31,13 +30,13 @@ impl Coordinator {
         current: Current,
         cx: &mut Context<'_>,
     ) {
-        let me = cx.actor();
         if self.must_ask(op, cx) {
             // A new layout was installed while the disk was asked. Its owners may know a higher mark.
-            return self.ask_marks(op, cx);
+            self.requeue(op, false, cx);
+            return;
         }
-        if let Some(by) = self.first_round(op).and_then(|first| overtaken(first, &current.record, me)) {
-            return self.write_overtaken(op, by, cx);
+        if self.skips_second_round(op, &current.record, cx) {
+            return;
         }
         self.mint_over_record(op, slot, &key, current, cx);
     }
@@ -79,12 +78,17 @@ impl Coordinator {
         // Only an owner or a stand-in creates writes (rule R2). A new layout may have been installed while the disk was
         // asked.
         let allowed = if place.keeps_hints() { cx.stands_in(place) } else { cx.owns(place) };
+        if self.operations.look(op)?.deadline_ms <= cx.now.mono_ms {
+            // This server has stood still. Its client may have gone on to the next write of the key.
+            self.timed_out(op, cx);
+            return None;
+        }
         let ready = allowed && !cx.incarnations.is_changing() && cx.config.confirmed;
         let clock = if ready { time_of_write(cx) } else { Err(Rejected::NotReady) };
         let clock = match clock {
             Ok(clock) => clock,
             Err(Rejected::NotReady) if self.may_wait_for_identity(op, cx) => {
-                self.unready.push(op);
+                self.requeue(op, false, cx);
                 return None;
             }
             Err(reason) => {
@@ -130,14 +134,6 @@ impl Coordinator {
             let is_brief = cx.incarnations.is_changing() && cx.owns(operation.slot);
             is_new && (is_brief || matches!(operation.origin, Origin::Client(_)))
         })
-    }
-
-    /// The write that the first round of an operation has created, if there was one.
-    pub(crate) fn first_round(&mut self, op: OpId) -> Option<&Write> {
-        match &self.operations.get(op)?.kind {
-            OperationKind::Write(write) => write.minted.as_ref().map(|minted| &*minted.write),
-            _ => None,
-        }
     }
 
     fn mint_failed(&mut self, op: OpId, error: MintError, cx: &mut Context<'_>) {
@@ -191,9 +187,9 @@ impl Coordinator {
         let Some(lines) = hints.lines_to_mint(at.slot, past, cx) else {
             return self.write_rejected(op, Rejected::NotReady, cx);
         };
-        let (mut view, me) = (at.held.view(), cx.actor());
-        if let Some(by) = self.first_round(op).and_then(|first| overtaken(first, &view, me)) {
-            return self.write_overtaken(op, by, cx);
+        let mut view = at.held.view();
+        if self.skips_second_round(op, &view, cx) {
+            return;
         }
         let Some((write, existed)) = self.mint_over(op, at.slot.hints(), &lines, &at.key, &mut view, cx)
         else {
@@ -214,28 +210,4 @@ pub(super) fn time_of_write(cx: &mut Context<'_>) -> Result<Hlc, Rejected> {
         Err(Refusal::Failed) => Err(Rejected::NotReady),
         Ok(()) => cx.clock.mint(cx.now).ok_or(Rejected::NotReady),
     }
-}
-
-/// Whether a later write that had seen the plain write `first` has already replaced it here. If so, there must be no
-/// second round: the later write may itself have been replaced on a server that this one has not heard from, and a
-/// second round would bring an overwritten value back.
-///
-/// The inner dot is that of the later write, if it is a known plain write.
-fn overtaken(first: &Write, record: &version::Record, me: Actor) -> Option<Option<Dot>> {
-    let heir = record.versions.iter().find(|version| version.ctx.contains(first.dot));
-    if let Some(heir) = heir {
-        return Some((heir.kind == version::Kind::Register).then_some(heir.dot));
-    }
-    let live = record.versions.iter().any(|version| version.dot == first.dot);
-    let register = record.versions.iter().any(|version| version.kind == version::Kind::Register);
-    let (time, dot) = record.mark?;
-    if (time, dot) == (first.time, first.dot) {
-        // The write is still the mark, but its value is gone: a causal write has deleted it, or has deleted what had
-        // replaced it.
-        return (!live && first.payload != version::Payload::Delete).then_some(None);
-    }
-    // A plain delete that this server created after `first`, which it had seen.
-    let deleted =
-        !register && dot.actor == me && dot.actor == first.dot.actor && dot.counter > first.dot.counter;
-    deleted.then_some(Some(dot))
 }

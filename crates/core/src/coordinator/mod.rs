@@ -16,17 +16,19 @@ mod count;
 mod early;
 mod explain;
 mod forward;
-mod forward_writes;
 mod hedge;
 mod list;
 mod list_compare;
 mod marks;
 mod mint;
 mod operation;
+mod order;
 mod pass;
+mod queue;
 mod quorum;
 mod read;
 mod read_repair;
+mod second_round;
 mod shared;
 mod spare;
 mod stand_in;
@@ -35,13 +37,14 @@ mod write;
 
 pub(crate) use compact::Asked;
 pub(crate) use count::count_live;
+pub(crate) use forward::Again;
 pub(crate) use operation::Origin;
 
 use crate::{
     bug::Bug,
     ids::MemberNumber,
     limits::{BUSY_OPERATIONS, CHANGE_BYTES, KEY_BYTES, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, VALUE_BYTES},
-    message::{Body, OpId, Vote},
+    message::{Body, OpId},
     replica::Context,
     request::{Level, Op, Outcome, Rejected, Request},
     slot::Slot,
@@ -49,11 +52,11 @@ use crate::{
     version::RetryToken,
 };
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
-use change::Changes;
+use change::{Changes, needs_proposer};
 use early::{Early, may_mint_now};
-use forward_writes::ForwardedWrites;
 use marks::Asking;
-use operation::{Operation, OperationKind, Operations};
+use operation::{OperationKind, Operations};
+use order::Queues;
 use shared::SharedReads;
 use spare::Spared;
 use unpassed::Unpassed;
@@ -68,7 +71,7 @@ pub(crate) struct Coordinator {
     spared: Spared,
     /// Reads that one owner has, with the times at which it got them, in monotonic milliseconds.
     forwarded_reads: Vec<(u64, OpId)>,
-    forwarded_writes: ForwardedWrites,
+    queues: Queues,
     unpassed: Unpassed,
     changes: Changes,
     /// Stand-ins that had no room for the hints of an owner: (stand-in, owner), and until when that counts, in
@@ -81,10 +84,22 @@ pub(crate) struct Coordinator {
     checks: checks::Checks,
     /// Messages to send again at the next tick, because the receiver was not ready.
     again: Vec<(OpId, MemberNumber)>,
-    /// Writes that start again with the next tick, because this server could not create them.
-    unready: Vec<OpId>,
+    /// Writes that some owner has found beaten and that wait for the other owners, with the times since when, in monotonic
+    /// milliseconds.
+    contested: Vec<(u64, OpId)>,
+    /// How many writes have begun here without the fast path.
+    writes: u64,
     /// Lists of keys that are under way.
     lists: usize,
+}
+
+/// Which server coordinates a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Place {
+    Here,
+    Elsewhere,
+    /// The request was forwarded to this server, which cannot coordinate it.
+    Nowhere,
 }
 
 impl Coordinator {
@@ -97,7 +112,7 @@ impl Coordinator {
             shared: SharedReads::default(),
             spared: Spared::default(),
             forwarded_reads: Vec::new(),
-            forwarded_writes: ForwardedWrites::default(),
+            queues: Queues::default(),
             unpassed: Unpassed::default(),
             changes: Changes::default(),
             refusals: BTreeMap::new(),
@@ -105,7 +120,8 @@ impl Coordinator {
             hedged: 0,
             checks: checks::Checks::default(),
             again: Vec::new(),
-            unready: Vec::new(),
+            contested: Vec::new(),
+            writes: 0,
             lists: 0,
         }
     }
@@ -116,9 +132,7 @@ impl Coordinator {
         for (op, member) in core::mem::take(&mut self.again) {
             self.offer_again(op, member, cx);
         }
-        for op in core::mem::take(&mut self.unready) {
-            self.write_again(op, cx);
-        }
+        self.advance_all(cx);
     }
 
     /// Time passed: starts waiting requests that can be served now, and handles slow ones and deadlines.
@@ -130,6 +144,7 @@ impl Coordinator {
         self.tick_shared(cx);
         self.tick_unpassed(cx);
         self.changes_tick(cx);
+        self.contested_tick(cx);
         for op in self.operations.expired(cx.now.mono_ms) {
             self.timed_out(op, cx);
         }
@@ -142,6 +157,11 @@ impl Coordinator {
             self.member_failed(op, peer, cx);
         }
         self.passer_lost(peer, cx);
+    }
+
+    /// A peer stops, and may be back soon.
+    pub(crate) fn peer_stops(&mut self, cx: &Context<'_>) {
+        self.early.expects(cx.now);
     }
 
     /// The slot of an operation.
@@ -186,51 +206,54 @@ impl Coordinator {
     /// Starts a request without waiting for more servers to answer.
     fn begin_now(&mut self, origin: Origin, request: Request, cx: &mut Context<'_>) {
         let slot = request.slot();
-        let withheld = cx.withholds(slot);
-        if withheld && cx.is_lost(slot) {
+        if cx.is_lost(slot) {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::Damaged), cx);
         }
-        if request.op.is_decided() {
+        if needs_proposer(&request, slot, cx) {
             return self.begin_change(origin, slot, request, cx);
         }
-        if request.op.is_write()
-            && !may_mint_now(cx)
-            && self.may_hand_on(&origin, slot, request.level.need, cx)
-        {
+        let is_write = request.op.is_write();
+        match self.place(&origin, slot, &request, cx) {
+            Place::Nowhere => self.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx),
+            Place::Elsewhere if is_write => self.enqueue(origin, slot, request, cx),
+            Place::Elsewhere => self.forward(origin, slot, request, cx),
+            Place::Here if is_write && self.queues.has(&origin, slot, &request.key) => {
+                self.enqueue(origin, slot, request, cx);
+            }
+            Place::Here if is_write => self.begin_write(origin, slot, request, cx),
+            Place::Here if request.op == Op::Explain => self.begin_explain(origin, slot, request, cx),
+            Place::Here => self.begin_read(origin, slot, request, cx),
+        }
+    }
+
+    /// Which server coordinates a request that needs no proposer.
+    fn place(&self, origin: &Origin, slot: Slot, request: &Request, cx: &Context<'_>) -> Place {
+        let need = request.level.need;
+        if request.op.is_write() && !may_mint_now(cx) && self.may_hand_on(origin, slot, need, cx) {
             // Another owner may be able to create the write at once.
-            self.goes_on(&request, cx);
-            return self.forward(origin, slot, request, cx);
+            return Place::Elsewhere;
         }
         // Another owner coordinates while this server's copy is incomplete, or its clock is wrong or not yet compared.
-        let steps_back =
-            || {
-                cx.clocks.steps_back()
-                    && request.op != Op::Explain
-                    && matches!(origin, Origin::Client(_))
-                    && cx.layout.owners(slot).iter().any(|&owner| {
-                        cx.is_right(owner) && cx.may_coordinate(slot, request.level.need, owner)
-                    })
-            };
-        let owner = cx.owns(slot) && !withheld && !steps_back();
+        let takes = |&owner: &MemberNumber| cx.is_right(owner) && cx.may_coordinate(slot, need, owner);
+        let steps_back = || {
+            cx.clocks.steps_back()
+                && request.op != Op::Explain
+                && matches!(origin, Origin::Client(_))
+                && cx.layout.owners(slot).iter().any(takes)
+        };
+        let owner = cx.owns(slot) && !cx.withholds(slot) && !steps_back();
         // Evaluated only if needed: the table of stand-ins is rarely in the processor's cache.
         let stands_in = || request.op != Op::Explain && self.coordinates_as_stand_in(request.level, slot, cx);
-        if !owner && !stands_in() {
-            return match origin {
-                Origin::Client(_) | Origin::Unclear(..) => self.forward(origin, slot, request, cx),
-                // A forwarded request is not forwarded again. The layouts of the two servers differ, and the epochs
-                // will show that.
-                Origin::Peer(..)
-                | Origin::Overtaken(_)
-                | Origin::Asking(_)
-                | Origin::Shared(_)
-                | Origin::Nobody => self.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx),
-            };
-        }
-        match request.op {
-            Op::Get => self.begin_read(origin, slot, request, cx),
-            Op::Set { .. } | Op::Delete { .. } => self.begin_write(origin, slot, request, cx),
-            Op::Explain => self.begin_explain(origin, slot, request, cx),
-            Op::Change { .. } | Op::Once { .. } => self.begin_change(origin, slot, request, cx),
+        match origin {
+            _ if owner || stands_in() => Place::Here,
+            Origin::Client(_) | Origin::Unclear(..) => Place::Elsewhere,
+            // A forwarded request is not forwarded again. The layouts of the two servers differ, and the epochs will show
+            // that.
+            Origin::Peer(..)
+            | Origin::Overtaken(_)
+            | Origin::Asking(_)
+            | Origin::Shared(_)
+            | Origin::Nobody => Place::Nowhere,
         }
     }
 
@@ -267,14 +290,14 @@ impl Coordinator {
     fn required(&self, level: Level, slot: Slot, writes: bool, cx: &Context<'_>) -> Result<usize, Rejected> {
         let required = cx.needed(slot, level.need);
         let live = cx.counted_owners(slot).iter().copied().filter(|&owner| cx.is_live(owner));
-        if required <= cx.tally(slot, level, live) {
+        if required <= cx.tally(slot, level, live.clone().filter(|&owner| !writes || !cx.is_full(owner))) {
             return Ok(required);
         }
-        let alive = self.candidates(level, slot, writes, cx);
-        if required > alive {
-            return Err(Rejected::NoQuorum { required: required.min(255) as u8, alive: alive as u8 });
+        match self.candidates(level, slot, writes, cx) {
+            alive if alive >= required => Ok(required),
+            _ if required <= cx.tally(slot, level, live) => Err(Rejected::DiskFull),
+            alive => Err(Rejected::NoQuorum { required: required.min(255) as u8, alive: alive as u8 }),
         }
-        Ok(required)
     }
 
     /// The owners to ask besides this server: the healthy ones, or all if those are too few.
@@ -289,8 +312,14 @@ impl Coordinator {
 
     /// Ends an operation.
     pub(crate) fn finish(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
+        if matches!(outcome, Outcome::Unknown { .. }) {
+            self.answer_decided(op, cx);
+        }
         let Some(operation) = self.operations.remove(op) else { return };
         match operation.kind {
+            OperationKind::Forward(ref forward) if forward.is_queued => {
+                self.dequeue(&operation.queue(), op, &outcome, cx);
+            }
             OperationKind::Write(write) => {
                 self.asking.forget(&operation.key, op);
                 for follower in write.followers {
@@ -342,7 +371,7 @@ impl Coordinator {
             }
             OperationKind::Read(_) => self.read_timed_out(op, cx),
             OperationKind::Compact(_) => unreachable!("`get` expands it"),
-            OperationKind::Forward(forward) if forward.put_off => {
+            OperationKind::Forward(forward) if forward.to.is_empty() => {
                 self.finish(op, Outcome::Rejected(Rejected::Overloaded), cx);
             }
             OperationKind::Forward(forward) if forward.request.op.is_write() => {
@@ -367,10 +396,7 @@ impl Coordinator {
             OperationKind::Read(_) => self.read_failed(op, member, cx),
             OperationKind::Compact(_) => unreachable!("`get` expands it"),
             OperationKind::Forward(_) => self.forward_failed(op, member, cx),
-            OperationKind::Change(change) => {
-                let number = change.number();
-                self.voted(op, member, number, Vote::Refused, cx);
-            }
+            OperationKind::Change(_) => self.round_answered(op, member, None, cx),
             OperationKind::Explain(_) => self.explained(op, member, None, Default::default(), cx),
             OperationKind::Count(_) => self.count_failed(op, member, cx),
             OperationKind::List(_) => self.list_failed(op, member, cx),
@@ -379,22 +405,12 @@ impl Coordinator {
 
     /// Operations that wait for a member.
     pub(crate) fn waiting_for(&mut self, member: MemberNumber) -> Vec<OpId> {
-        let ids = self.operations.ids();
-        let waits = |operation: &Operation| match &operation.kind {
-            OperationKind::Write(write) => write.outstanding.contains(&member),
-            OperationKind::Read(read) => {
-                read.outstanding.contains(&member) || read.repairing.contains(&member)
-            }
-            OperationKind::Forward(forward) => forward.to.contains(&member),
-            OperationKind::Compact(_) => unreachable!("`get` expands it"),
-            OperationKind::Change(change) => change.waits_for(member),
-            OperationKind::Explain(explain) => explain.outstanding.contains(&member),
-            OperationKind::Count(count) => count.outstanding.contains(&member),
-            OperationKind::List(list) => list.outstanding.contains(&member) || list.slow.contains(&member),
-        };
-        ids.into_iter()
-            .filter(|&op| self.operations.get(op).is_some_and(|operation| waits(operation)))
-            .collect()
+        self.operations.ids().into_iter().filter(|&op| self.waits_for(op, member)).collect()
+    }
+
+    /// Whether an operation waits for a member.
+    pub(crate) fn waits_for(&mut self, op: OpId, member: MemberNumber) -> bool {
+        self.operations.get(op).is_some_and(|operation| operation.waits_for(member))
     }
 }
 

@@ -2,17 +2,20 @@
 //!
 //! Each has an id with a generation, so that a late answer never matches a later operation that uses the same entry.
 
-use super::change::{ChangeOp, Said};
+use super::{
+    change::{ChangeOp, Said},
+    queue::QueueId,
+};
 use crate::{
     ids::{Dot, Epoch, Lsn, MemberNumber},
-    limits::{ALL_OPERATIONS, OPERATIONS},
+    limits::{ALL_OPERATIONS, LAST_START_MS, OPERATIONS, SLOTS},
     message::{KeyList, OpId, Stamp},
-    request::{Ack, Acks, Basis, Holding, KeyPage, Level, ListRequest, Request, Ticket},
+    request::{Ack, Acks, Basis, Holding, KeyPage, Level, ListRequest, Rejected, Request, Ticket},
     slot::Slot,
     task::Members,
     version::{Payload, Record, Token, Write},
 };
-use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
@@ -35,6 +38,13 @@ pub(crate) enum Origin {
     Shared(u64),
     /// A read of a key about which the owners do not agree, for a list of keys: its number among them.
     Unclear(OpId, u16),
+}
+
+impl Origin {
+    /// The server that has forwarded the request.
+    pub(super) fn peer(&self) -> Option<MemberNumber> {
+        if let Origin::Peer(member, ..) = self { Some(*member) } else { None }
+    }
 }
 
 /// One request under way.
@@ -89,6 +99,27 @@ pub(crate) enum CompactState {
 }
 
 impl Operation {
+    /// Whether so little time is left that a write must not be sent anywhere: its outcome would likely be unknown.
+    pub(super) fn is_late(&self, now_ms: u64) -> bool {
+        now_ms + ((self.deadline_ms - self.began_ms) / 3).min(LAST_START_MS) > self.deadline_ms
+    }
+
+    /// Whether it waits for an answer of this member.
+    pub(super) fn waits_for(&self, member: MemberNumber) -> bool {
+        match &self.kind {
+            OperationKind::Write(write) => write.outstanding.contains(&member),
+            OperationKind::Read(read) => {
+                read.outstanding.contains(&member) || read.repairing.contains(&member)
+            }
+            OperationKind::Forward(forward) => forward.to.contains(&member),
+            OperationKind::Compact(_) => unreachable!("`get` expands it"),
+            OperationKind::Change(change) => change.waits_for(member),
+            OperationKind::Explain(explain) => explain.outstanding.contains(&member),
+            OperationKind::Count(count) => count.outstanding.contains(&member),
+            OperationKind::List(list) => list.outstanding.contains(&member) || list.slow.contains(&member),
+        }
+    }
+
     /// Turns a compact operation into the general one that is in the same state.
     #[cold]
     fn expand(&mut self) {
@@ -144,6 +175,10 @@ pub(crate) struct WriteOp {
     pub(crate) learned: Option<Token>,
     /// The layout under which a majority was asked for its marks. Such a write needs no second round.
     pub(crate) asked: Option<Epoch>,
+    /// Its number among the writes of this shard.
+    pub(crate) arrival: u64,
+    /// The owners at which a later plain write beats the first round.
+    pub(crate) beaten: Members,
     pub(crate) second_round: bool,
     /// The acknowledgements of the first round, once the second has begun; of a decided write, who has accepted the proposal.
     pub(crate) first_acks: Acks,
@@ -175,6 +210,8 @@ impl WriteOp {
             sent_ms: 0,
             learned: None,
             asked: None,
+            arrival: 0,
+            beaten: Members::new(),
             second_round: false,
             first_acks: SmallVec::new(),
             hinted: SmallVec::new(),
@@ -243,11 +280,32 @@ pub(crate) struct ForwardOp {
     pub(crate) to: Members,
     /// Servers that certainly did not apply it.
     pub(crate) refused: Members,
-    /// The server in `to` does not have the request yet, because there was no room for it. It is sent again.
-    pub(crate) put_off: bool,
+    /// Why the last of them did not, or one that found no quorum.
+    pub(crate) reason: Option<Rejected>,
+    /// It is not sent before this time, in monotonic milliseconds.
+    pub(crate) paused_until_ms: u64,
+    /// It is a write in a queue: see `order`.
+    pub(crate) is_queued: bool,
 }
 
 impl ForwardOp {
+    /// A request that no server has got.
+    pub(super) fn new(request: Request, is_queued: bool) -> ForwardOp {
+        ForwardOp {
+            request,
+            to: Members::new(),
+            refused: Members::new(),
+            reason: None,
+            paused_until_ms: 0,
+            is_queued,
+        }
+    }
+
+    /// Why the request is rejected when no server is left for it.
+    pub(super) fn refusal(&self, required: usize) -> Rejected {
+        self.reason.unwrap_or(Rejected::NoQuorum { required: required.min(255) as u8, alive: 0 })
+    }
+
     /// The servers that have the request or have refused it.
     pub(super) fn tried(&self) -> Members {
         self.to.iter().chain(&self.refused).copied().collect()
@@ -306,6 +364,8 @@ pub(crate) struct Operations {
     entries: Vec<OperationEntry>,
     free: Vec<u32>,
     deadlines: BTreeMap<u64, Vec<OpId>>,
+    /// For each slot, how many operations are not forwarded. A server that forwards the requests of a slot mostly has none.
+    local: Vec<u16>,
 }
 
 /// Width of a deadline bucket, as a power of two of milliseconds.
@@ -315,7 +375,14 @@ impl Operations {
     /// Without operations. `starts`: how many processes have started on this server's data folder.
     pub(crate) fn new(starts: u32, capacity: usize) -> Operations {
         assert!((2..=OPERATIONS).contains(&capacity), "ids have room for so many operations");
-        Operations { starts, capacity, entries: Vec::new(), free: Vec::new(), deadlines: BTreeMap::new() }
+        Operations {
+            starts,
+            capacity,
+            entries: Vec::new(),
+            free: Vec::new(),
+            deadlines: BTreeMap::new(),
+            local: vec![0; usize::from(SLOTS)],
+        }
     }
 
     /// The entry of an operation that has not ended.
@@ -334,6 +401,11 @@ impl Operations {
         self.len() < self.capacity * (ALL_OPERATIONS / OPERATIONS)
     }
 
+    /// Whether there is room for work that other operations may wait for, which therefore has some of its own.
+    pub(crate) fn has_spare_room(&self) -> bool {
+        self.len() < self.capacity * (ALL_OPERATIONS / OPERATIONS) + self.capacity / 2
+    }
+
     /// Whether half of the capacity is in use. Then work that can wait does, and other servers' requests are refused.
     pub(crate) fn is_crowded(&self) -> bool {
         self.len() >= self.capacity / 2
@@ -347,6 +419,8 @@ impl Operations {
             (self.entries.len() - 1) as u32
         });
         let deadline_ms = operation.deadline_ms;
+        self.local[usize::from(operation.slot.number())] +=
+            u16::from(!matches!(operation.kind, OperationKind::Forward(_)));
         let entry = &mut self.entries[index as usize];
         entry.operation = Some(operation);
         let generation = entry.generation;
@@ -387,6 +461,8 @@ impl Operations {
         let entry = &mut self.entries[index];
         let operation = entry.operation.take()?;
         entry.generation = entry.generation.wrapping_add(1);
+        self.local[usize::from(operation.slot.number())] -=
+            u16::from(!matches!(operation.kind, OperationKind::Forward(_)));
         self.free.push(index as u32);
         Some(operation)
     }
@@ -395,6 +471,33 @@ impl Operations {
     pub(crate) fn rename(&mut self, op: OpId) -> Option<OpId> {
         let operation = self.remove(op)?;
         Some(self.insert(operation))
+    }
+
+    /// The forwarding of an operation, if it is one.
+    pub(super) fn forward(&mut self, op: OpId) -> Option<&mut ForwardOp> {
+        match &mut self.get_as_it_is(op)?.kind {
+            OperationKind::Forward(forward) => Some(forward),
+            _ => None,
+        }
+    }
+
+    /// The plain and causal writes that this server coordinates for the key and the source of a queue.
+    pub(super) fn writes_of<'a>(&'a self, (slot, key, peer): &'a QueueId) -> impl Iterator<Item = OpId> + 'a {
+        let local = usize::from(self.local[usize::from(slot.number())]);
+        let all = self.entries.iter().enumerate().filter_map(|(index, entry)| {
+            let operation = entry.operation.as_ref().filter(|it| it.slot == *slot)?;
+            let id = OpId::new(self.starts, index as u32, entry.generation);
+            (!matches!(operation.kind, OperationKind::Forward(_))).then_some((id, operation))
+        });
+        all.take(local).filter_map(move |(id, operation)| {
+            let writes = match &operation.kind {
+                OperationKind::Write(write) => write.said.is_empty(),
+                OperationKind::Compact(compact) => matches!(compact.state, CompactState::Write { .. }),
+                _ => false,
+            };
+            let is_asked = operation.origin != Origin::Nobody && operation.origin.peer() == *peer;
+            (writes && is_asked && operation.key == key).then_some(id)
+        })
     }
 
     /// The operation in flight that created this dot of this key.

@@ -25,11 +25,13 @@ use smallvec::{SmallVec, smallvec};
 impl Coordinator {
     /// How many servers can answer at a level.
     pub(super) fn candidates(&self, level: Level, slot: Slot, writes: bool, cx: &Context<'_>) -> usize {
-        let owners = cx.counted_owners(slot).iter().copied().filter(|&owner| cx.is_live(owner));
+        let takes = |member: MemberNumber| cx.is_live(member) && !(writes && cx.is_full(member));
+        let owners = cx.counted_owners(slot).iter().copied().filter(|&owner| takes(owner));
         if self.owners_only(level, cx) {
             return cx.tally(slot, level, owners);
         }
-        let willing = |stand_in: &MemberNumber| !writes || self.would_hold(*stand_in, slot, cx);
+        let willing =
+            |stand_in: &MemberNumber| !writes || takes(*stand_in) && self.would_hold(*stand_in, slot, cx);
         let stand_ins: Members = healthy_stand_ins(slot, cx).filter(willing).collect();
         cx.tally(slot, level, owners.chain(stand_ins.iter().copied()))
     }
@@ -37,7 +39,8 @@ impl Coordinator {
     /// Whether a stand-in may have room for a hint: there is an owner that is down for which it has not refused one
     /// lately.
     fn would_hold(&self, stand_in: MemberNumber, slot: Slot, cx: &Context<'_>) -> bool {
-        let mut down = cx.counted_owners(slot).iter().filter(|&&owner| !cx.is_live(owner));
+        let mut down =
+            cx.counted_owners(slot).iter().filter(|&&owner| !cx.is_live(owner) || cx.is_full(owner));
         self.refusals.is_empty() || down.any(|&owner| !self.refusals.contains_key(&(stand_in, owner)))
     }
 

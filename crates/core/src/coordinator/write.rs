@@ -1,6 +1,5 @@
 //! Writes at the coordinator: creates the write, sends it to all owners, and answers when as many as required have
-//! acknowledged. If a replica reports a later plain write, a plain write has a second round: it is created again above
-//! what was reported.
+//! acknowledged. If a replica reports a later plain write, `second_round` decides what follows.
 
 use super::operation::{Minted, Operation, OperationKind, Origin, WriteOp};
 use super::{
@@ -10,23 +9,20 @@ use super::{
 };
 use crate::{
     bug::Bug,
-    ids::{Dot, Lsn, MemberNumber},
+    ids::{Lsn, MemberNumber},
     message::{Body, OpId, WriteVerdict},
     outbox::Event,
     replica::Context,
-    request::{Ack, Basis, Level, Need, Op, Outcome, Receipt, Rejected, Reply, Request, WriteAnswer},
+    request::{Ack, Basis, Op, Outcome, Receipt, Rejected, Reply, Request, WriteAnswer},
     slot::Slot,
     task::{Members, Task, Waiter},
-    version::{Payload, Record, Token},
+    version::{Payload, Token},
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
 
 impl Coordinator {
     pub(crate) fn begin_write(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
-        if !self.forwarded_writes.is_empty() && self.follows(&origin, slot, &request, cx) {
-            return self.forward(origin, slot, request, cx);
-        }
         let required = match self.required(request.level, slot, true, cx) {
             Ok(required) => required,
             Err(reason) => return self.answer_origin(origin, Outcome::Rejected(reason), cx),
@@ -53,7 +49,8 @@ impl Coordinator {
             Op::Delete { basis } => (basis, Payload::Delete),
             Op::Get | Op::Explain | Op::Change { .. } | Op::Once { .. } => return None,
         };
-        let write = WriteOp::new(basis, payload);
+        self.writes += 1;
+        let write = WriteOp { arrival: self.writes, ..WriteOp::new(basis, payload) };
         Some(self.operations.insert(Operation {
             origin,
             key: request.key,
@@ -185,8 +182,7 @@ impl Coordinator {
             return;
         }
         let Some(operation) = self.operations.get(op) else { return };
-        let (required, slot) = (operation.required, operation.slot);
-        let level = operation.level;
+        let slot = operation.slot;
         let OperationKind::Write(write) = &mut operation.kind else { return };
         let Some(at) = write.outstanding.iter().position(|&m| m == from) else { return };
         write.outstanding.swap_remove(at);
@@ -194,25 +190,22 @@ impl Coordinator {
         write.acks.push(Ack { member: from, owner, durable });
         if let Some(token) = beaten_by.filter(|_| write.asked.is_none()) {
             learn(&mut write.learned, *token);
+            write.beaten.push(from);
         }
+        self.write_on(op, cx);
+    }
+
+    /// Answers a write, or starts its second round, if it has enough acknowledgements. Ends it if it cannot get them.
+    fn write_on(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let (required, slot, level) = (operation.required, operation.slot, operation.level);
+        let OperationKind::Write(write) = &operation.kind else { return };
         if cx.tally(slot, level, acked(write, &write.acks)) < enough(required, cx) {
             return self.write_stuck(op, cx);
         }
-        let beaten = write.learned.is_some()
-            && write.asked.is_none()
-            && !write.second_round
-            && write.basis == Basis::Plain;
+        let beaten = !write.beaten.is_empty() && !write.second_round && write.basis == Basis::Plain;
         if beaten && cx.overlaps(slot, level.need) && !cx.config.bug.is(Bug::NoSecondRound) {
-            write.second_round = true;
-            write.first_acks = core::mem::take(&mut write.acks);
-            write.outstanding.clear();
-            write.hinted.clear();
-            write.hedged = false;
-            let key = operation.key.clone();
-            // A new id, so that late answers to the first round do not count for the second.
-            let Some(op) = self.operations.rename(op) else { return };
-            cx.out.events.push(Event::SecondRound);
-            return self.prepare(op, slot, key, cx);
+            return self.first_round_beaten(op, true, cx);
         }
         if beaten {
             cx.out.events.push(Event::BeatenBelowMajority);
@@ -220,50 +213,8 @@ impl Coordinator {
         self.write_done(op, cx);
     }
 
-    /// Before the second round of this plain write, another write that had seen the first round replaced it here. A
-    /// second round would bring an overwritten value back. If the other one (`by`) is under way on this server at a
-    /// majority or more, it will end above everything that beat this write, so this one is done when the other is.
-    /// Otherwise a majority is asked whether a write there has replaced this one.
-    pub(crate) fn write_overtaken(&mut self, op: OpId, by: Option<Dot>, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
-        let level = Level { need: operation.level.need, strict: true };
-        let leader = by
-            .and_then(|dot| self.operations.minting(&key, dot))
-            .filter(|leader| covers(leader.level.need, level.need) && cx.overlaps(slot, leader.level.need));
-        if let Some(OperationKind::Write(leader)) = leader.map(|leader| &mut leader.kind) {
-            return leader.followers.push(op);
-        }
-        let timeout_ms = u64::from(remaining_ms(deadline_ms, cx.now.mono_ms));
-        let request = Request { key, op: Op::Get, level, timeout_ms };
-        self.begin_read(Origin::Overtaken(op), slot, request, cx);
-    }
-
-    /// A majority has said what it has in place of a write that was replaced. If that is a version whose writer had
-    /// seen the write, the write is done. Otherwise the write may have lost to a concurrent one without being seen, so
-    /// its outcome is unknown.
-    pub(super) fn overtaker_read(&mut self, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let required = operation.required.min(255) as u8;
-        let OperationKind::Write(write) = &operation.kind else { return };
-        let Some(dot) = write.minted.as_ref().map(|minted| minted.write.dot) else { return };
-        let seen = |record: &Record| record.versions.iter().any(|version| version.ctx.contains(dot));
-        match outcome {
-            Outcome::Read(answer) if seen(&answer.record) => self.write_followed(op, cx),
-            _ => self.finish(op, Outcome::Unknown { required, acked: 0 }, cx),
-        }
-    }
-
-    /// The write that replaced this one is done, and so is this one.
-    fn write_followed(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
-        if let OperationKind::Write(write) = &mut operation.kind {
-            write.acks = core::mem::take(&mut write.first_acks);
-        }
-        self.write_done(op, cx);
-    }
-
-    fn write_done(&mut self, op: OpId, cx: &mut Context<'_>) {
+    /// Answers a write.
+    pub(super) fn write_done(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.remove(op) else { return };
         let OperationKind::Write(mut write) = operation.kind else { return };
         for follower in core::mem::take(&mut write.followers) {
@@ -303,7 +254,7 @@ impl Coordinator {
         }
         self.pass_no_more(op, member, cx);
         self.reinforce(op, cx);
-        self.write_stuck(op, cx);
+        self.write_on(op, cx);
     }
 
     /// Ends a write that can no longer get enough acknowledgements. Some servers may have it, so the outcome is
@@ -319,15 +270,6 @@ impl Coordinator {
         }
         let acked = if write.second_round { 0 } else { write.acks.len().min(255) as u8 };
         self.finish(op, Outcome::Unknown { required: required.min(255) as u8, acked }, cx);
-    }
-}
-
-/// Whether what is written at one level is found at another one.
-fn covers(leader: Need, level: Need) -> bool {
-    match level {
-        Need::LocalQuorum => matches!(leader, Need::LocalQuorum | Need::EachQuorum),
-        Need::EachQuorum => leader == Need::EachQuorum,
-        _ => leader != Need::LocalQuorum,
     }
 }
 

@@ -101,7 +101,7 @@ impl Hints {
         cx: &mut Context<'_>,
     ) {
         let known = current.record.seen.contains(write.dot);
-        let (verdict, lsn) = match cx.take(slot, write, current) {
+        let (verdict, lsn) = match cx.take(slot, write, current, cx.admits().is_ok()) {
             Ok((lsn, _)) => (Delivered::Done, lsn),
             // Every owner refuses a write that is so old: the GC round that raised the write fence has settled it.
             Err(WriteVerdict::TooOld) => (Delivered::Done, Lsn(0)),

@@ -24,7 +24,7 @@ pub use vote::Vote;
 use crate::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
-    limits::ALL_OPERATIONS,
+    limits::{ALL_OPERATIONS, OPERATIONS},
     point::Point,
     request::{Outcome, Request},
     slot::Slot,
@@ -47,7 +47,7 @@ const ENTRY_BITS: u32 = 16;
 const NO_ENTRY: u32 = (1 << ENTRY_BITS) - 1;
 
 const _: () = assert!(STARTS_BITS + GENERATION_BITS + ENTRY_BITS == u64::BITS);
-const _: () = assert!(ALL_OPERATIONS < NO_ENTRY as usize);
+const _: () = assert!(ALL_OPERATIONS + OPERATIONS < NO_ENTRY as usize);
 
 impl OpId {
     /// The id of an operation. `starts` identifies the process, because peers may still answer to an earlier one.
@@ -113,6 +113,7 @@ impl Message {
                 | Body::DeliverAck { .. }
                 | Body::Vote { .. }
                 | Body::Pong { .. }
+                | Body::Drained
         ) || matches!(&self.body, Body::Exchange(exchange) if exchange.is_answer())
     }
 }
@@ -412,6 +413,9 @@ pub enum Body {
         /// The write repeats the plain value that was there. Causal versions stay as they are, also those that it does not
         /// know.
         repeats: bool,
+        /// The write was computed from what a majority had after its changes were requested. So a plain write that it does not
+        /// know, and that wins over it, is concurrent with them (rule R37).
+        current: bool,
         /// The write; holds the key and the number of the proposal.
         write: Arc<Write>,
     },
@@ -441,6 +445,12 @@ pub enum Body {
         /// The wall clock of the machine that answers, in milliseconds.
         wall_ms: u64,
     },
+    /// Goes before the answer to a ping while the sender's disk is full. Valid under any layout.
+    DiskFull,
+    /// The sender stops, and takes no new work in the cell of the message's slot. Valid under any layout.
+    Stopping,
+    /// The answer: no operation of that cell waits for the server that stops.
+    Drained,
     /// Heartbeats and entries of members. Valid under any layout.
     Gossip(GossipMessage),
     /// Records of layouts, and the ballot for the next one. Valid under any layout.

@@ -8,8 +8,8 @@ use crate::{
     hlc::{Hlc, Now},
     ids::{Actor, Epoch, Lsn, MemberNumber},
     incarnations::Incarnations,
-    layout::Layout,
-    limits::COLLECT_LISTED_MS,
+    layout::{Layout, RoutingMap},
+    limits::{COLLECT_LISTED_MS, FULL_GRACE_MS},
     liveness::Liveness,
     message::{Body, Message, OpId},
     outbox::{Action, Event, Forgets, Outbox, Send},
@@ -41,6 +41,10 @@ pub(crate) struct Context<'a> {
     pub(crate) overwrites: bool,
     /// Whether all members have [`crate::gossip::Ability::PROMISES_KEPT`].
     pub(crate) promises_kept: bool,
+    /// Whether all members are able to vote on changes, as far as is known.
+    pub(crate) decides: bool,
+    /// The routing map that this server shows to cluster clients.
+    pub(crate) map: Option<&'a RoutingMap>,
     /// What is known of the clocks of this server and of the others.
     pub(crate) clocks: &'a Judgement,
     pub(crate) load: Load,
@@ -65,6 +69,8 @@ pub(crate) struct Server {
     pub(crate) overwrites: bool,
     /// Whether all members have [`crate::gossip::Ability::PROMISES_KEPT`].
     pub(crate) promises_kept: bool,
+    pub(crate) decides: bool,
+    pub(crate) map: Option<Arc<RoutingMap>>,
     pub(crate) clocks: Judgement,
     pub(crate) clock: Clock,
     pub(crate) incarnations: Incarnations,
@@ -83,6 +89,8 @@ impl Server {
             passes_writes: false,
             overwrites: false,
             promises_kept: false,
+            decides: true,
+            map: None,
             clocks: Judgement::default(),
             clock: Clock::new(config.clock_floor, config.clock_reserved),
             incarnations: Incarnations::new(Actor { member: config.me, incarnation: config.incarnation }),
@@ -112,6 +120,8 @@ impl Server {
             passes_writes: self.passes_writes,
             overwrites: self.overwrites,
             promises_kept: self.promises_kept,
+            decides: self.decides,
+            map: self.map.as_deref(),
             clocks: &self.clocks,
             load,
             clock: &mut self.clock,
@@ -260,6 +270,27 @@ impl Context<'_> {
     /// Whether storage accepts writes at the moment.
     pub(crate) fn admits(&self) -> Result<(), Refusal> {
         self.store.admits()
+    }
+
+    /// Whether the disk is full, as this server tells its peers.
+    pub(crate) fn tells_full(&mut self) -> bool {
+        let is_full = self.promises_kept && self.admits() == Err(Refusal::DiskFull);
+        let since_ms = &mut self.replica.full_since_ms;
+        *since_ms = is_full.then(|| since_ms.unwrap_or(self.now.mono_ms));
+        is_full
+    }
+
+    /// Whether storage accepts a write or proposal that another server has begun. Its reserve of space takes those that were
+    /// begun before that server could know of a full disk.
+    pub(crate) fn admits_begun(&mut self) -> bool {
+        self.admits().is_ok()
+            || self.tells_full()
+                && self.replica.full_since_ms.is_some_and(|ms| self.now.mono_ms < ms + FULL_GRACE_MS)
+    }
+
+    /// Whether another server has said that its disk is full.
+    pub(crate) fn is_full(&self, member: MemberNumber) -> bool {
+        self.liveness.is_full(member, self.now)
     }
 
     /// Everything at or below this position survives a power cut.

@@ -1,6 +1,6 @@
 //! Joins records of other servers under rule R5, and answers reads of other servers.
 
-use super::{Context, Current};
+use super::{Context, Current, Fate};
 use crate::{
     ids::{Lsn, MemberNumber},
     message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord},
@@ -112,6 +112,11 @@ impl Context<'_> {
             highest = record.mark.max(highest);
             if record.is_known_to(&current.record) {
                 continue;
+            }
+            if record.mark > current.record.mark {
+                let is_decided = record.mark.is_some_and(|(_, dot)| dot.actor.decides());
+                self.observe(key, record.mark, if is_decided { Fate::Decided } else { Fate::Latest });
+                self.count_undone_changes(&current.record, record.mark, !record.versions.is_empty());
             }
             current.record.join(&record);
             changed = true;

@@ -25,8 +25,10 @@ mod dcs;
 mod decisions;
 mod join;
 mod lines;
+mod observed;
 mod overwrite;
 mod places;
+mod promises;
 mod reader;
 mod record;
 mod take;
@@ -37,6 +39,7 @@ mod waiting;
 pub(crate) use context::{Context, Load, Server};
 pub(crate) use dcs::DcPart;
 pub(crate) use lines::Partial;
+pub(crate) use observed::Fate;
 pub(crate) use overwrite::{Replacement, Whole};
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use record::{Current, NotKept};
@@ -47,6 +50,7 @@ use crate::{config::Durability, copies::Copies, hlc::Hlc};
 use alloc::vec::Vec;
 use decisions::Awaited;
 use lines::Partials;
+use observed::Observed;
 use trees::Trees;
 use votes::Votes;
 use waiting::{Parked, Waiting};
@@ -60,6 +64,9 @@ pub(crate) struct Replica {
     trees: Trees,
     votes: Votes,
     awaited: Awaited,
+    observed: Observed,
+    /// Since when the disk is known to be full, in monotonic milliseconds.
+    full_since_ms: Option<u64>,
     /// Memory for encoding the next record.
     scratch: Vec<u8>,
     /// For the records that other owners get as a whole.
@@ -72,6 +79,8 @@ impl Replica {
     pub(crate) fn new(durability: Durability, clock_floor: Hlc) -> Replica {
         Replica {
             parked: Parked::default(),
+            observed: Observed::default(),
+            full_since_ms: None,
             waiting: Waiting::new(durability),
             partials: Partials::default(),
             trees: Trees::default(),

@@ -3,11 +3,8 @@
 //! A proposal that this owner has accepted is not in its record: nobody reads it, and no repair spreads it. It enters the
 //! record when a majority has accepted it. Until then it is stored beside the hints of the slot, because like a hint it is
 //! a write that may still come from this server.
-//!
-//! Promises are in memory only. Their numbers are times, and the clock of a new process begins above all that the last
-//! one can have promised.
 
-use super::{Context, Current, Replica};
+use super::{Context, Current, Fate, Replica, promises::Promises};
 use crate::{
     bug::Bug,
     hlc::Hlc,
@@ -17,9 +14,10 @@ use crate::{
     slot::Slot,
     storage::{Mutation, Page},
     task::{Asker, Proposal, Step, Task, Waiter},
-    version::{Record, Write},
+    version::{Kind, Record, Write},
 };
 use alloc::{
+    boxed::Box,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     vec::Vec,
@@ -46,15 +44,14 @@ struct Accepted {
     known: bool,
     /// The key may have been decided under an earlier layout in a way that only the voters know.
     unsettled: bool,
+    /// For a proposal of this server that no promise has named: what it has replaced. It may be withdrawn.
+    replaced: Option<Option<Box<Accepted>>>,
 }
 
 /// The votes of a shard.
 #[derive(Debug)]
 pub(super) struct Votes {
-    /// The highest number that was promised for a key, and to whom.
-    promised: BTreeMap<Bytes, (u64, MemberNumber)>,
-    /// Higher numbers were never promised for keys that are not listed.
-    floor: u64,
+    promises: Promises,
     accepted: BTreeMap<(Slot, Bytes), Accepted>,
     /// Slots whose stored proposals were not read since the start. `None`: it is not known yet which slots have some.
     unread: Option<BTreeSet<Slot>>,
@@ -67,32 +64,12 @@ pub(super) struct Votes {
 impl Votes {
     pub(super) fn new(clock_floor: Hlc) -> Votes {
         Votes {
-            promised: BTreeMap::new(),
-            floor: clock_floor.0,
+            promises: Promises::above(clock_floor.0),
             accepted: BTreeMap::new(),
             unread: None,
             began_ms: 0,
             barred: BTreeSet::new(),
         }
-    }
-
-    /// The highest number that may have been promised for a key.
-    fn promised(&self, key: &Bytes) -> (u64, Option<MemberNumber>) {
-        self.promised.get(key).map_or((self.floor, None), |&(number, to)| (number, Some(to)))
-    }
-
-    fn promise(&mut self, key: &Bytes, number: u64, to: MemberNumber, most: usize) -> Result<(), u64> {
-        let (highest, holder) = self.promised(key);
-        if number < highest || number == highest && holder != Some(to) {
-            return Err(highest);
-        }
-        if self.promised.len() >= most {
-            let highest = self.promised.values().map(|(number, _)| *number).max();
-            self.floor = self.floor.max(highest.unwrap_or(0));
-            self.promised.clear();
-        }
-        self.promised.insert(key.clone(), (number, to));
-        Ok(())
     }
 
     fn of_slot(&self, slot: Slot) -> impl Iterator<Item = (&(Slot, Bytes), &Accepted)> {
@@ -120,18 +97,24 @@ impl Context<'_> {
 
     /// Whether no higher promise was given here since this server got the one for the proposal with this number.
     pub(crate) fn holds_promise(&self, key: &Bytes, number: u64) -> bool {
-        let (promised, to) = self.replica.votes.promised(key);
+        let (promised, to) = self.replica.votes.promises.of(key);
         to == Some(self.config.me) && promised / UNDER_ONE_PROMISE == number / UNDER_ONE_PROMISE
     }
 
     /// Another server, or this one, asks for a promise: from now on no proposal with a lower number is accepted.
     pub(crate) fn promise(&mut self, asker: Asker, slot: Slot, key: Bytes, number: u64, lines: Lines) {
         if !self.may_vote(slot) || !self.clock.covers(Hlc(number)) {
+            self.clock.need(Hlc(number), self.now);
             return self.vote((asker, slot, number), Lsn(0), Vote::Refused);
         }
         // Rule R5: raise the slot lines first, then read.
         self.raise_lines(slot, lines);
-        match self.replica.votes.promise(&key, number, asker.from, self.config.capacity.promises) {
+        let (promises, most) = (&mut self.replica.votes.promises, self.config.capacity.promises);
+        if self.config.bug.is(Bug::AllPromisesForgotten) && promises.is_full(most) {
+            promises.forget_older();
+            promises.forget_older();
+        }
+        match promises.give(&key, number, asker.from, most) {
             Err(highest) => self.vote((asker, slot, number), Lsn(0), Vote::Behind { number: highest }),
             // What is read after the promise includes every proposal that this owner has accepted before.
             Ok(()) => self.look_up(slot, key, Task::Promise(asker, number)),
@@ -140,7 +123,7 @@ impl Context<'_> {
 
     /// The record for a promise was read.
     pub(crate) fn promised(&mut self, asker: Asker, slot: Slot, key: &Bytes, number: u64, current: Current) {
-        let (highest, _) = self.replica.votes.promised(key);
+        let (highest, _) = self.replica.votes.promises.of(key);
         let decided = current.record.seen.top(Actor::decider(self.layout.epoch()));
         if highest > number || decided >= number {
             return self.vote((asker, slot, number), Lsn(0), Vote::Behind { number: highest.max(decided) });
@@ -149,59 +132,125 @@ impl Context<'_> {
             // The record may have learned the decision while the stored proposal was not read yet.
             self.settle_vote(slot, key, &current.record);
         }
-        let accepted = self.replica.votes.accepted.get(&(slot, key.clone()));
-        let lsn = accepted.map_or(current.lsn, |accepted| accepted.lsn.max(current.lsn));
-        let accepted = accepted.map(|accepted| Arc::clone(&accepted.write));
+        let accepted = self.replica.votes.accepted.get_mut(&(slot, key.clone()));
+        let lsn = accepted.as_ref().map_or(current.lsn, |accepted| accepted.lsn.max(current.lsn));
+        let accepted = accepted.map(|accepted| {
+            accepted.replaced = None;
+            Arc::clone(&accepted.write)
+        });
+        self.observe(key, accepted.as_ref().and_then(|write| write.cmark), Fate::Proposed);
         let accepted = accepted.filter(|_| !self.config.bug.is(Bug::AcceptedNotTold));
         let record = StampedRecord { stamp: self.stamp(slot), record: current.encoded };
         self.vote((asker, slot, number), lsn, Vote::Promised { record, accepted });
     }
 
-    /// Judges a proposal.
-    pub(crate) fn judge_proposal(&mut self, asker: Asker, slot: Slot, proposal: Proposal, current: Current) {
-        let Proposal { watermark, repeats, write } = proposal;
+    /// Judges a proposal. Returns whether this server has accepted it.
+    pub(crate) fn judge_proposal(
+        &mut self,
+        asker: Asker,
+        slot: Slot,
+        proposal: Proposal,
+        current: Current,
+    ) -> bool {
+        let number = proposal.write.dot.counter;
+        let (lsn, vote) = self.judge(asker.from, slot, proposal, current);
+        let is_accepted = vote == Vote::Accepted;
+        self.vote((asker, slot, number), lsn, vote);
+        is_accepted
+    }
+
+    /// The vote on a proposal, and the log position that the vote relies on.
+    fn judge(&mut self, from: MemberNumber, slot: Slot, proposal: Proposal, current: Current) -> (Lsn, Vote) {
+        let write = &proposal.write;
         let (at, number) = ((slot, write.key.clone()), write.dot.counter);
-        let (promised, _) = self.replica.votes.promised(&write.key);
-        let before = self.replica.votes.accepted.get(&at).map(|it| (it.write.dot, it.lsn, it.unsettled));
-        let known = before.map_or(0, |(dot, ..)| if dot.actor == write.dot.actor { dot.counter } else { 0 });
+        let (promised, _) = self.replica.votes.promises.of(&write.key);
+        let before = self.replica.votes.accepted.get(&at).map(|it| (it.write.dot, it.lsn));
+        let known = before.map_or(0, |(dot, _)| if dot.actor == write.dot.actor { dot.counter } else { 0 });
         let decided = current.record.seen.top(write.dot.actor);
+        if let Some((_, lsn)) = before.filter(|(dot, _)| *dot == write.dot) {
+            return (lsn, Vote::Accepted);
+        }
         let broken = number / UNDER_ONE_PROMISE < promised / UNDER_ONE_PROMISE;
         if broken && !self.config.bug.is(Bug::PromiseNotKept) || number < known.max(decided) {
-            let number_known = promised.max(known).max(decided);
-            return self.vote((asker, slot, number), Lsn(0), Vote::Behind { number: number_known });
+            return (Lsn(0), Vote::Behind { number: promised.max(known).max(decided) });
         }
         if number == decided {
-            return self.vote((asker, slot, number), current.lsn, Vote::Accepted);
-        }
-        if let Some((_, lsn, _)) = before.filter(|(dot, ..)| *dot == write.dot) {
-            return self.vote((asker, slot, number), lsn, Vote::Accepted);
+            return (current.lsn, Vote::Accepted);
         }
         if !self.may_vote(slot) || !write.dot.actor.decides() {
-            return self.vote((asker, slot, number), Lsn(0), Vote::Refused);
+            return (Lsn(0), Vote::Refused);
         }
-        let lines = self.lines(slot);
-        // What was read before a collection may contain what was deleted. Only a record can tell.
-        let collected = current.record.is_empty() && watermark < lines.watermark;
-        let late = write.time <= lines.fence.max(lines.watermark);
-        let knows = write.delta().seen;
-        let covers = current.record.seen.is_subset(&knows)
-            || repeats && current.record.seen_beside_causal().is_subset(&knows);
-        if collected || late || !covers {
+        let is_own = from == self.config.me;
+        if !self.is_covered(slot, &proposal, is_own, &current.record) {
             let record = StampedRecord { stamp: self.stamp(slot), record: current.encoded };
-            return self.vote((asker, slot, number), Lsn(0), Vote::Uncovered(record));
+            return (Lsn(0), Vote::Uncovered(record));
         }
-        if self.admits().is_err()
-            || before.is_none() && self.replica.votes.accepted.len() >= self.config.capacity.proposals
-        {
-            return self.vote((asker, slot, number), Lsn(0), Vote::Refused);
+        // The operations of this server limit its own proposals.
+        let is_full = before.is_none() && self.replica.votes.accepted.len() >= self.config.capacity.proposals;
+        if if is_own { self.admits().is_err() } else { is_full || !self.admits_begun() } {
+            return (Lsn(0), Vote::Refused);
         }
-        let lsn = self.store_proposal(slot, &write.key, Some(&write), i8::from(before.is_none()));
-        let unsettled = before.is_some_and(|(.., unsettled)| unsettled);
-        let now_ms = self.now.mono_ms;
+        let lsn = self.store_proposal(slot, &write.key, Some(write), i8::from(before.is_none()));
+        let replaced =
+            self.replica.votes.accepted.remove(&at).map(|it| Box::new(Accepted { replaced: None, ..it }));
+        self.observe(&write.key, write.cmark.filter(|_| !is_own), Fate::Proposed);
+        let (unsettled, now_ms) = (replaced.as_ref().is_some_and(|it| it.unsettled), self.now.mono_ms);
+        let (write, replaced) = (proposal.write, is_own.then_some(replaced));
         let accepted =
-            Accepted { write, lsn, accepted_ms: now_ms, since_ms: now_ms, known: false, unsettled };
+            Accepted { write, lsn, accepted_ms: now_ms, since_ms: now_ms, known: false, unsettled, replaced };
         self.replica.votes.accepted.insert(at, accepted);
-        self.vote((asker, slot, number), lsn, Vote::Accepted);
+        (lsn, Vote::Accepted)
+    }
+
+    /// Whether a proposal knows enough of this server's record (rules R31 and R37).
+    fn is_covered(&self, slot: Slot, proposal: &Proposal, is_own: bool, record: &Record) -> bool {
+        let (write, lines) = (&proposal.write, self.lines(slot));
+        // What was read before a collection may contain what was deleted. Only a record can tell.
+        let collected = record.is_empty() && proposal.watermark < lines.watermark;
+        if collected || write.time <= lines.fence.max(lines.watermark) {
+            return false;
+        }
+        let knows = write.delta().seen;
+        // The proposer may have counted a plain delete of its own, so it must know all that it has.
+        let is_overwritten = || {
+            proposal.current
+                && !is_own
+                && record.mark.is_some_and(|(time, dot)| time > write.rank().0 && !dot.actor.decides())
+                && record.versions.iter().all(|version| version.kind == Kind::Register)
+                && record.last_decided().is_none_or(|dot| knows.contains(dot))
+                && !self.builds_on_beaten(write)
+        };
+        record.seen.is_subset(&knows)
+            || proposal.repeats && record.seen_beside_causal().is_subset(&knows)
+            || is_overwritten()
+    }
+
+    /// Takes back a proposal of this server that no other owner has got or accepted. Returns the log position from which on it
+    /// is gone. `None`: another proposer may know it.
+    pub(crate) fn withdraw_proposal(&mut self, slot: Slot, write: &Write) -> Option<Lsn> {
+        let at = (slot, write.key.clone());
+        let held = self.replica.votes.accepted.get_mut(&at).filter(|held| held.write.dot == write.dot)?;
+        let Some(replaced) = held.replaced.take()? else {
+            self.replica.votes.accepted.remove(&at);
+            return Some(self.store_proposal(slot, &write.key, None, -1));
+        };
+        let unsettled = held.unsettled;
+        let lsn = self.store_proposal(slot, &write.key, Some(&replaced.write), 0);
+        self.replica.votes.accepted.insert(at, Accepted { lsn, unsettled, ..*replaced });
+        Some(lsn)
+    }
+
+    /// The accepted proposal for a key, if the record does not know its fate.
+    pub(crate) fn open_proposal(&self, key: &Bytes) -> Option<&Write> {
+        let accepted = Some(&self.replica.votes.accepted).filter(|accepted| !accepted.is_empty())?;
+        accepted.get(&(Slot::of(key), key.clone())).filter(|it| !it.known).map(|it| &*it.write)
+    }
+
+    /// Whether a proposal for a key may be stored here.
+    pub(crate) fn may_hold_proposal(&self, slot: Slot, key: &Bytes) -> bool {
+        let votes = &self.replica.votes;
+        votes.unread.as_ref().is_none_or(|unread| unread.contains(&slot))
+            || votes.accepted.contains_key(&(slot, key.clone()))
     }
 
     /// Gives a vote to the server that has asked for it, once answers may rely on `lsn`.
@@ -330,7 +379,15 @@ impl Context<'_> {
             let at = (slot, write.key.clone());
             let now_ms = self.now.mono_ms;
             let (lsn, known, unsettled) = (Lsn(0), false, true);
-            let accepted = Accepted { write, lsn, accepted_ms: now_ms, since_ms: now_ms, known, unsettled };
+            let accepted = Accepted {
+                write,
+                lsn,
+                accepted_ms: now_ms,
+                since_ms: now_ms,
+                known,
+                unsettled,
+                replaced: None,
+            };
             self.replica.votes.accepted.entry(at).or_insert(accepted);
         }
         if page.result.is_err() {

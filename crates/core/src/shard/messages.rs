@@ -3,13 +3,14 @@
 use super::{Machines, Shard, layouts};
 use crate::{
     bug::Bug,
-    coordinator::{Origin, count_live},
-    hlc::Now,
+    coordinator::{Again, Origin, count_live},
+    hlc::{Hlc, Now},
     ids::MemberNumber,
-    message::{Body, BodyRef, Exchange, Message, MessageRef, OpId, ReadVerdict, WriteVerdict},
+    message::{Body, BodyRef, Exchange, Message, MessageRef, OpId, ReadVerdict, Vote, WriteVerdict},
     outbox::{Action, Outbox},
     rebuild::PageQuestion,
     replica::Context,
+    request::{Outcome, Rejected, Request},
     slot::Slot,
     storage::{LoadError, Storage},
     task::{Asker, HintTask, ListQuestion, Proposal, Task},
@@ -44,8 +45,11 @@ impl Shard {
         out: &mut Outbox,
     ) {
         self.server.liveness.heard(from, now, &mut out.events);
-        if let Body::Pong { sent_ms, .. } = message.body {
-            self.server.liveness.answered(from, sent_ms, now);
+        match message.body {
+            Body::Pong { sent_ms, wall_ms } => self.server.liveness.answered(from, sent_ms, wall_ms, now),
+            Body::DiskFull => self.server.liveness.fills(from, now),
+            Body::Stopping => self.server.liveness.stops(from, now, &mut out.events),
+            _ => {}
         }
         self.server.clock.observe(message.time, now);
         if serves(&message.body) {
@@ -105,7 +109,7 @@ impl Machines {
     }
 
     /// Handles any message.
-    fn message(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
+    fn message(&mut self, from: MemberNumber, mut message: Message, cx: &mut Context<'_>) {
         let epoch = cx.layout.epoch();
         let old_is_fine = cx.config.bug.is(Bug::StaleEpochAccepted);
         if let Some(op) = asks(&message.body) {
@@ -116,6 +120,12 @@ impl Machines {
                     _ => from,
                 };
                 return layouts::refuse_epoch(asker, message.epoch, op, message.slot, cx);
+            }
+            if let (Body::Forward { op, request }, Some(slot)) = (&mut message.body, message.slot)
+                && !self.takes_forwarded(from, request, message.time, cx)
+            {
+                let outcome = Box::new(Outcome::Rejected(Rejected::NotReady));
+                return cx.send(from, Some(slot), 0, Body::ForwardAck { op: *op, outcome });
             }
             if let Some(slot) = message.slot {
                 let until_ms = match message.deadline_ms {
@@ -133,6 +143,24 @@ impl Machines {
         }
     }
 
+    /// Whether this server takes a request that another one has forwarded at this time. A write loses the time for which it was
+    /// held up. After its deadline the client may have sent the next write of the key elsewhere.
+    fn takes_forwarded(
+        &self,
+        from: MemberNumber,
+        request: &mut Request,
+        sent: Hlc,
+        cx: &Context<'_>,
+    ) -> bool {
+        let is_timed = request.op.is_write() && !cx.config.bug.is(Bug::LateForwardsApplied);
+        let are_clocks_right = ![from, cx.config.me].iter().any(|it| cx.clocks.is_wrong(*it, cx.config.me));
+        let delay_ms =
+            if is_timed && are_clocks_right { cx.liveness.delay_ms(from, sent, cx.now) } else { 0 };
+        let is_in_time = delay_ms <= request.timeout_ms - request.timeout_ms / 4;
+        request.timeout_ms = request.timeout_ms.saturating_sub(delay_ms);
+        is_in_time && !self.drain.has_begun()
+    }
+
     /// Handles a request of a peer, which waits for the answer until `until_ms`.
     fn question(&mut self, from: MemberNumber, slot: Slot, until_ms: u64, body: Body, cx: &mut Context<'_>) {
         match body {
@@ -141,6 +169,9 @@ impl Machines {
             Body::Overwrite { op, key, record, .. } => self.join_record(from, op, slot, key, record, cx),
             Body::Write { op, write } if cx.overwrite_at_once(from, op, slot, &write) => {}
             Body::Write { op, write } => {
+                if write.dot.actor.decides() {
+                    self.coordinator.saw_proposal(&write);
+                }
                 self.task(slot, write.key.clone(), Task::TakeWrite(from, op, write), cx);
             }
             Body::SharedWrite { op, pass_to, write } => {
@@ -165,9 +196,10 @@ impl Machines {
             Body::Promise { op, number, lines, key } if Slot::of(&key) == slot => {
                 cx.promise(Asker { from, op, until_ms }, slot, key, number, lines);
             }
-            Body::Propose { op, watermark, repeats, write } => {
+            Body::Propose { op, watermark, repeats, current, write } => {
+                self.coordinator.saw_proposal(&write);
                 let (key, asker) = (write.key.clone(), Asker { from, op, until_ms });
-                let proposal = Box::new(Proposal { watermark, repeats, write });
+                let proposal = Box::new(Proposal { watermark, repeats, current, write });
                 self.task(slot, key, Task::Propose(asker, proposal), cx);
             }
             Body::Probe { op, key } => {
@@ -265,20 +297,28 @@ impl Machines {
             Body::StaleEpoch { op } => {
                 self.layouts.told_newer(from, message.epoch, cx);
                 if let Some(op) = op {
-                    self.coordinator.refused_by_layout(op, from);
-                    if message.epoch <= cx.layout.epoch() {
-                        // The newer layout was installed in the meantime, so the refused request can be sent again.
-                        self.coordinator.offer_later(op, from);
-                    }
+                    // If the newer layout was installed in the meantime, the refused request can be sent again.
+                    self.coordinator.offer_later(op, from, message.epoch <= cx.layout.epoch(), cx);
                 }
             }
-            Body::NeedLayout { op: Some(op) } => self.coordinator.offer_later(op, from),
+            Body::NeedLayout { op: Some(op) } => self.coordinator.offer_later(op, from, true, cx),
             Body::Behind => {
                 if let Some(slot) = message.slot {
                     self.comparer.slot_behind(slot, cx);
                 }
             }
+            Body::Stopping => {
+                self.coordinator.peer_stops(cx);
+                message
+                    .slot
+                    .into_iter()
+                    .for_each(|cell| self.drain.peer_stops(from, cell, &mut self.coordinator));
+            }
+            Body::Drained => message.slot.into_iter().for_each(|cell| self.drain.peer_drained(from, cell)),
             Body::Ping { sent_ms } => {
+                if cx.tells_full() {
+                    cx.send(from, message.slot, 0, Body::DiskFull);
+                }
                 let wall_ms = cx.now.machine_ms;
                 cx.send(from, message.slot, 0, Body::Pong { sent_ms, wall_ms });
             }
@@ -295,14 +335,17 @@ impl Machines {
     /// A message could not be sent: its receiver counts as not answering.
     pub(super) fn send_failed(&mut self, peer: MemberNumber, body: &Body, cx: &mut Context<'_>) {
         match body {
-            Body::Forward { op, .. } => self.coordinator.forward_refused(*op, peer, cx),
+            Body::Forward { op, .. } => _ = self.coordinator.hand_back(*op, peer, Again::Elsewhere, cx),
+            Body::Promise { op, number, .. } => self.coordinator.voted(*op, peer, *number, Vote::Refused, cx),
+            Body::Propose { op, write, .. } => {
+                self.coordinator.voted(*op, peer, write.dot.counter, Vote::Refused, cx)
+            }
+            Body::Stopping => self.drain.peer_lost(peer),
             Body::Write { op, .. }
             | Body::Overwrite { op, .. }
             | Body::SharedWrite { op, .. }
             | Body::Read { op, .. }
             | Body::Probe { op, .. }
-            | Body::Promise { op, .. }
-            | Body::Propose { op, .. }
             | Body::Count { op, .. }
             | Body::List { op, .. }
             | Body::Hint { op: Some(op), .. }

@@ -28,12 +28,13 @@ use crate::{
     chain::LayoutRecord,
     collect::Collector,
     coordinator::Coordinator,
+    drain::Drain,
     exchange::Comparer,
     gossip::{Gossip, GossipOut, Verdict},
     hints::{Hints, HintsFor},
     hlc::{Hlc, Now},
     ids::{Epoch, MemberNumber},
-    layout::Layout,
+    layout::{Layout, RoutingMap},
     limits::{CELLS, SERVING_MS},
     lister::Lister,
     message::{Body, ChainMessage, Message},
@@ -77,6 +78,7 @@ struct Machines {
     lister: Lister,
     layouts: Layouts,
     catch_up: CatchUp,
+    drain: Drain,
     /// The epoch for which this shard has reported that it is ready.
     ready: Epoch,
 }
@@ -95,6 +97,7 @@ impl Shard {
             lister: Lister::default(),
             layouts: Layouts::default(),
             catch_up: CatchUp::default(),
+            drain: Drain::default(),
             ready: ready::NONE,
         };
         Shard { server: Server::new(config, record), machines, asked_ms: None }
@@ -175,6 +178,7 @@ impl Shard {
                 machines.comparer.tick(&machines.hints, cx);
             }
             machines.coordinator.tick(cx);
+            machines.drain.tick(&mut machines.coordinator, cx);
             machines.hints.tick(cx);
             cx.votes_tick();
             cx.reads_tick();
@@ -199,6 +203,7 @@ impl Shard {
         if state == LinkState::Down {
             self.input(now, store, out, |machines, cx| {
                 machines.coordinator.peer_lost(peer, cx);
+                machines.drain.peer_lost(peer);
                 machines.comparer.peer_lost(peer, cx);
                 machines.rebuilds.peer_lost(peer, cx);
                 machines.collector.peer_lost(peer, cx);
@@ -225,8 +230,9 @@ impl Shard {
             | Body::Forward { op, .. }
                 if self.is_live(peer) =>
             {
-                self.machines.coordinator.put_off(*op);
-                self.machines.coordinator.offer_later(*op, peer);
+                self.input(now, store, out, |machines, cx| {
+                    machines.coordinator.offer_later(*op, peer, true, cx)
+                });
             }
             _ => self.on_send_failed(peer, message, now, store, out),
         }
@@ -292,6 +298,28 @@ impl Shard {
     /// Whether all members have [`crate::gossip::Ability::PROMISES_KEPT`].
     pub fn set_promises_kept(&mut self, promises_kept: bool) {
         self.server.promises_kept = promises_kept;
+    }
+
+    /// Whether all members are able to vote on changes, as far as is known. If not, `DEL` is a plain write.
+    pub fn set_decides(&mut self, decides: bool) {
+        self.server.decides = decides;
+    }
+
+    /// The routing map that cluster clients get from this server. Its masters propose the changes of their slots. Without a
+    /// map the first owners do.
+    pub fn set_routing_map(&mut self, map: impl Into<Option<Arc<RoutingMap>>>) {
+        self.server.map = map.into();
+    }
+
+    /// This server stops. It refuses what others forward from now on, and finishes what is under way. The caller must hand it
+    /// no more requests of clients.
+    pub fn begin_stop(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
+        self.input(now, store, out, |machines, cx| machines.drain.begin(cx));
+    }
+
+    /// After [`Shard::begin_stop`]: whether the links may close without any request losing its answer.
+    pub fn is_drained(&self) -> bool {
+        self.machines.drain.is_done() && !self.machines.coordinator.has_work()
     }
 
     /// Limits how many bytes a second this shard copies for changes of the layout. 0 pauses the copying; `None` leaves it
@@ -453,7 +481,7 @@ impl Shard {
     pub fn rests(&self, now: Now) -> bool {
         let Machines { coordinator, hints, rebuilds, comparer, collector, .. } = &self.machines;
         let waits = self.server.replica.parked() > 0 || self.server.replica.awaits_decisions();
-        let asks = coordinator.has_work() || waits || self.is_serving(now);
+        let asks = coordinator.has_work() || self.machines.drain.has_work() || waits || self.is_serving(now);
         let moves = comparer.is_asking()
             || self.machines.catch_up.left() > 0
             || rebuilds.has_work()

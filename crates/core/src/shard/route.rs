@@ -59,6 +59,7 @@ impl Machines {
                 Step::List(question) => self.lister.asked(question, cx),
                 Step::Listed(op, list) => self.coordinator.listed(op, cx.config.me, list, cx),
                 Step::Voted(op, number, vote) => self.coordinator.voted(op, cx.config.me, number, vote, cx),
+                Step::NextChange(key) => self.coordinator.next_change(&key, cx),
                 Step::Settle(slot, key) => self.coordinator.settle(slot, key, cx),
                 Step::CaughtUp(slot, from, well) => self.catch_up.fetched(slot, from, well, cx),
             }
@@ -131,7 +132,15 @@ impl Machines {
                 cx.send(from, Some(slot), 0, body);
             }
             Task::Promise(asker, number) => cx.promised(asker, slot, &key, number, current),
-            Task::Propose(asker, proposal) => cx.judge_proposal(asker, slot, *proposal, current),
+            Task::Propose(asker, proposal) if asker.from != cx.config.me => {
+                cx.judge_proposal(asker, slot, *proposal, current);
+            }
+            Task::Propose(asker, proposal) => {
+                let is_wanted = self.coordinator.awaits_own_vote(asker.op, proposal.write.dot.counter);
+                if is_wanted && cx.judge_proposal(asker, slot, *proposal, current) {
+                    self.coordinator.ask_other_voters(asker.op, true, cx);
+                }
+            }
             // Handled above.
             Task::Hint(_) | Task::Enter(_) | Task::ChangeAlone(_) | Task::ChangeHot(_) => {}
         }
@@ -241,6 +250,8 @@ impl Machines {
                 Waiter::Answer(to, slot, body) if cx.is_void(slot, lsn) => {
                     cx.send(to, Some(slot), 0, refusal(body));
                 }
+                // A refusal would say that this server does not hold the proposal.
+                Waiter::Vote(_, slot, _, Vote::Accepted) if cx.is_void(slot, lsn) => {}
                 Waiter::Vote(asker, slot, number, vote) => {
                     let vote = if cx.is_void(slot, lsn) { Vote::Refused } else { vote };
                     cx.cast(asker, slot, number, vote);

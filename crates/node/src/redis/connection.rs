@@ -202,7 +202,7 @@ pub(crate) struct Connection {
     pub(crate) turn: Turn,
     /// How long that write has waited, in milliseconds.
     pub(crate) waited_ms: u64,
-    /// The place of the last change of a value.
+    /// The place of the last write that later ones of its key must wait for: any but a plain `SET`.
     pub(crate) last_change: Option<Seq>,
     /// The transaction that is being executed.
     pub(crate) due: Option<Box<Transaction>>,
@@ -229,7 +229,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Whether a change of a value may be unfinished. Places leave in order, so none is after the last one has left.
+    /// Whether such a write may be unfinished. Places leave in order, so none is after the last one has left.
     pub(crate) fn changes(&self) -> bool {
         self.last_change.is_some_and(|seq| self.replies.has(seq))
     }

@@ -1,6 +1,7 @@
 //! Executes one command of a connection: it is answered at once, started, or held until it may start.
 //!
-//! Commands start in order. A write does not wait for the one before it. A read waits for unfinished writes of its key.
+//! Commands start in order. A plain `SET` does not wait for earlier ones, whose order `core` keeps. Every other command waits for
+//! unfinished writes of its key, and every write for unfinished reads of it.
 //! A command without a single key waits for everything before it and holds back everything after it until it is done.
 //! Nothing starts beyond the connection's budgets.
 
@@ -68,12 +69,12 @@ fn after(command: &Command) -> After {
             [key] => After::WritesOf(short_hash(key)),
             _ => After::All,
         },
-        // The result depends on the writes before it.
-        Command::Modify { key, .. }
-        | Command::CausalSet { key, checked: true, .. }
-        | Command::CausalDelete { key, checked: true, .. } => After::WritesOf(short_hash(key)),
-        Command::Delete { keys } if keys.len() == 1 => After::Room,
-        Command::Set { .. } | Command::CausalSet { .. } | Command::CausalDelete { .. } => After::Room,
+        // These may take another way than the writes before them: see `Op::may_overlap`.
+        Command::Modify { key, .. } | Command::CausalSet { key, .. } | Command::CausalDelete { key, .. } => {
+            After::WritesOf(short_hash(key))
+        }
+        Command::Delete { keys } if keys.len() == 1 => After::WritesOf(short_hash(&keys[0])),
+        Command::Set { .. } => After::Room,
         Command::Delete { .. }
         | Command::MultiGet { .. }
         | Command::MultiSet { .. }
@@ -87,6 +88,8 @@ fn after(command: &Command) -> After {
         | Command::Info { .. }
         | Command::Wait { .. }
         | Command::Client(ClientCommand::Reply(_))
+        // Writes at different levels do not keep their order.
+        | Command::Session(_)
         // These change the format of replies. Earlier commands are still answered in the old format.
         | Command::Hello(_)
         | Command::Reset
@@ -113,6 +116,16 @@ fn writes(command: &Command) -> Option<(&Bytes, usize, Option<u64>)> {
         Command::CausalDelete { key, wish, .. } => Some((key, 0, wish.timeout_ms)),
         _ => None,
     }
+}
+
+/// Whether the reply to a write may contain values.
+fn returns_value(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Modify { .. }
+            | Command::CausalSet { checked: true, .. }
+            | Command::CausalDelete { checked: true, .. }
+    )
 }
 
 /// Whether the answer depends on the routing map.
@@ -142,7 +155,8 @@ impl ShardState {
             return Step::Close;
         }
         let after = after(&command);
-        if !client.has_room(after == After::Room, self.shared.client_memory.is_crowded()) {
+        let has_small_reply = after == After::Room || writes(&command).is_some() && !returns_value(&command);
+        if !client.has_room(has_small_reply, self.shared.client_memory.is_crowded()) {
             // Commands that are answered at once must wait too: while the client reads nothing, their replies would
             // grow without limit.
             return Step::Held(command);
@@ -525,7 +539,7 @@ mod tests {
         let get = after(&Command::Get { key: Bytes::from("k") });
         assert_eq!(get, After::WritesOf(short_hash(b"k")));
         assert_eq!(after(&Command::Exists { keys: keys(&["k"]) }), get);
-        assert_eq!(after(&Command::Delete { keys: keys(&["k"]) }), After::Room);
+        assert_eq!(after(&Command::Delete { keys: keys(&["k"]) }), get);
         assert_eq!(after(&Command::Delete { keys: keys(&["k", "l"]) }), After::All);
         assert_eq!(after(&Command::MultiGet { keys: keys(&["k"]) }), After::All);
         assert_eq!(after(&Command::Ping { message: None }), After::Nothing);

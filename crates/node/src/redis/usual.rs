@@ -123,7 +123,7 @@ impl ShardState {
             key: request.key.clone(),
             work: PendingWork::One(shape),
         };
-        let changes = request.op.is_decided();
+        let changes = request.op.is_write() && !request.op.may_overlap();
         let seq = client.replies.start(pending, Some(uses));
         if changes {
             client.last_change = Some(seq);

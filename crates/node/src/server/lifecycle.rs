@@ -5,7 +5,7 @@
 
 use std::sync::{
     Condvar, Mutex, MutexGuard, PoisonError,
-    atomic::{AtomicBool, Ordering::Relaxed},
+    atomic::{AtomicBool, AtomicU16, Ordering::Relaxed},
 };
 
 /// How a server ended.
@@ -31,6 +31,7 @@ pub(crate) struct Lifecycle {
     changed: Condvar,
     stopping: AtomicBool,
     was_ready: AtomicBool,
+    drained_shards: AtomicU16,
 }
 
 impl Lifecycle {
@@ -60,6 +61,15 @@ impl Lifecycle {
     /// Whether a stop was asked for.
     pub(crate) fn stopping(&self) -> bool {
         self.stopping.load(Relaxed)
+    }
+
+    /// Another shard has nothing in flight with other servers.
+    pub(crate) fn note_drained(&self) {
+        self.drained_shards.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn drained_shards(&self) -> u16 {
+        self.drained_shards.load(Relaxed)
     }
 
     /// Whether the server has reported before that it is ready.

@@ -33,6 +33,8 @@ pub(crate) struct MembershipView {
     overwrites: bool,
     /// Whether all members are known to have [`Ability::PROMISES_KEPT`].
     pub(crate) promises_kept: bool,
+    /// Whether a member is known to lack it. Such a member takes the first owner of a key for its proposer.
+    pub(crate) has_older_member: bool,
     /// Whether all members are known to read batches.
     pub(crate) read_batches: bool,
     /// Members whose version cannot read layouts with numbers of replicas by data centre.
@@ -75,6 +77,7 @@ impl MembershipView {
             passes_writes,
             overwrites,
             promises_kept,
+            has_older_member: !lacking(gossip, Ability::PROMISES_KEPT).is_empty(),
             read_batches,
             stalls,
         }

@@ -52,7 +52,7 @@ impl std::ops::Deref for PerCommand {
 }
 
 /// Names of events, in the order of [`event_number`].
-const EVENTS: [&str; 13] = [
+const EVENTS: [&str; 14] = [
     "peer_suspected",
     "peer_alive",
     "peer_skewed",
@@ -66,6 +66,7 @@ const EVENTS: [&str; 13] = [
     "member_down",
     "member_up",
     "tree_repaired",
+    "changes_undone",
 ];
 
 fn event_number(event: Event) -> usize {
@@ -83,6 +84,7 @@ fn event_number(event: Event) -> usize {
         Event::MemberDown(_) => 10,
         Event::MemberUp(_) => 11,
         Event::TreeRepaired => 12,
+        Event::ChangesUndone => 13,
     }
 }
 

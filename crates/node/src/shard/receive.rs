@@ -22,7 +22,7 @@ pub(super) async fn receive(shard: ShardRef) {
     let mailbox = &shared.mailboxes[id];
     let mut messages = Vec::new();
     let mut stop_at: Option<Instant> = None;
-    let mut ends = false;
+    let (mut ends, mut is_counted) = (false, false);
     while !ends {
         match stop_at {
             None => mailbox.take(&mut messages).await,
@@ -34,9 +34,15 @@ pub(super) async fn receive(shard: ShardRef) {
                 if late && shared.lifecycle.failure().is_some() {
                     break;
                 }
+                // A peer takes the loss of one link for the loss of this server. So no shard ends before all are drained.
+                if !is_counted && shard.borrow().core.as_ref().is_none_or(|core| core.is_drained()) {
+                    is_counted = true;
+                    shared.lifecycle.note_drained();
+                }
+                let are_all_drained = shared.lifecycle.drained_shards() == shared.shards;
                 // Messages that were taken are still handled: the flush of a memtable never ends without the result of
                 // its job.
-                ends = late || messages.is_empty() && shard.borrow_mut().is_drained();
+                ends = late || messages.is_empty() && are_all_drained && shard.borrow_mut().is_drained();
             }
         }
         shard.borrow_mut().begin();
@@ -240,6 +246,8 @@ impl ShardState {
         self.stopping = true;
         if self.shared.lifecycle.failure().is_some() {
             self.store.engine.fail();
+        } else if let Some(core) = &mut self.core {
+            core.begin_stop(self.reading.now, &mut self.store, &mut self.outbox);
         }
         for connection in self.connections.keys() {
             if let Some(client) = self.connections.get_mut(connection) {

@@ -121,6 +121,8 @@ pub(crate) struct ShardState {
     pub(super) own_load: OwnLoad,
     /// Decides when there is a new routing map; only in shard 0.
     map: MapKeeper,
+    /// The number of the routing map that `core` has.
+    proposers_map: Option<u64>,
     /// Connections whose command waits for the first map.
     map_waits: Vec<Key>,
     /// Writes were refused at the last check because the disk is nearly full.
@@ -186,6 +188,7 @@ impl ShardState {
                 shared.settings.autoscale_cool_down_ms,
             ),
             map: MapKeeper::default(),
+            proposers_map: None,
             map_waits: Vec::new(),
             disk_full: false,
             entered: Epoch(0),
@@ -254,6 +257,7 @@ impl ShardState {
                 }
             }
         }
+        self.choose_proposers();
         if let Some(core) = &mut self.core {
             core.on_tick(self.reading.now, &mut self.store, &mut self.outbox);
             if core.wants_confirmation() {
@@ -263,6 +267,16 @@ impl ShardState {
             if !self.outbox.is_empty() || self.store.has_work() {
                 self.flush_later();
             }
+        }
+    }
+
+    /// Tells `core` which servers propose changes, if the routing map is new.
+    fn choose_proposers(&mut self) {
+        let number = self.shared.map_number();
+        if let Some(core) = self.core.as_mut().filter(|_| self.proposers_map != Some(number)) {
+            let topology = self.shared.topology().filter(|_| !self.shared.membership().has_older_member);
+            core.set_routing_map(topology.map(|topology| Arc::clone(&topology.map)));
+            self.proposers_map = Some(number);
         }
     }
 
@@ -333,14 +347,17 @@ impl ShardState {
         self.publish_membership();
         let membership = self.shared.membership();
         let (passes_writes, overwrites) = (membership.passes_writes(), membership.overwrites());
-        let promises_kept = membership.promises_kept;
+        let (promises_kept, decides) = (membership.promises_kept, membership.unable_to_decide().is_empty());
         self.links.note_ability(membership.read_batches);
         drop(membership);
         if let Some(core) = &mut self.core {
             core.set_passes_writes(passes_writes);
             core.set_overwrites(overwrites);
             core.set_promises_kept(promises_kept);
+            core.set_decides(decides);
         }
+        // The versions of the members may have changed.
+        self.proposers_map = None;
         self.repair_damage();
     }
 

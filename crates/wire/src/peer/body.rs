@@ -9,7 +9,7 @@ use super::{
     parts::{Boxed, EncodedRecord, Fixed, Key, LastRecord, List, Rest, Shared, Stamped},
 };
 use crate::limits::{CHANGE_BYTES, COUNT_RANGES, LIST_KEYS, LIST_SLOTS, REPAIR_RECORDS, ROUND_STEPS};
-use alloc::{boxed::Box, vec::Vec};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     hlc::Hlc,
@@ -72,13 +72,16 @@ variants! {
         },
         29 => ListAck { op: OpId, list: Option<KeyList> },
         30 => Promise { op: OpId, number: u64, lines: Lines, key: Key },
-        31 => Propose { op: OpId, watermark: Hlc, repeats: bool, write: Shared<Write> },
         32 => Vote { op: OpId, number: u64, vote: Vote },
         33 => Script(text: Rest<CHANGE_BYTES>),
         34 => Overwrite { op: OpId, change: u128, key: Key, over: EncodedRecord, record: LastRecord },
+        36 => DiskFull,
+        37 => Stopping,
+        38 => Drained,
     }
     by hand {
         3 => Read { op, key, digest, durable }: put_read, get_read,
+        31 => Propose { op, watermark, repeats, current, write }: put_propose, get_propose,
     }
 }
 
@@ -139,6 +142,30 @@ fn get_read(reader: &mut Reader) -> Result<Body, Malformed> {
     let key = Key::get(reader)?;
     let digest = if flags & 2 != 0 { Some(u128::get(reader)?) } else { None };
     Ok(Body::Read { op, key, digest, durable: flags & 1 != 0 })
+}
+
+/// Writes one byte of flags before the write: bit 0 is `repeats`, bit 1 is `current`.
+fn put_propose(
+    out: &mut Vec<u8>,
+    op: &OpId,
+    watermark: &Hlc,
+    repeats: &bool,
+    current: &bool,
+    write: &Arc<Write>,
+) {
+    OpId::put(op, out);
+    Hlc::put(watermark, out);
+    out.push(u8::from(*repeats) | u8::from(*current) << 1);
+    Shared::<Write>::put(write, out);
+}
+
+fn get_propose(reader: &mut Reader) -> Result<Body, Malformed> {
+    let (op, watermark, flags) = (OpId::get(reader)?, Hlc::get(reader)?, reader.u8()?);
+    if flags > 3 {
+        return Err(Malformed);
+    }
+    let write = Shared::<Write>::get(reader)?;
+    Ok(Body::Propose { op, watermark, repeats: flags & 1 != 0, current: flags & 2 != 0, write })
 }
 
 /// Codes 0 to 3 are the flags of `Taken`: bit 0 is `durable`, bit 1 says that the token of `beaten_by` follows.

@@ -133,7 +133,13 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             let lines = Lines { fence: hlc(rng), watermark: hlc(rng) };
             Body::Promise { op, number: number(rng), lines, key: key(rng) }
         }
-        29 => Body::Propose { op, watermark: hlc(rng), repeats: rng.bool(), write: write(rng).into() },
+        29 => Body::Propose {
+            op,
+            watermark: hlc(rng),
+            repeats: rng.bool(),
+            current: rng.bool(),
+            write: write(rng).into(),
+        },
         30 => Body::Vote { op, number: number(rng), vote: vote(rng) },
         31 => {
             let change = match rng.u8(..4) {
@@ -159,7 +165,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             change: rng.u128(..),
             record: encoded_record(rng),
         },
-        _ => Body::Behind,
+        _ => [Body::Behind, Body::DiskFull, Body::Stopping, Body::Drained][rng.usize(..4)].clone(),
     }
 }
 

@@ -48,7 +48,7 @@ impl Coordinator {
             epoch: cx.layout.epoch(),
             began_ms: cx.now.mono_ms,
             deadline_ms: deadline_ms(request.timeout_ms, cx.now.mono_ms),
-            kind: OperationKind::Change(Box::new(ChangeOp { wanted, stage: Stage::Alone })),
+            kind: OperationKind::Change(ChangeOp::new(wanted, request.level, 0, Stage::Alone)),
         });
         cx.look_up(slot, key, Task::ChangeAlone(op));
     }
@@ -93,7 +93,10 @@ impl Coordinator {
     ) {
         let may_write = cx.owns(slot) && cx.config.confirmed;
         if may_write && cx.incarnations.is_changing() {
-            return self.changes.again.push((cx.now.mono_ms + CHANGE_AGAIN_MS, op, 0));
+            self.change(op)
+                .into_iter()
+                .for_each(|change| change.retry_ms = Some(cx.now.mono_ms + CHANGE_AGAIN_MS));
+            return self.changes.timers.push(op);
         }
         let clock = if may_write { time_of_write(cx) } else { Err(Rejected::NotReady) };
         let clock = match clock {

@@ -8,18 +8,18 @@ use crate::{
         operation::{Minted, OperationKind, Origin, WriteOp},
         remaining_ms,
     },
+    hlc::Hlc,
     ids::{Epoch, MemberNumber},
     limits::EARLY_OWNERS,
     message::OpId,
-    replica::{Context, Current},
-    request::{Ack, Acks, Basis, ChangeAnswer, Op, Outcome, Receipt, Reply, Request, WriteAnswer},
+    replica::{Context, Current, Fate},
+    request::{Ack, Basis, ChangeAnswer, Op, Outcome, Receipt, Reply, Request, WriteAnswer},
     slot::Slot,
     storage::LoadError,
-    task::{Members, Task},
-    version::{Payload, Write},
+    task::Task,
+    version::{Payload, Token, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
-use smallvec::SmallVec;
 
 /// What [`Coordinator::changes_done`] needs to answer all changes in a decided write.
 struct Answers {
@@ -35,15 +35,15 @@ impl Coordinator {
         let Some(operation) = self.operations.get(op) else { return };
         let (slot, key, epoch) = (operation.slot, operation.key.clone(), operation.epoch);
         let OperationKind::Change(change) = &mut operation.kind else { return };
-        let Stage::Proposes(proposes) = core::mem::replace(&mut change.stage, Stage::Waits) else { return };
-        let existed = proposes.base.plain(cx.now.wall_ms).is_some();
-        let payload = proposes.write.payload.clone();
-        let first_acks = proposes.accepted.iter().map(|&member| accepted(member, cx)).collect();
+        let Stage::Accept(accept) = core::mem::replace(&mut change.stage, Stage::Waits) else { return };
+        let existed = accept.base.record.plain(cx.now.wall_ms).is_some();
+        let payload = accept.proposal.write.payload.clone();
+        let first_acks = accept.accepted.iter().map(|&member| accepted(member, cx)).collect();
         let write = WriteOp {
             existed,
             first_acks,
-            decided: Some(proposes.write),
-            ..final_write(payload, epoch, proposes.said)
+            decided: Some(accept.proposal.write),
+            ..final_write(payload, epoch, accept.said)
         };
         operation.kind = OperationKind::Write(Box::new(write));
         cx.look_up(slot, key, Task::Enter(op));
@@ -59,7 +59,10 @@ impl Coordinator {
     ) {
         let Some(write) = self.take_decided(op) else { return };
         let key = write.key.clone();
-        let kept = current.ok().filter(|_| cx.owns(slot) && cx.admits().is_ok()).and_then(|mut current| {
+        let has_room = cx.admits().is_ok() || cx.open_proposal(&key).is_some();
+        cx.observe(&key, write.cmark, Fate::Decided);
+        let kept = current.ok().filter(|_| cx.owns(slot) && has_room).and_then(|mut current| {
+            cx.count_undone_changes(&current.record, write.cmark, write.has_value());
             let before = cx.before(slot, &key, &current);
             current.record.join_write(&write);
             cx.keep(slot, &key, &before, &current.record).ok()
@@ -67,10 +70,12 @@ impl Coordinator {
         // Without a copy here the other owners are asked all the same: the write is decided.
         let (lsn, held) = (kept.unwrap_or_default(), kept.is_none());
         if !held {
-            self.hold_promises(&key, write.dot, cx);
+            self.changes.held.insert(&key, write.dot, cx);
         }
         let existed = matches!(self.operations.look(op).map(|it| &it.kind), Some(OperationKind::Write(it)) if it.existed);
-        let early = if held { None } else { self.answer_for_all(op, &write, cx) };
+        // A list of keys does not ask for proposals: so the key must have had a value, and keep one.
+        let early =
+            (!held && existed && write.has_value()).then(|| self.answer_for_all(op, &write, cx)).flatten();
         self.offer(op, Minted { write, lsn, held }, existed, None, cx);
         if let Some(Answers { origin, said, answer, read }) = early {
             self.changes_done(origin, said, &answer, &read, cx);
@@ -83,14 +88,12 @@ impl Coordinator {
     fn answer_for_all(&mut self, op: OpId, write: &Arc<Write>, cx: &Context<'_>) -> Option<Answers> {
         let operation = self.operations.get(op)?;
         let OperationKind::Write(done) = &mut operation.kind else { return None };
-        // A read of one owner must see the change if all others must: so it is not answered early then. A list of keys does
-        // not ask for proposals: so the key must have had a value, and keep one.
+        // A read of one owner must see the change if all others must: so it is not answered early then.
         let is_usual = cx.layout.owners(operation.slot).len() == EARLY_OWNERS
             && operation.required < EARLY_OWNERS
             && !operation.level.need.is_by_dc()
             && cx.record.next().is_none()
-            && done.existed
-            && write.has_value();
+            && !done.first_acks.is_empty();
         if !is_usual || done.said.is_empty() {
             return None;
         }
@@ -108,11 +111,44 @@ impl Coordinator {
         Some(Answers { origin, said, answer, read })
     }
 
+    /// A write will not get enough acknowledgements. If it is decided, its changes have taken effect all the same, and reads
+    /// wait for it.
+    pub(in crate::coordinator) fn answer_decided(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(OperationKind::Write(write)) = self.operations.look(op).map(|it| &it.kind) else { return };
+        let Some(write) = write.minted.as_ref().filter(|minted| !minted.held).map(|it| it.write.clone())
+        else {
+            return;
+        };
+        if let Some(Answers { origin, said, answer, read }) = self.answer_for_all(op, &write, cx) {
+            self.changes_done(origin, said, &answer, &read, cx);
+        }
+    }
+
+    /// Answers changes that have changed nothing. The next one of the key begins.
+    pub(super) fn answer_unchanged(&mut self, said: Vec<(OpId, Said)>, cx: &mut Context<'_>) {
+        let Some(key) = said.first().and_then(|(op, _)| self.operations.look(*op)).map(|it| it.key.clone())
+        else {
+            return;
+        };
+        for (op, said) in said {
+            self.leave_line(&key, op);
+            let Some(operation) = self.operations.remove(op) else { continue };
+            let required = operation.required.min(255) as u8;
+            let receipt = Receipt { epoch: operation.epoch, required, ..Default::default() };
+            // Nothing was written, so nobody reads the rest.
+            let answer = WriteAnswer { reply: Token::EMPTY.into(), time: Hlc::ZERO, existed: false, receipt };
+            let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
+            let read = Request { key: operation.key, op: Op::Get, level: operation.level, timeout_ms };
+            self.tell(operation.origin, said, answer, read, cx);
+        }
+        self.next_change(&key, cx);
+    }
+
     /// The decided write of an operation. The changes in it make room for the next ones of the key.
     fn take_decided(&mut self, op: OpId) -> Option<Arc<Write>> {
         let OperationKind::Write(write) = &mut self.operations.get(op)?.kind else { return None };
         let (decided, said) = (write.decided.take()?, write.said.clone());
-        said.iter().for_each(|(change, _)| self.leave_line(*change));
+        said.iter().for_each(|(change, _)| self.leave_line(&decided.key, *change));
         Some(decided)
     }
 
@@ -147,7 +183,11 @@ impl Coordinator {
     ) {
         let outcome = match said {
             Said::Text(said) => Outcome::Changed(ChangeAnswer { said, receipt: answer.receipt }),
-            Said::Written | Said::Done => Outcome::Written(answer),
+            Said::Written(None) | Said::Done => Outcome::Written(answer),
+            Said::Written(Some(write)) => {
+                Outcome::Written(WriteAnswer { time: write.time, reply: Reply::To(write), ..answer })
+            }
+            Said::Deleted(existed) => Outcome::Written(WriteAnswer { existed, ..answer }),
             Said::Unclear => Outcome::Unknown { required: answer.receipt.required, acked: 0 },
             Said::Outdated => return self.begin_read(origin, read.slot(), read, cx),
         };
@@ -162,24 +202,5 @@ fn accepted(member: MemberNumber, cx: &Context<'_>) -> Ack {
 
 /// A write whose place among the plain writes is final, with the answers to the changes in it.
 pub(super) fn final_write(payload: Payload, epoch: Epoch, said: Vec<(OpId, Said)>) -> WriteOp {
-    WriteOp {
-        basis: Basis::Plain,
-        payload,
-        minted: None,
-        existed: false,
-        acks: Acks::new(),
-        outstanding: Members::new(),
-        passed: SmallVec::new(),
-        sent_ms: 0,
-        learned: None,
-        asked: Some(epoch),
-        second_round: false,
-        first_acks: Acks::new(),
-        hinted: SmallVec::new(),
-        unwilling: Members::new(),
-        hedged: false,
-        followers: Vec::new(),
-        decided: None,
-        said,
-    }
+    WriteOp { asked: Some(epoch), said, ..WriteOp::new(Basis::Plain, payload) }
 }

@@ -1,32 +1,37 @@
-//! Changes: one of the owners computes the new value of a key from the old one, and a majority of the owners decides on
-//! it (rules R30 to R33). This is CASPaxos (Rystsov, 2018) with a rule that makes it safe beside plain writes.
+//! Changes: one server computes the new value of a key from the old one, and a majority of the owners decides on it (rules
+//! R30 to R38). This is CASPaxos (Rystsov, 2018) with a rule that makes it safe beside plain writes.
 //!
-//! 1. The proposer asks the owners for a promise and for what they have of the key.
-//! 2. It applies the change, and proposes the result as a write that nobody reads yet.
+//! 1. *Prepare*: the proposer asks the owners for a promise and for what they have of the key.
+//! 2. *Accept*: it applies the change, and proposes the result as a write that nobody reads yet.
 //! 3. When a majority has accepted it, the write is decided. From then on it is like any other write of this server: all
 //!    owners get it. The client is answered when as many as its level requires have it, or mostly at once (rule R36).
 //!
 //! Changes of one key wait for each other. Those that have come meanwhile are applied one after another in one proposal.
-//! A checked write has a proposal of its own, because its client must learn exactly what it has replaced.
+//! The first of them *leads* the batch, and the others *ride* with it. A batch stays together until it has an outcome.
 //!
 //! With `rmw = available` there are no votes: see `alone`.
 //!
 //! | file | owns |
 //! |---|---|
+//! | `proposer` | which server proposes |
 //! | `alone` | changes that one owner applies without asking the others |
-//! | `ask` | the first step, and which changes of a key go next |
-//! | `hot` | changes that need no first step |
-//! | `propose` | the second step |
-//! | `decided` | the third step, and the answers |
+//! | `hot` | changes that need no prepare, and deletes that need no vote |
+//! | `prepare`, `accept`, `decided` | the three steps |
+//! | `retry` | what follows a round that has failed, a new layout, or the deadline |
+//! | `attempts` | whether a proposal without a majority has taken effect all the same |
 //! | `wanted` | what clients want to be done with a key, and what they are told |
 
+mod accept;
 mod alone;
-mod ask;
+mod attempts;
 mod decided;
 mod hot;
-mod propose;
+mod prepare;
+mod proposer;
+mod retry;
 mod wanted;
 
+pub(super) use proposer::{needs_proposer, proposer, reaches_majority};
 pub(crate) use wanted::Said;
 
 use super::{
@@ -36,13 +41,13 @@ use super::{
 use crate::{
     bug::Bug,
     config::Rmw,
-    ids::MemberNumber,
+    ids::{Lsn, MemberNumber},
     limits::SETTLE_MS,
     message::{Lines, OpId, Vote},
     replica::Context,
-    request::{Level, Need, Op, Outcome, Rejected, Request},
+    request::{Basis, Level, Op, Outcome, Rejected, Request},
     slot::Slot,
-    task::{Members, Task},
+    task::{Members, Proposal},
     version::{Record, Write},
 };
 use alloc::{
@@ -51,6 +56,7 @@ use alloc::{
     sync::Arc,
     vec::Vec,
 };
+use attempts::Attempts;
 use bytes::Bytes;
 use hot::Held;
 use wanted::Wanted;
@@ -60,11 +66,12 @@ use wanted::Wanted;
 pub(crate) struct Changes {
     /// In the order in which they came. The first one is under way.
     keys: BTreeMap<Bytes, VecDeque<OpId>>,
-    /// Changes that ask for promises again, with the number of the question that has failed, and when, in monotonic
-    /// milliseconds.
-    again: Vec<(u64, OpId, u64)>,
-    /// The highest promise that this server has asked for or met.
+    /// Changes that have set [`ChangeOp::retry_ms`].
+    timers: Vec<OpId>,
+    /// The highest ballot that this server has used, without the part that counts proposals.
     highest: u64,
+    /// How many changes have arrived.
+    arrivals: u64,
     held: Held,
 }
 
@@ -72,29 +79,50 @@ pub(crate) struct Changes {
 #[derive(Debug)]
 pub(crate) struct ChangeOp {
     wanted: Wanted,
+    /// The level that the client has asked for. That of the operation is at least a strict majority.
+    asked: Level,
+    /// Its number among [`Changes::arrivals`].
+    arrival: u64,
     stage: Stage,
+    /// The changes that ride with this one, from its first proposal on.
+    riders: Option<Vec<OpId>>,
+    attempts: Attempts,
+    /// The highest slot lines that owners have reported.
+    lines: Lines,
+    /// The highest ballot with which an owner has refused a round.
+    preempted: u64,
+    /// Rounds that have failed.
+    failures: u8,
+    /// When the next round begins, in monotonic milliseconds.
+    retry_ms: Option<u64>,
+    /// A proposal that this server has withdrawn would be back after a crash, until the log has this position.
+    withdrawn: Lsn,
 }
 
 #[derive(Debug)]
 enum Stage {
     /// This server looks up its record, to apply the change alone.
     Alone,
-    /// This server looks up its record, to propose at once.
+    /// This server looks up its record, to go on without a prepare.
     Hot,
     /// An earlier change of the key is under way.
     Waits,
-    /// Another change of the key has taken this one into its proposal.
+    /// The first change of the key has taken this one into its batch.
     Rides,
-    Asks(Box<Asks>),
-    Proposes(Box<Proposes>),
+    /// A round has failed. The next one begins after a pause.
+    Backoff,
+    Prepare(Box<Prepare>),
+    Accept(Box<Accept>),
 }
 
 /// The first step.
 #[derive(Debug)]
-struct Asks {
+struct Prepare {
     number: u64,
     /// The slot lines under which the owners answer.
     lines: Lines,
+    /// Changes up to this arrival were here before the owners were asked.
+    arrivals: u64,
     outstanding: Members,
     promised: Members,
     /// What the owners have, joined.
@@ -105,88 +133,70 @@ struct Asks {
     accepted: Option<Arc<Write>>,
 }
 
-/// How often changes were proposed under one promise.
-#[derive(Clone, Copy, Debug)]
-struct Tries {
-    count: u8,
-    /// An owner may have accepted one of these proposals. So the changes may still take effect.
-    left_open: bool,
-}
-
-impl Tries {
-    const FIRST: Tries = Tries { count: 1, left_open: false };
+/// What a proposal is computed from.
+#[derive(Debug)]
+struct Base {
+    record: Record,
+    lines: Lines,
+    /// A majority has reported its records after all changes of the batch had arrived (rule R37).
+    is_current: bool,
+    /// Proposals of the batch under the same promise, this one included.
+    tries: u8,
 }
 
 /// The second step.
 #[derive(Debug)]
-struct Proposes {
-    write: Arc<Write>,
-    lines: Lines,
-    /// What the proposal was computed from.
-    base: Record,
-    outstanding: Members,
-    /// All owners that got it.
-    asked: Members,
-    accepted: Members,
-    /// Owners that will not accept this proposal.
-    refused: Members,
+struct Accept {
+    proposal: Proposal,
+    base: Base,
     /// The changes in it, in order, with their answers. The first one is that of this operation.
     said: Vec<(OpId, Said)>,
-    tries: Tries,
-    /// It was computed from what was read before a collection, which must not be used again.
-    is_outdated: bool,
+    /// Whether the changes would take effect by this proposal. Otherwise it repeats what is there.
+    applies: bool,
+    outstanding: Members,
+    accepted: Members,
+    /// Owners that have accepted it or may have.
+    holders: Members,
+    /// Owners that have refused it with their records, which `base` has joined.
+    uncovered: Members,
+    /// The promise is lost, or `base` was read before a collection. The next round must be a prepare.
+    needs_prepare: bool,
 }
 
 impl ChangeOp {
-    /// The number in its present question; 0 if there is none.
-    pub(super) fn number(&self) -> u64 {
-        match &self.stage {
-            Stage::Alone | Stage::Hot | Stage::Waits | Stage::Rides => 0,
-            Stage::Asks(asks) => asks.number,
-            Stage::Proposes(proposes) => proposes.write.dot.counter,
-        }
+    fn new(wanted: Wanted, asked: Level, arrival: u64, stage: Stage) -> Box<ChangeOp> {
+        Box::new(ChangeOp {
+            wanted,
+            asked,
+            arrival,
+            stage,
+            riders: None,
+            attempts: Attempts::default(),
+            lines: Lines::default(),
+            preempted: 0,
+            failures: 0,
+            retry_ms: None,
+            withdrawn: Lsn(0),
+        })
     }
 
     /// Whether it waits for an answer of this member.
     pub(super) fn waits_for(&self, member: MemberNumber) -> bool {
+        self.round().is_some_and(|(_, outstanding)| outstanding.contains(&member))
+    }
+
+    /// The number of the present round, and who has not answered it.
+    fn round(&self) -> Option<(u64, &Members)> {
         match &self.stage {
-            Stage::Alone | Stage::Hot | Stage::Waits | Stage::Rides => false,
-            Stage::Asks(asks) => asks.outstanding.contains(&member),
-            Stage::Proposes(proposes) => proposes.outstanding.contains(&member),
+            Stage::Alone | Stage::Hot | Stage::Waits | Stage::Rides | Stage::Backoff => None,
+            Stage::Prepare(prepare) => Some((prepare.number, &prepare.outstanding)),
+            Stage::Accept(accept) => Some((accept.proposal.write.dot.counter, &accept.outstanding)),
         }
     }
 }
 
-/// Changes need a majority of all owners at least, in each layout that is valid. Stand-ins do not vote.
-fn level(asked: Level, slot: Slot, cx: &Context<'_>) -> Level {
-    let next = cx.record.next().map_or(0, |next| next.layout.owners(slot).len());
-    let owners = cx.layout.owners(slot).len().max(next);
-    let need = match asked.need {
-        Need::All | Need::EachQuorum => asked.need,
-        Need::Count(count) if 2 * usize::from(count) > owners => asked.need,
-        Need::One | Need::Quorum | Need::LocalQuorum | Need::Count(_) => Need::Quorum,
-    };
-    Level { need, strict: true }
-}
-
 impl Coordinator {
-    /// The owner that carries out changes of a slot: the first one that is up and not slow.
-    pub(super) fn proposer(&self, slot: Slot, refused: &Members, cx: &Context<'_>) -> Option<MemberNumber> {
-        let owners = || cx.layout.owners(slot).iter().copied().filter(|owner| !refused.contains(owner));
-        let me = cx.config.me;
-        let serves = |owner: &MemberNumber| match *owner == me {
-            true => !cx.withholds(slot) && cx.config.confirmed,
-            false => cx.is_right(*owner),
-        };
-        // Without a majority, changes are lost if servers do not agree on the owner. They often disagree on who is slow.
-        let waits = |owner: &MemberNumber| cx.config.rmw == Rmw::Linearizable && cx.is_slow(*owner);
-        owners()
-            .find(|owner| serves(owner) && !waits(owner))
-            .or_else(|| owners().find(serves))
-            .or_else(|| owners().find(|owner| *owner != me && cx.liveness.is_live(*owner)))
-    }
-
-    /// Begins a change, or lets another owner carry it out.
+    /// Begins a change, or lets the proposer of its key carry it out.
     pub(super) fn begin_change(
         &mut self,
         origin: Origin,
@@ -196,50 +206,70 @@ impl Coordinator {
     ) {
         let first_hand = matches!(origin, Origin::Client(_));
         let takes_all = cx.config.bug.is(Bug::ChangedAnywhere) && cx.owns(slot);
-        if first_hand && !takes_all && self.proposer(slot, &Members::new(), cx) != Some(cx.config.me) {
+        if first_hand && !takes_all && proposer(&request, slot, &Members::new(), cx) != Some(cx.config.me) {
             return self.forward(origin, slot, request, cx);
         }
         if !cx.owns(slot) || cx.withholds(slot) {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx);
         }
+        self.propose_here(origin, slot, request, cx);
+    }
+
+    /// Begins a change with this server as its proposer, which need not be an owner.
+    pub(super) fn propose_here(
+        &mut self,
+        origin: Origin,
+        slot: Slot,
+        request: Request,
+        cx: &mut Context<'_>,
+    ) {
         if cx.config.rmw == Rmw::Available && !matches!(origin, Origin::Nobody) {
             return self.begin_alone(origin, slot, request, cx);
         }
-        let level = level(request.level, slot, cx);
-        let required = match self.required(level, slot, true, cx) {
-            Ok(required) => required,
-            Err(reason) => return self.answer_origin(origin, Outcome::Rejected(reason), cx),
+        let level = proposer::level(request.level, slot, cx);
+        let wanted = match request.op {
+            Op::Delete { basis: Basis::Plain } => {
+                Wanted::Delete { at: cx.clock.read(cx.now), strict: request.level.strict }
+            }
+            op => Wanted::of(op).expect("only changes have a proposer"),
         };
-        let Some(wanted) = Wanted::of(request.op) else { return };
+        // A delete may need no majority, which the record shows.
+        if !matches!(wanted, Wanted::Delete { strict: false, .. })
+            && let Err(reason) = reaches_majority(slot, level, cx)
+        {
+            return self.answer_origin(origin, Outcome::Rejected(reason), cx);
+        }
+        self.changes.arrivals += 1;
+        let change = ChangeOp::new(wanted, request.level, self.changes.arrivals, Stage::Waits);
         let op = self.operations.insert(Operation {
             origin,
             key: request.key.clone(),
             slot,
             level,
-            required,
+            required: cx.needed(slot, level.need),
             epoch: cx.layout.epoch(),
             began_ms: cx.now.mono_ms,
             deadline_ms: deadline_ms(request.timeout_ms, cx.now.mono_ms),
-            kind: OperationKind::Change(Box::new(ChangeOp { wanted, stage: Stage::Waits })),
+            kind: OperationKind::Change(change),
         });
-        let waiting = self.changes.keys.entry(request.key).or_default();
-        waiting.push_back(op);
-        if waiting.len() == 1 {
+        let line = self.changes.keys.entry(request.key).or_default();
+        line.push_back(op);
+        if line.len() == 1 {
             self.start_change(op, cx);
         }
     }
 
     /// Has a key decided again, because an accepted proposal has no proposer any more.
     pub(crate) fn settle(&mut self, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
-        if !self.changes.keys.contains_key(&key) && cx.owns(slot) && self.operations.has_room() {
-            let (op, level) =
-                (Op::Change { change: Bytes::new() }, Level { need: Need::Quorum, strict: true });
-            let request = Request { key, op, level, timeout_ms: SETTLE_MS };
+        // With a full table of operations too: requests may wait for the proposal. Their number limits these.
+        if !self.changes.keys.contains_key(&key) && cx.owns(slot) && self.operations.has_spare_room() {
+            let op = Op::Change { change: Bytes::new() };
+            let request = Request { key, op, level: Level::MAJORITY, timeout_ms: SETTLE_MS };
             self.begin_change(Origin::Nobody, slot, request, cx);
         }
     }
 
-    /// An owner has answered a proposer.
+    /// An owner has answered a proposer, or certainly has not got the question: that counts as [`Vote::Refused`].
     pub(crate) fn voted(
         &mut self,
         op: OpId,
@@ -248,99 +278,57 @@ impl Coordinator {
         vote: Vote,
         cx: &mut Context<'_>,
     ) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let OperationKind::Change(change) = &mut operation.kind else { return };
-        if change.number() != number {
-            // The answer to an earlier question.
-            return;
-        }
-        match &change.stage {
-            Stage::Asks(asks) if asks.outstanding.contains(&from) => {
-                self.promise_answered(op, from, vote, cx)
-            }
-            Stage::Proposes(it) if it.outstanding.contains(&from) => {
-                self.proposal_answered(op, from, vote, cx)
-            }
-            _ => {}
+        if self.change(op).and_then(|change| change.round()).is_some_and(|round| round.0 == number) {
+            self.round_answered(op, from, Some(vote), cx);
         }
     }
 
-    /// Time passed.
-    pub(super) fn changes_tick(&mut self, cx: &mut Context<'_>) {
-        let now_ms = cx.now.mono_ms;
-        let (due, rest) = core::mem::take(&mut self.changes.again).into_iter().partition(|it| it.0 <= now_ms);
-        self.changes.again = rest;
-        let due: Vec<(u64, OpId, u64)> = due;
-        for (_, op, failed) in due {
-            // A late answer may have helped it on.
-            let Some(operation) = self.operations.look(op) else { continue };
-            let OperationKind::Change(change) = &operation.kind else { continue };
-            match &change.stage {
-                Stage::Asks(asks) if asks.number == failed => self.ask_for_promises(op, cx),
-                Stage::Alone => cx.look_up(operation.slot, operation.key.clone(), Task::ChangeAlone(op)),
-                _ => {}
-            }
+    /// `None`: the owner may have got the question of the present round, but no answer will come.
+    pub(super) fn round_answered(
+        &mut self,
+        op: OpId,
+        from: MemberNumber,
+        vote: Option<Vote>,
+        cx: &mut Context<'_>,
+    ) {
+        match self.change(op).filter(|change| change.waits_for(from)).map(|change| &change.stage) {
+            Some(Stage::Prepare(_)) => self.prepare_answered(op, from, vote.unwrap_or(Vote::Refused), cx),
+            Some(_) => self.accept_answered(op, from, vote, cx),
+            None => {}
         }
     }
 
-    /// The deadline of a change has passed.
-    pub(super) fn change_timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let required = operation.required.min(255) as u8;
-        let OperationKind::Change(change) = &operation.kind else { return };
-        let outcome = match change.stage {
-            Stage::Alone | Stage::Hot | Stage::Waits | Stage::Asks(_) => {
-                Outcome::Rejected(Rejected::Overloaded)
-            }
-            Stage::Rides | Stage::Proposes(_) => Outcome::Unknown { required, acked: 0 },
-        };
-        self.end_change(op, outcome, cx);
-    }
-
-    /// A new layout is valid. What was proposed may still be decided; everything else begins again.
-    pub(super) fn change_again(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let required = operation.required.min(255) as u8;
-        let OperationKind::Change(change) = &operation.kind else { return };
-        match change.stage {
-            Stage::Proposes(_) => self.end_change(op, Outcome::Unknown { required, acked: 0 }, cx),
-            // It ends with the one that has taken it.
-            Stage::Rides => {}
-            Stage::Alone | Stage::Hot | Stage::Waits | Stage::Asks(_) => {
-                let op_again = change.wanted.clone().into_op();
-                self.leave_line(op);
-                let Some(operation) = self.operations.remove(op) else { return };
-                let timeout_ms = operation.deadline_ms.saturating_sub(cx.now.mono_ms).max(1);
-                let request =
-                    Request { key: operation.key, op: op_again, level: operation.level, timeout_ms };
-                self.begin(operation.origin, request, cx);
-            }
+    /// Another server has proposed this write, or has had it decided. It may be computed from a proposal of this one.
+    pub(crate) fn saw_proposal(&mut self, write: &Write) {
+        let leader = self.changes.keys.get(&write.key).and_then(|line| line.front().copied());
+        if let Some(change) = leader.and_then(|op| self.change(op)).filter(|change| change.riders.is_some()) {
+            change.attempts.note(write.dot, &write.ctx, write.cmark);
         }
     }
 
-    /// A new layout is valid, and all changes have begun again. One that has waited for others may now be the first of its
-    /// key.
-    pub(super) fn changes_go_on(&mut self, cx: &mut Context<'_>) {
-        let firsts: Vec<OpId> = self.changes.keys.values().filter_map(|line| line.front().copied()).collect();
-        for op in firsts {
-            let waits = |change: &ChangeOp| matches!(change.stage, Stage::Waits);
-            if matches!(self.operations.look(op).map(|it| &it.kind), Some(OperationKind::Change(it)) if waits(it))
-            {
-                self.ask_for_promises(op, cx);
-            }
+    /// The change of an operation, if it is one.
+    fn change(&mut self, op: OpId) -> Option<&mut ChangeOp> {
+        match &mut self.operations.get_as_it_is(op)?.kind {
+            OperationKind::Change(change) => Some(change),
+            _ => None,
+        }
+    }
+
+    /// Begins the next change of a key.
+    pub(crate) fn next_change(&mut self, key: &Bytes, cx: &mut Context<'_>) {
+        if let Some(&next) = self.changes.keys.get(key).and_then(|line| line.front())
+            && self.change(next).is_some_and(|change| matches!(change.stage, Stage::Waits))
+        {
+            self.start_change(next, cx);
         }
     }
 
     /// Removes a change from the line of its key.
-    fn leave_line(&mut self, op: OpId) {
-        if let Some(key) = self.operations.look(op).map(|operation| operation.key.clone()) {
-            self.leave_line_of(&key, op);
-        }
-    }
-
-    fn leave_line_of(&mut self, key: &Bytes, op: OpId) {
+    fn leave_line(&mut self, key: &Bytes, op: OpId) {
         let Some(line) = self.changes.keys.get_mut(key) else { return };
-        line.retain(|other| *other != op);
+        if let Some(at) = line.iter().position(|other| *other == op) {
+            line.remove(at);
+        }
         if line.is_empty() {
             self.changes.keys.remove(key);
         }
@@ -348,7 +336,7 @@ impl Coordinator {
 
     /// A decided write has ended before it entered this server's record: the next change of the key begins.
     pub(super) fn ended_before_entering(&mut self, key: &Bytes, said: &[(OpId, Said)], cx: &mut Context<'_>) {
-        said.iter().for_each(|(change, _)| self.leave_line_of(key, *change));
+        said.iter().for_each(|(change, _)| self.leave_line(key, *change));
         self.next_change(key, cx);
     }
 }

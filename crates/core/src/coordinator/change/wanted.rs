@@ -8,7 +8,9 @@ use crate::{
     message::OpId,
     replica::Context,
     request::{Basis, Op},
-    version::{Ended, Kind, Known, Payload, Record, Repeated, Retries, RetryToken, Token, Value, Version},
+    version::{
+        Ended, Kind, Known, Payload, Record, Repeated, Retries, RetryToken, Token, Value, Version, Write,
+    },
 };
 use alloc::{sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
@@ -22,6 +24,8 @@ pub(super) enum Wanted {
     Replace(Token, Payload),
     /// The program applies this, unless the change with this name has taken effect before.
     Once(RetryToken, Bytes),
+    /// `DEL`, with the time at which it has reached the proposer.
+    Delete { at: Hlc, strict: bool },
 }
 
 impl Wanted {
@@ -38,6 +42,16 @@ impl Wanted {
         }
     }
 
+    /// Whether another change may be in the same proposal behind this one. The client of a checked write must learn exactly
+    /// what it has replaced, and a delete has a place of its own among plain writes.
+    pub(super) fn takes_along(&self, other: &Wanted) -> bool {
+        match (self, other) {
+            (Wanted::Change(_) | Wanted::Once(..), Wanted::Change(_) | Wanted::Once(..)) => true,
+            (Wanted::Delete { strict, .. }, Wanted::Delete { strict: other, .. }) => strict == other,
+            _ => false,
+        }
+    }
+
     /// The same request again.
     pub(super) fn into_op(self) -> Op {
         match self {
@@ -47,6 +61,7 @@ impl Wanted {
                 Op::Set { basis: Basis::Checked(token), value: bytes, expires_ms }
             }
             Wanted::Replace(token, Payload::Delete) => Op::Delete { basis: Basis::Checked(token) },
+            Wanted::Delete { .. } => Op::Delete { basis: Basis::Plain },
         }
     }
 }
@@ -56,14 +71,23 @@ impl Wanted {
 pub(crate) enum Said {
     /// What the program has returned for it.
     Text(Bytes),
-    /// The checked write took effect.
-    Written,
+    /// The checked write took effect: by the decided write, or by this earlier one.
+    Written(Option<Arc<Write>>),
+    /// The key is deleted. Whether it had a value.
+    Deleted(bool),
     /// The checked write took no effect, because there is more than its token covers. The client gets what is there.
     Outdated,
     /// The change has taken effect before, but its answer is not known any more.
     Done,
     /// The change may have taken effect before.
     Unclear,
+}
+
+impl Said {
+    /// The same answer, for a change that has taken effect by an earlier proposal than the decided one.
+    pub(super) fn by(self, write: &Arc<Write>) -> Said {
+        if self == Said::Written(None) { Said::Written(Some(Arc::clone(write))) } else { self }
+    }
 }
 
 impl From<Ended> for Said {
@@ -130,6 +154,12 @@ fn apply_each(changes: &[(OpId, Wanted)], base: &Record, watermark: Hlc, cx: &Co
                 said.push((*op, Said::Text(Bytes::new())));
                 continue;
             }
+            // Owners do not know the writes that stand-ins hold. So at a sloppy level there is always something to delete.
+            Wanted::Delete { strict, .. } => {
+                changed |= value.is_some() || !strict;
+                said.push((*op, Said::Deleted(value.take().is_some())));
+                continue;
+            }
             Wanted::Change(change) => change,
             Wanted::Once(token, change) => match look(retries.as_deref(), *token, watermark) {
                 Known::New => change,
@@ -145,7 +175,7 @@ fn apply_each(changes: &[(OpId, Wanted)], base: &Record, watermark: Hlc, cx: &Co
             // It is always alone.
             Wanted::Replace(token, payload) => {
                 return match has_seen_all(token, base, cx) {
-                    true => Applied::alone(*op, Said::Written, Some(payload.clone()), retries),
+                    true => Applied::alone(*op, Said::Written(None), Some(payload.clone()), retries),
                     false => Applied::alone(*op, Said::Outdated, None, retries),
                 };
             }
@@ -170,6 +200,14 @@ fn apply_each(changes: &[(OpId, Wanted)], base: &Record, watermark: Hlc, cx: &Co
         changed = true;
     }
     Applied { said, payload: changed.then(|| payload(value)), retries, has_new_name }
+}
+
+/// For a batch of deletes: plain writes before this time lose to them.
+pub(super) fn deletes_from(changes: &[(OpId, Wanted)]) -> Option<Hlc> {
+    changes
+        .iter()
+        .filter_map(|(_, wanted)| if let Wanted::Delete { at, .. } = wanted { Some(*at) } else { None })
+        .max()
 }
 
 /// What is known of a change. A record goes an hour after the last use of a name, and not before the GC watermark has come

@@ -1,0 +1,247 @@
+//! The second step of a change: applies it to what a majority has, and proposes the result.
+//!
+//! The proposer votes first. So with three owners one more vote decides, and if both others refuse, only the proposer holds the
+//! proposal and can withdraw it.
+
+use super::{
+    Accept, Base, Said, Stage,
+    attempts::Verdict,
+    prepare::{Found, known_lines, learn_lines, own},
+    proposer::voters,
+    wanted::{Applied, Wanted, apply, deletes_from, present, register},
+};
+use crate::{
+    bug::Bug,
+    coordinator::{Coordinator, operation::OperationKind, remaining_ms},
+    hlc::Hlc,
+    ids::{Actor, Dot, MemberNumber},
+    message::{Body, Lines, OpId, Vote},
+    replica::Context,
+    task::{Members, Proposal, Task},
+    version::{Kind, Record, Write},
+};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
+
+/// The changes of a proposal, in order.
+struct Batch {
+    changes: Vec<(OpId, Wanted)>,
+    /// How many of them were here before the owners were asked for their promises.
+    early: usize,
+}
+
+impl Coordinator {
+    /// The batch that a change leads. Before its first proposal, it takes in the changes that wait behind it.
+    fn batch(&self, op: OpId, arrivals: u64, cx: &Context<'_>) -> Batch {
+        let mut batch = Batch { changes: Vec::new(), early: 0 };
+        let Some(leader) = self.operations.look(op) else { return batch };
+        let OperationKind::Change(first) = &leader.kind else { return batch };
+        let line = self.changes.keys.get(&leader.key).into_iter().flatten().take(cx.config.capacity.riders);
+        for &next in line {
+            let Some(operation) = self.operations.look(next) else { continue };
+            let OperationKind::Change(change) = &operation.kind else { continue };
+            let rides = match first.riders {
+                Some(_) => matches!(change.stage, Stage::Rides),
+                // All are answered when as many owners have the result as the first one asks for.
+                None => {
+                    operation.level == leader.level
+                        && first.wanted.takes_along(&change.wanted)
+                        && !operation.is_late(cx.now.mono_ms)
+                }
+            };
+            if next != op && !rides {
+                break;
+            }
+            batch.changes.push((next, change.wanted.clone()));
+            batch.early +=
+                usize::from(change.arrival <= arrivals || cx.config.bug.is(Bug::LateChangesAnswered));
+        }
+        batch
+    }
+
+    /// Applies a batch, unless an earlier proposal has done so, and proposes the result. `found`: by the prepare, if this is
+    /// the first proposal under its promise.
+    pub(super) fn propose(
+        &mut self,
+        op: OpId,
+        number: u64,
+        mut base: Base,
+        found: Option<Found>,
+        cx: &mut Context<'_>,
+    ) {
+        if !self.may_begin_round(op, cx) {
+            return;
+        }
+        let Batch { changes, early } = self.batch(op, found.map_or(0, |found| found.arrivals), cx);
+        base.is_current |= early == changes.len();
+        let Some(change) = self.change(op) else { return };
+        let is_decided = found.is_some_and(|found| !found.is_open);
+        let is_final = is_decided && change.attempts.are_below(base.record.last_decided());
+        let watermark = base.lines.watermark;
+        let (applied, is_repeat) = match change.attempts.verdict(&base.record, watermark) {
+            Verdict::Applied(attempt) if !cx.config.bug.is(Bug::AdoptionNotNoticed) => {
+                let said = attempt.said.iter().map(|(op, said)| (*op, said.clone().by(&attempt.write)));
+                (Applied { said: said.collect(), ..apply(&[], &base.record, watermark, cx) }, true)
+            }
+            Verdict::Unclear => return self.verdict_unclear(op, cx),
+            Verdict::Applied(_) | Verdict::NotApplied => {
+                if is_final {
+                    change.attempts.clear();
+                }
+                (apply(&changes, &base.record, watermark, cx), false)
+            }
+        };
+        if applied.changes_nothing() && found.is_none() && change.riders.is_none() {
+            // A hot key. What a majority has can be found out without a write.
+            return self.send_prepare(op, cx);
+        }
+        // If all who have promised have the same, that is what a majority had when it was asked. The client of a write that is
+        // outdated gets the answer of a strict read, which sees to that.
+        let is_agreed =
+            found.is_some_and(|it| it.is_agreed) || matches!(applied.said[..], [(_, Said::Outdated)]);
+        if applied.changes_nothing() && is_final && is_agreed {
+            // A change that has come later may follow a write that the owners have taken since.
+            let answered = if is_repeat { applied.said.len() } else { early };
+            return self.answer_unchanged(applied.said.into_iter().take(answered).collect(), cx);
+        }
+        self.send_accept(op, number, base, (applied, &changes), cx);
+    }
+
+    /// Proposes what has become of a key.
+    fn send_accept(
+        &mut self,
+        op: OpId,
+        number: u64,
+        base: Base,
+        (applied, changes): (Applied, &[(OpId, Wanted)]),
+        cx: &mut Context<'_>,
+    ) {
+        let Some(clock) = cx.clock.mint(cx.now) else { return self.back_off(op, cx) };
+        for (rider, _) in changes.iter().skip(1) {
+            if let Some(change) = self.change(*rider) {
+                change.stage = Stage::Rides;
+            }
+        }
+        let Some(operation) = self.operations.get(op) else { return };
+        let (slot, key) = (operation.slot, operation.key.clone());
+        let OperationKind::Change(change) = &mut operation.kind else { return };
+        let applies = !applied.changes_nothing();
+        let Applied { said, payload, retries, .. } = applied;
+        let record = &base.record;
+        let repeats = payload.is_none() && !cx.config.bug.is(Bug::SiblingsDecidedAway);
+        let deletes_from = payload.as_ref().and_then(|_| deletes_from(changes)).unwrap_or(Hlc::ZERO);
+        let (ctx, payload) = match payload {
+            Some(payload) => (record.seen.clone(), payload),
+            None if repeats => (record.seen_beside_causal(), register(record, cx)),
+            None => (record.seen.clone(), present(record, cx)),
+        };
+        let (epoch, fence) = (cx.layout.epoch(), known_lines(slot, change.lines, cx).fence);
+        let dot = Dot { actor: Actor::decider(epoch), counter: number };
+        // Rule R38: like a plain delete, this one wins over earlier plain writes that no owner has yet.
+        // Rule R32: without a record, it must win over a delete that some owner has not collected yet.
+        let collected =
+            if cx.config.bug.is(Bug::CollectedMarkForgotten) { Hlc::ZERO } else { base.lines.watermark };
+        let (marked, source) = record.mark.unwrap_or((collected, dot));
+        let cmark = Some((marked.max(deletes_from), source)).filter(|mark| *mark != (Hlc::ZERO, dot));
+        let floors = [record.hi, fence, base.lines.watermark, cx.lines(slot).time_floor, deletes_from];
+        let time = floors.into_iter().fold(clock, |time, floor| time.max(floor.next()));
+        let lo = (record.seen.top(dot.actor) + 1).min(number);
+        let kind = Kind::Register;
+        let write = Write { key: key.clone(), dot, lo, ctx, cmark, time, kind, payload, epoch, retries };
+        // The client of a checked write must learn of every value that is there.
+        let is_checked = matches!(change.wanted, Wanted::Replace(..));
+        let current = base.is_current && !is_checked && cx.promises_kept;
+        let proposal = Proposal { watermark: base.lines.watermark, repeats, current, write: Arc::new(write) };
+        let votes_here = cx.counted_owners(slot).contains(&cx.config.me);
+        change.riders = Some(changes.iter().skip(1).map(|(rider, _)| *rider).collect());
+        change.retry_ms = None;
+        change.stage = Stage::Accept(Box::new(Accept {
+            proposal: proposal.clone(),
+            base,
+            said,
+            applies,
+            outstanding: votes_here.then_some(cx.config.me).into_iter().collect(),
+            accepted: Members::new(),
+            holders: Members::new(),
+            uncovered: Members::new(),
+            needs_prepare: false,
+        }));
+        match votes_here {
+            true => cx.look_up(slot, key, Task::Propose(own(op, cx), Box::new(proposal))),
+            false => self.ask_other_voters(op, false, cx),
+        }
+    }
+
+    /// Whether a change still waits for this server's vote on the proposal with this number.
+    pub(crate) fn awaits_own_vote(&mut self, op: OpId, number: u64) -> bool {
+        self.change(op).and_then(|change| change.round()).is_some_and(|round| round.0 == number)
+    }
+
+    /// Sends a proposal to the other owners. This server has accepted it, or cannot vote.
+    pub(crate) fn ask_other_voters(&mut self, op: OpId, is_held_here: bool, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let (slot, level, required) = (operation.slot, operation.level, operation.required);
+        let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
+        let OperationKind::Change(change) = &mut operation.kind else { return };
+        let Stage::Accept(accept) = &mut change.stage else { return };
+        accept.holders.extend(is_held_here.then_some(cx.config.me));
+        let mut others = voters(slot, cx);
+        others.retain(|member| *member != cx.config.me);
+        if cx.tally(slot, level, others.iter().chain(&accept.holders).copied()) < required {
+            return self.round_refused(op, false, cx);
+        }
+        accept.outstanding.extend(others.iter().copied());
+        accept.holders.extend(others.iter().copied());
+        let Proposal { watermark, repeats, current, write } = accept.proposal.clone();
+        cx.send_all(others, Some(slot), left_ms, Body::Propose { op, watermark, repeats, current, write });
+    }
+
+    /// `None`: no answer will come, but the owner may have accepted.
+    pub(super) fn accept_answered(
+        &mut self,
+        op: OpId,
+        from: MemberNumber,
+        vote: Option<Vote>,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let (slot, level, required) = (operation.slot, operation.level, operation.required);
+        let OperationKind::Change(change) = &mut operation.kind else { return };
+        let Stage::Accept(accept) = &mut change.stage else { return };
+        accept.outstanding.retain(|member| *member != from);
+        let was_holder = accept.holders.contains(&from);
+        let is_refusal = vote.as_ref().is_some_and(|vote| *vote != Vote::Accepted);
+        if is_refusal && !cx.config.bug.is(Bug::RefusalLeavesDoubt) {
+            accept.holders.retain(|member| *member != from);
+        }
+        match vote {
+            Some(Vote::Accepted) => accept.accepted.push(from),
+            Some(Vote::Uncovered(stamped)) => {
+                let Lines { fence, watermark } = known_lines(slot, change.lines, cx);
+                let (fence, watermark) =
+                    (fence.max(stamped.stamp.fence), watermark.max(stamped.stamp.watermark));
+                change.lines = learn_lines(slot, Lines { fence, watermark }, cx);
+                match Record::decode(stamped.record) {
+                    Ok(record) if stamped.stamp.watermark == accept.base.lines.watermark => {
+                        accept.base.record.join(&record);
+                        accept.uncovered.push(from);
+                    }
+                    _ => accept.needs_prepare = true,
+                }
+            }
+            Some(Vote::Behind { number }) => {
+                change.preempted = change.preempted.max(number);
+                accept.needs_prepare = true;
+            }
+            Some(Vote::Refused) if !was_holder => return self.ask_other_voters(op, false, cx),
+            Some(Vote::Promised { .. } | Vote::Refused) | None => {}
+        }
+        if cx.tally(slot, level, accept.accepted.iter().copied()) >= required {
+            return self.decided(op, cx);
+        }
+        let may_succeed =
+            cx.tally(slot, level, accept.accepted.iter().chain(&accept.outstanding).copied()) >= required;
+        if !may_succeed || !accept.accepted.contains(&from) {
+            self.round_refused(op, may_succeed, cx);
+        }
+    }
+}

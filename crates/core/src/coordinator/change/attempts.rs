@@ -1,0 +1,112 @@
+//! Finds out whether a proposal has taken effect although its proposer got no majority for it (rule R39).
+//!
+//! Another proposer may have adopted it. Every proposal is computed from one earlier proposal, its *parent*, so the
+//! proposals before the present value form a chain. The changes of a proposal have taken effect if it is in that chain, and if
+//! no plain write had replaced its value when the next proposal was computed.
+//!
+//! This module only compares what it is told. Its verdict is final once a proposal over the same value is decided.
+
+use super::Said;
+use crate::{
+    hlc::Hlc,
+    ids::Dot,
+    limits::ATTEMPT_LINKS,
+    message::OpId,
+    version::{DotSet, Mark, Record, Write},
+};
+use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
+
+/// A proposal of this server that some owner may hold.
+#[derive(Debug)]
+pub(super) struct Attempt {
+    pub(super) write: Arc<Write>,
+    /// The answers to its changes, should it take effect.
+    pub(super) said: Vec<(OpId, Said)>,
+}
+
+/// What a proposal was computed from.
+#[derive(Clone, Copy, Debug)]
+struct Link {
+    parent: Option<Dot>,
+    /// The write that had the value: the parent, or a plain write.
+    source: Option<Dot>,
+}
+
+impl Link {
+    fn new(seen: &DotSet, mark: Mark) -> Link {
+        let last = seen.ranges().last().filter(|range| range.actor.decides());
+        let parent = last.map(|last| Dot { actor: last.actor, counter: last.hi });
+        Link { parent, source: mark.map(|(_, dot)| dot) }
+    }
+}
+
+/// What has become of the attempts, for a proposal over some record.
+#[derive(Debug)]
+pub(super) enum Verdict<'a> {
+    /// The record contains the effect of this one.
+    Applied(&'a Attempt),
+    /// It contains the effect of none.
+    NotApplied,
+    /// This server has missed a proposal in the chain.
+    Unclear,
+}
+
+/// The attempts of one batch of changes.
+#[derive(Debug, Default)]
+pub(super) struct Attempts {
+    /// By ascending dots. Each round adds at most one, and the deadline limits the rounds.
+    attempts: Vec<Attempt>,
+    /// The proposals for the key that this server has seen since the first attempt.
+    links: BTreeMap<Dot, Link>,
+}
+
+impl Attempts {
+    /// Whether no earlier proposal of the batch can take effect.
+    pub(super) fn is_empty(&self) -> bool {
+        self.attempts.is_empty()
+    }
+
+    /// Adds a proposal that has failed.
+    pub(super) fn push(&mut self, attempt: Attempt) {
+        self.attempts.push(attempt);
+    }
+
+    /// No attempt can take effect any more.
+    pub(super) fn clear(&mut self) {
+        self.attempts.clear();
+    }
+
+    /// Notes a proposal, with the dots and the mark that its proposer knew.
+    pub(super) fn note(&mut self, dot: Dot, seen: &DotSet, mark: Mark) {
+        if dot.actor.decides() && self.links.len() < ATTEMPT_LINKS {
+            self.links.insert(dot, Link::new(seen, mark));
+        }
+    }
+
+    /// Whether all attempts are below a decided write. Every later proposal descends from that write.
+    pub(super) fn are_below(&self, decided: Option<Dot>) -> bool {
+        self.attempts.last().is_none_or(|last| Some(last.write.dot) <= decided)
+    }
+
+    /// Follows the chain back from a record, which was read under this GC watermark.
+    pub(super) fn verdict(&self, base: &Record, watermark: Hlc) -> Verdict<'_> {
+        let Some(first) = self.attempts.first() else { return Verdict::NotApplied };
+        let mut child = Link::new(&base.seen, base.mark);
+        while let Some(dot) = child.parent.filter(|dot| *dot >= first.write.dot) {
+            match self.attempts.iter().find(|attempt| attempt.write.dot == dot) {
+                Some(attempt) if child.source == Some(dot) => return Verdict::Applied(attempt),
+                // A checked write has removed the siblings that it has seen, whatever has replaced its value.
+                Some(attempt) if matches!(attempt.said[..], [(_, Said::Written(_))]) => {
+                    return Verdict::Unclear;
+                }
+                _ => {}
+            }
+            match self.links.get(&dot).filter(|link| link.parent < Some(dot)) {
+                Some(link) => child = *link,
+                None => return Verdict::Unclear,
+            }
+        }
+        // The chain starts anew when a deleted key is collected.
+        if first.write.time <= watermark { Verdict::Unclear } else { Verdict::NotApplied }
+    }
+}

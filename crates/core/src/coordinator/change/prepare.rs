@@ -1,0 +1,195 @@
+//! The first step of a change: a majority promises to accept no proposal with a lower number, and says what it has of the
+//! key.
+
+use super::{Base, Prepare, Stage, proposer::voters};
+use crate::{
+    bug::Bug,
+    coordinator::{Coordinator, operation::OperationKind, remaining_ms},
+    ids::{Actor, Dot, MemberNumber},
+    message::{Body, Lines, OpId, StampedRecord, Vote},
+    replica::{Context, UNDER_ONE_PROMISE},
+    slot::Slot,
+    task::{Asker, Members},
+    version::{Record, Write},
+};
+use alloc::{boxed::Box, sync::Arc};
+use bytes::Bytes;
+
+/// What else a prepare has found, besides the value.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Found {
+    /// All who have promised have the same record.
+    pub(super) is_agreed: bool,
+    /// The value comes from a proposal that may not be decided.
+    pub(super) is_open: bool,
+    /// Changes up to this arrival were here before the owners were asked.
+    pub(super) arrivals: u64,
+}
+
+impl Coordinator {
+    /// Asks all owners for a promise.
+    pub(super) fn send_prepare(&mut self, op: OpId, cx: &mut Context<'_>) {
+        if !self.may_begin_round(op, cx) {
+            return;
+        }
+        let now = cx.clock.read(cx.now).0 / UNDER_ONE_PROMISE;
+        let Some(operation) = self.operations.get(op) else { return };
+        let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
+        let OperationKind::Change(change) = &mut operation.kind else { return };
+        self.changes.highest = now.max(self.changes.highest.max(change.preempted / UNDER_ONE_PROMISE) + 1);
+        let number = self.changes.highest.saturating_mul(UNDER_ONE_PROMISE);
+        let lines = known_lines(slot, change.lines, cx);
+        let mut outstanding = voters(slot, cx);
+        if cx.tally(slot, operation.level, outstanding.iter().copied()) < operation.required {
+            change.failures = change.failures.saturating_add(1);
+            return self.back_off(op, cx);
+        }
+        change.retry_ms = None;
+        change.stage = Stage::Prepare(Box::new(Prepare {
+            number,
+            lines,
+            arrivals: self.changes.arrivals,
+            outstanding: outstanding.clone(),
+            promised: Members::new(),
+            base: Record::default(),
+            same: None,
+            accepted: None,
+        }));
+        let votes_here = outstanding.contains(&cx.config.me);
+        outstanding.retain(|member| *member != cx.config.me);
+        let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
+        cx.send_all(outstanding, Some(slot), left_ms, Body::Promise { op, number, lines, key: key.clone() });
+        if votes_here {
+            cx.promise(own(op, cx), slot, key, number, lines);
+        }
+    }
+
+    pub(super) fn prepare_answered(
+        &mut self,
+        op: OpId,
+        from: MemberNumber,
+        vote: Vote,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let (slot, level, required) = (operation.slot, operation.level, operation.required);
+        let OperationKind::Change(change) = &mut operation.kind else { return };
+        let Stage::Prepare(prepare) = &mut change.stage else { return };
+        prepare.outstanding.retain(|member| *member != from);
+        let ballot = Dot { actor: Actor::decider(cx.layout.epoch()), counter: prepare.number };
+        match vote {
+            // An owner accepts a proposal without having promised its number.
+            Vote::Promised { accepted: Some(write), .. } if write.dot >= ballot => {
+                change.preempted = change.preempted.max(write.dot.counter);
+            }
+            Vote::Promised { record: StampedRecord { stamp, .. }, .. }
+                if stamp.watermark > prepare.lines.watermark && stamp.epoch == cx.layout.epoch() =>
+            {
+                // What the others have sent may have been collected there. All are asked again.
+                change.lines =
+                    learn_lines(slot, Lines { fence: stamp.fence, watermark: stamp.watermark }, cx);
+                return self.send_prepare(op, cx);
+            }
+            Vote::Promised { record, accepted } => {
+                prepare.take(from, (slot, &operation.key), record, accepted, cx);
+            }
+            Vote::Behind { number } => change.preempted = change.preempted.max(number),
+            Vote::Accepted | Vote::Uncovered(_) | Vote::Refused => {}
+        }
+        if cx.tally(slot, level, prepare.promised.iter().copied()) >= required {
+            return self.prepared(op, cx);
+        }
+        let may_succeed =
+            cx.tally(slot, level, prepare.promised.iter().chain(&prepare.outstanding).copied()) >= required;
+        if !may_succeed || !prepare.promised.contains(&from) {
+            self.round_refused(op, may_succeed, cx);
+        }
+    }
+
+    /// A majority has promised: proposes the change, together with those that wait for it.
+    fn prepared(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(change) = self.change(op) else { return };
+        let Stage::Prepare(prepare) = core::mem::replace(&mut change.stage, Stage::Backoff) else { return };
+        let Prepare { number, lines, arrivals, base: mut record, same, accepted, .. } = *prepare;
+        if !change.attempts.is_empty() {
+            for version in &record.versions {
+                change.attempts.note(version.dot, &version.ctx, version.cmark.flatten());
+            }
+            if let Some(write) = &accepted {
+                change.attempts.note(write.dot, &write.ctx, write.cmark);
+            }
+        }
+        // A proposal that nobody has in a record may have been decided. It is the present value, unless a later decision
+        // or plain write is known.
+        let decided = record.last_decided();
+        let is_open = accepted.as_ref().is_some_and(|write| Some(write.dot) > decided);
+        let last = accepted.filter(|write| Some(write.dot) >= decided);
+        let is_unclear = last.is_some_and(|write| adopt(&write, is_open, &mut record, cx));
+        if let Some((_, retries)) = &mut record.retries {
+            Arc::make_mut(retries).carry_on(is_unclear, cx.now.wall_ms);
+        }
+        let base = Base { record, lines, is_current: false, tries: 1 };
+        self.propose(op, number + 1, base, Some(Found { is_agreed: same.is_some(), is_open, arrivals }), cx);
+    }
+}
+
+impl Prepare {
+    /// Counts a promise, unless its record must not be joined (rule R5).
+    fn take(
+        &mut self,
+        from: MemberNumber,
+        (slot, key): (Slot, &Bytes),
+        StampedRecord { stamp, record }: StampedRecord,
+        accepted: Option<Arc<Write>>,
+        cx: &mut Context<'_>,
+    ) {
+        let valid = stamp.epoch == cx.layout.epoch()
+            && cx.incarnations.accept(stamp.sender, stamp.incarnation)
+            && stamp.watermark == self.lines.watermark;
+        let Some(theirs) = Record::decode(record).ok().filter(|_| valid) else { return };
+        let digest = cx.layout.spec().digest_key.digest(slot, key, &theirs);
+        self.same =
+            if self.promised.is_empty() { Some(digest) } else { self.same.filter(|same| *same == digest) };
+        self.base.join(&theirs);
+        self.promised.push(from);
+        let dot = |write: &Write| write.dot;
+        if accepted.as_deref().map(dot) > self.accepted.as_deref().map(dot) {
+            self.accepted = accepted;
+        }
+    }
+}
+
+/// Takes in the proposal that an owner has accepted last. `is_open`: no record has it, so it may have been decided or not.
+/// Otherwise it was decided, and its names of changes may be missing in the records. Returns whether the answers to its changes
+/// are unclear, because it does not know a write that may have come before them.
+fn adopt(write: &Write, is_open: bool, base: &mut Record, cx: &Context<'_>) -> bool {
+    let knows_all = base.seen.is_subset(&write.delta().seen) || cx.config.bug.is(Bug::AnswersStay);
+    let before = base.retries.clone();
+    match is_open {
+        true => base.join_write(write),
+        false => base.join_retries(write.named_retries().as_ref()),
+    }
+    if cx.config.bug.is(Bug::RetriesNotAdopted) {
+        base.retries = before;
+    }
+    is_open && !knows_all && base.retries.as_ref().is_some_and(|(by, _)| *by == write.dot)
+}
+
+/// The slot lines of this server, or the higher ones that owners have reported.
+pub(super) fn known_lines(slot: Slot, reported: Lines, cx: &Context<'_>) -> Lines {
+    let own = if cx.holds(slot) { cx.shared_lines(slot) } else { reported };
+    Lines { fence: own.fence.max(reported.fence), watermark: own.watermark.max(reported.watermark) }
+}
+
+/// An owner has reported its slot lines. A server that does not keep the slot stores none.
+pub(super) fn learn_lines(slot: Slot, reported: Lines, cx: &mut Context<'_>) -> Lines {
+    if cx.holds(slot) {
+        cx.raise_lines(slot, reported);
+    }
+    reported
+}
+
+/// This server, as one that asks itself.
+pub(super) fn own(op: OpId, cx: &Context<'_>) -> Asker {
+    Asker { from: cx.config.me, op, until_ms: u64::MAX }
+}

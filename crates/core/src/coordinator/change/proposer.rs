@@ -1,0 +1,103 @@
+//! Chooses the proposer of a change, and the owners that vote on it.
+//!
+//! Any server may propose. Two proposers of one key are safe, but preempt each other, so all servers try to choose the same.
+//! The first choice is the slot's master in the routing map: cluster clients send their requests there.
+
+use crate::{
+    bug::Bug,
+    config::Rmw,
+    ids::MemberNumber,
+    replica::Context,
+    request::{Basis, Level, Need, Op, Rejected, Request},
+    slot::Slot,
+    task::Members,
+};
+
+/// Whether a request goes to the proposer of its key. `DEL` does at a majority or more (rule R38).
+pub(in crate::coordinator) fn needs_proposer(request: &Request, slot: Slot, cx: &Context<'_>) -> bool {
+    let Op::Delete { basis: Basis::Plain } = request.op else { return request.op.is_decided() };
+    let need = request.level.need;
+    cx.config.rmw == Rmw::Linearizable
+        && cx.decides
+        && need != Need::LocalQuorum
+        && cx.overlaps(slot, need)
+        && !cx.config.bug.is(Bug::DeleteAnywhere)
+}
+
+/// The owners in the order in which they propose.
+pub(super) fn candidates<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<Item = MemberNumber> + 'a {
+    let owners = cx.layout.owners(slot);
+    // Each data centre has a map of its own. And two servers may have different maps for a moment, which only votes make safe.
+    let follows_map = cx.layout.has_one_dc() && cx.config.rmw == Rmw::Linearizable;
+    let map = cx.map.filter(|_| follows_map && !cx.config.bug.is(Bug::MasterDoesNotPropose));
+    let master = map.map(|map| map.row(slot).master).filter(|master| owners.contains(master));
+    master.into_iter().chain(owners.iter().copied().filter(move |owner| Some(*owner) != master))
+}
+
+/// The owner that carries out a change: the first one that is fit for it and has not refused it.
+pub(in crate::coordinator) fn proposer(
+    request: &Request,
+    slot: Slot,
+    refused: &Members,
+    cx: &Context<'_>,
+) -> Option<MemberNumber> {
+    let owners = || candidates(slot, cx).filter(|owner| !refused.contains(owner));
+    let me = cx.config.me;
+    let serves = |owner: &MemberNumber| match *owner == me {
+        true => !cx.withholds(slot) && cx.config.confirmed,
+        false => cx.is_right(*owner),
+    };
+    // Servers often disagree on who is slow. Without votes that would lose changes, and a plain delete would count twice.
+    let lags = |owner: MemberNumber| match (cx.config.rmw, &request.op) {
+        (Rmw::Available, _) => false,
+        (Rmw::Linearizable, Op::Delete { basis: Basis::Plain }) => cx.liveness.is_stalled(owner, cx.now),
+        (Rmw::Linearizable, _) => cx.is_slow(owner),
+    };
+    // An owner that leaves may be gone before it knows the outcome.
+    let is_fit = |owner: &MemberNumber| {
+        let leaves = cx.config.rmw == Rmw::Linearizable && cx.record.leaves(*owner);
+        serves(owner) && !lags(*owner) && !leaves && !cx.is_full(*owner)
+    };
+    owners()
+        .find(is_fit)
+        .or_else(|| owners().find(serves))
+        .or_else(|| owners().find(|owner| *owner != me && cx.liveness.is_live(*owner)))
+}
+
+/// Changes need a majority of all owners at least, in each layout that is valid. Stand-ins do not vote.
+pub(super) fn level(asked: Level, slot: Slot, cx: &Context<'_>) -> Level {
+    let next = cx.record.next().map_or(0, |next| next.layout.owners(slot).len());
+    let owners = cx.layout.owners(slot).len().max(next);
+    let need = match asked.need {
+        Need::All | Need::EachQuorum => asked.need,
+        Need::Count(count) if 2 * usize::from(count) > owners => asked.need,
+        Need::One | Need::Quorum | Need::LocalQuorum | Need::Count(_) => Need::Quorum,
+    };
+    Level { need, strict: true }
+}
+
+/// Fails if too few owners would answer this server at a strict level, or have room for a write.
+pub(in crate::coordinator) fn reaches_majority(
+    slot: Slot,
+    level: Level,
+    cx: &Context<'_>,
+) -> Result<(), Rejected> {
+    let required = cx.needed(slot, level.need);
+    // A peer whose messages arrive may not get those of this server.
+    let answers = |owner: &MemberNumber| cx.is_live(*owner) && !cx.liveness.is_deaf(*owner, cx.now);
+    let owners = cx.counted_owners(slot).iter().copied().filter(answers);
+    let alive = cx.tally(slot, level, owners.clone());
+    if alive < required {
+        return Err(Rejected::NoQuorum { required: required.min(255) as u8, alive: alive as u8 });
+    }
+    match cx.tally(slot, level, owners.filter(|owner| !cx.is_full(*owner))) < required {
+        true => Err(Rejected::DiskFull),
+        false => Ok(()),
+    }
+}
+
+/// The owners that are asked for their votes.
+pub(super) fn voters(slot: Slot, cx: &Context<'_>) -> Members {
+    let stays = |owner: MemberNumber| cx.liveness.is_up(owner) && !cx.liveness.is_stopping(owner);
+    cx.counted_owners(slot).iter().copied().filter(|&owner| owner == cx.config.me || stays(owner)).collect()
+}

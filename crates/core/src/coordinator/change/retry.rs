@@ -1,0 +1,235 @@
+//! What follows a round of a change that has failed, a new layout, or the deadline.
+//!
+//! A change is tried again until its time runs short. It is rejected if no owner holds a proposal with its effect. Its outcome
+//! is unknown only if some owner may hold one, and no later round has found out what became of it.
+
+use super::{
+    Accept, Base, ChangeOp, Stage,
+    attempts::Attempt,
+    proposer::{self, reaches_majority},
+};
+use crate::{
+    bug::Bug,
+    coordinator::{
+        Coordinator,
+        operation::{OperationKind, Origin},
+        remaining_ms,
+    },
+    limits::{CHANGE_AGAIN_MS, CHANGE_PATIENCE_MS, CHANGE_TRIES, UNCLEAR_TRIES},
+    message::{Lines, OpId},
+    random::Random,
+    replica::Context,
+    request::{Level, Outcome, Rejected, Request},
+    task::{Step, Task},
+};
+use alloc::{boxed::Box, vec::Vec};
+
+impl ChangeOp {
+    /// Whether a proposal with the effect of the batch may be at some owner.
+    fn is_in_doubt(&self, cx: &Context<'_>) -> bool {
+        let is_held = matches!(&self.stage, Stage::Accept(it) if it.applies && !it.holders.is_empty());
+        is_held || !self.attempts.is_empty() || !cx.may_answer(self.withdrawn)
+    }
+}
+
+impl Coordinator {
+    /// Rejects a batch that has no effect so far and is not likely to be decided in time. Returns false if it has ended.
+    pub(super) fn may_begin_round(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
+        let Some(operation) = self.operations.look(op) else { return false };
+        let OperationKind::Change(change) = &operation.kind else { return false };
+        let is_late = operation.is_late(cx.now.mono_ms);
+        let reason = match reaches_majority(operation.slot, operation.level, cx) {
+            _ if change.is_in_doubt(cx) => return true,
+            // A server that has just been lost may be back soon.
+            Err(_) if change.failures > 0 && !is_late && self.early.is_expecting(cx.now) => return true,
+            Err(reason) => reason,
+            Ok(()) if is_late => Rejected::Overloaded,
+            Ok(()) => return true,
+        };
+        self.end_batch(op, Outcome::Rejected(reason), cx);
+        false
+    }
+
+    /// An owner has not agreed in the present round. `may_succeed`: those that have not answered yet would be enough. They
+    /// may be frozen, so they are not awaited for long.
+    pub(super) fn round_refused(&mut self, op: OpId, may_succeed: bool, cx: &mut Context<'_>) {
+        let Some(change) = self.change(op) else { return };
+        if !may_succeed {
+            return self.round_failed(op, cx);
+        }
+        let outstanding = change.round().into_iter().flat_map(|(_, outstanding)| outstanding);
+        let trip_ms = outstanding.map(|member| cx.liveness.fastest_ms(*member)).max().unwrap_or(0);
+        if change.retry_ms.is_none() {
+            let patience_ms = CHANGE_PATIENCE_MS << change.failures.min(3);
+            change.retry_ms = Some(cx.now.mono_ms + patience_ms + trip_ms);
+            self.changes.timers.push(op);
+        }
+    }
+
+    fn round_failed(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(slot) = self.slot_of(op) else { return };
+        let Some(accept) = self.abandon_round(op, cx) else { return self.back_off(op, cx) };
+        let Accept { proposal, base, accepted, uncovered, needs_prepare, holders, .. } = *accept;
+        if needs_prepare || uncovered.is_empty() || base.tries >= CHANGE_TRIES {
+            return self.back_off(op, cx);
+        }
+        // Owners have writes that the proposal did not know. The promise stands, so it is computed again with them.
+        let reported =
+            accepted.iter().chain(holders.iter().filter(|it| **it == cx.config.me && !accepted.contains(it)));
+        let reported = cx.tally(slot, Level::MAJORITY, reported.chain(&uncovered).copied());
+        let is_current = base.is_current || reported >= cx.needed(slot, Level::MAJORITY.need);
+        let base = Base { is_current, tries: base.tries + 1, ..base };
+        self.propose(op, proposal.write.dot.counter + 1, base, None, cx);
+    }
+
+    /// Gives up the present round, so that no late vote counts. Returns it if it was an accept.
+    fn abandon_round(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<Box<Accept>> {
+        let slot = self.slot_of(op)?;
+        let change = self.change(op)?;
+        change.failures = change.failures.saturating_add(1);
+        let Stage::Accept(mut accept) = core::mem::replace(&mut change.stage, Stage::Backoff) else {
+            return None;
+        };
+        let write = &accept.proposal.write;
+        let is_only_here = accept.holders[..] == [cx.config.me];
+        match is_only_here.then(|| cx.withdraw_proposal(slot, write)).flatten() {
+            Some(lsn) => change.withdrawn = lsn,
+            None if accept.holders.is_empty() => {}
+            None => {
+                change.attempts.note(write.dot, &write.ctx, write.cmark);
+                if accept.applies {
+                    change
+                        .attempts
+                        .push(Attempt { write: write.clone(), said: core::mem::take(&mut accept.said) });
+                }
+            }
+        }
+        Some(accept)
+    }
+
+    /// Begins the next round after a pause. The pause differs between servers and rounds, so that two proposers do not go on in
+    /// step.
+    pub(super) fn back_off(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let OperationKind::Change(change) = &mut operation.kind else { return };
+        let gives_up =
+            cx.config.bug.is(Bug::RefusalLeavesDoubt) || cx.config.bug.is(Bug::AllPromisesForgotten);
+        if gives_up && change.riders.is_some() {
+            return self.change_timed_out(op, cx);
+        }
+        let is_alone = change.riders.as_ref().is_none_or(Vec::is_empty);
+        if operation.origin == Origin::Nobody && is_alone && change.preempted > 0 && change.failures > 1 {
+            // Another server sees to the key.
+            return self.end_batch(op, Outcome::Rejected(Rejected::Overloaded), cx);
+        }
+        let seed = u64::from(cx.config.me.0) << 48 ^ cx.now.mono_ms << 8 ^ u64::from(change.failures);
+        change.stage = Stage::Backoff;
+        change.retry_ms = Some(cx.now.mono_ms + CHANGE_AGAIN_MS * (1 + Random::new(seed).below(4) as u64));
+        self.changes.timers.push(op);
+    }
+
+    /// It cannot be told yet whether an earlier proposal of the batch has taken effect. The proposals that are missing for
+    /// that may be on their way here.
+    pub(super) fn verdict_unclear(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(change) = self.change(op) else { return };
+        change.failures = change.failures.saturating_add(1);
+        if change.failures < UNCLEAR_TRIES { self.back_off(op, cx) } else { self.change_timed_out(op, cx) }
+    }
+
+    /// Time passed.
+    pub(in crate::coordinator) fn changes_tick(&mut self, cx: &mut Context<'_>) {
+        let mut timers = core::mem::take(&mut self.changes.timers);
+        timers.sort_unstable();
+        timers.dedup();
+        for op in timers {
+            let Some(operation) = self.operations.get_as_it_is(op) else { continue };
+            let OperationKind::Change(change) = &mut operation.kind else { continue };
+            let Some(retry_ms) = change.retry_ms else { continue };
+            // The next round may answer without a proposal, or end in a plain write.
+            let is_unsafe = matches!(change.stage, Stage::Backoff) && !cx.may_answer(change.withdrawn);
+            if retry_ms > cx.now.mono_ms || is_unsafe {
+                self.changes.timers.push(op);
+                continue;
+            }
+            change.retry_ms = None;
+            match change.stage {
+                Stage::Alone => cx.look_up(operation.slot, operation.key.clone(), Task::ChangeAlone(op)),
+                Stage::Backoff => self.start_change(op, cx),
+                Stage::Prepare(_) | Stage::Accept(_) => self.round_failed(op, cx),
+                Stage::Hot | Stage::Waits | Stage::Rides => {}
+            }
+        }
+    }
+
+    /// The deadline of a change has passed, or it is given up.
+    pub(in crate::coordinator) fn change_timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.look(op) else { return };
+        let OperationKind::Change(change) = &operation.kind else { return };
+        let is_in_doubt = match change.stage {
+            // The batch may be decided already.
+            Stage::Rides => {
+                let leader = self.changes.keys.get(&operation.key).and_then(|line| line.front());
+                let leader =
+                    leader.and_then(|leader| self.operations.look(*leader)).map(|leader| &leader.kind);
+                !matches!(leader, Some(OperationKind::Change(it))
+                    if it.riders.as_ref().is_some_and(|riders| riders.contains(&op))
+                        && !matches!(it.stage, Stage::Accept(_))
+                        && !it.is_in_doubt(cx))
+            }
+            _ => change.is_in_doubt(cx),
+        };
+        let outcome = match is_in_doubt {
+            true => Outcome::Unknown { required: operation.required.min(255) as u8, acked: 0 },
+            false => Outcome::Rejected(Rejected::Overloaded),
+        };
+        self.end_batch(op, outcome, cx);
+    }
+
+    /// Ends a change and those that ride with it. The next one of the key begins.
+    fn end_batch(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
+        let Some(key) = self.operations.look(op).map(|operation| operation.key.clone()) else { return };
+        let riders = self.change(op).and_then(|change| change.riders.take());
+        for op in core::iter::once(op).chain(riders.into_iter().flatten()) {
+            self.leave_line(&key, op);
+            self.finish(op, outcome.clone(), cx);
+        }
+        // As a step: thousands of changes may wait, and each may be rejected at once.
+        cx.leave(Step::NextChange(key));
+    }
+
+    /// A new layout is valid. Votes under the old one do not count (rule R24). A batch that may have taken effect stays here,
+    /// to find out. Every other change may have another proposer now.
+    pub(in crate::coordinator) fn change_again(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let OperationKind::Change(change) = &mut operation.kind else { return };
+        let is_led = change.riders.is_some();
+        if is_led || matches!(change.stage, Stage::Rides) {
+            operation.level = proposer::level(change.asked, operation.slot, cx);
+            operation.required = cx.needed(operation.slot, operation.level.need);
+            change.lines = Lines::default();
+            if is_led {
+                self.abandon_round(op, cx);
+                self.back_off(op, cx);
+            }
+            return;
+        }
+        self.begin_elsewhere(op, cx, Coordinator::begin);
+    }
+
+    /// Takes a change that was never proposed out of its line, and hands its request to `begin`.
+    pub(super) fn begin_elsewhere(
+        &mut self,
+        op: OpId,
+        cx: &mut Context<'_>,
+        begin: impl FnOnce(&mut Coordinator, Origin, Request, &mut Context<'_>),
+    ) {
+        let Some(operation) = self.operations.remove(op) else { return };
+        let OperationKind::Change(change) = operation.kind else { return };
+        self.leave_line(&operation.key, op);
+        cx.leave(Step::NextChange(operation.key.clone()));
+        let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
+        let request =
+            Request { key: operation.key, op: change.wanted.into_op(), level: change.asked, timeout_ms };
+        begin(self, operation.origin, request, cx);
+    }
+}

@@ -1,0 +1,123 @@
+//! The writes of one key from one source that are not created here: those that another server has got, and those that wait
+//! (rule R41). This module only keeps their order; `order` sends them.
+//!
+//! Several writes may be with the same server, because a link keeps their order. If that server hands one back, none is sent
+//! until it has answered all. Then those that it has handed back go again, in order. One that a later write has overtaken
+//! meanwhile must be rejected.
+
+use crate::{ids::MemberNumber, limits::LARGE_MESSAGE_BYTES, message::OpId, slot::Slot};
+use alloc::{collections::VecDeque, vec::Vec};
+use bytes::Bytes;
+
+/// Names a queue: the slot, the key, and the server that has forwarded the writes. `None`: clients of this server.
+pub(super) type QueueId = (Slot, Bytes, Option<MemberNumber>);
+
+/// A write that was sent.
+#[derive(Debug)]
+struct Sent {
+    op: OpId,
+    /// Its message may be large, so that smaller ones overtake it.
+    is_large: bool,
+    /// The server has not applied it.
+    is_back: bool,
+    /// A later write may have taken effect.
+    is_overtaken: bool,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    sent: VecDeque<Sent>,
+    /// The server that has got them.
+    to: Option<MemberNumber>,
+    large: usize,
+    back: usize,
+    /// Later than those that were sent.
+    waiting: VecDeque<OpId>,
+}
+
+impl Queue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.sent.is_empty() && self.waiting.is_empty()
+    }
+
+    /// Whether no write is with another server.
+    pub(super) fn is_idle(&self) -> bool {
+        self.sent.is_empty()
+    }
+
+    /// The write that goes next.
+    pub(super) fn next(&self) -> Option<OpId> {
+        self.waiting.front().copied()
+    }
+
+    /// Adds a write that has just come.
+    pub(super) fn push(&mut self, op: OpId) {
+        self.waiting.push_back(op);
+    }
+
+    /// Adds a write that has come before all that wait.
+    pub(super) fn push_front(&mut self, op: OpId) {
+        self.waiting.push_front(op);
+    }
+
+    /// Notes that the next write is sent, with this many bytes of key and value. False: it could overtake an earlier one, and
+    /// must wait.
+    pub(super) fn send(&mut self, to: MemberNumber, bytes: usize) -> bool {
+        let follows =
+            self.to == Some(to) && self.back == 0 && (self.large == 0 || bytes >= LARGE_MESSAGE_BYTES);
+        if !self.sent.is_empty() && !follows {
+            return false;
+        }
+        let Some(op) = self.waiting.pop_front() else { return false };
+        // The rest of a message is much less than half of that.
+        let is_large = bytes >= LARGE_MESSAGE_BYTES / 2;
+        self.large += usize::from(is_large);
+        self.to = Some(to);
+        self.sent.push_back(Sent { op, is_large, is_back: false, is_overtaken: false });
+        true
+    }
+
+    /// The server has not applied a write, which has a new id from now on. False: the write is overtaken.
+    pub(super) fn hand_back(&mut self, op: OpId, renamed: OpId) -> bool {
+        let Some(sent) = self.sent.iter_mut().find(|sent| sent.op == op) else { return true };
+        sent.op = renamed;
+        if sent.is_overtaken {
+            return false;
+        }
+        sent.is_back = true;
+        self.back += 1;
+        self.go_back();
+        true
+    }
+
+    /// Removes a write. Returns the writes that must be rejected, if this one may have taken effect.
+    pub(super) fn remove(&mut self, op: OpId, may_be_applied: bool) -> Vec<OpId> {
+        let Some(at) = self.sent.iter().position(|sent| sent.op == op) else {
+            if let Some(at) = self.waiting.iter().position(|other| *other == op) {
+                self.waiting.remove(at);
+            }
+            return Vec::new();
+        };
+        let mut overtaken = Vec::new();
+        for earlier in self.sent.iter_mut().take(at).filter(|earlier| may_be_applied && !earlier.is_overtaken)
+        {
+            earlier.is_overtaken = true;
+            overtaken.extend(earlier.is_back.then_some(earlier.op));
+        }
+        if let Some(sent) = self.sent.remove(at) {
+            self.large -= usize::from(sent.is_large);
+            self.back -= usize::from(sent.is_back);
+        }
+        self.go_back();
+        overtaken
+    }
+
+    /// Once all writes that were sent are back, they wait again.
+    fn go_back(&mut self) {
+        if self.back == self.sent.len() {
+            self.sent.drain(..).rev().for_each(|sent| self.waiting.push_front(sent.op));
+            (self.back, self.large) = (0, 0);
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Sloppy plain writes that some owner finds beaten by a later plain write (rule R40).
+//!
+//! The other write may have been complete before this one began, with a clock that is ahead. Then this one must be written a second
+//! time, above it. But no write may take effect twice. So there is a second round only if no change can have been computed from the
+//! first one, and if no later write of this server has replaced it.
+
+use super::{
+    Coordinator,
+    operation::{OperationKind, Origin, WriteOp},
+    remaining_ms,
+};
+use crate::{
+    bug::Bug,
+    ids::{Actor, Dot, MemberNumber},
+    limits::CONTESTED_MS,
+    message::OpId,
+    outbox::Event,
+    replica::{Context, Fate},
+    request::{Basis, Level, Need, Op, Outcome, Request},
+    slot::Slot,
+    version::{Kind, Mark, Payload, Record, Token, Write},
+};
+
+/// What the owners' answers say about the first round.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Verdict {
+    /// It was the latest write at a majority. So whatever beats it is concurrent, and it is done.
+    Stands,
+    /// It is beaten at so many owners that no change over it can be decided.
+    Beaten,
+    /// Neither, so far.
+    Open,
+}
+
+/// The majorities that count at a level.
+fn majority(level: Level) -> Level {
+    if level.need.is_by_dc() { level } else { Level::MAJORITY }
+}
+
+fn verdict(write: &WriteOp, slot: Slot, level: Level, cx: &Context<'_>) -> Verdict {
+    let (level, owners) = (majority(level), cx.counted_owners(slot));
+    let needed = cx.needed(slot, level.need);
+    let unbeaten = owners.iter().copied().filter(|owner| !write.beaten.contains(owner));
+    let has_it =
+        |owner: &MemberNumber| write.acks.iter().chain(&write.first_acks).any(|ack| ack.member == *owner);
+    match () {
+        () if cx.tally(slot, level, unbeaten.clone().filter(has_it)) >= needed => Verdict::Stands,
+        () if cx.tally(slot, level, unbeaten) < needed => Verdict::Beaten,
+        () => Verdict::Open,
+    }
+}
+
+impl Coordinator {
+    /// A write has enough acknowledgements, but some say that it is beaten. `is_patient`: it may wait for the other owners.
+    pub(super) fn first_round_beaten(&mut self, op: OpId, is_patient: bool, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let (slot, level, me) = (operation.slot, operation.level, cx.config.me);
+        let OperationKind::Write(write) = &mut operation.kind else { return };
+        let Some(first) = write.minted.as_ref().filter(|_| !write.second_round).map(|it| &it.write) else {
+            return;
+        };
+        let is_checked = !cx.config.bug.is(Bug::SecondRoundUnchecked);
+        let fate = cx.fate_of(first);
+        let answers = |owner: &MemberNumber| cx.is_live(*owner) && cx.counted_owners(slot).contains(owner);
+        match verdict(write, slot, level, cx) {
+            _ if !is_checked => {}
+            Verdict::Stands => return self.write_done(op, cx),
+            Verdict::Beaten => {}
+            Verdict::Open if fate == Some(Fate::Decided) => return self.write_done(op, cx),
+            Verdict::Open
+                if fate == Some(Fate::Proposed) || is_patient && write.outstanding.iter().any(answers) =>
+            {
+                return self.contested.push((if is_patient { cx.now.mono_ms } else { 0 }, op));
+            }
+            // Stand-ins count, so the later time wins.
+            Verdict::Open if write.acks.iter().any(|ack| !ack.owner) => return self.write_done(op, cx),
+            Verdict::Open => {
+                // This server and those at which the write is beaten accept no change over it. Other owners may have.
+                let owners = write.beaten.iter().copied().chain(cx.owns(slot).then_some(me));
+                let is_fenced =
+                    cx.tally(slot, majority(level), owners) >= cx.needed(slot, majority(level).need);
+                let is_changed = |token: &Token| token.seen.ranges().iter().any(|it| it.actor.decides());
+                if !is_fenced && write.learned.as_ref().is_some_and(is_changed) {
+                    let required = operation.required.min(255) as u8;
+                    return self.finish(op, Outcome::Unknown { required, acked: 0 }, cx);
+                }
+            }
+        }
+        write.second_round = true;
+        write.first_acks = core::mem::take(&mut write.acks);
+        write.outstanding.clear();
+        write.hinted.clear();
+        write.hedged = false;
+        let key = operation.key.clone();
+        // A new id, so that late answers to the first round do not count for the second.
+        let Some(op) = self.operations.rename(op) else { return };
+        cx.out.events.push(Event::SecondRound);
+        self.prepare(op, slot, key, cx);
+    }
+
+    /// Time passed: writes that have waited long enough for the other owners go on without them.
+    pub(super) fn contested_tick(&mut self, cx: &mut Context<'_>) {
+        let mut all = core::mem::take(&mut self.contested);
+        all.sort_unstable_by_key(|(since_ms, op)| (*op, *since_ms));
+        all.dedup_by_key(|(_, op)| *op);
+        for (since_ms, op) in all {
+            let Some(OperationKind::Write(write)) = self.operations.look(op).map(|it| &it.kind) else {
+                continue;
+            };
+            match cx.now.mono_ms >= since_ms + CONTESTED_MS {
+                _ if write.beaten.is_empty() => {}
+                true => self.first_round_beaten(op, false, cx),
+                false => self.contested.push((since_ms, op)),
+            }
+        }
+    }
+
+    /// Looks at this server's record just before a write is created. True: the write has had a first round, and must not be
+    /// created again now.
+    pub(super) fn skips_second_round(&mut self, op: OpId, record: &Record, cx: &mut Context<'_>) -> bool {
+        let Some(operation) = self.operations.look(op) else { return false };
+        let OperationKind::Write(write) = &operation.kind else { return false };
+        let Some(first) = write.minted.as_ref().map(|minted| minted.write.clone()) else { return false };
+        let is_open = verdict(write, operation.slot, operation.level, cx) == Verdict::Open
+            && !cx.config.bug.is(Bug::SecondRoundUnchecked);
+        let required = operation.required.min(255) as u8;
+        match (cx.fate_of(&first), heir(&first, record, cx.actor())) {
+            (Some(Fate::Decided), _) if is_open => self.write_followed(op, cx),
+            (Some(Fate::Proposed), _) if is_open => {
+                self.finish(op, Outcome::Unknown { required, acked: 0 }, cx)
+            }
+            (_, Some(by)) => self.write_overtaken(op, by, cx),
+            (_, None) => {
+                cx.observe_beaten(&first);
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Before the second round of this plain write, another write that had seen the first round replaced it here. A
+    /// second round would bring an overwritten value back. If the other one (`by`) is under way on this server at a
+    /// majority or more, it will end above everything that beat this write, so this one is done when the other is.
+    /// Otherwise a majority is asked whether a write there has replaced this one.
+    pub(crate) fn write_overtaken(&mut self, op: OpId, by: Option<Dot>, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
+        let level = Level { need: operation.level.need, strict: true };
+        let leader = by
+            .and_then(|dot| self.operations.minting(&key, dot))
+            .filter(|leader| covers(leader.level.need, level.need) && cx.overlaps(slot, leader.level.need));
+        if let Some(OperationKind::Write(leader)) = leader.map(|leader| &mut leader.kind)
+            && leader.basis == Basis::Plain
+        {
+            return leader.followers.push(op);
+        }
+        let timeout_ms = u64::from(remaining_ms(deadline_ms, cx.now.mono_ms));
+        let request = Request { key, op: Op::Get, level, timeout_ms };
+        self.begin_read(Origin::Overtaken(op), slot, request, cx);
+    }
+
+    /// A majority has said what it has in place of a write that was replaced. The write is done if that has seen it, or is
+    /// later than all that had beaten it. Otherwise it may have lost to an earlier write, so its outcome is unknown.
+    pub(super) fn overtaker_read(&mut self, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let required = operation.required.min(255) as u8;
+        let OperationKind::Write(write) = &operation.kind else { return };
+        let Some(dot) = write.minted.as_ref().map(|minted| minted.write.dot) else { return };
+        let time = |mark: Mark| mark.map(|(time, _)| time);
+        let is_replaced = |record: &Record| {
+            record.versions.iter().any(|version| !version.dot.actor.decides() && version.ctx.contains(dot))
+                || time(record.mark) > write.learned.as_ref().and_then(|learned| time(learned.mark))
+        };
+        match outcome {
+            Outcome::Read(answer) if is_replaced(&answer.record) => self.write_followed(op, cx),
+            _ => self.finish(op, Outcome::Unknown { required, acked: 0 }, cx),
+        }
+    }
+
+    /// The write that replaced this one is done, and so is this one.
+    pub(super) fn write_followed(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        if let OperationKind::Write(write) = &mut operation.kind {
+            write.acks = core::mem::take(&mut write.first_acks);
+        }
+        self.write_done(op, cx);
+    }
+}
+
+/// Whether a write that had seen the plain write `first` has replaced it here, such that a second round must not follow it: a later
+/// write of this server, which may be the client's next command, or a causal write.
+///
+/// The inner dot is that of the latest write of this server.
+fn heir(first: &Write, record: &Record, me: Actor) -> Option<Option<Dot>> {
+    let own = Dot { actor: me, counter: record.seen.top(me) };
+    if own.counter > if first.dot.actor == me { first.dot.counter } else { 0 } {
+        return Some(Some(own));
+    }
+    let is_replaced = record.versions.iter().any(|it| it.kind == Kind::Causal && it.ctx.contains(first.dot));
+    // The write is still the mark, but its value is gone: a causal write has deleted it, or has deleted what had replaced it.
+    let is_deleted = record.mark == Some((first.time, first.dot))
+        && record.version(first.dot).is_none()
+        && first.payload != Payload::Delete;
+    (is_replaced || is_deleted || record.seen.top(first.dot.actor) > first.dot.counter).then_some(None)
+}
+
+/// Whether what is written at one level is found at another one.
+fn covers(leader: Need, level: Need) -> bool {
+    match level {
+        Need::LocalQuorum => matches!(leader, Need::LocalQuorum | Need::EachQuorum),
+        Need::EachQuorum => leader == Need::EachQuorum,
+        _ => leader != Need::LocalQuorum,
+    }
+}

@@ -1,0 +1,63 @@
+//! The promises that an owner has given to proposers (rule R30).
+//!
+//! They are in memory only. Their numbers are times, and the clock of a new process begins above all that the last one can have
+//! promised. When the table is full, the older half goes, and its highest number counts as promised for all keys that are not
+//! listed. Proposals under way have newer numbers.
+
+use crate::ids::MemberNumber;
+use alloc::collections::BTreeMap;
+use bytes::Bytes;
+
+/// The highest number that was promised for each key, and to whom.
+#[derive(Debug, Default)]
+struct Generation {
+    keys: BTreeMap<Bytes, (u64, MemberNumber)>,
+    highest: u64,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Promises {
+    newer: Generation,
+    older: Generation,
+    /// Higher numbers were never promised for keys that are not listed.
+    floor: u64,
+}
+
+impl Promises {
+    pub(super) fn above(floor: u64) -> Promises {
+        Promises { newer: Generation::default(), older: Generation::default(), floor }
+    }
+
+    /// The highest number that may have been promised for a key, and to whom if that is known.
+    pub(super) fn of(&self, key: &[u8]) -> (u64, Option<MemberNumber>) {
+        let listed = self.newer.keys.get(key).or_else(|| self.older.keys.get(key));
+        listed.map_or((self.floor, None), |&(number, to)| (number, Some(to)))
+    }
+
+    /// Gives a promise, or returns the number that rules it out. The table has at most `most` keys, but at least two.
+    pub(super) fn give(&mut self, key: &[u8], number: u64, to: MemberNumber, most: usize) -> Result<(), u64> {
+        let (highest, holder) = self.of(key);
+        if number < highest || number == highest && holder != Some(to) {
+            return Err(highest);
+        }
+        if self.is_full(most) {
+            self.forget_older();
+        }
+        self.newer.highest = self.newer.highest.max(number);
+        // A copy, because the key may be part of a large buffer.
+        self.newer.keys.insert(Bytes::copy_from_slice(key), (number, to));
+        Ok(())
+    }
+
+    /// Whether the next promise needs room.
+    pub(super) fn is_full(&self, most: usize) -> bool {
+        self.newer.keys.len() >= most / 2
+    }
+
+    /// Makes room.
+    pub(super) fn forget_older(&mut self) {
+        self.floor = self.floor.max(self.older.highest);
+        self.older = core::mem::take(&mut self.newer);
+    }
+}
