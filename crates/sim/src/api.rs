@@ -41,7 +41,7 @@ impl World {
         let at_us = self.queue.now_us();
         let slot = request.slot();
         let host = &mut self.servers[server];
-        if host.state == ProcessState::Down {
+        if host.state == ProcessState::Down || host.is_stopping() {
             return self.answer(100, operation, Answer::Refused);
         }
         let owner = host.owns(slot);

@@ -55,6 +55,7 @@ impl World {
             && self.queue.now_us() < until_us
             && self.step()
         {}
+        while !self.all_serve() && self.queue.now_us() < until_us && self.step() {}
         self.await_layout();
         self.drain_hints();
         let Some(apps) = &mut self.apps else { return };

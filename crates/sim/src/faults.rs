@@ -61,10 +61,12 @@ pub enum FaultKind {
     Bridge,
     /// All frames from a server, or to it, are late by up to some tenths of a second.
     Lag,
+    /// A server is asked to stop, finishes its work first, and is started again.
+    Orderly,
 }
 
 /// How many kinds there are.
-pub const KINDS: usize = 23;
+pub const KINDS: usize = 24;
 
 const ALL: [FaultKind; KINDS] = [
     FaultKind::Restart,
@@ -90,6 +92,7 @@ const ALL: [FaultKind; KINDS] = [
     FaultKind::Operators,
     FaultKind::Bridge,
     FaultKind::Lag,
+    FaultKind::Orderly,
 ];
 
 /// Longest time that a fault lasts in most profiles: too short for gossip to declare a server down.
@@ -134,6 +137,9 @@ const BEYOND_US: u64 = 2_000_000;
 impl World {
     /// Injects the next fault.
     pub fn fault(&mut self) {
+        if self.plan.profile == Profile::AppsRestarts && !self.all_serve() {
+            return;
+        }
         let kind = ALL[weighted(&mut self.fault_rng, &self.plan.weights)];
         let one = self.fault_rng.usize(0..self.servers.len());
         self.inflict(kind, one);
@@ -164,6 +170,7 @@ impl World {
         self.note(|| format!("fault {kind:?} at s{} (s{})", one + 1, other + 1));
         match kind {
             FaultKind::Restart => self.halt(one, Stop::Clean),
+            FaultKind::Orderly => self.begin_stop(one),
             FaultKind::Kill => self.halt(one, Stop::Kill),
             FaultKind::Power => self.halt(one, Stop::Power),
             FaultKind::PowerSome => {
@@ -315,7 +322,8 @@ impl World {
         self.halt_for(server, how, lasts);
     }
 
-    fn halt_for(&mut self, server: usize, how: Stop, lasts: u64) {
+    /// Ends a server's process, and lets another start after this time.
+    pub fn halt_for(&mut self, server: usize, how: Stop, lasts: u64) {
         if self.servers[server].state == ProcessState::Down {
             return;
         }

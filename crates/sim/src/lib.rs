@@ -18,7 +18,7 @@
 //! | `joining` | servers that join the cluster and leave it |
 //! | `chain`, `layouts`, `wanted` | records of layouts, the ballot for the next one, and what operators want |
 //! | `network`, `links`, `frame` | links and the frames on them |
-//! | `faults` | injects faults |
+//! | `faults`, `orderly` | inject faults and orderly stops |
 //! | `client`, `workload`, `play`, `repeat`, `api`, `requests` | what clients do, and the API of a server |
 //! | [`apps`], `attend` | clients that use locks, counters, tokens, `WATCH` and pipelines, with their checkers |
 //! | `finale` | heals the cluster and reads every key |
@@ -62,6 +62,7 @@ pub mod links;
 pub mod membership;
 #[doc(hidden)]
 pub mod network;
+mod orderly;
 #[doc(hidden)]
 pub mod play;
 pub mod profile;

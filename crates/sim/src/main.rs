@@ -17,8 +17,8 @@ usage: cargo run --release -p clockwise-sim --example sim --
   --seeds N      how many seeds to run, from --seed on (default 20)
   --seed S       the first seed (default 1)
   --profile NAME calm, network, crash, clock, layout, members, data-centres, everything, stand-in, decide, long,
-                 deletes, rot, storm, apps-three, apps-five, apps-strict or apps-healthy; `apps` runs those
-                 with applications in turn (default: each in turn)
+                 deletes, rot, storm, apps-three, apps-five, apps-strict, apps-healthy or apps-restarts;
+                 `apps` runs those with applications in turn (default: each in turn)
   --bug NAME     switch on a known bug; `all` runs the same seeds with each of them
   --operations N more client operations in each seed than the thousand that it has by itself
   --trace        print what happens
@@ -104,7 +104,8 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
         .chain(Bug::OF_DAMAGE)
         .chain(Bug::OF_BALLOTS)
         .chain(Bug::OF_CHANGES)
-        .chain(Bug::OF_DECISIONS);
+        .chain(Bug::OF_DECISIONS)
+        .chain(Bug::OF_DEFAULTS);
     all.into_iter().find(|bug| format!("{bug:?}").eq_ignore_ascii_case(name)).map(|bug| vec![bug])
 }
 

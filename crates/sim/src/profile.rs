@@ -59,11 +59,13 @@ pub enum Profile {
     AppsStrict,
     /// Applications at the default level, and no fault: no outcome may be unknown.
     AppsHealthy,
+    /// The same during a rolling restart.
+    AppsRestarts,
 }
 
 /// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 18] = [
+pub const TESTED: [(Profile, u64); 19] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -82,6 +84,7 @@ pub const TESTED: [(Profile, u64); 18] = [
     (Profile::AppsFive, 100),
     (Profile::AppsStrict, 100),
     (Profile::AppsHealthy, 100),
+    (Profile::AppsRestarts, 100),
 ];
 
 impl Profile {
@@ -91,7 +94,7 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Profile; 18] = [
+    pub const ALL: [Profile; 19] = [
         Profile::Calm,
         Profile::Network,
         Profile::Crash,
@@ -110,6 +113,7 @@ impl Profile {
         Profile::AppsFive,
         Profile::AppsStrict,
         Profile::AppsHealthy,
+        Profile::AppsRestarts,
     ];
 
     /// Whether its clients are applications.
@@ -138,6 +142,7 @@ impl Profile {
             Profile::AppsFive => "apps-five",
             Profile::AppsStrict => "apps-strict",
             Profile::AppsHealthy => "apps-healthy",
+            Profile::AppsRestarts => "apps-restarts",
         }
     }
 
@@ -214,8 +219,21 @@ pub struct Plan {
     pub capacity: Capacity,
     /// How changes of a value take effect.
     pub rmw: Rmw,
+    /// The routing maps of the servers.
+    pub maps: Maps,
     /// What applications do, if they take the place of the clients.
     pub apps: Option<Workload>,
+}
+
+/// The routing maps of the servers. They say which owner proposes the changes of a slot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Maps {
+    /// There is none, so the first owner proposes.
+    None,
+    /// All servers have the same.
+    Same,
+    /// Each has another one, as while they disagree on who is up. So proposers compete.
+    Different,
 }
 
 /// The speed of the events in a profile.
@@ -303,6 +321,7 @@ impl Plan {
             hints: budget(profile, seed),
             capacity: Capacity::default(),
             rmw: Rmw::Linearizable,
+            maps: Maps::None,
             apps: None,
         };
         if profile.has_apps() { apps::plan(plan) } else { plan }

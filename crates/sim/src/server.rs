@@ -21,6 +21,7 @@ use clockwise_core::{
     hlc::{Hlc, Now},
     identity::Identity,
     ids::{Epoch, MemberNumber, NodeId},
+    layout::RoutingMap,
     message::{ChainMessage, Message},
     outbox::Outbox,
     request::{Request, Ticket},
@@ -64,6 +65,8 @@ pub enum ShardInput {
     Incarnation(u32),
     /// A reservation of the clock is durable.
     Reserved(Hlc),
+    /// The server is asked to stop.
+    Stop,
 }
 
 /// A shard, its store and its effects.
@@ -95,6 +98,8 @@ pub struct Process {
     pub syncing: bool,
     /// Requests that wait for an answer.
     pub open: BTreeSet<u64>,
+    /// If it was asked to stop: when it does so at the latest.
+    pub stops_by_us: Option<u64>,
     /// Jobs for the disk that were started, each with the shard that wants it.
     jobs: BTreeMap<u64, (usize, Work)>,
     next_job: u64,
@@ -141,6 +146,7 @@ pub struct Server {
     capacity: Capacity,
     rmw: Rmw,
     apply: Apply,
+    map: Option<Arc<RoutingMap>>,
     /// Requests that its processes ended with a bare outcome.
     pub bare_replies: u64,
     /// Hints that its earlier processes refused.
@@ -180,6 +186,8 @@ pub struct Build {
     pub rmw: Rmw,
     /// Applies the changes of clients.
     pub apply: Apply,
+    /// Its routing map, whose masters propose changes.
+    pub map: Option<Arc<RoutingMap>>,
     /// The injected bug.
     pub bug: Bug,
 }
@@ -209,6 +217,7 @@ impl Server {
             capacity: build.capacity,
             rmw: build.rmw,
             apply: build.apply,
+            map: build.map,
             bare_replies: 0,
             refused: 0,
             bug: build.bug,
@@ -263,6 +272,7 @@ impl Server {
                     bug: self.bug,
                 };
                 let mut shard = Shard::new(config, Arc::clone(&record));
+                shard.set_routing_map(self.map.clone());
                 shard.on_clocks(Judgement { standing: Standing::Unknown, ..Judgement::default() });
                 let mut unit = Unit { shard, store, out: Outbox::default() };
                 if let Some(next) = &next {
@@ -285,6 +295,7 @@ impl Server {
             identity,
             syncing: false,
             open: BTreeSet::new(),
+            stops_by_us: None,
             jobs: BTreeMap::new(),
             next_job: 0,
         });
@@ -380,6 +391,7 @@ impl Server {
             ShardInput::Record(record) => shard.on_record(record, now, store, out),
             ShardInput::Chain(sends) => shard.send_chain(sends, now, store, out),
             ShardInput::Incarnation(incarnation) => shard.on_incarnation(incarnation),
+            ShardInput::Stop => shard.begin_stop(now, store, out),
             ShardInput::Reserved(reserved) => shard.on_hlc_reserved(reserved),
         }
         self.bare_replies += out.bare_replies.len() as u64;

@@ -5,7 +5,7 @@ use crate::{
     chain::WEIGHT,
     clock::Clock,
     history::append,
-    profile::Plan,
+    profile::{Maps, Plan},
     random::stream,
     server::{Build, Server},
     storage::Disk,
@@ -13,10 +13,15 @@ use crate::{
 use clockwise_core::{
     chain::LayoutRecord,
     ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
+    layout::{Addresses, Layout, LayoutSpec, MapRow, Member, RoutingMap},
+    slot::Slot,
     version::{DigestKey, TokenKey},
 };
 use fastrand::Rng;
+use std::sync::Arc;
+
+/// How many slots a row of a routing map has.
+const ROW_SLOTS: usize = 1_024;
 
 /// The first layout, as `clockwise init` creates it.
 pub fn first_layout(servers: usize, dcs: usize, replicas: u8, rng: &mut Rng) -> Layout {
@@ -56,6 +61,11 @@ pub fn new_server(plan: &Plan, index: usize, record: &LayoutRecord, rng: &mut Rn
         capacity: plan.capacity,
         rmw: plan.rmw,
         apply: if plan.apps.is_some() { apps::apply } else { append },
+        map: match plan.maps {
+            Maps::None => None,
+            Maps::Same => Some(routing_map(plan, 0)),
+            Maps::Different => Some(routing_map(plan, index)),
+        },
         bug: plan.bug,
     };
     let mut clock = Clock::default();
@@ -67,4 +77,15 @@ pub fn new_server(plan: &Plan, index: usize, record: &LayoutRecord, rng: &mut Rn
         server.init(record).expect("an empty disk takes an identity and a layout");
     }
     server
+}
+
+/// A routing map with random masters. To compute a real one takes longer than a whole run.
+fn routing_map(plan: &Plan, index: usize) -> Arc<RoutingMap> {
+    let mut rng = stream(plan.seed, "map", index as u64);
+    let slots: Vec<Slot> = Slot::all().collect();
+    let row = |slots: &[Slot]| {
+        let master = MemberNumber(rng.u32(1..=plan.shards.len() as u32));
+        MapRow { first: slots[0], last: slots[slots.len() - 1], master }
+    };
+    Arc::new(RoutingMap { rows: slots.chunks(ROW_SLOTS).map(row).collect(), owned_slots: 0 })
 }

@@ -28,6 +28,9 @@ const RENEW_US: u64 = 200_000;
 /// Longest time until a peer notices that a server has lost its power.
 const DEAF_US: u64 = 1_500_000;
 
+/// How much longer than a small frame the last large one of a server takes at most.
+const FLUSH_US: u64 = 10_000;
+
 /// Counters of a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Stats {
@@ -267,6 +270,9 @@ impl World {
 
     /// Ends a server's process; its links and its clients' connections break.
     pub fn stop_server(&mut self, server: usize, how: Stop) {
+        // The peers of a server that stops in order get all its frames before they see the link close.
+        let is_orderly = how == Stop::Clean && self.servers[server].is_stopping();
+        let flush_us = if is_orderly { self.plan.style.delay_high_us + FLUSH_US } else { 0 };
         let open = self.servers[server].stop(how);
         for operation in self.must(server, open).unwrap_or_default() {
             let late = 1_000 + self.link_rng.u64(0..5_000);
@@ -275,7 +281,7 @@ impl World {
         for peer in (0..self.servers.len()).filter(|peer| *peer != server) {
             // Without power the server cannot close its connections.
             let deaf = if how == Stop::Power { DEAF_US } else { 10_000 };
-            let late = self.link_rng.u64(100..deaf);
+            let late = flush_us + self.link_rng.u64(100..deaf);
             self.lose_link(server, peer, late);
         }
         self.network.forget(server);
@@ -303,6 +309,7 @@ impl World {
         }
         let next_us = if self.idle { IDLE_TICK_US } else { TICK_US };
         self.queue.after(next_us, Event::Tick { server, process_number });
+        self.stop_if_drained(server);
     }
 
     /// The slots of the keys that clients use now.

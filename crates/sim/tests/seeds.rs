@@ -30,7 +30,12 @@ fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<Report> {
         assert!(servers >= 3, "seed {seed} has {servers} servers");
         let least = if profile.has_apps() { OPERATIONS / 2 } else { OPERATIONS };
         assert!(operations >= least, "seed {seed}: {operations} operations");
-        assert!(faults >= FAULTS || profile == Profile::AppsHealthy, "seed {seed}: {faults} faults");
+        let least = match profile {
+            Profile::AppsHealthy => 0,
+            Profile::AppsRestarts => 3,
+            _ => FAULTS,
+        };
+        assert!(faults >= least, "seed {seed}: {faults} faults");
     }
     reports
 }
@@ -180,6 +185,12 @@ fn apps_strict() {
 #[ignore = "long: all seeds of the profile"]
 fn apps_healthy() {
     pass(Profile::AppsHealthy);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn apps_restarts() {
+    pass(Profile::AppsRestarts);
 }
 
 /// The longest profile, in parts that several cores share.

@@ -1,7 +1,7 @@
 //! The plans of the profiles whose clients are applications.
 
 use super::{
-    Plan, Profile,
+    Maps, Plan, Profile,
     faults::{APPS_LINKS_STAY, weights},
 };
 use crate::{
@@ -13,12 +13,16 @@ use clockwise_core::{hints::HintBudget, limits::OPERATIONS, shard::Capacity};
 use fastrand::Rng;
 use std::ops::RangeInclusive;
 
+/// How many servers a rolling restart stops at least.
+const RESTARTS: u64 = 3;
+
 /// Turns a plan into one for applications.
 pub fn plan(base: Plan) -> Plan {
     let (profile, seed) = (base.profile, base.seed);
     let mut rng = stream(seed, "applications", 0);
     let health = match profile {
         Profile::AppsHealthy => Health::Healthy,
+        Profile::AppsRestarts => Health::Restarts,
         _ => Health::Faults,
     };
     let servers = match profile {
@@ -37,8 +41,17 @@ pub fn plan(base: Plan) -> Plan {
         apps: Some(Workload { strict: profile == Profile::AppsStrict, health, weights: works(&mut rng) }),
         shards: (0..servers).map(|_| rng.u16(1..=2)).collect(),
         replicas: 3,
-        style: Style { straggle_per_mille: stragglers, answer_room, ..base.style },
-        faults: if health == Health::Healthy { 0 } else { base.faults },
+        style: Style {
+            straggle_per_mille: stragglers,
+            answer_room,
+            lingers: health == Health::Restarts || rng.bool(),
+            ..base.style
+        },
+        faults: match health {
+            Health::Healthy => 0,
+            Health::Restarts => RESTARTS,
+            Health::Faults => base.faults,
+        },
         weights: if links_stay { weights(APPS_LINKS_STAY) } else { base.weights },
         // Time costs more than operations. So many clients work fast, and a run has only some dozens of faults.
         operations: base.operations / 2,
@@ -46,6 +59,11 @@ pub fn plan(base: Plan) -> Plan {
         clients: 2 * base.clients,
         think_us: base.think_us / 2,
         gap_us: 2 * base.gap_us,
+        maps: match rng.u32(0..3) {
+            0 => Maps::None,
+            1 if health == Health::Faults => Maps::Different,
+            _ => Maps::Same,
+        },
         capacity: capacity(&mut rng),
         hints: if chance(&mut rng, 150) {
             HintBudget { target_bytes: 2_000, total_bytes: 4_000 }

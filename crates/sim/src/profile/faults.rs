@@ -58,6 +58,7 @@ impl Profile {
             Profile::AppsThree => &APPS[..APPS.len() - OF_MORE_SERVERS],
             Profile::AppsFive | Profile::AppsStrict => APPS,
             Profile::AppsHealthy => &[],
+            Profile::AppsRestarts => &[(FaultKind::Orderly, 1)],
             Profile::Long => LONG,
             Profile::Storm => STORM,
             Profile::Rot => ROT,
@@ -80,7 +81,8 @@ impl Profile {
 
 /// Faults of servers and links, for applications.
 const APPS: &[(FaultKind, u32)] = &[
-    (FaultKind::Restart, 2),
+    (FaultKind::Orderly, 2),
+    (FaultKind::Restart, 1),
     (FaultKind::Kill, 3),
     (FaultKind::Power, 2),
     (FaultKind::Pause, 4),
