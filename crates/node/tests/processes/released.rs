@@ -2,19 +2,45 @@
 //!
 //! `fixtures/data-818351a.tar.gz` is the folder of a single server of commit 818351a, killed after some writes: 4,000
 //! keys of 1,000 bytes in tables and the log, a value that expires in 2100, a deleted key, and two siblings.
+//!
+//! `fixtures/data-5ee39405.tar.gz` is one of commit 5ee39405, also killed. It has values, counters, tokens, deletes and
+//! expiries twice: those named `early:` are in tables, and those named `late:` in the log. Between them came 2,500 keys of
+//! 4,000 bytes.
 
-use super::harness::{TestCluster, beside, finish};
+use super::{
+    clocks::Clocks,
+    harness::{TestCluster, beside, finish, skipped},
+};
 use clockwise_wire::resp::Reply;
-use std::{fs, process::Command};
+use std::{
+    fs,
+    process::Command,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+/// When the folder of 5ee39405 was written, in milliseconds since 1970, and the token with which `once` was changed.
+const WRITTEN_MS: i64 = 1_798_250_352_622;
+const TOKEN: &str = "01a2b012-c6ca-7951-9089-e5b50f5f6bca:1";
+
+/// A server that is not started yet, with the folder of a release.
+fn unpacked(release: &str) -> TestCluster {
+    let cluster = TestCluster::planned(1, 2, &["--memory", "10MiB"]);
+    fs::create_dir(cluster.data(0)).unwrap();
+    let archive = format!("{}/tests/fixtures/data-{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let done = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(cluster.data(0)).status();
+    assert!(done.expect("there is a tar command").success());
+    cluster
+}
+
+fn assert_good(cluster: &TestCluster) {
+    let check = finish([std::ffi::OsStr::new("check"), cluster.data(0).as_os_str()]);
+    assert_eq!(check.code, Some(0), "{check:?}");
+}
 
 #[test]
 fn the_data_folder_of_the_first_release_opens_without_loss() {
     let _turn = beside();
-    let mut cluster = TestCluster::planned(1, 2, &["--memory", "10MiB"]);
-    fs::create_dir(cluster.data(0)).unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/data-818351a.tar.gz");
-    let done = Command::new("tar").args(["-xzf", archive, "-C"]).arg(cluster.data(0)).status();
-    assert!(done.expect("there is a tar command").success());
+    let mut cluster = unpacked("818351a");
     cluster.start(0, &[]);
     cluster.wait_until_ready();
 
@@ -36,6 +62,66 @@ fn the_data_folder_of_the_first_release_opens_without_loss() {
     cluster.serves();
     cluster.stop(0);
     assert!(cluster.data(0).join("layout-1").exists(), "other servers may ask for the record of its layout");
-    let check = finish([std::ffi::OsStr::new("check"), cluster.data(0).as_os_str()]);
-    assert_eq!(check.code, Some(0), "{check:?}");
+    assert_good(&cluster);
+}
+
+#[test]
+fn the_data_folder_of_5ee39405_opens_without_loss() {
+    let _turn = beside();
+    let mut cluster = unpacked("5ee39405");
+    assert_good(&cluster);
+    cluster.start(0, &[]);
+    cluster.wait_until_ready();
+
+    let mut pipe = cluster.pipe(0);
+    for key in 0..2_500 {
+        let value = format!("{key}-").repeat(2_000)[..4_000].to_owned();
+        let found = pipe.call(&[b"GET", format!("key-{key}").as_bytes()]).unwrap();
+        assert!(found == Reply::Bulk(value.into()), "key-{key}");
+    }
+    for part in ["early", "late"] {
+        let call = |command, name| cluster.call(0, &[command, &format!("{part}:{name}")]);
+        for (name, value) in [("plain", "value"), ("text", "ab"), ("later", "v")] {
+            assert_eq!(call("GET", name), Reply::Bulk(value.into()), "{part}:{name}");
+        }
+        for name in ["gone", "gone-counter", "expired"] {
+            assert_eq!(call("GET", name), Reply::Null, "{part}:{name}");
+        }
+        assert_eq!(call("EXPIRETIME", "later"), Reply::Integer(4_102_444_800), "{part}");
+        let siblings = format!("{:?}", call("CW.GET", "siblings"));
+        assert!(siblings.contains("one") && siblings.contains("two"), "{siblings}");
+        // The answer depends on the age of the token. Whatever it is, the change is not made again.
+        cluster.call(0, &["CW.ONCE", TOKEN, "INCRBY", &format!("{part}:once"), "5"]);
+        for (name, next) in [("counter", 43), ("mixed", 12), ("gone-counter", 1), ("once", 7)] {
+            assert_eq!(call("INCR", name), Reply::Integer(next), "{part}:{name}");
+        }
+    }
+    cluster.serves();
+    cluster.stop(0);
+    assert_good(&cluster);
+}
+
+#[test]
+#[ignore = "long: needs libfaketime"]
+fn tokens_and_locks_of_5ee39405_hold_a_minute_after_they_were_written() {
+    let _turn = beside();
+    let mut cluster = unpacked("5ee39405");
+    let clocks = match Clocks::new(cluster.folder.path(), 1) {
+        Ok(clocks) => clocks,
+        Err(why) => return skipped("tokens and locks of 5ee39405", &why),
+    };
+    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
+    clocks.set(0, WRITTEN_MS + 60_000 - now_ms);
+    cluster.environment = vec![clocks.environment(0)];
+    cluster.start(0, &[]);
+    cluster.wait_until_ready();
+    for part in ["early", "late"] {
+        let (once, lock) = (format!("{part}:once"), format!("{part}:lock"));
+        assert_eq!(cluster.call(0, &["CW.ONCE", TOKEN, "INCRBY", &once, "5"]), Reply::Integer(5), "{once}");
+        assert_eq!(cluster.call(0, &["GET", &once]), Reply::Bulk("6".into()), "{once}");
+        assert_eq!(cluster.call(0, &["SET", &lock, "another", "NX"]), Reply::Null, "{lock}");
+        // It was taken for half an hour.
+        let left = cluster.call(0, &["TTL", &lock]);
+        assert!(matches!(left, Reply::Integer(1_600..=1_740)), "{lock}: {left:?}");
+    }
 }
