@@ -30,11 +30,24 @@ pub fn is_installed() -> bool {
         .is_ok_and(|status| status.success())
 }
 
-/// Counts the instructions of one case. All cases run at the same time, each with a processor of its own if there are
+/// Counts the instructions of each case. All cases run at the same time, each with a processor of its own if there are
 /// enough.
 pub fn count(cases: &[Case]) -> Result<Vec<Counts>> {
     let started: Vec<(Child, String)> = cases.iter().map(|case| start(*case)).collect::<Result<_>>()?;
     started.into_iter().map(finish).collect()
+}
+
+/// The flags that tell callgrind what to count. It switches when a named function begins and ends.
+fn what_counts(case: Case) -> &'static [&'static str] {
+    match case {
+        // All tasks of the shard, without its ticks: their number depends on how long the run takes.
+        Case::Node => &[
+            "--toggle-collect=tokio::runtime::task::raw::poll",
+            "--toggle-collect=clockwise::shard::*ShardState*::tick",
+            "--zero-before=*node::counting_begins",
+        ],
+        _ => &["--toggle-collect=*cluster::counted*"],
+    }
 }
 
 fn start(case: Case) -> Result<(Child, String)> {
@@ -42,11 +55,12 @@ fn start(case: Case) -> Result<(Child, String)> {
     let file = env::temp_dir().join(format!("clockwise-instructions-{}-{}", std::process::id(), case.name()));
     let file = file.to_string_lossy().into_owned();
     let child = Command::new("valgrind")
-        .args(["-q", "--tool=callgrind", "--collect-atstart=no", "--toggle-collect=*cluster::counted*"])
+        .args(["-q", "--tool=callgrind", "--collect-atstart=no"])
+        .args(what_counts(case))
         .args(["--compress-strings=no", "--compress-pos=no"])
         .arg(format!("--callgrind-out-file={file}"))
         .arg(program)
-        .args(["--serve", case.name()])
+        .args(["--serve", &case.name()])
         .env("GLIBC_TUNABLES", USUAL_PROCESSOR)
         .spawn()
         .context("start valgrind")?;

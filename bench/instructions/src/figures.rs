@@ -5,11 +5,12 @@ use crate::{
     case::{Case, REQUESTS},
 };
 use anyhow::{Context, Result};
+use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
 /// With this many percent more instructions than the last time, a case is worse.
-const WORSE_PERCENT: f64 = 5.0;
+const WORSE_PERCENT: f64 = 3.0;
 /// Functions with fewer instructions for a request are left out.
 const LEAST: u64 = 20;
 /// How many functions are named when a case is worse.
@@ -26,9 +27,9 @@ pub struct Figures {
 /// Instructions for one request.
 #[derive(Serialize, Deserialize, Default)]
 struct Figure {
-    /// On all three servers together.
+    /// On all servers together.
     all: u64,
-    /// On each of the two servers that do not coordinate.
+    /// On each of the two servers that the client does not talk to.
     replica: u64,
     /// By function, without those that it calls.
     functions: BTreeMap<String, u64>,
@@ -74,11 +75,11 @@ impl Figure {
 }
 
 impl Figures {
-    /// Counts all cases.
-    pub fn measure() -> Result<Figures> {
-        let counts = callgrind::count(&Case::ALL)?;
-        let cases = Case::ALL.iter().zip(&counts);
-        let cases = cases.map(|(case, counts)| (case.name().to_owned(), Figure::new(counts))).collect();
+    /// Counts these cases.
+    pub fn measure(cases: &[Case]) -> Result<Figures> {
+        let counts = callgrind::count(cases)?;
+        let cases = cases.iter().zip(&counts);
+        let cases = cases.map(|(case, counts)| (case.name(), Figure::new(counts))).collect();
         Ok(Figures { compiler: compiler(), cases })
     }
 
@@ -88,6 +89,12 @@ impl Figures {
         serde_json::from_str(&text).with_context(|| format!("read {}", path.display()))
     }
 
+    /// Takes the figures of the cases that were counted again.
+    pub fn replace(&mut self, now: Figures) {
+        self.compiler = now.compiler;
+        self.cases.extend(now.cases);
+    }
+
     /// Writes them down.
     pub fn save(&self, path: &Path) -> Result<()> {
         let text = serde_json::to_string_pretty(self)? + "\n";
@@ -95,20 +102,21 @@ impl Figures {
     }
 
     /// Prints each case. If one is worse than the last time, also where the instructions are.
-    pub fn print(&self, last: Option<&Figures>) {
-        println!("instructions for a request, on the coordinator + 2 × on another server");
-        for case in Case::ALL {
-            let Some(now) = self.cases.get(case.name()) else { continue };
+    pub fn print(&self, last: &Figures) {
+        println!("instructions for a request, on the server that gets it + 2 × on another server");
+        for case in Case::value_variants() {
+            let Some(now) = self.cases.get(&case.name()) else { continue };
             let coordinator = now.all.saturating_sub(2 * now.replica);
-            let last = last.and_then(|last| last.cases.get(case.name()));
-            let more = last.map_or(String::new(), |last| format!("  {:+.1} %", now.more_percent(last)));
+            let last = last.cases.get(&case.name());
+            let more = last
+                .map_or("  no last figure".to_owned(), |last| format!("  {:+.1} %", now.more_percent(last)));
             println!("{:<13}{:>7} = {coordinator:>6} + 2 × {:>5}{more}", case.title(), now.all, now.replica);
             let Some(last) = last.filter(|last| now.more_percent(last) > WORSE_PERCENT) else { continue };
             for (name, before, own) in now.grown(last) {
                 println!("    {before:>6} → {own:>6}  {name}");
             }
         }
-        if let Some(last) = last.filter(|last| last.compiler != self.compiler) {
+        if last.compiler != self.compiler {
             println!("The last figures are from {}, these from {}.", last.compiler, self.compiler);
         }
     }
@@ -146,11 +154,11 @@ mod tests {
     }
 
     #[test]
-    fn more_than_five_percent_is_worse() {
+    fn more_than_three_percent_is_worse() {
         let last = figures(1_000, 300);
-        assert_eq!(figures(1_050, 350).compare(&last), Verdict::Fine);
-        assert_eq!(figures(1_051, 351).compare(&last), Verdict::Worse);
+        assert_eq!(figures(1_030, 330).compare(&last), Verdict::Fine);
+        assert_eq!(figures(1_031, 331).compare(&last), Verdict::Worse);
         assert_eq!(figures(900, 200).compare(&last), Verdict::Better);
-        assert_eq!(figures(1_051, 351).cases["set"].grown(&last.cases["set"]), [("digest", 300, 351)]);
+        assert_eq!(figures(1_031, 331).cases["set"].grown(&last.cases["set"]), [("digest", 300, 331)]);
     }
 }

@@ -1,18 +1,22 @@
-//! `instructions`: counts the instructions of a `SET` and a `GET`, and compares them with the last figures.
+//! `instructions`: counts the instructions of requests, and compares them with the last figures.
 //!
 //! Three servers run in this process: the real coordinator, replica, storage engine and codecs, with virtual time and
 //! without sockets, threads and disks. Callgrind counts what they execute for a fixed number of requests. The figures do not
-//! depend on what else the machine does, and differ by almost nothing from run to run.
+//! depend on what else the machine does, and differ by almost nothing from run to run. One more case sends its requests
+//! over a socket to a whole server.
 
 mod callgrind;
 mod case;
+mod client;
 mod cluster;
 mod figures;
+#[cfg(feature = "node")]
+mod node;
 mod server;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use case::Case;
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use figures::{Figures, Verdict};
 use std::{path::PathBuf, process::ExitCode};
 
@@ -20,14 +24,17 @@ use std::{path::PathBuf, process::ExitCode};
 #[global_allocator]
 static HEAP: clockwise_heap::Wiping = clockwise_heap::Wiping;
 
-/// Counts the instructions of a SET and a GET with callgrind, and compares them with the last figures.
+/// Counts the instructions of requests with callgrind, and compares them with the last figures.
 #[derive(Parser)]
 #[command(name = "instructions", version)]
 struct Options {
     /// The file with the last figures
     #[arg(long, value_name = "FILE", default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/figures.json"))]
     figures: PathBuf,
-    /// Write the new figures to that file
+    /// Count only these cases
+    #[arg(long, value_enum, value_name = "CASE", value_delimiter = ',')]
+    only: Vec<Case>,
+    /// Write the new figures to that file. Those of other cases stay
     #[arg(long)]
     save: bool,
     /// Serve the requests of one case. Callgrind runs the program in this way
@@ -51,17 +58,14 @@ fn main() -> ExitCode {
 }
 
 fn measure(options: &Options) -> Result<()> {
-    if !callgrind::is_installed() {
-        println!("SKIPPED instructions: valgrind is not installed");
-        return Ok(());
-    }
-    let now = Figures::measure()?;
+    ensure!(callgrind::is_installed(), "valgrind is not installed");
+    let mut last = Figures::load(&options.figures)?;
+    let now = Figures::measure(if options.only.is_empty() { Case::value_variants() } else { &options.only })?;
+    now.print(&last);
     if options.save {
-        now.print(None);
-        return now.save(&options.figures);
+        last.replace(now);
+        return last.save(&options.figures);
     }
-    let last = Figures::load(&options.figures)?;
-    now.print(Some(&last));
     match now.compare(&last) {
         Verdict::Fine => Ok(()),
         Verdict::Better => {

@@ -6,7 +6,6 @@ use bytes::{Buf, Bytes, BytesMut};
 use clockwise_core::{
     bug::Bug,
     chain::LayoutRecord,
-    change::{Changed, Effect, Valued},
     hints::HintBudget,
     hlc::{Hlc, Now},
     ids::MemberNumber,
@@ -18,6 +17,7 @@ use clockwise_core::{
 };
 use clockwise_store::{Engine, Options, SimDisk, open};
 use clockwise_wire::{
+    change::{Said, apply, no_scripts},
     command::Command,
     peer::{BatchWriter, Frame, FrameParser, batchable, cluster_tag, encode_frame},
     resp::{Protocol, ReplyWriter, RequestParser, peek_keys},
@@ -67,14 +67,9 @@ fn config(at: usize) -> ShardConfig {
         exchange: false,
         collect: false,
         rmw: Rmw::Linearizable,
-        apply: unchanged,
+        apply: |change, old, wall_ms| apply(change, old, wall_ms, no_scripts),
         bug: Bug::None,
     }
-}
-
-/// No request here computes a value from the old one.
-fn unchanged(_: &Bytes, _: Option<&Valued>, _: u64) -> Changed {
-    Changed { effect: Effect::None, said: Bytes::new() }
 }
 
 fn member(at: usize) -> MemberNumber {
@@ -133,8 +128,12 @@ impl Server {
             }
             let Ok(Some(arguments)) = self.commands.next(&mut self.input) else { break };
             match Command::parse(&arguments) {
-                Ok(Command::Set { key, value, .. }) => {
-                    self.request(key, Op::Set { basis: Basis::Plain, value, expires_ms: None }, level, now);
+                Ok(Command::Set { key, value, expiry }) => {
+                    let expires_ms = expiry.map(|expiry| expiry.at_ms(now.wall_ms));
+                    self.request(key, Op::Set { basis: Basis::Plain, value, expires_ms }, level, now);
+                }
+                Ok(Command::Modify { key, change }) => {
+                    self.request(key, Op::Change { change: change.encode() }, level, now);
                 }
                 Ok(Command::Get { key }) => self.request(key, Op::Get, level, now),
                 _ => self.writer().error("ERR no such command here"),
@@ -156,9 +155,10 @@ impl Server {
 
     fn request(&mut self, key: Bytes, op: Op, level: Level, now: Now) {
         self.tickets += 1;
+        let detail = if matches!(op, Op::Change { .. }) { Detail::Whole } else { Detail::Bare };
         let request = Request { key, op, level, timeout_ms: 1_500 };
         self.shard.on_routed(
-            (Ticket(self.tickets), Detail::Bare),
+            (Ticket(self.tickets), detail),
             request.slot(),
             request,
             now,
@@ -262,6 +262,10 @@ impl Server {
     fn reply(&mut self, outcome: &Outcome, now: Now) {
         match outcome {
             Outcome::Written(_) => self.writer().ok(),
+            Outcome::Changed(answer) => match Said::decode(&answer.said) {
+                Some(said) => said.write(&mut self.writer()),
+                None => self.writer().error("ERR a change has no answer"),
+            },
             Outcome::Read(answer) => {
                 let value = answer.record.plain(now.wall_ms).map(|version| &version.value);
                 let bytes = value
