@@ -11,6 +11,7 @@ use clockwise_core::{
 use std::collections::BTreeSet;
 
 #[test]
+#[ignore = "long: a thousand members"]
 fn a_thousand_members_learn_and_notice_within_bounded_messages() {
     let text = || "host-0123.example:7001".to_owned();
     let addresses = Addresses { peer: text(), cluster: text(), plain: text(), http: text() };
@@ -87,6 +88,7 @@ fn the_longest_entries_of_many_members_get_through() {
 
 /// The server that decides a record sends it to all members. Here everybody has to learn of it by gossip.
 #[test]
+#[ignore = "long: many members"]
 fn a_new_layout_is_known_everywhere_soon_even_if_every_direct_message_is_lost() {
     for size in [100, 1_000] {
         let mut world = World::with(size, 7, 50, Addresses::default());

@@ -105,6 +105,7 @@ fn raw(client: &mut Client, line: &str) -> Vec<u8> {
 const SAME: &str = include_str!("same_as_redis.txt");
 
 #[test]
+#[ignore = "long: needs redis-server"]
 fn replies_are_byte_for_byte_those_of_redis() {
     let Some(redis) = RedisServer::start("replies_are_byte_for_byte_those_of_redis") else { return };
     let cluster = Cluster::start_with(&[2], |_| {});

@@ -168,7 +168,9 @@ impl RedisServer {
             .stdout(Stdio::null())
             .spawn();
         let Ok(process) = process else {
-            eprintln!("SKIPPED {test}: redis-server is not installed");
+            // Not `eprintln!`: the test runner hides that when the test passes.
+            let line = format!("SKIPPED {test}: redis-server is not installed\n");
+            std::io::stderr().write_all(line.as_bytes()).unwrap();
             return None;
         };
         let server = RedisServer { address, process, _folder: folder };

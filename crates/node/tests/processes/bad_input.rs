@@ -192,6 +192,7 @@ fn set_large(cluster: &TestCluster, keys: usize, value: &[u8]) {
 }
 
 #[test]
+#[ignore = "long: ten seconds, with no other test beside it"]
 fn a_client_that_never_reads_costs_little() {
     let _turn = alone();
     for shards in ["1", "2"] {

@@ -59,6 +59,7 @@ fn epoch(cluster: &TestCluster, server: usize) -> u64 {
 }
 
 #[test]
+#[ignore = "long: half a minute of processor time"]
 fn a_cluster_shrinks_and_changes_weights_while_clients_write() {
     let _turn = alone();
     let cluster = TestCluster::ready(4, &FLAGS);
@@ -137,6 +138,7 @@ fn a_server_with_a_member_as_seed_waits_until_it_is_added_and_joins_no_other_clu
 }
 
 #[test]
+#[ignore = "long: most of a minute of processor time"]
 fn servers_join_replace_a_dead_one_and_leave_while_clients_write() {
     let _turn = alone();
     let mut cluster = TestCluster::ready(3, &FLAGS);
@@ -222,6 +224,7 @@ fn a_join_goes_on_after_the_new_server_was_killed() {
 }
 
 #[test]
+#[ignore = "long: several changes, one of them slowed down"]
 fn a_change_can_be_paused_and_given_up() {
     let _turn = beside();
     let cluster = TestCluster::ready(4, &FLAGS);
@@ -320,6 +323,7 @@ fn mistakes_are_refused_with_their_cause() {
 }
 
 #[test]
+#[ignore = "long: waits until a server is declared down"]
 fn a_dead_server_is_removed_without_waiting_for_it() {
     let _turn = beside();
     let mut cluster = TestCluster::ready(4, &FLAGS);

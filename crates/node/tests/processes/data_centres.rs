@@ -44,6 +44,7 @@ fn counts(cluster: &TestCluster, name: &str) -> Option<Vec<f64>> {
 }
 
 #[test]
+#[ignore = "long: needs redis-py"]
 fn a_cluster_client_uses_the_servers_of_its_data_centre() {
     let _turn = beside();
     // One answer is enough, so that no request waits for another data centre.

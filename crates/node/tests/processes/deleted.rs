@@ -51,6 +51,7 @@ fn in_memory(process: u32) -> usize {
 }
 
 #[test]
+#[ignore = "long: waits half a minute for the collection"]
 fn deleted_values_leave_the_disks_and_the_memory() {
     let _turn = beside();
     let cluster = TestCluster::ready(3, &[]);

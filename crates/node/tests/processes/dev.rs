@@ -1,6 +1,6 @@
 //! `clockwise dev`, as users run it.
 
-use super::harness::{Pipe, Ports, Process, alone, beside, clockwise, eventually, finish};
+use super::harness::{Pipe, Ports, Process, alone, beside, clockwise, eventually, finish, send_signal};
 use bytes::Bytes;
 use clockwise_wire::resp::Reply;
 use std::{
@@ -63,7 +63,7 @@ impl Dev {
     }
 
     fn kill_server(&self, pid: &str) {
-        assert!(std::process::Command::new("kill").args(["-9", pid]).status().unwrap().success());
+        send_signal("-9", pid);
     }
 
     /// The versions of a key in a server's own copy, as `CW.EXPLAIN` shows them after `AUTH`.
@@ -149,6 +149,7 @@ fn it_reports_when_a_server_ends_and_does_not_restart_it() {
 }
 
 #[test]
+#[ignore = "long: waits for restarts and a rebuild"]
 fn the_printed_command_restarts_a_server_and_a_lost_folder_is_rebuilt() {
     let _turn = beside();
     let flags = ["--password", PASSWORD];

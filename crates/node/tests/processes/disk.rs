@@ -36,6 +36,7 @@ fn fill(file: &mut File, space: &RealDisk, until_bytes: u64) {
 }
 
 #[test]
+#[ignore = "long: needs a disk whose free space other programs leave alone"]
 fn on_a_nearly_full_disk_only_writes_are_refused() {
     let _turn = alone();
     let scratch = tempfile::tempdir().unwrap();
@@ -112,6 +113,7 @@ fn strace(from: u32) -> Command {
 }
 
 #[test]
+#[ignore = "long: needs strace"]
 fn a_failed_sync_ends_a_server_and_loses_nothing() {
     let _turn = beside();
     let probe = strace(1).arg("true").stdin(Stdio::null()).stderr(Stdio::null()).status();

@@ -104,6 +104,7 @@ fn reads_after(cluster: &mut TestCluster, w: usize, r: usize, away: &[usize], re
 }
 
 #[test]
+#[ignore = "long: waits for twenty seconds"]
 fn reads_are_stale_only_if_r_and_w_do_not_overlap() {
     let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);

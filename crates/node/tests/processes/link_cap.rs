@@ -61,6 +61,7 @@ fn restart(cluster: &mut TestCluster, server: usize, shards: &str, links: usize)
 }
 
 #[test]
+#[ignore = "long: six servers with up to seven shards"]
 fn shards_are_linked_to_servers_if_there_would_be_too_many_links_between_shards() {
     let _turn = beside();
     if !Path::new("/proc/net/tcp").exists() {
@@ -72,7 +73,8 @@ fn shards_are_linked_to_servers_if_there_would_be_too_many_links_between_shards(
     has_links(&cluster, 0, 15);
     assert_eq!((0..6).map(|server| crossed(&cluster, server)).sum::<u64>(), 0);
     let servers: Vec<_> = (0..6).map(|server| cluster.cluster(server)).collect();
-    let writers = Writers::start("cap", 6, &servers);
+    // At full speed they would slow each step down, and write so much meanwhile that reading it back takes minutes.
+    let writers = Writers::resting("cap", 6, &servers, Duration::from_millis(200));
     writers.wait_for(500);
     // 15 pairs of shards share a cell: 75 links to five peers would be too many.
     cluster.stop(0);

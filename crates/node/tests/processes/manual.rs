@@ -75,6 +75,7 @@ fn the_manual_has_every_setting() {
 }
 
 #[test]
+#[ignore = "long: waits half a minute for the last metric"]
 fn the_manual_has_every_metric() {
     let _turn = beside();
     let manual = table("\n| name | type |", 2);

@@ -21,6 +21,7 @@ fn verdicts(cluster: &TestCluster, by: usize) -> f64 {
 }
 
 #[test]
+#[ignore = "long: ten seconds, with no other test beside it"]
 fn a_killed_server_is_down_for_the_others_until_it_is_back() {
     let _turn = alone();
     let mut cluster = TestCluster::ready(3, &[]);
@@ -51,6 +52,7 @@ fn a_killed_server_is_down_for_the_others_until_it_is_back() {
 }
 
 #[test]
+#[ignore = "long: ten seconds, with no other test beside it"]
 fn a_server_that_is_stopped_for_two_seconds_is_not_declared_down() {
     let _turn = alone();
     let cluster = TestCluster::ready(3, &[]);

@@ -15,6 +15,7 @@ fn pause() -> Duration {
 }
 
 #[test]
+#[ignore = "long: ten seconds, with no other test beside it"]
 fn a_paused_server_costs_the_others_little_memory() {
     let _turn = alone();
     // With small memtables, memory does not grow because of the data.

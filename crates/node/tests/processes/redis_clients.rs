@@ -21,6 +21,7 @@ pub fn output(command: &mut Command) -> String {
 }
 
 #[test]
+#[ignore = "long: needs redis-cli and redis-benchmark"]
 fn redis_cli_and_redis_benchmark() {
     let _turn = beside();
     if !is_here("redis-cli") || !is_here("redis-benchmark") {
@@ -114,6 +115,7 @@ pub fn redis_py(test: &str) -> Option<Command> {
 }
 
 #[test]
+#[ignore = "long: needs redis-py"]
 fn redis_py_routes_ten_thousand_keys() {
     let _turn = beside();
     let Some(mut python) = redis_py("redis_py_routes_ten_thousand_keys") else { return };

@@ -93,7 +93,7 @@ fn scan(cluster: &mut TestCluster, kills: bool) -> Scanned {
 
 #[test]
 #[ignore = "a measurement of a minute: docs/performance.md"]
-fn a_scan_sees_each_of_a_million_keys() {
+fn by_hand_a_scan_sees_each_of_a_million_keys() {
     let _turn = alone();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     load(&mut cluster.pipe(0));

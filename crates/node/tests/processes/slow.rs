@@ -59,6 +59,7 @@ impl Drop for Ends<'_> {
 }
 
 #[test]
+#[ignore = "long: measures latency, with no other test beside it"]
 fn a_slow_server_delays_no_request_through_the_others() {
     let _turn = alone();
     // A quarter of the requests are forwarded to an owner.

@@ -31,6 +31,7 @@ fn number(reply: std::io::Result<Reply>) -> i64 {
 }
 
 #[test]
+#[ignore = "long: needs libfaketime"]
 fn servers_with_different_clocks_agree_on_an_expiry_within_the_limit() {
     let _turn = alone();
     let (cluster, clocks) = match cluster() {

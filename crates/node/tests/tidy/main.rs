@@ -12,6 +12,7 @@ mod links;
 mod modules;
 mod repository;
 mod sources;
+mod tiers;
 mod words;
 
 use repository::{Finding, Repository};
@@ -20,7 +21,7 @@ use repository::{Finding, Repository};
 type Rule = fn(&Repository) -> Vec<Finding>;
 
 /// Every rule, by name.
-const RULES: [(&str, Rule); 16] = [
+const RULES: [(&str, Rule); 18] = [
     ("dependencies", dependencies::check),
     ("circles", modules::circles),
     ("std-in-no-std", sources::std_in_no_std),
@@ -34,6 +35,8 @@ const RULES: [(&str, Rule); 16] = [
     ("unsafe", sources::forbid_unsafe),
     ("module-docs", sources::module_docs),
     ("words", words::check),
+    ("tiers", tiers::ignored),
+    ("skips", tiers::hidden_skips),
     ("decisions", documents::decisions),
     ("links", links::links),
     ("citations", links::citations),

@@ -1,7 +1,7 @@
 //! Real processes on real disks. Some are killed under load, and others lose their file system under load. Everything
 //! that a process was told is synced must be there afterwards, and nothing that it did not write.
 //!
-//! `CLOCKWISE_KILLS=300` and `CLOCKWISE_POWER_CUTS=50` before `cargo test -p clockwise-store --test power --
+//! `CLOCKWISE_KILLS=300` and `CLOCKWISE_POWER_CUTS=50` before `cargo test -p clockwise-store --test power survives -- --include-ignored
 //! --nocapture` run more rounds. Then a machine without root rights or loop devices is a failure, not a reason to skip
 //! a test.
 
@@ -81,6 +81,7 @@ fn what_was_acknowledged_survives_kill_9() {
 }
 
 #[test]
+#[ignore = "long: needs root and loop devices"]
 fn what_was_acknowledged_survives_power_cuts() {
     let (cuts, asked) = rounds("CLOCKWISE_POWER_CUTS", 6);
     let folder = Folder::new();
@@ -90,7 +91,7 @@ fn what_was_acknowledged_survives_power_cuts() {
         Err(why) => {
             // Written to stderr, because cargo hides what `println!` prints in a test that passes.
             let test = "what_was_acknowledged_survives_power_cuts";
-            let line = format!("SKIPPED {test}: real power cuts need root and loop devices: {why}\n");
+            let line = format!("SKIPPED {test}: {why}\n");
             std::io::stderr().write_all(line.as_bytes()).expect("stderr is open");
             return;
         }
@@ -119,6 +120,6 @@ fn what_was_acknowledged_survives_power_cuts() {
 /// The process that is killed. It runs this test binary again.
 #[test]
 #[ignore = "it is started by the other tests, as a process of its own"]
-fn writer_process() {
+fn child_process() {
     writer::run_if_asked();
 }

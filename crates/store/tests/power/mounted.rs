@@ -33,7 +33,7 @@ impl Mounted {
         file.set_len(IMAGE_BYTES).map_err(|error| error.to_string())?;
         let mut mounted = Mounted { image, point, is_mounted: false };
         run("mkfs.ext4", &["-q", "-F", mounted.image.to_str().expect("made of ASCII")])?;
-        mounted.mount()?;
+        mounted.mount().map_err(|why| format!("this machine cannot mount a loop device: {why}"))?;
         Ok(mounted)
     }
 

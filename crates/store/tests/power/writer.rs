@@ -56,7 +56,7 @@ impl Writer {
     /// Starts the process on a folder. `first` is the number of its first operation.
     pub fn start(folder: &Path, first: u64) -> Writer {
         let mut child = Command::new(env::current_exe().expect("a test has a binary"))
-            .args(["--exact", "writer_process", "--ignored", "--nocapture", "--test-threads", "1"])
+            .args(["--exact", "child_process", "--ignored", "--nocapture", "--test-threads", "1"])
             .env(FOLDER, folder)
             .env(FIRST, first.to_string())
             .stdin(Stdio::null())

@@ -105,6 +105,7 @@ fn no_flipped_bit_shows_wrong_data() {
 }
 
 #[test]
+#[ignore = "long: cuts files to every length"]
 fn no_cut_file_shows_wrong_data() {
     let (disk, values) = folder();
     for path in disk.paths() {
@@ -134,6 +135,7 @@ fn near_and_some(from: usize, length: usize) -> impl Iterator<Item = usize> {
 }
 
 #[test]
+#[ignore = "long: cuts files to every length"]
 fn no_cut_segment_is_taken_for_an_end() {
     let (disk, values) = two_segments();
     assert_eq!(look(&disk.fork(0), &values, "sound"), Outcome::Right);

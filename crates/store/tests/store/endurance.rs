@@ -1,7 +1,7 @@
 //! Millions of random operations, compared with an ordered map: puts, forgets, slot lines, drops of slots, lookups and
 //! scans. There are flushes, merges and restarts in between, and jobs run in an order that depends on the seed.
 //!
-//! `CLOCKWISE_OPERATIONS=100000000 cargo test --release -p clockwise-store endurance -- --nocapture` runs longer.
+//! `CLOCKWISE_OPERATIONS=100000000 cargo test --release -p clockwise-store endurance -- --ignored --nocapture` runs longer.
 
 use crate::harness::{Change, Op, Server, small};
 use bytes::Bytes;
@@ -290,11 +290,13 @@ fn run(name: &str, first_seed: u64) {
 }
 
 #[test]
+#[ignore = "long: two million operations"]
 fn millions_of_operations_are_like_an_ordered_map_1() {
     run("endurance 1", 100);
 }
 
 #[test]
+#[ignore = "long: two million operations"]
 fn millions_of_operations_are_like_an_ordered_map_2() {
     run("endurance 2", 200);
 }

@@ -198,11 +198,13 @@ fn any_operation_may_answer_with_an_io_error() {
 }
 
 #[test]
+#[ignore = "long: a run for each operation of the disk"]
 fn any_operation_may_find_no_room() {
     each_fails(2, Verdict::Fail(ErrorKind::StorageFull));
 }
 
 #[test]
+#[ignore = "long: a run for each operation of the disk"]
 fn any_write_may_be_short() {
     each_fails(3, Verdict::Half(ErrorKind::StorageFull));
     each_fails(4, Verdict::Half(ErrorKind::WriteZero));
@@ -214,6 +216,7 @@ fn any_operation_may_be_interrupted() {
 }
 
 #[test]
+#[ignore = "long: a run for each operation of the disk"]
 fn any_operation_may_be_done_and_yet_report_an_error() {
     each_fails(6, Verdict::DoneButFailed(ErrorKind::Other));
 }
@@ -260,6 +263,7 @@ fn failed_sync(seed: u64, n: u64, killed: bool, loss: Loss) -> bool {
 }
 
 #[test]
+#[ignore = "long: a run for each operation of the disk"]
 fn a_failed_sync_is_never_made_good_by_a_later_one() {
     for (seed, killed, loss) in [
         (8, false, Loss::Random),

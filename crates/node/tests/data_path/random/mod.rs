@@ -54,6 +54,7 @@ fn setting(name: &str, usual: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "long: needs redis-server"]
 fn random_commands_are_answered_as_by_redis() {
     let Some(redis) = RedisServer::start("random_commands_are_answered_as_by_redis") else { return };
     let cluster = Cluster::start_with(&[2], |settings| settings.durability = Durability::Periodic);

@@ -152,5 +152,5 @@ for module, test in (("limits", rate_limits), ("django_redis", django_cache)):
     if has(module):
         test()
     else:
-        print("SKIPPED", module)
+        print("MISSING", module)
 print("fine")

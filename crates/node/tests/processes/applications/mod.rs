@@ -11,14 +11,16 @@ use names::Names;
 use std::{ffi::OsString, path::Path, process::Command, thread::sleep, time::Duration};
 
 #[test]
+#[ignore = "long: needs redis-py and libraries above it"]
 fn locks_scripts_and_caches_of_python_work() {
     let _turn = beside();
-    let Some(mut python) = redis_py("locks_scripts_and_caches_of_python_work") else { return };
+    let test = "locks_scripts_and_caches_of_python_work";
+    let Some(mut python) = redis_py(test) else { return };
     let cluster = TestCluster::ready(3, &["--durability", "periodic"]);
     let ports = [cluster.cluster(0), cluster.plain(0)].map(|address| address.port().to_string());
     let text = output(python.args(["-c", include_str!("libraries.py")]).args(&ports));
-    for skipped in text.lines().filter(|line| line.starts_with("SKIPPED")) {
-        println!("{skipped} is not installed");
+    for module in text.lines().filter_map(|line| line.strip_prefix("MISSING ")) {
+        skipped(test, &format!("{module} is not installed"));
     }
     assert!(text.contains("fine"), "{text}");
 }
@@ -27,21 +29,18 @@ fn locks_scripts_and_caches_of_python_work() {
 const BOTH: &[&str] = &["plain", "cluster"];
 const PLAIN: &[&str] = &["plain"];
 
-/// The scripts of this folder, each with the package that it needs.
-const PYTHON: &[(&str, &str, &[&str])] = &[
-    ("redis_py.py", "redis", BOTH),
-    ("redis_asyncio.py", "redis", BOTH),
-    ("redis_lock.py", "redis", PLAIN),
-    ("rate_limits.py", "limits", BOTH),
-    ("flask_sessions.py", "flask_session", PLAIN),
-    ("django_cache.py", "django_redis", PLAIN),
+/// The scripts of this folder, each with the ways in which it connects.
+const PYTHON: &[(&str, &[&str])] = &[
+    ("redis_py.py", BOTH),
+    ("redis_asyncio.py", BOTH),
+    ("redis_lock.py", PLAIN),
+    ("rate_limits.py", BOTH),
+    ("flask_sessions.py", PLAIN),
+    ("django_cache.py", PLAIN),
 ];
-const JAVASCRIPT: &[(&str, &str, &[&str])] = &[
-    ("ioredis.js", "ioredis", BOTH),
-    ("node_redis.js", "redis", BOTH),
-    ("rate_limiter_flexible.js", "rate-limiter-flexible", BOTH),
-];
-const PHP: &[(&str, &str, &[&str])] = &[("php_sessions.php", "phpredis", BOTH)];
+const JAVASCRIPT: &[(&str, &[&str])] =
+    &[("ioredis.js", BOTH), ("node_redis.js", BOTH), ("rate_limiter_flexible.js", BOTH)];
+const PHP: &[(&str, &[&str])] = &[("php_sessions.php", BOTH)];
 
 const TEST: &str = "applications_go_on_while_a_server_is_killed";
 
@@ -49,6 +48,7 @@ const TEST: &str = "applications_go_on_while_a_server_is_killed";
 const ERRORS_MAX: Duration = Duration::from_secs(2);
 
 #[test]
+#[ignore = "long: needs the libraries of Redis users"]
 fn applications_go_on_while_a_server_is_killed() {
     let _turn = alone();
     let mut cluster = TestCluster::planned(3, 1, &[]);
@@ -77,7 +77,6 @@ fn applications_go_on_while_a_server_is_killed() {
 /// A script that runs, or has ended.
 struct Application {
     name: String,
-    package: &'static str,
     process: Process,
 }
 
@@ -86,26 +85,26 @@ fn start(folder: &Path, names: &Names, port: u16, seeds: &[String]) -> Vec<Appli
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/applications");
     let plain = [format!("{}:{port}", names.host())];
     let addresses = |mode: &str| if mode == "plain" { &plain[..] } else { seeds };
-    let run = |mut command: Command, name: String, package| {
+    let run = |mut command: Command, name: String| {
         let process = Process::start(&mut command, &folder.join(format!("{name}.log")));
-        Application { name, package, process }
+        Application { name, process }
     };
     let python = redis_py(TEST).map(|python| python.get_program().to_owned());
     let mut applications = Vec::new();
     for (program, list) in [(python, PYTHON), (here("node"), JAVASCRIPT), (here("php"), PHP)] {
         let Some(program) = program else { continue };
-        for (script, package, modes) in list {
+        for (script, modes) in list {
             for mode in *modes {
                 let mut command = names.command(&[program.clone(), scripts.join(script).into()]);
                 command.arg(mode).args(addresses(mode));
-                applications.push(run(command, format!("{script} {mode}"), package));
+                applications.push(run(command, format!("{script} {mode}")));
             }
         }
     }
     for mode in BOTH {
         let mut command = names.command(&redis_rs::command());
         command.env(redis_rs::ARGUMENTS, format!("{mode} {}", addresses(mode).join(" ")));
-        applications.push(run(command, format!("redis-rs {mode}"), "redis"));
+        applications.push(run(command, format!("redis-rs {mode}")));
     }
     applications.retain_mut(Application::is_at_work);
     applications
@@ -119,8 +118,24 @@ fn here(program: &str) -> Option<OsString> {
     Some(program.into())
 }
 
+/// The package that an interpreter could not find, from its error message.
+fn missing_package(error: &str) -> Option<&str> {
+    let (_, rest) =
+        ["No module named '", "Cannot find module '"].iter().find_map(|words| error.split_once(words))?;
+    // A path is one of the scripts here, not a package.
+    rest.split('\'').next().filter(|name| !name.starts_with(['.', '/']))
+}
+
+#[test]
+fn any_package_that_a_script_lacks_is_named() {
+    assert_eq!(missing_package("ModuleNotFoundError: No module named 'django'\n"), Some("django"));
+    assert_eq!(missing_package("Error: Cannot find module 'ioredis'\n"), Some("ioredis"));
+    assert_eq!(missing_package("Error: Cannot find module './scenario'\n"), None);
+    assert_eq!(missing_package("AssertionError: a write is missing\n"), None);
+}
+
 impl Application {
-    /// Waits until it has done its first checks. False if its package is not installed.
+    /// Waits until it has done its first checks. False if a package that it needs is not installed.
     fn is_at_work(&mut self) -> bool {
         let (name, process) = (&self.name, &mut self.process);
         let mut ended = false;
@@ -128,11 +143,9 @@ impl Application {
             ended = !process.is_running();
             ended || process.out().contains("ready\n")
         });
-        let missing =
-            [format!("No module named '{}", self.package), format!("Cannot find module '{}", self.package)];
         let error = process.err();
-        if ended && missing.iter().any(|text| error.contains(text)) {
-            skipped(TEST, &format!("{} is not installed for {name}", self.package));
+        if let Some(package) = missing_package(&error).filter(|_| ended) {
+            skipped(TEST, &format!("{package} is not installed for {name}"));
             return false;
         }
         assert!(!ended, "{name} has ended:\n{}{error}", process.out());

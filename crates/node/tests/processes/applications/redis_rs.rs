@@ -19,13 +19,13 @@ pub const ARGUMENTS: &str = "CLOCKWISE_TEST_REDIS_RS";
 /// The command that runs only the test below.
 pub fn command() -> Vec<OsString> {
     let program = std::env::current_exe().expect("a test is a program").into();
-    let words = ["--exact", "applications::redis_rs::as_an_application", "--ignored", "--nocapture"];
+    let words = ["--exact", "applications::redis_rs::child_process", "--ignored", "--nocapture"];
     [program].into_iter().chain(words.map(OsString::from)).collect()
 }
 
 #[test]
 #[ignore = "`applications_go_on_while_a_server_is_killed` starts it"]
-fn as_an_application() {
+fn child_process() {
     let Ok(arguments) = std::env::var(ARGUMENTS) else { return };
     let (mode, addresses) = arguments.split_once(' ').expect("an address follows");
     let name = format!("redis-rs-{mode}");

@@ -9,7 +9,7 @@ mod writers;
 pub use cluster::{TestCluster, ok};
 pub use pipe::Pipe;
 pub use ports::Ports;
-pub use process::{Finished, Process, clockwise, clockwise_in, finish};
+pub use process::{Finished, Process, clockwise, clockwise_in, finish, send_signal};
 pub use writers::Writers;
 
 use std::{
@@ -41,7 +41,7 @@ pub fn eventually(what: &str, limit: Duration, mut question: impl FnMut() -> boo
 }
 
 /// Reports that a test did not run. The text is written to stderr directly, so that it is not captured and appears in
-/// the output of a run.
+/// the output of a run. CI fails on it, unless `.ci/allowed-skips` has it.
 pub fn skipped(test: &str, why: &str) {
     let line = format!("SKIPPED {test}: {why}\n");
     std::io::stderr().write_all(line.as_bytes()).expect("stderr is open");

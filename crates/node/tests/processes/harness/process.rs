@@ -49,6 +49,12 @@ pub fn finish<S: AsRef<OsStr>>(arguments: impl IntoIterator<Item = S>) -> Finish
     Finished { code: status.code(), out: text(stdout), err: text(stderr) }
 }
 
+/// `kill -SIGNAL PID`. The shell has its own `kill`; the program of that name is not installed everywhere.
+pub fn send_signal(signal: &str, pid: &str) {
+    let status = Command::new("sh").args(["-c", r#"kill "$0" "$1""#, signal, pid]).status();
+    assert!(status.expect("there is a shell").success(), "kill {signal} {pid}");
+}
+
 /// A process that is killed when this is dropped.
 #[derive(Debug)]
 pub struct Process {
@@ -86,9 +92,7 @@ impl Process {
 
     /// `kill -SIGNAL`.
     pub fn signal(&self, signal: &str) {
-        let pid = self.pid().to_string();
-        let status = Command::new("kill").args([signal, &pid]).status().expect("there is a kill command");
-        assert!(status.success(), "kill {signal} {pid}");
+        send_signal(signal, &self.pid().to_string());
     }
 
     /// Sends `kill -9` and waits for the end.

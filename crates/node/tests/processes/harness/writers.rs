@@ -44,6 +44,11 @@ pub struct Writers {
 impl Writers {
     /// Starts clients, which switch to the next server when one fails. `name` makes their keys distinct.
     pub fn start(name: &str, clients: usize, servers: &[SocketAddr]) -> Writers {
+        Writers::resting(name, clients, servers, Duration::ZERO)
+    }
+
+    /// The same with a rest after each pipeline, for tests that need traffic but no overload.
+    pub fn resting(name: &str, clients: usize, servers: &[SocketAddr], rest: Duration) -> Writers {
         let stop = Arc::new(AtomicBool::new(false));
         let count = Arc::new(AtomicUsize::new(0));
         let threads = (0..clients)
@@ -53,7 +58,7 @@ impl Writers {
                 let first = client % servers.len();
                 servers.rotate_left(first);
                 let name = format!("{name}-{client}");
-                thread::spawn(move || write(&name, &servers, &stop, &count))
+                thread::spawn(move || write(&name, &servers, rest, &stop, &count))
             })
             .collect();
         Writers { stop, count, threads }
@@ -77,7 +82,13 @@ impl Writers {
     }
 }
 
-fn write(name: &str, servers: &[SocketAddr], stop: &AtomicBool, count: &AtomicUsize) -> Acknowledged {
+fn write(
+    name: &str,
+    servers: &[SocketAddr],
+    rest: Duration,
+    stop: &AtomicBool,
+    count: &AtomicUsize,
+) -> Acknowledged {
     let mut told = Acknowledged { counter: (format!("{name}-counter"), 0), ..Acknowledged::default() };
     let mut last = Instant::now();
     let mut next = 0u64;
@@ -107,6 +118,7 @@ fn write(name: &str, servers: &[SocketAddr], stop: &AtomicBool, count: &AtomicUs
             {
                 break;
             }
+            thread::sleep(rest);
         }
     }
     told

@@ -91,7 +91,7 @@ fn west() -> TestCluster {
 
 #[test]
 #[ignore = "a measurement of four minutes: docs/performance.md"]
-fn a_cluster_spreads_over_three_data_centres_and_comes_back() {
+fn by_hand_a_cluster_spreads_over_three_data_centres_and_comes_back() {
     let _turn = alone();
     let mut cluster = west();
     let bulk = Bulk::write(&cluster, 20_000, 1_000);
@@ -137,7 +137,7 @@ fn a_cluster_spreads_over_three_data_centres_and_comes_back() {
 
 #[test]
 #[ignore = "a measurement of a minute: docs/performance.md"]
-fn a_data_centre_is_filled_within_its_limit() {
+fn by_hand_a_data_centre_is_filled_within_its_limit() {
     const LIMIT: f64 = 2.0 * 1024.0 * 1024.0;
     let _turn = alone();
     let mut cluster = west();

@@ -102,7 +102,7 @@ fn compare(cluster: &TestCluster, servers: &[usize], plan: &Value, keys: f64) {
 
 #[test]
 #[ignore = "a measurement of five minutes: docs/performance.md"]
-fn a_cluster_grows_and_shrinks_under_load() {
+fn by_hand_a_cluster_grows_and_shrinks_under_load() {
     let _turn = alone();
     let (mut cluster, bulk, load, mut windows) = quiet(200_000);
     for server in 3..5 {
@@ -141,7 +141,7 @@ fn a_cluster_grows_and_shrinks_under_load() {
 
 #[test]
 #[ignore = "a measurement of two minutes: docs/performance.md"]
-fn a_killed_server_is_replaced_under_load() {
+fn by_hand_a_killed_server_is_replaced_under_load() {
     let _turn = alone();
     let (mut cluster, bulk, load, mut windows) = quiet(50_000);
     let killed = load.now();
@@ -175,7 +175,7 @@ fn percent(cluster: &TestCluster) -> u64 {
 
 #[test]
 #[ignore = "a measurement of five minutes: docs/performance.md"]
-fn a_join_survives_the_death_of_any_server() {
+fn by_hand_a_join_survives_the_death_of_any_server() {
     let _turn = alone();
     for (at, victim) in [(10, 3), (10, 0), (50, 3), (50, 1), (90, 3), (90, 2)] {
         let mut cluster = TestCluster::ready(3, &FLAGS);
@@ -221,7 +221,7 @@ fn a_join_survives_the_death_of_any_server() {
 
 #[test]
 #[ignore = "a measurement of a minute: docs/performance.md"]
-fn keys_and_requests_follow_the_weights() {
+fn by_hand_keys_and_requests_follow_the_weights() {
     let _turn = alone();
     let cluster = TestCluster::ready(3, &FLAGS);
     let bulk = Bulk::write(&cluster, 100_000, 100);
@@ -248,7 +248,7 @@ fn keys_and_requests_follow_the_weights() {
 
 #[test]
 #[ignore = "a run of two minutes: docs/performance.md"]
-fn one_of_two_operators_wins_and_a_minority_changes_nothing() {
+fn by_hand_one_of_two_operators_wins_and_a_minority_changes_nothing() {
     let _turn = alone();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     races(&cluster, 20);

@@ -43,7 +43,7 @@ fn median_ms(pipe: &mut Pipe, command: &[&[u8]]) -> f64 {
 
 #[test]
 #[ignore = "a measurement of a minute: docs/performance.md"]
-fn near_levels_are_fast_and_one_copy_crosses() {
+fn by_hand_near_levels_are_fast_and_one_copy_crosses() {
     const VALUE_BYTES: usize = 10_000;
     const WRITES: usize = 300;
     let _turn = alone();
@@ -89,7 +89,7 @@ fn same_everywhere(cluster: &TestCluster, told: &Told) {
 
 #[test]
 #[ignore = "a measurement of three minutes: docs/performance.md"]
-fn a_data_centre_is_away_for_a_minute() {
+fn by_hand_a_data_centre_is_away_for_a_minute() {
     let _turn = alone();
     let mut cluster = three_by_two(&FLAGS);
     let mut everywhere = at_level(&cluster, 0, "each_quorum");

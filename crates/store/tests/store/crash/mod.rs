@@ -8,7 +8,7 @@
 //! Two of three losses leave a folder that is the same, byte for byte, as one after an earlier loss. What recovery
 //! makes of such a folder is known. The test only checks whether this result is allowed after the present loss.
 //!
-//! `CLOCKWISE_RECOVERIES=10000000 cargo test --release -p clockwise-store crash -- --nocapture` runs longer.
+//! `CLOCKWISE_RECOVERIES=10000000 cargo test --release -p clockwise-store crash -- --include-ignored --nocapture` runs longer.
 
 mod scenes;
 mod session;
@@ -218,26 +218,31 @@ fn a_power_loss_after_any_change_keeps_what_was_synced_1() {
 }
 
 #[test]
+#[ignore = "long: 15,000 recoveries more"]
 fn a_power_loss_after_any_change_keeps_what_was_synced_2() {
     search("crash 2", 2_000_000);
 }
 
 #[test]
+#[ignore = "long: 15,000 recoveries more"]
 fn a_power_loss_after_any_change_keeps_what_was_synced_3() {
     search("crash 3", 3_000_000);
 }
 
 #[test]
+#[ignore = "long: 15,000 recoveries more"]
 fn a_power_loss_after_any_change_keeps_what_was_synced_4() {
     search("crash 4", 4_000_000);
 }
 
 #[test]
+#[ignore = "long: 15,000 recoveries more"]
 fn a_power_loss_after_any_change_keeps_what_was_synced_5() {
     search("crash 5", 5_000_000);
 }
 
 #[test]
+#[ignore = "long: 15,000 recoveries more"]
 fn a_power_loss_after_any_change_keeps_what_was_synced_6() {
     search("crash 6", 6_000_000);
 }
