@@ -83,6 +83,8 @@ impl Drain {
 
     /// Time passed: answers the peers for which no operation waits any more.
     pub(crate) fn tick(&mut self, coordinator: &mut Coordinator, cx: &mut Context<'_>) {
+        // A full link drops the question or the answer.
+        self.awaited.iter().flatten().for_each(|&(peer, cell)| cx.send(peer, Some(cell), 0, Body::Stopping));
         self.leaving.retain(|&peer, leaving| {
             leaving.operations.retain(|op| coordinator.waits_for(*op, peer));
             if leaving.operations.is_empty() {

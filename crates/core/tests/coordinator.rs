@@ -14,6 +14,8 @@ mod compact;
 mod dcs;
 #[path = "coordinator/decide.rs"]
 mod decide;
+#[path = "coordinator/defaults/mod.rs"]
+mod defaults;
 #[path = "coordinator/doubts.rs"]
 mod doubts;
 #[path = "coordinator/early.rs"]

@@ -87,6 +87,7 @@ impl Coordinator {
                 }
                 write.hinted.clear();
                 write.beaten.clear();
+                write.contested_ms = None;
                 write.unwilling.clear();
                 let (minted, existed) = (write.minted.take(), write.existed);
                 if let (Some(op), Some(minted)) = (self.operations.rename(op), minted) {
@@ -104,8 +105,7 @@ impl Coordinator {
                 }
             }
             OperationKind::Forward(forward) if forward.is_queued && forward.to.is_empty() => {
-                forward.refused.clear();
-                forward.paused_until_ms = 0;
+                forward.refused.clear()
             }
             OperationKind::Forward(forward) if forward.to.is_empty() || !forward.request.op.is_write() => {
                 if let Some((origin, request)) = self.take_forward(op, cx) {

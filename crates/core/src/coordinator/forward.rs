@@ -223,9 +223,8 @@ impl Coordinator {
         if !take(&mut forward.to, member) {
             return true;
         }
-        match again {
-            Again::Soon if forward.to.is_empty() => forward.paused_until_ms = cx.now.mono_ms + 1,
-            Again::Soon | Again::Elsewhere => forward.refused.push(member),
+        if again == Again::Elsewhere || !forward.to.is_empty() {
+            forward.refused.push(member);
         }
         if !forward.to.is_empty() {
             return true;
@@ -235,7 +234,7 @@ impl Coordinator {
         let Some(renamed) = self.operations.rename(op) else { return true };
         let queue = self.operations.look(renamed).filter(|_| is_queued).map(Operation::queue);
         match again {
-            _ if queue.is_some_and(|id| !self.queues.hand_back(&id, op, renamed)) => {
+            _ if queue.is_some_and(|id| !self.queues.hand_back(&id, op, renamed, again)) => {
                 self.finish(renamed, Outcome::Rejected(Rejected::Overloaded), cx);
             }
             Again::Elsewhere => self.send_on(renamed, cx),

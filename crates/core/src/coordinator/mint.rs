@@ -32,8 +32,9 @@ impl Coordinator {
     ) {
         if self.must_ask(op, cx) {
             // A new layout was installed while the disk was asked. Its owners may know a higher mark.
+            let Some(queue) = self.operations.look(op).map(|operation| operation.queue()) else { return };
             self.requeue(op, false, cx);
-            return;
+            return self.advance(&queue, cx);
         }
         if self.skips_second_round(op, &current.record, cx) {
             return;

@@ -84,9 +84,8 @@ pub(crate) struct Coordinator {
     checks: checks::Checks,
     /// Messages to send again at the next tick, because the receiver was not ready.
     again: Vec<(OpId, MemberNumber)>,
-    /// Writes that some owner has found beaten and that wait for the other owners, with the times since when, in monotonic
-    /// milliseconds.
-    contested: Vec<(u64, OpId)>,
+    /// Writes that some owner has found beaten and that wait for the other owners.
+    contested: Vec<OpId>,
     /// How many writes have begun here without the fast path.
     writes: u64,
     /// Lists of keys that are under way.

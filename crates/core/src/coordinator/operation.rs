@@ -179,7 +179,11 @@ pub(crate) struct WriteOp {
     pub(crate) arrival: u64,
     /// The owners at which a later plain write beats the first round.
     pub(crate) beaten: Members,
+    /// Since when it waits for the other owners because of that, in monotonic milliseconds.
+    pub(crate) contested_ms: Option<u64>,
     pub(crate) second_round: bool,
+    /// A majority was asked whether the first round is replaced for good, and it is not.
+    pub(crate) has_read: bool,
     /// The acknowledgements of the first round, once the second has begun; of a decided write, who has accepted the proposal.
     pub(crate) first_acks: Acks,
     /// Which stand-in keeps the write for which owner: (stand-in, owner).
@@ -212,7 +216,9 @@ impl WriteOp {
             asked: None,
             arrival: 0,
             beaten: Members::new(),
+            contested_ms: None,
             second_round: false,
+            has_read: false,
             first_acks: SmallVec::new(),
             hinted: SmallVec::new(),
             unwilling: Members::new(),
@@ -282,8 +288,6 @@ pub(crate) struct ForwardOp {
     pub(crate) refused: Members,
     /// Why the last of them did not, or one that found no quorum.
     pub(crate) reason: Option<Rejected>,
-    /// It is not sent before this time, in monotonic milliseconds.
-    pub(crate) paused_until_ms: u64,
     /// It is a write in a queue: see `order`.
     pub(crate) is_queued: bool,
 }
@@ -291,14 +295,7 @@ pub(crate) struct ForwardOp {
 impl ForwardOp {
     /// A request that no server has got.
     pub(super) fn new(request: Request, is_queued: bool) -> ForwardOp {
-        ForwardOp {
-            request,
-            to: Members::new(),
-            refused: Members::new(),
-            reason: None,
-            paused_until_ms: 0,
-            is_queued,
-        }
+        ForwardOp { request, to: Members::new(), refused: Members::new(), reason: None, is_queued }
     }
 
     /// Why the request is rejected when no server is left for it.

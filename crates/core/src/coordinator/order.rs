@@ -5,7 +5,7 @@
 //! when the earlier writes that this server has created have ended, and created here only when the forwarded ones have.
 
 use super::{
-    Coordinator, Place,
+    Again, Coordinator, Place,
     operation::{ForwardOp, Operation, OperationKind, Origin},
     queue::{Queue, QueueId},
 };
@@ -35,8 +35,10 @@ impl Queues {
     }
 
     /// The server that had a write has not applied it. False: a later write has overtaken it.
-    pub(super) fn hand_back(&mut self, id: &QueueId, op: OpId, renamed: OpId) -> bool {
-        self.queues.get_mut(id).is_none_or(|queue| queue.hand_back(op, renamed))
+    pub(super) fn hand_back(&mut self, id: &QueueId, op: OpId, renamed: OpId, again: Again) -> bool {
+        let Some(queue) = self.queues.get_mut(id) else { return true };
+        queue.is_paused |= again == Again::Soon;
+        queue.hand_back(op, renamed)
     }
 }
 
@@ -131,6 +133,7 @@ impl Coordinator {
 
     /// Time passed, or the layout has changed: writes that wait may go on.
     pub(super) fn advance_all(&mut self, cx: &mut Context<'_>) {
+        self.queues.queues.values_mut().for_each(|queue| queue.is_paused = false);
         let waiting = self.queues.queues.iter().filter(|(_, queue)| queue.next().is_some());
         for id in waiting.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.advance(&id, cx);
@@ -142,7 +145,7 @@ impl Coordinator {
         // Nothing that follows uses the queue, except for writes that fail at once, which a step puts back.
         let Some(mut queue) = self.queues.queues.remove(id) else { return };
         let is_ordered = !cx.config.bug.is(Bug::ForwardsOvertake);
-        while let Some(op) = queue.next() {
+        while let Some(op) = queue.next().filter(|_| !queue.is_paused) {
             let (to, bytes) = match self.place_of_queued(op, cx) {
                 None => break,
                 Some(Ok((Some(to), bytes))) => (to, bytes),
@@ -186,7 +189,7 @@ impl Coordinator {
         if operation.is_late(cx.now.mono_ms) {
             return Some(Err(awaited.or(forward.reason).unwrap_or(Rejected::Overloaded)));
         }
-        if forward.paused_until_ms > cx.now.mono_ms || awaited.is_some() {
+        if awaited.is_some() {
             return None;
         }
         let place = self.place(origin, slot, request, cx);

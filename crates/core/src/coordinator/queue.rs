@@ -34,6 +34,8 @@ pub(super) struct Queue {
     back: usize,
     /// Later than those that were sent.
     waiting: VecDeque<OpId>,
+    /// Nothing is sent before the next tick.
+    pub(super) is_paused: bool,
 }
 
 impl Queue {

@@ -18,7 +18,7 @@ use crate::{
     replica::{Context, Fate},
     request::{Basis, Level, Need, Op, Outcome, Request},
     slot::Slot,
-    version::{Kind, Mark, Payload, Record, Token, Write},
+    version::{Kind, Mark, Payload, Record, Token, Version, Write},
 };
 
 /// What the owners' answers say about the first round.
@@ -70,7 +70,9 @@ impl Coordinator {
             Verdict::Open
                 if fate == Some(Fate::Proposed) || is_patient && write.outstanding.iter().any(answers) =>
             {
-                return self.contested.push((if is_patient { cx.now.mono_ms } else { 0 }, op));
+                let is_listed = write.contested_ms.is_some();
+                write.contested_ms.get_or_insert(cx.now.mono_ms);
+                return self.contested.extend((!is_listed).then_some(op));
             }
             // Stand-ins count, so the later time wins.
             Verdict::Open if write.acks.iter().any(|ack| !ack.owner) => return self.write_done(op, cx),
@@ -100,18 +102,14 @@ impl Coordinator {
 
     /// Time passed: writes that have waited long enough for the other owners go on without them.
     pub(super) fn contested_tick(&mut self, cx: &mut Context<'_>) {
-        let mut all = core::mem::take(&mut self.contested);
-        all.sort_unstable_by_key(|(since_ms, op)| (*op, *since_ms));
-        all.dedup_by_key(|(_, op)| *op);
-        for (since_ms, op) in all {
+        for op in core::mem::take(&mut self.contested) {
             let Some(OperationKind::Write(write)) = self.operations.look(op).map(|it| &it.kind) else {
                 continue;
             };
-            match cx.now.mono_ms >= since_ms + CONTESTED_MS {
-                _ if write.beaten.is_empty() => {}
-                true => self.first_round_beaten(op, false, cx),
-                false => self.contested.push((since_ms, op)),
+            if write.contested_ms.is_some_and(|since_ms| cx.now.mono_ms >= since_ms + CONTESTED_MS) {
+                self.first_round_beaten(op, false, cx);
             }
+            self.contested.push(op);
         }
     }
 
@@ -124,7 +122,7 @@ impl Coordinator {
         let is_open = verdict(write, operation.slot, operation.level, cx) == Verdict::Open
             && !cx.config.bug.is(Bug::SecondRoundUnchecked);
         let required = operation.required.min(255) as u8;
-        match (cx.fate_of(&first), heir(&first, record, cx.actor())) {
+        match (cx.fate_of(&first), heir(&first, record, cx.actor(), write.has_read)) {
             (Some(Fate::Decided), _) if is_open => self.write_followed(op, cx),
             (Some(Fate::Proposed), _) if is_open => {
                 self.finish(op, Outcome::Unknown { required, acked: 0 }, cx)
@@ -160,11 +158,13 @@ impl Coordinator {
     }
 
     /// A majority has said what it has in place of a write that was replaced. The write is done if that has seen it, or is
-    /// later than all that had beaten it. Otherwise it may have lost to an earlier write, so its outcome is unknown.
+    /// later than all that had beaten it. Otherwise it may have lost to an earlier write. Then it has a second round after
+    /// all, or, if none may follow what has replaced it, its outcome is unknown.
     pub(super) fn overtaker_read(&mut self, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.get(op) else { return };
         let required = operation.required.min(255) as u8;
-        let OperationKind::Write(write) = &operation.kind else { return };
+        let (slot, key) = (operation.slot, operation.key.clone());
+        let OperationKind::Write(write) = &mut operation.kind else { return };
         let Some(dot) = write.minted.as_ref().map(|minted| minted.write.dot) else { return };
         let time = |mark: Mark| mark.map(|(time, _)| time);
         let is_replaced = |record: &Record| {
@@ -173,6 +173,10 @@ impl Coordinator {
         };
         match outcome {
             Outcome::Read(answer) if is_replaced(&answer.record) => self.write_followed(op, cx),
+            Outcome::Read(_) if !write.has_read => {
+                write.has_read = true;
+                self.prepare(op, slot, key, cx);
+            }
             _ => self.finish(op, Outcome::Unknown { required, acked: 0 }, cx),
         }
     }
@@ -188,15 +192,17 @@ impl Coordinator {
 }
 
 /// Whether a write that had seen the plain write `first` has replaced it here, such that a second round must not follow it: a later
-/// write of this server, which may be the client's next command, or a causal write.
+/// write of this server, which may be the client's next command, or a causal write. A plain write of another server counts
+/// until a majority was read (`has_read`). A change does not: it may have seen the write without using its value.
 ///
 /// The inner dot is that of the latest write of this server.
-fn heir(first: &Write, record: &Record, me: Actor) -> Option<Option<Dot>> {
+fn heir(first: &Write, record: &Record, me: Actor, has_read: bool) -> Option<Option<Dot>> {
     let own = Dot { actor: me, counter: record.seen.top(me) };
     if own.counter > if first.dot.actor == me { first.dot.counter } else { 0 } {
         return Some(Some(own));
     }
-    let is_replaced = record.versions.iter().any(|it| it.kind == Kind::Causal && it.ctx.contains(first.dot));
+    let counts = |it: &Version| it.kind == Kind::Causal || !has_read && !it.dot.actor.decides();
+    let is_replaced = record.versions.iter().any(|it| counts(it) && it.ctx.contains(first.dot));
     // The write is still the mark, but its value is gone: a causal write has deleted it, or has deleted what had replaced it.
     let is_deleted = record.mark == Some((first.time, first.dot))
         && record.version(first.dot).is_none()

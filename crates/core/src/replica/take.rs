@@ -103,7 +103,8 @@ impl Context<'_> {
             self.observe(&write.key, write.cmark, Fate::Decided);
             return self.count_undone_changes(record, write.cmark, write.has_value());
         }
-        if write.cmark > record.mark || write.cmark == record.mark && !write.has_value() {
+        // The client of a delete is told whether there was a value.
+        if !write.has_value() && write.cmark >= record.mark {
             self.observe(&write.key, write.cmark, Fate::Latest);
         }
         if write.kind == version::Kind::Register {

@@ -185,9 +185,16 @@ impl Context<'_> {
             let record = StampedRecord { stamp: self.stamp(slot), record: current.encoded };
             return (Lsn(0), Vote::Uncovered(record));
         }
-        // The operations of this server limit its own proposals.
-        let is_full = before.is_none() && self.replica.votes.accepted.len() >= self.config.capacity.proposals;
-        if if is_own { self.admits().is_err() } else { is_full || !self.admits_begun() } {
+        // The operations of this server limit its own proposals. One that repeats a value may empty the table of another
+        // owner, so there is more room for it.
+        let capacity = self.config.capacity;
+        let most = capacity.proposals
+            + if proposal.repeats { capacity.proposals + 4 * capacity.operations } else { 0 };
+        let has_room = match is_own {
+            true => self.admits().is_ok(),
+            false => (before.is_some() || self.replica.votes.accepted.len() < most) && self.admits_begun(),
+        };
+        if !has_room {
             return (Lsn(0), Vote::Refused);
         }
         let lsn = self.store_proposal(slot, &write.key, Some(write), i8::from(before.is_none()));

@@ -340,7 +340,6 @@ impl Machines {
             Body::Propose { op, write, .. } => {
                 self.coordinator.voted(*op, peer, write.dot.counter, Vote::Refused, cx)
             }
-            Body::Stopping => self.drain.peer_lost(peer),
             Body::Write { op, .. }
             | Body::Overwrite { op, .. }
             | Body::SharedWrite { op, .. }

@@ -21,7 +21,7 @@ use clockwise_core::{
     request::{
         BareOutcome, Basis, Detail, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer,
     },
-    shard::{Durability, LinkState, Rmw, Shard, ShardConfig},
+    shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig},
     slot::Slot,
     version::{DigestKey, Token, TokenKey},
 };
@@ -343,6 +343,13 @@ impl Cluster {
     pub fn budget(&mut self, number: u32, hints: HintBudget) {
         let config = ShardConfig { hints, ..config(number, Bug::None) };
         self.start_process(number, config);
+    }
+
+    /// Gives other sizes to the tables of all servers, which have not done anything yet.
+    pub fn shrink(&mut self, capacity: Capacity, bug: Bug) {
+        for number in 1..=self.servers.len() as u32 {
+            self.start_process(number, ShardConfig { capacity, ..config(number, bug) });
+        }
     }
 
     /// Stops a server. Its links go down at all others.

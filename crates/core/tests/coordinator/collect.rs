@@ -89,6 +89,8 @@ fn deleted_and_expired_records_are_counted_until_they_are_collected() {
     let uncollected = |cluster: &Cluster| -> Vec<u64> {
         cluster.servers.iter().map(|server| server.shard.stats().collect.uncollected).collect()
     };
+    // Owners vote on deletes once they have read their stored proposals.
+    cluster.pass_with_disks(100);
     for number in 0..40 {
         set(&mut cluster, 1, &format!("{{tag}}{number}"), "1");
         set(&mut cluster, 1, &format!("key-{number}"), "1");

@@ -324,7 +324,7 @@ fn a_hot_key_needs_no_new_promises() {
 }
 
 #[test]
-fn a_proposer_that_has_lost_its_promises_changes_nothing() {
+fn a_proposer_that_has_lost_its_promises_asks_again() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.pass(100);
     let owners = owners(&cluster, "k");
@@ -336,8 +336,9 @@ fn a_proposer_that_has_lost_its_promises_changes_nothing() {
     cluster.cut.clear();
     let late = cluster.begin(owners[0], "k", change("+1"), level(2, false));
     cluster.settle();
-    assert!(matches!(cluster.replies[&late], Outcome::Unknown { .. }));
-    assert_eq!(run(&mut cluster, owners[0], "k", "+1"), "3");
+    cluster.pass(100);
+    assert_eq!(said(&cluster, late), "3", "it has withdrawn its proposal, and has asked for new promises");
+    assert_eq!(run(&mut cluster, owners[0], "k", "+1"), "4");
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Plain writes at sloppy levels that were beaten, and then replaced before their second round. In all tests s1 alone
-//! holds "fast", which was written with a clock that is ahead. So it beats every first round through s3.
+//! Plain writes at sloppy levels that were beaten, and then replaced before their second round. In most tests s1 and s2
+//! hold "fast", which was written with a clock that is ahead. So it beats every first round through s3.
 
 use super::{
     cluster::{Cluster, level},
@@ -14,14 +14,14 @@ use clockwise_core::{
 
 const ALL: Level = Level { need: Need::All, strict: true };
 
-/// s1 holds "fast" for this key, and s3 has written `other` once.
+/// s1 and s2 hold "fast" for this key, and s3 has written `other` once.
 fn with_fast(key: &str) -> Cluster {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.set(3, "other", "first", Basis::Plain, Level::DEFAULT);
     // The clock is set only here. Otherwise the acknowledgement of s1 would have set the clock of s3 ahead too.
     cluster.servers[0].skew_ms = 400;
-    cluster.cut = vec![(1, 2), (1, 3)];
-    cluster.set(1, key, "fast", Basis::Plain, level(1, false));
+    cluster.cut = vec![(1, 3)];
+    cluster.set(1, key, "fast", Basis::Plain, Level::DEFAULT);
     cluster.cut = vec![];
     cluster
 }
@@ -53,7 +53,7 @@ fn a_beaten_write_that_another_server_overwrote_meanwhile_is_done() {
     (store.instant, store.durable) = (true, store.last);
     cluster.with(3, |shard, now, store, out| shard.on_durable(now, store, out));
     cluster.cut = vec![];
-    cluster.settle();
+    cluster.pass(50);
     assert_eq!(second_rounds(&cluster), 1);
     assert!(matches!(cluster.replies[&ticket], Outcome::Written(_)), "{:?}", cluster.replies[&ticket]);
     assert_eq!(cluster.value(1, "k", ALL).as_deref(), Some("over both"));
@@ -61,8 +61,9 @@ fn a_beaten_write_that_another_server_overwrote_meanwhile_is_done() {
 
 #[test]
 fn a_set_does_not_come_back_after_the_delete_behind_it() {
-    // A client sends SET and DEL through s3 in one pipeline. The delete is created before the second round of the SET.
+    // A client sends SET and DEL through s3 in one pipeline. The plain delete is created before the second round of the SET.
     let mut cluster = with_fast("k");
+    cluster.servers[2].shard.set_decides(false);
     let set = cluster.begin(3, "k", plain("beaten"), Level::DEFAULT);
     let delete = cluster.begin(3, "k", Op::Delete { basis: Basis::Plain }, Level::DEFAULT);
     cluster.settle();

@@ -15,7 +15,7 @@ use crate::{
     replica::{Context, Current, Fate},
     request::{Ack, Basis, ChangeAnswer, Op, Outcome, Receipt, Reply, Request, WriteAnswer},
     slot::Slot,
-    storage::LoadError,
+    storage::{LoadError, Refusal},
     task::Task,
     version::{Payload, Token, Write},
 };
@@ -59,7 +59,9 @@ impl Coordinator {
     ) {
         let Some(write) = self.take_decided(op) else { return };
         let key = write.key.clone();
-        let has_room = cx.admits().is_ok() || cx.open_proposal(&key).is_some();
+        // A backlog does not keep it out: the next change or delete of the key begins with this record.
+        let has_room =
+            matches!(cx.admits(), Ok(()) | Err(Refusal::Backlog)) || cx.open_proposal(&key).is_some();
         cx.observe(&key, write.cmark, Fate::Decided);
         let kept = current.ok().filter(|_| cx.owns(slot) && has_room).and_then(|mut current| {
             cx.count_undone_changes(&current.record, write.cmark, write.has_value());

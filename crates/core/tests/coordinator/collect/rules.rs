@@ -148,7 +148,8 @@ fn writes_after_a_collection_have_higher_counters_and_times() {
         for value in ["1", "2", "3"] {
             set(&mut cluster, 1, key, value);
         }
-        delete(&mut cluster, 1, key);
+        // Below a majority a delete is a plain write of this server, which uses one of its counters.
+        cluster.run(1, key, Op::Delete { basis: Basis::Plain }, crate::cluster::level(1, true));
     }
     cluster.pass_with_disks(COLLECTED_MS);
     assert_eq!(held(&cluster), [0, 0, 0]);

@@ -1,0 +1,182 @@
+//! Changes end with the right answer, whatever comes between their rounds.
+
+use super::*;
+use crate::cluster::layout;
+use clockwise_core::{ids::MemberNumber, layout::RoutingMap, shard::Capacity, slot::Slot, storage::Refusal};
+use std::sync::Arc;
+
+#[test]
+fn a_change_sees_a_write_that_was_complete_when_it_arrived() {
+    let scene = |bug| {
+        let (mut cluster, [first, second, _], _) = start(3, bug);
+        begin(&mut cluster, first, change("="));
+        let votes = settle_without(&mut cluster, |body| matches!(body, Body::Vote { .. }));
+        run(&mut cluster, second, set("v"));
+        let late = begin(&mut cluster, first, change("="));
+        cluster.queue.extend(votes);
+        end(&mut cluster, late)
+    };
+    assert_eq!([Bug::None, Bug::LateChangesAnswered].map(scene), ["v", ""]);
+}
+
+#[test]
+fn full_tables_slow_changes_down_and_fail_none() {
+    let failures = |bug| {
+        let mut cluster = Cluster::new(3, 3, bug);
+        cluster.shrink(Capacity { promises: 16, proposals: 4, held_keys: 2, ..Capacity::default() }, bug);
+        cluster.pass(100);
+        let count =
+            |key: u32| cluster.begin(key % 3 + 1, &format!("key-{key}"), change("+1"), Level::DEFAULT);
+        let tickets: Vec<Ticket> = (0..60).map(count).collect();
+        tickets.into_iter().filter(|ticket| end(&mut cluster, *ticket) != "1").count()
+    };
+    assert_eq!(failures(Bug::None), 0);
+    assert!(failures(Bug::AllPromisesForgotten) > 0);
+}
+
+#[test]
+fn a_proposal_that_was_never_sent_leaves_no_doubt() {
+    let scene = |bug| {
+        let (mut cluster, [first, ..], _) = start(3, bug);
+        let ticket = begin(&mut cluster, first, change("+1"));
+        for (_, to, message) in settle_without(&mut cluster, is_proposal) {
+            cluster.with(first, |shard, now, store, out| shard.on_send_failed(to, &message, now, store, out));
+        }
+        end(&mut cluster, ticket)
+    };
+    assert_eq!([Bug::None, Bug::RefusalLeavesDoubt].map(scene), ["1", "Unknown"]);
+}
+
+#[test]
+fn a_change_that_another_proposer_has_adopted_counts_once_and_gets_its_answer() {
+    let scene = |bug| {
+        let (mut cluster, [first, second, _], _) = start(3, bug);
+        let ticket = begin(&mut cluster, first, change("+1"));
+        let proposals = settle_without(&mut cluster, is_proposal);
+        // The second owner has the key decided for a read, and counts on from there.
+        cluster.with(second, |shard, _, _, _| {
+            shard.on_verdict(MemberNumber(first), clockwise_core::gossip::Verdict::Down)
+        });
+        let counts = [(); 3].map(|()| run(&mut cluster, second, change("+10")));
+        assert_eq!(counts, ["11", "21", "31"]);
+        cluster.queue.extend(proposals);
+        (end(&mut cluster, ticket), value(&mut cluster, first).unwrap())
+    };
+    assert_eq!(scene(Bug::None), ("1".to_owned(), "31".to_owned()));
+    assert_eq!(scene(Bug::AdoptionNotNoticed), ("32".to_owned(), "32".to_owned()));
+}
+
+#[test]
+fn a_change_outlasts_a_new_layout() {
+    let (mut cluster, [first, ..], _) = start(3, Bug::None);
+    let ticket = begin(&mut cluster, first, change("+1"));
+    let accepted =
+        |body: &Body| matches!(body, Body::Vote { vote: clockwise_core::message::Vote::Accepted, .. });
+    assert_eq!(
+        settle_without(&mut cluster, accepted).len(),
+        2,
+        "all have accepted it, and the votes get lost"
+    );
+    (1..=3).for_each(|server| cluster.install(server, layout(2, &[1, 2, 3], 3)));
+    assert_eq!(end(&mut cluster, ticket), "1");
+    assert_eq!(value(&mut cluster, first).as_deref(), Some("1"));
+}
+
+#[test]
+fn plain_writes_that_keep_coming_do_not_starve_a_change() {
+    let (mut cluster, [first, second, _], _) = start(3, Bug::None);
+    let ticket = begin(&mut cluster, first, change("+1"));
+    let mut rounds = 0;
+    loop {
+        let proposals = settle_without(&mut cluster, is_proposal);
+        if proposals.is_empty() {
+            break;
+        }
+        rounds += 1;
+        cluster.mono_ms += 1;
+        run(&mut cluster, second, set(&format!("{rounds}00")));
+        cluster.queue.extend(proposals);
+        (0..2).for_each(|_| cluster.deliver());
+    }
+    // The change comes before the write that it has not seen.
+    assert_eq!((end(&mut cluster, ticket), rounds), ("1".to_owned(), 1));
+    assert_eq!(value(&mut cluster, first).as_deref(), Some("100"));
+}
+
+#[test]
+fn whoever_reaches_a_majority_of_the_owners_can_change_a_key() {
+    let scene = |bug| {
+        let (mut cluster, [first, second, third], others) = start(5, bug);
+        link(&mut cluster, &[first], &[second, third], LinkState::Down);
+        cluster.pass(4_000);
+        let one_is_cut_off = run(&mut cluster, others[0], change("+1"));
+        link(&mut cluster, &[second], &[third], LinkState::Down);
+        cluster.pass(4_000);
+        let all_are = run(&mut cluster, others[0], change("+1"));
+        let read = cluster.run(others[0], "k", Op::Get, Level::MAJORITY);
+        (one_is_cut_off, all_are, matches!(read, Outcome::Read(read) if crate::values(&read.record) == ["2"]))
+    };
+    assert_eq!(scene(Bug::None), ("1".to_owned(), "2".to_owned(), true));
+    assert_eq!(scene(Bug::OnlyFirstOwnerAsked), ("NoQuorum".to_owned(), "NoQuorum".to_owned(), false));
+}
+
+#[test]
+fn an_owner_that_hears_the_others_but_is_not_heard_passes_changes_on() {
+    let (mut cluster, [first, second, third], others) = start(5, Bug::None);
+    cluster.cut = vec![(first, second), (first, third)];
+    cluster.pass(2_000);
+    assert_eq!(run(&mut cluster, others[0], change("+1")), "1");
+}
+
+#[test]
+fn the_master_in_the_routing_map_needs_no_other_particular_server() {
+    let failures = |bug| {
+        let (mut cluster, ..) = start(3, bug);
+        let map = Arc::new(RoutingMap::new(cluster.servers[0].shard.layout(), "dc", &|_| true));
+        cluster.servers.iter_mut().for_each(|server| server.shard.set_routing_map(Arc::clone(&map)));
+        // Frozen: its links stay up.
+        cluster.servers[1].up = false;
+        let keys = (0..30).map(|key| format!("key-{key}"));
+        let masters =
+            keys.map(|key| (map.row(Slot::of(key.as_bytes())).master.0, key)).filter(|(at, _)| *at != 2);
+        let tickets: Vec<_> =
+            masters.map(|(at, key)| cluster.begin(at, &key, change("+1"), Level::DEFAULT)).collect();
+        tickets.into_iter().filter(|ticket| end(&mut cluster, *ticket) != "1").count()
+    };
+    assert_eq!(failures(Bug::None), 0);
+    assert!(failures(Bug::MasterDoesNotPropose) > 0);
+}
+
+#[test]
+fn a_server_that_stops_answers_or_hands_back_all_that_it_has_got() {
+    let (mut cluster, [first, second, _], _) = start(3, Bug::None);
+    let begun = begin(&mut cluster, second, change("+1"));
+    let proposals = settle_without(&mut cluster, is_proposal);
+    let on_its_way = begin(&mut cluster, second, change("+1"));
+    cluster.with(first, |shard, now, store, out| shard.begin_stop(now, store, out));
+    cluster.pass(20);
+    assert!(!cluster.servers[first as usize - 1].shard.is_drained());
+    cluster.queue.extend(proposals);
+    while !cluster.servers[first as usize - 1].shard.is_drained() {
+        cluster.pass(10);
+    }
+    cluster.stop(first);
+    let mut counts = [begun, on_its_way].map(|ticket| end(&mut cluster, ticket));
+    counts.sort();
+    assert_eq!(counts, ["1", "2"]);
+}
+
+#[test]
+fn full_disks_refuse_clearly() {
+    let (mut cluster, [first, second, third], _) = start(3, Bug::None);
+    for full in [second, third] {
+        cluster.servers[full as usize - 1].store.refusal = Some(Refusal::DiskFull);
+    }
+    let before_it_knows = [set("1"), change("+1")].map(|op| run(&mut cluster, first, op));
+    assert_eq!(before_it_knows, ["new", "2"]);
+    cluster.pass(600);
+    assert_eq!([set("5"), change("+1"), DELETE].map(|op| run(&mut cluster, first, op)), ["DiskFull"; 3]);
+    cluster.servers[second as usize - 1].store.refusal = None;
+    cluster.pass(600);
+    assert_eq!(run(&mut cluster, first, change("+1")), "3");
+}

@@ -1,0 +1,56 @@
+//! Plain writes take effect once, and in the order of their client.
+
+use super::*;
+
+#[test]
+fn a_write_that_a_change_was_computed_from_has_no_second_round() {
+    let scene = |bug| {
+        let (mut cluster, [first, second, third], _) = start(3, bug);
+        let ticket = begin(&mut cluster, third, set("5"));
+        // It reaches the first owner only, which does not reach its coordinator.
+        let (to_second, rest): (Vec<_>, Vec<_>) =
+            cluster.queue.drain(..).partition(|(_, to, _)| to.0 == second);
+        cluster.queue.extend(rest);
+        cluster.cut = vec![(first, third)];
+        cluster.settle();
+        assert_eq!(run(&mut cluster, first, change("+1")), "6");
+        cluster.queue.extend(to_second);
+        assert_eq!(end(&mut cluster, ticket), "new");
+        cluster.cut.clear();
+        value(&mut cluster, first).unwrap()
+    };
+    assert_eq!([Bug::None, Bug::SecondRoundUnchecked].map(scene), ["6", "5"]);
+}
+
+/// The first two owners have a value that was written with a clock that is ahead. The third has heard nothing of it.
+fn with_a_later_value() -> (Cluster, [u32; 3]) {
+    let (mut cluster, [first, second, third], _) = start(3, Bug::None);
+    cluster.servers[first as usize - 1].skew_ms = 400;
+    cluster.cut = vec![(first, third)];
+    run(&mut cluster, first, set("100"));
+    cluster.cut.clear();
+    (cluster, [first, second, third])
+}
+
+#[test]
+fn a_write_that_a_change_has_seen_but_not_used_has_its_second_round() {
+    let (mut cluster, [first, _, third]) = with_a_later_value();
+    let ticket = begin(&mut cluster, third, set("5"));
+    let acks = settle_without(&mut cluster, |body| matches!(body, Body::WriteAck { .. }));
+    assert_eq!(run(&mut cluster, first, change("+1")), "101");
+    cluster.queue.extend(acks);
+    assert_eq!(end(&mut cluster, ticket), "new");
+    assert_eq!(run(&mut cluster, first, change("+1")), "6");
+}
+
+#[test]
+fn the_second_round_of_a_write_does_not_overtake_the_next_write() {
+    let (mut cluster, [first, _, third]) = with_a_later_value();
+    let tickets = ["1", "2"].map(|value| begin(&mut cluster, third, set(value)));
+    let acks = settle_without(&mut cluster, |body| matches!(body, Body::WriteAck { .. }));
+    // A read repairs the coordinator, which then has the later value in place of both writes.
+    assert_eq!(value(&mut cluster, first).as_deref(), Some("100"));
+    cluster.queue.extend(acks);
+    tickets.into_iter().for_each(|ticket| assert_ne!(end(&mut cluster, ticket), "Unknown"));
+    assert_eq!(value(&mut cluster, first).as_deref(), Some("2"));
+}
