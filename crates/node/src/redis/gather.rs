@@ -253,6 +253,7 @@ impl Gather {
         if matches!(outcome, Outcome::Rejected(Rejected::Overloaded)) && self.resend.keeps(part, wall_ms) {
             return;
         }
+        self.resend.note_ended(part);
         if let Some(failure) = Failure::of(&outcome) {
             let unknown = matches!(failure, Failure::Unknown { .. });
             if self.failure.is_none() || unknown {
@@ -373,7 +374,7 @@ mod tests {
         }
         assert!(gather.is_finished());
         assert_eq!(gather.count(), GATHER_WINDOW as u64 / 2 + 1);
-        assert_eq!(gather.failure(), None);
+        assert_eq!((gather.failure(), gather.held()), (None, 0));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::{
     shard::{Key, ShardState},
 };
 use bytes::Bytes;
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 
 /// The key of a write, with its value; `None` for a delete.
 pub(super) type KeyWrite = (Bytes, Option<Bytes>);
@@ -23,8 +23,10 @@ pub(super) fn has_patience(progress_ms: u64, deadline_ms: Option<u64>, wall_ms: 
 /// The writes of one command that may have to be sent again.
 #[derive(Debug, Default)]
 pub(crate) struct Resend {
-    /// All that have started, by their numbers.
-    sent: Vec<KeyWrite>,
+    /// From the first one that has not ended: those that have started, and whether each has ended.
+    sent: VecDeque<(KeyWrite, bool)>,
+    /// The number of the first one.
+    first: u32,
     refused: BTreeSet<u32>,
     /// Nothing starts until the next tick.
     rests: bool,
@@ -37,12 +39,27 @@ pub(crate) struct Resend {
 impl Resend {
     /// The next write starts for the first time.
     pub(super) fn note_sent(&mut self, write: KeyWrite) {
-        self.sent.push(write);
+        self.sent.push_back((write, false));
+    }
+
+    /// A request will not be sent again.
+    pub(super) fn note_ended(&mut self, part: u32) {
+        if let Some(at) = self.place(part) {
+            self.sent[at].1 = true;
+        }
+        while self.sent.front().is_some_and(|(_, has_ended)| *has_ended) {
+            self.sent.pop_front();
+            self.first += 1;
+        }
+    }
+
+    fn place(&self, part: u32) -> Option<usize> {
+        part.checked_sub(self.first).map(|at| at as usize).filter(|at| *at < self.sent.len())
     }
 
     /// A request was refused because of overload. Returns whether it is kept.
     pub(super) fn keeps(&mut self, part: u32, wall_ms: u64) -> bool {
-        let keeps = (part as usize) < self.sent.len()
+        let keeps = self.place(part).is_some()
             && self
                 .progress_ms
                 .is_none_or(|progress_ms| has_patience(progress_ms, self.deadline_ms, wall_ms));
@@ -60,18 +77,21 @@ impl Resend {
     /// Ends the rest. Nothing is in flight. A value is dropped if the command has sent a later one for its key.
     pub(super) fn wake(&mut self) {
         self.rests = false;
-        let Some(&first) = self.refused.first() else { return };
-        let mut later = HashSet::new();
-        for (part, (key, value)) in self.sent.iter().enumerate().skip(first as usize).rev() {
+        let (mut later, mut replaced) = (HashSet::new(), Vec::new());
+        for (at, ((key, value), _)) in self.sent.iter().enumerate().rev() {
             if !later.insert(key) && value.is_some() {
-                self.refused.remove(&(part as u32));
+                replaced.push(self.first + at as u32);
             }
+        }
+        for part in replaced {
+            self.refused.remove(&part);
+            self.note_ended(part);
         }
     }
 
     /// The write that is sent again next.
     pub(super) fn peek(&self) -> Option<&KeyWrite> {
-        self.sent.get(*self.refused.first()? as usize)
+        self.place(*self.refused.first()?).map(|at| &self.sent[at].0)
     }
 
     /// Takes that write, with its number.
@@ -82,7 +102,7 @@ impl Resend {
 
     /// Memory besides keys and values.
     pub(super) fn held(&self) -> usize {
-        self.sent.len() * size_of::<KeyWrite>()
+        self.sent.len() * size_of::<(KeyWrite, bool)>()
     }
 }
 

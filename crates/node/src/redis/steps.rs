@@ -18,7 +18,7 @@ use clockwise_core::request::{Op, Outcome, Rejected, Request};
 use clockwise_wire::{
     change::Said,
     command::{Step, Stepped, Steps},
-    resp::ReplyWriter,
+    resp::{Reply, ReplyWriter},
 };
 
 /// A command that has not done all its steps.
@@ -74,7 +74,10 @@ impl PendingSteps {
             }
             // The commands are too much for one change. Nothing was applied, so they are executed one by one.
             (Form::Guarding(_), Stepped::Said(Said::Failed(_))) => Step::Begin(true),
-            (Form::Guarding(_), _) => Step::Begin(false),
+            (Form::Guarding(_), Stepped::Said(Said::Changed)) => Step::Begin(false),
+            (Form::Guarding(_), _) => {
+                Step::Reply(Reply::Error(Failure::Unknown { required: 1, acked: 0 }.text().into()))
+            }
             (form, answer) => match (self.steps.next(answer), form) {
                 (Step::Begin(true), Form::Guarded(key, guarded, change)) if has_majority => {
                     transaction.form = Form::Guarding(guarded);
