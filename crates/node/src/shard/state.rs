@@ -345,20 +345,22 @@ impl ShardState {
         self.give_back_files();
         self.make_room_for_clients();
         self.publish_membership();
+        self.note_abilities();
+        self.repair_damage();
+    }
+
+    /// Tells the links and the core what all members are able to do.
+    fn note_abilities(&mut self) {
         let membership = self.shared.membership();
-        let (passes_writes, overwrites) = (membership.passes_writes(), membership.overwrites());
-        let (promises_kept, decides) = (membership.promises_kept, membership.unable_to_decide().is_empty());
         self.links.note_ability(membership.read_batches);
-        drop(membership);
         if let Some(core) = &mut self.core {
-            core.set_passes_writes(passes_writes);
-            core.set_overwrites(overwrites);
-            core.set_promises_kept(promises_kept);
-            core.set_decides(decides);
+            core.set_passes_writes(membership.passes_writes());
+            core.set_overwrites(membership.overwrites());
+            core.set_promises_kept(membership.promises_kept);
+            core.set_decides(membership.unable_to_decide().is_empty());
         }
         // The versions of the members may have changed.
         self.proposers_map = None;
-        self.repair_damage();
     }
 
     /// Declares slots complete by order of an operator, or all slots if none are named.
