@@ -53,11 +53,11 @@ pub fn plan(base: Plan) -> Plan {
             Health::Faults => base.faults,
         },
         weights: if links_stay { weights(APPS_LINKS_STAY) } else { base.weights },
-        // Time costs more than operations. So many clients work fast, and a run has only some dozens of faults.
+        // Time costs more than operations. So a run has many clients, and only some dozens of faults.
         operations: base.operations / 2,
         exchange: chance(&mut rng, 250),
         clients: 2 * base.clients,
-        think_us: base.think_us / 2,
+        think_us: if health == Health::Restarts { 2 * base.think_us } else { base.think_us },
         gap_us: 2 * base.gap_us,
         maps: match rng.u32(0..3) {
             0 => Maps::None,
