@@ -218,6 +218,13 @@ impl Coordinator {
         let Some(operation) = self.operations.remove(op) else { return };
         let OperationKind::Write(mut write) = operation.kind else { return };
         for follower in core::mem::take(&mut write.followers) {
+            // A receipt with owners only says that no earlier write wins, which a follower owes to this write.
+            let stand_ins = write.acks.iter().any(|ack| !ack.owner);
+            if let Some(OperationKind::Write(follower)) = self.operations.get(follower).map(|it| &mut it.kind)
+                && stand_ins
+            {
+                follower.first_acks.clone_from(&write.acks);
+            }
             self.write_followed(follower, cx);
         }
         self.hint_the_rest(operation.slot, &write, cx);

@@ -204,6 +204,8 @@ pub(crate) struct Connection {
     pub(crate) waited_ms: u64,
     /// The place of the last write that later ones of its key must wait for: any but a plain `SET`.
     pub(crate) last_change: Option<Seq>,
+    /// The place of the command on several keys that was under way when the server was told to stop.
+    pub(crate) begun_before_stop: Option<Seq>,
     /// The transaction that is being executed.
     pub(crate) due: Option<Box<Transaction>>,
     /// The socket is closed; nothing more starts.
@@ -256,6 +258,7 @@ impl Connection {
             turn: Turn::None,
             waited_ms: 0,
             last_change: None,
+            begun_before_stop: None,
             due: None,
             broken: false,
             ended: false,

@@ -35,7 +35,7 @@ pub(super) async fn receive(shard: ShardRef) {
                     break;
                 }
                 // A peer takes the loss of one link for the loss of this server. So no shard ends before all are drained.
-                if !is_counted && shard.borrow().core.as_ref().is_none_or(|core| core.is_drained()) {
+                if !is_counted && shard.borrow_mut().is_drained() {
                     is_counted = true;
                     shared.lifecycle.note_drained();
                 }
@@ -251,6 +251,7 @@ impl ShardState {
         }
         for connection in self.connections.keys() {
             if let Some(client) = self.connections.get_mut(connection) {
+                client.begun_before_stop = client.barrier;
                 client.wake();
             }
         }
@@ -263,6 +264,7 @@ impl ShardState {
         self.tickets.len() == 0
             && !self.room.waits()
             && !self.due
+            && self.core.as_ref().is_none_or(|core| core.is_drained())
             && self
                 .connections
                 .keys()

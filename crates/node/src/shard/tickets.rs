@@ -88,13 +88,14 @@ impl ShardState {
             Op::Set { value, .. } if value.len() >= LARGE_BYTES => value.len(),
             _ => 0,
         };
+        let is_too_late = self.stopping && !self.has_begun(&waiting);
         let open = Open { waiting, large_bytes, since_ms: self.reading.now.mono_ms };
         let ticket = Ticket(self.tickets.open.insert(open).number());
         self.tickets.large_bytes += large_bytes;
         self.flush_later();
         let refusal = match () {
             () if crowded => Rejected::Overloaded,
-            () if self.core.is_none() || self.stopping => Rejected::NotReady,
+            () if self.core.is_none() || is_too_late => Rejected::NotReady,
             () => {
                 let slot = request.slot();
                 let owner = self.owner_of(slot);
@@ -122,6 +123,19 @@ impl ShardState {
         };
         self.outbox.replies.push((ticket, Outcome::Rejected(refusal)));
         Expected::Known(0)
+    }
+
+    /// Whether a request belongs to a command that has begun before the server was told to stop. Half of a command on several
+    /// keys would be an unknown outcome.
+    fn has_begun(&self, waiting: &Requester) -> bool {
+        match waiting {
+            Requester::Client { connection, seq, .. } => {
+                self.connections.get(*connection).is_some_and(|client| client.begun_before_stop == Some(*seq))
+            }
+            // The shard of its connection has asked the same.
+            Requester::Shard(..) => true,
+            Requester::Thread(_) => false,
+        }
     }
 
     /// Answers a read at once if this shard can do so alone and without the disk. Such a read needs no ticket.
