@@ -74,8 +74,6 @@ impl Coordinator {
                 write.contested_ms.get_or_insert(cx.now.mono_ms);
                 return self.contested.extend((!is_listed).then_some(op));
             }
-            // Stand-ins count, so the later time wins.
-            Verdict::Open if write.acks.iter().any(|ack| !ack.owner) => return self.write_done(op, cx),
             Verdict::Open => {
                 // This server and those at which the write is beaten accept no change over it. Other owners may have.
                 let owners = write.beaten.iter().copied().chain(cx.owns(slot).then_some(me));
@@ -83,6 +81,10 @@ impl Coordinator {
                     cx.tally(slot, majority(level), owners) >= cx.needed(slot, majority(level).need);
                 let is_changed = |token: &Token| token.seen.ranges().iter().any(|it| it.actor.decides());
                 if !is_fenced && write.learned.as_ref().is_some_and(is_changed) {
+                    if write.acks.iter().any(|ack| !ack.owner) {
+                        // Stand-ins count, so the later time wins.
+                        return self.write_done(op, cx);
+                    }
                     let required = operation.required.min(255) as u8;
                     return self.finish(op, Outcome::Unknown { required, acked: 0 }, cx);
                 }
