@@ -158,6 +158,7 @@ pub fn end(child: &mut Child, patience: Duration) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::{resident_kib, tree, usage};
+    use rustix::time::{ClockId, clock_gettime};
 
     #[test]
     fn this_process_is_seen() {
@@ -165,8 +166,13 @@ mod tests {
         assert_eq!(tree(pid)[0], pid);
         assert!(resident_kib(pid).unwrap() > 0);
         let before = usage(&[pid]);
-        let began = std::time::Instant::now();
-        while began.elapsed().as_millis() < 60 {
+        // By the processor's time, because on a busy machine this thread gets little of the real time.
+        let used_ms = || {
+            let time = clock_gettime(ClockId::ThreadCPUTime);
+            time.tv_sec * 1_000 + time.tv_nsec / 1_000_000
+        };
+        let began_ms = used_ms();
+        while used_ms() < began_ms + 60 {
             std::hint::black_box(0);
         }
         let used = usage(&[pid]).since(&before);

@@ -59,7 +59,7 @@ impl Figure {
 
     /// How many percent more instructions it has than the last one.
     fn more_percent(&self, last: &Figure) -> f64 {
-        (self.all as f64 / last.all.max(1) as f64 - 1.0) * 100.0
+        (self.all as f64 - last.all as f64) * 100.0 / last.all.max(1) as f64
     }
 
     /// The functions that have grown most.

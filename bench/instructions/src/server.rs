@@ -9,6 +9,7 @@ use clockwise_core::{
     hints::HintBudget,
     hlc::{Hlc, Now},
     ids::MemberNumber,
+    layout::RoutingMap,
     outbox::{Outbox, Send},
     request::{BareKind, Basis, Detail, Level, Op, Outcome, Request, Ticket},
     shard::{Durability, LinkState, Rmw, Shard, ShardConfig},
@@ -90,7 +91,11 @@ impl Server {
             frames: FrameParser::new(cluster_tag),
         };
         let mut shard = Shard::new(config(at), Arc::clone(record));
+        // As `node` sets them when all servers are up and of this version.
         shard.set_overwrites(true);
+        shard.set_promises_kept(true);
+        shard.set_decides(true);
+        shard.set_routing_map(Arc::new(RoutingMap::new(record.layout(), "dc", &|_| true)));
         Ok(Server {
             at,
             shard,

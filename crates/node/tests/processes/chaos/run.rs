@@ -105,6 +105,7 @@ impl Run {
             cluster.environment = (0..SERVERS).map(|server| clocks.environment(server)).collect();
         }
         let clocks = clocks.map_err(|why| skipped.push(format!("no skewed clocks: {why}"))).ok();
+        skipped.iter().for_each(|why| crate::harness::skipped("chaos", why));
         (0..SERVERS).for_each(|server| cluster.start(server, &[]));
         let done = finish(cluster.init_command());
         assert_eq!(done.code, Some(0), "{done:?}");
