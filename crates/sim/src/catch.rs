@@ -58,13 +58,17 @@ pub fn profile_against(bug: Bug) -> Profile {
         | Bug::RetriesNotAdopted
         | Bug::NumberUsedTwice
         | Bug::DecisionsNotAwaited => Profile::Decide,
+        Bug::LateChangesAnswered | Bug::SecondRoundUnchecked | Bug::AdoptionNotNoticed => Profile::AppsThree,
+        Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
+        Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
+        _ if Bug::OF_DEFAULTS.contains(&bug) => Profile::AppsFive,
         _ => Profile::Layout,
     }
 }
 
 /// Bugs that scenarios of this crate or tests of core catch step by step. Random seeds rarely produce the events that
 /// these bugs need.
-pub const BY_SCENARIO: [Bug; 14] = [
+pub const BY_SCENARIO: [Bug; 19] = [
     Bug::HintLeavesNoLines,
     Bug::HintDroppedWhenSent,
     Bug::StaleEpochAccepted,
@@ -79,6 +83,11 @@ pub const BY_SCENARIO: [Bug; 14] = [
     Bug::ConfirmBeforeSync,
     Bug::CollectForgetsUsed,
     Bug::OldSessionAccepted,
+    Bug::LateForwardsApplied,
+    Bug::OnlyFirstOwnerAsked,
+    Bug::CollectedUnderProposal,
+    Bug::CollectedMarkForgotten,
+    Bug::MasterDoesNotPropose,
 ];
 
 /// The effort to catch a bug once.

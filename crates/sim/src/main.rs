@@ -111,7 +111,8 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
 
 /// Catches each injected bug several times and prints the medians. True if every bug was caught each time.
 fn show_catches(bugs: &[Bug], times: u64) -> bool {
-    let in_seeds = Bug::ALL.into_iter().filter(|bug| !BY_SCENARIO.contains(bug)).collect();
+    let in_seeds =
+        Bug::ALL.into_iter().chain(Bug::OF_DEFAULTS).filter(|bug| !BY_SCENARIO.contains(bug)).collect();
     let bugs: Vec<Bug> = if bugs == [Bug::None] { in_seeds } else { bugs.to_vec() };
     println!("| bug | profile | seeds | operations | simulated s | caught |\n|---|---|--:|--:|--:|--:|");
     let (mut all, mut everyone) = (Vec::new(), true);

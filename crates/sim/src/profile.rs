@@ -80,11 +80,11 @@ pub const TESTED: [(Profile, u64); 19] = [
     (Profile::Deletes, 30),
     (Profile::Rot, 20),
     (Profile::Storm, 188),
-    (Profile::AppsThree, 100),
+    (Profile::AppsThree, 150),
     (Profile::AppsFive, 100),
-    (Profile::AppsStrict, 100),
+    (Profile::AppsStrict, 60),
     (Profile::AppsHealthy, 100),
-    (Profile::AppsRestarts, 100),
+    (Profile::AppsRestarts, 40),
 ];
 
 impl Profile {

@@ -2,7 +2,11 @@
 //! `seeds.rs` tests that the unmodified code passes the same seeds.
 
 use clockwise_core::bug::Bug;
-use clockwise_sim::catch::{BY_SCENARIO, catch, median, profile_against};
+use clockwise_sim::{
+    Options, Profile,
+    catch::{BY_SCENARIO, catch, median, profile_against},
+    run,
+};
 use std::{io::Write, sync::Mutex};
 
 /// Runs the tested seeds of the bug's profile until one catches the bug. Prints the seed and the effort.
@@ -24,7 +28,7 @@ fn catch_by_seed(bug: Bug) {
 }
 
 /// How many bugs the seeds catch. Each has a test below.
-const BY_SEEDS: usize = 22;
+const BY_SEEDS: usize = 30;
 
 /// The effort to catch each bug: operations and virtual milliseconds.
 static CAUGHT: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
@@ -171,6 +175,57 @@ fn number_used_twice() {
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
+fn late_changes_answered() {
+    catch_by_seed(Bug::LateChangesAnswered);
+}
+
+#[test]
+#[ignore = "long: runs seeds until one finds the bug"]
+fn second_round_unchecked() {
+    catch_by_seed(Bug::SecondRoundUnchecked);
+}
+
+#[test]
+#[ignore = "long: runs seeds until one finds the bug"]
+fn decided_value_deleted_plainly() {
+    catch_by_seed(Bug::DecidedValueDeletedPlainly);
+}
+
+#[test]
+#[ignore = "long: runs seeds until one finds the bug"]
+fn forwards_overtake() {
+    catch_by_seed(Bug::ForwardsOvertake);
+}
+
+#[test]
+fn adoption_not_noticed() {
+    catch_by_seed(Bug::AdoptionNotNoticed);
+}
+
+#[test]
+fn delete_anywhere() {
+    catch_by_seed(Bug::DeleteAnywhere);
+}
+
+#[test]
+fn all_promises_forgotten() {
+    catch_by_seed(Bug::AllPromisesForgotten);
+}
+
+#[test]
+fn refusal_leaves_doubt() {
+    catch_by_seed(Bug::RefusalLeavesDoubt);
+}
+
+#[test]
+fn an_injected_bug_leaves_the_fast_paths_on() {
+    let (profile, bug) = (Profile::AppsHealthy, Bug::AckBeforeSync);
+    let reports = [1, 2, 3].map(|seed| run(Options { profile, seed, bug, operations: 0, trace: false }));
+    assert!(reports.iter().any(|report| report.bare_replies > 0 && report.batches > 0));
+}
+
+#[test]
 fn every_bug_has_a_test() {
-    assert_eq!(Bug::ALL.len() + Bug::OF_DAMAGE.len(), BY_SEEDS + BY_SCENARIO.len());
+    assert_eq!(Bug::ALL.len() + Bug::OF_DAMAGE.len() + Bug::OF_DEFAULTS.len(), BY_SEEDS + BY_SCENARIO.len());
 }
