@@ -123,7 +123,10 @@ fn a_delete_through_a_stand_in_that_never_saw_the_key_holds() {
     lab.set(owners[0], Level { need: Need::All, strict: true });
     lab.stop_all(&owners, Stop::Kill);
     let delete = Op::Delete { basis: Basis::Plain };
-    let end = lab.ask(others[1], delete, QUORUM, None);
+    // At a majority an owner must see what is deleted: it may be a lock.
+    let end = lab.ask(others[1], delete.clone(), QUORUM, None);
+    assert!(matches!(end, Some(Answer::Rejected(Rejected::NoQuorum { .. }))), "{end:?}");
+    let end = lab.ask(others[1], delete, ONE, None);
     assert!(matches!(end, Some(Answer::Written { .. })), "{end:?}");
     lab.start_all(&owners);
     lab.wait_ms(3_000);
