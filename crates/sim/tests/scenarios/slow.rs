@@ -31,7 +31,7 @@ const KEYS: usize = 64;
 type MakeOp<'a> = &'a dyn Fn(u64) -> Op;
 
 /// Sends a request each millisecond, in turn through each server but the first. Returns how long they took, in milliseconds
-/// and sorted, without those at the beginning.
+/// and sorted, without those at the beginning and the writes that must wait for these.
 fn latencies(lab: &mut Lab, level: Level, op: &dyn Fn(u64) -> Op) -> Vec<u64> {
     let (servers, mut open, mut took) = (lab.world.servers.len(), Vec::new(), Vec::new());
     for number in 0..REQUESTS + 2_000 {
@@ -39,13 +39,19 @@ fn latencies(lab: &mut Lab, level: Level, op: &dyn Fn(u64) -> Op) -> Vec<u64> {
             lab.use_key(&format!("page:{}", number % KEYS));
             let next = lab.world.history.operations.len() as u64;
             let at_us = lab.world.queue.now_us();
-            open.push((lab.send(2 + number % (servers - 1), op(next), level, None), number, at_us));
+            let (op, server) = (op(next), 2 + number % (servers - 1));
+            // A `SET` must not overtake one of its key that went to the slow server before anybody noticed.
+            let is_before = |(_, other, ..): &(u64, usize, u64, bool)| {
+                *other < NOTICED_MS && other % KEYS == number % KEYS && 2 + other % (servers - 1) == server
+            };
+            let is_behind = op.may_overlap() && open.iter().any(is_before);
+            open.push((lab.send(server, op, level, None), number, at_us, is_behind));
         }
         lab.wait_ms(1);
         for (answered, answer) in std::mem::take(&mut lab.world.inbox) {
             let at = open.iter().position(|(number, ..)| *number == answered).expect("it was asked");
-            let (_, number, began_us) = open.swap_remove(at);
-            if number >= NOTICED_MS {
+            let (_, number, began_us, is_behind) = open.swap_remove(at);
+            if number >= NOTICED_MS && !is_behind {
                 let done =
                     matches!(answer, Answer::Written { .. } | Answer::Read { .. } | Answer::Changed(_));
                 assert!(done, "request {number}: {answer:?}");
