@@ -77,7 +77,7 @@ pub fn play(world: &World, team: &Team, member: usize, mut rng: Rng) {
             Workload::Lock => turn.lock(),
             Workload::Counter => turn.counter(),
             Workload::Token => turn.token(beat, member),
-            Workload::Watch => turn.watch(member),
+            Workload::Watch => turn.watch(beat, member),
             Workload::Mixed => turn.mixed(),
             Workload::Pipeline | Workload::SharedPipeline => turn.pipeline(),
         }
@@ -146,8 +146,12 @@ impl Turn<'_, '_> {
     }
 
     /// The first member changes the value and changes it back: a transaction may read the value in between.
-    fn watch(&mut self, member: usize) {
+    fn watch(&mut self, beat: u64, member: usize) {
         if member == 0 {
+            // Few transactions could commit otherwise.
+            if beat.is_multiple_of(2) {
+                return;
+            }
             self.send(&[Command::Add(1)]);
             self.think();
             self.send(&[Command::Add(-1)]);

@@ -58,10 +58,11 @@ fn check(plan: Plan) -> Result<String, String> {
     Ok(report)
 }
 
+/// A layout change takes longer than this whole run, so only the long test has them.
 #[test]
 fn five_servers_at_the_default_level() {
     let _turn = beside();
-    match check(plan(5, false, 11)) {
+    match check(Plan { menu: Menu { changes_layout: false, ..ALL_FAULTS }, ..plan(5, false, 11) }) {
         Ok(report) => println!("{report}"),
         Err(report) => panic!("{report}"),
     }

@@ -11,6 +11,8 @@ use std::{thread::sleep, time::Duration};
 pub const CALM: Duration = Duration::from_secs(3);
 /// How long a layout change may take after the last fault.
 const CHANGE_LIMIT: Duration = Duration::from_secs(120);
+/// The shortest round of faults.
+const SHORTEST: Duration = Duration::from_secs(1);
 /// Rounds beyond the planned time, for kinds of faults that have not happened yet.
 const EXTRA_ROUNDS: usize = 8;
 
@@ -58,7 +60,9 @@ impl Schedule<'_> {
             let is_hurried = !self.missing().is_empty();
             let count = if is_hurried || self.rng.bool() { 2 } else { 1 };
             let most_ms = if !is_hurried && chance(&mut self.rng, 300) { 6_000 } else { 2_000 };
-            let length = self.span(1_000, most_ms);
+            let length = self
+                .span(SHORTEST.as_millis() as u64, most_ms)
+                .min(end.saturating_sub(self.world.now()).max(SHORTEST));
             self.round(&deck.split_off(deck.len().saturating_sub(count)), length);
             let most_ms = if !is_hurried && chance(&mut self.rng, 150) { 6_000 } else { 600 };
             let rest = self.span(0, most_ms).min(end.saturating_sub(self.world.now()));
@@ -66,7 +70,7 @@ impl Schedule<'_> {
         }
         for _ in 0..EXTRA_ROUNDS {
             let Some(kind) = self.missing().pop() else { break };
-            self.round(&[kind], Duration::from_secs(1));
+            self.round(&[kind], SHORTEST);
         }
         let healed = self.world.now();
         while !self.operator.is_idle() {
