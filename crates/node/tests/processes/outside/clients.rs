@@ -77,7 +77,7 @@ pub fn play(world: &World, team: &Team, member: usize, mut rng: Rng) {
             Workload::Lock => turn.lock(),
             Workload::Counter => turn.counter(),
             Workload::Token => turn.token(beat, member),
-            Workload::Watch => turn.watch(beat, member),
+            Workload::Watch => turn.watch(member),
             Workload::Mixed => turn.mixed(),
             Workload::Pipeline | Workload::SharedPipeline => turn.pipeline(),
         }
@@ -132,24 +132,25 @@ impl Turn<'_, '_> {
         self.send(commands);
     }
 
-    /// The tokens of every third key are written by `SET NX`, and those of another third are taken by `GETDEL` only.
+    /// Keys take turns: `SET` and `DEL`; `SET NX` and both ways to take a token; `SET` and `GETDEL`; `SET` and both ways.
     fn token(&mut self, beat: u64, member: usize) {
         let value = self.world.next_value();
-        let command = match (beat % 2, self.key_number % 3) {
+        let command = match (beat % 2, self.key_number % 4) {
             (0, _) if member != (beat % 3) as usize => return,
             (0, 1) => Command::SetNx(value),
             (0, _) => Command::Set(value),
-            (_, kind) if kind == 2 || chance(self.rng, 300) => Command::GetDel,
+            (_, 2) => Command::GetDel,
+            (_, 1 | 3) if chance(self.rng, 300) => Command::GetDel,
             _ => Command::Del,
         };
         self.send(&[command]);
     }
 
     /// The first member changes the value and changes it back: a transaction may read the value in between.
-    fn watch(&mut self, beat: u64, member: usize) {
+    fn watch(&mut self, member: usize) {
         if member == 0 {
-            // Few transactions could commit otherwise.
-            if beat.is_multiple_of(2) {
+            // Every second key is left to the transactions, because few can commit beside these changes.
+            if self.key_number.is_multiple_of(2) {
                 return;
             }
             self.send(&[Command::Add(1)]);

@@ -30,7 +30,7 @@ pub struct Judge {
     pub is_strict: bool,
     /// The times in which no stand-in took a write.
     pub without_stand_ins: Vec<Range<Duration>>,
-    /// Until then no server failed or was slow.
+    /// Until then no server failed or stalled.
     pub calm_until: Duration,
 }
 
@@ -67,6 +67,7 @@ impl Judge {
     /// The demand on each operation, or `None` if it has no place in the order.
     fn demands(&self, workload: Workload, operations: &[Operation]) -> Vec<Option<Demand>> {
         let has_set = operations.iter().any(|operation| matches!(operation.command, Command::Set(_)));
+        let has_changes = operations.iter().any(|operation| operation.command.is_change());
         let demand = |operation: &Operation| {
             let Outcome::Done(answer) = operation.outcome else {
                 return (operation.command != Command::Get).then_some(Demand::AtMostOnce);
@@ -81,7 +82,8 @@ impl Judge {
                 Command::Get => (is_calm && workload == Workload::Pipeline).then_some(Demand::Answer(answer)),
                 // `DEL` is a plain write only if it meets a value that `SET` wrote.
                 Command::Set(_) | Command::Del if has_set && !by_owners => Some(Demand::AtMostOnce),
-                Command::Del if has_set && !is_calm => Some(Demand::Effect),
+                // A slow owner is passed over for changes but not for `DEL`, so both may count the same value.
+                Command::Del if has_set && (has_changes || !is_calm) => Some(Demand::Effect),
                 _ => Some(Demand::Answer(answer)),
             }
         };

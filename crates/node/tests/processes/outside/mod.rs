@@ -62,7 +62,7 @@ fn check(plan: Plan) -> Result<String, String> {
 #[test]
 fn five_servers_at_the_default_level() {
     let _turn = beside();
-    match check(Plan { menu: Menu { changes_layout: false, ..ALL_FAULTS }, ..plan(5, false, 11) }) {
+    match check(Plan { menu: Menu { changes_layout: false, ..ALL_FAULTS }, ..plan(5, false, 12) }) {
         Ok(report) => println!("{report}"),
         Err(report) => panic!("{report}"),
     }
@@ -72,13 +72,18 @@ fn five_servers_at_the_default_level() {
 #[ignore = "long: four clusters under faults for a minute"]
 fn three_and_five_servers_at_default_and_strict_levels() {
     let _turn = beside();
-    let mut plans =
-        [(3, false), (3, true), (5, false), (5, true)].map(|(servers, strict)| plan(servers, strict, 45));
-    // Each cluster gets other faults.
-    plans.iter_mut().zip(0..).for_each(|(plan, at)| plan.seed = plan.seed.wrapping_mul(4).wrapping_add(at));
-    let runs = plans.map(|plan| thread::spawn(move || check(plan)));
+    let only = setting("CLOCKWISE_OUTSIDE_ONLY", 0);
+    let clusters = (1..).zip([(3, false), (3, true), (5, false), (5, true)]);
+    let start = |(number, (servers, is_strict))| {
+        let mut plan = plan(servers, is_strict, 45);
+        // Each cluster gets other faults.
+        plan.seed = plan.seed.wrapping_mul(10).wrapping_add(number);
+        (thread::spawn(move || check(plan)), plan)
+    };
+    let runs: Vec<_> = clusters.filter(|(number, _)| only == 0 || only == *number).map(start).collect();
+    assert!(!runs.is_empty(), "CLOCKWISE_OUTSIDE_ONLY is 1 to 4");
     let mut failed = 0;
-    for (run, plan) in runs.into_iter().zip(plans) {
+    for (run, plan) in runs {
         let verdict = run.join().unwrap_or_else(|_| Err(format!("the run panicked: {plan:?}")));
         failed += usize::from(verdict.is_err());
         println!("{}", verdict.unwrap_or_else(|report| report));

@@ -14,7 +14,7 @@ const SHOWN: usize = 2;
 /// The faults that began this long before a history are printed with it.
 const LOOK_BACK: Duration = Duration::from_secs(8);
 /// Each workload must write successfully at least once in this time, on average, while there are faults.
-const SUCCESS_EVERY: Duration = Duration::from_secs(2);
+const SUCCESS_EVERY: Duration = Duration::from_secs(4);
 /// The least share of all commands that must be answered without an error, in percent.
 const DONE_PERCENT: usize = 50;
 

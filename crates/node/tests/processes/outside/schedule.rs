@@ -8,7 +8,7 @@ use fastrand::Rng;
 use std::{thread::sleep, time::Duration};
 
 /// The time before the first fault.
-pub const CALM: Duration = Duration::from_secs(3);
+pub const CALM: Duration = Duration::from_secs(4);
 /// How long a layout change may take after the last fault.
 const CHANGE_LIMIT: Duration = Duration::from_secs(120);
 /// The shortest round of faults.

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, ops::Range, thread::sleep, time::Duration};
 
 /// Copies of every key. A cluster with no more servers has no stand-ins.
 const COPIES: usize = 3;
-const PERIOD: Duration = Duration::from_millis(400);
+const PERIOD: Duration = Duration::from_millis(600);
 /// How old the counts of a server may be. It publishes them once a second.
 const AGE: Duration = Duration::from_millis(1_500);
 
