@@ -4,7 +4,7 @@
 use super::{
     history::{
         Answer::{self, Did},
-        Command::{self, Add, Commit, Del, Get, GetDel, GetSet, Set, SetNx},
+        Command::{self, Add, Commit, Del, Get, GetDel, GetSet, Release, Set, SetNx},
         History, Operation,
         Outcome::{self, Done, Refused, Unknown},
         SPACING, Workload,
@@ -14,31 +14,27 @@ use super::{
 };
 use std::time::Duration;
 
-/// Changes an operation so that no server can have answered that. Returns `None` if the operation is not suitable.
-type Forgery = fn(&Operation) -> Option<Operation>;
+/// Answers that no server can have given beside this one, whatever else happened. Empty if it is not suitable.
+type Forgery = fn(Command, Outcome) -> Vec<(Command, Outcome)>;
 
 const FORGERIES: [(&str, Workload, Forgery); 5] = [
-    ("a lock is given twice", Workload::Lock, |it| {
-        let is_denied = matches!((it.command, it.outcome), (SetNx(_), Done(Did(false))));
-        is_denied.then_some(Operation { outcome: YES, ..*it })
+    ("a lock that was denied is held", Workload::Lock, |command, outcome| match (command, outcome) {
+        (SetNx(holder), NO) => vec![(Release(holder), YES)],
+        _ => Vec::new(),
     }),
-    ("a refused INCR counts", Workload::Counter, |it| {
-        (it.command == Add(1) && it.is_done()).then_some(Operation { outcome: Refused, ..*it })
+    ("two INCRs get the same number", Workload::Counter, |command, outcome| match (command, outcome) {
+        (Add(_), Done(_)) => vec![(command, outcome)],
+        _ => Vec::new(),
     }),
-    ("a token that nobody wrote is taken", Workload::Token, |it| {
-        (it.command == GetDel && it.is_done()).then_some(Operation { outcome: value(-SPACING), ..*it })
+    ("a token is taken twice", Workload::Token, |command, _| match command {
+        Set(token) | SetNx(token) => vec![(GetDel, value(token)); 2],
+        _ => Vec::new(),
     }),
-    ("EXEC commits what was computed from another value", Workload::Watch, |it| {
-        match (it.command, it.outcome) {
-            (Commit { write, .. }, YES) => {
-                Some(Operation { command: Commit { read: Some(write), write }, ..*it })
-            }
-            _ => None,
-        }
+    ("two transactions replace one value", Workload::Watch, |command, outcome| match (command, outcome) {
+        (Commit { read, .. }, YES) => vec![(Commit { read, write: -SPACING }, YES)],
+        _ => Vec::new(),
     }),
-    ("GET returns what nobody wrote", Workload::Pipeline, |it| {
-        (it.command == Get && it.is_done()).then_some(Operation { outcome: value(-SPACING), ..*it })
-    }),
+    ("GET returns what nobody wrote", Workload::Pipeline, |_, _| vec![(Get, value(-SPACING))]),
 ];
 
 const YES: Outcome = Done(Did(true));
@@ -48,17 +44,16 @@ const fn value(number: i64) -> Outcome {
     Done(Answer::Value(Some(number)))
 }
 
-/// Falsifies one answer in a history of each workload. The judge must notice each.
+/// Adds false answers to histories of a real run. The judge must notice each.
 pub fn forgeries_are_noticed(record: &Record) {
     for (name, workload, forge) in FORGERIES {
-        // A write with an unknown outcome could explain the forged answer.
-        let is_certain = |history: &&History| history.operations.iter().all(|it| it.outcome != Unknown);
-        let mut histories = record.histories.iter().filter(|it| it.workload == workload).filter(is_certain);
-        let forged = histories.find_map(|history| {
-            let mut operations = history.operations.iter().enumerate();
-            let (at, operation) = operations.find_map(|(at, it)| Some((at, forge(it)?)))?;
+        let forged = record.histories.iter().filter(|it| it.workload == workload).find_map(|history| {
+            let real = history.operations.iter().find(|it| !forge(it.command, it.outcome).is_empty())?;
             let mut forged = history.clone();
-            forged.operations[at] = operation;
+            for (command, outcome) in forge(real.command, real.outcome) {
+                // No real connection has the number 0.
+                forged.operations.push(Operation { connection: 0, command, outcome, ..*real });
+            }
             Some(forged)
         });
         let forged = forged.unwrap_or_else(|| panic!("no history is suitable for: {name}"));
