@@ -163,3 +163,12 @@ fn an_unknown_outcome_is_found_where_nothing_fails() {
         assert_eq!(found_in(Health::Healthy, Use::Counter, calls), ["unknown"]);
     }
 }
+
+#[test]
+fn a_sloppy_read_may_miss_a_change_only_among_faults() {
+    let after_a_change = in_turn(&[(Set, Done), (Append, list(&[0, 1])), (Get, list(&[0]))]);
+    assert_eq!(found(Use::Mixed, after_a_change.clone()), NONE);
+    assert_eq!(found_in(Health::Healthy, Use::Mixed, after_a_change), ["linearizable"]);
+    let after_a_set = in_turn(&[(Append, list(&[0])), (Set, Done), (Get, list(&[0]))]);
+    assert_eq!(found(Use::Mixed, after_a_set), ["linearizable"]);
+}

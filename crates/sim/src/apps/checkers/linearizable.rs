@@ -2,14 +2,15 @@
 //! once, between its start and its reply. This file says what is promised of which call, and `search` looks for the order.
 //!
 //! - A write with an unknown outcome takes effect at any later time, or never. So does one that a stand-in acknowledged.
-//! - A sloppy `GET` counts only if owners answered it and no write of the key was under way.
+//! - A sloppy `GET` counts only if owners answered it and no write of the key was under way. Among faults it may
+//!   also miss a change.
 //! - The count of `DEL` is compared only where it is exact.
 
 use super::{
     Case,
     search::{Entry, search},
 };
-use crate::apps::history::{Call, Command, Reply};
+use crate::apps::history::{Call, Command, Health, Reply};
 
 pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     if search(&entries(case, true)).is_err() {
@@ -31,13 +32,22 @@ fn writes(call: &Call) -> bool {
     !matches!(call.command, Command::Get | Command::Look)
 }
 
+/// A change is answered before the records have it, and a sloppy read waits for its decision only for a limited time. So
+/// after a fault the read may miss the change, unless a `SET` has replaced it.
+fn may_miss_a_change(read: &Call, case: &Case<'_>) -> bool {
+    let earlier = || case.calls.iter().map(|(_, call)| *call).filter(|call| call.ended_us < read.invoked_us);
+    let set_us = earlier().filter(|call| call.command == Command::Set).map(|call| call.invoked_us).max();
+    let stays = |call: &Call| writes(call) && call.command != Command::Set && Some(call.ended_us) >= set_us;
+    case.health == Health::Faults && earlier().any(stays)
+}
+
 fn counts(call: &Call, case: &Case<'_>) -> bool {
     let is_under_way = |other: &Call| {
         other.invoked_us <= call.ended_us && (!is_certain(other) || other.ended_us >= call.invoked_us)
     };
     let is_quiet = || !case.calls.iter().any(|(_, other)| writes(other) && is_under_way(other));
     match call.command {
-        Command::Get => is_certain(call) && (call.strict || is_quiet()),
+        Command::Get => is_certain(call) && (call.strict || is_quiet() && !may_miss_a_change(call, case)),
         Command::Look | Command::Expire => is_certain(call),
         _ => true,
     }
