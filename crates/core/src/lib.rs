@@ -23,6 +23,7 @@
 //! | `fetch` | fetches from another owner what this one lacks of a slot, for an exchange or a GC round |
 //! | [`rebuild`] | slots whose copy is damaged, lost or outdated: salvage, then a new copy from the other owners |
 //! | `catch_up` | new owners fetch what they lack before the old owners give a slot up |
+//! | `drain` | the orderly stop of a server |
 //! | [`collect`] | GC rounds, and the removal of deleted and expired records |
 //! | `task` | what state machines ask of each other, and what waits for the disk |
 //! | `pace` | limits how many bytes are received in a second |
