@@ -204,7 +204,7 @@ impl Liveness {
         peer.took(trip_ms, now);
         peer.answered_ms = now.mono_ms;
         if trip_ms < peer.fastest_ms.unwrap_or(0) + SLOW_MS {
-            peer.behind_ms = now.machine_ms.checked_signed_diff(wall_ms);
+            peer.behind_ms = i64::try_from(i128::from(now.machine_ms) - i128::from(wall_ms)).ok();
         }
         peer.fastest_ms = Some(peer.fastest_ms.map_or(trip_ms, |fastest_ms| fastest_ms.min(trip_ms)));
         // Pings are answered in order, and one was sent about every `PING_MS`.

@@ -47,7 +47,9 @@ mod tests {
         let before = Policy::of_thread();
         let other = std::thread::spawn(|| {
             for policy in [Policy::Batch, Policy::Normal, Policy::Batch] {
-                let expected = if policy.apply().is_ok() { Some(policy) } else { return };
+                // A kernel that refuses a policy leaves the one that the thread has.
+                let kept = Policy::of_thread();
+                let expected = if policy.apply().is_ok() { Some(policy) } else { kept };
                 assert_eq!(Policy::of_thread(), expected);
             }
         });

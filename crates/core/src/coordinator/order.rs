@@ -99,7 +99,11 @@ impl Coordinator {
             };
             let request = Request { key: operation.key.clone(), op, level: operation.level, timeout_ms: 0 };
             let mut forward = ForwardOp::new(request, true);
-            forward.refused.extend(elsewhere.then_some(cx.config.me));
+            if elsewhere {
+                forward.refused.push(cx.config.me);
+                // Waiting for the disk has taken its time, not a load that would hold up the other owner too.
+                operation.began_ms = cx.now.mono_ms.min(operation.deadline_ms);
+            }
             operation.kind = OperationKind::Forward(Box::new(forward));
             let op = self.operations.insert(operation);
             self.queues.queues.entry(id.clone()).or_default().push_front(op);

@@ -79,7 +79,7 @@ impl Coordinator {
                 let owners = write.beaten.iter().copied().chain(cx.owns(slot).then_some(me));
                 let is_fenced =
                     cx.tally(slot, majority(level), owners) >= cx.needed(slot, majority(level).need);
-                let is_changed = |token: &Token| token.seen.ranges().iter().any(|it| it.actor.decides());
+                let is_changed = |token: &Token| token.seen.last_decided().is_some();
                 if !is_fenced && write.learned.as_ref().is_some_and(is_changed) {
                     if write.acks.iter().any(|ack| !ack.owner) {
                         // Stand-ins count, so the later time wins.

@@ -44,6 +44,8 @@ struct Accepted {
     known: bool,
     /// The key may have been decided under an earlier layout in a way that only the voters know.
     unsettled: bool,
+    /// It was computed from a proposal that the record does not have, and whose changes may have been answered.
+    adopts: bool,
     /// For a proposal of this server that no promise has named: what it has replaced. It may be withdrawn.
     replaced: Option<Option<Box<Accepted>>>,
 }
@@ -202,9 +204,18 @@ impl Context<'_> {
             self.replica.votes.accepted.remove(&at).map(|it| Box::new(Accepted { replaced: None, ..it }));
         self.observe(&write.key, write.cmark.filter(|_| !is_own), Fate::Proposed);
         let (unsettled, now_ms) = (replaced.as_ref().is_some_and(|it| it.unsettled), self.now.mono_ms);
+        let adopts = write.ctx.last_decided() > current.record.last_decided();
         let (write, replaced) = (proposal.write, is_own.then_some(replaced));
-        let accepted =
-            Accepted { write, lsn, accepted_ms: now_ms, since_ms: now_ms, known: false, unsettled, replaced };
+        let accepted = Accepted {
+            write,
+            lsn,
+            accepted_ms: now_ms,
+            since_ms: now_ms,
+            known: false,
+            unsettled,
+            adopts,
+            replaced,
+        };
         self.replica.votes.accepted.insert(at, accepted);
         (lsn, Vote::Accepted)
     }
@@ -318,7 +329,7 @@ impl Context<'_> {
     }
 
     /// Whether a change of this key may have been answered although this server's record does not have it (rule R36). A
-    /// proposer answers no change before its own record has it. Where a read need not be strict, that counts only until a
+    /// proposer answers none of its own changes before its record has it. Where a read need not be strict, that counts only until a
     /// majority would have decided the key again.
     #[inline]
     pub(super) fn may_be_decided(&self, slot: Slot, key: &[u8], strict: bool) -> bool {
@@ -337,7 +348,8 @@ impl Context<'_> {
         };
         let accepted = votes.accepted.get(&(slot, key.clone()));
         let is_open = accepted.is_some_and(|it| {
-            !it.known && recent(it.accepted_ms) && !self.holds_promise(key, it.write.dot.counter)
+            let is_unanswered = !it.adopts && self.holds_promise(key, it.write.dot.counter);
+            !it.known && recent(it.accepted_ms) && !is_unanswered
         });
         is_open || unread.contains(&slot) && recent(votes.began_ms)
     }
@@ -393,6 +405,7 @@ impl Context<'_> {
                 since_ms: now_ms,
                 known,
                 unsettled,
+                adopts: true,
                 replaced: None,
             };
             self.replica.votes.accepted.entry(at).or_insert(accepted);

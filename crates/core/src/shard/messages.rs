@@ -169,9 +169,7 @@ impl Machines {
             Body::Overwrite { op, key, record, .. } => self.join_record(from, op, slot, key, record, cx),
             Body::Write { op, write } if cx.overwrite_at_once(from, op, slot, &write) => {}
             Body::Write { op, write } => {
-                if write.dot.actor.decides() {
-                    self.coordinator.saw_proposal(&write);
-                }
+                self.coordinator.saw_proposal(&write);
                 self.task(slot, write.key.clone(), Task::TakeWrite(from, op, write), cx);
             }
             Body::SharedWrite { op, pass_to, write } => {

@@ -105,8 +105,7 @@ impl Record {
 
     /// The latest decided write that the record has ever included.
     pub fn last_decided(&self) -> Option<Dot> {
-        let last = self.seen.ranges().last().filter(|range| range.actor.decides())?;
-        Some(Dot { actor: last.actor, counter: last.hi })
+        self.seen.last_decided()
     }
 
     /// The version that `GET` returns: the one with the highest (time, dot) that has not expired.
@@ -237,6 +236,12 @@ pub(super) fn rank(dot: Dot, time: Hlc, known: Mark) -> (Hlc, Dot) {
 }
 
 impl DotSet {
+    /// The latest decided write among the dots.
+    pub fn last_decided(&self) -> Option<Dot> {
+        let last = self.ranges().last().filter(|range| range.actor.decides())?;
+        Some(Dot { actor: last.actor, counter: last.hi })
+    }
+
     /// Whether the ranges are sorted, disjoint and maximal, with counters from 1 to [`COUNTER_MAX`].
     pub fn is_well_formed(&self) -> bool {
         let behind = |a: &DotRange, b: &DotRange| (a.actor, a.hi.saturating_add(1)) < (b.actor, b.lo);

@@ -14,7 +14,7 @@ const KEYS: u32 = 20_000;
 
 #[test]
 #[ignore = "a measurement, to be run with --release"]
-fn operations_cost_little_processor_time() {
+fn operations_cost_little_processor_time_by_hand() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     let set = |_: u32| Op::Set { basis: Basis::Plain, value: vec![7; 100].into(), expires_ms: None };
     measure(&mut cluster, "SET W=2 (new keys and overwrites)", Level::DEFAULT, set);

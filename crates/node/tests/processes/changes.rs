@@ -43,7 +43,8 @@ fn count(server: SocketAddr, me: usize, stop: &AtomicBool, counted: &AtomicUsize
         other => panic!("{other:?}"),
     };
     let mut settled = true;
-    while !stop.load(Ordering::Relaxed) || !settled {
+    let mut tries = 0..1_000;
+    while !stop.load(Ordering::Relaxed) || !settled && tries.next().is_some() {
         let Some(open) = &mut pipe else {
             pipe = Pipe::connect(server).ok();
             thread::sleep(Duration::from_millis(10));
@@ -83,6 +84,15 @@ fn count(server: SocketAddr, me: usize, stop: &AtomicBool, counted: &AtomicUsize
     told
 }
 
+/// Tells the clients to stop when it is dropped.
+struct Stops<'a>(&'a AtomicBool);
+
+impl Drop for Stops<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
 #[test]
 fn counters_and_locks_are_right_while_a_server_is_killed() {
     let _turn = beside();
@@ -96,6 +106,8 @@ fn counters_and_locks_are_right_while_a_server_is_killed() {
             .enumerate()
             .map(|(me, server)| scope.spawn(move || count(*server, me, stop, counted)))
             .collect();
+        // The scope waits for the clients, also after a failure.
+        let _stops = Stops(stop);
         let more = |cluster: &TestCluster| {
             let wanted = counted.load(Ordering::Relaxed) + 300;
             super::harness::eventually("the clients count on", Duration::from_secs(30), || {

@@ -34,9 +34,7 @@ struct Link {
 
 impl Link {
     fn new(seen: &DotSet, mark: Mark) -> Link {
-        let last = seen.ranges().last().filter(|range| range.actor.decides());
-        let parent = last.map(|last| Dot { actor: last.actor, counter: last.hi });
-        Link { parent, source: mark.map(|(_, dot)| dot) }
+        Link { parent: seen.last_decided(), source: mark.map(|(_, dot)| dot) }
     }
 }
 

@@ -298,8 +298,11 @@ impl Coordinator {
         }
     }
 
-    /// Another server has proposed this write, or has had it decided. It may be computed from a proposal of this one.
+    /// Another server has sent a write. If it is a proposal or decided, it may be computed from a proposal of this server.
     pub(crate) fn saw_proposal(&mut self, write: &Write) {
+        if !write.dot.actor.decides() {
+            return;
+        }
         let leader = self.changes.keys.get(&write.key).and_then(|line| line.front().copied());
         if let Some(change) = leader.and_then(|op| self.change(op)).filter(|change| change.riders.is_some()) {
             change.attempts.note(write.dot, &write.ctx, write.cmark);

@@ -180,3 +180,20 @@ fn full_disks_refuse_clearly() {
     cluster.pass(600);
     assert_eq!(run(&mut cluster, first, change("+1")), "3");
 }
+
+#[test]
+fn a_read_waits_for_an_answered_change_also_while_its_owner_has_the_key_decided_again() {
+    let (mut cluster, [first, second, third], _) = start(3, Bug::None);
+    run(&mut cluster, first, change("+1"));
+    cluster.lost = Some(|_, body| matches!(body, Body::Write { .. }));
+    assert_eq!(run(&mut cluster, first, change("+1")), "2");
+    cluster.stop(first);
+    // Each of the others adopts the proposal, and its own proposal gets nowhere.
+    cluster.lost = Some(|_, body| is_proposal(body));
+    let read = cluster.begin(second, "k", Op::Get, Level::MAJORITY);
+    cluster.pass(2_000);
+    cluster.lost = None;
+    cluster.pass(2_500);
+    let Outcome::Read(answer) = &cluster.replies[&read] else { panic!("{:?}", cluster.replies[&read]) };
+    assert_eq!(crate::values(&answer.record), ["2"], "s{third} and s{second} have answered");
+}

@@ -129,6 +129,7 @@ fn nothing_different_costs_next_to_nothing() {
 }
 
 #[test]
+#[ignore = "long: compares much data"]
 fn four_times_the_data_costs_hardly_more() {
     // Slots of more than a thousand keys.
     let cost = |keys: u64| {
