@@ -30,6 +30,6 @@ fn a_trace_changes_nothing() {
 
 #[test]
 fn another_seed_gives_other_bytes() {
-    let hashes: BTreeSet<u64> = (1..=8).map(|seed| hash(Profile::Everything, seed, false)).collect();
+    let hashes: BTreeSet<u64> = (1..=8).map(|seed| hash(Profile::AppsThree, seed, false)).collect();
     assert_eq!(hashes.len(), 8);
 }
