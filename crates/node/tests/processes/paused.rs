@@ -73,6 +73,13 @@ fn a_read_does_not_see_the_write_after_it_in_the_pipeline() {
         for key in &keys {
             assert_eq!(pipe.receive().unwrap(), ok(), "{key}");
         }
+        if writes == "DEL" {
+            // At a majority a third of the deletes would go to the paused server, which is their proposer.
+            assert_eq!(
+                pipe.call(&[b"CW.SESSION", b"W", b"1"]).map(|it| matches!(it, Reply::Error(_))).ok(),
+                Some(false)
+            );
+        }
         cluster.process(victim).signal("-STOP");
         let mut mixed = Vec::new();
         for key in &keys {
