@@ -202,6 +202,8 @@ impl Coordinator {
             // Another owner may reach more of the others.
             Rejected::NoQuorum { .. } if !cx.config.bug.is(Bug::OnlyFirstOwnerAsked) => Again::Elsewhere,
             Rejected::NotReady => Again::Elsewhere,
+            // The next proposer may have room.
+            Rejected::DiskFull if !forward.is_queued => Again::Elsewhere,
             _ => return self.finish(op, outcome, cx),
         };
         if !matches!(forward.reason, Some(Rejected::NoQuorum { .. })) || again == Again::Soon {

@@ -103,7 +103,9 @@ impl Coordinator {
             let answered = if is_repeat { applied.said.len() } else { early };
             return self.answer_unchanged(applied.said.into_iter().take(answered).collect(), cx);
         }
-        self.send_accept(op, number, base, (applied, &changes), cx);
+        if self.may_propose(op, cx) {
+            self.send_accept(op, number, base, (applied, &changes), cx);
+        }
     }
 
     /// Proposes what has become of a key.

@@ -10,6 +10,7 @@ use crate::{
     replica::Context,
     request::{Basis, Level, Need, Op, Rejected, Request},
     slot::Slot,
+    storage::Refusal,
     task::Members,
 };
 
@@ -56,7 +57,7 @@ pub(in crate::coordinator) fn proposer(
     // An owner that leaves may be gone before it knows the outcome.
     let is_fit = |owner: &MemberNumber| {
         let leaves = cx.config.rmw == Rmw::Linearizable && cx.record.leaves(*owner);
-        serves(owner) && !lags(*owner) && !leaves && !cx.is_full(*owner)
+        serves(owner) && !lags(*owner) && !leaves && !is_full(*owner, cx)
     };
     owners()
         .find(is_fit)
@@ -76,7 +77,7 @@ pub(super) fn level(asked: Level, slot: Slot, cx: &Context<'_>) -> Level {
     Level { need, strict: true }
 }
 
-/// Fails if too few owners would answer this server at a strict level, or have room for a write.
+/// Fails if too few owners would answer this server at a strict level.
 pub(in crate::coordinator) fn reaches_majority(
     slot: Slot,
     level: Level,
@@ -86,14 +87,26 @@ pub(in crate::coordinator) fn reaches_majority(
     // A peer whose messages arrive may not get those of this server.
     let answers = |owner: &MemberNumber| cx.is_live(*owner) && !cx.liveness.is_deaf(*owner, cx.now);
     let owners = cx.counted_owners(slot).iter().copied().filter(answers);
-    let alive = cx.tally(slot, level, owners.clone());
-    if alive < required {
-        return Err(Rejected::NoQuorum { required: required.min(255) as u8, alive: alive as u8 });
+    match cx.tally(slot, level, owners) {
+        alive if alive < required => {
+            Err(Rejected::NoQuorum { required: required.min(255) as u8, alive: alive as u8 })
+        }
+        _ => Ok(()),
     }
-    match cx.tally(slot, level, owners.filter(|owner| !cx.is_full(*owner))) < required {
-        true => Err(Rejected::DiskFull),
-        false => Ok(()),
-    }
+}
+
+/// Whether the disk of a member is full. The member may be this server.
+fn is_full(member: MemberNumber, cx: &Context<'_>) -> bool {
+    if member == cx.config.me { cx.admits() == Err(Refusal::DiskFull) } else { cx.is_full(member) }
+}
+
+/// Whether enough owners have room for a proposal. An owner that proposes must be among them: it cannot withdraw a proposal that
+/// others hold.
+pub(super) fn has_room(slot: Slot, level: Level, cx: &Context<'_>) -> bool {
+    let owners = cx.counted_owners(slot);
+    let with_room = owners.iter().copied().filter(|owner| !cx.is_full(*owner));
+    cx.tally(slot, level, with_room) >= cx.needed(slot, level.need)
+        && !(owners.contains(&cx.config.me) && is_full(cx.config.me, cx))
 }
 
 /// The owners that are asked for their votes.

@@ -50,6 +50,17 @@ impl Coordinator {
         false
     }
 
+    /// Rejects a batch that has no effect so far and finds no room for its proposal. Returns false if it has ended.
+    pub(super) fn may_propose(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
+        let Some(operation) = self.operations.look(op) else { return false };
+        let OperationKind::Change(change) = &operation.kind else { return false };
+        let may = change.is_in_doubt(cx) || proposer::has_room(operation.slot, operation.level, cx);
+        if !may {
+            self.end_batch(op, Outcome::Rejected(Rejected::DiskFull), cx);
+        }
+        may
+    }
+
     /// An owner has not agreed in the present round. `may_succeed`: those that have not answered yet would be enough. They
     /// may be frozen, so they are not awaited for long.
     pub(super) fn round_refused(&mut self, op: OpId, may_succeed: bool, cx: &mut Context<'_>) {

@@ -179,6 +179,11 @@ fn full_disks_refuse_clearly() {
     cluster.servers[second as usize - 1].store.refusal = None;
     cluster.pass(600);
     assert_eq!(run(&mut cluster, first, change("+1")), "3");
+    // No other server knows yet that the proposer is full. It proposes nothing that it could not withdraw.
+    cluster.servers[first as usize - 1].store.refusal = Some(Refusal::DiskFull);
+    cluster.servers[second as usize - 1].store.refusal = Some(Refusal::DiskFull);
+    assert_eq!([change("+1"), DELETE].map(|op| run(&mut cluster, second, op)), ["DiskFull"; 2]);
+    assert_eq!(run(&mut cluster, second, change("=")), "3", "what changes nothing needs no room");
 }
 
 #[test]
