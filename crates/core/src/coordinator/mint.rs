@@ -3,7 +3,7 @@
 
 use super::{
     Coordinator,
-    operation::{Minted, OperationKind, Origin},
+    operation::{Minted, Operation, OperationKind, Origin},
 };
 use crate::{
     hints::{HeldKey, Hints},
@@ -86,6 +86,15 @@ impl Coordinator {
         }
         let ready = allowed && !cx.incarnations.is_changing() && cx.config.confirmed;
         let clock = if ready { time_of_write(cx) } else { Err(Rejected::NotReady) };
+        let is_second =
+            |it: &Operation| matches!(&it.kind, OperationKind::Write(write) if write.minted.is_some());
+        let clock = match clock {
+            // The first round is applied, so a refusal would leave the outcome unknown. The operations limit such writes.
+            Err(Rejected::Overloaded) if self.operations.look(op).is_some_and(is_second) => {
+                cx.clock.mint(cx.now).ok_or(Rejected::NotReady)
+            }
+            clock => clock,
+        };
         let clock = match clock {
             Ok(clock) => clock,
             Err(Rejected::NotReady) if self.may_wait_for_identity(op, cx) => {
