@@ -28,7 +28,7 @@ use clockwise_wire::peer::{Handshake, Hello, MAC_BYTES, Purpose};
 use fastrand::Rng;
 
 /// How many kinds of bodies there are.
-pub const KINDS: u8 = 35;
+pub const KINDS: u8 = 37;
 
 /// A message of this kind, below [`KINDS`].
 pub fn message(rng: &mut Rng, kind: u8) -> Message {
@@ -133,13 +133,14 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             let lines = Lines { fence: hlc(rng), watermark: hlc(rng) };
             Body::Promise { op, number: number(rng), lines, key: key(rng) }
         }
-        29 => Body::Propose {
+        29 | 35 => Body::Propose {
             op,
             watermark: hlc(rng),
             repeats: rng.bool(),
-            current: rng.bool(),
+            current: kind == 35,
             write: write(rng).into(),
         },
+        36 => [Body::DiskFull, Body::Stopping, Body::Drained][rng.usize(..3)].clone(),
         30 => Body::Vote { op, number: number(rng), vote: vote(rng) },
         31 => {
             let change = match rng.u8(..4) {
@@ -165,7 +166,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             change: rng.u128(..),
             record: encoded_record(rng),
         },
-        _ => [Body::Behind, Body::DiskFull, Body::Stopping, Body::Drained][rng.usize(..4)].clone(),
+        _ => Body::Behind,
     }
 }
 
