@@ -110,4 +110,16 @@ impl ShardState {
         gossip.set_report(self.shared.scaling.report(self.own_load.load()));
         self.shared.set_membership(MembershipView::of(gossip, self.reading.now.mono_ms));
     }
+
+    /// After a start, tells `core` as soon as gossip knows that no member is older. Until then `core` keeps to the rules of older
+    /// versions, and a second is enough for a busy key to forget a retry token by them.
+    pub(super) fn learn_versions(&mut self) {
+        let Some(core) = self.core.as_mut().filter(|_| !self.knows_versions) else { return };
+        if let Some(gossip) = &self.gossip {
+            self.shared.set_membership(MembershipView::of(gossip, self.reading.now.mono_ms));
+        }
+        let membership = self.shared.membership();
+        core.set_promises_kept(membership.promises_kept);
+        self.knows_versions = membership.promises_kept || membership.has_older_member;
+    }
 }

@@ -123,6 +123,8 @@ pub(crate) struct ShardState {
     map: MapKeeper,
     /// The number of the routing map that `core` has.
     proposers_map: Option<u64>,
+    /// Whether the versions of all members have been known once.
+    pub(super) knows_versions: bool,
     /// Connections whose command waits for the first map.
     map_waits: Vec<Key>,
     /// Writes were refused at the last check because the disk is nearly full.
@@ -189,6 +191,7 @@ impl ShardState {
             ),
             map: MapKeeper::default(),
             proposers_map: None,
+            knows_versions: false,
             map_waits: Vec::new(),
             disk_full: false,
             entered: Epoch(0),
@@ -258,6 +261,7 @@ impl ShardState {
             }
         }
         self.choose_proposers();
+        self.learn_versions();
         if let Some(core) = &mut self.core {
             core.on_tick(self.reading.now, &mut self.store, &mut self.outbox);
             if core.wants_confirmation() {
