@@ -190,7 +190,8 @@ impl Coordinator {
 
     /// Starts a request, lets it wait, or rejects it before anything is applied.
     pub(crate) fn begin(&mut self, origin: Origin, request: Request, cx: &mut Context<'_>) {
-        if matches!(origin, Origin::Client(_)) {
+        // A request may come before the first tick, also from a peer whose link is up already.
+        if matches!(origin, Origin::Client(_) | Origin::Peer(..)) {
             self.early.note_start(cx.now);
         }
         if let Err(reason) = self.admit(&origin, &request, cx) {

@@ -96,3 +96,25 @@ fn a_process_that_is_not_confirmed_forwards_writes_to_another_owner() {
     assert!(matches!(cluster.replies[&ticket], Outcome::Written(_)));
     assert!(!cluster.servers[0].shard.wants_confirmation());
 }
+
+#[test]
+fn a_forwarded_write_waits_for_owners_before_the_first_tick() {
+    let mut cluster = Cluster::new(4, 3, Bug::None);
+    cluster.pass(10_000);
+    let owners = super::decide::owners(&cluster, "k");
+    let stand_in = (1..=4).find(|number| !owners.contains(number)).unwrap();
+    owners.iter().for_each(|owner| cluster.stop(*owner));
+    let start = |cluster: &mut Cluster, number: u32, peer: u32| {
+        cluster.servers[number as usize - 1].up = true;
+        cluster.restart(number);
+        cluster.link(peer, number, LinkState::Up);
+    };
+    start(&mut cluster, owners[0], stand_in);
+    let ticket = cluster.begin(stand_in, "k", plain("v"), Level::DEFAULT);
+    cluster.settle();
+    assert!(cluster.replies.is_empty(), "{:?}", cluster.replies);
+    start(&mut cluster, owners[1], owners[0]);
+    cluster.pass(20);
+    let Outcome::Written(answer) = &cluster.replies[&ticket] else { panic!("{:?}", cluster.replies) };
+    assert!(answer.receipt.acks.iter().all(|ack| ack.owner), "{:?}", answer.receipt);
+}
