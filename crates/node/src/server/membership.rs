@@ -126,6 +126,11 @@ impl MembershipView {
         }
     }
 
+    /// Whether gossip has told the version of a member since this server started.
+    pub(super) fn has_heard(&self, number: MemberNumber) -> bool {
+        self.member(number).is_some() && !self.unheard.contains(&number)
+    }
+
     /// Members whose version does not know levels by data centre.
     pub(crate) fn without_dcs(&self) -> &[MemberNumber] {
         &self.without_dcs

@@ -71,7 +71,9 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         clock_skewed: shared.clock.judgement().standing == Standing::Wrong,
         clock: shared.clock.status(),
         quorum: lacking(shared).is_none(),
-        waits_for: lacking(shared).or_else(|| (!shared.is_confirmed()).then(|| UNCONFIRMED.to_owned())),
+        waits_for: lacking(shared)
+            .or_else(|| (!shared.is_confirmed()).then(|| UNCONFIRMED.to_owned()))
+            .or_else(|| unknown_version(shared)),
         members: members(shared),
         hints: hints(shared),
         collection_waits: waits(shared),
@@ -169,7 +171,8 @@ pub(crate) fn ready(shared: &Shared) -> Result<(), String> {
     };
     if !shared.lifecycle.was_ready() {
         let waits = shared.clock.read().now.mono_ms < since_ms + MEET_MS;
-        lacking(shared).or_else(|| clock_waits(shared)).filter(|_| waits).map_or(Ok(()), Err)?;
+        let reason = lacking(shared).or_else(|| clock_waits(shared)).or_else(|| unknown_version(shared));
+        reason.filter(|_| waits).map_or(Ok(()), Err)?;
         shared.lifecycle.note_ready();
     }
     Ok(())
@@ -211,6 +214,15 @@ fn clock_waits(shared: &Shared) -> Option<String> {
     let known = shared.clock.judgement().standing != Standing::Unknown;
     (!known || !reserved)
         .then(|| "its clock has not been compared with those of the other servers yet".to_owned())
+}
+
+/// Names a member that answers, but whose version gossip has not told yet. Until then this server keeps to the rules of the
+/// oldest version. Only a server that has not been ready waits for that: a member that joins later must not make it unready.
+fn unknown_version(shared: &Shared) -> Option<String> {
+    let topology = shared.topology().filter(|_| !shared.lifecycle.was_ready())?;
+    let (own, membership) = (topology.layout.by_node(shared.node)?.number, shared.membership());
+    let member = topology.live.iter().find(|&&member| member != own && !membership.has_heard(member))?;
+    Some(format!("the version of {member} is not known yet"))
 }
 
 /// Why not every slot has a quorum of owners that answer; `None` if each has.

@@ -121,5 +121,8 @@ impl ShardState {
         let membership = self.shared.membership();
         core.set_promises_kept(membership.promises_kept);
         self.knows_versions = membership.promises_kept || membership.has_older_member;
+        if self.knows_versions && self.gossip.is_some() {
+            self.shared.tell_all(|| ShardMessage::VersionsKnown);
+        }
     }
 }

@@ -148,6 +148,8 @@ pub(crate) enum ShardMessage {
     ClockReserved(Hlc),
     /// Gossip has reached a verdict about a member.
     Verdict(MemberNumber, Verdict),
+    /// Gossip has learned the versions of the members.
+    VersionsKnown,
     /// There is a new judgement of the servers' clocks.
     Clocks(Judgement),
     /// Stop: accept nothing new, finish the requests in flight, then end.

@@ -116,6 +116,7 @@ fn handle(shard: &ShardRef, message: ShardMessage) {
         ShardMessage::Confirmed => state.on_confirmed(),
         ShardMessage::ClockReserved(reserved) => state.on_clock_reserved(reserved),
         ShardMessage::Verdict(member, verdict) => state.on_verdict(member, verdict),
+        ShardMessage::VersionsKnown => state.learn_versions(),
         ShardMessage::Clocks(judgement) => state.on_clocks(judgement),
         ShardMessage::PeerShards => {
             drop(state);

@@ -1,6 +1,6 @@
 //! Counters and locks through all servers, while one of them is killed with `kill -9` and comes back.
 
-use super::harness::{Pipe, TestCluster, beside};
+use super::harness::{Pipe, TestCluster, beside, finish};
 use clockwise_wire::resp::Reply;
 use std::{
     net::SocketAddr,
@@ -149,5 +149,24 @@ fn counters_and_locks_are_right_while_a_server_is_killed() {
     for (me, lock) in locks {
         let holder = cluster.call(0, &["GET", lock]);
         assert_eq!(holder, Reply::Bulk(me.to_string().into()), "the holder of {lock}");
+    }
+}
+
+#[test]
+fn a_token_in_use_is_remembered_as_soon_as_init_has_ended() {
+    let _turn = beside();
+    let cluster = TestCluster::servers(3, &[]);
+    assert_eq!(finish(cluster.init_command()).code, Some(0));
+    let mut pipe = cluster.pipe(0);
+    let token = |pipe: &mut Pipe| match pipe.call(&[b"CW.TOKEN"]).unwrap() {
+        Reply::Bulk(token) => String::from_utf8(token.to_vec()).unwrap(),
+        other => panic!("{other:?}"),
+    };
+    let mine = token(&mut pipe);
+    for number in 1..=100 {
+        for (name, count) in [(format!("{mine}:{number}"), 2 * number - 1), (token(&mut pipe), 2 * number)] {
+            let reply = pipe.call(&[b"CW.ONCE", name.as_bytes(), b"INCR", b"visits"]).unwrap();
+            assert_eq!(reply, Reply::Integer(count), "{name}");
+        }
     }
 }
