@@ -1,4 +1,4 @@
-//! The tables in `docs/operations.md` list all settings and metrics, and no others.
+//! The tables in `docs/settings.md` and `docs/metrics.md` list all settings and metrics, and no others.
 
 use super::harness::{TestCluster, beside, finish, ok};
 use std::{
@@ -11,7 +11,8 @@ use std::{
 
 type Names = BTreeSet<String>;
 
-const PAGE: &str = include_str!("../../../../docs/operations.md");
+const SETTINGS: &str = include_str!("../../../../docs/settings.md");
+const METRICS: &str = include_str!("../../../../docs/metrics.md");
 /// Low, because the disk of a test machine may be nearly full, and that is not tested here.
 const FLAGS: [&str; 4] = ["--disk-reserve", "16MiB", "--autoscale-max", "4"];
 const KEYS: usize = 60;
@@ -22,8 +23,8 @@ const WITH_ONE_DOWN: [&str; 3] =
 const LIMIT: Duration = Duration::from_secs(90);
 
 /// The first cells of each row of the table whose header begins like this, without backticks.
-fn table(header: &str, cells: usize) -> Names {
-    let (_, rows) = PAGE.split_once(header).expect("the table is there");
+fn table(page: &str, header: &str, cells: usize) -> Names {
+    let (_, rows) = page.split_once(header).expect("the table is there");
     let rows = rows.lines().skip(2).take_while(|line| line.starts_with('|'));
     let cell = |text: &str| text.trim().trim_matches('`').to_owned();
     rows.map(|row| row.split('|').skip(1).take(cells).map(cell).collect::<Vec<_>>().join(" ")).collect()
@@ -60,7 +61,7 @@ fn assert_same(manual: &Names, program: &Names) {
     let only = |one: &Names, other: &Names| one.difference(other).cloned().collect::<Vec<_>>().join(", ");
     assert!(
         manual == program,
-        "missing in the table of docs/operations.md: [{}]; in the table, but not in the program: [{}]",
+        "missing in the table of the manual: [{}]; in the table, but not in the program: [{}]",
         only(program, manual),
         only(manual, program)
     );
@@ -71,14 +72,14 @@ fn the_manual_has_every_setting() {
     let help = finish(["start", "--help"]);
     let flags = help.out.lines().filter_map(|line| line.strip_prefix("      --"));
     let name = |flag: &str| flag.split([' ', '[', '=']).next().unwrap_or_default().to_owned();
-    assert_same(&table("\n| flag | variable |", 1), &flags.map(name).collect());
+    assert_same(&table(SETTINGS, "\n| flag | variable |", 1), &flags.map(name).collect());
 }
 
 #[test]
 #[ignore = "long: waits half a minute for the last metric"]
 fn the_manual_has_every_metric() {
     let _turn = beside();
-    let manual = table("\n| name | type |", 2);
+    let manual = table(METRICS, "\n| name | type |", 2);
     let mut cluster = TestCluster::ready(4, &FLAGS);
     let mut seen = Names::new();
     watch(&cluster, 4, &manual, &WITH_ONE_DOWN, &mut seen);
