@@ -342,6 +342,9 @@ pub const DEFAULT_TIMEOUT_MS: u64 = 1_500;
 pub const MAX_TIMEOUT_MS: u64 = 60_000;
 /// For this long after its start, a server does not treat members that it has not met as down, in milliseconds.
 pub const STARTING_MS: u64 = 1_000;
+/// For this long after its start, a server holds back the changes of a key until it has met all owners, in milliseconds.
+pub const STARTING_PROPOSER_MS: u64 = 300;
+const _: () = assert!(STARTING_PROPOSER_MS <= STARTING_MS);
 /// For this long after its own start or the loss of another server, requests that too few servers can answer wait
 /// instead of being refused, in milliseconds.
 pub const AWAIT_MS: u64 = 3_000;

@@ -9,11 +9,11 @@
 //! request that too few servers can answer is refused at once.
 
 use super::operation::Origin;
-use super::{Coordinator, deadline_ms, remaining_ms};
+use super::{Coordinator, change::needs_proposer, deadline_ms, remaining_ms};
 use crate::{
     hlc::Now,
     ids::MemberNumber,
-    limits::{AWAIT_MS, STARTING_MS},
+    limits::{AWAIT_MS, STARTING_MS, STARTING_PROPOSER_MS},
     replica::Context,
     request::{Op, Outcome, Rejected, Request},
     task::Members,
@@ -73,9 +73,9 @@ impl Early {
         self.started_ms.is_some() && now.mono_ms >= self.expects_until_ms && self.waiting.is_empty()
     }
 
-    /// Whether the process has just started. Then a server that it has not met yet is not assumed to be down.
-    fn is_starting(&self, now: Now) -> bool {
-        self.started_ms.is_none_or(|started_ms| now.mono_ms < started_ms + STARTING_MS)
+    /// Whether the process has started less than this long ago.
+    fn is_younger(&self, ms: u64, now: Now) -> bool {
+        self.started_ms.is_none_or(|started_ms| now.mono_ms < started_ms + ms)
     }
 }
 
@@ -146,7 +146,15 @@ impl Coordinator {
         let live = cx.live_owners(slot);
         // Stand-ins replace owners that are down, not owners that this process has not met yet.
         let unmet = |owner: &&MemberNumber| **owner != cx.config.me && !cx.liveness.was_met(**owner);
-        let starting = self.early.is_starting(cx.now) && owners.iter().any(|owner| unmet(&owner));
+        let starting = self.early.is_younger(STARTING_MS, cx.now) && owners.iter().any(|owner| unmet(&owner));
+        // An owner without a link to this server may still propose for the key. It would miss this server's proposals, and
+        // without them it cannot tell what has become of its own (rule R39).
+        if starting
+            && self.early.is_younger(STARTING_PROPOSER_MS, cx.now)
+            && needs_proposer(request, slot, cx)
+        {
+            return Some(no_quorum(required, live.min(required.saturating_sub(1))));
+        }
         let is_owner = owners.contains(&cx.config.me) && !cx.withholds(slot);
         let alive = match is_owner || self.coordinates_as_stand_in(level, slot, cx) && !starting {
             true if starting && !level.need.is_by_dc() => live,

@@ -3,6 +3,7 @@
 use super::cluster::{Cluster, level};
 use clockwise_core::{
     bug::Bug,
+    limits::STARTING_PROPOSER_MS,
     request::{Basis, Level, Op, Outcome, Rejected},
     shard::LinkState,
 };
@@ -117,4 +118,20 @@ fn a_forwarded_write_waits_for_owners_before_the_first_tick() {
     cluster.pass(20);
     let Outcome::Written(answer) = &cluster.replies[&ticket] else { panic!("{:?}", cluster.replies) };
     assert!(answer.receipt.acks.iter().all(|ack| ack.owner), "{:?}", answer.receipt);
+}
+
+#[test]
+fn a_new_process_proposes_when_it_has_met_all_owners_or_has_waited_for_them() {
+    for third_comes in [true, false] {
+        let mut cluster = first_of_three();
+        comes(&mut cluster, 2);
+        let ticket = cluster.begin(1, "k", super::decide::change("+1"), Level::DEFAULT);
+        cluster.pass(100);
+        assert!(cluster.replies.is_empty(), "{:?}", cluster.replies);
+        if third_comes {
+            comes(&mut cluster, 3);
+        }
+        cluster.pass(if third_comes { 50 } else { STARTING_PROPOSER_MS });
+        assert_eq!(super::decide::said(&cluster, ticket), "1");
+    }
 }
