@@ -37,7 +37,9 @@ impl Coordinator {
     pub(super) fn may_begin_round(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
         let Some(operation) = self.operations.look(op) else { return false };
         let OperationKind::Change(change) = &operation.kind else { return false };
-        let is_late = operation.is_late(cx.now.mono_ms);
+        // A rider may have less time than its leader: it has waited elsewhere.
+        let riders = change.riders.iter().flatten().filter_map(|rider| self.operations.look(*rider));
+        let is_late = riders.chain([operation]).any(|it| it.is_late(cx.now.mono_ms));
         let reason = match reaches_majority(operation.slot, operation.level, cx) {
             _ if change.is_in_doubt(cx) => return true,
             // A server that has just been lost may be back soon.
