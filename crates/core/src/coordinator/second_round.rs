@@ -159,8 +159,8 @@ impl Coordinator {
         self.begin_read(Origin::Overtaken(op), slot, request, cx);
     }
 
-    /// A majority has said what it has in place of a write that was replaced. The write is done if that has seen it, or is
-    /// later than all that had beaten it. Otherwise it may have lost to an earlier write. Then it has a second round after
+    /// A majority has said what it has in place of a write that was replaced. The write is done if that has seen it, is
+    /// later than all that had beaten it, or comes from a later write of this server. Otherwise it may have lost to an earlier write. Then it has a second round after
     /// all, or, if none may follow what has replaced it, its outcome is unknown.
     pub(super) fn overtaker_read(&mut self, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.get(op) else { return };
@@ -169,9 +169,16 @@ impl Coordinator {
         let OperationKind::Write(write) = &mut operation.kind else { return };
         let Some(dot) = write.minted.as_ref().map(|minted| minted.write.dot) else { return };
         let time = |mark: Mark| mark.map(|(time, _)| time);
+        let beaten_at = write.learned.as_ref().map(|learned| learned.mark).unwrap_or_default();
+        // A later write of this server has begun after this one, so this one may come before it.
+        let is_successor = |mark: Mark| {
+            time(mark) >= time(beaten_at) && mark.is_some_and(|(_, by)| by.actor == dot.actor && by > dot)
+        };
         let is_replaced = |record: &Record| {
+            let sources = record.versions.iter().map(|version| version.cmark.flatten());
             record.versions.iter().any(|version| !version.dot.actor.decides() && version.ctx.contains(dot))
-                || time(record.mark) > write.learned.as_ref().and_then(|learned| time(learned.mark))
+                || time(record.mark) > time(beaten_at)
+                || time(record.mark) == time(beaten_at) && sources.chain([beaten_at]).any(is_successor)
         };
         match outcome {
             Outcome::Read(answer) if is_replaced(&answer.record) => self.write_followed(op, cx),

@@ -115,7 +115,12 @@ impl Context<'_> {
             }
             if record.mark > current.record.mark {
                 let is_decided = record.mark.is_some_and(|(_, dot)| dot.actor.decides());
-                self.observe(key, record.mark, if is_decided { Fate::Decided } else { Fate::Latest });
+                self.observe(
+                    key,
+                    record.mark,
+                    &record.seen,
+                    if is_decided { Fate::Decided } else { Fate::Latest },
+                );
                 self.count_undone_changes(&current.record, record.mark, !record.versions.is_empty());
             }
             current.record.join(&record);

@@ -10,7 +10,7 @@ use crate::{
     hlc::Hlc,
     ids::Dot,
     limits::{MAX_TIMEOUT_MS, OBSERVED_WRITES},
-    version::{Mark, Write},
+    version::{DotSet, Mark, Write},
 };
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -27,73 +27,94 @@ pub(crate) enum Fate {
     Decided,
 }
 
-/// A plain write of some key. A decided write names the write before it. After further decisions only the time is left.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Name {
-    Dot(Dot),
-    Time(Hlc),
+/// The hash of a key, and the time and dot of a plain write. A decided write names the write before it. After further decisions
+/// only the time is left, and writes of two servers may have the same.
+type Name = (u64, Hlc, Option<Dot>);
+
+#[derive(Debug)]
+struct Entry {
+    fate: Fate,
+    /// For a name without a dot: what the first write that was noted under it had seen. The plain write is among that.
+    seen: Option<DotSet>,
 }
 
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Observed {
-    /// By the hash of the key.
-    fates: BTreeMap<(u64, Name), Fate>,
-    order: VecDeque<(u64, Name)>,
+    fates: BTreeMap<Name, Entry>,
+    order: VecDeque<Name>,
 }
 
 impl Observed {
-    fn note(&mut self, at: (u64, Name), fate: Fate) {
+    fn note(&mut self, name: Name, fate: Fate, seen: Option<&DotSet>) {
         let order = &mut self.order;
-        let known = self.fates.entry(at).or_insert_with(|| {
-            order.push_back(at);
-            fate
+        let known = self.fates.entry(name).or_insert_with(|| {
+            order.push_back(name);
+            Entry { fate, seen: None }
         });
-        *known = fate.max(*known);
+        known.fate = fate.max(known.fate);
+        if known.seen.is_none() && name.2.is_none() {
+            known.seen = seen.cloned();
+        }
         if self.order.len() > OBSERVED_WRITES
             && let Some(oldest) = self.order.pop_front()
         {
             self.fates.remove(&oldest);
         }
     }
+
+    /// Whether changes of another plain write with the same time were decided.
+    fn has_rival(&self, hash: u64, write: &Write) -> bool {
+        let names = self.fates.range((hash, write.time, None)..);
+        let mut names = names.take_while(|((of, time, _), _)| (*of, *time) == (hash, write.time));
+        names.any(|((.., dot), entry)| entry.fate == Fate::Decided && dot.is_some_and(|dot| dot != write.dot))
+    }
 }
 
 impl Context<'_> {
-    /// Notes the fate of the plain write behind a mark.
-    pub(crate) fn observe(&mut self, key: &[u8], mark: Mark, fate: Fate) {
-        if let Some((time, dot)) = mark.filter(|(time, _)| time.wall_ms() + MAX_TIMEOUT_MS > self.now.wall_ms)
-        {
-            let name = if dot.actor.decides() { Name::Time(time) } else { Name::Dot(dot) };
-            let hash = self.hash_of(key);
-            self.replica.observed.note((hash, name), fate);
+    /// Notes the fate of the plain write behind a mark. `seen`: the dots that the write or record with the mark knows.
+    pub(crate) fn observe(&mut self, key: &[u8], mark: Mark, seen: &DotSet, fate: Fate) {
+        if let Some(mark) = mark.filter(|(time, _)| time.wall_ms() + MAX_TIMEOUT_MS > self.now.wall_ms) {
+            let name = self.name_of(key, mark);
+            self.replica.observed.note(name, fate, Some(seen));
         }
     }
 
     /// Notes that a plain write is beaten here.
     pub(crate) fn observe_beaten(&mut self, write: &Write) {
         let hash = self.hash_of(&write.key);
-        for name in [Name::Dot(write.dot), Name::Time(write.time)] {
-            self.replica.observed.note((hash, name), Fate::Beaten);
+        for dot in [Some(write.dot), None] {
+            self.replica.observed.note((hash, write.time, dot), Fate::Beaten, None);
         }
     }
 
     /// The fate of a plain write. A proposal of this server counts while it is held.
     pub(crate) fn fate_of(&self, write: &Write) -> Option<Fate> {
-        let hash = self.hash_of(&write.key);
-        let fates = [Name::Dot(write.dot), Name::Time(write.time)]
-            .map(|name| self.replica.observed.fates.get(&(hash, name)));
-        let builds_on =
-            |(time, dot): (Hlc, Dot)| dot == write.dot || dot.actor.decides() && time == write.time;
-        let is_held = self.open_proposal(&write.key).is_some_and(|held| held.cmark.is_some_and(builds_on));
-        fates.into_iter().flatten().copied().chain(is_held.then_some(Fate::Proposed)).max()
+        let (hash, observed) = (self.hash_of(&write.key), &self.replica.observed);
+        let may_descend = |seen: &DotSet| seen.contains(write.dot) && !observed.has_rival(hash, write);
+        let by_dot = observed.fates.get(&(hash, write.time, Some(write.dot)));
+        let by_time = observed
+            .fates
+            .get(&(hash, write.time, None))
+            .filter(|it| it.seen.as_ref().is_none_or(may_descend));
+        let is_held = self.open_proposal(&write.key).is_some_and(|held| {
+            held.cmark.is_some_and(|(time, dot)| {
+                dot == write.dot || dot.actor.decides() && time == write.time && may_descend(&held.ctx)
+            })
+        });
+        by_dot.into_iter().chain(by_time).map(|it| it.fate).chain(is_held.then_some(Fate::Proposed)).max()
     }
 
     /// Whether a proposal was computed from a plain write whose coordinator may write it a second time.
     pub(super) fn builds_on_beaten(&self, proposal: &Write) -> bool {
-        proposal.cmark.is_some_and(|(time, dot)| {
-            let name = if dot.actor.decides() { Name::Time(time) } else { Name::Dot(dot) };
-            self.replica.observed.fates.get(&(self.hash_of(&proposal.key), name)) == Some(&Fate::Beaten)
-        })
+        let entry = proposal
+            .cmark
+            .and_then(|mark| self.replica.observed.fates.get(&self.name_of(&proposal.key, mark)));
+        entry.is_some_and(|entry| entry.fate == Fate::Beaten)
+    }
+
+    fn name_of(&self, key: &[u8], (time, dot): (Hlc, Dot)) -> Name {
+        (self.hash_of(key), time, Some(dot).filter(|dot| !dot.actor.decides()))
     }
 
     fn hash_of(&self, key: &[u8]) -> u64 {

@@ -100,12 +100,12 @@ impl Context<'_> {
     /// Notes what a write that is about to be joined says about the plain write before it.
     fn observe_predecessor(&mut self, write: &Write, record: &Record) {
         if write.dot.actor.decides() {
-            self.observe(&write.key, write.cmark, Fate::Decided);
+            self.observe(&write.key, write.cmark, &write.ctx, Fate::Decided);
             return self.count_undone_changes(record, write.cmark, write.has_value());
         }
         // The client of a delete is told whether there was a value.
         if !write.has_value() && write.cmark >= record.mark {
-            self.observe(&write.key, write.cmark, Fate::Latest);
+            self.observe(&write.key, write.cmark, &write.ctx, Fate::Latest);
         }
         if write.kind == version::Kind::Register {
             self.count_undone_changes(record, Some(write.rank()), write.has_value());

@@ -140,7 +140,9 @@ impl Context<'_> {
             accepted.replaced = None;
             Arc::clone(&accepted.write)
         });
-        self.observe(key, accepted.as_ref().and_then(|write| write.cmark), Fate::Proposed);
+        if let Some(write) = &accepted {
+            self.observe(key, write.cmark, &write.ctx, Fate::Proposed);
+        }
         let accepted = accepted.filter(|_| !self.config.bug.is(Bug::AcceptedNotTold));
         let record = StampedRecord { stamp: self.stamp(slot), record: current.encoded };
         self.vote((asker, slot, number), lsn, Vote::Promised { record, accepted });
@@ -202,7 +204,7 @@ impl Context<'_> {
         let lsn = self.store_proposal(slot, &write.key, Some(write), i8::from(before.is_none()));
         let replaced =
             self.replica.votes.accepted.remove(&at).map(|it| Box::new(Accepted { replaced: None, ..it }));
-        self.observe(&write.key, write.cmark.filter(|_| !is_own), Fate::Proposed);
+        self.observe(&write.key, write.cmark.filter(|_| !is_own), &write.ctx, Fate::Proposed);
         let (unsettled, now_ms) = (replaced.as_ref().is_some_and(|it| it.unsettled), self.now.mono_ms);
         let adopts = write.ctx.last_decided() > current.record.last_decided();
         let (write, replaced) = (proposal.write, is_own.then_some(replaced));

@@ -62,7 +62,7 @@ impl Coordinator {
         // A backlog does not keep it out: the next change or delete of the key begins with this record.
         let has_room =
             matches!(cx.admits(), Ok(()) | Err(Refusal::Backlog)) || cx.open_proposal(&key).is_some();
-        cx.observe(&key, write.cmark, Fate::Decided);
+        cx.observe(&key, write.cmark, &write.ctx, Fate::Decided);
         let kept = current.ok().filter(|_| cx.owns(slot) && has_room).and_then(|mut current| {
             cx.count_undone_changes(&current.record, write.cmark, write.has_value());
             let before = cx.before(slot, &key, &current);

@@ -111,7 +111,7 @@ impl Coordinator {
                 self.writes += 1;
                 let write = WriteOp { arrival: self.writes, ..WriteOp::new(Basis::Plain, Payload::Delete) };
                 operation.kind = OperationKind::Write(Box::new(write));
-                cx.observe(key, current.record.mark, Fate::Latest);
+                cx.observe(key, current.record.mark, &current.record.seen, Fate::Latest);
                 self.mint_over_record(op, slot, key, current, cx);
             }
             (Ok(_), None) => {}

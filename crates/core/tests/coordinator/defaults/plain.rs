@@ -63,3 +63,38 @@ fn a_backlog_does_not_refuse_a_second_round() {
     assert_eq!(end(&mut cluster, ticket), "new");
     assert_eq!(cluster.value(first, "k", Level::DEFAULT).as_deref(), Some("5"));
 }
+
+#[test]
+fn changes_of_another_write_with_the_same_time_do_not_spare_the_second_round() {
+    let (mut cluster, [first, second, third], _) = start(3, Bug::None);
+    cluster.cut = vec![(first, third), (third, second)];
+    let Outcome::Written(earlier) = cluster.run(first, "k", set("100"), Level::DEFAULT) else { panic!() };
+    assert_eq!(run(&mut cluster, first, change("+1")), "101");
+    // The third owner gets only the second decision, which names the plain write by its time, and gets it late.
+    cluster.cut = vec![(third, second)];
+    let ticket = begin(&mut cluster, first, change("+1"));
+    let mut late = Vec::new();
+    while let Some(sent) = cluster.queue.front() {
+        if sent.1.0 == third { late.extend(cluster.queue.pop_front()) } else { cluster.deliver() }
+    }
+    assert_eq!(end(&mut cluster, ticket), "102");
+    let ticket = begin(&mut cluster, third, set("5"));
+    let has_time = |body: &Body| matches!(body, Body::Write { write, .. } if write.time == earlier.time);
+    assert!(cluster.queue.iter().any(|(.., message)| has_time(&message.body)), "{:?}", cluster.queue);
+    late.into_iter().rev().for_each(|sent| cluster.queue.push_front(sent));
+    assert_eq!(end(&mut cluster, ticket), "new");
+    cluster.cut.clear();
+    assert_eq!(value(&mut cluster, first).as_deref(), Some("5"));
+}
+
+#[test]
+fn a_write_that_only_the_next_write_of_its_server_has_beaten_is_done() {
+    let (mut cluster, [first, _, third], _) = start(3, Bug::None);
+    let ticket = begin(&mut cluster, third, set("1"));
+    let late: Vec<_> = cluster.queue.drain(..).collect();
+    assert_eq!(run(&mut cluster, third, set("5")), "replaced");
+    assert_eq!(run(&mut cluster, first, change("+1")), "6");
+    cluster.queue.extend(late);
+    assert_eq!(end(&mut cluster, ticket), "new");
+    assert_eq!(value(&mut cluster, first).as_deref(), Some("6"));
+}
