@@ -9,9 +9,10 @@
 use super::Said;
 use crate::{
     hlc::Hlc,
-    ids::Dot,
+    ids::{Dot, MemberNumber},
     limits::ATTEMPT_LINKS,
     message::OpId,
+    task::Members,
     version::{DotSet, Mark, Record, Write},
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
@@ -22,6 +23,8 @@ pub(super) struct Attempt {
     pub(super) write: Arc<Write>,
     /// The answers to its changes, should it take effect.
     pub(super) said: Vec<(OpId, Said)>,
+    /// The owners that have got it and have not refused it.
+    pub(super) holders: Members,
 }
 
 /// What a proposal was computed from.
@@ -67,6 +70,14 @@ impl Attempts {
     /// Adds a proposal that has failed.
     pub(super) fn push(&mut self, attempt: Attempt) {
         self.attempts.push(attempt);
+    }
+
+    /// An owner has refused a proposal after its round had failed. An attempt that all have refused cannot take effect.
+    pub(super) fn refused(&mut self, number: u64, by: MemberNumber) {
+        self.attempts.retain_mut(|attempt| {
+            attempt.holders.retain(|holder| *holder != by || attempt.write.dot.counter != number);
+            !attempt.holders.is_empty()
+        });
     }
 
     /// No attempt can take effect any more.

@@ -278,8 +278,11 @@ impl Coordinator {
         vote: Vote,
         cx: &mut Context<'_>,
     ) {
-        if self.change(op).and_then(|change| change.round()).is_some_and(|round| round.0 == number) {
+        let Some(change) = self.change(op) else { return };
+        if change.round().is_some_and(|round| round.0 == number) {
             self.round_answered(op, from, Some(vote), cx);
+        } else if vote != Vote::Accepted && !cx.config.bug.is(Bug::RefusalLeavesDoubt) {
+            change.attempts.refused(number, from);
         }
     }
 

@@ -111,9 +111,8 @@ impl Coordinator {
             None => {
                 change.attempts.note(write.dot, &write.ctx, write.cmark);
                 if accept.applies {
-                    change
-                        .attempts
-                        .push(Attempt { write: write.clone(), said: core::mem::take(&mut accept.said) });
+                    let (said, holders) = (core::mem::take(&mut accept.said), accept.holders.clone());
+                    change.attempts.push(Attempt { write: write.clone(), said, holders });
                 }
             }
         }

@@ -202,3 +202,10 @@ fn a_read_waits_for_an_answered_change_also_while_its_owner_has_the_key_decided_
     let Outcome::Read(answer) = &cluster.replies[&read] else { panic!("{:?}", cluster.replies[&read]) };
     assert_eq!(crate::values(&answer.record), ["2"], "s{third} and s{second} have answered");
 }
+
+#[test]
+fn a_refusal_that_comes_after_its_round_has_failed_leaves_no_doubt() {
+    let (mut cluster, [first, ..], _) = start(3, Bug::None);
+    cluster.servers.iter_mut().for_each(|server| server.store.refusal = Some(Refusal::Backlog));
+    assert_eq!(run(&mut cluster, first, change("+1")), "Overloaded");
+}
