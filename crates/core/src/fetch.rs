@@ -12,7 +12,7 @@ use crate::{
     message::{Exchange, Lines, RepairVerdict, Stamp, StampedRecord},
     replica::{Context, Current},
     slot::Slot,
-    storage::LoadError,
+    storage::{LoadError, SpaceUse},
     task::{CollectTask, ExchangeTask, FetchTask, Task},
     tree::{self, Sum},
 };
@@ -179,7 +179,14 @@ impl Fetch {
 
 impl FetchTask {
     /// Compares or joins this server's record of the key.
-    pub(crate) fn run(self, slot: Slot, key: &Bytes, current: Current, cx: &mut Context<'_>) -> FetchResult {
+    pub(crate) fn run(
+        self,
+        slot: Slot,
+        key: &Bytes,
+        current: Current,
+        usage: SpaceUse,
+        cx: &mut Context<'_>,
+    ) -> FetchResult {
         match self {
             FetchTask::Compare { digest, .. } => {
                 let own = cx.item(slot, key, &current.record).digest;
@@ -189,7 +196,7 @@ impl FetchTask {
                     FetchResult::Differs(key.clone())
                 }
             }
-            FetchTask::Join(record) => match cx.join_records(slot, key, &[record], current) {
+            FetchTask::Join(record) => match cx.join_records(slot, key, &[record], current, usage) {
                 Ok(_) => FetchResult::Joined,
                 Err(RepairVerdict::Again { .. }) => FetchResult::Outdated(key.clone()),
                 Err(_) => FetchResult::Failed,

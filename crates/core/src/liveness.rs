@@ -39,6 +39,8 @@ struct Peer {
     stopping: bool,
     /// Its disk counts as full until then.
     full_until_ms: u64,
+    /// While its disk is full: it has no room for deletes either.
+    exhausted: bool,
     /// How far this machine's clock is ahead of the peer's, by the last answer to a ping that was not late.
     behind_ms: Option<i64>,
 }
@@ -123,10 +125,10 @@ impl Liveness {
     }
 
     /// A peer's disk is full. It says so again with each answer to a ping.
-    pub(crate) fn fills(&mut self, number: MemberNumber, now: Now) {
+    pub(crate) fn fills(&mut self, number: MemberNumber, exhausted: bool, now: Now) {
         if let Some(peer) = self.peers.get_mut(&number) {
             self.full_until_ms = now.mono_ms + 2 * PING_MS;
-            peer.full_until_ms = self.full_until_ms;
+            (peer.full_until_ms, peer.exhausted) = (self.full_until_ms, exhausted);
         }
     }
 
@@ -139,6 +141,11 @@ impl Liveness {
     /// Whether the disk of a peer is full.
     pub(crate) fn is_full(&self, peer: MemberNumber, now: Now) -> bool {
         self.has_full_peer(now) && self.peers.get(&peer).is_some_and(|peer| now.mono_ms < peer.full_until_ms)
+    }
+
+    /// Whether a peer whose disk is full has no room for deletes either.
+    pub(crate) fn is_exhausted(&self, peer: MemberNumber) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.exhausted)
     }
 
     /// How much longer than usual a message of a peer was under way, by the time on it, in milliseconds. 0 if that cannot be

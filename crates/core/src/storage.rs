@@ -177,6 +177,36 @@ pub enum Refusal {
     Failed,
 }
 
+/// What a write to storage is for. Work that frees space may use the disk's reserve.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SpaceUse {
+    /// New data. The reserve stays free.
+    Data,
+    /// Data that this server lacks, and without which a GC round or a change of the layout cannot end.
+    CatchUp,
+    /// A delete. Its record is small, but clients can send any number of them.
+    Delete,
+    /// The removal of records and slots, and the marks of a slot.
+    Cleanup,
+}
+
+impl SpaceUse {
+    /// That of a write with or without a value.
+    pub fn of_write(has_value: bool) -> SpaceUse {
+        if has_value { SpaceUse::Data } else { SpaceUse::Delete }
+    }
+
+    /// How much of a reserve must be free. Merges need what is left.
+    pub fn share_of(self, reserve_bytes: u64) -> u64 {
+        match self {
+            SpaceUse::Data => reserve_bytes,
+            SpaceUse::CatchUp => reserve_bytes / 4 * 3,
+            SpaceUse::Delete => reserve_bytes / 4,
+            SpaceUse::Cleanup => 0,
+        }
+    }
+}
+
 /// A shard's storage: the cells that the shard owns.
 pub trait Storage {
     /// Looks up the record of a key.
@@ -246,7 +276,12 @@ pub trait Storage {
     }
 
     /// Whether writes are accepted at the moment.
-    fn admits(&self) -> Result<(), Refusal>;
+    fn admits(&self) -> Result<(), Refusal> {
+        self.admits_for(SpaceUse::Data)
+    }
+
+    /// Whether writes for this use are accepted at the moment.
+    fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal>;
 
     /// Everything at or below this position survives a power cut.
     fn durable(&self) -> Lsn;

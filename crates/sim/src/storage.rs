@@ -9,7 +9,7 @@ use clockwise_core::{
     ids::{Epoch, Lsn, MemberNumber},
     rebuild::vacant,
     slot::Slot,
-    storage::{JobId, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, Probe, Refusal, Storage},
+    storage::{JobId, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, Probe, Refusal, SpaceUse, Storage},
     tree::Sum,
 };
 use clockwise_store::{Engine, Job};
@@ -240,8 +240,8 @@ impl Storage for ShardStore {
         self.engine.tree_depth(slot)
     }
 
-    fn admits(&self) -> Result<(), Refusal> {
-        self.engine.admits()
+    fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
+        self.engine.admits_for(usage)
     }
 
     fn durable(&self) -> Lsn {

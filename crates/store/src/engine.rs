@@ -22,7 +22,7 @@ use clockwise_core::{
     ids::Lsn,
     limits::CELLS,
     slot::Slot,
-    storage::{Found, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, Storage},
+    storage::{Found, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
     tree::Sum,
 };
 use std::{borrow::Cow, sync::Arc};
@@ -158,6 +158,18 @@ struct SpaceWatch {
     due: bool,
     running: bool,
     checked_at_bytes: u64,
+}
+
+impl SpaceWatch {
+    fn is_full(&self) -> bool {
+        self.nearly_full || self.refuses
+    }
+
+    fn admits(&self, usage: SpaceUse) -> bool {
+        let has_room = || !self.refuses && self.free_bytes >= usage.share_of(self.reserve_bytes).max(1);
+        // A drop needs no flush to take effect, and frees whole tables.
+        !self.is_full() || usage == SpaceUse::Cleanup || usage != SpaceUse::Data && has_room()
+    }
 }
 
 /// After this many refusals an engine checks again whether their cause still exists, even if nobody calls
@@ -510,11 +522,11 @@ impl Storage for Engine {
         self.cells[self.place(slot)].tree_depth(slot)
     }
 
-    fn admits(&self) -> Result<(), Refusal> {
+    fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
         let memory = self.active_bytes + self.frozen_bytes;
         let refusal = if self.failed {
             Refusal::Failed
-        } else if self.space.nearly_full || self.space.refuses {
+        } else if !self.space.admits(usage) {
             Refusal::DiskFull
         } else if memory > self.settings.memtable_bytes + self.settings.excess_bytes()
             || self.batch.bytes() > PENDING_LOG_BYTES

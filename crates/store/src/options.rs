@@ -10,6 +10,8 @@ use std::io;
 
 /// The commit log may take one in this many bytes of the disk.
 const LOG_SHARE: u64 = 10;
+/// The reserve of the disk holds at least this many segments of the log.
+const SEGMENTS_IN_RESERVE: u64 = 16;
 
 /// How blocks of new tables are compressed. Each block says how, so tables with different kinds can exist side by side.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -168,8 +170,13 @@ impl Options {
         space.available_bytes < self.reserve(space)
     }
 
-    /// The same settings, with a log that leaves most of the disk to tables.
+    /// The same settings, with a log that leaves most of the disk to tables. Free space is checked once for each segment, and
+    /// the next segment is made in advance, so a segment is only a small part of the reserve.
     pub(crate) fn fitting(mut self, space: Space) -> Options {
+        if let reserve_bytes @ 1.. = self.reserve(space) {
+            let fitting = (reserve_bytes / SEGMENTS_IN_RESERVE) >> 20 << 20;
+            self.segment_bytes = self.segment_bytes.min(fitting.max(self.first_segment_bytes));
+        }
         self.log_bytes = self.log_bytes.min((space.total_bytes / LOG_SHARE).max(self.segment_bytes));
         self
     }

@@ -9,7 +9,7 @@ use crate::{
     message::Exchange,
     replica::{Context, Current},
     slot::Slot,
-    storage::LoadError,
+    storage::{LoadError, SpaceUse},
     task::{CollectTask, FetchTask, Step},
 };
 use alloc::vec::Vec;
@@ -173,7 +173,7 @@ impl Collector {
     ) {
         // Nothing is joined for a round that has ended.
         if self.is_fetch_wanted(session) || matches!(task, FetchTask::Compare { .. }) {
-            let result = task.run(slot, key, current, cx);
+            let result = task.run(slot, key, current, SpaceUse::CatchUp, cx);
             self.fetch_task_ended(session, result, cx);
         }
     }

@@ -72,7 +72,7 @@ impl Collector {
         let busy = cx.load.busy;
         let grant = (if busy { COLLECT_TICK_RECORDS / 8 } else { COLLECT_TICK_RECORDS }) as i64;
         self.budget = (self.budget + grant).min(grant);
-        if self.leaving.is_empty() && self.sweeps.is_empty() || cx.admits().is_err() {
+        if self.leaving.is_empty() && self.sweeps.is_empty() || !cx.admits_cleanup() {
             return;
         }
         self.forget_listed(if busy { COLLECT_TICK_KEYS / 2 } else { COLLECT_TICK_KEYS }, cx);
@@ -162,7 +162,7 @@ impl Collector {
     fn forget_record(&mut self, slot: Slot, key: &Bytes, current: &Current, cx: &mut Context<'_>) {
         // A proposal may have been computed from the value that the record has deleted.
         let is_needed = cx.may_hold_proposal(slot, key) && !cx.config.bug.is(Bug::CollectedUnderProposal);
-        if may_go(slot, &current.record, cx) && !is_needed && cx.admits().is_ok() {
+        if may_go(slot, &current.record, cx) && !is_needed && cx.admits_cleanup() {
             cx.forget(slot, key, current);
             self.tally.collected += 1;
             self.tally.expired += u64::from(!current.record.versions.is_empty());

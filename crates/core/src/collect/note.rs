@@ -49,7 +49,7 @@ impl Collector {
         cx.is_complete(slot)
             && incarnation == cx.actor().incarnation
             && !cx.incarnations.is_changing()
-            && cx.admits().is_ok()
+            && cx.admits_cleanup()
     }
 
     pub(super) fn pull_asked(
@@ -156,7 +156,7 @@ impl Collector {
         if !self.is_pushed(slot, coordinator, round) {
             return;
         }
-        if !well || cx.admits().is_err() {
+        if !well || !cx.admits_cleanup() {
             self.notes.remove(&slot);
             return self.refuse_round(coordinator, slot, round, cx);
         }

@@ -286,7 +286,7 @@ impl Collector {
         let (round, incarnations, left) = (it.round, it.incarnations.clone(), it.left.clone());
         let all_take_part = cx.record.holders(slot).len() == incarnations.len();
         let undecided = cx.oldest_proposal(slot).is_some_and(|time| time <= upto);
-        if undecided || !all_take_part || cx.admits().is_err() || !cx.is_complete(slot) {
+        if undecided || !all_take_part || !cx.admits_cleanup() || !cx.is_complete(slot) {
             return self.void_round(slot, cx);
         }
         let watermark = cx.lines(slot).watermark;
@@ -320,7 +320,7 @@ impl Collector {
     fn round_done(&mut self, slot: Slot, cx: &mut Context<'_>) {
         let incarnation = (cx.config.me, cx.actor().incarnation);
         let Some(it) = self.rounds.get(&slot) else { return };
-        if !it.incarnations.contains(&incarnation) || cx.incarnations.is_changing() || cx.admits().is_err() {
+        if !it.incarnations.contains(&incarnation) || cx.incarnations.is_changing() || !cx.admits_cleanup() {
             return self.void_round(slot, cx);
         }
         let Some(it) = self.rounds.remove(&slot) else { return };

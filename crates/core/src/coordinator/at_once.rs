@@ -19,6 +19,7 @@ use crate::{
     replica::{Context, Replacement, Whole},
     request::{Ack, Basis, Level, Op, ReadAnswer, Receipt, narrow},
     slot::Slot,
+    storage::SpaceUse,
     tree,
     version::{Intent, MintInput, Payload, Record, Token, Write},
 };
@@ -145,7 +146,7 @@ fn mint_whole(asked: Asked<'_>, whole: &Whole, cx: &mut Context<'_>) -> Option<(
     let Asked { slot, request, .. } = asked;
     let Op::Set { value, expires_ms, .. } = &request.op else { return None };
     let before = whole.summary().filter(|_| cx.may_overwrite())?;
-    let clock = time_of_write(cx).ok()?;
+    let clock = time_of_write(SpaceUse::Data, cx).ok()?;
     let (me, lines, epoch) = (cx.actor(), cx.lines(slot), cx.layout.epoch());
     let intent = Intent::Plain { learned: &Token::EMPTY };
     let payload = Payload::Value { bytes: value.clone(), expires_ms: *expires_ms };

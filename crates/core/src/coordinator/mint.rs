@@ -13,9 +13,9 @@ use crate::{
     replica::{Context, Current, NotKept},
     request::{Basis, Rejected},
     slot::Slot,
-    storage::{LoadError, Refusal},
+    storage::{LoadError, Refusal, SpaceUse},
     task::HintTask,
-    version::{self, Intent, MintError, MintInput, SlotLines, Token, Write},
+    version::{self, Intent, MintError, MintInput, Payload, SlotLines, Token, Write},
 };
 use alloc::sync::Arc;
 use bytes::Bytes;
@@ -85,7 +85,9 @@ impl Coordinator {
             return None;
         }
         let ready = allowed && !cx.incarnations.is_changing() && cx.config.confirmed;
-        let clock = if ready { time_of_write(cx) } else { Err(Rejected::NotReady) };
+        let deletes = matches!(&self.operations.look(op)?.kind, OperationKind::Write(it) if it.payload == Payload::Delete);
+        let clock =
+            if ready { time_of_write(SpaceUse::of_write(!deletes), cx) } else { Err(Rejected::NotReady) };
         let is_second =
             |it: &Operation| matches!(&it.kind, OperationKind::Write(write) if write.minted.is_some());
         let clock = match clock {
@@ -213,8 +215,8 @@ impl Coordinator {
 }
 
 /// The time of the next write that this server creates, or why there can be none now.
-pub(super) fn time_of_write(cx: &mut Context<'_>) -> Result<Hlc, Rejected> {
-    match cx.admits() {
+pub(super) fn time_of_write(usage: SpaceUse, cx: &mut Context<'_>) -> Result<Hlc, Rejected> {
+    match cx.admits_for(usage) {
         Err(Refusal::DiskFull) => Err(Rejected::DiskFull),
         Err(Refusal::Backlog) => Err(Rejected::Overloaded),
         Err(Refusal::Failed) => Err(Rejected::NotReady),

@@ -48,6 +48,7 @@ use crate::{
     replica::Context,
     request::{Level, Op, Outcome, Rejected, Request},
     slot::Slot,
+    storage::SpaceUse,
     task::Members,
     version::RetryToken,
 };
@@ -298,6 +299,22 @@ impl Coordinator {
             _ if required <= cx.tally(slot, level, live) => Err(Rejected::DiskFull),
             alive => Err(Rejected::NoQuorum { required: required.min(255) as u8, alive: alive as u8 }),
         }
+    }
+
+    /// The same for a write. A delete counts on owners whose disks are full, if their reserves have room.
+    fn required_to_write(
+        &self,
+        level: Level,
+        slot: Slot,
+        usage: SpaceUse,
+        cx: &Context<'_>,
+    ) -> Result<usize, Rejected> {
+        self.required(level, slot, true, cx).or_else(|reason| {
+            let takes = |owner: &MemberNumber| cx.is_live(*owner) && !cx.lacks_room(*owner, usage);
+            let owners = cx.counted_owners(slot).iter().copied().filter(takes);
+            let required = cx.needed(slot, level.need);
+            if cx.tally(slot, level, owners) >= required { Ok(required) } else { Err(reason) }
+        })
     }
 
     /// The owners to ask besides this server: the healthy ones, or all if those are too few.

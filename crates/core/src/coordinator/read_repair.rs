@@ -13,6 +13,7 @@ use crate::{
     message::{Body, Lines, OpId, RepairVerdict, RoundStep, StampedRecord},
     replica::{Context, Current},
     slot::Slot,
+    storage::SpaceUse,
     task::{Task, Waiter},
     version::Record,
 };
@@ -106,7 +107,7 @@ impl Coordinator {
         current: Current,
         cx: &mut Context<'_>,
     ) {
-        let result = cx.join_records(slot, key, records, current);
+        let result = cx.join_records(slot, key, records, current, SpaceUse::Data);
         let Some(op) = op else { return };
         let durable = cx.answers_are_durable();
         match result {

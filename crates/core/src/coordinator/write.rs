@@ -15,6 +15,7 @@ use crate::{
     replica::Context,
     request::{Ack, Basis, Op, Outcome, Receipt, Rejected, Reply, Request, WriteAnswer},
     slot::Slot,
+    storage::SpaceUse,
     task::{Members, Task, Waiter},
     version::{Payload, Token},
 };
@@ -23,7 +24,8 @@ use bytes::Bytes;
 
 impl Coordinator {
     pub(crate) fn begin_write(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
-        let required = match self.required(request.level, slot, true, cx) {
+        let usage = SpaceUse::of_write(!matches!(request.op, Op::Delete { .. }));
+        let required = match self.required_to_write(request.level, slot, usage, cx) {
             Ok(required) => required,
             Err(reason) => return self.answer_origin(origin, Outcome::Rejected(reason), cx),
         };

@@ -41,7 +41,7 @@ pub use stats::ExchangeStats;
 use crate::{
     replica::{Context, Current},
     slot::Slot,
-    storage::LoadError,
+    storage::{LoadError, SpaceUse},
     task::ExchangeTask,
 };
 use ask::Asking;
@@ -93,7 +93,7 @@ impl Comparer {
     ) {
         match task {
             ExchangeTask::Fetch(session, task) => {
-                let result = task.run(slot, &key, current, cx);
+                let result = task.run(slot, &key, current, SpaceUse::Data, cx);
                 self.task_ended(session, slot, result, cx);
             }
             ExchangeTask::Give { list } => self.given(list, Some((key, current.encoded)), cx),

@@ -77,7 +77,7 @@ impl Hints {
     /// Time passed: reads the next slot whose hints get more targets.
     pub(super) fn move_on(&mut self, cx: &mut Context<'_>) {
         let Some(&slot) = self.moving.slots.first() else { return };
-        if !self.moving.reading && self.ledger.knows(slot) && cx.admits().is_ok() {
+        if !self.moving.reading && self.ledger.knows(slot) && cx.admits_cleanup() {
             self.moving.reading = true;
             let (after, limit) = self.moving.cursor.next();
             let job = cx.page(slot.hints(), after, limit);

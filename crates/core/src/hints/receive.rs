@@ -11,6 +11,7 @@ use crate::{
     message::{Body, Delivered, OpId, WriteVerdict},
     replica::{Context, Current},
     slot::Slot,
+    storage::SpaceUse,
     task::{Receipt, Task, Waiter},
     version::Write,
 };
@@ -101,7 +102,8 @@ impl Hints {
         cx: &mut Context<'_>,
     ) {
         let known = current.record.seen.contains(write.dot);
-        let (verdict, lsn) = match cx.take(slot, write, current, cx.admits().is_ok()) {
+        let has_room = cx.admits_for(SpaceUse::of_write(write.has_value())).is_ok();
+        let (verdict, lsn) = match cx.take(slot, write, current, has_room) {
             Ok((lsn, _)) => (Delivered::Done, lsn),
             // Every owner refuses a write that is so old: the GC round that raised the write fence has settled it.
             Err(WriteVerdict::TooOld) => (Delivered::Done, Lsn(0)),

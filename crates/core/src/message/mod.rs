@@ -447,6 +447,8 @@ pub enum Body {
     },
     /// Goes before the answer to a ping while the sender's disk is full. Valid under any layout.
     DiskFull,
+    /// The same, if the disk has no room for deletes either.
+    DiskExhausted,
     /// The sender stops, and takes no new work in the cell of the message's slot. Valid under any layout.
     Stopping,
     /// The answer: no operation of that cell waits for the server that stops.

@@ -113,7 +113,7 @@ impl Rebuilds {
 
     /// Notes in the slot lines that a slot is damaged, and starts salvage.
     pub(super) fn note_damage(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
-        if cx.admits().is_err() {
+        if !cx.admits_cleanup() {
             return Next::Rests;
         }
         let mut lines = cx.stored_lines(slot);
@@ -128,7 +128,7 @@ impl Rebuilds {
     pub(super) fn begin_rebuilding(&mut self, slot: Slot, lined: bool, cx: &mut Context<'_>) -> Next {
         // The counters of this server's own writes go with the old copy. So a new incarnation must be on disk first, or
         // a dot could be used twice.
-        let ready = !cx.incarnations.is_changing() && cx.admits().is_ok();
+        let ready = !cx.incarnations.is_changing() && cx.admits_cleanup();
         if !ready || !cx.holds_with_others(slot) {
             return Next::Rests;
         }

@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 impl Rebuilds {
     /// Notes in the slot lines that the slot is complete. From then on it is served.
     pub(super) fn slot_complete(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
-        if cx.admits().is_err() {
+        if !cx.admits_cleanup() {
             return Next::Rests;
         }
         let mut lines = cx.stored_lines(slot);

@@ -82,7 +82,7 @@ impl Rebuilds {
 
     /// Time passed: removes the data of some lost slots.
     pub(super) fn drop_lost(&mut self, cx: &mut Context<'_>) {
-        if self.lost.is_empty() || cx.incarnations.is_changing() || cx.admits().is_err() {
+        if self.lost.is_empty() || cx.incarnations.is_changing() || !cx.admits_cleanup() {
             return;
         }
         if cx.config.bug.is(Bug::GainedSlotKeepsData) {

@@ -14,6 +14,7 @@ use crate::{
     message::{Exchange, Stamp, StampedRecord},
     replica::{Context, Current},
     slot::Slot,
+    storage::SpaceUse,
     task::{BufferTask, RebuildTask, Task},
     version::{SlotState, Write},
 };
@@ -179,7 +180,7 @@ impl Rebuilds {
                 if self.rebuilding(slot).is_none_or(|rebuilding| rebuilding.round != round) {
                     return;
                 }
-                let joined = cx.join_records(slot, key, &[record], current).is_ok();
+                let joined = cx.join_records(slot, key, &[record], current, SpaceUse::Data).is_ok();
                 self.given_taken(slot, round, from, joined, cx);
             }
             RebuildTask::Absorb { round, write } => self.absorb(slot, round, &write, current, cx),

@@ -15,7 +15,7 @@ use crate::{
     outbox::{Action, Event, Forgets, Outbox, Send},
     pace::Pace,
     slot::Slot,
-    storage::{JobId, PageLimit, Refusal, Storage},
+    storage::{JobId, PageLimit, Refusal, SpaceUse, Storage},
     task::{Members, Step, Steps},
     timekeeper::Judgement,
     tree::Sum,
@@ -272,6 +272,17 @@ impl Context<'_> {
         self.store.admits()
     }
 
+    /// Whether storage accepts a write for this use. Deletes use the reserve only if all members let them.
+    pub(crate) fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
+        let is_older = usage == SpaceUse::Delete && !self.promises_kept;
+        self.store.admits_for(if is_older { SpaceUse::Data } else { usage })
+    }
+
+    /// Whether storage accepts the removal of records and slots. Only a disk that takes no log refuses that for want of room.
+    pub(crate) fn admits_cleanup(&self) -> bool {
+        self.store.admits_for(SpaceUse::Cleanup).is_ok()
+    }
+
     /// Whether the disk is full, as this server tells its peers.
     pub(crate) fn tells_full(&mut self) -> bool {
         let is_full = self.promises_kept && self.admits() == Err(Refusal::DiskFull);
@@ -282,8 +293,8 @@ impl Context<'_> {
 
     /// Whether storage accepts a write or proposal that another server has begun. Its reserve of space takes those that were
     /// begun before that server could know of a full disk.
-    pub(crate) fn admits_begun(&mut self) -> bool {
-        self.admits().is_ok()
+    pub(crate) fn admits_begun(&mut self, usage: SpaceUse) -> bool {
+        self.admits_for(usage).is_ok()
             || self.tells_full()
                 && self.replica.full_since_ms.is_some_and(|ms| self.now.mono_ms < ms + FULL_GRACE_MS)
     }
@@ -291,6 +302,11 @@ impl Context<'_> {
     /// Whether another server has said that its disk is full.
     pub(crate) fn is_full(&self, member: MemberNumber) -> bool {
         self.liveness.is_full(member, self.now)
+    }
+
+    /// Whether another server has said that its disk has no room for this use.
+    pub(crate) fn lacks_room(&self, member: MemberNumber, usage: SpaceUse) -> bool {
+        self.is_full(member) && (usage != SpaceUse::Delete || self.liveness.is_exhausted(member))
     }
 
     /// Everything at or below this position survives a power cut.

@@ -6,6 +6,7 @@ use crate::{
     message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord},
     outbox::{Event, Forgets},
     slot::Slot,
+    storage::SpaceUse,
     task::{Asker, Step},
     version::{self, Record, Summary},
 };
@@ -70,7 +71,7 @@ impl Context<'_> {
         records: &[StampedRecord],
         current: Current,
     ) {
-        let result = self.join_records(slot, key, records, current);
+        let result = self.join_records(slot, key, records, current, SpaceUse::Data);
         let Some(op) = op else { return };
         let (lsn, verdict) = match result {
             Ok((lsn, true)) => (lsn, RepairVerdict::Newer),
@@ -88,6 +89,7 @@ impl Context<'_> {
         key: &[u8],
         records: &[StampedRecord],
         mut current: Current,
+        usage: SpaceUse,
     ) -> Result<(Lsn, bool), RepairVerdict> {
         let lines = self.lines(slot);
         let mut changed = false;
@@ -130,7 +132,8 @@ impl Context<'_> {
         if !changed {
             return Ok((current.lsn, newer));
         }
-        if self.admits().is_err() {
+        let usage = if current.record.versions.is_empty() { SpaceUse::Delete } else { usage };
+        if self.admits_for(usage).is_err() {
             return Err(RepairVerdict::Refused);
         }
         let lsn = self.keep(slot, key, &before, &current.record).map_err(|_| RepairVerdict::Refused)?;

@@ -9,7 +9,7 @@ use crate::{
     message::{Body, OpId, WriteVerdict},
     outbox::{Event, Forgets},
     slot::Slot,
-    storage::Refusal,
+    storage::{Refusal, SpaceUse},
     version::{self, Mark, Record, SlotLines, Token, Write},
 };
 use alloc::boxed::Box;
@@ -25,8 +25,9 @@ impl Context<'_> {
         current: Current,
     ) {
         // Room for a decided write was taken with its proposal.
+        let usage = SpaceUse::of_write(write.has_value());
         let has_room =
-            self.admits_begun() || self.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot);
+            self.admits_begun(usage) || self.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot);
         match self.take(slot, write, current, has_room) {
             Ok((lsn, beaten_by)) => {
                 let beaten_by = beaten_by.map(Box::new);
@@ -35,7 +36,8 @@ impl Context<'_> {
             }
             Err(verdict) => {
                 // If the log or flushes are behind, `TooOld` makes the coordinator send the write again.
-                let later = verdict == WriteVerdict::Refused && self.admits() == Err(Refusal::Backlog);
+                let later =
+                    verdict == WriteVerdict::Refused && self.admits_for(usage) == Err(Refusal::Backlog);
                 let verdict = if later { WriteVerdict::TooOld } else { verdict };
                 self.send(from, Some(slot), 0, Body::WriteAck { op, verdict });
             }

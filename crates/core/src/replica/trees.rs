@@ -259,7 +259,7 @@ impl Context<'_> {
         let (slot, live) = (count.slot, count.live.max(0) as u64);
         let known = self.store.sums(slot);
         let right = known.as_deref() == Some(count.sums.list()) && self.store.live(slot) == live;
-        if right || self.store.admits().is_err() {
+        if right || !self.admits_cleanup() {
             return;
         }
         let wrong = |sums: &[Sum]| !tree::differing(sums, count.sums.list(), Hlc::ZERO).is_empty();

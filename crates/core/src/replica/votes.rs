@@ -12,7 +12,7 @@ use crate::{
     limits::{CHANGE_TRIES, SETTLE_AWAITED_MS, SETTLE_MS},
     message::{Body, Lines, StampedRecord, Vote},
     slot::Slot,
-    storage::{Mutation, Page},
+    storage::{Mutation, Page, SpaceUse},
     task::{Asker, Proposal, Step, Task, Waiter},
     version::{Kind, Record, Write},
 };
@@ -194,9 +194,16 @@ impl Context<'_> {
         let capacity = self.config.capacity;
         let most = capacity.proposals
             + if proposal.repeats { capacity.proposals + 4 * capacity.operations } else { 0 };
+        // GC waits until an open proposal is decided again.
+        let usage = match SpaceUse::of_write(write.has_value()) {
+            SpaceUse::Data if proposal.repeats => SpaceUse::CatchUp,
+            usage => usage,
+        };
         let has_room = match is_own {
-            true => self.admits().is_ok(),
-            false => (before.is_some() || self.replica.votes.accepted.len() < most) && self.admits_begun(),
+            true => self.admits_for(usage).is_ok(),
+            false => {
+                (before.is_some() || self.replica.votes.accepted.len() < most) && self.admits_begun(usage)
+            }
         };
         if !has_room {
             return (Lsn(0), Vote::Refused);

@@ -12,7 +12,7 @@ use crate::{
     replica::Context,
     request::{Outcome, Rejected, Request},
     slot::Slot,
-    storage::{LoadError, Storage},
+    storage::{LoadError, Refusal, SpaceUse, Storage},
     task::{Asker, HintTask, ListQuestion, Proposal, Task},
     timekeeper::Pong,
     version::{Record, Write},
@@ -47,7 +47,8 @@ impl Shard {
         self.server.liveness.heard(from, now, &mut out.events);
         match message.body {
             Body::Pong { sent_ms, wall_ms } => self.server.liveness.answered(from, sent_ms, wall_ms, now),
-            Body::DiskFull => self.server.liveness.fills(from, now),
+            Body::DiskFull => self.server.liveness.fills(from, false, now),
+            Body::DiskExhausted => self.server.liveness.fills(from, true, now),
             Body::Stopping => self.server.liveness.stops(from, now, &mut out.events),
             _ => {}
         }
@@ -315,7 +316,13 @@ impl Machines {
             Body::Drained => message.slot.into_iter().for_each(|cell| self.drain.peer_drained(from, cell)),
             Body::Ping { sent_ms } => {
                 if cx.tells_full() {
-                    cx.send(from, message.slot, 0, Body::DiskFull);
+                    let is_exhausted = cx.admits_for(SpaceUse::Delete) == Err(Refusal::DiskFull);
+                    cx.send(
+                        from,
+                        message.slot,
+                        0,
+                        if is_exhausted { Body::DiskExhausted } else { Body::DiskFull },
+                    );
                 }
                 let wall_ms = cx.now.machine_ms;
                 cx.send(from, message.slot, 0, Body::Pong { sent_ms, wall_ms });

@@ -10,7 +10,7 @@ use clockwise_core::{
     slot::Slot,
     storage::{
         Found, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, PageEnd, PageLimit, Probe,
-        Refusal, Storage,
+        Refusal, SpaceUse, Storage,
     },
     tree::{Sum, Sums},
 };
@@ -39,6 +39,8 @@ pub struct Memory {
     pub jobs: VecDeque<Loaded>,
     /// Why writes are refused.
     pub refusal: Option<Refusal>,
+    /// Only the reserve of the disk is free.
+    pub is_in_reserve: bool,
     /// Whether it says that pages are costly.
     pub pages_are_costly: bool,
     /// How many pages will still be answered with an error of the disk.
@@ -216,8 +218,9 @@ impl Storage for Memory {
         Some(Cow::Borrowed(self.sums.get(&slot).map_or(&[], Sums::list)))
     }
 
-    fn admits(&self) -> Result<(), Refusal> {
-        self.refusal.map_or(Ok(()), Err)
+    fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
+        let is_full = self.is_in_reserve && usage == SpaceUse::Data;
+        self.refusal.or(is_full.then_some(Refusal::DiskFull)).map_or(Ok(()), Err)
     }
 
     fn durable(&self) -> Lsn {

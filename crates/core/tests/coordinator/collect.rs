@@ -185,3 +185,21 @@ fn a_quiet_cluster_says_nothing_about_rounds() {
     let frames: u64 = cluster.servers.iter().map(|server| server.shard.stats().collect.frames).sum();
     assert_eq!(frames, 0);
 }
+
+#[test]
+fn full_disks_collect_what_is_deleted_or_has_expired() {
+    let mut cluster = cluster(3, Bug::None);
+    cluster.servers.iter_mut().for_each(|server| server.shard.set_promises_kept(true));
+    set(&mut cluster, 1, "{a}deleted", "v");
+    // The third owner is full first, and misses writes of the slot.
+    cluster.servers[2].store.is_in_reserve = true;
+    cluster.pass(1_200);
+    set(&mut cluster, 1, "{a}stays", "v");
+    let expires = Op::Set { basis: Basis::Plain, value: "v".into(), expires_ms: Some(1) };
+    assert!(matches!(cluster.run(1, "{a}expired", expires, MAJORITY), Outcome::Written(_)));
+    cluster.servers.iter_mut().for_each(|server| server.store.is_in_reserve = true);
+    cluster.pass(1_200);
+    delete(&mut cluster, 2, "{a}deleted");
+    cluster.pass_with_disks(COLLECTED_MS);
+    assert_eq!(held(&cluster), [1, 1, 1]);
+}

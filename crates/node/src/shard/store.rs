@@ -6,7 +6,7 @@ use bytes::Bytes;
 use clockwise_core::{
     ids::Lsn,
     slot::Slot,
-    storage::{JobId, Lookup, Mutation, PageLimit, Refusal, Storage},
+    storage::{JobId, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
     tree::{Sum, lasting},
 };
 use clockwise_store::Engine;
@@ -163,14 +163,14 @@ impl Storage for Store {
         self.engine.tree_depth(slot)
     }
 
-    fn admits(&self) -> Result<(), Refusal> {
+    fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
         if self.log.is_stalled() {
             return Err(Refusal::DiskFull);
         }
         if self.log.is_behind() {
             return Err(Refusal::Backlog);
         }
-        self.engine.admits()
+        self.engine.admits_for(usage)
     }
 
     fn durable(&self) -> Lsn {

@@ -73,11 +73,12 @@ fn on_a_nearly_full_disk_only_writes_are_refused() {
     for server in 0..3 {
         told.iter().for_each(|client| client.check(&mut cluster.pipe(server)).unwrap());
         for command in
-            [&["SET", "k", "v"][..], &["DEL", "k"], &["CW.SET", "k", "v"], &["MSET", "a", "1", "b", "2"]]
+            [&["SET", "k", "v"][..], &["INCR", "n"], &["CW.SET", "k", "v"], &["MSET", "a", "1", "b", "2"]]
         {
             let reply = said(&cluster.call(server, command));
             assert!(reply.starts_with("DISKFULL "), "{command:?}: {reply}");
         }
+        assert!(matches!(cluster.call(server, &["DEL", "k"]), Reply::Integer(_)), "deletes use the reserve");
         // Gauges are set once a second.
         eventually("INFO and metrics say so", Duration::from_secs(5), || {
             let info = cluster.call(server, &["INFO", "persistence"]);

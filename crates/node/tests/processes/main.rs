@@ -20,6 +20,7 @@ mod data_centres;
 mod deleted;
 mod dev;
 mod disk;
+mod full_disks;
 mod harness;
 mod hints;
 mod identity;

@@ -4,7 +4,7 @@
 use super::{Lab, QUORUM, STRICT};
 use clockwise_core::{
     bug::Bug,
-    request::{Basis, Level, Need, Op},
+    request::{Basis, Level, Need, Op, Rejected},
     slot::Slot,
 };
 use clockwise_sim::{client::Answer, profile::Plan, server::Stop};
@@ -299,4 +299,17 @@ fn an_expiry_is_one_instant_within_the_distance_of_the_clocks() {
     assert_eq!([hidden(&mut lab, 1), hidden(&mut lab, 2)], [true, true]);
     lab.wait_ms(COLLECTED_MS);
     assert_eq!(lab.collected(), 3, "at each owner");
+}
+
+#[test]
+fn full_disks_take_a_delete_and_collect_it() {
+    let mut lab = lab(3, Bug::None);
+    lab.set(1, ALL);
+    lab.world.servers.iter_mut().for_each(|server| server.disk.files.fill(true));
+    lab.wait_ms(2_500);
+    let refused = lab.ask(1, super::plain(), QUORUM, None);
+    assert!(matches!(refused, Some(Answer::Rejected(Rejected::DiskFull))), "{refused:?}");
+    lab.delete(2, QUORUM);
+    lab.wait_ms(COLLECTED_MS);
+    assert_eq!((lab.collected(), lab.values(3, ALL)), (3, Vec::new()));
 }

@@ -4,7 +4,7 @@
 //!
 //! Such a merge also rewrites the entries that stay. That is free if a good part of the tables goes. Otherwise the
 //! merge needs savings, which grow slowly. So a few deletes among many live records cost little, and wait if there were
-//! many before.
+//! many before. On a full disk no merge waits for savings.
 
 use super::{Engine, checkpoint::Making};
 use crate::{
@@ -67,11 +67,8 @@ impl Engine {
             let stained = &cell.tables[first..];
             let readable = || stained.iter().all(|table| self.damages.is_mergeable(table, &Drops::default()));
             let cost_bytes = cost_bytes(stained);
-            (!cell.work.resting && self.savings.suffice(cost_bytes) && readable()).then_some(Stain {
-                cost_bytes,
-                cell: at,
-                first,
-            })
+            let is_due = self.space.is_full() || self.savings.suffice(cost_bytes);
+            (!cell.work.resting && is_due && readable()).then_some(Stain { cost_bytes, cell: at, first })
         });
         let Some(Stain { cost_bytes, cell: at, first }) = stains.min() else {
             self.savings.due = false;

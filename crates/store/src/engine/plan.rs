@@ -223,7 +223,7 @@ impl Engine {
             tables += cell.tables.len();
             let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
             let drops = cell.durable_drops(until);
-            if let Some(waste) = reclaim::most_wasteful(cell, &drops, &self.damages) {
+            if let Some(waste) = reclaim::most_wasteful(cell, &drops, &self.damages, self.space.is_full()) {
                 cell.work.reclaim_due = true;
                 most = most.max(Some((waste, at)));
             }
@@ -316,7 +316,12 @@ impl Engine {
                 if let Ok(space) = space {
                     self.space.free_bytes = space.available_bytes;
                     self.space.reserve_bytes = self.settings.options.reserve(space);
-                    self.space.nearly_full = self.settings.options.nearly_full(space);
+                    let nearly_full = self.settings.options.nearly_full(space);
+                    if nearly_full && !self.space.nearly_full {
+                        // Less dropped data is worth a rewrite from now on.
+                        self.cells.iter_mut().for_each(|cell| cell.work.reclaim_due = true);
+                    }
+                    self.space.nearly_full = nearly_full;
                 }
             }
         }

@@ -7,6 +7,8 @@ use crate::{drops::Drops, table::Table};
 
 /// A table is rewritten when at least this part of its bytes is dropped.
 const DROPPED_PART: u64 = 4;
+/// The same on a full disk. One more server in a cluster of ten takes only an eleventh of each table.
+const DROPPED_PART_WHEN_FULL: u64 = 128;
 
 /// A table that is worth rewriting or deleting.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -20,13 +22,14 @@ pub(super) struct Waste {
 }
 
 /// The table of a cell with the most dropped data, if it is worth rewriting or deleting.
-pub(super) fn most_wasteful(cell: &Cell, drops: &Drops, damages: &Damages) -> Option<Waste> {
+pub(super) fn most_wasteful(cell: &Cell, drops: &Drops, damages: &Damages, is_full: bool) -> Option<Waste> {
+    let part = if is_full { DROPPED_PART_WHEN_FULL } else { DROPPED_PART };
     let older = cell.tables.iter().enumerate().filter(|(_, table)| drops.can_hide(table.info().newest));
     let wastes = older.filter_map(|(at, table)| {
         let all = table.info().raw_bytes;
         let bytes = dropped_bytes(table, drops);
         let waste = Waste { whole: bytes > 0 && bytes >= all, bytes, table: at };
-        let much = bytes > 0 && bytes >= all / DROPPED_PART || damages.is_damaged(table);
+        let much = bytes > 0 && bytes >= all / part || damages.is_damaged(table);
         (waste.whole || much && damages.is_mergeable(table, drops)).then_some(waste)
     });
     wastes.max()

@@ -94,7 +94,7 @@ impl Engine {
         stats.record_bytes = self.cache.record_bytes() as u64;
         stats.records = self.cache.records() as u64;
         stats.index_bytes = self.table_memory.held_bytes as u64;
-        stats.disk_full = self.space.nearly_full || self.space.refuses;
+        stats.disk_full = self.space.is_full();
         stats.disk_free_bytes = self.space.free_bytes;
         stats.disk_reserve_bytes = self.space.reserve_bytes;
         stats.pressure = u64::from(self.pressure());

@@ -3,9 +3,9 @@
 use crate::harness::{Change, Op, Server, small};
 use clockwise_core::{
     slot::Slot,
-    storage::{Loaded, LoadedRecord, Lookup, Storage},
+    storage::{Loaded, LoadedRecord, Lookup, SpaceUse, Storage},
 };
-use clockwise_store::SimDisk;
+use clockwise_store::{Options, SimDisk};
 use std::sync::Arc;
 
 fn slot(number: u16) -> Slot {
@@ -180,4 +180,23 @@ fn a_large_slot_in_a_memtable_is_dropped_without_a_walk() {
     assert_eq!(server.get(slot(16), &key(3)).expect("no fault"), None);
     assert_eq!(server.get(slot(16), &key(2)).expect("no fault").as_deref(), Some(b"behind".as_slice()));
     assert_eq!(server.engine(slot(16)).live(slot(16)), 1);
+}
+
+#[test]
+fn on_a_full_disk_a_small_drop_gives_its_space_back() {
+    let disk = SimDisk::new(1);
+    let options = Options { reserve_bytes: 64 << 20, reserve_bytes_percent: 100, ..small(1) };
+    let mut server = Server::open(Arc::new(disk.clone()), &options).expect("an empty disk opens");
+    (0..1_000).for_each(|number| _ = server.apply(&put(slot(number as u16 % 10 * 16), number, "value")));
+    server.engine(slot(0)).freeze_all();
+    settle(&mut server);
+    server.apply(&Op { slot: slot(16), changes: vec![Change::DropSlot] });
+    settle(&mut server);
+    assert_eq!(server.engine(slot(0)).stats().table_entries, 1_000, "a tenth is not worth a rewrite");
+    disk.set_space(32 << 20);
+    settle(&mut server);
+    settle(&mut server);
+    assert_eq!(server.engine(slot(0)).stats().table_entries, 900);
+    let uses = [SpaceUse::Data, SpaceUse::CatchUp, SpaceUse::Delete, SpaceUse::Cleanup];
+    assert_eq!(uses.map(|it| server.engine(slot(0)).admits_for(it).is_ok()), [false, false, true, true]);
 }

@@ -78,6 +78,7 @@ variants! {
         36 => DiskFull,
         37 => Stopping,
         38 => Drained,
+        39 => DiskExhausted,
     }
     by hand {
         3 => Read { op, key, digest, durable }: put_read, get_read,

@@ -140,7 +140,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             current: kind == 35,
             write: write(rng).into(),
         },
-        36 => [Body::DiskFull, Body::Stopping, Body::Drained][rng.usize(..3)].clone(),
+        36 => [Body::DiskFull, Body::Stopping, Body::Drained, Body::DiskExhausted][rng.usize(..4)].clone(),
         30 => Body::Vote { op, number: number(rng), vote: vote(rng) },
         31 => {
             let change = match rng.u8(..4) {

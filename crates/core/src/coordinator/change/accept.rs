@@ -17,8 +17,9 @@ use crate::{
     ids::{Actor, Dot, MemberNumber},
     message::{Body, Lines, OpId, Vote},
     replica::Context,
+    storage::SpaceUse,
     task::{Members, Proposal, Task},
-    version::{Kind, Record, Write},
+    version::{Kind, Payload, Record, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
@@ -103,7 +104,11 @@ impl Coordinator {
             let answered = if is_repeat { applied.said.len() } else { early };
             return self.answer_unchanged(applied.said.into_iter().take(answered).collect(), cx);
         }
-        if self.may_propose(op, cx) {
+        let usage = match &applied.payload {
+            Some(payload) => SpaceUse::of_write(*payload != Payload::Delete),
+            None => SpaceUse::CatchUp,
+        };
+        if self.may_propose(op, usage, cx) {
             self.send_accept(op, number, base, (applied, &changes), cx);
         }
     }

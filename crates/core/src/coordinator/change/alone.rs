@@ -20,7 +20,7 @@ use crate::{
     replica::{Context, Current, NotKept},
     request::{ChangeAnswer, Outcome, Receipt, Rejected, Request},
     slot::Slot,
-    storage::LoadError,
+    storage::{LoadError, SpaceUse},
     task::Task,
     version::{self, Intent, MintInput, Payload, Token},
 };
@@ -98,7 +98,11 @@ impl Coordinator {
                 .for_each(|change| change.retry_ms = Some(cx.now.mono_ms + CHANGE_AGAIN_MS));
             return self.changes.timers.push(op);
         }
-        let clock = if may_write { time_of_write(cx) } else { Err(Rejected::NotReady) };
+        let clock = if may_write {
+            time_of_write(SpaceUse::of_write(payload != Payload::Delete), cx)
+        } else {
+            Err(Rejected::NotReady)
+        };
         let clock = match clock {
             Ok(clock) => clock,
             Err(reason) => return self.finish(op, Outcome::Rejected(reason), cx),

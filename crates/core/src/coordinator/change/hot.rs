@@ -19,7 +19,7 @@ use crate::{
     replica::{Context, Current, Fate, UNDER_ONE_PROMISE},
     request::{Basis, Outcome, Rejected},
     slot::Slot,
-    storage::LoadError,
+    storage::{LoadError, SpaceUse},
     task::Task,
     version::{Payload, Record},
 };
@@ -104,7 +104,7 @@ impl Coordinator {
     fn delete_plainly(&mut self, op: OpId, slot: Slot, key: &Bytes, current: Current, cx: &mut Context<'_>) {
         self.leave_line(key, op);
         let Some(level) = self.change(op).map(|change| change.asked) else { return };
-        match (self.required(level, slot, true, cx), self.operations.get(op)) {
+        match (self.required_to_write(level, slot, SpaceUse::Delete, cx), self.operations.get(op)) {
             (Err(reason), _) => self.finish(op, Outcome::Rejected(reason), cx),
             (Ok(required), Some(operation)) => {
                 (operation.level, operation.required) = (level, required);

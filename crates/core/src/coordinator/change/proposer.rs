@@ -10,7 +10,7 @@ use crate::{
     replica::Context,
     request::{Basis, Level, Need, Op, Rejected, Request},
     slot::Slot,
-    storage::Refusal,
+    storage::{Refusal, SpaceUse},
     task::Members,
 };
 
@@ -102,11 +102,11 @@ fn is_full(member: MemberNumber, cx: &Context<'_>) -> bool {
 
 /// Whether enough owners have room for a proposal. An owner that proposes must be among them: it cannot withdraw a proposal that
 /// others hold.
-pub(super) fn has_room(slot: Slot, level: Level, cx: &Context<'_>) -> bool {
+pub(super) fn has_room(slot: Slot, level: Level, usage: SpaceUse, cx: &Context<'_>) -> bool {
     let owners = cx.counted_owners(slot);
-    let with_room = owners.iter().copied().filter(|owner| !cx.is_full(*owner));
+    let with_room = owners.iter().copied().filter(|owner| !cx.lacks_room(*owner, usage));
     cx.tally(slot, level, with_room) >= cx.needed(slot, level.need)
-        && !(owners.contains(&cx.config.me) && is_full(cx.config.me, cx))
+        && !(owners.contains(&cx.config.me) && cx.admits_for(usage) == Err(Refusal::DiskFull))
 }
 
 /// The owners that are asked for their votes.

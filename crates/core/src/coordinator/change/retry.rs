@@ -20,6 +20,7 @@ use crate::{
     random::Random,
     replica::Context,
     request::{Level, Outcome, Rejected, Request},
+    storage::SpaceUse,
     task::{Step, Task},
 };
 use alloc::{boxed::Box, vec::Vec};
@@ -53,10 +54,16 @@ impl Coordinator {
     }
 
     /// Rejects a batch that has no effect so far and finds no room for its proposal. Returns false if it has ended.
-    pub(super) fn may_propose(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
+    pub(super) fn may_propose(&mut self, op: OpId, usage: SpaceUse, cx: &mut Context<'_>) -> bool {
         let Some(operation) = self.operations.look(op) else { return false };
         let OperationKind::Change(change) = &operation.kind else { return false };
-        let may = change.is_in_doubt(cx) || proposer::has_room(operation.slot, operation.level, cx);
+        // No client waits for a key that is only decided again, so a refusal does no harm.
+        let settles = operation.origin == Origin::Nobody
+            && change.riders.as_ref().is_none_or(Vec::is_empty)
+            && usage == SpaceUse::CatchUp;
+        let may = settles
+            || change.is_in_doubt(cx)
+            || proposer::has_room(operation.slot, operation.level, usage, cx);
         if !may {
             self.end_batch(op, Outcome::Rejected(Rejected::DiskFull), cx);
         }

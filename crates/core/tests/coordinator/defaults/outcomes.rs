@@ -209,3 +209,16 @@ fn a_refusal_that_comes_after_its_round_has_failed_leaves_no_doubt() {
     cluster.servers.iter_mut().for_each(|server| server.store.refusal = Some(Refusal::Backlog));
     assert_eq!(run(&mut cluster, first, change("+1")), "Overloaded");
 }
+
+#[test]
+fn deletes_use_the_reserve_of_full_disks() {
+    for (value, answer) in [(set("1"), "new"), (change("+1"), "1")] {
+        let (mut cluster, [first, _, third], others) = start(4, Bug::None);
+        assert_eq!(run(&mut cluster, first, value), answer);
+        cluster.servers.iter_mut().for_each(|server| server.store.is_in_reserve = true);
+        cluster.pass(1_200);
+        assert_eq!([set("5"), change("+1")].map(|op| run(&mut cluster, third, op)), ["DiskFull"; 2]);
+        assert_eq!(run(&mut cluster, others[0], DELETE), "replaced");
+        assert_eq!(super::value(&mut cluster, first), None);
+    }
+}

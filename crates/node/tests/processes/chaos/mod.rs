@@ -11,7 +11,7 @@
 mod answer;
 mod between;
 mod clients;
-mod disks;
+pub(super) mod disks;
 mod exact;
 mod faults;
 mod finale;
