@@ -27,7 +27,7 @@ use crate::{
     ids::{Epoch, MemberNumber},
     layout::Addresses,
     limits::{GOSSIP_LOAD_MS, GOSSIP_LOADS, GOSSIP_STALL_MS, HEARTBEATS},
-    message::{HINTS, READY, REPORT, first_load},
+    message::{CONDITION, HINTS, READY, REPORT, first_load},
     random::Random,
     scale::Report,
 };
@@ -186,6 +186,15 @@ impl Gossip {
     /// Sets what this server says for automatic scaling.
     pub fn set_report(&mut self, report: Report) {
         self.load[REPORT] = report.encode();
+    }
+
+    /// Sets [`Contents::condition`]. Unlike the rest of the load, a change is told with the next heartbeat.
+    pub fn set_condition(&mut self, condition: u64) {
+        if self.load.get(CONDITION) != Some(&condition) {
+            self.load.resize(CONDITION + 1, 0);
+            self.load[CONDITION] = condition;
+            self.load_due_ms = 0;
+        }
     }
 
     /// Time passed; to be called about every 10 ms. `answers` says whether a member answers this server's pings.

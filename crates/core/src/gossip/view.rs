@@ -80,6 +80,11 @@ impl Gossip {
         (known.written.generation > 0).then_some(&known.contents)
     }
 
+    /// Which process of a member wrote its [`Gossip::contents`], counted from 1; 0 if none have arrived.
+    pub fn written_by(&self, member: MemberNumber) -> u32 {
+        self.place(member, 0).map_or(0, |at| self.members[at].written.generation)
+    }
+
     /// Whether a member is down.
     pub fn is_down(&self, member: MemberNumber) -> bool {
         self.place(member, 0).is_some_and(|at| self.members[at].down.is_some())

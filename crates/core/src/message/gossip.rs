@@ -50,8 +50,8 @@ pub struct Contents {
     pub epoch: Epoch,
     /// A hash of that layout.
     pub layout: u64,
-    /// Bytes stored, bytes free on the disk, keys, [`Contents::ready`], abilities, [`Contents::report`], hints, and whatever
-    /// later versions add after them: servers pass on numbers that they do not know.
+    /// Bytes stored, bytes free on the disk, keys, [`Contents::ready`], abilities, [`Contents::report`], hints, and
+    /// [`Contents::condition`]. Servers pass on numbers that they do not know.
     pub load: SmallVec<[u64; GOSSIP_LOADS]>,
     /// Its addresses.
     pub addresses: Addresses,
@@ -70,6 +70,11 @@ pub(crate) const REPORT: usize = ABILITIES + 1;
 
 /// The place of the number of hints that the server holds.
 pub(crate) const HINTS: usize = REPORT + 1;
+
+/// The place of [`Contents::condition`] in the load.
+pub(crate) const CONDITION: usize = HINTS + 1;
+
+const _: () = assert!(CONDITION < GOSSIP_LOADS);
 
 /// What a server must be able to do before others use it: a bit of the abilities in [`Contents::load`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -122,6 +127,11 @@ impl Contents {
     /// The last epoch under which the server has done its part, so that a change of the layout can go on.
     pub fn ready(&self) -> Epoch {
         Epoch(self.load.get(READY).copied().unwrap_or(0))
+    }
+
+    /// What keeps the server from serving as an owner, for health checks. Servers of older versions say nothing.
+    pub fn condition(&self) -> Option<u64> {
+        self.load.get(CONDITION).copied()
     }
 
     /// What the server says for automatic scaling. Servers of older versions say nothing.

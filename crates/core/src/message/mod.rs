@@ -16,7 +16,7 @@ pub use borrowed::{BodyRef, MessageRef};
 pub use chain::{AcceptedRecord, BallotMessage, BallotStep, ChainMessage, ProposalNumber};
 pub use exchange::{Exchange, Lines};
 pub use gossip::{Ability, Beat, Contents, Entry, GossipMessage, Mark, Suspicion};
-pub(crate) use gossip::{FRAME_BYTES, HINTS, READY, REPORT, first_load, member_bytes};
+pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, READY, REPORT, first_load, member_bytes};
 pub use keys::KeyList;
 pub use rounds::RoundStep;
 pub use vote::Vote;

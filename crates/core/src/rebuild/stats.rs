@@ -1,7 +1,7 @@
 //! Figures on slots that are not complete, and the owners that they wait for.
 
 use super::{Rebuilds, work::Phase};
-use crate::ids::MemberNumber;
+use crate::{ids::MemberNumber, slot::Slot};
 use alloc::collections::BTreeMap;
 
 /// What a shard has done for slots that are not complete, and how many there are.
@@ -47,6 +47,11 @@ impl Rebuilds {
             slots_waiting: works().filter(|work| !work.lacks.is_empty()).count() as u64,
             ..self.counts
         }
+    }
+
+    /// The slots that are not complete. `None` until the states of all slots were read.
+    pub(crate) fn incomplete(&self) -> Option<impl ExactSizeIterator<Item = Slot> + '_> {
+        self.known.then(|| self.slots.keys().copied())
     }
 
     /// For each other owner, how many slots that are not complete wait for it.

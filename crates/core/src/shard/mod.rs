@@ -522,6 +522,11 @@ impl Shard {
         self.machines.hints.slots_behind()
     }
 
+    /// The slots whose copy here is not complete. `None` until the first tick has read the states of all slots.
+    pub fn incomplete_slots(&self) -> Option<impl ExactSizeIterator<Item = Slot> + '_> {
+        self.machines.rebuilds.incomplete()
+    }
+
     /// For each other owner, how many incomplete slots wait for it.
     pub fn rebuilds_wait_for(&self) -> BTreeMap<MemberNumber, u64> {
         self.machines.rebuilds.wait_for()
