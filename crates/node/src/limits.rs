@@ -219,6 +219,12 @@ pub const REST_MS: u64 = 295;
 pub const REST_EARLY_MS: u64 = 40;
 /// A tick that is later than this is counted and logged, in milliseconds.
 pub(crate) const LATE_TICK_MS: u64 = 500;
+/// A server with a shard that has not ticked for this long is not ready, and does not count as an owner, in milliseconds.
+pub const SHARD_STALL_MS: u64 = 2_000;
+/// After this long it is not live either, in milliseconds.
+pub const SHARD_HUNG_MS: u64 = 5_000;
+/// A server that lacks the newest layout for this long is not ready, and does not count as an owner, in milliseconds.
+pub const LAYOUT_LAG_MS: u64 = 3_000;
 /// Shards publish their gauges this often, in milliseconds.
 pub const PUBLISH_MS: u64 = 1_000;
 /// Addresses of peers that operators may name.
@@ -274,8 +280,12 @@ pub const ACCEPT_PAUSE_MS: u64 = 100;
 /// HTTP connections at the same time that have not asked for a key. Others wait in the queue of the socket. Connections
 /// that use keys count as clients instead.
 pub const HTTP_CONNECTIONS: usize = 256;
-/// Time to send the head of an HTTP request, in milliseconds. An idle connection is closed after it.
+/// Time to send the head of an HTTP request, in milliseconds. An idle connection that has not asked for a key is closed
+/// after it.
 pub const HTTP_HEAD_MS: u64 = 15_000;
+/// An idle HTTP connection that has asked for a key is closed after this long, in milliseconds. Load balancers keep theirs
+/// for up to 10 minutes, and fail a request if the server closes first.
+pub const HTTP_IDLE_MS: u64 = 620_000;
 /// Longest head of an HTTP request, in bytes.
 pub const HTTP_HEAD_BYTES: usize = 24 * 1024;
 /// Time to send a value over HTTP, in milliseconds.
@@ -323,6 +333,7 @@ const _: () = assert!(WATCH_TRIES * WATCH_AGAIN_MS + CLOCK_SKEW_MS < ROUND_MARGI
 const _: () = assert!(LINK_LEAVES_MS >= DEFAULT_TIMEOUT_MS);
 const _: () = assert!(REST_MS - REST_EARLY_MS > PING_MS && PING_MS > GOSSIP_INTERVAL_MS * 9 / 8);
 const _: () = assert!(REST_MS * 3 < SILENT_MS && REST_MS * 2 < CLOCK_SETTLE_MS);
+const _: () = assert!(REST_MS * 4 < SHARD_STALL_MS && SHARD_STALL_MS < SHARD_HUNG_MS);
 const _: () = assert!(GATHER_WINDOW <= CONNECTION_OPERATIONS && CONNECTION_OPERATIONS < OPERATIONS);
 const _: () = assert!(REDIAL_FIRST_MS < REDIAL_LAST_MS && REDIAL_LAST_MS <= SILENT_MS);
 // The longest key with every byte encoded as `%XX`, a context, a password in base64, and other headers.

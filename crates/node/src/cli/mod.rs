@@ -1,7 +1,7 @@
 //! The command line of `clockwise`: one module for each subcommand.
 //!
 //! Answers go to standard output, everything else to standard error. Exit codes: 0 done, 1 failed, 2 wrong usage, 4 the
-//! key has no value. `check` has exit codes of its own.
+//! key has no value. `check`, `status --check` and `wait` have exit codes of its own.
 
 mod amounts;
 mod autoscale;
@@ -10,6 +10,7 @@ mod check;
 mod cluster;
 mod contacts;
 mod explain;
+mod findings;
 mod force_complete;
 mod init;
 mod kv;
@@ -21,7 +22,9 @@ mod restore;
 mod server;
 mod start;
 mod status;
+mod survey;
 mod table;
+mod wait;
 mod weights;
 
 pub(crate) use cluster::automatic;
@@ -62,6 +65,8 @@ enum Command {
     Autoscale(autoscale::Autoscale),
     /// Show servers, layout and numbers of a cluster
     Status(status::Status),
+    /// Wait until the cluster is healthy, or a server is ready or safe to stop
+    Wait(wait::Wait),
     /// Read the values of a key, with their context
     Get(kv::Get),
     /// Write a value
@@ -94,6 +99,7 @@ pub fn run() -> ExitCode {
         Command::Cluster(cluster) => cluster.run(),
         Command::Autoscale(autoscale) => autoscale.run(),
         Command::Status(status) => status.run(),
+        Command::Wait(wait) => wait.run(),
         Command::Get(get) => get.run(),
         Command::Put(put) => put.run(),
         Command::Del(del) => del.run(),

@@ -1,18 +1,22 @@
 //! `status`: what each server of a cluster says of itself, and which others see it alive.
 
-use super::{Done, amounts::span, out, replicas::shown, server::ServerFlags, table::columns};
+use super::{
+    Done,
+    amounts::span,
+    findings::{Findings, incomplete_slots},
+    out,
+    replicas::shown,
+    server::ServerFlags,
+    survey::{Survey, Surveyed, ask_first},
+    table::columns,
+};
 use crate::{
-    client::{Client, HintsView, MemberView, StatusView},
-    hex::unhex,
+    client::{HintsView, MemberView, StatusView},
     server::metrics::Part,
 };
 use clap::Args;
-use clockwise_core::chain::LayoutRecord;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, process::ExitCode, time::Duration};
-
-/// Each of the other servers has this long to answer, in milliseconds.
-const OTHERS_MS: u64 = 1_000;
+use std::{collections::BTreeMap, process::ExitCode};
 
 /// Flags of `status`.
 #[derive(Args)]
@@ -20,49 +24,49 @@ pub struct Status {
     /// Print everything as JSON
     #[arg(long)]
     json: bool,
+    /// Print only what is wrong. Exit code 0: healthy; 3: degraded; 5: requests at quorum fail; 1: no answer
+    #[arg(long)]
+    check: bool,
     #[command(flatten)]
     server: ServerFlags,
 }
-
-/// The answer of a member, as JSON and as this version reads it, or the reason why there is none.
-type Answer = Result<(Value, StatusView), String>;
 
 impl Status {
     /// Asks one server, then all members that it names.
     pub fn run(self) -> Done {
         let password = self.server.password()?;
-        let asked: Value = self.server.connect()?.json(&[b"CW.STATUS"])?;
-        let view: StatusView = serde_json::from_value(asked.clone())?;
-        let ask = |member: &MemberView| match member.own {
-            true => Ok((asked.clone(), view.clone())),
-            false => ask(member, password.as_deref()),
-        };
-        let answers: Vec<Answer> = view.members.iter().map(ask).collect();
+        let survey = Survey::around(ask_first(&self.server)?, password.as_deref());
+        let findings = Findings::of(&survey);
         if self.json {
-            let said = |(member, answer): (&MemberView, &Answer)| match answer {
-                Ok((status, _)) => json!({ "member": member.member, "status": status }),
-                Err(why) => json!({ "member": member.member, "error": why }),
-            };
-            let servers: Vec<Value> = view.members.iter().zip(&answers).map(said).collect();
-            let all = json!({ "asked": self.server.server, "status": asked, "servers": servers });
-            out::line(serde_json::to_string_pretty(&all)?)?;
+            out::line(serde_json::to_string_pretty(&as_json(&self.server.server, &survey, &findings))?)?;
+        } else if self.check {
+            out::line(findings.grade().name())?;
+            findings.reasons().try_for_each(out::line)?;
         } else {
-            out::print(&page(&self.server.server, &view, &answers))?;
+            out::print(&page(&self.server.server, &survey))?;
         }
-        Ok(ExitCode::SUCCESS)
+        Ok(if self.check { findings.grade().exit_code() } else { ExitCode::SUCCESS })
     }
 }
 
-fn ask(member: &MemberView, password: Option<&str>) -> Answer {
-    let timeout = Duration::from_millis(OTHERS_MS);
-    let said: Result<Value, _> = Client::connect(&member.addresses.cluster, password, timeout)
-        .and_then(|mut client| client.json(&[b"CW.STATUS"]));
-    let said = said.map_err(|error| error.to_string())?;
-    let view = serde_json::from_value(said.clone()).map_err(|error| error.to_string())?;
-    Ok((said, view))
+fn as_json(server: &str, survey: &Survey, findings: &Findings) -> Value {
+    let said = |it: &Surveyed| match &it.answer {
+        Ok((status, _)) => json!({ "member": it.member.member, "status": status }),
+        Err(why) => json!({ "member": it.member.member, "error": why }),
+    };
+    let all = |joins| survey.servers.iter().filter(|it| it.joins == joins).map(said).collect::<Vec<_>>();
+    json!({
+        "asked": server,
+        "status": survey.asked.0,
+        "servers": all(false),
+        "joining": all(true),
+        "health": findings.grade().name(),
+        "problems": findings.reasons().collect::<Vec<_>>(),
+    })
 }
 
-fn page(server: &str, asked: &StatusView, answers: &[Answer]) -> String {
+fn page(server: &str, survey: &Survey) -> String {
+    let asked = &survey.asked.1;
     let Some(cluster) = &asked.identity.cluster else {
         let advice = asked.waits_for.as_deref().unwrap_or("run `clockwise init`");
         return format!("{server} (node {}) belongs to no cluster yet: {advice}\n", asked.identity.node);
@@ -74,7 +78,12 @@ fn page(server: &str, asked: &StatusView, answers: &[Answer]) -> String {
         if asked.quorum { "every slot has a quorum" } else { "NOT every slot has a quorum" },
         asked.name().unwrap_or("the server"),
     );
-    text.insert_str(text.len() - 1, change(asked).unwrap_or_default());
+    if survey.changes() {
+        text.insert_str(
+            text.len() - 1,
+            "a change of the cluster is under way: see `clockwise cluster status`\n",
+        );
+    }
     let head = [
         "server",
         "state",
@@ -95,27 +104,27 @@ fn page(server: &str, asked: &StatusView, answers: &[Answer]) -> String {
         "durability",
         "up",
         "version",
+        "owned slots",
     ];
     let mut rows = vec![head.map(str::to_owned).to_vec()];
-    for (member, answer) in asked.members.iter().zip(answers) {
-        rows.push(row(member, answer, answers));
-    }
+    rows.extend(survey.servers.iter().map(|server| row(server, survey)));
     let same = take_same(&mut rows);
     text.push_str(&columns(&rows));
     text.push_str(&same);
     for remark in REMARKS {
-        text.extend(views(answers).map(|view| remark(view.name().unwrap_or("?"), view)));
+        text.extend(survey.views().map(|(name, view)| remark(name, view)));
     }
-    for (member, answer) in asked.members.iter().zip(answers) {
-        if let Err(why) = answer {
-            text.push_str(&format!("\n{}: {why}", member.member));
+    for server in &survey.servers {
+        if let Err(why) = &server.answer {
+            text.push_str(&format!("\n{}: {why}", server.member.member));
         }
     }
     text.trim_end().to_owned() + "\n"
 }
 
 /// Columns that matter only where servers differ.
-const MOSTLY_SAME: [&str; 7] = ["dc", "rack", "weight", "epoch", "shards", "durability", "version"];
+const MOSTLY_SAME: [&str; 8] =
+    ["dc", "rack", "weight", "epoch", "shards", "durability", "version", "owned slots"];
 
 /// Replaces columns in which all servers that answer say the same by one line, so that the table fits a terminal.
 fn take_same(rows: &mut [Vec<String>]) -> String {
@@ -132,20 +141,19 @@ fn take_same(rows: &mut [Vec<String>]) -> String {
     if same.is_empty() { String::new() } else { format!("all: {}\n", same.join(", ")) }
 }
 
-/// Tells of a change of the layout that is under way.
-fn change(asked: &StatusView) -> Option<&'static str> {
-    let record = asked.identity.record.as_deref().and_then(unhex)?;
-    let record = LayoutRecord::decode(record.into()).ok()?;
-    record.next().map(|_| "a change of the cluster is under way: see `clockwise cluster status`\n")
-}
-
-fn views(answers: &[Answer]) -> impl Iterator<Item = &StatusView> {
-    answers.iter().filter_map(|answer| Some(&answer.as_ref().ok()?.1))
-}
-
 /// Lines about a server, each with a line break in front; the first argument is its name.
 type Remark = fn(&str, &StatusView) -> String;
-const REMARKS: [Remark; 5] = [disk, clock, exchange, hints, collection];
+const REMARKS: [Remark; 6] = [health, disk, clock, exchange, hints, collection];
+
+/// Why requests through a server fail.
+fn health(name: &str, view: &StatusView) -> String {
+    let Some(health) = &view.health else { return String::new() };
+    let no_writes = health.no_write_quorum.as_ref().filter(|_| health.no_quorum.is_none());
+    let not_ready = health.not_ready.as_ref().filter(|why| Some(*why) != health.no_quorum.as_ref());
+    let lines =
+        [("NO QUORUM", health.no_quorum.as_ref()), ("WRITES FAIL", no_writes), ("NOT READY", not_ready)];
+    lines.iter().filter_map(|(word, why)| Some(format!("\n{name}: {word}, {}", (*why)?))).collect()
+}
 
 fn disk(name: &str, view: &StatusView) -> String {
     let most = |name| view.metrics.each(Part::Engine, name).max().unwrap_or(0);
@@ -204,6 +212,11 @@ fn fill(name: &str, view: &StatusView) -> String {
     if salvaging + filling == 0 {
         return String::new();
     }
+    if incomplete_slots(view, false) == 0
+        && view.health.as_ref().is_some_and(|it| it.change_stage_ms.is_some())
+    {
+        return format!("\n{name}: copies {} slots for the change of the cluster", salvaging + filling);
+    }
     let mut text = format!("\n{name}: INCOMPLETE, {salvaging} slots being salvaged, {filling} being filled");
     let mut owners: BTreeMap<&str, u64> = BTreeMap::new();
     for (owner, slots) in view.metrics.shards.iter().flat_map(|shard| &shard.fill_waits) {
@@ -237,14 +250,20 @@ fn collection(name: &str, view: &StatusView) -> String {
     format!("\n{name}: deletes of {slots} slots wait to be collected, the oldest for {oldest}{whom}")
 }
 
-fn row(member: &MemberView, answer: &Answer, answers: &[Answer]) -> Vec<String> {
+fn row(server: &Surveyed, survey: &Survey) -> Vec<String> {
+    let Surveyed { member, joins, answer } = server;
+    let owned = survey.record.as_ref().and_then(|record| {
+        let number =
+            record.everyone().iter().map(|it| it.number).find(|it| it.to_string() == member.member)?;
+        Some(record.layout().slots_owned(number))
+    });
     let own =
         |part: fn(&StatusView) -> String| answer.as_ref().map_or("?".to_owned(), |(_, view)| part(view));
     vec![
         member.member.clone(),
-        member.state().to_owned(),
-        witnesses(&member.member, answers),
-        missing(member, answers),
+        if *joins { "joining" } else { member.state() }.to_owned(),
+        if *joins { "-".to_owned() } else { witnesses(&member.member, survey) },
+        missing(member, survey),
         member.gossip.as_ref().map_or("-".to_owned(), |gossip| age(gossip.heartbeat_age_ms)),
         member.addresses.cluster.clone(),
         member.addresses.plain.clone(),
@@ -260,24 +279,25 @@ fn row(member: &MemberView, answer: &Answer, answers: &[Answer]) -> Vec<String> 
         own(|view| view.durability.clone()),
         own(|view| span(view.uptime_ms)),
         own(|view| view.identity.version.clone()),
+        owned.map_or("?".to_owned(), |slots| slots.to_string()),
     ]
 }
 
 /// The other servers that see a member alive.
-fn witnesses(name: &str, answers: &[Answer]) -> String {
-    let sees = |view: &&StatusView| {
+fn witnesses(name: &str, survey: &Survey) -> String {
+    let sees = |(_, view): &(&str, &StatusView)| {
         view.members.iter().any(|other| other.member == name && other.live && !other.own)
     };
-    let names: Vec<&str> = views(answers).filter(sees).filter_map(StatusView::name).collect();
+    let names: Vec<&str> = survey.views().filter(sees).map(|(name, _)| name).collect();
     if names.is_empty() { "nobody".to_owned() } else { names.join(",") }
 }
 
 /// The other servers that take a member for down, or have seen no newer heartbeat of it than the server that was asked.
-fn missing(member: &MemberView, answers: &[Answer]) -> String {
-    let holds_down = |view: &&StatusView| {
+fn missing(member: &MemberView, survey: &Survey) -> String {
+    let holds_down = |(_, view): &(&str, &StatusView)| {
         view.members.iter().any(|other| other.member == member.member && other.state() == "down")
     };
-    let mut names: Vec<&str> = views(answers).filter(holds_down).filter_map(StatusView::name).collect();
+    let mut names: Vec<&str> = survey.views().filter(holds_down).map(|(name, _)| name).collect();
     if let Some(gossip) = &member.gossip {
         names.extend(gossip.said_by.iter().map(String::as_str));
     }
@@ -293,8 +313,8 @@ fn age(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::page;
-    use crate::client::StatusView;
+    use super::{Findings, Survey, Surveyed, page};
+    use crate::{cli::findings::Grade, client::StatusView};
     use serde_json::json;
 
     fn view(own: &str, silent: &str) -> StatusView {
@@ -331,15 +351,42 @@ mod tests {
         .unwrap()
     }
 
+    fn survey(asked: StatusView, other: Result<StatusView, String>) -> Survey {
+        let answers = asked.members.iter().cloned().zip([Ok(asked.clone()), other]);
+        let servers = answers.map(|(member, answer)| Surveyed {
+            member,
+            joins: false,
+            answer: answer.map(|it| (json!({}), it)),
+        });
+        Survey { servers: servers.collect(), record: None, asked: (json!({}), asked) }
+    }
+
+    #[test]
+    fn a_check_reads_the_numbers_of_older_servers() {
+        let lost = Findings::of(&survey(view("s1", "s2"), Err("s2:1: refused".to_owned())));
+        let reasons = [
+            "s1: not every slot has a quorum",
+            "s1: sees s2 as down",
+            "s1: 6 slots are being filled",
+            "s1: its disk is full",
+            "s1: holds 4096 bytes of writes for s2",
+            "s2: s2:1: refused",
+        ];
+        assert_eq!(
+            (lost.grade(), lost.reasons().collect::<Vec<_>>()),
+            (Grade::Unavailable, reasons.to_vec())
+        );
+        let serves = |own| StatusView { quorum: true, ..view(own, "") };
+        assert_eq!(Findings::of(&survey(serves("s1"), Ok(serves("s2")))).grade(), Grade::Degraded);
+    }
+
     #[test]
     fn a_page_shows_states_witnesses_and_silence() {
-        let asked = view("s1", "s2");
-        let answers = [Ok((json!({}), asked.clone())), Err("s2:1: refused".to_owned())];
-        let page = page("s1:1", &asked, &answers);
+        let page = page("s1:1", &survey(view("s1", "s2"), Err("s2:1: refused".to_owned())));
         let cells = |line: usize| page.lines().nth(line).unwrap().split_whitespace().collect::<Vec<_>>();
         assert!(page.contains("NOT every slot has a quorum"), "{page}");
         assert_eq!(cells(4)[..6], ["s1", "live", "nobody", "nobody", "-", "s1:1"]);
-        assert_eq!(cells(4)[7..], ["8192", "2", "7", "4", "1m1s"]);
+        assert_eq!(cells(4)[7..], ["8192", "2", "7", "4", "1m1s", "?"]);
         let same = "\nall: dc dc1, rack rack1, weight 1, epoch 1, shards 2, durability sync, version 0.1\n";
         assert!(page.contains(same), "{page}");
         assert_eq!(cells(5)[..5], ["s2", "down", "nobody", "s1,s3", "4.2s"]);
@@ -355,7 +402,7 @@ mod tests {
         let waits = "\ns1: deletes of 3 slots wait to be collected, the oldest for 1m2s, for s2 in 3\n";
         assert!(page.contains(waits), "{page}");
         assert!(page.ends_with("\ns2: s2:1: refused\n"), "{page}");
-        let both = [Ok((json!({}), view("s1", ""))), Ok((json!({}), view("s2", "")))];
-        assert!(super::page("s1:1", &asked, &both).lines().nth(5).unwrap().contains("  s1  "));
+        let both = survey(view("s1", ""), Ok(view("s2", "")));
+        assert!(super::page("s1:1", &both).lines().nth(5).unwrap().contains("  s1  "));
     }
 }

@@ -14,9 +14,14 @@ pub fn is_ready(http: &str, timeout: Duration) -> io::Result<Result<(), String>>
     ask(http, "/health/ready", timeout)
 }
 
-/// Asks `/health/quorum` whether a quorum of the owners of every slot answers; the inner error is the reason.
+/// Asks `/health/quorum` whether every slot has a quorum of owners that can serve; the inner error is the reason.
 pub fn has_quorum(http: &str, timeout: Duration) -> io::Result<Result<(), String>> {
     ask(http, "/health/quorum", timeout)
+}
+
+/// Asks `/health/safe-to-stop` whether requests would succeed without the server; the inner error is the reason.
+pub fn is_safe_to_stop(http: &str, timeout: Duration) -> io::Result<Result<(), String>> {
+    ask(http, "/health/safe-to-stop", timeout)
 }
 
 fn ask(http: &str, path: &str, timeout: Duration) -> io::Result<Result<(), String>> {

@@ -6,6 +6,7 @@
 mod change;
 mod describe;
 mod health;
+mod health_view;
 mod identified;
 mod scale;
 mod status;
@@ -15,7 +16,8 @@ mod tests;
 
 pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
 pub use describe::to_json;
-pub use health::{has_quorum, is_ready};
+pub use health::{has_quorum, is_ready, is_safe_to_stop};
+pub use health_view::HealthView;
 pub use identified::{Capacity, Identified, ServerAddresses};
 pub use scale::{ScaleEvent, ScaleLoad, ScaleView};
 pub use status::{ClockView, GossipView, HintsView, LoadView, MemberView, StatusView, WaitView};

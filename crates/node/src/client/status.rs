@@ -1,7 +1,7 @@
 //! The answer to `CW.STATUS`: servers write these types, the command line reads them. Fields that an older server does
 //! not send have defaults; unknown fields of a newer one are ignored.
 
-use super::{Identified, ServerAddresses};
+use super::{HealthView, Identified, ServerAddresses};
 use crate::server::MetricsSnapshot;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -30,10 +30,13 @@ pub struct StatusView {
     /// The clock of its machine in detail.
     #[serde(default)]
     pub clock: ClockView,
-    /// A quorum of the owners of every slot answers.
+    /// Every slot has a quorum of owners that can serve.
     pub quorum: bool,
     /// Why requests at quorum are not served yet; `null` if they are.
     pub waits_for: Option<String>,
+    /// What its health checks answer; `null` for an older server.
+    #[serde(default)]
+    pub health: Option<HealthView>,
     /// All members of the layout.
     pub members: Vec<MemberView>,
     /// The hints that it holds for each member that is down.

@@ -3,16 +3,14 @@
 
 use super::{
     Held, Keys,
+    idle::HeadTimer,
     readers::{Answers, Reader},
     stall::StallLimit,
 };
-use crate::limits::{HTTP_HEAD_BYTES, HTTP_HEAD_MS};
+use crate::limits::{HTTP_HEAD_BYTES, HTTP_HEAD_MS, HTTP_IDLE_MS};
 use axum::{Router, extract::Request};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::{
-    rt::{TokioIo, TokioTimer},
-    service::TowerToHyperService,
-};
+use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use std::{
     os::fd::{AsRawFd, RawFd},
     pin::pin,
@@ -42,6 +40,10 @@ enum Counts {
 }
 
 impl Standing {
+    fn is_client(&self) -> bool {
+        matches!(*self.counts.lock().unwrap_or_else(PoisonError::into_inner), Counts::Client { .. })
+    }
+
     /// Counts the connection as a client from now on. False if there are too many clients.
     pub(super) fn become_client(&self, keys: &dyn Keys) -> bool {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
@@ -66,13 +68,17 @@ pub(super) async fn serve(
     let reader = Arc::new(Reader::default());
     let standing =
         Arc::new(Standing { socket: stream.as_raw_fd(), counts, reader: Arc::clone(&reader), answers });
+    let idler = Arc::clone(&standing);
+    let idle = move || idler.is_client().then_some(Duration::from_millis(HTTP_IDLE_MS));
     let routes = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&standing));
         hyper::service::Service::call(&routes, request)
     });
     let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
+        .timer(HeadTimer { reader: Arc::clone(&reader), idle })
+        // A client may close its sending side after its request, and still wait for the answer.
+        .half_close(true)
         .header_read_timeout(Duration::from_millis(HTTP_HEAD_MS))
         .max_buf_size(HTTP_HEAD_BYTES)
         .serve_connection(TokioIo::new(StallLimit::new(stream, Arc::clone(&reader))), service);

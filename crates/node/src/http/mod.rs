@@ -4,10 +4,13 @@
 //! It takes no part in replication. Requests for keys go to the shard that owns the key, and the rest is read from the
 //! server through [`Served`]. The number of connections, the memory, and the time and size of requests are limited.
 
+mod accept;
 mod autoscale;
 mod connection;
 mod error;
 mod exposition;
+mod health;
+mod idle;
 mod keys;
 mod listener;
 mod members;
@@ -34,12 +37,25 @@ use clockwise_core::{
 };
 use std::{any::Any, os::fd::RawFd, pin::Pin, sync::Arc};
 
+/// A question about health.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Check {
+    /// The process works. A restart helps if it does not.
+    Live,
+    /// This server can take requests. Other servers that are down do not matter.
+    Ready,
+    /// Every slot has a quorum of owners that can serve: a question about the cluster.
+    Quorum,
+    /// The same, if owners with a full disk do not count.
+    WriteQuorum,
+    /// Requests would succeed without this server.
+    SafeToStop,
+}
+
 /// What the listener needs from the server.
 pub trait Served: Send + Sync + 'static {
-    /// Whether this server can take requests; else why not.
-    fn ready(&self) -> Result<(), String>;
-    /// Whether a quorum of the owners of every slot answers; else why not.
-    fn quorum(&self) -> Result<(), String>;
+    /// Yes, or the reason why not.
+    fn check(&self, check: Check) -> Result<(), String>;
     /// Whether it refuses writes because of its disk.
     fn disk_full(&self) -> bool;
     /// All numbers, as they are now.

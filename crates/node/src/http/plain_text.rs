@@ -1,22 +1,19 @@
 //! The older text format of Prometheus, version 0.0.4, for clients that do not accept OpenMetrics. Names are the same
 //! in both.
 
-use super::exposition::{Family, Value, prefix};
+use super::{
+    accept,
+    exposition::{Family, Value, prefix},
+};
+use axum::http::HeaderMap;
 use std::fmt::{self, Write};
 
 /// Media type of the text.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Whether a client accepts this format and not the newer one.
-pub(super) fn is_wanted(accept: &str) -> bool {
-    let mut kinds = accept.split(',').filter_map(|kind| kind.split(';').next()).map(str::trim);
-    let is = |kind: &str, name: &str| kind.eq_ignore_ascii_case(name);
-    let mut plain = false;
-    let newer = kinds.any(|kind| {
-        plain |= is(kind, "text/plain");
-        is(kind, "application/openmetrics-text")
-    });
-    plain && !newer
+/// Whether a client prefers this format to the newer one.
+pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
+    accept::prefers(headers, "text/plain", "application/openmetrics-text")
 }
 
 pub(super) fn encode(families: &[Family]) -> Result<String, fmt::Error> {
@@ -82,6 +79,9 @@ mod tests {
 
     #[test]
     fn only_who_asks_for_nothing_newer_gets_it() {
+        let is_wanted = |accept: &str| {
+            is_wanted(&HeaderMap::from_iter([(axum::http::header::ACCEPT, accept.parse().unwrap())]))
+        };
         assert!(is_wanted("text/plain") && is_wanted("text/html, TEXT/plain;version=0.0.4;q=0.5, */*;q=0.1"));
         assert!(!is_wanted("") && !is_wanted("*/*"));
         assert!(!is_wanted(

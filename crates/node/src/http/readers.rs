@@ -22,6 +22,8 @@ use tokio::{sync::Notify, time::sleep};
 pub(super) struct Reader {
     /// Bytes that its socket has taken.
     taken: AtomicU64,
+    /// Bytes that it has sent.
+    received: AtomicU64,
     is_slow: AtomicBool,
     cut: Notify,
 }
@@ -30,6 +32,15 @@ impl Reader {
     /// The socket has taken more bytes.
     pub(super) fn took(&self, bytes: usize) {
         self.taken.fetch_add(bytes as u64, Relaxed);
+    }
+
+    /// More bytes have arrived from the client.
+    pub(super) fn sent(&self, bytes: usize) {
+        self.received.fetch_add(bytes as u64, Relaxed);
+    }
+
+    pub(super) fn received(&self) -> u64 {
+        self.received.load(Relaxed)
     }
 
     /// Its connection is closed because it does not read, or too slowly.

@@ -1,10 +1,11 @@
 //! The routes of the HTTP listener.
 
-use super::{ErrorBody, Served, exposition, keys, plain_text};
+use super::{Check, ErrorBody, Served, exposition, keys, plain_text};
 use axum::{
     Router,
-    extract::State,
+    extract::{Request, State},
     http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header},
+    middleware::{self, Next},
     response::{IntoResponse, Response},
     routing::get,
 };
@@ -17,41 +18,72 @@ pub(super) fn router(served: Server) -> Router {
         .route("/health/live", get(live))
         .route("/health/ready", get(ready))
         .route("/health/quorum", get(quorum))
+        .route("/health/safe-to-stop", get(safe_to_stop))
         .route("/metrics", get(metrics))
         .merge(keys::routes())
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
+        .layer(middleware::from_fn(every_request))
         .with_state(served)
 }
 
-/// The process runs and this thread answers.
-async fn live() -> Response {
-    json(r#"{"status":"live"}"#)
+/// What holds for all paths.
+async fn every_request(request: Request, next: Next) -> Response {
+    // Only `chunked` is decoded. A value in another coding would be stored as it came.
+    let mut codings = request.headers().get_all(header::TRANSFER_ENCODING).iter();
+    let is_chunked = |coding: &HeaderValue| coding.as_bytes().trim_ascii().eq_ignore_ascii_case(b"chunked");
+    let mut response = if codings.next().is_none_or(is_chunked) && codings.next().is_none() {
+        next.run(request).await
+    } else {
+        keys::discard(request);
+        ErrorBody::rejected(
+            "not_implemented",
+            "the only `Transfer-Encoding` is `chunked`; nothing was written",
+        )
+        .with_status(StatusCode::NOT_IMPLEMENTED)
+    };
+    // Browsers must not run a stored value as a page or a script.
+    response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
 }
 
-/// Whether this server can take requests. Other servers that are down do not matter.
+async fn live(State(served): State<Server>) -> Response {
+    verdict(served.check(Check::Live), "not_live", r#"{"status":"live"}"#)
+}
+
 async fn ready(State(served): State<Server>) -> Response {
-    match served.ready() {
-        // Still ready, because reads go on.
-        Ok(()) if served.disk_full() => json(r#"{"status":"ready","writes":"refused: the disk is full"}"#),
-        Ok(()) => json(r#"{"status":"ready"}"#),
-        Err(reason) => ErrorBody::rejected("not_ready", reason).with_status(StatusCode::SERVICE_UNAVAILABLE),
+    // Still ready, because reads go on.
+    let full = r#"{"status":"ready","writes":"refused: the disk is full"}"#;
+    verdict(
+        served.check(Check::Ready),
+        "not_ready",
+        if served.disk_full() { full } else { r#"{"status":"ready"}"# },
+    )
+}
+
+async fn quorum(State(served): State<Server>) -> Response {
+    let full = r#"{"status":"quorum","writes":"refused: the disks of too many owners are full"}"#;
+    match served.check(Check::WriteQuorum) {
+        Ok(()) => json(r#"{"status":"quorum"}"#),
+        Err(_) => verdict(served.check(Check::Quorum), "no_quorum", full),
     }
 }
 
-/// Whether a quorum of the owners of every slot answers: a question about the cluster, not about this server.
-async fn quorum(State(served): State<Server>) -> Response {
-    match served.quorum() {
-        Ok(()) => json(r#"{"status":"quorum"}"#),
-        Err(reason) => ErrorBody::rejected("no_quorum", reason).with_status(StatusCode::SERVICE_UNAVAILABLE),
+async fn safe_to_stop(State(served): State<Server>) -> Response {
+    verdict(served.check(Check::SafeToStop), "not_safe_to_stop", r#"{"status":"safe_to_stop"}"#)
+}
+
+fn verdict(answer: Result<(), String>, code: &str, yes: &'static str) -> Response {
+    match answer {
+        Ok(()) => json(yes),
+        Err(reason) => ErrorBody::rejected(code, reason).with_status(StatusCode::SERVICE_UNAVAILABLE),
     }
 }
 
 /// The metrics in OpenMetrics, unless the client accepts only the older text format.
 async fn metrics(State(served): State<Server>, headers: HeaderMap) -> Response {
-    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
     let families = served.families();
-    let (kind, text) = if plain_text::is_wanted(accept) {
+    let (kind, text) = if plain_text::is_wanted(&headers) {
         (plain_text::CONTENT_TYPE, plain_text::encode(&families))
     } else {
         (exposition::CONTENT_TYPE, exposition::encode(families))

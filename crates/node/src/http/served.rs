@@ -1,6 +1,8 @@
 //! What the HTTP listener gets from a server.
 
-use super::{Family, Held, Keys, Later, Sample, Served, Value, autoscale, members, numbers, process};
+use super::{
+    Check, Family, Held, Keys, Later, Sample, Served, Value, autoscale, health, members, numbers, process,
+};
 use crate::{
     server::{HistogramSnapshot, MetricsSnapshot, ServerHandle, metrics::Numbers},
     settings::Settings,
@@ -18,16 +20,16 @@ use std::{
 
 /// The listener opens before the server has read its data: until then the server is alive, but not ready.
 impl Served for OnceLock<ServerHandle> {
-    fn ready(&self) -> Result<(), String> {
-        self.get().ok_or(RECOVERING)?.ready()
-    }
-
-    fn quorum(&self) -> Result<(), String> {
-        self.get().ok_or(RECOVERING)?.quorum()
+    fn check(&self, check: Check) -> Result<(), String> {
+        match self.get() {
+            Some(server) => server.check(check),
+            None if check == Check::Live => Ok(()),
+            None => Err(RECOVERING.to_owned()),
+        }
     }
 
     fn disk_full(&self) -> bool {
-        self.get().is_some_and(|server| server.disk_full())
+        self.get().is_some_and(ServerHandle::disk_full)
     }
 
     fn families(&self) -> Vec<Family> {
@@ -48,21 +50,24 @@ impl Served for OnceLock<ServerHandle> {
 const RECOVERING: &str = "this server is reading its data";
 
 impl Served for ServerHandle {
-    fn ready(&self) -> Result<(), String> {
-        ServerHandle::ready(self)
-    }
-
-    fn quorum(&self) -> Result<(), String> {
-        ServerHandle::quorum(self)
+    fn check(&self, check: Check) -> Result<(), String> {
+        match check {
+            Check::Live => self.live(),
+            Check::Ready => self.ready(),
+            Check::Quorum => self.quorum(),
+            Check::WriteQuorum => self.write_quorum(),
+            Check::SafeToStop => self.safe_to_stop(),
+        }
     }
 
     fn disk_full(&self) -> bool {
-        self.status().metrics.disk_full()
+        ServerHandle::disk_full(self)
     }
 
     fn families(&self) -> Vec<Family> {
         let status = self.status();
         let mut families = server(&status.metrics);
+        families.extend(health::families(&status, &self.change()));
         families.extend(members::families(&status));
         families.extend(autoscale::families(&self.scaling()));
         families.extend(process::families(status.uptime_ms));

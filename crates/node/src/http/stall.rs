@@ -1,4 +1,4 @@
-//! A socket whose other side must read: if it accepts nothing for too long, writing fails. Counts what it has accepted.
+//! A socket whose other side must read: if it accepts nothing for too long, writing fails. Counts the bytes of both directions.
 
 use super::readers::Reader;
 use crate::limits::HTTP_STALLED_MS;
@@ -50,7 +50,10 @@ impl AsyncRead for StallLimit {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        self.reader.sent(buffer.filled().len() - before);
+        read
     }
 }
 

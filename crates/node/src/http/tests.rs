@@ -1,6 +1,6 @@
 //! The listener over real sockets.
 
-use super::{ErrorBody, Family, HttpListener, Keys, Sample, Served, Value};
+use super::{Check, ErrorBody, Family, HttpListener, Keys, Sample, Served, Value};
 use crate::server::ServerHandle;
 use std::{
     io::{Read, Write},
@@ -14,15 +14,17 @@ use std::{
 #[derive(Default)]
 struct Pretend {
     ready: AtomicBool,
+    hangs: AtomicBool,
 }
 
 impl Served for Pretend {
-    fn ready(&self) -> Result<(), String> {
-        if self.ready.load(Ordering::SeqCst) { Ok(()) } else { Err("no layout is installed".to_owned()) }
-    }
-
-    fn quorum(&self) -> Result<(), String> {
-        Err("5156 slots have no quorum".to_owned())
+    fn check(&self, check: Check) -> Result<(), String> {
+        match check {
+            Check::Live if self.hangs.load(Ordering::SeqCst) => Err("shard 0 has stood still".to_owned()),
+            Check::Ready if !self.ready.load(Ordering::SeqCst) => Err("no layout is installed".to_owned()),
+            Check::Live | Check::Ready => Ok(()),
+            _ => Err("5156 slots have no quorum".to_owned()),
+        }
     }
 
     fn disk_full(&self) -> bool {
@@ -84,6 +86,11 @@ fn health_tells_alive_from_ready() {
     assert!(ask(address, "GET /health/ready").0.starts_with("http/1.1 200"));
     let (head, body) = ask(address, "GET /health/quorum");
     assert!(head.starts_with("http/1.1 503") && body.contains("5156 slots"), "{head}{body}");
+    let (head, body) = ask(address, "GET /health/safe-to-stop");
+    assert!(head.starts_with("http/1.1 503") && body.contains("not_safe_to_stop"), "{head}{body}");
+    served.hangs.store(true, Ordering::SeqCst);
+    let (head, body) = ask(address, "GET /health/live");
+    assert!(head.starts_with("http/1.1 503") && body.contains("stood still"), "{head}{body}");
     listener.close();
     assert!(TcpStream::connect(address).is_err(), "the socket is closed");
 }
@@ -94,7 +101,7 @@ fn a_server_that_reads_its_data_lives_and_is_not_ready() {
     let address = listener.local_addr().unwrap();
     let listener = HttpListener::open(listener, Arc::new(OnceLock::<ServerHandle>::new())).unwrap();
     assert!(ask(address, "GET /health/live").0.starts_with("http/1.1 200"));
-    for path in ["/health/ready", "/health/quorum", "/v1/kv/key"] {
+    for path in ["/health/ready", "/health/quorum", "/health/safe-to-stop", "/v1/kv/key"] {
         let (head, body) = ask(address, &format!("GET {path}"));
         assert!(head.starts_with("http/1.1 503") && body.contains("reading its data"), "{head}{body}");
     }

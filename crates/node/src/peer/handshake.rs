@@ -33,6 +33,9 @@ use tokio::{
     net::TcpStream,
 };
 
+/// Why a peer with another secret is refused.
+pub(crate) const SECRETS_DIFFER: &str = "the cluster secrets differ";
+
 /// Why there is no link.
 #[derive(Debug)]
 pub(super) enum Refusal {
@@ -238,7 +241,7 @@ pub(super) async fn accept(stream: &mut TcpStream, shared: &Shared) -> Result<Pr
     send(stream, &Handshake::Hello(ours.clone())).await?;
     match next(stream, &mut input).await? {
         Handshake::Proof(proof) if matches(&proof, &mac(shared, Side::Dialer, &theirs, &ours)) => {}
-        Handshake::Proof(_) => return refuse(stream, "the cluster secrets differ".to_owned()).await,
+        Handshake::Proof(_) => return refuse(stream, SECRETS_DIFFER.to_owned()).await,
         Handshake::Outlived(proof) if matches(&proof, &mac(shared, Side::Witness, &theirs, &ours)) => {
             return Err(Refusal::Outlived);
         }
@@ -326,7 +329,7 @@ async fn accept_new(
     send(stream, &Handshake::Hello(ours.clone())).await?;
     match next(stream, &mut input).await? {
         Handshake::Proof(proof) if matches(&proof, &mac(shared, Side::Dialer, &theirs, &ours)) => {}
-        Handshake::Proof(_) => return refuse(stream, "the cluster secrets differ".to_owned()).await,
+        Handshake::Proof(_) => return refuse(stream, SECRETS_DIFFER.to_owned()).await,
         other => return Err(unexpected(&other)),
     }
     if record.by_node(theirs.node).is_some() {

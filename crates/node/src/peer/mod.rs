@@ -47,6 +47,7 @@ mod socket;
 pub(crate) use accept::accept;
 pub(crate) use book::PeerBook;
 pub(crate) use dial::follow;
+pub(crate) use handshake::SECRETS_DIFFER;
 pub(crate) use join::wait_to_be_added;
 pub(crate) use link::Unsent;
 pub(crate) use links::Links;

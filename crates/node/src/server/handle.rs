@@ -1,11 +1,11 @@
 //! A running server, as the rest of the process sees it.
 
 use super::{
-    Control, Exit, InstallError, InstallRequester, MetricsSnapshot, Proposal, Shared,
-    status::{quorum, ready, snapshot, status},
+    Control, Exit, InstallError, InstallRequester, MetricsSnapshot, Proposal, Shared, health,
+    status::{snapshot, status},
 };
 use crate::{
-    client::{ScaleView, StatusView},
+    client::{ChangeView, ScaleView, StatusView},
     limits::PROVIDER_SEEDS,
 };
 use bytes::Bytes;
@@ -36,14 +36,39 @@ impl ServerHandle {
         snapshot(&self.shared)
     }
 
-    /// Whether this server can take requests; else why not.
-    pub fn ready(&self) -> Result<(), String> {
-        ready(&self.shared)
+    /// Whether the process works; else why it needs a restart.
+    pub fn live(&self) -> Result<(), String> {
+        health::live(&self.shared)
     }
 
-    /// Whether a quorum of the owners of every slot answers; else why not.
+    /// Whether this server can take requests; else why not.
+    pub fn ready(&self) -> Result<(), String> {
+        health::ready(&self.shared)
+    }
+
+    /// Whether every slot has a quorum of owners that can serve; else why not.
     pub fn quorum(&self) -> Result<(), String> {
-        quorum(&self.shared)
+        health::quorum(&self.shared)
+    }
+
+    /// The same, if owners with a full disk do not count.
+    pub fn write_quorum(&self) -> Result<(), String> {
+        health::write_quorum(&self.shared)
+    }
+
+    /// Whether requests would succeed without this server; else why not.
+    pub fn safe_to_stop(&self) -> Result<(), String> {
+        health::safe_to_stop(&self.shared)
+    }
+
+    /// Whether this server refuses writes because of its disk.
+    pub(crate) fn disk_full(&self) -> bool {
+        self.shared.metrics.disk_full()
+    }
+
+    /// How far a change of the layout has come.
+    pub(crate) fn change(&self) -> ChangeView {
+        super::change(&self.shared)
     }
 
     /// Makes an encoded layout durable and adopts it. Installing the same layout again is allowed. Blocks until it is

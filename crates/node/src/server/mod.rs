@@ -20,6 +20,7 @@ mod copy_limit;
 mod counter;
 mod files;
 mod handle;
+pub(crate) mod health;
 mod heap;
 mod identity;
 mod joining;

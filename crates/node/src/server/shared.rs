@@ -7,6 +7,7 @@ use super::{
     control::{Control, ControlLine},
     copy_limit::CopyLimit,
     files::Files,
+    health::Board,
     identity::Standing,
     joining::Joining,
     keys::HttpMemory,
@@ -78,6 +79,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
     pub(crate) control: ControlLine,
     pub(crate) lifecycle: Lifecycle,
+    pub(crate) health: Board,
     pub(super) standing: Standing,
     pub(crate) refusals: Refusals,
     pub(crate) files: Files,
@@ -143,6 +145,7 @@ impl Shared {
             metrics: Metrics::new(usize::from(shards)),
             control: ControlLine::new(control),
             lifecycle: Lifecycle::default(),
+            health: Board::new(shards),
             standing,
             refusals: Refusals::default(),
             files: Files::now(),
@@ -187,6 +190,7 @@ impl Shared {
 
     pub(super) fn set_record(&self, record: Arc<LayoutRecord>) {
         self.book.follow(&record);
+        self.health.note_record(self.clock.read().now.mono_ms);
         *self.record.write().unwrap_or_else(PoisonError::into_inner) = Some(record);
     }
 

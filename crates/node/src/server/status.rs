@@ -1,15 +1,12 @@
-//! The status of a server and its cluster, and whether the server is ready.
+//! The status of a server and its cluster.
 
-use super::{MetricsSnapshot, Shared, capacity::capacity};
+use super::{MetricsSnapshot, Shared, capacity::capacity, health};
 use crate::{
     client::{HintsView, Identified, LoadView, MemberView, StatusView, WaitView},
     hex::hex,
-    limits::MEET_MS,
     settings::durability_text,
 };
 use clockwise_core::{
-    hlc::Hlc,
-    ids::MemberNumber,
     layout::Layout,
     scale::{Load, Resource},
     timekeeper::Standing,
@@ -60,6 +57,7 @@ pub(crate) fn snapshot(shared: &Shared) -> MetricsSnapshot {
 /// The answer to `CW.STATUS`.
 pub(crate) fn status(shared: &Shared) -> StatusView {
     let layout = shared.layout();
+    let health = health::view(shared);
     StatusView {
         identity: identify(shared),
         incarnation: shared.start_state().incarnation,
@@ -70,10 +68,9 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         replicas_by_dc: layout.map(|layout| layout.spec().replicas_by_dc.clone()).unwrap_or_default(),
         clock_skewed: shared.clock.judgement().standing == Standing::Wrong,
         clock: shared.clock.status(),
-        quorum: lacking(shared).is_none(),
-        waits_for: lacking(shared)
-            .or_else(|| (!shared.is_confirmed()).then(|| UNCONFIRMED.to_owned()))
-            .or_else(|| unknown_version(shared)),
+        quorum: health.no_quorum.is_none(),
+        waits_for: health::waits_for(shared, &health),
+        health: Some(health),
         members: members(shared),
         hints: hints(shared),
         collection_waits: waits(shared),
@@ -153,125 +150,4 @@ fn members(shared: &Shared) -> Vec<MemberView> {
             }
         })
         .collect()
-}
-
-/// Whether this server can take requests, or the reason why not. Other servers that are down do not matter: a load
-/// balancer would otherwise remove the remaining servers too. A server that has just started waits for the others for a
-/// while.
-pub(crate) fn ready(shared: &Shared) -> Result<(), String> {
-    if shared.lifecycle.stopping() {
-        return Err("this server is stopping".to_owned());
-    }
-    if shared.layout().is_none() {
-        return Err(no_layout(shared));
-    }
-    clock_ready(shared)?;
-    let Some(since_ms) = shared.confirmed_ms() else {
-        return Err(UNCONFIRMED.to_owned());
-    };
-    if !shared.lifecycle.was_ready() {
-        let waits = shared.clock.read().now.mono_ms < since_ms + MEET_MS;
-        let reason = lacking(shared).or_else(|| clock_waits(shared)).or_else(|| unknown_version(shared));
-        reason.filter(|_| waits).map_or(Ok(()), Err)?;
-        shared.lifecycle.note_ready();
-    }
-    Ok(())
-}
-
-/// Whether a quorum of the owners of every slot answers, or the reason why not.
-pub(crate) fn quorum(shared: &Shared) -> Result<(), String> {
-    lacking(shared).map_or(Ok(()), Err)
-}
-
-/// Limit for the members that a reason names.
-const UNREACHED: usize = 5;
-const UNCONFIRMED: &str = "too few of the other servers have confirmed this process yet";
-
-fn no_layout(shared: &Shared) -> String {
-    shared.rejoin_advice().or_else(|| shared.joining_advice()).unwrap_or_else(|| {
-        "no layout is installed: run `clockwise init`, or `clockwise rejoin` if this is a member whose data folder is lost"
-            .to_owned()
-    })
-}
-
-/// Whether the clock of this server's machine is right; else why requests are left to the others.
-fn clock_ready(shared: &Shared) -> Result<(), String> {
-    if shared.clock.judgement().standing != Standing::Wrong {
-        return Ok(());
-    }
-    let off_ms = shared.clock.status().off_ms;
-    Err(format!(
-        "the clock of this server's machine is {} ms {} those of most other servers: set it, with a time service such as chrony. \
-         Requests are left to the others meanwhile",
-        off_ms.unsigned_abs(),
-        if off_ms < 0 { "behind" } else { "ahead of" }
-    ))
-}
-
-/// Why this server does not take writes yet: it has just started and has not compared its clock.
-fn clock_waits(shared: &Shared) -> Option<String> {
-    let reserved = shared.start_state().clock_reserved >= Hlc::from_wall_ms(shared.clock.read().now.wall_ms);
-    let known = shared.clock.judgement().standing != Standing::Unknown;
-    (!known || !reserved)
-        .then(|| "its clock has not been compared with those of the other servers yet".to_owned())
-}
-
-/// Names a member that answers, but whose version gossip has not told yet. Until then this server keeps to the rules of the
-/// oldest version. Only a server that has not been ready waits for that: a member that joins later must not make it unready.
-fn unknown_version(shared: &Shared) -> Option<String> {
-    let topology = shared.topology().filter(|_| !shared.lifecycle.was_ready())?;
-    let (own, membership) = (topology.layout.by_node(shared.node)?.number, shared.membership());
-    let member = topology.live.iter().find(|&&member| member != own && !membership.has_heard(member))?;
-    Some(format!("the version of {member} is not known yet"))
-}
-
-/// Why not every slot has a quorum of owners that answer; `None` if each has.
-fn lacking(shared: &Shared) -> Option<String> {
-    let Some(topology) = shared.topology() else {
-        return Some(match shared.layout() {
-            None => no_layout(shared),
-            Some(layout) => {
-                format!("the other servers have not answered yet{}", unreached(shared, &layout, &[]))
-            }
-        });
-    };
-    // With several replicas the other owners have the data.
-    let damaged = shared.metrics.slots_salvaging();
-    if damaged > 0 && topology.layout.replicas() == 1 {
-        return Some(format!(
-            "{damaged} slots are damaged on the disk and have no other replica: restore a backup, or accept the loss with \
-             `clockwise force-complete`"
-        ));
-    }
-    if topology.live.len() == topology.layout.spec().members.len() {
-        return None;
-    }
-    let short = clockwise_core::slot::Slot::all().filter(|&slot| {
-        let owners = topology.layout.owners(slot);
-        let live = owners.iter().filter(|&&owner| topology.is_live(owner)).count();
-        live < owners.len() / 2 + 1
-    });
-    match short.count() {
-        0 => None,
-        count => Some(format!(
-            "{count} slots have no quorum of owners that answer{}",
-            unreached(shared, &topology.layout, &topology.live)
-        )),
-    }
-}
-
-/// Members to which there is no connection, each with the reason, and what helps if they have moved.
-fn unreached(shared: &Shared, layout: &Layout, live: &[MemberNumber]) -> String {
-    let members = layout.spec().members.iter().map(|member| member.number);
-    let missing = members.filter(|number| !live.contains(number));
-    let reasons: Vec<String> = missing
-        .filter_map(|number| Some(format!("{number} at {}", shared.book.trouble(number)?)))
-        .take(UNREACHED)
-        .collect();
-    match reasons.is_empty() {
-        true => String::new(),
-        false => {
-            format!(": no connection to {}. If servers have moved: `clockwise meet`", reasons.join("; "))
-        }
-    }
 }

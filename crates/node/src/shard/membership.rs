@@ -2,11 +2,12 @@
 //! publishes the state of the members.
 
 use super::{ShardMessage, ShardState};
-use crate::server::MembershipView;
+use crate::server::{MembershipView, health::Peer};
 use clockwise_core::{
     chain::LayoutRecord,
     gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
     ids::MemberNumber,
+    slot::Slot,
 };
 
 impl ShardState {
@@ -38,12 +39,44 @@ impl ShardState {
 
     /// Passes the messages that have arrived to gossip. `tick`: passes the time as well.
     pub(super) fn host_gossip(&mut self, tick: bool) {
+        if tick {
+            self.report_health();
+        }
         let (Some(core), Some(gossip)) = (&mut self.core, &mut self.gossip) else {
             // Other shards take no part in gossip.
             return self.outbox.gossip.clear();
         };
         let said = core.host_gossip(gossip, tick, self.reading.now, &mut self.store, &mut self.outbox);
         self.report(said);
+    }
+
+    /// Reports the incomplete slots of this shard. Shard 0 also exchanges the conditions of all servers with gossip.
+    fn report_health(&mut self) {
+        let Some(core) = &self.core else { return };
+        let (board, record, now_ms) = (&self.shared.health, core.record(), self.reading.now.mono_ms);
+        let Some(me) = record.by_node(self.shared.node).map(|member| member.number) else { return };
+        if let Some(slots) = core.incomplete_slots() {
+            // No request needs the slots that a change is still copying to this server.
+            let owns = |slot: &Slot| {
+                record.layout().owners(*slot).contains(&me)
+                    || record.joint_owners(*slot).is_some_and(|next| next.contains(&me))
+            };
+            board.note_incomplete(self.id, slots, owns, now_ms);
+        }
+        let Some(gossip) = &mut self.gossip else { return };
+        gossip.set_condition(board.gossiped(&self.shared, now_ms));
+        let others = gossip.reports().map(|(member, _)| member).filter(|member| *member != me);
+        let peers = others.map(|member| {
+            let contents = gossip.contents(member);
+            Peer {
+                member,
+                answers: core.is_live(member),
+                process: gossip.written_by(member),
+                epoch: contents.map(|contents| contents.epoch).unwrap_or_default(),
+                condition: contents.and_then(|contents| contents.condition()),
+            }
+        });
+        board.note_peers(peers, record.epoch(), now_ms);
     }
 
     fn report(&mut self, said: GossipOut) {

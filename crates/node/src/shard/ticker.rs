@@ -73,6 +73,7 @@ fn now_ns() -> u64 {
 impl ShardState {
     /// Ticks, and sets the next tick.
     pub(super) fn tick(&mut self) {
+        self.shared.health.note_tick(self.id, self.reading.now.mono_ms);
         self.on_tick();
         self.bound_client_memory();
         self.gather_on();

@@ -22,6 +22,7 @@ mod dev;
 mod disk;
 mod full_disks;
 mod harness;
+mod health;
 mod hints;
 mod identity;
 mod idle;

@@ -6,7 +6,7 @@ use super::{
     memory,
 };
 use crate::{
-    http::{ErrorBody, Held, connection::Standing, readers::UnderWay},
+    http::{ErrorBody, Held, accept, connection::Standing, readers::UnderWay},
     limits::{HTTP_ASIDE_BYTES, UNCOUNTED_BYTES},
     shown::{Viewer, bytes_of},
 };
@@ -34,18 +34,10 @@ pub(super) enum Form {
 }
 
 impl Form {
-    /// JSON only for clients that name it and do not name raw bytes.
+    /// JSON only for clients that name it, and prefer it to raw bytes.
     pub(super) fn wanted(headers: &HeaderMap) -> Form {
-        let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|accept| accept.to_str().ok());
-        let mut kinds =
-            accepted.flat_map(|accept| accept.split(',')).filter_map(|kind| kind.split(';').next());
-        let is = |kind: &str, name: &str| kind.trim().eq_ignore_ascii_case(name);
-        let mut json = false;
-        let raw = kinds.any(|kind| {
-            json |= is(kind, "application/json");
-            is(kind, "application/octet-stream")
-        });
-        if json && !raw { Form::Json } else { Form::Raw }
+        let json = accept::prefers(headers, "application/json", "application/octet-stream");
+        if json { Form::Json } else { Form::Raw }
     }
 }
 

@@ -69,12 +69,13 @@ impl Input {
         }
     }
 
-    /// Reads and drops what is left, within limits, so that the client gets the answer.
-    pub(super) async fn drop_rest(&mut self) {
-        if self.leaves_rest {
+    /// Reads and drops what is left, within limits, so that the client gets the answer. The answer does not wait for
+    /// that. The connection's next request does, so a connection has at most one such task.
+    pub(super) fn drop_rest(mut self) {
+        if self.leaves_rest || self.body.is_end_stream() {
             return;
         }
-        let rest = async {
+        let rest = async move {
             let mut dropped = 0;
             while let Ok(Some(part)) = self.next().await {
                 dropped += part.len();
@@ -84,7 +85,7 @@ impl Input {
             }
         };
         // A client that is slower may lose the answer.
-        let _ = timeout(Duration::from_millis(LINGER_MS), rest).await;
+        tokio::spawn(timeout(Duration::from_millis(LINGER_MS), rest));
     }
 }
 

@@ -49,10 +49,16 @@ async fn serve(State(served): State<Arc<dyn Served>>, request: Request) -> Respo
     match answer(&*served, &head, &mut input).await {
         Ok(response) => response,
         Err(failure) => {
-            input.drop_rest().await;
+            input.drop_rest();
             failure.into_response()
         }
     }
+}
+
+/// Drops the body of a request that is refused.
+pub(super) fn discard(request: Request) {
+    let (head, body) = request.into_parts();
+    Input::new(body, &head.headers).drop_rest();
 }
 
 /// Checks the request in the order in which it costs least, and carries it out.

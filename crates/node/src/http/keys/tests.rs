@@ -1,7 +1,7 @@
 //! Requests for keys over real sockets, answered by a server that says what it is told to.
 
 use crate::{
-    http::{ErrorBody, Family, Held, HttpListener, Keys, Later, Served, tests::ask},
+    http::{Check, ErrorBody, Family, Held, HttpListener, Keys, Later, Served, tests::ask},
     settings::Settings,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -17,7 +17,7 @@ use clockwise_core::{
 use serde_json::Value as Json;
 use std::{
     io::{Read, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{Shutdown, SocketAddr, TcpListener, TcpStream},
     os::fd::RawFd,
     sync::{
         Arc, Mutex,
@@ -51,11 +51,7 @@ struct Pretend {
 }
 
 impl Served for Pretend {
-    fn ready(&self) -> Result<(), String> {
-        Ok(())
-    }
-
-    fn quorum(&self) -> Result<(), String> {
+    fn check(&self, _check: Check) -> Result<(), String> {
         Ok(())
     }
 
@@ -359,6 +355,42 @@ fn values_have_a_limit_and_the_client_is_told() {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
+    test.listener.close();
+}
+
+#[test]
+fn a_client_that_has_closed_its_sending_side_gets_its_answer() {
+    let test = Test::new(None, vec![written()]);
+    // The request has to wait, so that the server sees the end of the input first.
+    let memory = Arc::clone(&test.server.memory).try_acquire_many_owned(2).unwrap();
+    let mut stream = TcpStream::connect(test.address).unwrap();
+    write!(stream, "PUT /v1/kv/k HTTP/1.1\r\nHost: t\r\nContent-Length: 1\r\n\r\nv").unwrap();
+    stream.shutdown(Shutdown::Write).unwrap();
+    thread::sleep(Duration::from_millis(50));
+    drop(memory);
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).unwrap();
+    assert!(answer.starts_with("HTTP/1.1 204"), "{answer}");
+    assert_eq!(header(&answer, "x-content-type-options"), "nosniff");
+    test.listener.close();
+}
+
+#[test]
+fn a_refusal_does_not_wait_for_the_body() {
+    let test = Test::new(None, Vec::new());
+    for (header, status) in [
+        ("Content-Length: 99999999999", b"HTTP/1.1 413"),
+        ("Transfer-Encoding: gzip, chunked", b"HTTP/1.1 501"),
+        ("Transfer-Encoding: gzip\r\nTransfer-Encoding: chunked", b"HTTP/1.1 501"),
+    ] {
+        let mut stream = TcpStream::connect(test.address).unwrap();
+        stream.set_read_timeout(Some(Duration::from_millis(crate::limits::LINGER_MS / 2))).unwrap();
+        write!(stream, "PUT /v1/kv/k HTTP/1.1\r\nHost: t\r\n{header}\r\n\r\n").unwrap();
+        let mut line = [0; 12];
+        stream.read_exact(&mut line).unwrap();
+        assert_eq!(&line, status, "{header}");
+    }
+    assert!(test.server.asked.lock().unwrap().is_empty());
     test.listener.close();
 }
 

@@ -8,7 +8,7 @@ mod statistics;
 
 use super::{Port, Ready, Seq, execute::Start};
 use crate::{
-    server::{self, MetricsSnapshot, snapshot},
+    server::{self, MetricsSnapshot, health, snapshot},
     shard::{Key, ShardState},
 };
 use bytes::Bytes;
@@ -141,7 +141,7 @@ fn push_section(
         "server" => server(state, port),
         "clients" => clients(state, metrics),
         "memory" => memory(),
-        "persistence" => persistence(metrics),
+        "persistence" => persistence(state, metrics),
         "stats" => statistics::totals(metrics, since),
         "replication" => replication(state),
         "cpu" => cpu(),
@@ -207,9 +207,9 @@ fn memory() -> Lines {
     ]
 }
 
-fn persistence(metrics: &MetricsSnapshot) -> Lines {
+fn persistence(state: &ShardState, metrics: &MetricsSnapshot) -> Lines {
     vec![
-        ("loading", "0".to_owned()),
+        ("loading", u8::from(health::is_loading(&state.shared)).to_string()),
         ("async_loading", "0".to_owned()),
         // There are no snapshots: every acknowledged write is in the log.
         ("rdb_changes_since_last_save", "0".to_owned()),
@@ -261,6 +261,8 @@ fn clockwise(state: &ShardState) -> Lines {
         ("incarnation", state.shared.start_state().incarnation.to_string()),
         ("shards", state.shared.shards.to_string()),
         ("durability", durability.to_owned()),
+        ("ready", u8::from(health::ready(&state.shared).is_ok()).to_string()),
+        ("quorum", u8::from(health::quorum(&state.shared).is_ok()).to_string()),
     ]
 }
 

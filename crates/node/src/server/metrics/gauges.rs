@@ -122,6 +122,11 @@ impl Metrics {
         ages.max().unwrap_or(0)
     }
 
+    /// Whether writes are refused because of the disk.
+    pub(crate) fn disk_full(&self) -> bool {
+        self.shards.iter().any(|shard| shard.gauges().engine.disk_full)
+    }
+
     /// Damaged slots whose readable data the other owners do not have yet.
     pub(crate) fn slots_salvaging(&self) -> u64 {
         self.shards.iter().map(|shard| shard.gauges().shard.rebuild.slots_salvaging).sum()

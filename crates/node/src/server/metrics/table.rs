@@ -86,7 +86,8 @@ numbers! {
         "hints" shard.hints.held => gauge("hints", "Writes held for servers that are down");
         "hint_bytes" shard.hints.bytes => gauge("hint_bytes", "Bytes of writes held for servers that are down");
         "hint_oldest_ms" shard.hints.oldest.map_or(0, Hlc::wall_ms)
-            => gauge("hint_oldest_ms", "When the oldest held write was made, in milliseconds since 1970; 0 if none is held");
+            => gauge("hint_oldest_ms", "When the oldest held write was made, in milliseconds since 1970; 0 if none is held"),
+               gauge("hint_oldest_timestamp", "When the oldest held write was made, since 1970; 0 if none is held").seconds();
         "hints_delivered" shard.hints.delivered => counter("hints_delivered", "Held writes delivered to their owners");
         "hints_refused" shard.hints.refused
             => counter("hints_refused", "Writes not held because the space for hints is used up");

@@ -1,0 +1,158 @@
+//! Health checks, `status --check` and `wait` say yes only if requests would succeed.
+
+use super::harness::{Finished, TestCluster, beside, eventually, finish, ok};
+use clockwise::client::{has_quorum, is_ready, is_safe_to_stop};
+use clockwise_wire::resp::Reply;
+use std::{fs, io, time::Duration};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+type Ask = fn(&str, Duration) -> io::Result<Result<(), String>>;
+
+fn run(cluster: &TestCluster, server: usize, words: &str) -> Finished {
+    let server = cluster.cluster(server).to_string();
+    finish(words.split(' ').chain(["--server", &server]))
+}
+
+fn wait_for(cluster: &TestCluster, server: usize, state: &str) {
+    let done = run(cluster, server, &format!("wait --for {state} --timeout-ms 60000"));
+    assert_eq!((done.code, done.out.trim()), (Some(0), state), "{done:?}");
+}
+
+/// Waits until a check says no for this reason. It must never say yes meanwhile if `never_yes`.
+fn says_no(cluster: &TestCluster, server: usize, ask: Ask, reason: &str, never_yes: bool) {
+    eventually(reason, PATIENCE, || {
+        let answer = ask(&cluster.http(server).to_string(), PATIENCE);
+        assert!(!(never_yes && matches!(answer, Ok(Ok(())))), "yes instead of: {reason}");
+        matches!(answer, Ok(Err(why)) if why.contains(reason))
+    });
+}
+
+fn info_has(cluster: &TestCluster, server: usize, line: &str) -> bool {
+    let reply = cluster.call(server, &["INFO", "persistence", "clockwise"]);
+    String::from_utf8_lossy(reply.as_bytes().unwrap()).lines().any(|found| found == line)
+}
+
+#[test]
+fn the_documented_rolling_restart_keeps_a_quorum() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready_sharded(3, 2, &[]);
+    assert_eq!(cluster.call_when_able(0, &["SET", "a", "1"]), ok());
+    for server in 0..3 {
+        let other = (server + 1) % 3;
+        wait_for(&cluster, server, "safe-to-stop");
+        cluster.stop(server);
+        assert_eq!(cluster.call(other, &["GET", "a"]), Reply::Bulk("1".into()));
+        says_no(&cluster, other, is_safe_to_stop, &format!("s{}", server + 1), false);
+        let check = run(&cluster, other, "status --check");
+        assert!(check.code == Some(3) && check.out.starts_with("degraded\n"), "{check:?}");
+        assert_eq!(run(&cluster, server, "status --check").code, Some(1));
+        cluster.start(server, &[]);
+        wait_for(&cluster, server, "healthy");
+    }
+    let check = run(&cluster, 0, "status --check");
+    assert_eq!((check.code, check.out.as_str()), (Some(0), "healthy\n"), "{check:?}");
+    assert!(info_has(&cluster, 0, "loading:0") && info_has(&cluster, 0, "ready:1"));
+    assert_eq!(cluster.metric(0, "clockwise_epoch"), 1.0);
+}
+
+#[test]
+fn an_owner_that_is_being_filled_is_no_part_of_a_quorum() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(3, &[]);
+    cluster.kill(2);
+    fs::remove_dir_all(cluster.data(2)).unwrap();
+    let done = run(&cluster, 0, &format!("rejoin s3 --data {}", cluster.data(2).display()));
+    assert_eq!(done.code, Some(0), "{done:?}");
+    // Filling needs both other owners, so it cannot end.
+    cluster.stop(0);
+    says_no(&cluster, 1, has_quorum, "no quorum", false);
+    cluster.start(2, &[]);
+    for server in [1, 2] {
+        says_no(&cluster, server, has_quorum, "s3 has 16384 slots that are being filled", true);
+        assert_eq!(cluster.metric(server, "clockwise_slots_without_quorum"), 16_384.0);
+    }
+    assert!(matches!(cluster.call(1, &["GET", "a"]), Reply::Error(_)), "the checks are right");
+    let (plain, check) = (run(&cluster, 1, "status"), run(&cluster, 1, "status --check"));
+    assert!(plain.code == Some(0) && plain.out.contains("NOT every slot has a quorum"), "{plain:?}");
+    assert!(check.code == Some(5) && check.out.starts_with("unavailable\n"), "{check:?}");
+    let late = run(&cluster, 1, "wait --for quorum --timeout-ms 300");
+    assert!(late.code == Some(3) && late.err.contains("was not reached"), "{late:?}");
+    cluster.start(0, &[]);
+    wait_for(&cluster, 1, "safe-to-stop");
+    cluster.stop(1);
+    assert_eq!(cluster.call_when_able(2, &["GET", "a"]), Reply::Null);
+}
+
+#[test]
+fn a_stranger_at_the_address_of_a_member_is_not_believed() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(2, &[]);
+    says_no(&cluster, 0, is_safe_to_stop, "keys have 2 replicas", true);
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.data(1)).unwrap();
+    cluster.start(1, &[]);
+    cluster.wait_until_it_answers(1);
+    assert!(info_has(&cluster, 1, "loading:1") && info_has(&cluster, 1, "ready:0"));
+    assert_eq!(run(&cluster, 1, "status --check").code, Some(5));
+    let shows = |cluster: &TestCluster, text: &str| {
+        eventually(text, PATIENCE, || run(cluster, 0, "status").out.contains(text));
+        let json: serde_json::Value = serde_json::from_str(&run(cluster, 0, "status --json").out).unwrap();
+        assert!(json["servers"][1]["status"].is_null() && json["health"] != "healthy", "{json}");
+    };
+    shows(&cluster, "is not s2, but a server that belongs to no cluster");
+    // With another secret it does not learn that it is expected elsewhere, and can begin a cluster of its own.
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.data(1)).unwrap();
+    let secret = other_secret(&cluster);
+    cluster.start(1, &["--cluster-secret-file", &secret]);
+    cluster.wait_until_it_answers(1);
+    assert_eq!(run(&cluster, 1, "init --replicas 1").code, Some(0));
+    shows(&cluster, "is a server of another cluster");
+}
+
+fn other_secret(cluster: &TestCluster) -> String {
+    let path = cluster.folder.path().join("other-secret");
+    fs::write(&path, "another secret than that of the others").unwrap();
+    path.display().to_string()
+}
+
+#[test]
+fn a_server_with_another_secret_is_not_ready() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(3, &[]);
+    cluster.stop(0);
+    let secret = other_secret(&cluster);
+    cluster.start(0, &["--cluster-secret-file", &secret]);
+    says_no(&cluster, 0, is_ready, "secrets differ", false);
+    wait_for(&cluster, 1, "quorum");
+}
+
+#[test]
+fn status_lists_a_server_that_joins() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(3, &[]);
+    assert_eq!(run(&cluster, 0, "cluster pause").code, Some(0));
+    cluster.servers.push(None);
+    cluster.start(3, &[]);
+    cluster.wait_until_it_answers(3);
+    let done = run(&cluster, 0, &format!("cluster plan --add {} --commit", cluster.cluster(3)));
+    assert_eq!(done.code, Some(0), "{done:?}");
+    eventually("the joining server has a row", PATIENCE, || {
+        let page = run(&cluster, 0, "status").out;
+        page.lines().any(|line| line.starts_with("s4 ") && line.contains(" joining "))
+    });
+    says_no(&cluster, 0, is_safe_to_stop, "a change of the cluster is under way", true);
+    wait_for(&cluster, 0, "quorum");
+    assert!(cluster.metric(0, "clockwise_change_stage_seconds") > 0.0);
+}
+
+#[test]
+fn wait_ends_at_once_if_waiting_cannot_help() {
+    let _turn = beside();
+    let cluster = TestCluster::servers(1, &["--password", "right"]);
+    let wrong = run(&cluster, 0, "wait --password wrong --timeout-ms 60000");
+    assert!(wrong.code == Some(1) && wrong.err.contains("WRONGPASS"), "{wrong:?}");
+    cluster.process(0).signal("-STOP");
+    assert_eq!(run(&cluster, 0, "wait --password right --timeout-ms 200").code, Some(3));
+}
