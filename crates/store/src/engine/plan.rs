@@ -210,6 +210,7 @@ impl Engine {
     /// When no other merge is due: rewrites or deletes the table with the most dropped data, if there is enough of it.
     fn plan_reclaim(&mut self, jobs: &mut Vec<Job>) {
         let (mut most, mut tables) = (None, 0);
+        let room_bytes = self.space.is_full().then_some(self.space.free_bytes);
         for (at, cell) in self.cells.iter_mut().enumerate() {
             if !std::mem::take(&mut cell.work.reclaim_due) || !cell.has_drops() {
                 continue;
@@ -223,7 +224,7 @@ impl Engine {
             tables += cell.tables.len();
             let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
             let drops = cell.durable_drops(until);
-            if let Some(waste) = reclaim::most_wasteful(cell, &drops, &self.damages, self.space.is_full()) {
+            if let Some(waste) = reclaim::most_wasteful(cell, &drops, &self.damages, room_bytes) {
                 cell.work.reclaim_due = true;
                 most = most.max(Some((waste, at)));
             }
@@ -317,8 +318,8 @@ impl Engine {
                     self.space.free_bytes = space.available_bytes;
                     self.space.reserve_bytes = self.settings.options.reserve(space);
                     let nearly_full = self.settings.options.nearly_full(space);
-                    if nearly_full && !self.space.nearly_full {
-                        // Less dropped data is worth a rewrite from now on.
+                    if nearly_full || self.space.nearly_full {
+                        // On a full disk the free space decides which tables are rewritten.
                         self.cells.iter_mut().for_each(|cell| cell.work.reclaim_due = true);
                     }
                     self.space.nearly_full = nearly_full;

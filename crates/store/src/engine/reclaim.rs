@@ -21,16 +21,25 @@ pub(super) struct Waste {
     pub(super) table: usize,
 }
 
-/// The table of a cell with the most dropped data, if it is worth rewriting or deleting.
-pub(super) fn most_wasteful(cell: &Cell, drops: &Drops, damages: &Damages, is_full: bool) -> Option<Waste> {
-    let part = if is_full { DROPPED_PART_WHEN_FULL } else { DROPPED_PART };
+/// The table of a cell with the most dropped data, if it is worth rewriting or deleting. `room_bytes`: what is free on a full
+/// disk. Tables that do not fit there wait until smaller ones have made room.
+pub(super) fn most_wasteful(
+    cell: &Cell,
+    drops: &Drops,
+    damages: &Damages,
+    room_bytes: Option<u64>,
+) -> Option<Waste> {
+    let part = if room_bytes.is_some() { DROPPED_PART_WHEN_FULL } else { DROPPED_PART };
     let older = cell.tables.iter().enumerate().filter(|(_, table)| drops.can_hide(table.info().newest));
     let wastes = older.filter_map(|(at, table)| {
         let all = table.info().raw_bytes;
         let bytes = dropped_bytes(table, drops);
         let waste = Waste { whole: bytes > 0 && bytes >= all, bytes, table: at };
         let much = bytes > 0 && bytes >= all / part || damages.is_damaged(table);
-        (waste.whole || much && damages.is_mergeable(table, drops)).then_some(waste)
+        let stays = u128::from(table.info().file_bytes) * u128::from(all.saturating_sub(bytes))
+            / u128::from(all.max(1));
+        let fits = room_bytes.is_none_or(|room_bytes| stays < u128::from(room_bytes));
+        (waste.whole || much && fits && damages.is_mergeable(table, drops)).then_some(waste)
     });
     wastes.max()
 }
