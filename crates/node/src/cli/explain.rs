@@ -103,7 +103,8 @@ fn date(ms: u64) -> String {
 fn outline(value: &Value, depth: usize, out: &mut String) {
     let indent = "  ".repeat(depth);
     let leaf = |value: &Value| match value {
-        Value::String(text) => Some(text.clone()),
+        // A line feed in a key or a value would look like a field of its own.
+        Value::String(text) => Some(text.replace('\n', "\\n").replace('\r', "\\r")),
         Value::Array(items) if items.is_empty() => Some("none".to_owned()),
         Value::Array(items) if items.iter().all(|item| !item.is_object() && !item.is_array()) => Some(
             items
@@ -167,6 +168,13 @@ mod tests {
         assert_eq!(date(1_797_561_705_207), "2026-12-18 02:41:45.207 UTC");
         assert_eq!(date(951_782_400_000), "2000-02-29 00:00:00.000 UTC");
         assert_eq!(date(1_709_251_199_999), "2024-02-29 23:59:59.999 UTC");
+    }
+
+    #[test]
+    fn a_key_stays_on_its_line() {
+        let mut text = String::new();
+        outline(&json!({ "key": "a\r\nslot: 1" }), 0, &mut text);
+        assert_eq!(text, "key: a\\r\\nslot: 1\n");
     }
 
     #[test]

@@ -1,7 +1,10 @@
 //! `get`, `put` and `del`.
 
 use super::{Done, no_value, out, server::ServerFlags};
-use crate::client::{Client, to_json};
+use crate::{
+    client::{Client, to_json},
+    settings::parse_ms,
+};
 use clap::{Args, ValueEnum};
 use clockwise_wire::resp::Reply;
 use serde_json::Value;
@@ -13,20 +16,21 @@ use std::{
 /// Whose answers count.
 #[derive(ValueEnum, Clone, Copy)]
 enum Manner {
-    /// Only owners; read repair is awaited
+    /// Only the key's owners count, and a read waits for its read repair
     Strict,
-    /// Stand-ins too
+    /// Servers that stand in for an owner that is down count too
     Sloppy,
 }
 
 /// How a request is served.
 #[derive(Args)]
 struct How {
-    /// Whose answers count [default: the server's]
-    #[arg(long, value_name = "LEVEL", ignore_case = true)]
+    /// Whether other servers may stand in for the key's owners. How many must answer, such as `quorum`, is set with --r
+    /// for reads and --w for writes [default: the server's]
+    #[arg(long, value_name = "strict|sloppy", ignore_case = true)]
     level: Option<Manner>,
-    /// Deadline in milliseconds [default: the server's]
-    #[arg(long, value_name = "MS")]
+    /// Deadline, in milliseconds or with a unit, such as 2s [default: the server's]
+    #[arg(long, value_name = "TIME", value_parser = parse_ms)]
     timeout_ms: Option<u64>,
 }
 
@@ -73,8 +77,8 @@ pub struct Put {
     /// Write beside whatever is there
     #[arg(long, conflicts_with = "context")]
     causal: bool,
-    /// Time to live in milliseconds
-    #[arg(long = "ttl-ms", visible_alias = "ttl", value_name = "MS")]
+    /// Time to live, in milliseconds or with a unit, such as 10s or 7d
+    #[arg(long = "ttl-ms", visible_alias = "ttl", value_name = "TIME", value_parser = parse_ms)]
     ttl_ms: Option<u64>,
     #[command(flatten)]
     server: ServerFlags,

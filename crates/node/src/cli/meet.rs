@@ -2,13 +2,14 @@
 
 use super::{
     Done,
-    contacts::{contact, introduce, wait_for_each},
+    cluster::read_record,
+    contacts::{AllServers, Contact, introduce, wait_for_each},
     out,
-    server::{Password, parse_server},
 };
 use crate::client::StatusView;
 use clap::Args;
-use std::{process::ExitCode, time::Duration};
+use clockwise_core::{chain::LayoutRecord, ids::NodeId};
+use std::{collections::BTreeSet, process::ExitCode, time::Duration};
 
 /// Longest wait until the servers are connected to each other.
 const MEET: Duration = Duration::from_secs(15);
@@ -21,37 +22,17 @@ const MEET: Duration = Duration::from_secs(15);
                         The same can be said at the start: `clockwise start --seeds`."
 )]
 pub struct Meet {
-    /// Cluster or plain port of a server; to be given for each server that runs
-    #[arg(long = "server", value_name = "HOST:PORT", required = true, num_args = 1.., value_delimiter = ',', value_parser = parse_server)]
-    servers: Vec<String>,
     #[command(flatten)]
-    password: Password,
+    servers: AllServers,
 }
 
 impl Meet {
     /// Introduces the servers and waits until they are connected.
     pub fn run(self) -> Done {
-        let password = self.password.read()?;
-        let mut contacts = contact(&self.servers, password.as_deref()).map_err(|(_, error)| error)?;
-        let cluster = contacts.iter().find_map(|contact| contact.identified.cluster.clone());
-        for contact in &contacts {
-            let own = &contact.identified.cluster;
-            if own.is_none() {
-                return Err(format!(
-                    "{} belongs to no cluster: see `clockwise init --help` and `clockwise rejoin --help`",
-                    contact.server
-                )
-                .into());
-            }
-            if *own != cluster {
-                return Err(format!(
-                    "{} and {} belong to different clusters",
-                    self.servers[0], contact.server
-                )
-                .into());
-            }
-        }
-        let nodes: Vec<String> = contacts.iter().map(|contact| contact.identified.node.clone()).collect();
+        let mut contacts = self.servers.contact()?;
+        are_members(&contacts)?;
+        let nodes: BTreeSet<String> =
+            contacts.iter().map(|contact| contact.identified.node.clone()).collect();
         introduce(&mut contacts).map_err(|(_, error)| error)?;
         wait_for_each(&mut contacts, MEET, |status| misses(status, &nodes))
             .map_err(|why| format!("the servers know where the others are, but have not met yet: {why}"))?;
@@ -60,8 +41,33 @@ impl Meet {
     }
 }
 
+/// Fails unless all servers are members of one cluster.
+fn are_members(contacts: &[Contact]) -> Result<(), String> {
+    let records = contacts.iter().filter_map(|it| read_record(&it.server, &it.identified).ok());
+    let newest = records.max_by_key(LayoutRecord::epoch);
+    for Contact { server, identified, .. } in contacts {
+        if identified.cluster.is_none() {
+            return Err(format!(
+                "{server} belongs to no cluster: see `clockwise init --help` and `clockwise rejoin --help`"
+            ));
+        }
+        if identified.cluster != contacts[0].identified.cluster {
+            return Err(format!("{} and {server} belong to different clusters", contacts[0].server));
+        }
+    }
+    let has_left = |contact: &&Contact| {
+        let node = NodeId::parse(&contact.identified.node);
+        newest.as_ref().is_some_and(|record| node.and_then(|node| record.by_node(node)).is_none())
+    };
+    contacts.iter().find(has_left).map_or(Ok(()), |Contact { server, .. }| {
+        Err(format!(
+            "{server} is no member any more: it was removed, or `rejoin` has replaced its data folder"
+        ))
+    })
+}
+
 /// The first of these nodes to which a server has no connection, and the reason.
-fn misses(status: &StatusView, nodes: &[String]) -> Option<String> {
+fn misses(status: &StatusView, nodes: &BTreeSet<String>) -> Option<String> {
     let missing = status.members.iter().find(|member| !member.live && nodes.contains(&member.node))?;
     let why = missing.unreached.as_deref().unwrap_or("it has not answered yet");
     Some(format!("no connection to {}: {why}", missing.member))

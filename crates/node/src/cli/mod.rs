@@ -3,6 +3,7 @@
 //! Answers go to standard output, everything else to standard error. Exit codes: 0 done, 1 failed, 2 wrong usage, 4 the
 //! key has no value. `check`, `status --check` and `wait` have exit codes of its own.
 
+mod address;
 mod amounts;
 mod autoscale;
 mod backup;
@@ -15,6 +16,7 @@ mod force_complete;
 mod init;
 mod kv;
 mod meet;
+mod names;
 pub(crate) mod out;
 mod rejoin;
 mod replicas;
@@ -24,6 +26,7 @@ mod start;
 mod status;
 mod survey;
 mod table;
+mod usage;
 mod wait;
 mod weights;
 
@@ -52,7 +55,7 @@ struct Cli {
 enum Command {
     /// Run one server
     Start(Box<start::Start>),
-    /// Make a cluster of servers that run and belong to none
+    /// Create a cluster from running, empty servers
     Init(init::Init),
     /// Run a whole cluster on this machine, each server a process of its own
     Dev(dev::Dev),
@@ -75,17 +78,17 @@ enum Command {
     Del(kv::Del),
     /// Show where a key lives, and who holds which version of it
     Explain(explain::Explain),
-    /// Take damaged slots of a server for whole, when nobody is left to fill them from
+    /// Accept damaged data as it is, when no other server has a copy to repair it from
     ForceComplete(force_complete::ForceComplete),
-    /// Make an empty data folder for a member whose own is lost
+    /// Prepare a new data folder for a member that has lost its disk
     Rejoin(rejoin::Rejoin),
     /// Tell the servers of a cluster where the others are, after all have moved
     Meet(meet::Meet),
-    /// Copy the data of a running server into a folder
+    /// Back up running servers into a folder
     Backup(backup::Backup),
-    /// Make the data folders of a new cluster of copies of another one
+    /// Restore a backup into the data folders of a new cluster
     Restore(restore::Restore),
-    /// Look through the data folder of a server that does not run, for damage
+    /// Check a backup, or the data folder of a stopped server, for damage
     Check(check::Check),
 }
 
@@ -133,7 +136,11 @@ fn parse() -> Cli {
     for name in names {
         command = command.mut_subcommand(name, |sub| sub.mut_args(without));
     }
-    Cli::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
+    command.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)).unwrap_or_else(|error| {
+        let words: Vec<String> =
+            std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+        usage::explained(error, &words).exit()
+    })
 }
 
 /// The result of a subcommand. The error is shown to the user on one line.

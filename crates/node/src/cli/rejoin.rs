@@ -11,18 +11,21 @@ use super::{
     server::{ServerFlags, connect},
 };
 use crate::{
-    client::{MemberView, StatusView},
+    client::{ClientError, StatusView},
     folder::{self, BootError, KnownAddresses},
     hex::unhex,
+    settings::without_password,
 };
 use clap::Args;
 use clockwise_core::{
     chain::LayoutRecord,
     ids::{MemberNumber, NodeId},
+    layout::Member,
     limits::SILENT_MS,
     slot::Slot,
 };
 use std::{
+    error::Error,
     path::PathBuf,
     process::ExitCode,
     thread,
@@ -36,12 +39,12 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// Flags of `rejoin`.
 #[derive(Args)]
 #[command(
-    after_help = "The server goes on as the same member, under an incarnation that it never had, and the other owners fill its \
-                        slots. Until that is done it answers no reads from them. If the lost folder turns up again, the others \
-                        do not let it serve. A majority of the other members must run."
+    after_help = "Start the server on the folder afterwards. It is the same member as before, and copies its data from the \
+                  other servers. Until that is done they answer the reads for it. If the lost folder turns up again, the others \
+                  do not let it serve. More than half of the other members must run."
 )]
 pub struct Rejoin {
-    /// The member whose data folder is lost, as `clockwise status` names it: `s3`
+    /// The member whose data folder is lost, as `clockwise status` names it: `s3`. Or the HOST:PORT that it advertises
     member: String,
     /// An empty or a new folder, on which the server is started afterwards; also the one that it made itself when it was
     /// started without its data, once it is stopped
@@ -50,9 +53,16 @@ pub struct Rejoin {
     /// Go on although some slots have no other owner, so that their data is gone
     #[arg(long)]
     accept_loss: bool,
+    /// For every start of a container: do nothing and exit with 0 if the folder has data, if no cluster answers, or if
+    /// the cluster has no such member
+    #[arg(long)]
+    if_lost: bool,
     #[command(flatten)]
     server: ServerFlags,
 }
+
+/// The status of another member, or why there is none.
+type Answer = Result<StatusView, String>;
 
 /// What the other members know about the lost one.
 struct KnownMember {
@@ -67,39 +77,41 @@ struct KnownMember {
 impl Rejoin {
     /// Asks the other members, and makes the folder.
     pub fn run(self) -> Done {
-        let asked: StatusView = self.server.connect()?.json(&[b"CW.STATUS"])?;
-        let password = self.server.password()?;
-        let others = asked.members.iter().filter(|member| member.member != self.member);
-        let ask = |member: &MemberView| {
-            let mut client = connect(&member.addresses.cluster, password.as_deref()).ok()?;
-            client.json::<StatusView>(&[b"CW.STATUS"]).ok()
-        };
-        let began = Instant::now();
-        let answers = loop {
-            let answers: Vec<Option<StatusView>> = others.clone().map(ask).collect();
-            if !is_seen(&self.member, &answers) || began.elapsed() > MISSED_WITHIN {
-                break answers;
-            }
-            thread::sleep(ASK_AGAIN);
-        };
-        let KnownMember { record, number, node, starts } = known(&self.member, &answers)?;
-        let alone = Slot::all().filter(|slot| record.holders(*slot) == [number]).count();
-        if alone > 0 && !self.accept_loss {
-            return Err(format!(
-                "{alone} slots have no owner but {}: what they held is gone. To go on without it, say --accept-loss",
-                self.member
-            )
-            .into());
-        }
         let explained = |error| match error {
             BootError::InUse { .. } => format!("{error}: stop that one first"),
             error => error.to_string(),
         };
+        if self.if_lost && matches!(folder::may_rejoin(&self.data), Err(BootError::NotEmpty { .. })) {
+            return nothing_to_do(&format!("{} has data", self.data.display()));
+        }
+        let (mut members, asked, name) = match self.find()? {
+            Ok(found) => found,
+            Err(why) if self.if_lost => return nothing_to_do(&why),
+            Err(why) => return Err(why.into()),
+        };
+        let others = members.record.layout().spec().members.iter().map(|member| member.number);
+        let others: Vec<MemberNumber> = others.filter(|number| number.to_string() != name).collect();
+        let began = Instant::now();
+        let answers = loop {
+            let answers = members.some(&others, |client| client.json::<StatusView>(&[b"CW.STATUS"]));
+            let answers: Vec<Answer> = answers.into_values().collect();
+            if !is_seen(&name, &answers) || began.elapsed() > MISSED_WITHIN {
+                break answers;
+            }
+            thread::sleep(ASK_AGAIN);
+        };
+        let KnownMember { record, number, node, starts } = known(&name, &answers)?;
+        let alone = Slot::all().filter(|slot| record.holders(*slot) == [number]).count();
+        if alone > 0 && !self.accept_loss {
+            return Err(format!(
+                "{alone} slots have no owner but {name}: what they held is gone. To go on without it, say --accept-loss"
+            )
+            .into());
+        }
         folder::may_rejoin(&self.data).map_err(explained)?;
         let mut random = [0; 4];
         getrandom::fill(&mut random)
             .map_err(|error| format!("this machine has no random numbers: {error}"))?;
-        let mut members = Members::of(&self.server)?;
         renew(&mut members, number, node.renewed(random))?;
         let record = members.record;
         folder::rejoin(&self.data, &record, number, starts, &addresses(&asked, &record))
@@ -107,13 +119,48 @@ impl Rejoin {
         let kept = Slot::all().filter(|slot| record.holders(*slot).contains(&number)).count();
         let filled = kept - alone;
         out::line(format!(
-            "{} takes the place of {}'s: start the server on it as before. {filled} slots will be filled from the other \
+            "{} takes the place of {name}'s: start the server on it as before. {filled} slots will be filled from the other \
              owners; `clockwise status` shows how far that is",
-            self.data.display(),
-            self.member
+            self.data.display()
         ))?;
         Ok(ExitCode::SUCCESS)
     }
+
+    /// The cluster, its status, and the name of the member. The inner error says that there is no such member, or no
+    /// cluster.
+    fn find(&self) -> Result<Result<(Members, StatusView, String), String>, Box<dyn Error>> {
+        let password = self.server.password()?;
+        let mut client = match connect(&self.server.server, password.as_deref()) {
+            Err(error @ ClientError::Unreachable { .. }) => return Ok(Err(error.to_string())),
+            client => client?,
+        };
+        let asked: StatusView = client.json(&[b"CW.STATUS"])?;
+        let members = match Members::told(client.address(), &asked, password) {
+            Err(why) if asked.identity.cluster.is_none() => return Ok(Err(why)),
+            members => members?,
+        };
+        let is_meant = |text: &str| text.eq_ignore_ascii_case(&self.member);
+        let name_of = |member: &Member| {
+            let name = member.number.to_string();
+            let said = asked.members.iter().find(|said| said.member == name);
+            let address = said.map_or(&member.addresses.cluster, |said| &said.addresses.cluster);
+            (is_meant(&name) || is_meant(address)).then_some(name)
+        };
+        let names: Vec<String> = members.record.everyone().into_iter().filter_map(name_of).collect();
+        let meant = without_password(&self.member);
+        match names.as_slice() {
+            [] => Ok(Err(format!("{meant} is no member of the cluster; `clockwise status` names them"))),
+            [name] => Ok(Ok((members, asked, name.clone()))),
+            _ => {
+                Err(format!("{} have the address {meant}: give the name of one", names.join(" and ")).into())
+            }
+        }
+    }
+}
+
+fn nothing_to_do(why: &str) -> Done {
+    out::line(format!("nothing to do: {why}"))?;
+    Ok(ExitCode::SUCCESS)
 }
 
 /// The current addresses of the members, which may differ from those in the layout.
@@ -127,16 +174,18 @@ fn addresses(asked: &StatusView, record: &LayoutRecord) -> KnownAddresses {
 }
 
 /// Whether a member answers to one of the others.
-fn is_seen(name: &str, answers: &[Option<StatusView>]) -> bool {
+fn is_seen(name: &str, answers: &[Answer]) -> bool {
     answers.iter().flatten().flat_map(|view| &view.members).any(|member| member.member == name && member.live)
 }
 
-/// Combines the answers of the other members; `None` stands for a member that did not answer.
-fn known(name: &str, answers: &[Option<StatusView>]) -> Result<KnownMember, String> {
+/// Combines the answers of the other members.
+fn known(name: &str, answers: &[Answer]) -> Result<KnownMember, String> {
     let said: Vec<&StatusView> = answers.iter().flatten().collect();
     if said.len() <= answers.len() / 2 {
+        let why = answers.iter().find_map(|answer| answer.as_ref().err());
+        let why = why.map(|why| format!(": {why}")).unwrap_or_default();
         return Err(format!(
-            "{} of the {} other members answer; more than half must",
+            "{} of the {} other members answer; more than half must{why}",
             said.len(),
             answers.len()
         ));

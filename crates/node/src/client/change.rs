@@ -1,6 +1,7 @@
 //! The answer to `CW.CHANGE STATUS`: servers write these types, the command line reads them.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// Ends a refusal of a change that will be possible in a few seconds.
 pub const AGAIN_SOON: &str = "try again in a moment";
@@ -22,6 +23,14 @@ pub struct ChangeView {
     pub pace_after_pause: Option<u64>,
     /// The cluster ports of new servers that have told this one that they wait to be added.
     pub new_servers: Vec<String>,
+    /// The same servers by their node ids.
+    pub new_nodes: BTreeMap<String, String>,
+    /// Free bytes of this server's disk above its reserve; `null` if that is not known.
+    pub room_bytes: Option<u64>,
+    /// This server's disk is so full that it takes no data.
+    pub disk_full: bool,
+    /// Members to which this server has no connection during a change.
+    pub unreached: Vec<String>,
     /// The members that take part.
     pub members: Vec<PartView>,
 }

@@ -63,6 +63,8 @@ pub enum ClientError {
         /// What is wrong with the answer.
         why: String,
     },
+    /// Another server answers than the one that is meant; the text says which.
+    WrongServer(String),
 }
 
 impl Client {
@@ -84,6 +86,17 @@ impl Client {
             None => client.call(&[b"HELLO", b"3"])?,
         };
         Ok(client)
+    }
+
+    /// The address to which it is connected.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Asks the server who it is. The answer holds for all commands on this connection.
+    pub fn identified(mut self) -> Result<(Client, Identified), ClientError> {
+        let identified = self.json(&[b"CW.IDENTIFY"])?;
+        Ok((self, identified))
     }
 
     /// Changes how long to wait for an answer.
@@ -177,6 +190,11 @@ impl fmt::Display for ClientError {
                     _ => Ok(()),
                 }
             }
+            ClientError::WrongServer(why) => f.write_str(why),
+            // The rest of this reply is about `HELLO`, which the user has not typed.
+            ClientError::Refused(text) if text.starts_with("NOAUTH HELLO") => {
+                write!(f, "NOAUTH {GIVE_PASSWORD}")
+            }
             ClientError::Refused(text) => {
                 f.write_str(text)?;
                 advice(text).map_or(Ok(()), |advice| write!(f, ". {advice}"))
@@ -188,10 +206,12 @@ impl fmt::Display for ClientError {
     }
 }
 
+const GIVE_PASSWORD: &str = "This server has a password: give it with --password-file FILE";
+
 /// Advice for the user about an error reply, by its code.
 fn advice(refusal: &str) -> Option<&'static str> {
     Some(match refusal.split(' ').next().unwrap_or_default() {
-        "NOAUTH" => "This server has a password: give it with --password-file FILE",
+        "NOAUTH" => GIVE_PASSWORD,
         "WRONGPASS" => "See --password-file: the server has another password",
         "TRYAGAIN" => "`clockwise status` shows which servers are down",
         "UNKNOWN" => "Read the key to see whether the write was applied",

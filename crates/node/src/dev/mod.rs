@@ -19,7 +19,7 @@ mod welcome;
 
 use crate::{
     cli::{Done, Password, out},
-    settings::DurabilityName,
+    settings::{DurabilityName, parse_ms},
     signals::{self, Hangup},
 };
 use clap::Args;
@@ -41,7 +41,7 @@ pub struct Dev {
     data_centres: Option<DataCentres>,
     /// Delay messages between data centres by this many milliseconds each way, at most 250 [default: none, or that of
     /// the folder]
-    #[arg(long, value_name = "MS")]
+    #[arg(long, value_name = "TIME", value_parser = parse_ms)]
     delay_ms: Option<u64>,
     /// Add servers when the load grows, and remove them when it falls
     #[arg(long, conflicts_with = "data_centres")]
@@ -76,7 +76,7 @@ pub struct Dev {
     verbose: bool,
     #[command(flatten)]
     password: Password,
-    /// Further flags for every server, as of `clockwise start`
+    /// Further flags for every server, as of `clockwise start`. They win over --shards and --durability
     #[arg(last = true, value_name = "FLAGS")]
     more: Vec<OsString>,
 }

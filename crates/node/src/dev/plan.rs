@@ -66,7 +66,7 @@ impl Plan {
             let listen = listen(shape, number - 1).ok_or_else(|| {
                 refused(format!("port {} leaves no room: take one from 1025 to 63000", shape.port))
             })?;
-            let mut flags = flags(place, shape, dev, (number, &folder, &listen), password.is_some());
+            let mut flags = flags(place, shape, dev, (number, &folder, &listen), password.is_some())?;
             if number > shape.servers {
                 // Until it is a member, it must announce itself.
                 flags.extend(["--seeds".into(), seeds(&members).into()]);
@@ -143,15 +143,15 @@ fn flags(
     dev: &Dev,
     (number, folder, listen): (u16, &Path, &Listen),
     has_password: bool,
-) -> Vec<OsString> {
+) -> io::Result<Vec<OsString>> {
     let shards = dev.shards.unwrap_or_else(|| default_shards(usize::from(shape.servers)));
     let durability = match dev.durability {
         DurabilityName::Sync => "sync",
         DurabilityName::Periodic => "periodic",
     };
-    let mut flags: Vec<OsString> = ["start", "--data"].map(OsString::from).to_vec();
-    flags.push(folder.into());
-    let mut flag = |name: &str, value: OsString| flags.extend([name.into(), value]);
+    let mut own: Vec<(&str, OsString)> = Vec::new();
+    let mut flag = |name, value: OsString| own.push((name, value));
+    flag("--data", folder.into());
     flag("--port", listen.cluster.port().to_string().into());
     flag("--cluster-secret-file", place.secret_file().into());
     flag("--shards", shards.to_string().into());
@@ -170,9 +170,37 @@ fn flags(
         flag("--autoscale-max", dev.max.unwrap_or(2 * shape.servers).min(SERVERS).to_string().into());
         flag("--autoscale-command", place.provider_file().into());
     }
+    let sets = |name: &str| ALWAYS_OF_DEV.contains(&name) || own.iter().any(|(own, _)| *own == name);
+    if let Some((name, advice)) = OF_DEV.iter().find(|(name, _)| sets(name) && has_flag(&dev.more, name)) {
+        return Err(refused(format!("{name} cannot stand after `--`: {advice}")));
+    }
+    own.retain(|(name, _)| !has_flag(&dev.more, name));
+    let mut flags = vec![OsString::from("start")];
+    flags.extend(own.into_iter().flat_map(|(name, value)| [name.into(), value]));
     flags.extend(dev.more.iter().cloned());
     flags.extend(from_environment(&flags));
-    flags
+    Ok(flags)
+}
+
+/// Flags of the servers on whose values `dev` relies if it sets them, and what to say instead.
+const OF_DEV: [(&str, &str); 10] = [
+    ("--data", "each server needs its own folder. Put it before `--`"),
+    ("--port", "each server needs its own ports. Put it before `--`"),
+    ("--password", "`dev` needs it too. Put it before `--`"),
+    ("--password-file", "`dev` needs it too. Put it before `--`"),
+    ("--cluster-secret", "`dev` makes a secret itself, and --cluster-secret-file names another"),
+    ("--dc", "--data-centres names the data centres"),
+    ("--delay-ms", "put it before `--`"),
+    ("--autoscale-min", "put --min before `--`"),
+    ("--autoscale-max", "put --max before `--`"),
+    ("--autoscale-command", "with --autoscale, `dev` starts the servers itself"),
+];
+/// Those of them that never work after `--`.
+const ALWAYS_OF_DEV: [&str; 3] = ["--password", "--password-file", "--cluster-secret"];
+
+/// Whether the words have this flag, with its value behind `=` or in the next word.
+fn has_flag(words: &[OsString], flag: &str) -> bool {
+    words.iter().any(|word| word.to_string_lossy().split('=').next() == Some(flag))
 }
 
 /// How to call this binary from any folder: by its name if `PATH` leads to it, otherwise by its path.
@@ -215,12 +243,11 @@ fn from_environment(given: &[OsString]) -> Vec<OsString> {
     let known = Settings::augment_args(clap::Command::new("start"));
     let flag = |arg: &clap::Arg| {
         let name = arg.get_env().filter(|name| NOT_FOR_ALL.iter().all(|other| name != other))?;
-        let (mut flag, value) = (OsString::from(format!("--{}", arg.get_long()?)), std::env::var_os(name)?);
-        let said =
-            |word: &OsString| word.to_string_lossy().split('=').next().is_some_and(|word| flag == word);
-        if given.iter().any(said) {
+        let (flag, value) = (format!("--{}", arg.get_long()?), std::env::var_os(name)?);
+        if has_flag(given, &flag) {
             return None;
         }
+        let mut flag = OsString::from(flag);
         flag.push("=");
         flag.push(value);
         Some(flag)

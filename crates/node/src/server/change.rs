@@ -1,11 +1,12 @@
 //! The answer to `CW.CHANGE STATUS`: how far a change of the layout has come, as this server sees it.
 
-use super::Shared;
+use super::{Shared, capacity::capacity};
 use crate::client::{ChangeView, PartView, WorkView};
 use clockwise_core::{
     chain::{LayoutRecord, Stage},
     ids::MemberNumber,
 };
+use clockwise_store::Options;
 
 /// See the module.
 pub(crate) fn change(shared: &Shared) -> ChangeView {
@@ -14,6 +15,9 @@ pub(crate) fn change(shared: &Shared) -> ChangeView {
         pace: shared.copy_limit.now(),
         pace_after_pause: shared.copy_limit.after_pause(),
         new_servers: shared.new_servers(),
+        new_nodes: shared.new_nodes(),
+        room_bytes: room_bytes(shared),
+        disk_full: shared.metrics.snapshot().disk_full(),
         ..ChangeView::default()
     };
     let Some(record) = shared.record() else { return limits };
@@ -42,8 +46,33 @@ pub(crate) fn change(shared: &Shared) -> ChangeView {
         stage: record.stage().name().to_owned(),
         waits_for: record.awaited().iter().filter(|it| !is_ready(it)).map(ToString::to_string).collect(),
         members: everyone.filter(takes_part).map(part).collect(),
+        unreached: unreached(shared, &record),
         ..limits
     }
+}
+
+/// Free bytes of the disk above the reserve. A new server has no numbers of its engines yet, so the disk is asked.
+fn room_bytes(shared: &Shared) -> Option<u64> {
+    let disk = capacity(&shared.settings.data_dir);
+    let reserve_bytes = shared.settings.disk_reserve_bytes.unwrap_or_else(|| {
+        let (default, percent) = (Options::default(), disk.disk_bytes / 100);
+        default
+            .reserve_bytes
+            .min(percent * default.reserve_bytes_percent)
+            .max(percent * default.reserve_percent)
+    });
+    (disk.disk_bytes > 0).then(|| disk.disk_free_bytes.saturating_sub(reserve_bytes))
+}
+
+/// The members from which this server may have to copy, and to which it has no connection.
+fn unreached(shared: &Shared, record: &LayoutRecord) -> Vec<String> {
+    let Some(next) = record.next() else { return Vec::new() };
+    let topology = shared.topology();
+    let others = record.layout().spec().members.iter().filter(|member| member.node != shared.node);
+    let is_missed = |number: &MemberNumber| {
+        !next.dead.contains(number) && topology.as_ref().is_none_or(|topology| !topology.is_live(*number))
+    };
+    others.map(|member| member.number).filter(is_missed).map(|number| number.to_string()).collect()
 }
 
 /// What this server still has to do.

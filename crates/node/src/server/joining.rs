@@ -5,7 +5,7 @@ use super::Shared;
 use crate::limits::{JOIN_AGAIN_MS, NEW_SERVERS};
 use clockwise_core::{ids::NodeId, layout::Addresses};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
@@ -58,18 +58,21 @@ impl Shared {
         wanted.as_ref().filter(|_| self.record().is_none()).map(|(_, member)| member.clone())
     }
 
-    /// The cluster ports of new servers that wait, in order.
-    pub(super) fn new_servers(&self) -> Vec<String> {
+    /// The cluster ports of new servers that wait, by their node ids.
+    pub(super) fn new_nodes(&self) -> BTreeMap<String, String> {
         let record = self.record();
         let is_new = |node| record.as_ref().is_none_or(|record| record.by_node(node).is_none());
         let waiting = lock(&self.joining.waiting);
-        let mut servers: Vec<String> = waiting
+        waiting
             .iter()
             .filter(|(node, (_, since))| since.elapsed() < FORGOTTEN && is_new(**node))
-            .map(|(_, (address, _))| address.clone())
-            .collect();
-        servers.sort();
-        servers
+            .map(|(node, (address, _))| (node.to_string(), address.clone()))
+            .collect()
+    }
+
+    /// The cluster ports of new servers that wait, in order.
+    pub(super) fn new_servers(&self) -> Vec<String> {
+        Vec::from_iter(self.new_nodes().into_values().collect::<BTreeSet<_>>())
     }
 
     /// How this new server becomes a member. `None` if it has told no member that it waits.

@@ -60,6 +60,9 @@ fn read(command: ChangeCommand, shared: &Shared) -> Result<LayoutChange, String>
     match command {
         ChangeCommand::Begin { on, layout, dead } => {
             let layout = Layout::decode(layout).map_err(|_| "the layout is malformed".to_owned())?;
+            if shared.layout().is_some_and(|own| own.spec().cluster != layout.spec().cluster) {
+                return Err("the layout is that of another cluster".to_owned());
+            }
             let unknown = |number: &&MemberNumber| layout.member(**number).is_some();
             if let Some(number) = dead.iter().find(unknown) {
                 return Err(format!("{number} is named as dead, but stays a member"));

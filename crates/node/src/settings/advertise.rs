@@ -6,6 +6,7 @@
 use super::{
     Listen,
     check::{SettingsError, refuse},
+    without_password,
 };
 use clockwise_core::{layout::Addresses, limits::NAME_BYTES};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -28,7 +29,8 @@ pub(super) fn advertise(listen: &Listen, host: Option<&str>) -> Result<Addresses
     };
     let host = checked(host).map_err(|why| {
         SettingsError(format!(
-            "--advertise-host {host:?}: {why}. Give a name or an address, such as 10.0.0.5"
+            "--advertise-host {:?}: {why}. Give a name or an address, such as 10.0.0.5",
+            without_password(host)
         ))
     })?;
     let text = |address: SocketAddr| format!("{host}:{}", address.port());

@@ -1,7 +1,7 @@
 //! Reads the values of settings. In the file, words may have any letter case, and numbers and truth values may have
 //! quotes.
 
-use super::{ByteSize, DurabilityName, LogFormat, RmwName, parse_compression, parse_level};
+use super::{ByteSize, DurabilityName, LogFormat, RmwName, parse_compression, parse_level, parse_ms};
 use clap::ValueEnum;
 use clockwise_core::{
     ids::NodeId,
@@ -74,6 +74,7 @@ macro_rules! as_flags {
 
 as_flags! {
     yes_or_no: bool = parse_bool;
+    ms: u64 = parse_ms;
     ip: IpAddr = parse_ip;
     socket: Option<SocketAddr> = parse_socket;
     node: Option<NodeId> = parse_node;

@@ -4,12 +4,17 @@ use super::{
     Settings,
     check::{Checked, SettingsError, check},
     read_text,
+    secrets::file_error,
 };
-use clap::{ArgMatches, Args, Command, FromArgMatches};
-use std::path::Path;
+use clap::{ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};
+use serde::de::IgnoredAny;
+use std::{collections::BTreeMap, path::Path};
 
 /// Longest configuration file, in bytes.
 const FILE_BYTES: u64 = 1 << 20;
+
+/// The keys that the file sets.
+type Keys = BTreeMap<String, IgnoredAny>;
 
 /// The settings that flags and environment variables give. Only those that are given replace the ones of the file.
 pub struct Flags(ArgMatches);
@@ -38,9 +43,9 @@ impl FromArgMatches for Flags {
 
 /// Reads the file, if one is named, replaces its settings by the given flags, and checks the result.
 pub fn load(flags: Flags, file: Option<&Path>) -> Result<Checked, SettingsError> {
-    let mut settings = match file {
+    let (mut settings, keys) = match file {
         Some(path) => read(path)?,
-        None => Settings::default(),
+        None => (Settings::default(), Keys::new()),
     };
     // A secret can be given as text or as a file. If a flag gives either, both are dropped from the configuration
     // file's settings.
@@ -52,13 +57,36 @@ pub fn load(flags: Flags, file: Option<&Path>) -> Result<Checked, SettingsError>
         (settings.password, settings.password_file) = (None, None);
     }
     settings.update_from_arg_matches(&flags.0).map_err(|error| SettingsError(error.to_string()))?;
-    check(settings)
+    check(settings).map_err(|SettingsError(why)| {
+        SettingsError(as_given(&why, &flags.0, file.map(|path| (path, &keys))).unwrap_or(why))
+    })
 }
 
-fn read(path: &Path) -> Result<Settings, SettingsError> {
+/// A refusal begins with the flag of its setting. If the value came from a variable or the file, this names that instead.
+fn as_given(why: &str, flags: &ArgMatches, file: Option<(&Path, &Keys)>) -> Option<String> {
+    let why = why.strip_prefix("--")?;
+    let (long, rest) = why.split_at(why.find([' ', ':'])?);
+    let known = Settings::augment_args(Command::new("start"));
+    let flag = known.get_arguments().find(|flag| flag.get_long() == Some(long))?;
+    match flags.value_source(flag.get_id().as_str()) {
+        Some(ValueSource::CommandLine) => None,
+        Some(ValueSource::EnvVariable) => Some(format!("{}{rest}", flag.get_env()?.to_str()?)),
+        _ => {
+            let (key, (path, keys)) = (long.replace('-', "_"), file?);
+            keys.contains_key(&key).then(|| format!("{}: {key}{rest}", path.display()))
+        }
+    }
+}
+
+fn read(path: &Path) -> Result<(Settings, Keys), SettingsError> {
     let text = read_text(path, FILE_BYTES)
         .map_err(|why| SettingsError(format!("cannot read {}: {why}", path.display())))?;
-    // The parser's message names line and column and shows the line.
-    toml::from_str(&text)
-        .map_err(|e| SettingsError(format!("{}: {}", path.display(), e.to_string().trim_end())))
+    let refused = |error| {
+        let known = Settings::augment_args(Command::new("start"));
+        let is_setting = |key: &str| {
+            known.get_arguments().filter_map(|it| it.get_long()).any(|it| it.replace('-', "_") == key)
+        };
+        SettingsError(format!("{}: {}", path.display(), file_error(&error, &text, is_setting)))
+    };
+    Ok((toml::from_str(&text).map_err(refused)?, toml::from_str(&text).map_err(refused)?))
 }

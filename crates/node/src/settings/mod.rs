@@ -8,11 +8,13 @@ mod advertise;
 mod autoscale;
 mod check;
 mod compression;
+mod duration;
 mod filter;
 mod given;
 mod level;
 mod load;
 mod machine;
+mod secrets;
 mod seeds;
 mod size;
 mod text;
@@ -24,9 +26,11 @@ mod tests;
 pub(crate) use check::one_form;
 pub use check::{Checked, LogSettings, SettingsError};
 pub use compression::{compression_text, parse_compression};
+pub use duration::parse_ms;
 pub use level::parse_level;
 pub use load::{Flags, load};
 pub(crate) use machine::memory_bytes as machine_memory_bytes;
+pub(crate) use secrets::without_password;
 pub use size::ByteSize;
 pub use text::read_text;
 pub use words::{DurabilityName, LogFormat, RmwName, durability_text, rmw_text};
@@ -178,13 +182,13 @@ pub struct Settings {
     #[serde(rename = "client_memory", deserialize_with = "given::size")]
     pub client_memory_bytes: usize,
     /// Reads and writes many sockets in one system call, where the system allows io_uring [default: true]
-    #[arg(long, value_name = "BOOL", env = "CLOCKWISE_IO_URING", help_heading = "Safety")]
+    #[arg(long, value_name = "BOOL", env = "CLOCKWISE_IO_URING", help_heading = "Performance")]
     #[arg(value_parser = parse_bool, action = ArgAction::Set)]
     #[serde(deserialize_with = "given::yes_or_no")]
     pub io_uring: bool,
     /// Lets busy threads wait for their core instead of preempting others, and sleep for a moment on a crowded core
     /// [default: true]
-    #[arg(long, value_name = "BOOL", env = "CLOCKWISE_BATCH_SCHEDULING", help_heading = "Safety")]
+    #[arg(long, value_name = "BOOL", env = "CLOCKWISE_BATCH_SCHEDULING", help_heading = "Performance")]
     #[arg(value_parser = parse_bool, action = ArgAction::Set)]
     #[serde(deserialize_with = "given::yes_or_no")]
     pub batch_scheduling: bool,
@@ -200,9 +204,9 @@ pub struct Settings {
     )]
     #[serde(deserialize_with = "given::durability")]
     pub durability: Durability,
-    /// Most milliseconds between syncs with --durability periodic [default: 1000]
-    #[arg(long, value_name = "MS", env = "CLOCKWISE_SYNC_EVERY_MS", help_heading = "Storage")]
-    #[serde(deserialize_with = "given::number")]
+    /// Longest time between syncs with --durability periodic, in milliseconds or like 2s [default: 1000]
+    #[arg(long, value_name = "TIME", env = "CLOCKWISE_SYNC_EVERY_MS", value_parser = parse_ms, help_heading = "Storage")]
+    #[serde(deserialize_with = "given::ms")]
     pub sync_every_ms: u64,
     /// Memory for data, such as 1GiB: three fifths for what is not yet in tables, two for what is read of them, with their
     /// indexes and filters [default: 320MiB]
@@ -277,12 +281,12 @@ pub struct Settings {
     #[arg(long, value_name = "LEVEL", env = "CLOCKWISE_WRITE_LEVEL", value_parser = parse_level, help_heading = "Requests")]
     #[serde(deserialize_with = "given::level")]
     pub write_level: Level,
-    /// Deadline of requests that name none, in milliseconds [default: 1500]
-    #[arg(long, value_name = "MS", env = "CLOCKWISE_TIMEOUT_MS", help_heading = "Requests")]
-    #[serde(deserialize_with = "given::number")]
+    /// Deadline of requests that name none, in milliseconds or like 2s [default: 1500]
+    #[arg(long, value_name = "TIME", env = "CLOCKWISE_TIMEOUT_MS", value_parser = parse_ms, help_heading = "Requests")]
+    #[serde(deserialize_with = "given::ms")]
     pub timeout_ms: u64,
-    /// How INCR, SET NX and other changes of a value take effect: linearizable, so that locks and counters are right, or
-    /// available, so that they go on without a majority of the owners [default: linearizable]
+    /// Consistency of read-modify-write commands, such as INCR and SET NX. `linearizable` keeps locks and counters right;
+    /// `available` goes on without a majority of a key's owners, and may lose updates [default: linearizable]
     #[arg(
         long,
         value_name = "HOW",
@@ -293,19 +297,19 @@ pub struct Settings {
     )]
     #[serde(deserialize_with = "given::rmw")]
     pub rmw: Rmw,
-    /// Pairs that a printed vector clock may have [default: 10]
+    /// Most entries that are shown of the vector clock of a value. It has nothing to do with the time of day [default: 10]
     #[arg(long, value_name = "N", env = "CLOCKWISE_CLOCK_THRESHOLD", help_heading = "Requests")]
     #[serde(deserialize_with = "given::number")]
     pub clock_threshold: usize,
 
-    /// Milliseconds between two rounds of gossip [default: 200]
-    #[arg(long, value_name = "MS", env = "CLOCKWISE_GOSSIP_INTERVAL_MS", help_heading = "Failures")]
-    #[serde(deserialize_with = "given::number")]
+    /// Time between two rounds of gossip, in milliseconds or like 1s [default: 200]
+    #[arg(long, value_name = "TIME", env = "CLOCKWISE_GOSSIP_INTERVAL_MS", value_parser = parse_ms, help_heading = "Failures")]
+    #[serde(deserialize_with = "given::ms")]
     pub gossip_interval_ms: u64,
-    /// Milliseconds after which a server whose heartbeat stands still may be held for down, at least five intervals
-    /// [default: 3000]
-    #[arg(long, value_name = "MS", env = "CLOCKWISE_DOWN_AFTER_MS", help_heading = "Failures")]
-    #[serde(deserialize_with = "given::number")]
+    /// Time after which a server without a heartbeat counts as down, in milliseconds or like 5s; at least five
+    /// gossip intervals [default: 3000]
+    #[arg(long, value_name = "TIME", env = "CLOCKWISE_DOWN_AFTER_MS", value_parser = parse_ms, help_heading = "Failures")]
+    #[serde(deserialize_with = "given::ms")]
     pub down_after_ms: u64,
 
     /// Let the cluster grow and shrink by itself, up to this many servers [default: it does not]
@@ -347,14 +351,16 @@ pub struct Settings {
     )]
     #[serde(deserialize_with = "given::number_or_none")]
     pub autoscale_operations: Option<u32>,
-    /// Milliseconds for which the load must have been low before a server is removed [default: 300000]
+    /// Time for which the load must have been low before a server is removed, in milliseconds or like 5m
+    /// [default: 300000]
     #[arg(
         long,
-        value_name = "MS",
+        value_name = "TIME",
         env = "CLOCKWISE_AUTOSCALE_COOL_DOWN_MS",
+        value_parser = parse_ms,
         help_heading = "Automatic scaling"
     )]
-    #[serde(deserialize_with = "given::number")]
+    #[serde(deserialize_with = "given::ms")]
     pub autoscale_cool_down_ms: u64,
     /// Remove a server only if the others then have less than this much of their targets, in percent [default: 70]
     #[arg(
@@ -373,14 +379,16 @@ pub struct Settings {
         help_heading = "Automatic scaling"
     )]
     pub autoscale_command: Option<PathBuf>,
-    /// Milliseconds after which a server that the program starts must wait to be added [default: 300000]
+    /// Time in which a server that the program starts must wait to be added, in milliseconds or like 5m
+    /// [default: 300000]
     #[arg(
         long,
-        value_name = "MS",
+        value_name = "TIME",
         env = "CLOCKWISE_AUTOSCALE_TIMEOUT_MS",
+        value_parser = parse_ms,
         help_heading = "Automatic scaling"
     )]
-    #[serde(deserialize_with = "given::number")]
+    #[serde(deserialize_with = "given::ms")]
     pub autoscale_timeout_ms: u64,
 
     /// Which logs: error, warn, info, debug, trace, or filters such as `info,clockwise::peer=debug`
@@ -400,7 +408,7 @@ pub struct Settings {
     pub log_format: LogFormat,
 
     /// Delay what arrives from servers in other data centres by this many milliseconds. For `dev` and tests, not in the file
-    #[arg(long, value_name = "MS", hide = true)]
+    #[arg(long, value_name = "TIME", value_parser = parse_ms, hide = true)]
     #[serde(skip)]
     pub delay_ms: u64,
 

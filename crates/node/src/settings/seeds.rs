@@ -3,6 +3,7 @@
 use super::{
     advertise::checked,
     check::{SettingsError, refuse},
+    without_password,
 };
 use crate::limits::SEEDS;
 
@@ -18,7 +19,8 @@ fn seed_address(seed: &str, own_port: u16) -> Result<String, SettingsError> {
     let seed = seed.trim();
     let wrong = |why: &str| {
         SettingsError(format!(
-            "--seeds {seed:?}: {why}. Give HOST or HOST:PORT, with the port for other servers"
+            "--seeds {:?}: {why}. Give HOST or HOST:PORT, with the port for other servers",
+            without_password(seed)
         ))
     };
     // An IPv6 address without brackets cannot have a port.

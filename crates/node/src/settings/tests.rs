@@ -165,6 +165,50 @@ fn unknown_keys_are_refused_with_their_line() {
 }
 
 #[test]
+fn no_refusal_shows_a_secret() {
+    for (text, why) in [
+        ("password = open sesame", "line 1, column 12: `password` must be a string"),
+        ("port = 7100\ncluster_secret = \"0123456789\\qsesame\"", "line 2"),
+        ("password = 7357", "`password` must be a string"),
+        ("password = \"\"\"\nopen \\q sesame\n\"\"\"", "line 2"),
+        ("password = 'a'\npassword = 'sesame'", "duplicate"),
+        ("pasword = 'sesame'", "unknown field `pasword`"),
+        ("requirepass sesame", "line 1"),
+        ("port = 7100\rpassword = 'sesame'", "line 1"),
+        ("seeds = 'redis://:sesame@db1:7001'", "`seeds` has a wrong value"),
+        ("seeds = ['redis://:sesame@db1:7001']", "redis://***@db1:7001"),
+        ("advertise_host = 'redis://db1?password=sesame'", "redis://db1?***"),
+    ] {
+        let message = refusal(&[], Some(file(text).path()));
+        assert!(message.contains(why), "{text}: {message}");
+        assert!(!message.contains("sesame") && !message.contains("7357"), "{text}: {message}");
+    }
+    assert!(
+        refusal(&[], Some(file("port = 71 00").path())).contains("port = 71 00"),
+        "other lines are shown"
+    );
+}
+
+#[test]
+fn a_refusal_names_the_setting_as_it_was_given() {
+    let config = file("rack = ''\n");
+    let in_file = format!("{}: rack: 1 to 255 bytes", config.path().display());
+    assert_eq!(refusal(&[], Some(config.path())), in_file);
+    assert_eq!(refusal(&["--rack", ""], Some(config.path())), "--rack: 1 to 255 bytes");
+}
+
+#[test]
+fn durations_take_units_in_flags_and_in_the_file() {
+    let config = file("sync_every_ms = '2s'\ngossip_interval_ms = 300\n");
+    let given = flags(&["--timeout-ms", "1.5s", "--down-after-ms", "1m"]);
+    let s = load(given, Some(config.path())).unwrap().settings;
+    assert_eq!(
+        [s.sync_every_ms, s.gossip_interval_ms, s.timeout_ms, s.down_after_ms],
+        [2_000, 300, 1_500, 60_000]
+    );
+}
+
+#[test]
 fn other_addresses_need_secret_and_password() {
     let open = ["--host", "10.0.0.1"];
     assert!(refusal(&open, None).contains("--cluster-secret-file"));

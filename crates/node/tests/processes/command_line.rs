@@ -98,7 +98,7 @@ fn init_can_be_repeated_and_refuses_servers_of_other_clusters() {
     let ready = is_ready(&http, std::time::Duration::from_secs(1)).unwrap();
     assert!(ready.unwrap_err().contains("init"));
     cluster.kill(2);
-    let half = finish(&command);
+    let half = finish(command.iter().map(String::as_str).chain(["--timeout-ms", "200ms"]));
     assert_eq!(half.code, Some(1), "a server is down: {half:?}");
     // One server has a layout already, but of a cluster of its own.
     let one = finish(["init", "--server", &cluster.cluster(0).to_string(), "--replicas", "1"]);

@@ -1,14 +1,11 @@
 //! What automatic scaling asks of the cluster, with the plans that operators make.
 
-use super::{
-    Failed, Known, Members, Wishes, begin, give_up, members::Answers, plan::plan, progress::new_servers,
-    random,
-};
+use super::{Failed, Known, Members, Wishes, begin, give_up, members::Answers, plan::plan, random};
 use crate::{cli::server::ServerFlags, client::ScaleView};
 
 /// The cluster ports of new servers that wait, as all members know them.
 pub(crate) fn waiting(server: &ServerFlags) -> Result<Vec<String>, Failed> {
-    Ok(new_servers(&Members::of(server)?.look()).into_iter().collect())
+    Ok(Members::of(server)?.waiting().into_iter().collect())
 }
 
 /// Adds new servers and removes members. Returns when the change has begun.
@@ -33,11 +30,11 @@ pub(crate) fn abort(server: &ServerFlags) -> Result<(), Failed> {
 /// How automatic scaling stands, as each member sees it.
 pub(crate) fn views(server: &ServerFlags) -> Result<Answers<ScaleView>, Failed> {
     let members = Members::of(server)?;
-    Ok(members.each(|members, _, address| members.json(address, &[b"CW.SCALE", b"STATUS"])))
+    Ok(members.each(|client| client.json(&[b"CW.SCALE", b"STATUS"])))
 }
 
 /// Tells every member something about automatic scaling.
 pub(crate) fn tell(server: &ServerFlags, what: &[u8]) -> Result<Answers<()>, Failed> {
     let members = Members::of(server)?;
-    Ok(members.each(|members, _, address| members.call(address, &[b"CW.SCALE", what])))
+    Ok(members.each(|client| client.call(&[b"CW.SCALE", what]).map(drop)))
 }

@@ -2,7 +2,7 @@
 
 use super::{
     super::contacts::{Contact, contact},
-    members::{Answers, Members},
+    members::{Answers, Members, STRANGER},
 };
 use crate::{
     client::{Capacity, ChangeView, Identified, StatusView},
@@ -22,6 +22,8 @@ pub(super) struct Known {
     pub(super) pace: Option<u64>,
     /// New servers, by their addresses on the command line.
     pub(super) new: Vec<(String, Identified)>,
+    /// The free disk space of new servers above their reserves, by their node ids, if their versions tell it.
+    pub(super) new_room_bytes: BTreeMap<String, u64>,
 }
 
 /// What a member holds.
@@ -40,6 +42,8 @@ pub(super) struct Load {
     pub(super) capacity: Option<Capacity>,
     /// What it says of itself, if it answers.
     pub(super) identity: Option<Identified>,
+    /// Who answers at its address, if that is another server.
+    pub(super) stranger: Option<String>,
 }
 
 impl Known {
@@ -49,16 +53,19 @@ impl Known {
         new: &[String],
         password: Option<&str>,
     ) -> Result<Known, Box<dyn Error>> {
-        let views: Answers<StatusView> =
-            members.each(|members, _, address| members.json(address, &[b"CW.STATUS"]));
-        let changes: Answers<ChangeView> =
-            members.each(|members, _, address| members.json(address, &[b"CW.CHANGE", b"STATUS"]));
+        let views: Answers<StatusView> = members.each(|client| client.json(&[b"CW.STATUS"]));
+        let changes: Answers<ChangeView> = members.each(|client| client.json(&[b"CW.CHANGE", b"STATUS"]));
         let pace = changes.values().flatten().filter_map(|view| view.pace_after_pause).min();
         let loads = views.keys().map(|member| (*member, load(*member, &views))).collect();
-        let contacts: Vec<Contact> = contact(new, password)
+        let mut contacts: Vec<Contact> = contact(new, password)
             .map_err(|(server, error)| format!("the new server {server} does not answer: {error}"))?;
+        let room = |new: &mut Contact| {
+            let view: ChangeView = new.client.json(&[b"CW.CHANGE", b"STATUS"]).ok()?;
+            Some((new.identified.node.clone(), view.room_bytes?))
+        };
+        let new_room_bytes = contacts.iter_mut().filter_map(room).collect();
         let new = contacts.into_iter().map(|contact| (contact.server, contact.identified)).collect();
-        Ok(Known { record: members.record.clone(), members: loads, pace, new })
+        Ok(Known { record: members.record.clone(), members: loads, pace, new, new_room_bytes })
     }
 }
 
@@ -77,6 +84,7 @@ fn load(member: MemberNumber, views: &Answers<StatusView>) -> Load {
                 + view.metrics.total(Part::Fill, "slots_salvaging"),
             capacity: view.identity.capacity,
             identity: Some(view.identity.clone()),
+            stranger: None,
         };
     }
     // What the others have heard last.
@@ -89,6 +97,11 @@ fn load(member: MemberNumber, views: &Answers<StatusView>) -> Load {
         keys: gossip.and_then(|gossip| gossip.live_keys).unwrap_or(0),
         bytes: gossip.and_then(|gossip| gossip.kept_bytes).unwrap_or(0),
         hints: gossip.and_then(|gossip| gossip.hints),
+        stranger: views
+            .get(&member)
+            .and_then(|view| view.as_ref().err())
+            .filter(|why| why.starts_with(STRANGER))
+            .cloned(),
         ..Load::default()
     }
 }

@@ -12,7 +12,7 @@
 //! | `stored` | the plan that `commit` carries out |
 //! | `propose` | what the members decide |
 //! | `recover` | going on without a lost majority |
-//! | `progress`, `wait` | how far a change has come |
+//! | `progress`, `obstacle`, `wait` | how far a change has come, and why it waits |
 //! | `pace` | the speed of the copying |
 //! | `automatic` | what automatic scaling asks for |
 
@@ -21,6 +21,7 @@ mod copies;
 mod known;
 mod members;
 mod moves;
+mod obstacle;
 mod pace;
 mod plan;
 mod possible;
@@ -40,10 +41,10 @@ use super::{Done, out, server::ServerFlags};
 use clap::{Args, Subcommand};
 use clockwise_core::ids::Epoch;
 use known::Known;
-pub(super) use members::Members;
+pub(super) use members::{Members, read_record};
 use pace::Pace;
 use plan::{Plan, plan};
-use progress::{Progress, new_servers};
+use progress::Progress;
 pub(super) use propose::renew;
 use propose::{begin, give_up};
 use recover::Recover;
@@ -71,7 +72,7 @@ enum Command {
     Plan(PlanFlags),
     /// Begin the change that `plan` has shown last
     Commit(Commit),
-    /// Show how far the change that is under way has come
+    /// Show how far the change that is under way has come, and why it waits
     Status(Status),
     /// Stop copying data for the change; `resume` goes on
     Pause(Told),
@@ -169,7 +170,11 @@ impl PlanFlags {
     fn run(self) -> Result<(), Failed> {
         let PlanFlags { mut wishes, commit, wait, told } = self;
         let mut members = Members::of(&told.server)?;
-        wishes.name_waiting(&new_servers(&members.look()))?;
+        let waiting = members.waiting();
+        if waiting.is_empty() {
+            wishes.name_successors(|old| members.vacated(old));
+        }
+        wishes.name_waiting(&waiting)?;
         let known = Known::ask(&members, &wishes.new_servers(), told.server.password()?.as_deref())?;
         let plan: Plan = plan(&known, &wishes, &mut random)?;
         if commit {
@@ -232,7 +237,8 @@ impl Status {
         let progress = Progress::of(&members.record, &views);
         let waits = |server| format!("\n{server} waits to be added: clockwise cluster plan --add {server}");
         self.told.say(progress.json(), || {
-            progress.line() + &progress.new_servers.iter().map(waits).collect::<String>()
+            let reasons: String = progress.reasons().iter().map(|why| format!("\n{why}")).collect();
+            progress.line() + &reasons + &progress.new_servers.iter().map(waits).collect::<String>()
         })
     }
 }

@@ -30,13 +30,13 @@ pub(super) fn parse(text: &str) -> Result<Pace, String> {
 pub(super) fn set(pace: &Pace, told: &Told) -> Result<(), Failed> {
     let mut members = Members::of(&told.server)?;
     members.look();
-    let answers = members.each(|members, _, address| {
+    let answers = members.each(|client| {
         let wanted = match pace {
             Pace::To(wanted) => *wanted,
-            Pace::Resume => members.json::<ChangeView>(address, &[b"CW.CHANGE", b"STATUS"])?.pace_after_pause,
+            Pace::Resume => client.json::<ChangeView>(&[b"CW.CHANGE", b"STATUS"])?.pace_after_pause,
         };
         let text = wanted.map_or("NONE".to_owned(), |bytes| bytes.to_string());
-        members.call(address, &[b"CW.CHANGE", b"PACE", text.as_bytes()])?;
+        client.call(&[b"CW.CHANGE", b"PACE", text.as_bytes()])?;
         Ok::<_, ClientError>(wanted)
     });
     let failed = answers.iter().filter_map(|(member, answer)| Some((member, answer.as_ref().err()?)));

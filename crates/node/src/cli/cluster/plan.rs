@@ -129,7 +129,7 @@ impl Plan {
         // Where data centres have numbers, shares can be compared within each.
         let with_dc = self.by_dc.iter().any(|by_dc| !by_dc.is_empty());
         let mut rows =
-            vec![["server", "", "cluster port", "weight", "slots", "share"].map(str::to_owned).to_vec()];
+            vec![["server", "", "cluster port", "weight", "slots held", "share"].map(str::to_owned).to_vec()];
         rows.extend(self.shares.iter().map(|share| {
             vec![
                 share.member.to_string(),

@@ -25,6 +25,13 @@ pub(super) fn check_versions(known: &Known, next: &LayoutSpec) -> Result<(), Str
 
 /// Says why a change cannot end that begins with this record.
 pub(super) fn check(known: &Known, copy: &LayoutRecord) -> Result<(), String> {
+    // A member may seem to run, because another server does at its address.
+    let strangers = known.members.iter().filter_map(|(member, load)| Some((member, load.stranger.as_ref()?)));
+    let strangers = strangers.take(SHOWN).map(|(member, why)| format!("\n{member}: {why}"));
+    enough_are_up(known, copy).map_err(|why| why + &strangers.collect::<String>())
+}
+
+fn enough_are_up(known: &Known, copy: &LayoutRecord) -> Result<(), String> {
     let is_up = |number: &MemberNumber| known.members.get(number).is_none_or(|load| load.up);
     let voters = copy.members();
     let up = voters.iter().filter(|member| is_up(member)).count();

@@ -4,6 +4,7 @@ use super::{
     super::amounts::{size, span},
     members::Answers,
     moves::takes_ms,
+    obstacle::Obstacle,
 };
 use crate::client::{ChangeView, WorkView};
 use clockwise_core::{
@@ -11,10 +12,11 @@ use clockwise_core::{
     ids::MemberNumber,
 };
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Characters of the bar.
+/// Characters of the bar, and of the one for narrow terminals.
 const BAR: u64 = 30;
+const SHORT_BAR: u64 = 10;
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -22,10 +24,12 @@ pub(super) struct Progress {
     pub(super) epoch: u64,
     pub(super) stage: Stage,
     pub(super) members: Vec<Part>,
+    /// What keeps members from their work. Also those without a part: others copy from them, and need their votes.
+    obstacles: BTreeMap<MemberNumber, Obstacle>,
     /// The lowest limit of a member that copies, in bytes a second.
     pub(super) pace: Option<u64>,
-    /// The expected time until all is copied, in milliseconds. `None` while a pause or a server that does not answer
-    /// keeps the change from its end.
+    /// The expected time until all is copied, in milliseconds. `None` while a pause, a full disk or a server that
+    /// does not answer keeps the change from its end.
     pub(super) left_ms: Option<u64>,
     /// The cluster ports of new servers that wait to be added.
     pub(super) new_servers: BTreeSet<String>,
@@ -101,12 +105,16 @@ impl Progress {
         let pace = current().filter(copies).filter_map(|view| view.pace).min();
         let limit = pace.filter(|pace| *pace > 0);
         let left_ms = (record.stage() == Stage::Copy).then(|| takes_ms(left, limit));
-        let goes_on = pace != Some(0) && !members.iter().any(|part| part.awaited && part.silent.is_some());
+        let obstacles = Obstacle::all(record, views);
+        let stands =
+            |part: &Part| part.awaited && obstacles.get(&part.member).is_some_and(Obstacle::stops_work);
+        let goes_on = pace != Some(0) && !members.iter().any(stands);
         let new_servers = new_servers(views);
         Progress {
             epoch,
             stage: record.stage(),
             members,
+            obstacles,
             pace,
             left_ms: left_ms.filter(|_| goes_on),
             new_servers,
@@ -137,12 +145,25 @@ impl Progress {
 
     /// One line for people.
     pub(super) fn line(&self) -> String {
+        self.line_within(usize::MAX)
+    }
+
+    /// The same in so many characters. The amounts are left out first, so that the time and the reason stay.
+    pub(super) fn line_within(&self, width: usize) -> String {
+        let forms = [(BAR, true, true), (SHORT_BAR, true, true), (SHORT_BAR, false, true)];
+        let mut lines = forms.into_iter().map(|(bar, slots, bytes)| self.form(bar, slots, bytes));
+        let line = lines.find(|line| line.chars().count() <= width);
+        line.unwrap_or_else(|| self.form(SHORT_BAR, false, false).chars().take(width).collect())
+    }
+
+    fn form(&self, bar: u64, with_slots: bool, with_bytes: bool) -> String {
         match self.stage {
             Stage::Stable => return format!("epoch {}: no change is under way", self.epoch),
             Stage::Joint => {
                 let behind: u64 = self.members.iter().map(|part| part.left.slots_behind).sum();
                 let whom = self.whom();
-                return format!("copied; the new owners catch up: {behind} slots are left{whom}");
+                let left = if with_slots { format!(": {behind} slots are left") } else { String::new() };
+                return format!("copied; the new owners catch up{left}{whom}");
             }
             Stage::Copy => {}
         }
@@ -151,25 +172,45 @@ impl Progress {
             return format!("no data is copied{}", self.whom());
         }
         let part = |of: u64| done * of / all;
-        let bar: String = (0..BAR).map(|at| if at < part(BAR) { '#' } else { '-' }).collect();
+        let bar: String = (0..bar).map(|at| if at < part(bar) { '#' } else { '-' }).collect();
         let time = match (self.pace, self.left_ms) {
             (Some(0), _) => ", PAUSED".to_owned(),
             (_, Some(left_ms)) if done < all => format!(", about {} left", span(left_ms.max(1_000))),
             _ => String::new(),
         };
-        let data = if bytes > 0 { format!(", {} of {}", size(copied), size(bytes)) } else { String::new() };
-        format!("[{bar}] {} %, {done} of {all} slots{data}{time}{}", part(100), self.whom())
+        let slots = if with_slots { format!(", {done} of {all} slots") } else { String::new() };
+        let data = if with_bytes && bytes > 0 {
+            format!(", {} of {}", size(copied), size(bytes))
+        } else {
+            String::new()
+        };
+        format!("[{bar}] {} %{slots}{data}{time}{}", part(100), self.whom())
     }
 
     /// For whom the change waits, and for what.
     pub(super) fn whom(&self) -> String {
         /// The line must fit a terminal.
         const SHOWN: usize = 4;
-        let mut waits: Vec<String> = self.members.iter().filter_map(Part::waits).collect();
+        let mut awaited: Vec<&Part> = self.members.iter().filter(|part| part.awaited).collect();
+        // Those that cannot go on must not be cut off.
+        awaited.sort_by_key(|part| !self.obstacles.contains_key(&part.member));
+        let mut waits: Vec<String> =
+            awaited.iter().map(|part| part.waits(self.obstacles.get(&part.member))).collect();
+        if waits.is_empty() {
+            // All have done their part, and the next step needs the votes of a majority.
+            waits.extend(self.obstacles.iter().map(|(member, why)| format!("{member} ({})", why.brief())));
+        }
         let more = waits.len().saturating_sub(SHOWN);
         waits.truncate(SHOWN);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         if waits.is_empty() { String::new() } else { format!("; waits for {}{more}", waits.join(", ")) }
+    }
+
+    /// Why the change may stand still, and what helps: a sentence for each reason.
+    pub(super) fn reasons(&self) -> Vec<String> {
+        let paused = (self.pace == Some(0))
+            .then(|| "copying is paused: `clockwise cluster resume` goes on".to_owned());
+        paused.into_iter().chain(self.obstacles.iter().map(|(member, why)| why.sentence(*member))).collect()
     }
 
     /// For programs.
@@ -190,6 +231,7 @@ impl Progress {
             "epoch": self.epoch,
             "stage": self.stage.name(),
             "waits_for": awaited.collect::<Vec<_>>(),
+            "reasons": self.reasons(),
             "slots": all,
             "slots_copied": done,
             "bytes": bytes,
@@ -203,19 +245,16 @@ impl Progress {
 }
 
 impl Part {
-    /// What the change waits for here; `None` if for nothing.
-    pub(super) fn waits(&self) -> Option<String> {
-        if !self.awaited {
-            return None;
-        }
+    /// What the change waits for here.
+    fn waits(&self, obstacle: Option<&Obstacle>) -> String {
         let WorkView { slots_to_copy, slots_behind, hints, .. } = self.left;
-        let what = match (&self.silent, slots_to_copy, slots_behind, hints) {
-            (Some(_), ..) => "does not answer".to_owned(),
-            (None, 0, 0, 0) => return Some(self.member.to_string()),
+        let what = match (obstacle, slots_to_copy, slots_behind, hints) {
+            (Some(obstacle), ..) => obstacle.brief(),
+            (None, 0, 0, 0) => return self.member.to_string(),
             (None, 0, 0, hints) => format!("{hints} hints"),
             (None, 0, behind, _) => format!("{behind} slots"),
             (None, slots, ..) => format!("{slots} slots"),
         };
-        Some(format!("{} ({what})", self.member))
+        format!("{} ({what})", self.member)
     }
 }

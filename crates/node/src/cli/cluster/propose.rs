@@ -42,9 +42,7 @@ pub(super) fn begin(members: &mut Members, on: Epoch, wanted: &Wanted) -> Result
     if members.record.epoch() != on {
         return if leads_to(&members.record, &wanted.spec) { Ok(()) } else { Err(PLAN_AGAIN.to_owned()) };
     }
-    if let Some(pace) = views.values().flatten().filter_map(|view| view.pace).min() {
-        limit_new(members, wanted, pace)?;
-    }
+    prepare_new(members, wanted, views.values().flatten().filter_map(|view| view.pace).min())?;
     let layout = Layout::new(LayoutSpec { epoch: on, ..wanted.spec.clone() });
     let layout = hex(&layout.map_err(|error| error.to_string())?.encode());
     let on_text = on.0.to_string();
@@ -89,14 +87,25 @@ pub(in crate::cli) fn renew(members: &mut Members, member: MemberNumber, node: N
     }
 }
 
-/// Tells new servers the limit on copying that the members have.
-fn limit_new(members: &Members, wanted: &Wanted, pace: u64) -> Result<(), String> {
-    let pace = pace.to_string();
+/// Checks that the new servers are still those of the plan, and tells them the limit on copying that the members have.
+fn prepare_new(members: &Members, wanted: &Wanted, pace: Option<u64>) -> Result<(), String> {
     let is_new = |member: &&Member| members.record.member(member.number).is_none();
     for member in wanted.spec.members.iter().filter(is_new) {
-        members.call(&member.addresses.cluster, &[b"CW.CHANGE", b"PACE", pace.as_bytes()]).map_err(
-            |error| format!("the new server {} does not take the limit on copying: {error}", member.number),
-        )?;
+        let told = match (members.connect_new(member), pace) {
+            (Err(ClientError::WrongServer(why)), _) => {
+                return Err(format!(
+                    "the new server {} is not the one of the plan: {why}; plan again",
+                    member.number
+                ));
+            }
+            (client, Some(pace)) => client
+                .and_then(|mut client| client.call(&[b"CW.CHANGE", b"PACE", pace.to_string().as_bytes()])),
+            // The members may reach an advertised address that this machine does not.
+            (_, None) => continue,
+        };
+        told.map_err(|error| {
+            format!("the new server {} does not take the limit on copying: {error}", member.number)
+        })?;
     }
     Ok(())
 }
@@ -133,11 +142,12 @@ pub(super) fn give_up(members: &mut Members) -> Result<(), String> {
 fn ask_one(members: &Members, command: &[&[u8]]) -> Result<(), String> {
     let voters: Vec<MemberNumber> = members.record.members();
     let stays = |member: &&MemberNumber| !members.record.leaves(**member);
-    let places = voters.iter().filter(stays).map(|member| members.address(*member));
+    let others =
+        voters.iter().filter(stays).map(|member| (members.address(*member), members.connect(*member)));
     let mut refused = None;
-    for place in std::iter::once(members.asked.clone()).chain(places) {
-        match members.call(&place, command) {
-            Ok(()) => return Ok(()),
+    for (place, client) in std::iter::once((members.asked.clone(), members.connect_asked())).chain(others) {
+        match client.and_then(|mut client| client.call(command)) {
+            Ok(_) => return Ok(()),
             // Newer servers name all members that run such a version.
             Err(ClientError::Refused(text)) if text.contains("unknown command") => {
                 refused = refused.or(Some(format!("{place} runs a version that cannot do this: upgrade it")));

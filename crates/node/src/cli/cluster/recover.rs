@@ -1,7 +1,12 @@
 //! `cluster recover`: goes on without a majority of the members that is gone for good. No member can decide that, so the
 //! operator must be sure that none of the lost servers serves again.
 
-use super::{Failed, Told, members::Members, possible::names, propose};
+use super::{
+    Failed, Told,
+    members::{Members, STRANGER},
+    possible::names,
+    propose,
+};
 use clap::Args;
 use clockwise_core::{chain::LayoutRecord, ids::MemberNumber, slot::Slot};
 use serde_json::{Value, json};
@@ -116,8 +121,15 @@ impl Recover {
             if self.told.json {
                 self.told.say(loss.view(), String::new)?;
             }
+            let reasons = views.iter().filter_map(|(member, view)| Some((member, view.as_ref().err()?)));
+            let strangers: String = reasons
+                .filter(|(_, why)| why.starts_with(STRANGER))
+                .map(|(member, why)| {
+                    format!("\n{member}: {why}. It can go on running: nothing is changed there")
+                })
+                .collect();
             return Err(format!(
-                "{} do not answer. Switch them off, and say --accept-loss to go on without them for ever{}",
+                "{} do not answer. Switch them off, and say --accept-loss to go on without them for ever{strangers}{}",
                 names(lost.iter()),
                 loss.page()
             )
@@ -153,7 +165,7 @@ fn recover(members: &mut Members, lost: &[MemberNumber]) -> Result<(), Failed> {
         [on.0].into_iter().chain(lost.iter().map(|it| u64::from(it.0))).map(|it| it.to_string()).collect();
     let mut command: Vec<&[u8]> = vec![b"CW.CHANGE", b"RECOVER"];
     command.extend(words.iter().map(|word| word.as_bytes()));
-    members.call(&members.address(*server), &command)?;
+    members.connect(*server)?.call(&command)?;
     propose::wait(members, on)?;
     if members.record.everyone().iter().any(|member| lost.contains(&member.number)) {
         return Err("another change was decided in the meantime: try again".into());
@@ -186,7 +198,7 @@ fn accept(members: &mut Members, before: &LayoutRecord, gone: &[Slot]) -> Result
             }
             sleep(POLL);
         }
-        let mut client = members.connect(&members.address(owner))?;
+        let mut client = members.connect(owner)?;
         let numbers: Vec<String> = slots.iter().map(|slot| slot.number().to_string()).collect();
         let mut command: Vec<&[u8]> = vec![b"CW.FORCE-COMPLETE"];
         command.extend(numbers.iter().map(|number| number.as_bytes()));

@@ -2,6 +2,7 @@
 
 use super::{
     known::{Known, Load},
+    members::stranger,
     plan::{Plan, plan},
     progress::Progress,
     wishes::Wishes,
@@ -56,12 +57,14 @@ fn cluster(count: u32, replicas: u8) -> Known {
         slots_filling: 0,
         capacity: Some(CAPACITY),
         identity: None,
+        stranger: None,
     };
     Known {
         record: LayoutRecord::first(Arc::new(Layout::new(spec).unwrap())),
         members: (1..=count).map(|number| (MemberNumber(number), load.clone())).collect(),
         pace: None,
         new: Vec::new(),
+        new_room_bytes: BTreeMap::new(),
     }
 }
 
@@ -286,6 +289,65 @@ fn fewer_servers_than_replicas_and_full_disks_are_mentioned() {
 }
 
 #[test]
+fn the_reserve_of_a_new_server_is_no_room() {
+    let mut known = cluster(3, 3);
+    let add = vec![new_server(&mut known, 9)];
+    known.new_room_bytes.insert(member(9).node.to_string(), 1 << 20);
+    let warnings = planned(&known, Wishes { add, ..Wishes::default() }).unwrap().warnings;
+    assert!(warnings.concat().contains("the disk of s4 has no room"), "{warnings:?}");
+}
+
+#[test]
+fn plans_that_lower_the_number_of_copies_warn() {
+    let mut known = cluster(4, 3);
+    let warned = |known: &Known, text: &str| {
+        let wishes = Wishes { replicas: Some(text.parse().unwrap()), ..Wishes::default() };
+        planned(known, wishes).unwrap().warnings.join("\n")
+    };
+    assert!(warned(&known, "1").contains("from 3 copies to 1: the other copies are deleted"));
+    assert_eq!(warned(&known, "4"), "");
+    let mut spec = known.record.layout().spec().clone();
+    spec.members[3].dc = "east".to_owned();
+    known.record = LayoutRecord::first(Arc::new(Layout::new(spec).unwrap()));
+    assert_eq!(warned(&known, "dc1=3,east=0"), "the data centre east goes from 1 to 0 copies of every key");
+}
+
+#[test]
+fn new_servers_with_a_misspelt_place_or_the_seeds_of_another_cluster_are_mentioned() {
+    let warned = |change: fn(&mut Identified)| {
+        let mut known = cluster(3, 3);
+        let add = vec![new_server(&mut known, 9)];
+        change(&mut known.new[0].1);
+        planned(&known, Wishes { add, ..Wishes::default() }).unwrap().warnings.concat()
+    };
+    assert!(
+        warned(|it| it.dc = "DC1".to_owned()).contains("DC1 and dc1 differ only in upper and lower case")
+    );
+    assert!(warned(|it| it.rack = "Rack1".to_owned()).contains("different racks in dc1"));
+    assert!(warned(|it| it.joins = Some("other:7001".to_owned())).contains("cluster of other:7001"));
+    assert_eq!(warned(|it| it.joins = Some(addresses(1).cluster)), "");
+}
+
+#[test]
+fn only_the_right_cluster_and_node_count_as_a_member() {
+    let mut known = cluster(3, 3);
+    new_server(&mut known, 9);
+    let who = |cluster: Option<&str>, node: NodeId, epoch: u64| {
+        let cluster = cluster.map(|byte| byte.repeat(16));
+        let found = Identified { cluster, node: node.to_string(), epoch, ..known.new[0].1.clone() };
+        stranger(&known.record, Some(member(2).node), &found).unwrap_or_default()
+    };
+    let (node, renewed) = (member(2).node, member(2).node.renewed([7; 4]));
+    assert_eq!(who(Some("01"), node, 1), "");
+    assert_eq!(who(None, node, 0), "", "it has not got its first layout yet");
+    assert_eq!(who(Some("01"), renewed, 2), "", "it has rejoined under a newer record");
+    assert!(who(Some("01"), renewed, 1).contains("is no member"));
+    assert!(who(Some("02"), node, 9).contains("another cluster"));
+    assert_eq!(who(Some("01"), member(3).node, 9), "it is s3");
+    assert_eq!(who(None, member(9).node, 0), "it belongs to no cluster");
+}
+
+#[test]
 fn progress_is_put_together_from_all_members() {
     let known = cluster(4, 3);
     let spec = known.record.layout().spec().clone();
@@ -326,6 +388,21 @@ fn progress_is_put_together_from_all_members() {
     }
     assert!(progress.left_ms.is_none(), "nobody knows when s3 is back");
     assert_eq!(progress.json()["waits_for"].as_array().unwrap().len(), 4);
+    let narrow = progress.line_within(79);
+    assert!(narrow.len() <= 79 && narrow.contains("50 %; waits for s3 (does not answer)"), "{narrow}");
+    views.insert(MemberNumber(3), Ok(view(3, 25)));
+    let narrow = Progress::of(&record, &views).line_within(79);
+    assert!(narrow.len() <= 79 && narrow.contains(" left; waits for s1"), "{narrow}");
+    for (third, brief, promises) in [
+        (ChangeView { disk_full: true, ..view(3, 25) }, "s3 (its disk is full)", false),
+        (ChangeView::default(), "s3 (has not heard of this step)", false),
+        (ChangeView { unreached: names(&["s1"]), ..view(3, 25) }, "s3 (no connection to s1)", true),
+    ] {
+        views.insert(MemberNumber(3), Ok(third));
+        let progress = Progress::of(&record, &views);
+        assert!(progress.line_within(79).contains(brief), "{}", progress.line());
+        assert_eq!((progress.left_ms.is_some(), progress.reasons().len()), (promises, 1), "{brief}");
+    }
     let paused = ChangeView { pace: Some(0), ..view(1, 25) };
     views.insert(MemberNumber(1), Ok(paused));
     assert!(Progress::of(&record, &views).line().contains("PAUSED"));

@@ -3,6 +3,7 @@
 use super::{
     super::out,
     members::{Answers, Members},
+    obstacle::Obstacle,
     progress::Progress,
     propose::leads_to,
 };
@@ -35,7 +36,7 @@ pub(super) enum Shown {
 
 /// Waits until the change to `wanted` is complete, or any change if none is named. The error says why it does not end.
 pub(super) fn wait(members: &mut Members, wanted: Option<&LayoutSpec>, shown: Shown) -> Result<(), String> {
-    let mut screen = Screen { shown, last: String::new() };
+    let mut screen = Screen { shown, last: String::new(), saw_change: wanted.is_some() };
     let mut speed = Speed::default();
     // When something was last done, and what was left then.
     let mut moved = (Instant::now(), (0, 0, 0));
@@ -58,6 +59,10 @@ pub(super) fn wait(members: &mut Members, wanted: Option<&LayoutSpec>, shown: Sh
             let epoch = members.record.epoch().0;
             if views.values().flatten().all(|view| view.epoch >= epoch) || moved.0.elapsed() > PATIENCE {
                 screen.end();
+                if shown == Shown::Bar && wanted.is_none() && screen.saw_change {
+                    out::line(format!("the change has ended; epoch {epoch}"))
+                        .map_err(|error| error.to_string())?;
+                }
                 return Ok(());
             }
         }
@@ -71,9 +76,10 @@ pub(super) fn wait(members: &mut Members, wanted: Option<&LayoutSpec>, shown: Sh
         }
         if moved.0.elapsed() > STILL {
             screen.end();
+            let reasons: String = progress.reasons().iter().map(|why| format!("\n{why}")).collect();
             return Err(format!(
-                "nothing has moved for {} minutes{}. `clockwise status` shows full disks and other trouble; \
-                 `clockwise cluster abort` gives the change up",
+                "nothing has moved for {} minutes{}. `clockwise status` shows other trouble; `clockwise cluster abort` gives \
+                 the change up{reasons}",
                 STILL.as_secs() / 60,
                 progress.whom()
             ));
@@ -87,10 +93,7 @@ fn silent(members: &Members, views: &Answers<ChangeView>) -> Option<String> {
     let next = members.record.next()?;
     let silent = |(member, view): (&MemberNumber, &Result<ChangeView, String>)| {
         let why = view.as_ref().err().filter(|_| !next.dead.contains(member))?;
-        Some(format!(
-            "the change stands still, and {member} does not answer: {why}. Start it, or give the change up with \
-             `clockwise cluster abort`"
-        ))
+        Some(format!("the change stands still, and {}", Obstacle::Silent(why.clone()).sentence(*member)))
     };
     views.iter().find_map(silent)
 }
@@ -121,27 +124,34 @@ impl Speed {
 struct Screen {
     shown: Shown,
     last: String,
+    /// The command follows a change, so the caller says how it has ended.
+    saw_change: bool,
 }
 
 impl Screen {
     fn show(&mut self, progress: &Progress) -> io::Result<()> {
+        let is_stable = progress.stage == Stage::Stable;
+        self.saw_change |= !is_stable;
+        let on_terminal = self.shown == Shown::Bar && io::stdout().is_terminal();
         let line = match self.shown {
             Shown::Nothing => return Ok(()),
             Shown::Json => progress.json().to_string(),
+            Shown::Bar if is_stable && self.saw_change => String::new(),
+            // The line can be replaced only if it fits.
+            Shown::Bar if on_terminal => {
+                let columns = rustix::termios::tcgetwinsize(io::stdout()).map_or(0, |size| size.ws_col);
+                progress.line_within(if columns == 0 { 79 } else { usize::from(columns.max(20)) - 1 })
+            }
             Shown::Bar => progress.line(),
         };
         if line == self.last {
             return Ok(());
         }
         self.last.clone_from(&line);
-        match self.shown == Shown::Bar && io::stdout().is_terminal() {
-            // Back to the beginning of the line, and delete what is there. That works only if the line fits.
-            true => {
-                let width =
-                    rustix::termios::tcgetwinsize(io::stdout()).map_or(80, |size| size.ws_col.max(20));
-                let line: String = line.chars().take(usize::from(width) - 1).collect();
-                out::raw(format!("\r\u{1b}[K{line}").as_bytes())
-            }
+        match on_terminal {
+            // Back to the beginning of the line, and delete what is there.
+            true => out::raw(format!("\r\u{1b}[K{line}").as_bytes()),
+            false if line.is_empty() => Ok(()),
             false => out::line(line),
         }
     }

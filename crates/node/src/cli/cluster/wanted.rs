@@ -6,7 +6,7 @@ use super::{
     known::Known,
     wishes::Wishes,
 };
-use crate::client::Identified;
+use crate::{client::Identified, settings::without_password};
 use clockwise_core::{
     chain::Stage,
     ids::{MemberNumber, NodeId},
@@ -178,7 +178,7 @@ fn find(name: &str, present: &LayoutSpec) -> Result<MemberNumber, String> {
         const SHOWN: usize = 10;
         let names: Vec<String> = present.members.iter().map(|it| it.number.to_string()).take(SHOWN).collect();
         let more = if present.members.len() > SHOWN { ", …" } else { "" };
-        format!("there is no member {name}. The members are {}{more}", names.join(", "))
+        format!("there is no member {}. The members are {}{more}", without_password(name), names.join(", "))
     })
 }
 

@@ -6,8 +6,10 @@ use super::{
 };
 use crate::cli::{
     amounts::size,
+    names::alike,
     replicas::{Numbers, servers},
 };
+use crate::client::Identified;
 use clockwise_core::{
     chain::LayoutRecord,
     ids::MemberNumber,
@@ -22,6 +24,11 @@ pub(super) fn warnings(known: &Known, copy: &LayoutRecord, moves: &[Move]) -> Ve
     let mut warnings = Vec::new();
     for (member, load) in &known.members {
         let lost = || Slot::all().filter(|slot| loses(*member, *slot, copy)).count();
+        if let Some(why) = &load.stranger {
+            warnings.push(format!(
+                "{member} does not answer, but {why}. If {member} has only lost its disk, `clockwise rejoin` brings it back"
+            ));
+        }
         if next.dead.contains(member) {
             let held = match load.hints {
                 Some(0) => String::new(),
@@ -57,9 +64,60 @@ pub(super) fn warnings(known: &Known, copy: &LayoutRecord, moves: &[Move]) -> Ve
             "{replicas} copies of every key need {replicas} servers, and there will be {servers}: every key has {servers}"
         ));
     }
+    warnings.extend(fewer_copies(copy.layout(), &next.layout));
+    warnings.extend(other_seeds(known));
+    let known_before = alike(&copy.layout().spec().members);
+    warnings.extend(alike(members).into_iter().filter(|warning| !known_before.contains(warning)));
     warnings.extend(full_disks(known, copy, moves));
     warnings.extend(shared_racks(&next.layout));
     warnings
+}
+
+/// Copies that the change deletes: in all, and in single data centres.
+fn fewer_copies(before: &Layout, after: &Layout) -> Vec<String> {
+    // The copies that every key has there, rounded down.
+    let copies = |layout: &Layout, dc: Option<&String>| {
+        let there = layout.spec().members.iter().filter(|member| dc.is_none_or(|dc| member.dc == *dc));
+        there.map(|member| layout.slots_owned(member.number) as usize).sum::<usize>() / Slot::all().count()
+    };
+    let mut warnings = Vec::new();
+    let (had, has) = (copies(before, None), copies(after, None));
+    if has < had {
+        let risk = match has {
+            1 => {
+                ". With one copy, a lost disk loses data, and the keys of a server that is down cannot be read"
+            }
+            2 => ". With two copies, a quorum of the owners needs both",
+            _ => "",
+        };
+        warnings
+            .push(format!("every key goes from {had} copies to {has}: the other copies are deleted{risk}"));
+    }
+    let dcs = [before, after].map(|layout| servers(&layout.spec().members));
+    if dcs.iter().any(|dcs| dcs.len() > 1) {
+        for dc in dcs[0].keys() {
+            let (had, has) = (copies(before, Some(dc)), copies(after, Some(dc)));
+            if has < had {
+                warnings.push(format!("the data centre {dc} goes from {had} to {has} copies of every key"));
+            }
+        }
+    }
+    warnings
+}
+
+/// New servers that wait to be added to another cluster, as it seems.
+fn other_seeds(known: &Known) -> Vec<String> {
+    let listed = known.record.everyone().into_iter().map(|member| &member.addresses.cluster);
+    let said = known.members.values().filter_map(|load| Some(&load.identity.as_ref()?.addresses.cluster));
+    let strangers = known.members.iter().filter(|(_, load)| load.stranger.is_some());
+    let taken: Vec<&String> =
+        strangers.filter_map(|(member, _)| Some(&known.record.member(*member)?.addresses.cluster)).collect();
+    let ours: BTreeSet<&String> = listed.filter(|address| !taken.contains(address)).chain(said).collect();
+    let other = |(server, new): &(String, Identified)| {
+        let member = new.joins.as_ref().filter(|member| !ours.contains(member))?;
+        Some(format!("{server} waits to be added to the cluster of {member}, which is no member of this one"))
+    };
+    known.new.iter().filter_map(other).collect()
 }
 
 /// Data centres that have lost servers, so that they hold fewer copies than they should.
@@ -86,7 +144,7 @@ fn full_disks(known: &Known, copy: &LayoutRecord, moves: &[Move]) -> Vec<String>
         None => {
             let node = copy.member(member)?.node.to_string();
             let (_, identified) = known.new.iter().find(|(_, new)| new.node == node)?;
-            Some(identified.capacity?.disk_free_bytes)
+            known.new_room_bytes.get(&node).copied().or_else(|| Some(identified.capacity?.disk_free_bytes))
         }
     };
     let full = |(member, (_, bytes)): (MemberNumber, (u64, u64))| {

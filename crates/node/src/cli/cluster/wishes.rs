@@ -1,6 +1,6 @@
 //! What an operator wants of the cluster: the flags of `cluster plan`.
 
-use super::super::{replicas::Replicas, server::parse_server};
+use super::super::{address::Addresses, replicas::Replicas};
 use clap::Args;
 use clockwise_core::limits::NAME_BYTES;
 use std::collections::BTreeSet;
@@ -9,13 +9,14 @@ use std::collections::BTreeSet;
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct Wishes {
     /// Add a server: the cluster or plain port of one that runs and belongs to no cluster, or `waiting` for all that
-    /// were started with a member as --seeds
+    /// were started with a member as --seeds. Separate several by commas
     #[arg(long, value_name = "HOST:PORT", value_parser = added)]
     pub(super) add: Vec<String>,
-    /// Remove a member, such as s3
-    #[arg(long, value_name = "NAME")]
+    /// Remove a member, such as s3. Separate several by commas
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(super) remove: Vec<String>,
-    /// Put a new server in the place of a member. It takes over its weight, rack and share of the data
+    /// Put a new server in the place of a member. It takes over its weight, rack and share of the data. OLD=waiting
+    /// names the one new server that was started with a member as --seeds
     #[arg(long, value_name = "OLD=HOST:PORT", value_parser = replaced)]
     pub(super) replace: Vec<(String, String)>,
     /// Give a member another share of the data. NAME may also be the HOST:PORT of a new server
@@ -33,11 +34,20 @@ pub(super) struct Wishes {
 const WAITING: &str = "waiting";
 
 impl Wishes {
-    /// Replaces `--add waiting` by the servers that wait.
+    /// Replaces `waiting` in `--replace` by the server that `successor` finds for the old member, if it finds one.
+    pub(super) fn name_successors(&mut self, successor: impl Fn(&str) -> Option<String>) {
+        for (old, server) in self.replace.iter_mut().filter(|(_, server)| server == WAITING) {
+            if let Some(found) = successor(old) {
+                *server = found;
+            }
+        }
+    }
+
+    /// Splits the lists of `--add`, and replaces `waiting` by the servers that wait and that no other flag names.
     pub(super) fn name_waiting(&mut self, waiting: &BTreeSet<String>) -> Result<(), String> {
-        let named = self.add.len();
-        self.add.retain(|server| server != WAITING);
-        if self.add.len() == named {
+        self.add = self.add.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
+        let named = self.new_servers();
+        if !named.iter().any(|server| server == WAITING) {
             return Ok(());
         }
         if waiting.is_empty() {
@@ -45,8 +55,26 @@ impl Wishes {
                 "no new server waits: start one with the cluster's secret and a member as --seeds".to_owned()
             );
         }
-        let known = self.new_servers();
-        self.add.extend(waiting.iter().filter(|server| !known.contains(server)).cloned());
+        let mut free: Vec<String> =
+            waiting.iter().filter(|server| !named.contains(server)).cloned().collect();
+        for (old, server) in self.replace.iter_mut().filter(|(_, server)| server == WAITING) {
+            // The new server takes over the rack and the data centre, so the choice is the operator's.
+            *server = match free.as_slice() {
+                [_] => free.remove(0),
+                [] => {
+                    return Err(format!(
+                        "no new server is left to replace {old}: other flags take all that wait"
+                    ));
+                }
+                [first, ..] => {
+                    return Err(format!("{} wait: name one, like --replace {old}={first}", free.join(", ")));
+                }
+            };
+        }
+        if self.add.iter().any(|server| server == WAITING) {
+            self.add.retain(|server| server != WAITING);
+            self.add.extend(free);
+        }
         Ok(())
     }
 
@@ -71,19 +99,35 @@ fn pair<'a>(text: &'a str, example: &str) -> Result<(&'a str, &'a str), String> 
         .ok_or_else(|| format!("write it like {example}"))
 }
 
+/// New servers, with commas between them. They are asked with the password of the cluster, which they must have.
 fn added(text: &str) -> Result<String, String> {
-    if text == WAITING { Ok(text.to_owned()) } else { parse_server(text) }
+    if text.trim().eq_ignore_ascii_case(WAITING) {
+        return Ok(WAITING.to_owned());
+    }
+    Ok(Addresses::parse(text)?.servers.join(","))
 }
 
 fn replaced(text: &str) -> Result<(String, String), String> {
-    let (old, server) = pair(text, "s3=10.0.0.4:7001")?;
-    Ok((old.to_owned(), parse_server(server)?))
+    // The password in a URL may contain `=`.
+    let pair = text.split_once('=').map(|(old, server)| (old.trim(), server.trim()));
+    let pair = pair.filter(|(old, server)| !old.is_empty() && !old.contains(':') && !server.is_empty());
+    let (old, server) = pair.ok_or("write it like s3=10.0.0.4:7001 or s3=waiting")?;
+    let server = added(server)?;
+    if server.contains(',') {
+        return Err("one server replaces one member: repeat the flag for more".to_owned());
+    }
+    Ok((old.to_owned(), server))
+}
+
+/// A member's name, or the address of a new server as `--add` reads it.
+fn named(name: &str) -> Result<String, String> {
+    if name.contains("://") { added(name) } else { Ok(name.to_owned()) }
 }
 
 fn weighed(text: &str) -> Result<(String, u16), String> {
     let (name, weight) = pair(text, "s3=2")?;
     let weight = weight.parse().ok().filter(|weight| *weight > 0);
-    Ok((name.to_owned(), weight.ok_or("a weight is a whole number from 1 to 65535")?))
+    Ok((named(name)?, weight.ok_or("a weight is a whole number from 1 to 65535")?))
 }
 
 fn racked(text: &str) -> Result<(String, String), String> {
@@ -91,7 +135,7 @@ fn racked(text: &str) -> Result<(String, String), String> {
     if rack.len() > NAME_BYTES {
         return Err(format!("the name of a rack has at most {NAME_BYTES} bytes"));
     }
-    Ok((name.to_owned(), rack.to_owned()))
+    Ok((named(name)?, rack.to_owned()))
 }
 
 #[cfg(test)]
@@ -109,6 +153,19 @@ mod tests {
         assert_eq!(wishes.add, ["db4:7001", "db6:7001"]);
         assert!(Wishes::default().name_waiting(&[].into()).is_ok());
         assert!(added("waiting").is_ok() && added("db4:7001").is_ok() && added("later").is_err());
+    }
+
+    #[test]
+    fn the_one_server_that_waits_can_replace_a_member() {
+        let resolved = |add: &str, waiting: &[&str]| {
+            let (add, replace) = (vec![added(add).unwrap()], vec![replaced("s3=waiting").unwrap()]);
+            let mut wishes = Wishes { add, replace, ..Wishes::default() };
+            let waiting = waiting.iter().map(|server| (*server).to_owned()).collect();
+            wishes.name_waiting(&waiting).map(|()| wishes.new_servers().join(" "))
+        };
+        assert_eq!(resolved("a:1,redis://b:1", &["a:1", "c:1"]).unwrap(), "a:1 b:1 c:1");
+        assert!(resolved("a:1", &["b:1", "c:1"]).unwrap_err().contains("--replace s3=b:1"));
+        assert!(resolved("a:1", &["a:1"]).unwrap_err().contains("left to replace s3"));
     }
 
     #[test]

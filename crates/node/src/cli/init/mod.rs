@@ -11,10 +11,10 @@ mod tests;
 
 use super::{
     Done,
-    contacts::{Contact, Failed, contact, introduce, wait_for_each},
+    contacts::{AllServers, Contact, Failed, contact, introduce, wait_for_each},
+    names::alike,
     out,
     replicas::{Replicas, in_brackets},
-    server::{Password, parse_server},
 };
 use crate::{
     client::{Client, ClientError, Identified},
@@ -38,18 +38,16 @@ const RESOLVE: Duration = Duration::from_secs(5);
 
 /// Flags of `init`.
 #[derive(Args)]
+#[command(after_help = "Example: clockwise init --server 10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001")]
 pub struct Init {
-    /// Cluster or plain port of a server; to be given once for each server of the new cluster
-    #[arg(long = "server", value_name = "HOST:PORT", required = true, num_args = 1.., value_delimiter = ',', value_parser = parse_server)]
-    servers: Vec<String>,
+    #[command(flatten)]
+    servers: AllServers,
     /// Copies of every key, on as many different servers: a number, or one for each data centre, like west=3,east=2
     #[arg(long, value_name = "N", default_value = "3")]
     replicas: Replicas,
     /// Do not warn of fewer servers than replicas, where each key has as many copies as there are servers
     #[arg(long)]
     accept_fewer_servers: bool,
-    #[command(flatten)]
-    password: Password,
 }
 
 /// The cluster that `init` made or completed.
@@ -67,6 +65,8 @@ pub struct Initialised {
     pub replicas_by_dc: BTreeMap<String, u8>,
     /// Warnings if there are fewer servers than replicas.
     pub too_few_servers: Vec<String>,
+    /// Warnings about names of data centres and racks that differ only in upper and lower case.
+    pub alike_names: Vec<String>,
 }
 
 /// Why there is no cluster of these servers.
@@ -86,9 +86,11 @@ pub enum InitError {
 impl Init {
     /// Makes the cluster, waits until it serves, and says so.
     pub fn run(self) -> Done {
-        let password = self.password.read()?;
-        let (done, mut contacts) = form(&self.servers, &self.replicas, password.as_deref())?;
-        let Initialised { cluster, before, servers, replicas, replicas_by_dc, too_few_servers } = done;
+        let mut contacts = self.servers.contact()?;
+        let done = form(&mut contacts, &self.replicas)?;
+        let Initialised { cluster, before, servers, replicas, replicas_by_dc, too_few_servers, alike_names } =
+            done;
+        alike_names.iter().for_each(|why| out::complain(&format!("warning: {why}")));
         if !self.accept_fewer_servers {
             too_few_servers.iter().for_each(|why| out::complain(&format!("warning: {why}")));
         }
@@ -117,17 +119,15 @@ pub fn initialise(
     replicas: u8,
     password: Option<&str>,
 ) -> Result<Initialised, InitError> {
-    form(servers, &Replicas::InAll(replicas), password).map(|(done, _)| done)
+    form(&mut contact(servers, password).map_err(failed)?, &Replicas::InAll(replicas))
 }
 
-fn form(
-    servers: &[String],
-    replicas: &Replicas,
-    password: Option<&str>,
-) -> Result<(Initialised, Vec<Contact>), InitError> {
-    let failed = |(server, error)| InitError::Server { server, error };
-    let mut contacts = contact(servers, password).map_err(failed)?;
-    wait_for_names(&mut contacts).map_err(failed)?;
+fn failed((server, error): Failed) -> InitError {
+    InitError::Server { server, error }
+}
+
+fn form(contacts: &mut [Contact], replicas: &Replicas) -> Result<Initialised, InitError> {
+    wait_for_names(contacts).map_err(failed)?;
     let known: Vec<(String, Identified)> =
         contacts.iter().map(|contact| (contact.server.clone(), contact.identified.clone())).collect();
     let Plan { layout, missing } = plan(&known, replicas, &mut random).map_err(InitError::Plan)?;
@@ -136,16 +136,16 @@ fn form(
         install(client, &layout).map_err(|error| InitError::Server { server: server.clone(), error })?;
     }
     // The addresses in the layout may be outdated, or the servers may not reach each other there.
-    introduce(&mut contacts).map_err(failed)?;
-    let done = Initialised {
+    introduce(contacts).map_err(failed)?;
+    Ok(Initialised {
         cluster: hex(&layout.spec().cluster),
-        before: servers.len() - missing.len(),
-        servers: servers.len(),
+        before: contacts.len() - missing.len(),
+        servers: contacts.len(),
         replicas: layout.spec().replicas,
         replicas_by_dc: layout.spec().replicas_by_dc.clone(),
         too_few_servers: too_few_servers(layout.spec()),
-    };
-    Ok((done, contacts))
+        alike_names: alike(&layout.spec().members),
+    })
 }
 
 /// Waits for servers that have just started and still resolve their advertised host name.
