@@ -12,7 +12,7 @@ use crate::{
 use alloc::vec::Vec;
 
 /// The version of the format in Redis 7.0.
-pub(super) const VERSION: u16 = 10;
+const VERSION: u16 = 10;
 /// A string.
 const STRING: u8 = 0;
 /// The longest text of an integer that is stored as one.

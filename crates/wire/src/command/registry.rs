@@ -98,6 +98,7 @@ pub static ROWS: &[&Row] = &[
     &several::RENAMENX,
     &reset::ROW,
     &restore::ROW,
+    &restore::ASKING,
     &role::ROW,
     &scan::ROW,
     &script::ROW,

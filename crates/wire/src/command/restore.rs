@@ -1,8 +1,11 @@
-//! `RESTORE key ttl payload`: takes a value in the form that `DUMP` answers, also from Redis.
+//! `RESTORE key ttl payload`: takes a value in the form that `DUMP` answers, also from Redis and Valkey.
+//!
+//! Strings have had the same form in every version of the format, so the version is not looked at. Bytes that are no string in
+//! that form are refused.
 
 use super::{
     Command, Expiry, Question, Row,
-    dump::{VERSION, crc64},
+    dump::crc64,
     params::{Params, is, syntax},
 };
 use crate::{
@@ -17,10 +20,8 @@ use clockwise_core::limits::VALUE_BYTES;
 
 /// Bytes of the version and the checksum after the value.
 const FOOTER_BYTES: usize = 10;
-/// The newest version of the format whose strings have the same form.
-const NEWEST: u16 = VERSION + 2;
 
-pub(super) static ROW: Row = Row {
+const BASE: Row = Row {
     name: "restore",
     arity: -4,
     flags: &["write", "denyoom"],
@@ -33,6 +34,17 @@ pub(super) static ROW: Row = Row {
     complexity: "O(N) for N bytes",
     parse,
     ..Row::ONE_KEY
+};
+
+pub(super) static ROW: Row = BASE;
+
+pub(super) static ASKING: Row = Row {
+    name: "restore-asking",
+    flags: &["write", "denyoom", "asking"],
+    summary: "The same as RESTORE; MIGRATE of a Redis cluster sends it",
+    group: "server",
+    since: "3.0.0",
+    ..BASE
 };
 
 fn parse(args: &Args) -> Result<Command, WireError> {
@@ -85,26 +97,33 @@ fn content(args: &Args, absolute: bool) -> Result<(Bytes, Option<Expiry>), WireE
             Some(if absolute { Expiry::AtMs(ms) } else { Expiry::InMs(ms) })
         }
     };
-    let value = restored(args.get(3).unwrap_or_default())?;
-    if value.len() > VALUE_BYTES {
-        return Err(super::too_long("value", VALUE_BYTES));
-    }
-    Ok((value, expiry))
+    Ok((restored(args.get(3).unwrap_or_default())?, expiry))
 }
 
 fn restored(payload: &[u8]) -> Result<Bytes, WireError> {
     let wrong = WireError::answer("ERR DUMP payload version or checksum are wrong");
     let Some(end) = payload.len().checked_sub(FOOTER_BYTES) else { return Err(wrong) };
     let (signed, sum) = payload.split_at(end + 2);
-    let version = u16::from_le_bytes([payload[end], payload[end + 1]]);
-    if version > NEWEST || sum != crc64(signed).to_le_bytes() {
+    if sum != crc64(signed).to_le_bytes() {
         return Err(wrong);
     }
     match payload[..end].split_first() {
+        Some((0, value)) if announced(value).is_some_and(|length| length > VALUE_BYTES) => {
+            Err(super::too_long("value", VALUE_BYTES))
+        }
         Some((0, value)) => string(value).ok_or(WireError::answer("ERR Bad data format")),
         Some(_) => Err(WireError::answer("ERR only strings can be restored: Clockwise has no other types")),
         None => Err(WireError::answer("ERR Bad data format")),
     }
+}
+
+/// The length that a string says it has, compressed or not.
+fn announced(bytes: &[u8]) -> Option<usize> {
+    let at_length = match bytes {
+        [0xc3, rest @ ..] => length(rest)?.1,
+        _ => bytes,
+    };
+    length(at_length).map(|(length, _)| length)
 }
 
 /// Reads a string with its length, an integer, or a compressed string.
@@ -122,7 +141,7 @@ fn string(bytes: &[u8]) -> Option<Bytes> {
         (0xc3, rest) => {
             let (compressed, rest) = length(rest)?;
             let (full, rest) = length(rest)?;
-            (rest.len() == compressed && full <= VALUE_BYTES).then(|| unpack(rest, full)).flatten()
+            (rest.len() == compressed).then(|| unpack(rest, full)).flatten()
         }
         _ => {
             let (length, rest) = length(bytes)?;
@@ -172,7 +191,29 @@ fn unpack(mut bytes: &[u8], full: usize) -> Option<Bytes> {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::dump::dumped, restored, unpack};
+    use super::{super::dump::dumped, crc64, restored, unpack};
+
+    #[test]
+    fn strings_of_every_version_are_restored() {
+        let of_redis_8 = b"\x00\x05hello\x0e\x00\x11\x29\x07\x09\x36\x07\x34\x7b";
+        let of_valkey_9 = b"\x00\x05hello\x50\x00\xac\x58\x16\xe7\xfb\x66\x47\xfe";
+        for payload in [of_redis_8, of_valkey_9] {
+            assert_eq!(restored(payload).expect("it is whole"), "hello");
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_restored_says_why() {
+        for (content, why) in [
+            (&b"\x00\xc3\x03\x80\x00\x10\x00\x01\x01aa"[..], "value is too long"),
+            (b"\x00\xc4\x01a", "Bad data format"),
+            (b"\x12\x01a", "only strings"),
+        ] {
+            let signed = [content, b"\x50\x00"].concat();
+            let error = restored(&[&signed[..], &crc64(&signed).to_le_bytes()].concat()).expect_err(why);
+            assert!(error.text().contains(why), "{error:?}");
+        }
+    }
 
     #[test]
     fn what_was_dumped_is_restored() {
