@@ -32,7 +32,7 @@ pub const REPLY_BYTES: usize = 256 * 1024 * 1024;
 /// Most elements of one reply, all levels together.
 pub const REPLY_ELEMENTS: usize = 1_048_576;
 /// Deepest nesting of a reply.
-pub const REPLY_DEPTH: usize = 32;
+pub const REPLY_DEPTH: usize = 256;
 /// Longest part of a client's input that an error message quotes, in bytes.
 pub const ECHOED_BYTES: usize = 128;
 /// Longest connection or library name, in bytes.
@@ -62,6 +62,8 @@ pub const RECEIPT_ACKS: usize = 4 * REPLICAS;
 pub const CHANGE_BYTES: usize = core_limits::CHANGE_BYTES;
 /// Most commands of a transaction on one key.
 pub const CHANGES: usize = 10_000;
+/// Most bytes that the commands of a transaction or a script write, one after another.
+pub const DRAFT_BYTES: usize = 16 * 1024 * 1024;
 /// Most slot ranges in a `Count` message.
 pub const COUNT_RANGES: usize = 16_384;
 /// Most keys in one list of a server.

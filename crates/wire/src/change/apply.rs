@@ -1,13 +1,10 @@
 //! What each change does, and what it answers: as in Redis 7.
 
-use super::{Change, RunScript, Said, Tells, When, decimal, fields, transaction};
+use super::{Change, RunScript, Said, Tells, When, decimal, edit::Edit, transaction};
 use crate::{command::Expiry, decimal as integers};
 use alloc::vec::Vec;
-use bytes::Bytes;
-use clockwise_core::{
-    change::{Effect, Valued},
-    limits::VALUE_BYTES,
-};
+use bytes::{Bytes, BytesMut};
+use clockwise_core::change::{Effect, Valued};
 
 pub(crate) type Result = (Said, Effect);
 
@@ -30,22 +27,20 @@ impl Said {
     }
 }
 
-pub(super) fn refuse(text: &'static str) -> Result {
+fn refuse(text: &'static str) -> Result {
     (Said::error(text), Effect::None)
 }
 
 /// Another value with the same expiry.
-pub(super) fn keep_expiry(old: Option<&Valued>, bytes: impl Into<Bytes>) -> Effect {
+fn keep_expiry(old: Option<&Valued>, bytes: impl Into<Bytes>) -> Effect {
     Effect::Set(Valued { bytes: bytes.into(), expires_ms: old.and_then(|old| old.expires_ms) })
 }
 
-/// The bytes of a value, with zeros up to this length.
-pub(super) fn padded(old: Option<&Valued>, length: usize) -> Vec<u8> {
-    let mut bytes = old.map(|old| old.bytes.to_vec()).unwrap_or_default();
-    if bytes.len() < length {
-        bytes.resize(length, 0);
-    }
-    bytes
+/// Edits a copy of the value.
+fn edited(edit: Edit<'_>, old: Option<&Valued>) -> Result {
+    let mut new = old.map(|old| BytesMut::from(&old.bytes[..])).unwrap_or_default();
+    let (said, changed) = edit.apply(&mut new);
+    (said, if changed { keep_expiry(old, new) } else { Effect::None })
 }
 
 impl Change {
@@ -53,16 +48,9 @@ impl Change {
         match self {
             Change::Add { by } => add(by, old),
             Change::AddDecimal { by } => add_decimal(&by, old),
-            Change::Append { bytes } => {
-                let mut new = padded(old, 0);
-                if new.len() + bytes.len() > VALUE_BYTES {
-                    return refuse(TOO_LONG);
-                }
-                new.extend_from_slice(&bytes);
-                (Said::length(&new), keep_expiry(old, new))
-            }
-            Change::Overwrite { offset, bytes } => overwrite(offset as usize, &bytes, old),
-            Change::SetBit { offset, bit } => set_bit(offset, bit, old),
+            Change::Append { bytes } => edited(Edit::Append(&bytes), old),
+            Change::Overwrite { offset, bytes } => edited(Edit::Overwrite(offset as usize, &bytes), old),
+            Change::SetBit { offset, bit } => edited(Edit::Bit(offset as usize, bit), old),
             Change::Set { value, expiry, keeps_expiry, only_if, tells } => {
                 let sets = only_if.is_none_or(|exists| exists == old.is_some());
                 let said = match tells {
@@ -98,7 +86,7 @@ impl Change {
             Change::Run(script) => run(&script, old, wall_ms),
             Change::Since { .. } => (Said::Changed, Effect::None),
             Change::Wrong { error } => (Said::Failed(error), Effect::None),
-            Change::Fields(steps) => fields::apply(&steps, old),
+            Change::Fields(steps) => edited(Edit::Fields(&steps), old),
             Change::Once { change, .. } => change.apply(old, wall_ms, run),
         }
     }
@@ -127,32 +115,6 @@ fn add_decimal(by: &[u8], old: Option<&Valued>) -> Result {
     let Some(sum) = number.checked_add(by) else { return refuse(infinite) };
     let text = Bytes::from(decimal::text(sum));
     (Said::Bytes(text.clone()), keep_expiry(old, text))
-}
-
-fn overwrite(offset: usize, part: &[u8], old: Option<&Valued>) -> Result {
-    if part.is_empty() {
-        return (Said::length(old.map_or(&[], |old| &old.bytes)), Effect::None);
-    }
-    let end = offset.saturating_add(part.len());
-    if end > VALUE_BYTES {
-        return refuse(TOO_LONG);
-    }
-    let mut new = padded(old, end);
-    new[offset..end].copy_from_slice(part);
-    (Said::length(&new), keep_expiry(old, new))
-}
-
-fn set_bit(offset: u32, bit: bool, old: Option<&Valued>) -> Result {
-    let (at, mask) = (offset as usize / 8, 0x80u8 >> (offset % 8));
-    if at >= VALUE_BYTES {
-        return refuse(TOO_LONG);
-    }
-    let mut new = padded(old, at + 1);
-    let was = new[at] & mask != 0;
-    let long = old.is_some_and(|old| old.bytes.len() > at);
-    new[at] = if bit { new[at] | mask } else { new[at] & !mask };
-    let effect = if was == bit && long { Effect::None } else { keep_expiry(old, new) };
-    (Said::Number(i64::from(was)), effect)
 }
 
 fn touch(expiry: Option<Expiry>, old: Option<&Valued>, wall_ms: u64) -> Effect {
@@ -190,6 +152,7 @@ mod tests {
     use super::*;
     use crate::change::no_scripts;
     use alloc::{format, string::String};
+    use clockwise_core::limits::VALUE_BYTES;
 
     fn valued(text: &str, expires_ms: Option<u64>) -> Valued {
         Valued { bytes: Bytes::copy_from_slice(text.as_bytes()), expires_ms }

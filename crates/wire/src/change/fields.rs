@@ -1,14 +1,8 @@
 //! `BITFIELD`: numbers of any width in the bits of a value.
 
-use super::{
-    Said,
-    apply::{Result, TOO_LONG, keep_expiry, padded, refuse},
-};
+use super::Said;
 use crate::resp::Reply;
-use clockwise_core::{
-    change::{Effect, Valued},
-    limits::VALUE_BYTES,
-};
+use alloc::vec::Vec;
 
 /// One step of `BITFIELD`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,8 +44,8 @@ pub enum Overflow {
 
 impl FieldStep {
     /// The number's last bit.
-    fn last_bit(&self) -> usize {
-        self.offset as usize + usize::from(self.width) - 1
+    pub(super) fn last_bit(&self) -> usize {
+        (self.offset as usize).saturating_add(usize::from(self.width) - 1)
     }
 
     fn read(&self, value: &[u8]) -> i128 {
@@ -92,15 +86,11 @@ impl FieldStep {
     }
 }
 
-pub(super) fn apply(steps: &[FieldStep], old: Option<&Valued>) -> Result {
-    let written = steps.iter().filter(|step| step.act != FieldAct::Get).map(FieldStep::last_bit).max();
-    let length = written.map_or(0, |bit| bit / 8 + 1);
-    if length > VALUE_BYTES {
-        return refuse(TOO_LONG);
-    }
-    let mut new = padded(old, length);
+/// Returns the answer, and whether a number has changed. The value is long enough for all writes.
+pub(super) fn apply(steps: &[FieldStep], value: &mut [u8]) -> (Said, bool) {
+    let before: Vec<i128> = steps.iter().map(|step| step.read(value)).collect();
     let answers = steps.iter().map(|step| {
-        let now = step.read(&new);
+        let now = step.read(value);
         let wanted = match step.act {
             FieldAct::Get => return Said::Number(now as i64),
             FieldAct::Set(number) if step.signed => i128::from(number),
@@ -108,21 +98,22 @@ pub(super) fn apply(steps: &[FieldStep], old: Option<&Valued>) -> Result {
             FieldAct::Add(by) => now + i128::from(by),
         };
         let Some(number) = step.fitting(wanted) else { return Said::Nothing };
-        step.write(number, &mut new);
+        step.write(number, value);
         let answer = if matches!(step.act, FieldAct::Set(_)) { now } else { number };
         Said::Number(answer as i64)
     });
     let answers = Reply::Array(answers.map(Said::into_reply).collect());
-    let is_same = old.map_or(new.is_empty(), |old| old.bytes == new);
-    let effect = if is_same { Effect::None } else { keep_expiry(old, new) };
+    let differs = steps.iter().zip(before).any(|(step, number)| step.read(value) != number);
     // One answer, also among those of a transaction.
-    (Said::reply(&answers), effect)
+    (Said::reply(&answers), differs)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::{borrow::ToOwned, vec, vec::Vec};
+    use crate::change::{Change, no_scripts};
+    use alloc::{borrow::ToOwned, vec};
+    use clockwise_core::change::{Effect, Valued};
 
     fn step(kind: &str, offset: u32, act: FieldAct, overflow: Overflow) -> FieldStep {
         let width = kind[1..].parse().expect("a width");
@@ -131,7 +122,7 @@ mod tests {
 
     fn run(steps: &[FieldStep], old: &str) -> (Vec<Reply>, Effect) {
         let old = Valued { bytes: old.to_owned().into(), expires_ms: None };
-        let (said, effect) = apply(steps, Some(&old));
+        let (said, effect) = Change::Fields(steps.to_vec()).apply(Some(&old), 0, no_scripts);
         let Reply::Array(answers) = said.into_reply() else { panic!("a list") };
         (answers, effect)
     }

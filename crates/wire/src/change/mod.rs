@@ -6,6 +6,7 @@
 mod apply;
 mod decimal;
 mod draft;
+mod edit;
 mod fields;
 mod guarded;
 mod said;

@@ -1,13 +1,10 @@
 //! Transactions on one key: several commands that take effect at once.
 
-use super::{
-    Change, Draft, Look, RunScript, Said, Tells,
-    apply::{Result, refuse},
-};
+use super::{Change, Draft, Look, RunScript, Said, Tells, apply::Result};
 use crate::{
     command::{Command, Keys, Watched, time_to_live},
     error::{Text, WireError},
-    limits::{CHANGE_BYTES, CHANGES},
+    limits::{CHANGE_BYTES, CHANGES, DRAFT_BYTES},
     resp::Reply,
 };
 use alloc::{format, vec::Vec};
@@ -142,7 +139,14 @@ pub(super) fn apply(changes: Vec<Change>, old: Option<&Valued>, wall_ms: u64, ru
         answered += said.as_ref().map_or(0, Said::bytes);
         match said {
             Some(said) if answered <= CHANGE_BYTES => answers.push(said),
-            _ => return refuse("ERR the transaction writes or answers too many bytes; nothing was applied"),
+            _ => {
+                let (writes, answers) = (DRAFT_BYTES >> 20, CHANGE_BYTES >> 20);
+                let text = format!(
+                    "ERR the transaction writes or answers too many bytes (it may write {writes} MiB and answer \
+                     {answers} MiB); nothing was applied"
+                );
+                return (Said::Failed(text.into()), Effect::None);
+            }
         }
     }
     (Said::All(answers), draft.effect())
@@ -152,7 +156,7 @@ pub(super) fn apply(changes: Vec<Change>, old: Option<&Valued>, wall_ms: u64, ru
 mod tests {
     use super::*;
     use crate::{
-        change::no_scripts,
+        change::{FieldAct, FieldStep, Overflow, no_scripts},
         command::{Sighting, Span, Watch},
     };
     use alloc::vec;
@@ -231,12 +235,52 @@ mod tests {
     }
 
     #[test]
+    fn many_small_changes_of_a_long_value_do_what_they_do_one_by_one() {
+        let old = Valued { bytes: vec![0; 1_000_000].into(), expires_ms: Some(9_000) };
+        let add = FieldStep {
+            offset: 77,
+            width: 9,
+            signed: false,
+            act: FieldAct::Add(3),
+            overflow: Overflow::Wrap,
+        };
+        let round = |at: u32| {
+            [
+                Change::SetBit { offset: at * 1_001, bit: true },
+                Change::Look(Look::Slice(Span { start: 0, end: 200 })),
+                Change::Append { bytes: "ten bytes.".into() },
+                Change::Expire { ms: 5_000 + i64::from(at), from_now: true, only_if: None },
+                Change::Overwrite { offset: at * 3, bytes: "part".into() },
+                Change::Fields(vec![add]),
+            ]
+        };
+        let changes: Vec<Change> = (0..40).flat_map(round).collect();
+        let (mut value, mut answers) = (old.clone(), Vec::new());
+        for change in changes.clone() {
+            let (said, effect) = change.apply(Some(&value), 1_000, no_scripts);
+            answers.push(said.encode());
+            if let Effect::Set(new) = effect {
+                value = new;
+            }
+        }
+        let (said, effect) = apply(changes, Some(&old), 1_000, no_scripts);
+        let Said::All(said) = said else { panic!("{said:?}") };
+        assert_eq!(said.iter().map(Said::encode).collect::<Vec<_>>(), answers);
+        assert!(effect == Effect::Set(value) && old.bytes.iter().all(|byte| *byte == 0));
+        let nothing = vec![Change::Overwrite { offset: 5, bytes: "".into() }, Change::Look(Look::Presence)];
+        assert_eq!(
+            apply(nothing, None, 1_000, no_scripts),
+            (Said::All(vec![Said::Number(0); 2]), Effect::None)
+        );
+    }
+
+    #[test]
     fn what_would_take_too_long_is_refused_as_a_whole() {
         let long = Bytes::from(vec![b'x'; 900_000]);
         let old = Valued { bytes: long.clone(), expires_ms: None };
         let reads = vec![Change::Look(Look::Value); 5];
-        let appends = vec![Change::Append { bytes: "x".into() }; 100];
-        for changes in [reads, appends] {
+        let anew = [Change::Remove, Change::SetBit { offset: 8_000_000, bit: true }];
+        for changes in [reads, anew.iter().cycle().take(40).cloned().collect()] {
             let (said, effect) = apply(changes, Some(&old), 1_000, no_scripts);
             assert!(matches!(said, Said::Failed(_)) && effect == Effect::None, "{said:?}");
         }
