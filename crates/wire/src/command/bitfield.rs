@@ -65,7 +65,7 @@ fn parse(args: &Args, reads_only: bool) -> Result<Command, WireError> {
             return Err(syntax());
         }
         let (signed, width) = encoding(params.value()?)?;
-        let offset = offset(params.value()?, width)?;
+        let offset = offset(params.value()?, width, gets)?;
         let act = match (gets, sets) {
             (true, _) => FieldAct::Get,
             (_, true) => FieldAct::Set(params.integer()?),
@@ -95,14 +95,14 @@ fn encoding(text: &[u8]) -> Result<(bool, u8), WireError> {
     }
 }
 
-/// A number of bits, or with `#` a number of fields of this width.
-fn offset(text: &[u8], width: u8) -> Result<u32, WireError> {
+/// A number of bits, or with `#` a number of fields of this width. A read may begin wherever it may in Redis.
+fn offset(text: &[u8], width: u8, reads: bool) -> Result<u32, WireError> {
     let (text, unit) = match text.strip_prefix(b"#") {
         Some(fields) => (fields, i64::from(width)),
         None => (text, 1),
     };
     let bits = decimal::parse_i64(text).and_then(|number| number.checked_mul(unit));
-    let most = VALUE_BYTES as i64 * 8;
+    let most = if reads { i64::MAX } else { VALUE_BYTES as i64 * 8 };
     bits.filter(|bits| (0..most).contains(bits))
         .and_then(|bits| u32::try_from(bits).ok())
         .ok_or(WireError::answer("ERR bit offset is not an integer or out of range"))

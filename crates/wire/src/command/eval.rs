@@ -106,7 +106,8 @@ fn parse(args: &Args, source: fn(Bytes) -> Source, reads_only: bool) -> Result<C
         Ok(count) => count,
     };
     let keys = (3..3 + count).map(|index| args.key(index)).collect::<Result<Keys, _>>()?;
-    let args = (3 + count..args.len()).map(|index| args.value(index)).collect::<Result<Vec<_>, _>>()?;
+    // An argument is no value, so it may be longer than one.
+    let args = (3 + count..args.len()).filter_map(|index| args.bytes(index)).collect();
     Ok(Command::Eval(Eval { source, keys, args, reads_only, once: None }))
 }
 

@@ -121,7 +121,7 @@ fn parts(a: &[u8], b: &[u8], lengths: &Lengths) -> Vec<Part> {
 impl Lcs {
     /// Writes the answer for two values.
     pub fn answer(self, a: &Bytes, b: &Bytes, writer: &mut ReplyWriter<'_>) {
-        if (a.len() + 1).saturating_mul(b.len() + 1) > LCS_CELLS {
+        if a.len().saturating_mul(b.len()) > LCS_CELLS {
             return writer.error(
                 "ERR the values are too long for LCS: their lengths multiplied may be 4194304 at most",
             );

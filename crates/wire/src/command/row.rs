@@ -1,6 +1,6 @@
 //! The description of a command. Parsing, `COMMAND`, `COMMAND INFO` and `COMMAND DOCS` all use it.
 
-use super::Command;
+use super::{Command, cw_once, registry};
 use crate::{
     decimal,
     error::{Text, WireError},
@@ -125,6 +125,12 @@ impl Row {
 
     /// The keys of the command that begins with argument `at`.
     pub fn keys(&self, args: &Args, at: usize) -> Vec<Bytes> {
+        // The keys of `CW.ONCE` are those of the command in it.
+        if *self == cw_once::ROW
+            && let Some(inner) = args.get(at + 2).and_then(registry::find).filter(|inner| *inner != self)
+        {
+            return inner.keys(args, at + 2);
+        }
         let arguments = args.len() - at;
         let counted = self.counted_keys.map(|index| {
             let count = args.get(at + index).and_then(decimal::parse_i64).unwrap_or(0);

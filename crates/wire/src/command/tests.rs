@@ -483,6 +483,8 @@ fn command_answers_match_the_registry() {
     assert!(names("COMMAND LIST FILTERBY MODULE x").is_empty());
     assert!(names("COMMAND LIST").contains(&"client|id".to_string()));
     assert_eq!(names("COMMAND GETKEYS MSET a b c d"), ["a", "c"]);
+    assert_eq!(names("COMMAND GETKEYS CW.ONCE token EVAL script 1 a b"), ["a"]);
+    assert_eq!(names("COMMAND GETKEYS CW.ONCE token INCRBY a 1"), ["a"]);
     assert_eq!(names("COMMAND GETKEYS del a b"), ["a", "b"]);
     assert_eq!(names("COMMAND GETKEYS cw.set a b W 1"), ["a"]);
     assert!(names("CLIENT HELP").iter().any(|line| line == "SETNAME name"));

@@ -126,7 +126,7 @@ fields! {
         text: Prefixed<CHANGE_BYTES>,
         key: Value,
         keys: u32,
-        args: List<Value, ARGUMENTS>,
+        args: List<Prefixed<CHANGE_BYTES>, ARGUMENTS>,
         reads_only: bool,
     }
 }
