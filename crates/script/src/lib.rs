@@ -9,6 +9,8 @@
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "lua")]
+mod limits;
+#[cfg(feature = "lua")]
 mod lua;
 
 use clockwise_core::change::{Effect, Valued};
@@ -28,16 +30,16 @@ pub fn begin() {
 /// too much time or memory.
 pub fn run(script: &Script, old: Option<&Valued>, wall_ms: u64) -> (Said, Effect) {
     #[cfg(feature = "lua")]
-    return lua::with(|interpreter| interpreter.run(script, old, wall_ms))
+    return lua::with(&script.text, |interpreter| interpreter.run(script, old, wall_ms))
         .unwrap_or_else(|error| (Said::Failed(error.into()), Effect::None));
     #[cfg(not(feature = "lua"))]
     clockwise_wire::change::no_scripts(script, old, wall_ms)
 }
 
-/// Checks the syntax of a script. The error is the answer to the client.
+/// Checks the syntax of a script. Needs time from [`begin`]. The error is the answer to the client.
 pub fn check(text: &[u8]) -> Result<(), String> {
     #[cfg(feature = "lua")]
-    return lua::with(|interpreter| interpreter.check(text));
+    return lua::with(text, |interpreter| interpreter.check(text));
     #[cfg(not(feature = "lua"))]
     Err(format!("ERR this server is built without scripts, so it keeps none of {} bytes", text.len()))
 }

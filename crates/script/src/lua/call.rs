@@ -1,14 +1,17 @@
 //! `redis.call` and `redis.pcall`: commands on the key of the script.
 
-use super::convert::{error, to_lua};
+use super::{State, budget::Excess, convert::to_lua, native::raised, number};
+use crate::limits::STRING_BYTES;
 use bytes::Bytes;
 use clockwise_wire::{
-    change::{Draft, no_scripts},
+    change::{Change, Draft, Said, no_scripts},
     command::{Command, Found, find},
     resp::{Args, Protocol, Reply, ReplyParser, ReplyWriter},
 };
-use mlua::{Error, Lua, MultiValue, Result, Value};
+use mlua::{BorrowedBytes, Error, Lua, MultiValue, Result, Value};
 
+/// A number as an argument has as many digits as in Redis.
+const DIGITS: i32 = 17;
 const NOT_ALLOWED: &[u8] = b"ERR This Redis command is not allowed from script";
 
 /// The state of a script that is running.
@@ -18,32 +21,65 @@ pub(crate) struct Running {
     pub(crate) key: Option<Bytes>,
     pub(crate) reads_only: bool,
     pub(crate) resp3: bool,
+    /// Its source has one line.
+    pub(crate) is_one_line: bool,
+}
+
+/// Why a command has no reply.
+enum Refusal {
+    Error(Bytes),
     /// The script has written too much: nothing of it may be stored.
-    pub(crate) exceeded: bool,
+    Excess,
+}
+
+fn refuse<T>(text: &'static [u8]) -> std::result::Result<T, Refusal> {
+    Err(Refusal::Error(Bytes::from_static(text)))
+}
+
+/// Carries out a command. `raises`: its error is raised and not returned.
+pub(super) fn invoke(lua: &Lua, state: &State, words: MultiValue, raises: bool) -> Result<Value> {
+    let mut running = state.running.borrow_mut();
+    let Some(running) = &mut *running else { return Err(Error::runtime("no script is running")) };
+    let reply = match arguments(words).and_then(|args| running.command(&args)) {
+        Ok(reply) => reply,
+        Err(Refusal::Error(text)) => Reply::Error(text),
+        Err(Refusal::Excess) => return Err(state.budget.exceed(Excess::Writes)),
+    };
+    match reply {
+        Reply::Error(text) if raises => Err(raised(&String::from_utf8_lossy(&text))),
+        reply => to_lua(lua, &state.budget, &reply, running.resp3),
+    }
+}
+
+/// Copies the arguments out of the interpreter. One string may be passed many times, so the lengths are added up first.
+fn arguments(words: MultiValue) -> std::result::Result<Args, Refusal> {
+    enum Word {
+        Text(BorrowedBytes),
+        Number(String),
+    }
+    let words = words.into_iter().map(|word| match word {
+        Value::String(text) => Ok(Word::Text(text.as_bytes())),
+        Value::Integer(number) => Ok(Word::Number(number.to_string())),
+        Value::Number(number) => Ok(Word::Number(number::text(number, DIGITS))),
+        _ => refuse(b"ERR Lua redis lib command arguments must be strings or integers"),
+    });
+    let words = words.collect::<std::result::Result<Vec<_>, _>>()?;
+    let slices = words.iter().map(|word| match word {
+        Word::Text(text) => &text[..],
+        Word::Number(text) => text.as_bytes(),
+    });
+    let slices: Vec<&[u8]> = slices.collect();
+    if slices.iter().map(|slice| slice.len()).sum::<usize>() > STRING_BYTES {
+        let text =
+            format!("ERR the arguments of a command in a script may have at most {STRING_BYTES} bytes");
+        return Err(Refusal::Error(text.into()));
+    }
+    Ok(Args::from_slices(&slices))
 }
 
 impl Running {
-    /// Carries out a command. Its errors are values too.
-    pub(crate) fn invoke(&mut self, lua: &Lua, words: &MultiValue) -> Result<Value> {
-        let mut arguments = Vec::with_capacity(words.len());
-        for word in words {
-            arguments.push(match word {
-                Value::String(text) => text.as_bytes().to_vec(),
-                Value::Integer(number) => number.to_string().into_bytes(),
-                Value::Number(number) => decimal(*number).into_bytes(),
-                _ => return error(lua, b"ERR Lua redis lib command arguments must be strings or integers"),
-            });
-        }
-        match self.command(&arguments.iter().map(Vec::as_slice).collect::<Vec<_>>()) {
-            Ok(reply) => to_lua(lua, &reply, self.resp3),
-            Err(_) if self.exceeded => Err(Error::runtime("the script writes too many bytes")),
-            Err(text) => error(lua, &text),
-        }
-    }
-
-    fn command(&mut self, arguments: &[&[u8]]) -> std::result::Result<Reply, Bytes> {
-        let refuse = |text: &'static [u8]| Err(Bytes::from_static(text));
-        let Some(name) = arguments.first() else {
+    fn command(&mut self, arguments: &Args) -> std::result::Result<Reply, Refusal> {
+        let Some(name) = arguments.get(0) else {
             return refuse(b"ERR Please specify at least one argument for this redis lib call");
         };
         let Some(row) = find(name) else {
@@ -58,14 +94,20 @@ impl Running {
         if self.reads_only && row.flags.contains(&"write") {
             return refuse(b"ERR Write commands are not allowed from read-only scripts.");
         }
-        let command = Command::parse(&Args::from_slices(arguments));
-        let command = command.map_err(|error| Bytes::from(error.text().to_owned()))?;
-        if let Some((key, change)) = command.as_change() {
-            self.check(key)?;
-            let said = self.draft.apply(change, no_scripts);
-            self.exceeded |= said.is_none();
-            return said.ok_or_else(Bytes::new).map(clockwise_wire::change::Said::into_reply);
+        let command = Command::parse(arguments);
+        let command = command.map_err(|error| Refusal::Error(error.text().to_owned().into()))?;
+        match command.as_change() {
+            Some((key, change)) => self.check(key).and_then(|()| self.apply(change)),
+            None => self.other(command),
         }
+    }
+
+    fn apply(&mut self, change: Change) -> std::result::Result<Reply, Refusal> {
+        self.draft.apply(change, no_scripts).map(Said::into_reply).ok_or(Refusal::Excess)
+    }
+
+    /// A command that cannot be part of a transaction on one key.
+    fn other(&mut self, command: Command) -> std::result::Result<Reply, Refusal> {
         let value = |running: &Running| running.draft.value().map(|value| value.bytes.clone());
         match command {
             Command::Ask { key, question } => {
@@ -86,6 +128,17 @@ impl Running {
                 keys.iter().try_for_each(|key| self.check(key))?;
                 Ok(Reply::Integer(value(self).map_or(0, |_| keys.len() as i64)))
             }
+            Command::Delete { keys } => {
+                keys.iter().try_for_each(|key| self.check(key))?;
+                self.apply(Change::Remove)
+            }
+            Command::MultiSet { mut pairs } => {
+                pairs.iter().try_for_each(|(key, _)| self.check(key))?;
+                let last = pairs.pop().map(|(key, value)| Command::Set { key, value, expiry: None });
+                let change = last.as_ref().and_then(Command::as_change);
+                change.map_or(refuse(NOT_ALLOWED), |(_, change)| self.apply(change))
+            }
+            Command::Select => Ok(Said::Done.into_reply()),
             Command::Time => {
                 let wall_ms = self.draft.wall_ms();
                 let parts = [wall_ms / 1_000, wall_ms % 1_000 * 1_000];
@@ -98,43 +151,10 @@ impl Running {
         }
     }
 
-    fn check(&self, key: &Bytes) -> std::result::Result<(), Bytes> {
+    fn check(&self, key: &Bytes) -> std::result::Result<(), Refusal> {
         match &self.key {
             Some(own) if own == key => Ok(()),
-            _ => Err(Bytes::from_static(b"ERR a script may only use the key that it is called with in KEYS")),
+            _ => refuse(b"ERR a script may only use the key that it is called with in KEYS"),
         }
-    }
-}
-
-/// A number as an argument of a command: with 17 digits, as `%.17g` in C.
-fn decimal(number: f64) -> String {
-    let scientific = format!("{number:.16e}");
-    let Some((digits, exponent)) = scientific.split_once('e') else { return scientific };
-    let exponent: i32 = exponent.parse().unwrap_or(0);
-    let trim = |text: &str| match text.contains('.') {
-        true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
-        false => text.to_owned(),
-    };
-    match exponent {
-        -4..17 => trim(&format!("{number:.*}", (16 - exponent) as usize)),
-        _ => {
-            let sign = if exponent < 0 { '-' } else { '+' };
-            format!("{}e{sign}{:02}", trim(digits), exponent.abs())
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::decimal;
-
-    #[test]
-    fn numbers_have_the_form_of_c() {
-        let texts =
-            [(0.1, "0.10000000000000001"), (1e15, "1000000000000000"), (1e20, "1e+20"), (-2.5, "-2.5")];
-        for (number, text) in texts {
-            assert_eq!(decimal(number), text);
-        }
-        assert_eq!((decimal(0.0001), decimal(1.5e-7)), ("0.0001".into(), "1.4999999999999999e-07".into()));
     }
 }

@@ -1,13 +1,17 @@
 //! Replies as Lua values, and Lua values as replies: with the rules of Redis.
 
+use super::{
+    budget::{Budget, Excess},
+    number,
+};
+use crate::limits::{ANSWER_BYTES, ANSWER_VALUES};
 use bytes::Bytes;
-use clockwise_wire::{limits::REPLY_DEPTH, resp::Reply};
-use mlua::{Lua, LuaString, Number, Result, Value};
-
-/// A table that stands for an error.
-pub(crate) fn error(lua: &Lua, text: &[u8]) -> Result<Value> {
-    field(lua, "err", text)
-}
+use clockwise_wire::{
+    change::Said,
+    limits::{CHANGE_BYTES, REPLY_DEPTH, REPLY_LINE_BYTES},
+    resp::Reply,
+};
+use mlua::{Error, Lua, LuaString, Number, Result, Table, Value};
 
 fn field(lua: &Lua, name: &str, text: &[u8]) -> Result<Value> {
     let table = lua.create_table_with_capacity(0, 1)?;
@@ -16,17 +20,18 @@ fn field(lua: &Lua, name: &str, text: &[u8]) -> Result<Value> {
 }
 
 /// What `redis.call` returns. `resp3`: the script has asked for the types of RESP3.
-pub(crate) fn to_lua(lua: &Lua, reply: &Reply, resp3: bool) -> Result<Value> {
+pub(super) fn to_lua(lua: &Lua, budget: &Budget, reply: &Reply, resp3: bool) -> Result<Value> {
     Ok(match reply {
         Reply::Integer(number) => Value::Number(*number as Number),
         Reply::Bulk(bytes) | Reply::Verbatim { text: bytes, .. } => Value::String(lua.create_string(bytes)?),
         Reply::Null if resp3 => Value::Nil,
         Reply::Simple(text) => return field(lua, "ok", text),
-        Reply::Error(text) => return error(lua, text),
+        Reply::Error(text) => return field(lua, "err", text),
         Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => {
             let table = lua.create_table_with_capacity(items.len(), 0)?;
             for (at, item) in (1..).zip(items) {
-                table.raw_set(at, to_lua(lua, item, resp3)?)?;
+                budget.check()?;
+                table.raw_set(at, to_lua(lua, budget, item, resp3)?)?;
             }
             Value::Table(table)
         }
@@ -35,60 +40,141 @@ pub(crate) fn to_lua(lua: &Lua, reply: &Reply, resp3: bool) -> Result<Value> {
     })
 }
 
-/// Makes the answer of a script from the value that it has returned. Tables may share others, so the answer can be far
-/// larger than what the script holds.
-pub(crate) struct Answer {
-    /// How many values it may still have, ...
-    pub(crate) values: usize,
+/// The fields that give a table a meaning, as strings of Lua. To make them anew for each table would take most of the time.
+pub(super) struct Names {
+    err: LuaString,
+    ok: LuaString,
+    double: LuaString,
+    big_number: LuaString,
+    verbatim_string: LuaString,
+    map: LuaString,
+    set: LuaString,
+}
+
+impl Names {
+    pub(super) fn new(lua: &Lua) -> Result<Names> {
+        Ok(Names {
+            err: lua.create_string("err")?,
+            ok: lua.create_string("ok")?,
+            double: lua.create_string("double")?,
+            big_number: lua.create_string("big_number")?,
+            verbatim_string: lua.create_string("verbatim_string")?,
+            map: lua.create_string("map")?,
+            set: lua.create_string("set")?,
+        })
+    }
+}
+
+/// Makes the answer of a script from the value that it has returned.
+pub(super) fn answer(budget: &Budget, names: &Names, value: &Value, resp3: bool) -> Result<Said> {
+    let mut answer = Answer { budget, names, resp3, values: ANSWER_VALUES, bytes: ANSWER_BYTES };
+    match answer.reply(value, 0).map(|reply| Said::reply(&reply)) {
+        Ok(Said::Reply(bytes)) if bytes.len() > CHANGE_BYTES => Err(budget.exceed(Excess::Answer)),
+        Ok(said) => Ok(said),
+        Err(Unanswered::TooDeep) => Ok(Said::Failed(Bytes::from_static(b"ERR reached lua stack limit"))),
+        Err(Unanswered::TooLarge) => Err(budget.exceed(Excess::Answer)),
+        Err(Unanswered::Failed(error)) => Err(error),
+    }
+}
+
+/// Tables may share others, so the answer can be far larger than what the script holds.
+struct Answer<'a> {
+    budget: &'a Budget,
+    names: &'a Names,
+    resp3: bool,
+    /// How many values the answer may still have, ...
+    values: usize,
     /// ... and how many bytes of text.
-    pub(crate) bytes: usize,
+    bytes: usize,
 }
 
 /// Why there is no answer.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Unanswered {
+enum Unanswered {
     TooDeep,
     TooLarge,
+    Failed(Error),
 }
 
-impl Answer {
-    pub(crate) fn reply(&mut self, value: &Value, depth: usize) -> std::result::Result<Reply, Unanswered> {
+impl From<Error> for Unanswered {
+    fn from(error: Error) -> Unanswered {
+        Unanswered::Failed(error)
+    }
+}
+
+type Converted<T> = std::result::Result<T, Unanswered>;
+
+impl Answer<'_> {
+    fn reply(&mut self, value: &Value, depth: usize) -> Converted<Reply> {
         if depth + 2 > REPLY_DEPTH {
             return Err(Unanswered::TooDeep);
         }
+        self.budget.check()?;
         self.values = self.values.checked_sub(1).ok_or(Unanswered::TooLarge)?;
         Ok(match value {
-            Value::String(text) => Reply::Bulk(self.text(text)?),
+            Value::String(text) => Reply::Bulk(self.text(&text.as_bytes())?),
             Value::Integer(number) => Reply::Integer(*number),
-            Value::Number(number) => Reply::Integer(whole(*number)),
+            Value::Number(number) => Reply::Integer(number::whole(*number)),
+            Value::Boolean(truth) if self.resp3 => Reply::Boolean(*truth),
             Value::Boolean(true) => Reply::Integer(1),
-            Value::Table(table) => {
-                let field = |name: &str| table.raw_get::<Option<LuaString>>(name).ok().flatten();
-                if let Some(text) = field("err") {
-                    Reply::Error(self.text(&text)?)
-                } else if let Some(text) = field("ok") {
-                    Reply::Simple(self.text(&text)?)
-                } else if let Ok(Some(number)) = table.raw_get::<Option<Number>>("double") {
-                    Reply::Double(number.to_string().into())
-                } else {
-                    let values = (1..).map_while(|at| table.raw_get::<Option<Value>>(at).ok().flatten());
-                    let items = values.map(|value| self.reply(&value, depth + 1));
-                    Reply::Array(items.collect::<std::result::Result<_, _>>()?)
-                }
-            }
+            Value::Table(table) => match self.single(table)? {
+                Some(reply) => reply,
+                None => self.several(table, depth + 1)?,
+            },
             _ => Reply::Null,
         })
     }
 
-    fn text(&mut self, text: &LuaString) -> std::result::Result<Bytes, Unanswered> {
-        let text = text.as_bytes();
-        self.bytes = self.bytes.checked_sub(text.len()).ok_or(Unanswered::TooLarge)?;
-        Ok(Bytes::copy_from_slice(&text))
+    /// A table that stands for one value. A field of another type than Redis expects does not count.
+    fn single(&mut self, table: &Table) -> Converted<Option<Reply>> {
+        if let Value::String(text) = table.raw_get(&self.names.err)? {
+            return Ok(Some(Reply::Error(self.line(&text)?)));
+        }
+        if let Value::String(text) = table.raw_get(&self.names.ok)? {
+            return Ok(Some(Reply::Simple(self.line(&text)?)));
+        }
+        if let Some(number) = number::of(&table.raw_get(&self.names.double)?) {
+            return Ok(Some(Reply::Double(self.text(number.to_string().as_bytes())?)));
+        }
+        if let Value::String(text) = table.raw_get(&self.names.big_number)? {
+            return Ok(Some(Reply::BigNumber(self.line(&text)?)));
+        }
+        if let Value::Table(verbatim) = table.raw_get(&self.names.verbatim_string)?
+            && let Value::String(name) = verbatim.raw_get("format")?
+            && let Value::String(text) = verbatim.raw_get("string")?
+        {
+            let mut format = [b' '; 3];
+            format.iter_mut().zip(name.as_bytes().iter()).for_each(|(place, byte)| *place = *byte);
+            return Ok(Some(Reply::Verbatim { format, text: self.text(&text.as_bytes())? }));
+        }
+        Ok(None)
     }
-}
 
-/// The whole part. What does not fit is the lowest number, as on the processors on which Redis usually runs.
-fn whole(number: Number) -> i64 {
-    const END: Number = 9_223_372_036_854_775_808.0;
-    if (-END..END).contains(&number) { number as i64 } else { i64::MIN }
+    /// A map, a set, or a list up to its first gap.
+    fn several(&mut self, table: &Table, depth: usize) -> Converted<Reply> {
+        if let Value::Table(map) = table.raw_get(&self.names.map)? {
+            let pairs = map.pairs::<Value, Value>().map(|pair| {
+                let (key, value) = pair?;
+                Ok((self.reply(&key, depth)?, self.reply(&value, depth)?))
+            });
+            return Ok(Reply::Map(pairs.collect::<Converted<_>>()?));
+        }
+        if let Value::Table(set) = table.raw_get(&self.names.set)? {
+            let members = set.pairs::<Value, Value>().map(|pair| self.reply(&pair?.0, depth));
+            return Ok(Reply::Set(members.collect::<Converted<_>>()?));
+        }
+        let items = table.sequence_values::<Value>().map(|value| self.reply(&value?, depth));
+        Ok(Reply::Array(items.collect::<Converted<_>>()?))
+    }
+
+    fn text(&mut self, text: &[u8]) -> Converted<Bytes> {
+        self.bytes = self.bytes.checked_sub(text.len()).ok_or(Unanswered::TooLarge)?;
+        Ok(Bytes::copy_from_slice(text))
+    }
+
+    /// Text that is sent as one line of UTF-8, between its kind and the end of the line.
+    fn line(&mut self, text: &LuaString) -> Converted<Bytes> {
+        let text = text.as_bytes();
+        let line = String::from_utf8_lossy(&text[..text.len().min(REPLY_LINE_BYTES)]);
+        if line.len() + 2 > REPLY_LINE_BYTES { Err(Unanswered::TooLarge) } else { self.text(line.as_bytes()) }
+    }
 }

@@ -2,70 +2,64 @@
 //!
 //! | file | task |
 //! |---|---|
+//! | `budget` | the time and the memory that a script may still spend |
+//! | `guards.lua` | keeps the C functions of Lua within the budget |
 //! | `prelude.lua` | what scripts see: global functions, libraries, `redis` |
-//! | `native` | functions of the server that the prelude uses |
+//! | `native` | functions of the server that these two use |
 //! | `call` | `redis.call`: commands on the key of the script |
 //! | `convert` | replies as Lua values, and the other way round |
 //! | `json`, `bits` | the libraries `cjson` and `bit` |
 //! | `strings`, `pattern` | `string.find` and its relatives |
 //! | `header` | the first line of a script: `#!lua` |
+//! | `log` | `redis.log` |
+//! | `number` | numbers as text |
 //! | `random` | `math.random` |
 
 mod bits;
+mod budget;
 mod call;
 mod convert;
 mod header;
 mod json;
+mod log;
 mod native;
+mod number;
 mod pattern;
 mod random;
 mod strings;
 #[cfg(test)]
 mod tests;
 
-use super::digest;
+use crate::{
+    digest,
+    limits::{
+        COMPILED, COMPILED_BYTES, ERROR_LETTERS, KEPT_BYTES, LEFT_BYTES, LEFT_OBJECT_BYTES, MEMORY_BYTES,
+        TIME_MS,
+    },
+};
+use budget::{Budget, Excess, busy};
 use bytes::Bytes;
 use call::Running;
 use clockwise_core::change::{Effect, Valued};
-use clockwise_wire::{
-    change::{Draft, Said, Script},
-    limits::CHANGE_BYTES,
-};
-use convert::{Answer, Unanswered};
+use clockwise_wire::change::{Draft, Said, Script};
 use header::Header;
 use mlua::{
-    Error, Function, HookTriggers, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value, VmState,
+    Error, FromLuaMulti, Function, IntoLuaMulti, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value,
     chunk::ChunkMode,
 };
 use random::Random;
-use rustix::time::{ClockId, clock_gettime};
 use std::{
     cell::{Cell, RefCell},
     collections::HashMap,
     rc::Rc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-/// Longest time of the processor that the scripts of one change may take, in milliseconds. Other requests of the shard
-/// wait meanwhile.
-const MOST_MS: u64 = 100;
-/// Most values in the answer of a script, all levels together.
-const ANSWER_VALUES: usize = 100_000;
-/// Most memory that the interpreter of a thread may use, in bytes.
-const MEMORY_BYTES: usize = 32 * 1024 * 1024;
 /// What scripts are called in messages.
 const NAME: &str = "user_script";
-/// Most compiled scripts that a thread keeps, ...
-const COMPILED: usize = 500;
-/// ... and how long their sources may be together, in bytes.
-const COMPILED_BYTES: usize = 1024 * 1024;
-/// How many instructions are run between two looks at the clock. One instruction may call a function that copies many
-/// megabytes.
-const LOOK_EVERY: u32 = 250;
-/// Longest text of an error, in characters.
-const ERROR_LETTERS: usize = 1_000;
-/// If a run leaves more than this behind, the garbage is collected at once, in bytes.
-const LEFT_BYTES: usize = 4 * 1024 * 1024;
+
+/// A result whose error is the answer to the client.
+type Answered<T> = std::result::Result<T, String>;
 
 thread_local! {
     static INTERPRETER: RefCell<Option<Interpreter>> = const { RefCell::new(None) };
@@ -73,60 +67,57 @@ thread_local! {
     static LEFT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// Uses the interpreter of this thread. One that has met an error of its own is replaced.
-pub(crate) fn with<T>(
-    act: impl FnOnce(&mut Interpreter) -> std::result::Result<T, String>,
-) -> std::result::Result<T, String> {
-    INTERPRETER.with_borrow_mut(|kept| {
-        let mut interpreter = match kept.take() {
-            Some(interpreter) => interpreter,
-            None => Interpreter::new().map_err(|error| format!("ERR no interpreter for scripts: {error}"))?,
-        };
-        let result = act(&mut interpreter);
-        *kept = Some(interpreter).filter(|interpreter| interpreter.sound);
-        result
-    })
+/// Gives the scripts that follow new time, and new room in the log.
+pub(crate) fn begin() {
+    LEFT.set(Duration::from_millis(TIME_MS));
+    log::begin();
 }
 
-/// Gives the scripts that follow new time.
-pub(crate) fn begin() {
-    LEFT.set(Duration::from_millis(MOST_MS));
+/// Uses the interpreter of this thread for the script `text`, within the limits. To make the interpreter and to clean it up
+/// counts as time of the script too.
+pub(crate) fn with<T>(text: &[u8], act: impl FnOnce(&mut Interpreter) -> Answered<T>) -> Answered<T> {
+    let (began, left) = (busy(), LEFT.get());
+    if left.is_zero() {
+        return Err(Excess::Time.text());
+    }
+    let result = INTERPRETER.with_borrow_mut(|kept| {
+        let unable = |error| format!("ERR no interpreter for scripts: {error}");
+        let mut interpreter = kept.take().map_or_else(Interpreter::new, Ok).map_err(unable)?;
+        let budget = Rc::clone(&interpreter.state.budget);
+        budget.begin(&interpreter.lua, (began, left), text.len()).map_err(unable)?;
+        let result = act(&mut interpreter);
+        if let Some(excess) = budget.excess() {
+            return Err(excess.text());
+        }
+        *kept = interpreter.cleaned();
+        result
+    });
+    LEFT.set((began + left).saturating_sub(busy()));
+    result
 }
 
 /// What the functions of the server share with the interpreter.
 #[derive(Default)]
 struct State {
     running: RefCell<Option<Running>>,
-    /// When the script has to end, in the thread's time of the processor.
-    deadline: Cell<Option<Duration>>,
-    /// It has time at least until then. To ask for the time of the processor takes longer.
-    sure_until: Cell<Option<Instant>>,
-    /// It has not ended in time.
-    late: Cell<bool>,
+    budget: Rc<Budget>,
     random: Random,
+    /// The settings of the global `cjson`.
+    json: Rc<Cell<json::Settings>>,
 }
 
 impl State {
-    fn allow(&self, deadline: Duration) {
-        self.late.set(false);
-        self.deadline.set(Some(deadline));
-        self.sure_until.set(None);
-    }
-
-    /// Fails if the script has to end. Each function that can take long asks when it begins.
-    fn check(&self) -> Result<()> {
-        let (Some(deadline), now) = (self.deadline.get(), Instant::now()) else { return Ok(()) };
-        if self.sure_until.get().is_some_and(|until| now < until) {
-            return Ok(());
-        }
-        match deadline.checked_sub(busy()).filter(|left| !left.is_zero()) {
-            Some(left) => self.sure_until.set(Some(now + left)),
-            None => {
-                self.late.set(true);
-                return Err(Error::runtime("the script takes too long"));
-            }
-        }
-        Ok(())
+    /// A function for scripts. The budget is checked after each call.
+    fn function<A: FromLuaMulti, R: IntoLuaMulti>(
+        self: &Rc<Self>,
+        lua: &Lua,
+        act: impl Fn(&Lua, &Rc<State>, A) -> Result<R> + 'static,
+    ) -> Result<Function> {
+        let state = Rc::clone(self);
+        lua.create_function(move |lua, args| match act(lua, &state, args) {
+            Err(Error::MemoryError(_)) => Err(state.budget.exceed(Excess::Memory)),
+            result => state.budget.look(lua).and(result),
+        })
     }
 }
 
@@ -135,16 +126,23 @@ impl State {
 struct Compiled {
     digest: String,
     header: Option<Header>,
-    function: Function,
+    /// Its place in [`Interpreter::functions`].
+    place: usize,
+    is_one_line: bool,
 }
 
 pub(crate) struct Interpreter {
     lua: Lua,
     state: Rc<State>,
+    names: convert::Names,
+    /// Compiles source text. Returns the function, or nothing and the error.
+    compile: Function,
     /// Runs a compiled script with `KEYS` and `ARGV`.
     start: Function,
     /// Compiled scripts by source.
     compiled: HashMap<Bytes, Compiled>,
+    /// Their functions. Handles outside of Lua are scarce: each argument of `redis.call` needs one of 8,000.
+    functions: Table,
     /// The length of these sources, in bytes.
     compiled_bytes: usize,
     /// Memory in use after the last collection, in bytes.
@@ -154,51 +152,81 @@ pub(crate) struct Interpreter {
 }
 
 impl Interpreter {
-    pub(crate) fn new() -> Result<Interpreter> {
+    fn new() -> Result<Interpreter> {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::new())?;
         let state = Rc::new(State::default());
         let native = native::functions(&lua, &state)?;
-        let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude").set_mode(ChunkMode::Text);
-        let start = prelude.call(native)?;
-        let hook = Rc::clone(&state);
-        lua.set_global_hook(HookTriggers::new().every_nth_instruction(LOOK_EVERY), move |_, _| {
-            hook.check().map(|()| VmState::Continue)
-        })?;
+        let own = |text: &'static str| lua.load(text).set_name("=prelude").set_mode(ChunkMode::Text);
+        let guards: Table = own(include_str!("guards.lua")).call(&native)?;
+        let start = own(include_str!("prelude.lua")).call((native, &guards))?;
         lua.set_memory_limit(MEMORY_BYTES)?;
-        let settled_bytes = lua.used_memory();
         Ok(Interpreter {
-            lua,
             state,
+            names: convert::Names::new(&lua)?,
+            compile: guards.raw_get("compile")?,
             start,
             compiled: HashMap::new(),
+            functions: lua.create_table()?,
             compiled_bytes: 0,
-            settled_bytes,
+            settled_bytes: lua.used_memory(),
             sound: true,
+            lua,
         })
     }
 
-    /// Checks the syntax of a script. The error is the answer to the client.
-    pub(crate) fn check(&mut self, text: &[u8]) -> std::result::Result<(), String> {
-        self.compile(text).map(|_| ())
+    /// The interpreter for the next script, which must not pay for this one. `None`: a new one is needed.
+    fn cleaned(mut self) -> Option<Interpreter> {
+        let has_garbage = self.lua.used_memory() > self.settled_bytes + LEFT_BYTES
+            || self.state.budget.largest_bytes() > LEFT_OBJECT_BYTES;
+        if self.sound && has_garbage {
+            self.lua.gc_collect().ok()?;
+            self.settled_bytes = self.lua.used_memory();
+        }
+        (self.sound && self.settled_bytes <= KEPT_BYTES).then_some(self)
     }
 
-    fn compile(&mut self, text: &[u8]) -> std::result::Result<Compiled, String> {
+    /// The answer for an error that Lua code has not caught.
+    fn broken(&mut self, error: &Error) -> String {
+        self.sound = false;
+        match error {
+            Error::MemoryError(_) => Excess::Memory.text(),
+            error => format!("ERR {}", short(first_line(&message(error)).as_bytes())),
+        }
+    }
+
+    /// Checks the syntax of a script.
+    pub(crate) fn check(&mut self, text: &[u8]) -> Answered<()> {
+        self.compiled(text).map(|_| ())
+    }
+
+    fn compiled(&mut self, text: &[u8]) -> Answered<Compiled> {
         if let Some(known) = self.compiled.get(text) {
             return Ok(known.clone());
         }
         let (header, body) = Header::take(text)?;
-        let function = load(&self.lua, body, &format!("@{NAME}")).map_err(|error| {
-            self.sound &= matches!(error, Error::SyntaxError { .. });
-            format!("ERR Error compiling script (new function): {}", short(first_line(&message(&error))))
-        })?;
-        self.compiled_bytes += text.len();
-        if self.compiled.len() >= COMPILED || self.compiled_bytes > COMPILED_BYTES {
-            self.compiled.clear();
-            self.compiled_bytes = text.len();
-        }
-        let known = Compiled { digest: digest(text), header, function };
+        let place = self.keep(body, text.len()).map_err(|error| self.broken(&error))??;
+        let is_one_line = !text.trim_ascii_end().contains(&b'\n');
+        let known = Compiled { digest: digest(text), header, place, is_one_line };
         self.compiled.insert(Bytes::copy_from_slice(text), known.clone());
         Ok(known)
+    }
+
+    /// Compiles a script, and returns the place of its function.
+    fn keep(&mut self, body: &[u8], text_bytes: usize) -> Result<Answered<usize>> {
+        let args = (self.lua.create_string(body)?, format!("@{NAME}"));
+        let (function, error): (Option<Function>, Option<LuaString>) = self.compile.call(args)?;
+        let Some(function) = function else {
+            let error = error.map(|error| short(&error.as_bytes())).unwrap_or_default();
+            return Ok(Err(format!("ERR Error compiling script (new function): {}", first_line(&error))));
+        };
+        self.compiled_bytes += text_bytes;
+        if self.compiled.len() >= COMPILED || self.compiled_bytes > COMPILED_BYTES {
+            self.compiled.clear();
+            (self.functions, self.compiled_bytes) = (self.lua.create_table()?, text_bytes);
+        }
+        let place = self.compiled.len() + 1;
+        self.functions.raw_set(place, function)?;
+        Ok(Ok(place))
     }
 
     pub(crate) fn run(
@@ -206,92 +234,45 @@ impl Interpreter {
         script: &Script,
         old: Option<&Valued>,
         wall_ms: u64,
-    ) -> std::result::Result<(Said, Effect), String> {
-        let began = busy();
-        let late = || format!("ERR the script took longer than {MOST_MS} ms; nothing of it was applied");
-        let deadline = began + LEFT.get();
-        if LEFT.get().is_zero() {
-            return Err(late());
-        }
-        let Compiled { digest, header, function } = self.compile(&script.text)?;
-        let reads_only = Header::reads_only(header, script.reads_only)?;
-        let running = Running {
+    ) -> Answered<(Said, Effect)> {
+        let Compiled { digest, header, place, is_one_line } = self.compiled(&script.text)?;
+        self.state.running.replace(Some(Running {
             draft: Draft::new(old, wall_ms),
             key: (script.keys > 0).then(|| script.key.clone()),
-            reads_only,
+            reads_only: Header::reads_only(header, script.reads_only)?,
             resp3: false,
-            exceeded: false,
-        };
-        self.state.running.replace(Some(running));
-        self.state.allow(deadline);
-        let result = self.start(script, function);
-        self.state.deadline.set(None);
-        LEFT.set(deadline.saturating_sub(busy()));
-        let ended = self.state.running.take();
-        if self.lua.used_memory() > self.settled_bytes + LEFT_BYTES {
-            self.sound &= self.lua.gc_collect().is_ok();
-            self.settled_bytes = self.lua.used_memory();
-        }
-        let Some(running) = ended.filter(|running| !running.exceeded) else {
-            return Err("ERR the script writes too many bytes; nothing of it was applied".to_owned());
-        };
-        if self.state.late.get() {
-            return Err(late());
-        }
+            is_one_line,
+        }));
+        self.state.json.take();
+        let result = self.start(script, place);
+        let running = self.state.running.take().expect("it was put there above");
         let said = match result {
-            Ok((true, answer)) => answered(&answer)?,
-            Ok((false, Value::Table(problem))) => Said::Failed(explained(&problem, &digest).into()),
-            Err(Error::MemoryError(_)) | Ok((false, _)) => {
-                self.sound = false;
-                let most = MEMORY_BYTES / 1024 / 1024;
-                return Err(format!("ERR the script needs more than {most} MiB; nothing of it was applied"));
-            }
-            Err(error) => {
-                self.sound = false;
-                return Err(format!("ERR {}", short(first_line(&message(&error)))));
-            }
+            Ok((true, answer)) => convert::answer(&self.state.budget, &self.names, &answer, running.resp3),
+            Ok((false, Value::Table(problem))) => Ok(Said::Failed(explained(&problem, &digest).into())),
+            // Lua describes no error if memory is lacking.
+            Ok((false, _)) => Err(self.state.budget.exceed(Excess::Memory)),
+            Err(error) => Err(error),
         };
-        Ok((said, running.draft.effect()))
+        Ok((said.map_err(|error| self.broken(&error))?, running.draft.effect()))
     }
 
     /// Returns whether the script has ended without an error, and its result or the error.
-    fn start(&self, script: &Script, chunk: Function) -> Result<(bool, Value)> {
+    fn start(&self, script: &Script, place: usize) -> Result<(bool, Value)> {
         let key = self.lua.create_string(&script.key)?;
         let keys = self.lua.create_sequence_from((0..script.keys).map(|_| key.clone()))?;
         let args = self.lua.create_table_with_capacity(script.args.len(), 0)?;
         for arg in &script.args {
             args.raw_push(self.lua.create_string(arg)?)?;
+            self.state.budget.look(&self.lua)?;
         }
-        self.start.call((chunk, keys, args))
-    }
-}
-
-/// How long this thread has used the processor. A script is not to blame for what other programs do meanwhile.
-fn busy() -> Duration {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32)
-}
-
-/// Compiles source text. Bytecode is refused: it could do anything.
-fn load(lua: &Lua, text: &[u8], name: &str) -> Result<Function> {
-    lua.load(text).set_name(name).set_mode(ChunkMode::Text).into_function()
-}
-
-fn answered(answer: &Value) -> std::result::Result<Said, String> {
-    let mut most = Answer { values: ANSWER_VALUES, bytes: CHANGE_BYTES / 2 };
-    match most.reply(answer, 0) {
-        Ok(reply) => Ok(Said::reply(&reply)),
-        Err(Unanswered::TooDeep) => Ok(Said::Failed(Bytes::from_static(b"ERR reached lua stack limit"))),
-        Err(Unanswered::TooLarge) => {
-            Err("ERR the script answers too much; nothing of it was applied".to_owned())
-        }
+        self.start.call((self.functions.raw_get::<Function>(place)?, keys, args))
     }
 }
 
 /// The text of an error, with the script and the line.
 fn explained(problem: &Table, digest: &str) -> String {
     let text: Option<LuaString> = problem.raw_get("err").ok();
-    let text = text.map(|text| short(&text.to_string_lossy())).unwrap_or_default();
+    let text = text.map(|text| short(&text.as_bytes())).unwrap_or_default();
     match problem.raw_get::<Option<usize>>("line") {
         Ok(Some(line)) => format!("{text} script: {digest}, on @{NAME}:{line}."),
         _ => format!("{text} script: {digest}."),
@@ -300,15 +281,16 @@ fn explained(problem: &Table, digest: &str) -> String {
 
 fn message(error: &Error) -> String {
     match error {
-        Error::SyntaxError { message, .. } | Error::RuntimeError(message) => message.clone(),
+        Error::SyntaxError { message, .. } | Error::RuntimeError(message) => short(message.as_bytes()),
         Error::CallbackError { cause, .. } => message(cause),
         other => other.to_string(),
     }
 }
 
 /// The beginning of a text that a script may have made.
-fn short(text: &str) -> String {
-    text.chars().take(ERROR_LETTERS).collect()
+fn short(text: &[u8]) -> String {
+    let beginning = &text[..text.len().min(ERROR_LETTERS * size_of::<char>())];
+    String::from_utf8_lossy(beginning).chars().take(ERROR_LETTERS).collect()
 }
 
 fn first_line(text: &str) -> &str {

@@ -1,14 +1,9 @@
 //! Patterns of Lua, with a limit on the time and the depth of a search. The matcher of Lua itself has neither: one search
 //! could take for ever, or use up the stack of the thread.
 
+use crate::limits::{PATTERN_CAPTURES, PATTERN_DEPTH, PATTERN_STEPS};
 use mlua::{Error, Result};
-
-/// Most captures of a pattern.
-const CAPTURES: usize = 32;
-/// Deepest nesting of a search.
-const DEPTH: usize = 200;
-/// Comparisons between two looks at the clock.
-const LOOK_EVERY: u32 = 10_000;
+use std::cell::Cell;
 
 /// A part of the text that a pattern has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +22,8 @@ pub(crate) struct Search<'a> {
     pattern: &'a [u8],
     captures: Vec<Capture>,
     depth: usize,
-    compared: u32,
+    /// Bytes that were compared since the last look at the clock.
+    steps: Cell<usize>,
     /// Fails if the script has to end.
     may_go_on: &'a dyn Fn() -> Result<()>,
 }
@@ -38,7 +34,7 @@ impl<'a> Search<'a> {
         pattern: &'a [u8],
         may_go_on: &'a dyn Fn() -> Result<()>,
     ) -> Search<'a> {
-        Search { text, pattern, captures: Vec::new(), depth: 0, compared: 0, may_go_on }
+        Search { text, pattern, captures: Vec::new(), depth: 0, steps: Cell::new(0), may_go_on }
     }
 
     /// Where the match ends that begins exactly here.
@@ -64,7 +60,7 @@ impl<'a> Search<'a> {
 
     /// Matches the pattern from `at` on with the text from `place` on.
     fn rest(&mut self, place: usize, at: usize) -> Result<Option<usize>> {
-        if self.depth == DEPTH {
+        if self.depth == PATTERN_DEPTH {
             return Err(Error::runtime("pattern too complex"));
         }
         self.depth += 1;
@@ -75,7 +71,7 @@ impl<'a> Search<'a> {
 
     fn items(&mut self, mut place: usize, mut at: usize) -> Result<Option<usize>> {
         loop {
-            self.count_comparison()?;
+            self.spend(1)?;
             let next = self.pattern.get(at + 1).copied();
             match (self.pattern.get(at), next) {
                 (None, _) => return Ok(Some(place)),
@@ -92,6 +88,7 @@ impl<'a> Search<'a> {
                         return Err(Error::runtime("missing '[' after '%f' in pattern"));
                     }
                     let end = self.item_end(at + 2)?;
+                    self.spend(end - at)?;
                     let before = place.checked_sub(1).map_or(0, |before| self.text[before]);
                     let here = self.text.get(place).copied().unwrap_or(0);
                     if self.in_set(before, at + 2, end) || !self.in_set(here, at + 2, end) {
@@ -106,6 +103,7 @@ impl<'a> Search<'a> {
                         return Err(Error::runtime("invalid capture index"));
                     };
                     let same = &self.text[*from..*to];
+                    self.spend(same.len())?;
                     if !self.text[place..].starts_with(same) {
                         return Ok(None);
                     }
@@ -113,6 +111,7 @@ impl<'a> Search<'a> {
                 }
                 _ => {
                     let end = self.item_end(at)?;
+                    self.spend(end - at)?;
                     let fits = self.fits(place, at, end);
                     match self.pattern.get(end) {
                         Some(b'*') => return self.longest(place, at, end),
@@ -133,13 +132,15 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn count_comparison(&mut self) -> Result<()> {
-        self.compared += 1;
-        if self.compared.is_multiple_of(LOOK_EVERY) { (self.may_go_on)() } else { Ok(()) }
+    /// Counts work on this many bytes. Fails if the script has to end.
+    pub(crate) fn spend(&self, bytes: usize) -> Result<()> {
+        let steps = self.steps.get() + bytes;
+        self.steps.set(if steps < PATTERN_STEPS { steps } else { 0 });
+        if steps < PATTERN_STEPS { Ok(()) } else { (self.may_go_on)() }
     }
 
     fn opened(&mut self, capture: Capture, place: usize, at: usize) -> Result<Option<usize>> {
-        if self.captures.len() == CAPTURES {
+        if self.captures.len() == PATTERN_CAPTURES {
             return Err(Error::runtime("too many captures"));
         }
         let number = self.captures.len();
@@ -175,7 +176,7 @@ impl<'a> Search<'a> {
         }
         let mut depth = 1;
         for end in place + 1..self.text.len() {
-            self.count_comparison()?;
+            self.spend(1)?;
             match self.text[end] {
                 byte if byte == close => depth -= 1,
                 byte if byte == open => depth += 1,
@@ -192,7 +193,7 @@ impl<'a> Search<'a> {
     fn longest(&mut self, place: usize, at: usize, end: usize) -> Result<Option<usize>> {
         let mut last = place;
         while self.fits(last, at, end) {
-            self.count_comparison()?;
+            self.spend(end - at)?;
             last += 1;
         }
         for place in (place..=last).rev() {
@@ -209,6 +210,7 @@ impl<'a> Search<'a> {
             if let Some(found) = self.rest(place, end + 1)? {
                 return Ok(Some(found));
             }
+            self.spend(end - at)?;
             if !self.fits(place, at, end) {
                 return Ok(None);
             }

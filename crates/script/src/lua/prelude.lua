@@ -1,21 +1,15 @@
--- What scripts see. Gets the functions of the server, and returns the function that runs a script.
+-- What scripts see. Gets the functions of the server and the guards, and returns the function that runs a script.
 --
 -- Nothing that a script can reach outlives it: its global variables and its views of the libraries are made for each run.
 
-local native = ...
-local error, getmetatable, pairs, pcall, rawget, setfenv, setmetatable, tostring, type, xpcall =
-  error, getmetatable, pairs, pcall, rawget, setfenv, setmetatable, tostring, type, xpcall
-local concat = table.concat
+local native, guards = ...
+local error, getmetatable, next, pairs, pcall, rawequal, rawget, setfenv, setmetatable, tostring, type, xpcall =
+  error, getmetatable, next, pairs, pcall, rawequal, rawget, setfenv, setmetatable, tostring, type, xpcall
+local concat, find, sub = table.concat, string.find, string.sub
+local caught, compile = guards.caught, guards.compile
 
-string.gmatch = function(text, pattern)
-  local place = 0
-  local function keep(next, ...)
-    place = next
-    return ...
-  end
-  return function() return keep(native.next_match(text, pattern, place)) end
-end
-string.gfind = string.gmatch
+-- The global variables of the script that is running.
+local running
 
 -- All strings share this table. Through it a script would reach the library itself.
 getmetatable('').__metatable = false
@@ -44,19 +38,57 @@ function redis.status_reply(text)
   return {ok = text}
 end
 
--- A script that must end cannot go on by catching the error.
-local function settle(ok, problem, ...)
-  if ok then return true, problem, ... end
-  if native.must_end() then error(problem, 0) end
+-- An error from within a guard names the line of the script, not that of the guard.
+local function located(text)
+  local colon = sub(text, 1, 8) == 'prelude:' and find(text, ':', 9, true)
+  if not colon then return text end
+  local line = native.line()
+  return line and 'user_script:' .. line .. sub(text, colon) or sub(text, colon + 2)
+end
+
+-- The results of a protected call as scripts see them.
+local function settle(ok, ...)
+  if ok then return true, ... end
+  local problem = ...
+  caught(problem)
+  if type(problem) == 'string' then return false, located(problem) end
   if type(problem) == 'userdata' then return false, native.text(problem) end
   if type(problem) == 'table' and rawget(problem, 'err') ~= nil then return false, rawget(problem, 'err') end
   return false, problem
 end
 
+local function refuse()
+  error('Attempt to modify a readonly table', 2)
+end
+
+local resume = coroutine.resume
+coroutine.resume = function(...) return settle(resume(...)) end
+
+-- A script sees an empty table in place of each library. These are their metatables.
+local views = {}
+for name, library in pairs({
+  string = string, table = table, math = math, coroutine = coroutine, bit = native.bit, cjson = native.cjson,
+  redis = redis,
+}) do
+  views[name] = {__index = library, __newindex = refuse, __metatable = false}
+end
+
+-- `pairs`, which also lists a library without handing it out.
+local function entries(list)
+  if getmetatable(list) == false then
+    for name, view in pairs(views) do
+      if rawequal(list, rawget(running, name)) then
+        return function(_, key) return next(view.__index, key) end, list, nil
+      end
+    end
+  end
+  return pairs(list)
+end
+
 local base = {
   _VERSION = _VERSION, assert = assert, error = error, getmetatable = getmetatable, ipairs = ipairs, next = next,
-  pairs = pairs, rawequal = rawequal, rawget = rawget, rawset = rawset, select = select, setmetatable = setmetatable,
-  tonumber = tonumber, tostring = tostring, type = type, unpack = unpack,
+  pairs = entries, rawequal = rawequal, rawget = rawget, rawset = rawset, select = select, setmetatable = setmetatable,
+  tonumber = tonumber, tostring = tostring, type = type, unpack = guards.unpack,
   pcall = function(...) return settle(pcall(...)) end,
   -- The handler runs after the script is told that it must end: in a handler of Lua itself no time limit holds.
   xpcall = function(act, handler)
@@ -70,30 +102,7 @@ local base = {
   gcinfo = native.used,
 }
 
-math.random = function(first, last)
-  local part = native.random()
-  if first == nil then return part end
-  if last == nil then first, last = 1, first end
-  if first > last then error("bad argument #1 to 'random' (interval is empty)", 2) end
-  return math.floor(part * (last - first + 1)) + first
-end
-math.randomseed = native.randomseed
-
-local function refuse()
-  error('Attempt to modify a readonly table', 2)
-end
-
-local threads = {}
-for name, act in pairs(coroutine) do threads[name] = act end
-threads.resume = function(...) return settle(coroutine.resume(...)) end
-
-local views = {}
-for name, library in pairs({
-  string = string, table = table, math = math, coroutine = threads, bit = native.bit, cjson = native.cjson,
-  redis = redis,
-}) do
-  views[name] = {__index = library, __newindex = refuse, __metatable = false}
-end
+math.random, math.randomseed = native.random, native.randomseed
 
 setmetatable(base, {__index = function(_, name)
   error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
@@ -108,25 +117,40 @@ local function describe(problem)
   elseif kind == 'userdata' then
     text = native.text(problem)
   else
-    text = 'ERR ' .. tostring(problem)
+    text = 'ERR ' .. located(tostring(problem))
   end
   if type(text) ~= 'string' then text = 'ERR the error has no text' end
   return {err = text, line = native.line()}
 end
 
+-- `loadstring`.
+local function load_text(text, name)
+  local chunk, problem = compile(text, name or text)
+  if not chunk then return nil, problem end
+  return setfenv(chunk, running)
+end
+
+base.loadstring = function(text, name) return load_text(tostring(text), name) end
+base.load = function(read, name)
+  local pieces = {}
+  for piece in read do
+    if piece == '' then break end
+    pieces[#pieces + 1] = piece
+  end
+  return load_text(concat(pieces), name)
+end
+
+local nothing = {}
+
 return function(chunk, keys, args)
   local world = {KEYS = keys, ARGV = args}
   world._G = world
   for name, view in pairs(views) do world[name] = setmetatable({}, view) end
-  world.loadstring = function(text, name) return native.compile(tostring(text), name, world) end
-  world.load = function(read, name)
-    local pieces = {}
-    for piece in read do
-      if piece == '' then break end
-      pieces[#pieces + 1] = piece
-    end
-    return native.compile(concat(pieces), name, world)
-  end
+  running = world
   setfenv(chunk, setmetatable(world, globals))
-  return xpcall(chunk, describe)
+  local ok, result = xpcall(chunk, describe)
+  -- The compiled script is kept, and must not keep the data of this run.
+  running = nil
+  setfenv(chunk, nothing)
+  return ok, result
 end

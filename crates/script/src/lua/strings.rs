@@ -1,32 +1,35 @@
-//! `string.find` and its relatives: as in Lua 5.1, with the limits of [`Search`].
+//! `string.rep`, and `string.find` and its relatives: as in Lua 5.1, with the limits of [`Search`].
 
 use super::{
     State,
+    budget::Excess,
     pattern::{Capture, Search},
 };
 use memchr::memmem;
 use mlua::{Error, Lua, LuaString, MultiValue, Number, Result, Table, Value};
 use std::rc::Rc;
 
-/// Longest result of `string.gsub`, in bytes.
-const RESULT_BYTES: usize = 16 * 1024 * 1024;
-
-/// Replaces the functions of the library `string` that search for patterns. The prelude makes `gmatch` of `next_match`.
-pub(crate) fn replace(lua: &Lua, state: &Rc<State>, native: &Table) -> Result<()> {
+/// Replaces the functions of the library `string` that search for patterns. The guards make `gmatch` of `next_match`.
+pub(super) fn replace(lua: &Lua, state: &Rc<State>, native: &Table) -> Result<()> {
     let library: Table = lua.globals().raw_get("string")?;
-    let shared = Rc::clone(state);
-    let find = move |lua: &Lua, args: Finding| search(lua, &shared, &args, true);
-    library.raw_set("find", lua.create_function(find)?)?;
-    let shared = Rc::clone(state);
-    let matches = move |lua: &Lua, args: Finding| search(lua, &shared, &args, false);
-    library.raw_set("match", lua.create_function(matches)?)?;
-    let shared = Rc::clone(state);
-    native.raw_set("next_match", lua.create_function(move |lua, args| next_match(lua, &shared, args))?)?;
-    let shared = Rc::clone(state);
-    let substitute = move |lua: &Lua, args: (LuaString, LuaString, Value, Option<Number>)| {
-        substitute(lua, &shared, &args.0.as_bytes(), &args.1.as_bytes(), &args.2, args.3)
+    library.raw_set("find", state.function(lua, |lua, state, args| search(lua, state, &args, true))?)?;
+    library.raw_set("match", state.function(lua, |lua, state, args| search(lua, state, &args, false))?)?;
+    native.raw_set("next_match", state.function(lua, |lua, state, args| next_match(lua, state, args))?)?;
+    native.raw_set("rep", state.function(lua, repeat)?)?;
+    let gsub = |lua: &Lua, state: &Rc<State>, args: (LuaString, LuaString, Value, Option<Number>)| {
+        substitute(lua, state, &args.0.as_bytes(), &args.1.as_bytes(), &args.2, args.3)
     };
-    library.raw_set("gsub", lua.create_function(substitute)?)
+    library.raw_set("gsub", state.function(lua, gsub)?)
+}
+
+/// `string.rep`. The function of Lua takes time for each repetition, also of an empty text.
+fn repeat(lua: &Lua, state: &Rc<State>, (text, times): (LuaString, Number)) -> Result<LuaString> {
+    let (text, times) = (text.as_bytes(), times as usize);
+    match text.len().saturating_mul(times) {
+        0 => lua.create_string(""),
+        bytes if bytes > state.budget.room_bytes() => Err(state.budget.exceed(Excess::Memory)),
+        _ => lua.create_string(text.repeat(times)),
+    }
 }
 
 /// Text, pattern, where to begin, and whether the pattern is plain text.
@@ -34,7 +37,6 @@ type Finding = (LuaString, LuaString, Option<Number>, Option<Value>);
 
 /// `string.find` and `string.match`.
 fn search(lua: &Lua, state: &State, args: &Finding, finds: bool) -> Result<MultiValue> {
-    state.check()?;
     let (text, pattern) = (args.0.as_bytes(), args.1.as_bytes());
     let begin = match args.2.unwrap_or(1.0) as i64 {
         from @ 1.. => from as usize - 1,
@@ -47,7 +49,7 @@ fn search(lua: &Lua, state: &State, args: &Finding, finds: bool) -> Result<Multi
         let found = memmem::find(&text[begin..], &pattern).map(|at| begin + at);
         return Ok(found.map_or_else(nothing, |at| span(at, at + pattern.len())));
     }
-    let go_on = || state.check();
+    let go_on = || state.budget.check();
     let anchored = pattern.first() == Some(&b'^');
     let mut search = Search::new(&text, &pattern[usize::from(anchored)..], &go_on);
     for start in begin..=if anchored { begin } else { text.len() } {
@@ -85,9 +87,8 @@ fn next_match(
     state: &State,
     (text, pattern, begin): (LuaString, LuaString, Number),
 ) -> Result<MultiValue> {
-    state.check()?;
     let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
-    let go_on = || state.check();
+    let go_on = || state.budget.check();
     let mut search = Search::new(&text, &pattern, &go_on);
     for start in begin as usize..=text.len() {
         if let Some(end) = search.at(start)? {
@@ -110,14 +111,13 @@ fn substitute(
     by: &Value,
     most: Option<Number>,
 ) -> Result<(LuaString, Number)> {
-    state.check()?;
     if !matches!(
         by,
         Value::String(_) | Value::Integer(_) | Value::Number(_) | Value::Table(_) | Value::Function(_)
     ) {
         return Err(Error::runtime("bad argument #3 to 'gsub' (string/function/table expected)"));
     }
-    let go_on = || state.check();
+    let go_on = || state.budget.check();
     let anchored = pattern.first() == Some(&b'^');
     let mut search = Search::new(text, &pattern[usize::from(anchored)..], &go_on);
     let (mut out, mut place, mut count) = (Vec::new(), 0, 0.0);
@@ -125,7 +125,7 @@ fn substitute(
         let end = search.at(place)?;
         if let Some(end) = end {
             count += 1.0;
-            put_replacement(lua, &search, text, (place, end), by, &mut out)?;
+            put_replacement(lua, state, &search, (text, place, end), by, &mut out)?;
         }
         match end {
             Some(end) if end > place => place = end,
@@ -135,31 +135,36 @@ fn substitute(
             }
             _ => break,
         }
-        if out.len() > RESULT_BYTES {
-            return Err(Error::runtime("the resulting string is too long"));
-        }
+        fits(state, out.len())?;
         if anchored {
             break;
         }
     }
+    fits(state, out.len() + text.len() - place)?;
     out.extend(&text[place..]);
     Ok((lua.create_string(out)?, count))
 }
 
+/// Fails if a result of `string.gsub` is too long, together with those that wait for it.
+fn fits(state: &State, bytes: usize) -> Result<()> {
+    let has_room = bytes <= state.budget.room_bytes();
+    if has_room { Ok(()) } else { Err(Error::runtime("the resulting string is too long")) }
+}
+
 fn put_replacement(
     lua: &Lua,
+    state: &State,
     search: &Search<'_>,
-    text: &[u8],
-    (start, end): (usize, usize),
+    (text, start, end): (&[u8], usize, usize),
     by: &Value,
     out: &mut Vec<u8>,
 ) -> Result<()> {
     let capture = |number| value(lua, text, search.capture(number, start, end)?);
     let new = match by {
-        Value::Table(table) => table.get(capture(0)?)?,
+        Value::Table(table) => state.budget.holding(out.len(), || table.get(capture(0)?)),
         Value::Function(function) => {
-            let captures: Result<MultiValue> = (0..search.count().max(1)).map(capture).collect();
-            function.call(captures?)?
+            let captures: MultiValue = (0..search.count().max(1)).map(capture).collect::<Result<_>>()?;
+            state.budget.holding(out.len(), || function.call(captures))
         }
         _ => {
             let Some(form) = lua.coerce_string(by.clone())? else { return Ok(()) };
@@ -169,20 +174,26 @@ fn put_replacement(
                 match (byte, if byte == b'%' { bytes.next() } else { None }) {
                     (b'%', Some(b'0')) => out.extend(&text[start..end]),
                     (b'%', Some(digit @ b'1'..=b'9')) => {
-                        put_text(lua, &capture(usize::from(digit - b'1'))?, out)?;
+                        match search.capture(usize::from(digit - b'1'), start, end)? {
+                            Capture::Text(from, to) => out.extend(&text[from..to]),
+                            place => put_text(lua, &value(lua, text, place)?, out)?,
+                        }
                     }
                     (b'%', Some(other)) => out.push(*other),
                     (b'%', None) => out.push(0),
                     _ => out.push(byte),
                 }
-                if out.len() > RESULT_BYTES {
-                    return Err(Error::runtime("the resulting string is too long"));
-                }
+                search.spend(1).and(fits(state, out.len()))?;
             }
             return Ok(());
         }
     };
-    match new {
+    if let Err(error) = state.budget.check() {
+        // Each `gsub` that the error passes would build a traceback, and the names in it can be megabytes long.
+        lua.set_memory_limit(1)?;
+        return Err(error);
+    }
+    match new? {
         Value::Nil | Value::Boolean(false) => out.extend(&text[start..end]),
         new => put_text(lua, &new, out)?,
     }

@@ -238,3 +238,133 @@ fn libraries_work_as_in_redis() {
     );
     says("return redis.sha1hex('')", "$40 da39a3ee5e6b4b0d3255bfef95601890afd80709");
 }
+
+#[test]
+fn tables_become_the_types_of_resp3() {
+    for (text, resp2, resp3) in [
+        ("{map = {a = 1}}", "*2 $1 a :1", "%1 $1 a :1"),
+        ("{set = {a = true}}", "*1 $1 a", "~1 $1 a"),
+        ("{big_number = '123456789012345678901'}", "$21 123456789012345678901", "(123456789012345678901"),
+        ("{verbatim_string = {format = 'md', string = 'hi'}}", "$2 hi", "=6 md :hi"),
+        ("{1, 2, ok = 5, err = 1, double = '1', map = 3}", "*2 :1 :2", "*2 :1 :2"),
+        ("{true, false}", "*2 :1 $-1", "*2 :1 _"),
+        ("redis.setresp(3) or {true, false}", "*2 :1 :0", "*2 #t #f"),
+    ] {
+        let text = format!("return {text}");
+        says(&text, resp2);
+        let mut bytes = Vec::new();
+        run(&script(&text), None, 0).0.write(&mut ReplyWriter::new(&mut bytes, Protocol::Resp3));
+        assert_eq!(String::from_utf8_lossy(&bytes).replace("\r\n", " ").trim_end(), resp3);
+    }
+    says("local t = 7 for i = 1, 40 do t = {t} end return t", &format!("{}:7", "*1 ".repeat(40)));
+    says("return {ok = ('x'):rep(1e5)}", "-ERR the script answers too much; nothing of it was applied");
+}
+
+#[test]
+fn json_has_the_forms_and_the_settings_of_cjson() {
+    says("return cjson.decode('\"a\\tb\\\\u00e9\\\\ud83d\\\\ude00\"')", "$9 a\tbé😀");
+    says("return #cjson.decode('\"\\255\"')", ":1");
+    says("return table.concat(cjson.decode('[007, +1, 0x10, Infinity, -1.5e1]'), ' ')", "$14 7 1 16 inf -15");
+    says("local nan = cjson.decode('NaN') return nan ~= nan", ":1");
+    says("return #cjson.encode(cjson.decode(('['):rep(1000) .. '1' .. (']'):rep(1000)))", ":2001");
+    for wrong in ["", "[1,]", "[,1]", "{\"a\" 1}", "{\"a\":1,}", "\"a", "\"\\\\ud83d\"", "1 1", "tru"] {
+        says(&format!("return (pcall(cjson.decode, '{wrong}'))"), "$-1");
+    }
+    says("cjson.encode_sparse_array(true) return cjson.encode({[99] = 1})", "$8 {\"99\":1}");
+    says("return (pcall(cjson.encode, {[99] = 1}))", "$-1");
+    says(
+        "local own = cjson.new() own.encode_number_precision(3) return own.encode(1/3) .. cjson.encode(1/3)",
+        "$21 0.3330.33333333333333",
+    );
+    says("cjson.decode_invalid_numbers(false) return (pcall(cjson.decode, '007'))", "$-1");
+    says("cjson.encode_max_depth(1) return (pcall(cjson.encode, {{}}))", "$-1");
+}
+
+#[test]
+fn guarded_functions_do_what_those_of_lua_do() {
+    let long = "local t = {} for i = 1, 20000 do t[i] = i end";
+    says(
+        &format!("{long} table.insert(t, 2, 0) return {{#t, t[1], t[2], t[3], t[#t]}}"),
+        "*5 :20001 :1 :0 :2 :20000",
+    );
+    says(&format!("{long} return {{table.remove(t, 2), #t, t[2], t[#t]}}"), "*4 :2 :19999 :3 :20000");
+    says(&format!("{long} return #table.concat(t, ',', 1001, 4000)"), ":14999");
+    says("local t = {3, 1, 2} table.sort(t) table.insert(t, 1, 9) table.remove(t) return t", "*3 :9 :1 :2");
+    says("return ('ab'):rep('2') .. (''):rep(2e9) .. ('x'):rep(-1) .. string.rep(1, 2.9)", "$6 abab11");
+    says(
+        "local next = coroutine.wrap(function(a) return a + coroutine.yield(a, nil, 3) end) \
+         return {select('#', next(1)), next(5)}",
+        "*2 :3 :6",
+    );
+    says("return (pcall(unpack, {}, -2^31, 2^31 - 1))", "$-1");
+    says("return {math.random('1'), math.random(1.5, 1.9)}", "*2 :1 :1");
+    says("local n = 0 for _ in pairs(string) do n = n + 1 end return n", ":15");
+    says(
+        "\nlocal text = string.format('%d', 'x')",
+        "-ERR user_script:2: bad argument #2 to 'format' (number expected, got string) script: SHA, on @user_script:2.",
+    );
+}
+
+#[test]
+fn commands_take_what_they_take_in_redis() {
+    says(
+        "local t = {} for i = 1, 7980 do t[i] = KEYS[1] end return redis.call('exists', unpack(t))",
+        ":7980",
+    );
+    says("redis.call('select', 0) redis.call('mset', 'k', 1, 'k', 2) return redis.call('get', 'k')", "$1 2");
+    says("return redis.pcall('mset', 'k', 1, 'other', 2).err ~= nil and redis.call('del', 'k', 'k')", ":1");
+    says("return redis.call('bitfield', 'k', 'get', 'u8', 4294967295)", "*1 :0");
+    says(
+        "redis.call('setbit', 'k', 8e6, 1) for i = 1, 500 do redis.call('setbit', 'k', 100 + i, 1) end \
+         return redis.call('bitcount', 'k', 4, -1)",
+        ":501",
+    );
+    says(
+        "local v, t = ('x'):rep(1e6), {} for i = 1, 3000 do t[i] = v end return redis.pcall('set', 'k', unpack(t))",
+        "-ERR the arguments of a command in a script may have at most 16777216 bytes",
+    );
+}
+
+/// Without the guards, each of these takes seconds or hours.
+#[test]
+fn no_function_and_no_instruction_outlasts_the_time_limit() {
+    for text in [
+        "local function walk(n) for i = 1, n > 0 and 8 or 0 do coroutine.wrap(walk)(n - 1) end end walk(12)",
+        "table.insert({1}, -2e9, 1)",
+        "table.insert({1}, 2^32 - 2e9, 1)",
+        "local s, t = ('\\0'):rep(1e6), {} for i = 1, 1e4 do t[i] = s end table.sort(t)",
+        "local s = ('\\0'):rep(4e6) while s <= s do end",
+        "local t = {} for i = 1, 2e5 do t[i] = 1e308 end while true do table.concat(t) end",
+        "return ('a'):rep(1e6):find('[' .. ('b'):rep(1e6) .. 'a]*c')",
+        "return ('a'):rep(1e6):gsub('', ('%0'):rep(1e6))",
+        "loadstring('local a return ' .. ('a or '):rep(2e5) .. 'a')",
+        &format!("local a return {}a", "a or ".repeat(200_000)),
+    ] {
+        let began = super::busy();
+        let (said, effect) = answer(&script(&format!("redis.call('set', 'k', 1) {text}")), None);
+        let (took, shown) = (super::busy() - began, &text[..text.len().min(100)]);
+        assert!(said.contains("longer than") && effect == Effect::None, "{shown}: {said}");
+        assert!(took.as_millis() < 500, "{shown}: {took:?}");
+    }
+}
+
+#[test]
+fn a_script_cannot_catch_the_lack_of_memory_or_leave_memory_behind() {
+    let too_much = "-ERR the script needs more than 32 MiB; nothing of it was applied";
+    says("pcall(string.rep, 'x', 2e9) return 1", too_much);
+    says("local s = ('x'):rep(9e6) pcall(function() return s .. s .. s .. s end) return 1", too_much);
+    for number in 0..6 {
+        says(&format!("rawset(_G, 'kept', ('{number}'):rep(7e6)) return 1"), ":1");
+    }
+}
+
+#[test]
+fn the_deepest_calls_with_the_deepest_json_fit_in_the_stack_of_a_thread() {
+    says(
+        "local function f(n) \
+           if n == 0 then return #cjson.encode(cjson.decode(('{\"a\":'):rep(1000) .. '1' .. ('}'):rep(1000))) end \
+           return (('a'):gsub('a', function() return f(n - 1) end)) \
+         end return f(190)",
+        "$4 6001",
+    );
+}

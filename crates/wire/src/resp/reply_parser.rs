@@ -159,7 +159,7 @@ fn scalar(kind: u8, line: Bytes) -> Result<Reply, WireError> {
     })
 }
 
-fn is_big_number(text: &[u8]) -> bool {
+pub(super) fn is_big_number(text: &[u8]) -> bool {
     let digits = text.strip_prefix(b"-").or(text.strip_prefix(b"+")).unwrap_or(text);
     !digits.is_empty() && digits.iter().all(u8::is_ascii_digit)
 }

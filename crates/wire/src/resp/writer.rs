@@ -3,7 +3,7 @@
 //! A [`ReplyWriter`] appends to the caller's buffer, in the client's protocol version: in RESP2, a map becomes a flat
 //! array and a null becomes `$-1`. After announcing n elements, the caller must write n.
 
-use super::Reply;
+use super::{Reply, reply_parser::is_big_number};
 use crate::decimal::{push_i64, push_u64};
 use alloc::{format, string::String, vec::Vec};
 
@@ -149,11 +149,16 @@ impl<'a> ReplyWriter<'a> {
 
     /// Text for people, shown without changes; a byte string in RESP2.
     pub fn verbatim(&mut self, text: &[u8]) {
+        self.formatted(*b"txt", text);
+    }
+
+    fn formatted(&mut self, format: [u8; 3], text: &[u8]) {
         match self.protocol {
             Protocol::Resp2 => self.bulk(text),
             Protocol::Resp3 => {
                 self.header(b'=', text.len() + 4);
-                self.out.extend_from_slice(b"txt:");
+                self.out.extend_from_slice(&format);
+                self.out.push(b':');
                 self.out.extend_from_slice(text);
                 self.end();
             }
@@ -168,7 +173,11 @@ impl<'a> ReplyWriter<'a> {
             Reply::Integer(value) => self.integer(*value),
             Reply::Bulk(bytes) => self.bulk(bytes),
             Reply::Boolean(value) => self.boolean(*value),
-            Reply::Verbatim { text, .. } => self.verbatim(text),
+            Reply::Verbatim { format, text } => self.formatted(*format, text),
+            Reply::BigNumber(text) if self.protocol == Protocol::Resp3 && is_big_number(text) => {
+                self.line(b'(', &String::from_utf8_lossy(text));
+            }
+            Reply::BigNumber(text) => self.bulk(text),
             Reply::Array(items) => {
                 self.array(items.len());
                 items.iter().for_each(|item| self.reply(item));
@@ -188,7 +197,7 @@ impl<'a> ReplyWriter<'a> {
                 Some(value) => self.double(value),
                 None => self.null(),
             },
-            Reply::Null | Reply::Push(_) | Reply::BigNumber(_) | Reply::Attributed { .. } => self.null(),
+            Reply::Null | Reply::Push(_) | Reply::Attributed { .. } => self.null(),
         }
     }
 

@@ -1,0 +1,58 @@
+//! All limits of this crate, with the relations that must hold between them.
+
+use clockwise_wire::limits::CHANGE_BYTES;
+
+const KIB: usize = 1024;
+const MIB: usize = 1024 * KIB;
+
+/// Longest time of the processor that the scripts of one change may take, in milliseconds. Other requests of the shard
+/// wait meanwhile.
+pub(crate) const TIME_MS: u64 = 100;
+/// Most memory that the interpreter of a thread may use, in bytes.
+pub(crate) const MEMORY_BYTES: usize = 32 * MIB;
+/// Longest string that a library function builds, and longest arguments of one call together, in bytes.
+pub(crate) const STRING_BYTES: usize = 16 * MIB;
+/// Most values in the answer of a script, all levels together, ...
+pub(crate) const ANSWER_VALUES: usize = 100_000;
+/// ... and most bytes of text.
+pub(crate) const ANSWER_BYTES: usize = CHANGE_BYTES / 2;
+/// Longest text of an error, in characters.
+pub(crate) const ERROR_LETTERS: usize = 1_000;
+/// Longest message of `redis.log`, in characters.
+pub(crate) const LOG_LETTERS: usize = 1_000;
+/// Most messages that the scripts of one change may log.
+pub(crate) const LOG_LINES: usize = 100;
+/// Deepest nesting of JSON, as in Redis.
+pub(crate) const JSON_DEPTH: i32 = 1_000;
+/// Longest JSON text, in bytes. Tables may share others, so the text can be far larger than what the script holds.
+pub(crate) const JSON_BYTES: usize = 4 * MIB;
+/// Most captures of a pattern.
+pub(crate) const PATTERN_CAPTURES: usize = 32;
+/// Deepest nesting of a search for a pattern.
+pub(crate) const PATTERN_DEPTH: usize = 200;
+/// Bytes that a search compares between two looks at the clock.
+pub(crate) const PATTERN_STEPS: usize = 10_000;
+
+/// Instructions between two looks at the clock, by the size of the script's largest object in bytes. With a larger one the
+/// clock is read at every instruction.
+///
+/// One instruction may read a whole object: a comparison of strings takes up to 10 ns for each byte. Five instructions can
+/// make a string four times as long. With these numbers, the instructions between two looks read at most about 24 MiB.
+pub(crate) const LOOK_EVERY: [(usize, u32); 5] =
+    [(2 * KIB, 32), (192 * KIB, 16), (2 * MIB, 8), (5 * MIB, 4), (10 * MIB, 2)];
+/// A loop in a C function of Lua cannot be stopped. It may run if its steps times the size of the largest object are at
+/// most this, in bytes.
+pub(crate) const UNWATCHED_BYTES: usize = 32 * MIB;
+
+/// Most compiled scripts that a thread keeps, ...
+pub(crate) const COMPILED: usize = 500;
+/// ... and how long their sources may be together, in bytes.
+pub(crate) const COMPILED_BYTES: usize = MIB;
+/// Garbage is collected after a run that leaves more than this behind, in bytes, ...
+pub(crate) const LEFT_BYTES: usize = 4 * MIB;
+/// ... or had an object of this size. The next script could get a long string back without allocating it.
+pub(crate) const LEFT_OBJECT_BYTES: usize = 512 * KIB;
+/// An interpreter that holds more than this after a collection is replaced, in bytes.
+pub(crate) const KEPT_BYTES: usize = 8 * MIB;
+
+const _: () = assert!(STRING_BYTES < MEMORY_BYTES && KEPT_BYTES + LEFT_BYTES < MEMORY_BYTES / 2);

@@ -1,0 +1,149 @@
+//! What a script may still spend. Once a limit is exceeded, every further check fails, so a script cannot catch the error
+//! and go on.
+//!
+//! Lua can only be stopped between instructions, and one instruction takes as long as its operands are large. So the budget
+//! watches how much the memory grows from one look to the next, which bounds the largest object, and looks more often when
+//! that is large.
+
+use crate::limits::{LOOK_EVERY, MEMORY_BYTES, STRING_BYTES, TIME_MS, UNWATCHED_BYTES};
+use clockwise_wire::limits::DRAFT_BYTES;
+use mlua::{Error, HookTriggers, Lua, Result, VmState};
+use rustix::time::{ClockId, clock_gettime};
+use std::{
+    cell::Cell,
+    rc::Rc,
+    time::{Duration, Instant},
+};
+
+/// The limit that a script has exceeded. Nothing of such a script is applied.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Excess {
+    Time,
+    Memory,
+    Writes,
+    Answer,
+}
+
+impl Excess {
+    /// The error for the client.
+    pub(super) fn text(self) -> String {
+        let what = match self {
+            Excess::Time => format!("took longer than {TIME_MS} ms"),
+            Excess::Memory => format!("needs more than {} MiB", MEMORY_BYTES >> 20),
+            Excess::Writes => format!("writes too many bytes (at most {} MiB)", DRAFT_BYTES >> 20),
+            Excess::Answer => "answers too much".to_owned(),
+        };
+        format!("ERR the script {what}; nothing of it was applied")
+    }
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Budget {
+    /// When the script has to end, in the thread's time of the processor.
+    deadline: Cell<Duration>,
+    /// The script has time at least until then. To ask for the time of the processor takes longer.
+    sure_until: Cell<Option<Instant>>,
+    excess: Cell<Option<Excess>>,
+    /// The memory of the interpreter at the last look.
+    used_bytes: Cell<usize>,
+    /// No string or table of the script is much larger.
+    largest_bytes: Cell<usize>,
+    /// Instructions between two looks.
+    interval: Cell<u32>,
+    /// Unfinished strings outside of the interpreter, of functions that have called the script back.
+    outside_bytes: Cell<usize>,
+}
+
+impl Budget {
+    /// Begins a run at the time `began` of [`busy`]. `text_bytes`: the length of the source, which bounds its constants.
+    pub(super) fn begin(
+        self: &Rc<Self>,
+        lua: &Lua,
+        (began, left): (Duration, Duration),
+        text_bytes: usize,
+    ) -> Result<()> {
+        self.deadline.set(began + left);
+        self.sure_until.set(Some(Instant::now() + left));
+        self.excess.set(None);
+        self.used_bytes.set(lua.used_memory());
+        self.largest_bytes.set(text_bytes);
+        self.outside_bytes.set(0);
+        self.look(lua)
+    }
+
+    /// The limit that was exceeded first.
+    pub(super) fn excess(&self) -> Option<Excess> {
+        self.check().err().and(self.excess.get())
+    }
+
+    /// Ends the script. Returns the error to raise.
+    pub(super) fn exceed(&self, excess: Excess) -> Error {
+        self.excess.set(self.excess.get().or(Some(excess)));
+        Error::runtime("the script has exceeded a limit")
+    }
+
+    /// Fails if the script has to end.
+    pub(super) fn check(&self) -> Result<()> {
+        if let Some(excess) = self.excess.get() {
+            return Err(self.exceed(excess));
+        }
+        let now = Instant::now();
+        if self.sure_until.get().is_some_and(|until| now < until) {
+            return Ok(());
+        }
+        let left = self.deadline.get().saturating_sub(busy());
+        self.sure_until.set(Some(now + left));
+        if left.is_zero() { Err(self.exceed(Excess::Time)) } else { Ok(()) }
+    }
+
+    /// The same, after something that may have made a large object.
+    pub(super) fn look(self: &Rc<Self>, lua: &Lua) -> Result<()> {
+        let used_bytes = lua.used_memory();
+        let grown_bytes = used_bytes.saturating_sub(self.used_bytes.replace(used_bytes));
+        let largest_bytes = self.largest_bytes.get().max(grown_bytes);
+        self.largest_bytes.set(largest_bytes);
+        let interval = LOOK_EVERY.iter().find(|(most, _)| largest_bytes <= *most).map_or(1, |row| row.1);
+        if self.interval.replace(interval) != interval {
+            self.arm(lua)?;
+        }
+        self.check()
+    }
+
+    /// Gives the running coroutine the present interval. Each one counts its instructions by itself.
+    pub(super) fn arm(self: &Rc<Self>, lua: &Lua) -> Result<()> {
+        let (budget, triggers) = (Rc::clone(self), HookTriggers::new());
+        lua.set_global_hook(triggers.every_nth_instruction(self.interval.get()), move |lua, _| {
+            budget.look(lua).map(|()| VmState::Continue)
+        })
+    }
+
+    /// No string or table of the script is much larger.
+    pub(super) fn largest_bytes(&self) -> usize {
+        self.largest_bytes.get()
+    }
+
+    /// Whether a loop ends soon even if each of its steps reads the largest object.
+    pub(super) fn is_short(&self, steps: usize) -> bool {
+        steps.saturating_mul(self.largest_bytes.get().max(LOOK_EVERY[0].0)) <= UNWATCHED_BYTES
+    }
+
+    /// How long a string outside of the interpreter may become.
+    pub(super) fn room_bytes(&self) -> usize {
+        STRING_BYTES.saturating_sub(self.outside_bytes.get())
+    }
+
+    /// Calls the script back while a string of this length waits outside of the interpreter.
+    pub(super) fn holding<T>(&self, bytes: usize, act: impl FnOnce() -> T) -> T {
+        let before = self.outside_bytes.replace(self.outside_bytes.get() + bytes);
+        let result = act();
+        self.outside_bytes.set(before);
+        result
+    }
+}
+
+/// How long this thread has used the processor. A script is not to blame for what other programs do meanwhile.
+pub(super) fn busy() -> Duration {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32)
+}
