@@ -55,9 +55,13 @@ pub const WATCH_READS: usize = 256;
 pub const WATCH_TRIES: u64 = 3;
 /// ... and the pause between two looks, in milliseconds.
 pub const WATCH_AGAIN_MS: u64 = 400;
-/// Most Lua scripts that a server remembers for `EVALSHA`, ...
+/// The stack of a shard's thread, in bytes. The deepest calls of a Lua script take about 1.5 MiB of it.
+pub const SHARD_STACK_BYTES: usize = 8 * 1024 * 1024;
+/// Most Lua scripts of `EVAL` that a server remembers for `EVALSHA`, ...
 pub const SCRIPTS: usize = 1_000;
-/// ... and how long they may be together, in bytes.
+/// ... most of `SCRIPT LOAD`, ...
+pub const LOADED_SCRIPTS: usize = 10_000;
+/// ... and how long those of each kind may be together, in bytes.
 pub const SCRIPTS_BYTES: usize = 16 * 1024 * 1024;
 /// Clients that read their replies may exceed the limit for a while by the limit divided by this.
 pub const CLIENT_MEMORY_EXCESS: usize = 8;

@@ -181,12 +181,14 @@ impl ShardState {
             let text = "EXECABORT Transaction discarded because of previous errors.";
             return self.say(start, |writer| writer.error(text));
         }
+        // The scripts share the time for checking their syntax.
+        clockwise_script::begin();
         for command in &mut transaction.commands {
             // Scripts without a key run one after another, each in its turn.
             if let Command::Eval(eval) = command
                 && !eval.keys.is_empty()
             {
-                *command = self.script_command(eval.clone());
+                *command = self.script_command_in_time(eval.clone());
             }
         }
         match Command::all_at_once(transaction.commands.iter(), &watched) {

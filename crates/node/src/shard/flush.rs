@@ -153,7 +153,7 @@ impl ShardState {
                 Action::Chain(from, message) => (Control::Chain(from, message), true),
                 Action::ToldNewer(from) => (Control::ToldNewer(from), true),
                 Action::Script(text) => {
-                    self.shared.admin.scripts.keep(&text);
+                    self.shared.admin.scripts.told(&text);
                     continue;
                 }
                 Action::Ready(epoch) => {

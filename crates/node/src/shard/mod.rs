@@ -59,7 +59,8 @@ pub(crate) fn start_shard(
     listeners: Option<Listeners>,
 ) -> io::Result<JoinHandle<()>> {
     let shared = Arc::clone(shared);
-    thread::Builder::new().name(format!("shard-{id}")).spawn(move || {
+    let thread = thread::Builder::new().name(format!("shard-{id}"));
+    thread.stack_size(crate::limits::SHARD_STACK_BYTES).spawn(move || {
         let _guard = shared.watch("a shard thread");
         let runtime = match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
             Ok(runtime) => runtime,

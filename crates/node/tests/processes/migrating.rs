@@ -1,0 +1,105 @@
+//! Data moves in with `MIGRATE` of a real Redis. `CLOCKWISE_TEST_REDIS` names another program than `redis-server`, such as a
+//! later version or Valkey.
+
+use super::{
+    harness::{Pipe, Ports, Process, TestCluster, beside, eventually, ok, skipped},
+    redis_clients::is_here,
+};
+use clockwise::client::is_ready;
+use clockwise_wire::resp::Reply;
+use std::{net::SocketAddr, path::Path, process::Command, time::Duration};
+
+const PASSWORD: &str = "the password of the target";
+
+fn call(pipe: &mut Pipe, words: &[&str]) -> Reply {
+    pipe.call(&words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>()).unwrap()
+}
+
+/// A Redis without data. One in a cluster sends `RESTORE-ASKING`, any other `RESTORE`.
+fn source(program: &str, ports: &Ports, folder: &Path, in_cluster: bool) -> (Process, Pipe) {
+    let [address, _, _, bus] = ports.of(usize::from(in_cluster));
+    let mut command = Command::new(program);
+    command
+        .args(["--bind", "127.0.0.1", "--save", "", "--port", &address.port().to_string(), "--dir"])
+        .arg(folder);
+    if in_cluster {
+        command.args(["--cluster-enabled", "yes", "--cluster-port", &bus.port().to_string()]);
+    }
+    let process = Process::start(&mut command, &folder.join("redis.log"));
+    eventually("Redis listens", Duration::from_secs(20), || Pipe::connect(address).is_ok());
+    let mut pipe = Pipe::connect(address).unwrap();
+    pipe.set_patience(Duration::from_secs(30)).unwrap();
+    if in_cluster {
+        assert_eq!(call(&mut pipe, &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]), ok());
+    }
+    eventually("Redis takes writes", Duration::from_secs(20), || {
+        call(&mut pipe, &["SET", "probe", ""]) == ok()
+    });
+    (process, pipe)
+}
+
+fn migrate(source: &mut Pipe, target: SocketAddr, options: &[&str], keys: &[&str]) -> Reply {
+    let port = target.port().to_string();
+    call(source, &[&["MIGRATE", "127.0.0.1", &port, "", "0", "20000"], options, &["KEYS"], keys].concat())
+}
+
+fn is_error(reply: &Reply, part: &str) -> bool {
+    matches!(reply, Reply::Error(text) if String::from_utf8_lossy(text).contains(part))
+}
+
+/// Moves a value of each form that Redis has for strings, and tries what must be refused.
+fn moves(source: &mut Pipe, target: &mut Pipe, address: SocketAddr) {
+    let mut random = fastrand::Rng::with_seed(1);
+    let noise: String = (0..1 << 20).map(|_| random.alphanumeric()).collect();
+    let compressible = "ab".repeat(1 << 19);
+    let values = [&noise[..], &compressible, "", "hello", "7", "-300", "70000", "9007199254740993"];
+    let keys: Vec<String> = (0..values.len()).map(|at| format!("{{moved}}{at}")).collect();
+    let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+    for (key, value) in keys.iter().zip(values) {
+        assert_eq!(call(source, &["SET", key, value, "EX", "1000"]), ok());
+    }
+    let auth = ["AUTH", PASSWORD];
+    assert_eq!(migrate(source, address, &["COPY", "REPLACE", "AUTH2", "default", PASSWORD], &keys), ok());
+    assert!(is_error(&migrate(source, address, &auth, &keys[3..]), "BUSYKEY"));
+    assert_eq!(migrate(source, address, &["REPLACE", "AUTH", PASSWORD], &keys), ok());
+    for (key, value) in keys.iter().zip(values) {
+        assert!(call(target, &["GET", key]).as_bytes() == Some(value.as_bytes()), "{key}");
+        assert!(matches!(call(target, &["TTL", key]), Reply::Integer(800..=1_000)), "{key}");
+        assert_eq!(call(source, &["EXISTS", key]), Reply::Integer(0));
+    }
+    call(source, &["RPUSH", "list", "a"]);
+    call(source, &["SET", "long", &compressible.repeat(3)]);
+    for (key, why) in [("list", "only strings"), ("long", "value is too long")] {
+        let reply = migrate(source, address, &auth, &[key]);
+        assert!(is_error(&reply, why), "{reply:?}");
+        assert_eq!(call(source, &["EXISTS", key]), Reply::Integer(1), "Redis keeps what was refused");
+    }
+}
+
+#[test]
+#[ignore = "long: needs redis-server"]
+fn redis_migrates_its_strings_to_either_port() {
+    let _turn = beside();
+    let program = std::env::var("CLOCKWISE_TEST_REDIS").unwrap_or_else(|_| "redis-server".to_owned());
+    if !is_here(&program) {
+        return skipped("redis_migrates_its_strings_to_either_port", "redis-server is not installed");
+    }
+    let mut cluster = TestCluster::planned(1, 1, &[]);
+    let password = cluster.folder.path().join("password");
+    std::fs::write(&password, PASSWORD).unwrap();
+    let password = password.to_str().unwrap();
+    cluster.start(0, &["--password-file", password]);
+    let init = [cluster.init_command(), vec!["--password-file".to_owned(), password.to_owned()]].concat();
+    let done = super::harness::finish(init);
+    assert_eq!(done.code, Some(0), "{done:?}");
+    eventually("the server is ready", Duration::from_secs(20), || {
+        matches!(is_ready(&cluster.http(0).to_string(), Duration::from_secs(1)), Ok(Ok(())))
+    });
+    let (ports, mut target) = (Ports::reserve(), cluster.pipe(0));
+    assert_eq!(call(&mut target, &["AUTH", PASSWORD]), ok());
+    for (in_cluster, address) in [(false, cluster.plain(0)), (true, cluster.cluster(0))] {
+        let (_redis, mut source) = source(&program, &ports, cluster.folder.path(), in_cluster);
+        moves(&mut source, &mut target, address);
+        assert_eq!(call(&mut target, &["FLUSHALL"]), ok());
+    }
+}
