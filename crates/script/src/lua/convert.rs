@@ -41,7 +41,7 @@ pub(super) fn to_lua(lua: &Lua, budget: &Budget, reply: &Reply, resp3: bool) -> 
 }
 
 /// The fields that give a table a meaning, as strings of Lua. To make them anew for each table would take most of the time.
-pub(super) struct Names {
+struct Names {
     err: LuaString,
     ok: LuaString,
     double: LuaString,
@@ -52,7 +52,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    pub(super) fn new(lua: &Lua) -> Result<Names> {
+    fn new(lua: &Lua) -> Result<Names> {
         Ok(Names {
             err: lua.create_string("err")?,
             ok: lua.create_string("ok")?,
@@ -66,8 +66,10 @@ impl Names {
 }
 
 /// Makes the answer of a script from the value that it has returned.
-pub(super) fn answer(budget: &Budget, names: &Names, value: &Value, resp3: bool) -> Result<Said> {
-    let mut answer = Answer { budget, names, resp3, values: ANSWER_VALUES, bytes: ANSWER_BYTES };
+pub(super) fn answer(lua: &Lua, budget: &Budget, value: &Value, resp3: bool) -> Result<Said> {
+    let names = value.is_table().then(|| Names::new(lua)).transpose()?;
+    let mut answer =
+        Answer { budget, names: names.as_ref(), resp3, values: ANSWER_VALUES, bytes: ANSWER_BYTES };
     match answer.reply(value, 0).map(|reply| Said::reply(&reply)) {
         Ok(Said::Reply(bytes)) if bytes.len() > CHANGE_BYTES => Err(budget.exceed(Excess::Answer)),
         Ok(said) => Ok(said),
@@ -80,7 +82,8 @@ pub(super) fn answer(budget: &Budget, names: &Names, value: &Value, resp3: bool)
 /// Tables may share others, so the answer can be far larger than what the script holds.
 struct Answer<'a> {
     budget: &'a Budget,
-    names: &'a Names,
+    /// `None` if the script has returned no table.
+    names: Option<&'a Names>,
     resp3: bool,
     /// How many values the answer may still have, ...
     values: usize,
@@ -116,29 +119,32 @@ impl Answer<'_> {
             Value::Number(number) => Reply::Integer(number::whole(*number)),
             Value::Boolean(truth) if self.resp3 => Reply::Boolean(*truth),
             Value::Boolean(true) => Reply::Integer(1),
-            Value::Table(table) => match self.single(table)? {
-                Some(reply) => reply,
-                None => self.several(table, depth + 1)?,
-            },
+            Value::Table(table) => {
+                let names = self.names.expect("only a table holds tables");
+                match self.single(table, names)? {
+                    Some(reply) => reply,
+                    None => self.several(table, names, depth + 1)?,
+                }
+            }
             _ => Reply::Null,
         })
     }
 
     /// A table that stands for one value. A field of another type than Redis expects does not count.
-    fn single(&mut self, table: &Table) -> Converted<Option<Reply>> {
-        if let Value::String(text) = table.raw_get(&self.names.err)? {
+    fn single(&mut self, table: &Table, names: &Names) -> Converted<Option<Reply>> {
+        if let Value::String(text) = table.raw_get(&names.err)? {
             return Ok(Some(Reply::Error(self.line(&text)?)));
         }
-        if let Value::String(text) = table.raw_get(&self.names.ok)? {
+        if let Value::String(text) = table.raw_get(&names.ok)? {
             return Ok(Some(Reply::Simple(self.line(&text)?)));
         }
-        if let Some(number) = number::of(&table.raw_get(&self.names.double)?) {
+        if let Some(number) = number::of(&table.raw_get(&names.double)?) {
             return Ok(Some(Reply::Double(self.text(number.to_string().as_bytes())?)));
         }
-        if let Value::String(text) = table.raw_get(&self.names.big_number)? {
+        if let Value::String(text) = table.raw_get(&names.big_number)? {
             return Ok(Some(Reply::BigNumber(self.line(&text)?)));
         }
-        if let Value::Table(verbatim) = table.raw_get(&self.names.verbatim_string)?
+        if let Value::Table(verbatim) = table.raw_get(&names.verbatim_string)?
             && let Value::String(name) = verbatim.raw_get("format")?
             && let Value::String(text) = verbatim.raw_get("string")?
         {
@@ -150,15 +156,15 @@ impl Answer<'_> {
     }
 
     /// A map, a set, or a list up to its first gap.
-    fn several(&mut self, table: &Table, depth: usize) -> Converted<Reply> {
-        if let Value::Table(map) = table.raw_get(&self.names.map)? {
+    fn several(&mut self, table: &Table, names: &Names, depth: usize) -> Converted<Reply> {
+        if let Value::Table(map) = table.raw_get(&names.map)? {
             let pairs = map.pairs::<Value, Value>().map(|pair| {
                 let (key, value) = pair?;
                 Ok((self.reply(&key, depth)?, self.reply(&value, depth)?))
             });
             return Ok(Reply::Map(pairs.collect::<Converted<_>>()?));
         }
-        if let Value::Table(set) = table.raw_get(&self.names.set)? {
+        if let Value::Table(set) = table.raw_get(&names.set)? {
             let members = set.pairs::<Value, Value>().map(|pair| self.reply(&pair?.0, depth));
             return Ok(Reply::Set(members.collect::<Converted<_>>()?));
         }

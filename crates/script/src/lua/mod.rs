@@ -134,7 +134,6 @@ struct Compiled {
 pub(crate) struct Interpreter {
     lua: Lua,
     state: Rc<State>,
-    names: convert::Names,
     /// Compiles source text. Returns the function, or nothing and the error.
     compile: Function,
     /// Runs a compiled script with `KEYS` and `ARGV`.
@@ -162,7 +161,6 @@ impl Interpreter {
         lua.set_memory_limit(MEMORY_BYTES)?;
         Ok(Interpreter {
             state,
-            names: convert::Names::new(&lua)?,
             compile: guards.raw_get("compile")?,
             start,
             compiled: HashMap::new(),
@@ -247,7 +245,7 @@ impl Interpreter {
         let result = self.start(script, place);
         let running = self.state.running.take().expect("it was put there above");
         let said = match result {
-            Ok((true, answer)) => convert::answer(&self.state.budget, &self.names, &answer, running.resp3),
+            Ok((true, answer)) => convert::answer(&self.lua, &self.state.budget, &answer, running.resp3),
             Ok((false, Value::Table(problem))) => Ok(Said::Failed(explained(&problem, &digest).into())),
             // Lua describes no error if memory is lacking.
             Ok((false, _)) => Err(self.state.budget.exceed(Excess::Memory)),
@@ -259,7 +257,7 @@ impl Interpreter {
     /// Returns whether the script has ended without an error, and its result or the error.
     fn start(&self, script: &Script, place: usize) -> Result<(bool, Value)> {
         let key = self.lua.create_string(&script.key)?;
-        let keys = self.lua.create_sequence_from((0..script.keys).map(|_| key.clone()))?;
+        let keys = self.lua.create_sequence_from(std::iter::repeat_n(key, script.keys as usize))?;
         let args = self.lua.create_table_with_capacity(script.args.len(), 0)?;
         for arg in &script.args {
             args.raw_push(self.lua.create_string(arg)?)?;
@@ -281,10 +279,20 @@ fn explained(problem: &Table, digest: &str) -> String {
 
 fn message(error: &Error) -> String {
     match error {
-        Error::SyntaxError { message, .. } | Error::RuntimeError(message) => short(message.as_bytes()),
+        Error::SyntaxError { message, .. } | Error::RuntimeError(message) => {
+            short(unplaced(message).as_bytes())
+        }
         Error::CallbackError { cause, .. } => message(cause),
         other => other.to_string(),
     }
+}
+
+/// An error without the lines of the guards that it has passed.
+fn unplaced(mut text: &str) -> &str {
+    while let Some((_, rest)) = text.strip_prefix("prelude:").and_then(|rest| rest.split_once(": ")) {
+        text = rest;
+    }
+    text
 }
 
 /// The beginning of a text that a script may have made.

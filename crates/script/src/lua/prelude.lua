@@ -40,10 +40,16 @@ end
 
 -- An error from within a guard names the line of the script, not that of the guard.
 local function located(text)
-  local colon = sub(text, 1, 8) == 'prelude:' and find(text, ':', 9, true)
-  if not colon then return text end
+  local _, last = find(text, '^prelude:%d+: ')
+  if not last then return text end
+  -- Each `coroutine.wrap` that the error has passed has added its place.
+  for _ = 1, 200 do
+    local _, further = find(text, '^prelude:%d+: ', last + 1)
+    if not further then break end
+    last = further
+  end
   local line = native.line()
-  return line and 'user_script:' .. line .. sub(text, colon) or sub(text, colon + 2)
+  return (line and 'user_script:' .. line .. ': ' or '') .. sub(text, last + 1)
 end
 
 -- The results of a protected call as scripts see them.

@@ -308,8 +308,8 @@ fn guarded_functions_do_what_those_of_lua_do() {
 #[test]
 fn commands_take_what_they_take_in_redis() {
     says(
-        "local t = {} for i = 1, 7980 do t[i] = KEYS[1] end return redis.call('exists', unpack(t))",
-        ":7980",
+        "local t = {} for i = 1, 7990 do t[i] = KEYS[1] end return redis.call('exists', unpack(t))",
+        ":7990",
     );
     says("redis.call('select', 0) redis.call('mset', 'k', 1, 'k', 2) return redis.call('get', 'k')", "$1 2");
     says("return redis.pcall('mset', 'k', 1, 'other', 2).err ~= nil and redis.call('del', 'k', 'k')", ":1");

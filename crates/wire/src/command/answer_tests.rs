@@ -117,7 +117,8 @@ fn common_subsequences_are_those_of_redis() {
     assert_eq!(common("lcs a b idx minmatchlen 4 withmatchlen", a, b), long);
     assert_eq!(common("lcs a b", "", b), "$0");
     let large = "x".repeat(3_000);
-    assert_eq!(common("lcs a b len", &"a".repeat(2_048), &"a".repeat(2_048)), ":2048");
+    let most: &str = "a".repeat(2_048).leak();
+    assert_eq!(common("lcs a b len", most, most), ":2048");
     let options = Lcs::default();
     let mut out = Vec::new();
     let large = Bytes::from(large);

@@ -79,7 +79,7 @@ pub(super) fn crc64(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |crc, byte| (crc >> 8) ^ TABLE[usize::from(crc as u8 ^ byte)])
 }
 
-const TABLE: [u64; 256] = {
+static TABLE: [u64; 256] = {
     let polynomial = 0xad93_d235_94c9_35a9_u64.reverse_bits();
     let mut table = [0; 256];
     let mut index = 0;

@@ -12,6 +12,7 @@ use crate::{
     change::{BUSY, Change, Tells},
     decimal,
     error::{Text, WireError},
+    limits::BULK_BYTES,
     resp::Args,
 };
 use alloc::vec::Vec;
@@ -103,6 +104,10 @@ fn content(args: &Args, absolute: bool) -> Result<(Bytes, Option<Expiry>), WireE
 fn restored(payload: &[u8]) -> Result<Bytes, WireError> {
     let wrong = WireError::answer("ERR DUMP payload version or checksum are wrong");
     let Some(end) = payload.len().checked_sub(FOOTER_BYTES) else { return Err(wrong) };
+    // Only a script can pass so much. The checksum alone would take long.
+    if payload.len() > BULK_BYTES {
+        return Err(super::too_long("value", VALUE_BYTES));
+    }
     let (signed, sum) = payload.split_at(end + 2);
     if sum != crc64(signed).to_le_bytes() {
         return Err(wrong);
