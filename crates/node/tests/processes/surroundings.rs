@@ -97,6 +97,6 @@ fn variables_that_kubernetes_sets_for_services_are_ignored() {
         String::from_utf8(command.output().unwrap().stderr).unwrap()
     };
     let made = start("tcp://10.0.0.11:7001");
-    assert!(made.contains("--shards 99"), "the port is taken from the file: {made}");
+    assert!(made.contains("toml: shards 99"), "the port is taken from the file: {made}");
     assert!(start("70x").contains("70x"), "what a person wrote is checked");
 }
