@@ -15,7 +15,9 @@ const NEAR: f64 = 0.125;
 type Parts = [f64; 3];
 
 fn parts(capacity: &Capacity) -> Parts {
-    [capacity.cores as f64, capacity.memory_bytes as f64, capacity.disk_bytes as f64]
+    let cores =
+        if capacity.millicores > 0 { capacity.millicores as f64 / 1e3 } else { capacity.cores as f64 };
+    [cores, capacity.memory_bytes as f64, capacity.disk_bytes as f64]
 }
 
 /// The size of a machine, if one of size 1 has `unit`. `None` if nothing of it is known.
@@ -75,13 +77,19 @@ mod tests {
     use super::{of_new_cluster, of_new_member};
     use crate::client::{Capacity, Identified, ServerAddresses};
 
-    const SMALL: Capacity =
-        Capacity { cores: 4, memory_bytes: 8 << 30, disk_bytes: 100 << 30, disk_free_bytes: 1 << 30 };
+    const SMALL: Capacity = Capacity {
+        cores: 4,
+        millicores: 0,
+        memory_bytes: 8 << 30,
+        disk_bytes: 100 << 30,
+        disk_free_bytes: 1 << 30,
+    };
 
     fn times(factor: f64) -> Capacity {
         let much = |part: u64| (part as f64 * factor) as u64;
         Capacity {
             cores: much(SMALL.cores),
+            millicores: 0,
             memory_bytes: much(SMALL.memory_bytes),
             disk_bytes: much(SMALL.disk_bytes),
             disk_free_bytes: 0,
@@ -127,6 +135,13 @@ mod tests {
         let disk = Capacity { disk_bytes: SMALL.disk_bytes * 8, ..SMALL };
         let servers = [server(Some(SMALL), None), server(Some(disk), None)];
         assert_eq!(of_new_cluster(servers.iter()), [1, 1]);
+    }
+
+    #[test]
+    fn fractions_of_a_core_count() {
+        let half = Capacity { cores: 1, millicores: 500, ..SMALL };
+        let older = Capacity { cores: 1, ..times(2.0) };
+        assert_eq!(of_new_cluster([server(Some(half), None), server(Some(older), None)].iter()), [1, 2]);
     }
 
     #[test]

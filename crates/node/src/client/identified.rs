@@ -54,8 +54,10 @@ impl Identified {
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub struct Capacity {
-    /// Processor cores that the server may use.
+    /// Whole processor cores that the server may use, at least one.
     pub cores: u64,
+    /// The same in thousandths of a core, for a quota with a fraction. An older server does not tell it.
+    pub millicores: u64,
     /// Memory of the machine, or the limit of the server's container.
     pub memory_bytes: u64,
     /// Size of the disk with the data folder.

@@ -1,22 +1,24 @@
 //! What the machine offers to this server. `clockwise init` and `clockwise cluster plan` derive weights from it.
 
-use crate::{client::Capacity, settings::machine_memory_bytes};
-use std::{path::Path, sync::OnceLock, thread::available_parallelism};
+use crate::{
+    client::Capacity,
+    settings::{machine_memory_bytes, machine_millicores},
+};
+use std::{path::Path, sync::OnceLock};
 
 /// Reads the capacity. What the system does not tell is 0.
 pub(super) fn capacity(data: &Path) -> Capacity {
     /// They do not change while the process runs, and reading them takes longer than all the rest of a status.
     static CORES_AND_MEMORY: OnceLock<(u64, u64)> = OnceLock::new();
-    let (cores, memory_bytes) = *CORES_AND_MEMORY.get_or_init(|| {
-        let cores = available_parallelism().map_or(0, |cores| cores.get() as u64);
-        (cores, machine_memory_bytes().unwrap_or(0))
-    });
+    let (millicores, memory_bytes) = *CORES_AND_MEMORY
+        .get_or_init(|| (machine_millicores().unwrap_or(0), machine_memory_bytes().unwrap_or(0)));
     let disk = rustix::fs::statvfs(data).ok();
     let of_disk = |blocks: fn(&rustix::fs::StatVfs) -> u64| {
         disk.as_ref().map_or(0, |disk| blocks(disk).saturating_mul(disk.f_frsize))
     };
     Capacity {
-        cores,
+        cores: (millicores / 1_000).max(u64::from(millicores > 0)),
+        millicores,
         memory_bytes,
         disk_bytes: of_disk(|disk| disk.f_blocks),
         disk_free_bytes: of_disk(|disk| disk.f_bavail),

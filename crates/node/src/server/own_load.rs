@@ -1,15 +1,17 @@
 //! Measures about once a second how much of its machine this server uses. Gossip tells it to the others, for automatic
 //! scaling.
 //!
-//! A share of 1,000 permille means that there is no more: all cores that the shards can use are busy, indexes and filters
+//! A share of 1,000 permille means that there is no more: the shards use all CPU time that they can get, indexes and filters
 //! take all memory for caches, or the data fills the disk up to the reserve.
 
 use super::{metrics::Load, process::cpu_s};
+use crate::settings::machine_millicores;
 use clockwise_core::scale::{self, Meter, Sample};
-use std::thread::available_parallelism;
 
 /// Time between two measurements.
 const EVERY_MS: u64 = 900;
+/// Time between two looks at the CPU quota, which may be changed while the process runs.
+const QUOTA_EVERY_MS: u64 = 30_000;
 
 /// What was read last.
 #[derive(Clone, Copy, Debug)]
@@ -22,8 +24,9 @@ struct Before {
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct OwnLoad {
-    /// How many cores this server can keep busy with requests.
-    cores: u64,
+    shards: u16,
+    /// The CPU time that this server can spend on requests, in thousandths of a core.
+    millicores: u64,
     /// Memory for caches, indexes and filters.
     cache_bytes: u64,
     before: Option<Before>,
@@ -33,9 +36,9 @@ pub(crate) struct OwnLoad {
 impl OwnLoad {
     /// For a server with so many shards and these settings.
     pub(crate) fn new(shards: u16, memory_bytes: usize, cool_down_ms: u64) -> OwnLoad {
-        let cores = available_parallelism().map_or(1, |cores| cores.get() as u64);
         OwnLoad {
-            cores: cores.min(u64::from(shards)).max(1),
+            shards,
+            millicores: usable_millicores(shards),
             cache_bytes: memory_bytes as u64 / 5 * 2,
             before: None,
             meter: Meter::new(cool_down_ms),
@@ -49,6 +52,9 @@ impl OwnLoad {
         }
         let now = Before { at_ms: now_ms, cpu_s: cpu_s(), operations: load.operations };
         if let Some(before) = self.before.replace(now) {
+            if before.at_ms / QUOTA_EVERY_MS != now_ms / QUOTA_EVERY_MS {
+                self.millicores = usable_millicores(self.shards);
+            }
             self.meter.take(self.sample(before, now, load), now_ms);
         }
     }
@@ -59,7 +65,7 @@ impl OwnLoad {
         let operations = now.operations.saturating_sub(before.operations);
         let room_bytes = load.disk_free_bytes.saturating_sub(load.disk_reserve_bytes);
         Sample {
-            cpu_permille: permille(busy_ms, passed_ms * self.cores),
+            cpu_permille: permille(busy_ms * 1_000, passed_ms * self.millicores),
             memory_permille: permille(load.index_bytes, self.cache_bytes),
             disk_permille: permille(load.kept_bytes, load.kept_bytes + room_bytes),
             operations: u32::try_from(operations * 1_000 / passed_ms).unwrap_or(u32::MAX),
@@ -70,6 +76,10 @@ impl OwnLoad {
     pub(crate) fn load(&self) -> Option<scale::Load> {
         self.meter.load()
     }
+}
+
+fn usable_millicores(shards: u16) -> u64 {
+    machine_millicores().unwrap_or(1_000).min(u64::from(shards.max(1)) * 1_000)
 }
 
 fn permille(part: u64, whole: u64) -> u32 {
@@ -84,7 +94,7 @@ mod tests {
 
     #[test]
     fn shares_are_those_of_what_the_server_can_use() {
-        let own = OwnLoad { cores: 2, ..OwnLoad::new(1, 500, 60_000) };
+        let own = OwnLoad { millicores: 2_000, ..OwnLoad::new(1, 500, 60_000) };
         let load = Load {
             kept_bytes: 300,
             disk_free_bytes: 800,
@@ -96,6 +106,12 @@ mod tests {
         let sample = own.sample(before, Before { at_ms: 7_000, cpu_s: 2.0, operations: 1_100 }, &load);
         assert_eq!((sample.cpu_permille, sample.operations), (250, 500));
         assert_eq!((sample.memory_permille, sample.disk_permille), (250, 300));
+        // Half a core, and throttled all the time.
+        let half = OwnLoad { millicores: 500, ..OwnLoad::new(1, 500, 60_000) };
+        assert_eq!(
+            half.sample(before, Before { at_ms: 7_000, cpu_s: 2.0, ..before }, &load).cpu_permille,
+            1_000
+        );
         // A full disk, with next to nothing of it used by other programs.
         let full = Load { disk_free_bytes: 90, ..load };
         assert_eq!(own.sample(before, Before { at_ms: 6_000, ..before }, &full).disk_permille, 1_000);

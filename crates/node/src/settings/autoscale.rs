@@ -1,10 +1,13 @@
 //! The settings of automatic scaling, made into a policy.
 
-use super::{Settings, SettingsError};
+use super::{Settings, SettingsError, given};
 use clockwise_core::{
     limits::SCALE_OPERATIONS,
     scale::{BadPolicy, Policy, Resource, Targets},
 };
+use rustix::fs::{Access, access};
+use serde::{Deserializer, de};
+use std::{env, fs, path::Path};
 
 /// Shortest and longest time that the provider may have, in milliseconds.
 const TIMEOUT_MS: std::ops::RangeInclusive<u64> = 1_000..=86_400_000;
@@ -44,11 +47,83 @@ pub(super) fn policy(settings: &Settings) -> Result<Option<Policy>, SettingsErro
     policy.map(Some).map_err(|bad| SettingsError(format!("{}: {bad}", flag(&bad))))
 }
 
+/// Reads a percentage, with or without its sign.
+pub(super) fn parse_percent(text: &str) -> Result<u32, String> {
+    let number = text.trim().strip_suffix('%').unwrap_or(text).trim();
+    number.parse().map_err(|_| format!("`{text}`: write a whole number of percent, such as 60 or 60%"))
+}
+
+/// The same for a value of the file.
+pub(super) fn percent<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
+    parse_percent(&given::name(deserializer)?).map_err(de::Error::custom)
+}
+
+/// A warning if the provider cannot be run. The server starts all the same: the program may be installed later.
+pub(super) fn provider_warning(settings: &Settings) -> Option<String> {
+    let program = settings.autoscale_command.as_ref()?;
+    let why = if program.as_os_str().as_encoded_bytes().contains(&b'/') {
+        why_not_runnable(program)?
+    } else {
+        if env::split_paths(&env::var_os("PATH")?)
+            .any(|folder| why_not_runnable(&folder.join(program)).is_none())
+        {
+            return None;
+        }
+        "there is no such program in PATH".to_owned()
+    };
+    let has_arguments = !program.exists() && program.to_string_lossy().contains(' ');
+    let advice = if has_arguments { ". Give a program without arguments" } else { "" };
+    Some(format!(
+        "--autoscale-command {} cannot be run, so this server cannot scale: {why}{advice}",
+        program.display()
+    ))
+}
+
+fn why_not_runnable(program: &Path) -> Option<String> {
+    match fs::metadata(program) {
+        Err(error) => Some(error.to_string()),
+        Ok(found) if !found.is_file() => Some("it is not a file".to_owned()),
+        Ok(_) => {
+            access(program, Access::EXEC_OK).err().map(|_| "it is not executable: see chmod +x".to_owned())
+        }
+    }
+}
+
 const _: () = assert!(SCALE_OPERATIONS > 1_000_000, "no server reaches the highest target");
 
 #[cfg(test)]
 mod tests {
-    use super::{Settings, policy};
+    use super::{Settings, parse_percent, policy, provider_warning};
+
+    #[test]
+    fn percentages_may_have_their_sign() {
+        for text in ["60", "60%", " 60 % "] {
+            assert_eq!(parse_percent(text), Ok(60), "{text}");
+        }
+        for text in ["", "%", "0.6", "60%%", "-1", "sixty"] {
+            assert!(parse_percent(text).unwrap_err().contains("such as 60"), "{text}");
+        }
+        let file: Settings = toml::from_str("autoscale_cpu = '55%'\nautoscale_disk = 50").unwrap();
+        assert_eq!((file.autoscale_cpu, file.autoscale_disk), (55, 50));
+    }
+
+    #[test]
+    fn a_provider_that_cannot_be_run_is_a_warning() {
+        let warning = |program: &str| {
+            provider_warning(&Settings { autoscale_command: Some(program.into()), ..Settings::default() })
+        };
+        assert_eq!((warning("/bin/sh"), warning("sh")), (None, None));
+        let plain = tempfile::NamedTempFile::new().unwrap();
+        for (program, why) in [
+            ("/no/such", "No such file"),
+            ("no-such-provider", "PATH"),
+            ("/bin", "not a file"),
+            ("/bin/sh provider.sh", "without arguments"),
+            (plain.path().to_str().unwrap(), "chmod +x"),
+        ] {
+            assert!(warning(program).unwrap().contains(why), "{program}");
+        }
+    }
 
     #[test]
     fn the_maximum_switches_scaling_on() {

@@ -150,7 +150,8 @@ fn warnings(settings: &Settings) -> Vec<String> {
         })
     });
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    open.chain(memory).chain(misspelt(names)).collect()
+    let provider = super::autoscale::provider_warning(settings);
+    open.chain(memory).chain(provider).chain(misspelt(names)).collect()
 }
 
 /// Environment variables that look like settings but are not.

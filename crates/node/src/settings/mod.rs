@@ -29,7 +29,7 @@ pub use compression::{compression_text, parse_compression};
 pub use duration::parse_ms;
 pub use level::parse_level;
 pub use load::{Flags, load};
-pub(crate) use machine::memory_bytes as machine_memory_bytes;
+pub(crate) use machine::{memory_bytes as machine_memory_bytes, millicores as machine_millicores};
 pub(crate) use secrets::without_password;
 pub use size::ByteSize;
 pub use text::read_text;
@@ -321,26 +321,28 @@ pub struct Settings {
     #[serde(deserialize_with = "given::number")]
     pub autoscale_min: u16,
     /// Highest CPU load that servers should have, in percent [default: 60]
-    #[arg(long, value_name = "PERCENT", env = "CLOCKWISE_AUTOSCALE_CPU", help_heading = "Automatic scaling")]
-    #[serde(deserialize_with = "given::number")]
+    #[arg(long, value_name = "PERCENT", env = "CLOCKWISE_AUTOSCALE_CPU", value_parser = autoscale::parse_percent, help_heading = "Automatic scaling")]
+    #[serde(deserialize_with = "autoscale::percent")]
     pub autoscale_cpu: u32,
     /// How much of the memory for caches indexes and filters should take at most, in percent [default: 80]
     #[arg(
         long,
         value_name = "PERCENT",
         env = "CLOCKWISE_AUTOSCALE_MEMORY",
+        value_parser = autoscale::parse_percent,
         help_heading = "Automatic scaling"
     )]
-    #[serde(deserialize_with = "given::number")]
+    #[serde(deserialize_with = "autoscale::percent")]
     pub autoscale_memory: u32,
     /// How full disks should be at most, in percent [default: 70]
     #[arg(
         long,
         value_name = "PERCENT",
         env = "CLOCKWISE_AUTOSCALE_DISK",
+        value_parser = autoscale::parse_percent,
         help_heading = "Automatic scaling"
     )]
-    #[serde(deserialize_with = "given::number")]
+    #[serde(deserialize_with = "autoscale::percent")]
     pub autoscale_disk: u32,
     /// Most reads and writes of clients that a server should have in a second [default: their number does not matter]
     #[arg(
@@ -367,9 +369,10 @@ pub struct Settings {
         long,
         value_name = "PERCENT",
         env = "CLOCKWISE_AUTOSCALE_SPARE",
+        value_parser = autoscale::parse_percent,
         help_heading = "Automatic scaling"
     )]
-    #[serde(deserialize_with = "given::number")]
+    #[serde(deserialize_with = "autoscale::percent")]
     pub autoscale_spare: u32,
     /// Program that starts and stops servers. Without one, this server only says what it would do
     #[arg(
@@ -539,6 +542,7 @@ impl Listen {
 
 /// The cores of the machine, divided between `servers` servers; at most the number of cells.
 pub fn default_shards(servers: usize) -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    // A part of a core needs a shard too, or it would stay unused.
+    let cores = machine_millicores().map_or(1, |millicores| millicores.div_ceil(1_000) as usize);
     (cores / servers.max(1)).clamp(1, usize::from(CELLS))
 }

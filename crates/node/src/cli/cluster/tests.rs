@@ -18,8 +18,13 @@ use clockwise_core::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-const CAPACITY: Capacity =
-    Capacity { cores: 4, memory_bytes: 8 << 30, disk_bytes: 100 << 30, disk_free_bytes: 50 << 30 };
+const CAPACITY: Capacity = Capacity {
+    cores: 4,
+    millicores: 4_000,
+    memory_bytes: 8 << 30,
+    disk_bytes: 100 << 30,
+    disk_free_bytes: 50 << 30,
+};
 
 fn member(number: u32) -> Member {
     Member {
