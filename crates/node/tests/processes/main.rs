@@ -37,6 +37,7 @@ mod moving;
 mod outside;
 mod paused;
 mod peers;
+mod providers;
 mod redis_clients;
 mod rejoin;
 mod released;
