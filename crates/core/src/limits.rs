@@ -434,6 +434,10 @@ pub const SCALE_ACTORS: usize = 4;
 pub const SCALE_PROPOSE_MS: u64 = 30_000;
 /// A server that was started and is not needed any more is given back after this, in milliseconds.
 pub const SCALE_KEEP_MS: u64 = 60_000;
+/// A server of an order that has failed is expected for this long, in milliseconds ...
+pub const SCALE_LATE_MS: u64 = 3_600_000;
+/// ... and if it is not needed, it is given back after it has waited for this long.
+pub const SCALE_LATE_KEEP_MS: u64 = 300_000;
 /// The provider may stop a server this long after it has left, in milliseconds. The server ends by itself before.
 pub const SCALE_LEAVE_MS: u64 = 10_000;
 /// After a failure the next attempt waits this long, in milliseconds, and twice as long after each further one ...

@@ -5,7 +5,10 @@ use super::{
     policy::Policy,
     situation::{DataCentre, Server, Situation},
 };
-use crate::limits::{SCALE_AIM_PERMILLE, SCALE_AT_ONCE, SCALE_GROW_PART, SCALE_SETTLE_MS};
+use crate::{
+    ids::MemberNumber,
+    limits::{SCALE_AIM_PERMILLE, SCALE_AT_ONCE, SCALE_GROW_PART, SCALE_SETTLE_MS},
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 
 /// Decides whether the cluster grows, shrinks or stays as it is.
@@ -24,7 +27,7 @@ pub fn decide(policy: &Policy, situation: &Situation) -> Decision {
         return Decision::Stay(Stay::Down(down));
     }
     let count = servers.len() as u16;
-    let least = policy.least().max(u16::from(situation.replicas));
+    let least = least(policy, situation);
     if count < least.min(policy.most()) {
         let missing = (least.min(policy.most()) - count).min(SCALE_AT_ONCE);
         return Decision::Grow { more: spread(servers, missing), need: Need::TooFew { least } };
@@ -33,6 +36,17 @@ pub fn decide(policy: &Policy, situation: &Situation) -> Decision {
         Err(member) => Decision::Stay(Stay::Unmeasured(member)),
         Ok(dcs) => by_load(policy, situation, &dcs, least),
     }
+}
+
+/// While the decision is to shrink: all members of which any one could leave, the decided one first.
+pub(super) fn spare(policy: &Policy, situation: &Situation) -> Vec<MemberNumber> {
+    let dcs = situation.dcs().unwrap_or_default();
+    let leavers = leavers(policy, situation, &dcs, least(policy, situation)).into_iter();
+    leavers.filter(|(_, then)| then.permille < policy.spare_permille()).map(|(server, _)| server).collect()
+}
+
+fn least(policy: &Policy, situation: &Situation) -> u16 {
+    policy.least().max(u16::from(situation.replicas))
 }
 
 fn by_load(policy: &Policy, situation: &Situation, dcs: &[DataCentre<'_>], least: u16) -> Decision {
@@ -86,19 +100,7 @@ fn shrink(
     least: u16,
     now: Pressure,
 ) -> Decision {
-    // With fewer servers than its part of the replicas, a data centre would leave some of them to the others.
-    let even = usize::from(situation.replicas).div_ceil(dcs.len().max(1));
-    let part = |dc: &DataCentre<'_>| {
-        let own = situation.replicas_by_dc.iter().find(|(number, _)| *number == dc.dc);
-        own.map_or(even, |(_, replicas)| usize::from(*replicas)).max(1)
-    };
-    let may_go =
-        dcs.iter().filter(|dc| dc.servers.len() > part(dc) && situation.servers.len() > usize::from(least));
-    let leaving = may_go.map(|dc| {
-        let server = dc.cheapest();
-        (server.number, dc.without(server, dc.pressure(policy, |it| it.peak)))
-    });
-    let Some((server, then)) = leaving.min_by_key(|(_, then)| then.permille) else {
+    let Some(&(server, then)) = leavers(policy, situation, dcs, least).first() else {
         return Decision::Stay(Stay::AtLeast(now));
     };
     if then.permille >= policy.spare_permille() {
@@ -109,6 +111,31 @@ fn shrink(
         return Decision::Stay(Stay::Resting { then: Direction::Shrink, left_ms, now });
     }
     Decision::Shrink { server, then }
+}
+
+/// The members that the minimum and the replicas can do without, the best to remove first. Each with the load of its data
+/// centre without it.
+fn leavers(
+    policy: &Policy,
+    situation: &Situation,
+    dcs: &[DataCentre<'_>],
+    least: u16,
+) -> Vec<(MemberNumber, Pressure)> {
+    // With fewer servers than its part of the replicas, a data centre would leave some of them to the others.
+    let even = usize::from(situation.replicas).div_ceil(dcs.len().max(1));
+    let part = |dc: &DataCentre<'_>| {
+        let own = situation.replicas_by_dc.iter().find(|(number, _)| *number == dc.dc);
+        own.map_or(even, |(_, replicas)| usize::from(*replicas)).max(1)
+    };
+    let may_go =
+        dcs.iter().filter(|dc| dc.servers.len() > part(dc) && situation.servers.len() > usize::from(least));
+    let of_dc = |dc: &DataCentre<'_>| {
+        let peak = dc.pressure(policy, |it| it.peak);
+        dc.cheapest_first().into_iter().map(|server| (server.number, dc.without(server, peak))).collect()
+    };
+    let mut by_dc: Vec<Vec<(MemberNumber, Pressure)>> = may_go.map(of_dc).collect();
+    by_dc.sort_by_key(|servers| servers.first().map(|(_, then)| then.permille));
+    by_dc.concat()
 }
 
 /// Servers that are missing go where there are the fewest.

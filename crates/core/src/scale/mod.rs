@@ -25,13 +25,17 @@
 //! | `turn` | which server carries it out |
 //! | `order` | what the scaler sees and orders, and what can go wrong |
 //! | `scaler` | carries it out, with time limits |
+//! | `choice` | asks the provider which member may leave |
+//! | `late` | servers that come although their order has failed |
 //! | `attempts` | when something that has failed is tried again |
 //! | `tally` | counts what was done |
 
 mod attempts;
+mod choice;
 mod decide;
 mod decision;
 mod history;
+mod late;
 mod load;
 mod meter;
 mod order;
@@ -41,6 +45,7 @@ mod situation;
 mod tally;
 mod turn;
 
+pub use choice::Consent;
 pub use decide::decide;
 pub use decision::{Decision, Direction, More, Need, Pressure, Stay};
 pub use history::History;

@@ -33,6 +33,13 @@ pub enum Order {
         /// How many, by data centre.
         more: Vec<More>,
     },
+    /// Ask the provider whether it could stop this member, and tell [`Scaler::answered`](super::Scaler::answered).
+    Ask {
+        /// The number of the order.
+        order: u64,
+        /// The member.
+        server: String,
+    },
     /// Tell the provider that it may stop these servers, and tell [`Scaler::stopped`](super::Scaler::stopped) whether it
     /// did.
     Stop {
@@ -41,7 +48,7 @@ pub enum Order {
         /// The servers.
         servers: Vec<String>,
     },
-    /// The provider has taken too long: end what it does for this order.
+    /// The provider has taken too long, or its answer is not needed any more: end what it does for this order.
     GiveUp {
         /// The number of the order.
         order: u64,
@@ -69,6 +76,10 @@ pub enum Trouble {
     Died(Vec<String>),
     /// The cluster did not begin to add these servers.
     NotAdded(Vec<String>),
+    /// The provider could not be asked which server may leave.
+    NotAsked,
+    /// The provider agrees to none of the servers that this one could remove.
+    Vetoed,
     /// The cluster did not remove this server.
     NotRemoved(MemberNumber),
     /// The provider did not stop these servers, which are not members any more. They may still cost something.

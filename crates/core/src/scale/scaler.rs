@@ -2,18 +2,21 @@
 //! them.
 //!
 //! One thing is done at a time, and everything has a time limit. What fails is tried again later, each time after a longer
-//! wait. A server that was started is never forgotten: it becomes a member, or the provider is told to stop it.
+//! wait. A server that was started is never forgotten: it becomes a member, or the provider is told to stop it. No
+//! member leaves before the provider has been asked about it.
 
 use super::{
     attempts::Attempts,
-    decide::decide,
-    decision::{Decision, Direction, Pressure, Stay},
+    choice::{Candidate, Choice, Consent, Next},
+    decide::{decide, spare},
+    decision::{Decision, Direction, More, Pressure, Stay},
     history::History,
+    late::Late,
     order::{Order, Trouble, View},
     policy::Policy,
     situation::Situation,
     tally::Tally,
-    turn::Turn,
+    turn::{Turn, actors, another_acts},
 };
 use crate::{
     ids::MemberNumber,
@@ -35,6 +38,11 @@ pub enum Task {
     Arriving,
     /// It makes these servers members.
     Adding(Vec<String>),
+    /// It finds out which member the provider could stop.
+    Asking {
+        /// The number of the order. `None`: the provider has answered it.
+        order: Option<u64>,
+    },
     /// It removes a member.
     Removing(MemberNumber, String),
     /// It waits for the provider, which stops servers.
@@ -69,8 +77,16 @@ pub struct Scaler {
     unneeded_ms: Option<u64>,
     /// Servers that the provider is to stop.
     unwanted: Vec<String>,
+    /// How many servers the last order asked for.
+    ordered: usize,
+    late: Late,
+    /// While the decision is to shrink: the members of which one may leave, the best first.
+    candidates: Vec<Candidate>,
+    choice: Choice,
     orders: u64,
     changes: Attempts,
+    /// Apart from `changes`: a provider that keeps its servers must not delay growth.
+    asks: Attempts,
     stops: Attempts,
     trouble: Option<Trouble>,
     tally: Tally,
@@ -94,6 +110,11 @@ impl Scaler {
             held: Vec::new(),
             unneeded_ms: None,
             unwanted: Vec::new(),
+            ordered: 0,
+            late: Late::default(),
+            candidates: Vec::new(),
+            choice: Choice::default(),
+            asks: Attempts::default(),
             orders: 0,
             changes: Attempts::default(),
             stops: Attempts::default(),
@@ -124,7 +145,30 @@ impl Scaler {
 
     /// Why the last attempt was given up, while that still matters, and how long the next one has to wait.
     pub fn trouble(&self, now_ms: u64) -> Option<(&Trouble, u64)> {
-        Some((self.trouble.as_ref()?, self.changes.wait_ms(now_ms)))
+        Some((self.trouble.as_ref()?, self.changes.wait_ms(now_ms).max(self.asks.wait_ms(now_ms))))
+    }
+
+    /// Servers that the provider has named, and that are not members yet.
+    pub fn held(&self) -> &[String] {
+        &self.held
+    }
+
+    /// Servers that wait and are taken for those of an order that has failed.
+    pub fn late(&self) -> impl Iterator<Item = &String> {
+        self.late.names()
+    }
+
+    /// Whether [`View::waiting`] must also have the servers that have announced themselves to other members.
+    pub fn looks_for_servers(&self, view: &View) -> bool {
+        let may_order =
+            matches!(self.decision, Decision::Grow { .. }) && actors(&view.servers, None).contains(&self.me);
+        self.task == Task::Arriving || self.late.is_expected() || may_order
+    }
+
+    /// A server that the provider has named advertises another name.
+    pub fn rename(&mut self, given: &str, advertised: String) {
+        self.held.retain(|name| name != given);
+        self.hold([advertised].into());
     }
 
     /// Whether others must leave the next change to this server.
@@ -145,6 +189,7 @@ impl Scaler {
         };
         self.decision = decide(&self.policy, &situation);
         self.pressures = situation.pressures(&self.policy);
+        self.list_candidates(&situation, view);
         let is_settled = matches!(self.decision, Decision::Stay(Stay::Fits { .. } | Stay::AtLeast(_)));
         if is_settled && !matches!(self.trouble, Some(Trouble::NotStopped(_))) {
             // Another server has done it, or it is not needed any more.
@@ -154,12 +199,17 @@ impl Scaler {
         self.held.retain(|name| !view.names.contains(name));
         // An operator may have added a server that was to be stopped.
         self.unwanted.retain(|name| !view.names.contains(name));
+        let is_loose = |name: &&String| {
+            [&view.names, &self.held, &self.unwanted].iter().all(|names| !names.contains(name))
+        };
+        self.late.see(&view.waiting.iter().filter(is_loose).collect::<Vec<_>>(), now_ms);
         if let Some(order) = self.abort_again(view, now_ms) {
             return Some(order);
         }
         match core::mem::replace(&mut self.task, Task::None) {
             Task::None => self.begin(view, now_ms, timeout_ms),
             Task::Starting { order } if now_ms >= self.until_ms => {
+                self.late.missed(self.ordered, now_ms);
                 self.fail(Trouble::NoAnswer, now_ms);
                 Some(Order::GiveUp { order })
             }
@@ -167,6 +217,16 @@ impl Scaler {
                 self.not_stopped(now_ms);
                 Some(Order::GiveUp { order })
             }
+            Task::Asking { order: Some(order) } if self.candidates.is_empty() => {
+                Some(Order::GiveUp { order })
+            }
+            Task::Asking { order: Some(order) } if now_ms >= self.until_ms => {
+                self.tally.failures += 1;
+                self.nobody_leaves(Trouble::NoAnswer, now_ms);
+                Some(Order::GiveUp { order })
+            }
+            Task::Asking { order: None } if self.candidates.is_empty() => None,
+            Task::Asking { order: None } => self.choose(now_ms, timeout_ms),
             Task::Arriving => self.await_arrival(view, now_ms),
             Task::Adding(names) => self.add(names, view, now_ms, timeout_ms),
             Task::Removing(server, name) => self.remove(server, name, view, now_ms),
@@ -182,16 +242,34 @@ impl Scaler {
         let is_awaited = self.task == Task::Starting { order };
         match result {
             Ok(names) if is_awaited && !names.is_empty() => {
-                self.held.extend(names.into_iter().take(SCALE_HELD.saturating_sub(self.held.len())));
+                self.hold(names);
                 self.task = Task::Arriving;
             }
             // The order was given up in the meantime.
             Ok(names) if !is_awaited => self.discard(names),
             _ if is_awaited => {
                 self.task = Task::None;
+                self.late.missed(self.ordered, now_ms);
                 self.fail(Trouble::Failed, now_ms);
             }
             _ => {}
+        }
+    }
+
+    /// The provider has said whether it could stop the server of an order.
+    pub fn answered(&mut self, order: u64, consent: Consent) {
+        if self.task == (Task::Asking { order: Some(order) }) {
+            self.choice.hear(consent, self.me);
+            self.task = Task::Asking { order: None };
+        }
+    }
+
+    /// The provider could not be run for a question, so it could not stop a server either.
+    pub fn not_asked(&mut self, order: u64, now_ms: u64) {
+        if self.task == (Task::Asking { order: Some(order) }) {
+            self.task = Task::None;
+            self.tally.failures += 1;
+            self.nobody_leaves(Trouble::NotAsked, now_ms);
         }
     }
 
@@ -215,13 +293,17 @@ impl Scaler {
             self.turn.is_mine(self.me, &self.decision, &view.servers, self.changes.failures(), now_ms);
         let may_try = self.changes.may_try(now_ms);
         self.give_back(now_ms);
+        if let Some(order) = self.settle_late(view, now_ms) {
+            return Some(order);
+        }
         match &self.decision {
             Decision::Grow { more, .. } if !self.held.is_empty() && may_try => {
-                let wanted: usize = more.iter().map(|more| usize::from(more.servers)).sum();
-                let names: Vec<String> = self.held.iter().take(wanted).cloned().collect();
+                let names: Vec<String> = self.held.iter().take(count(more)).cloned().collect();
                 self.propose(Task::Adding(names.clone()), now_ms);
                 return Some(Order::Add(names));
             }
+            // Late servers are added before more are ordered.
+            Decision::Grow { .. } if self.late.names().next().is_some() => {}
             Decision::Grow { .. }
                 if is_mine
                     && may_try
@@ -232,16 +314,17 @@ impl Scaler {
             }
             Decision::Grow { more, .. } if is_mine && may_try => {
                 let more = more.clone();
+                self.ordered = count(&more);
+                self.late.ordered(&view.waiting);
                 let order = self.next_order(now_ms + timeout_ms);
                 self.task = Task::Starting { order };
                 return Some(Order::Start { order, more });
             }
-            Decision::Shrink { server, .. } if is_mine && may_try && self.held.is_empty() => {
-                let at = view.servers.iter().position(|it| it.number == *server);
-                let name = at.and_then(|at| view.names.get(at)).cloned().unwrap_or_default();
-                let server = *server;
-                self.propose(Task::Removing(server, name), now_ms);
-                return Some(Order::Remove(server));
+            Decision::Shrink { .. }
+                if is_mine && may_try && self.asks.may_try(now_ms) && self.held.is_empty() =>
+            {
+                self.choice.begin(self.candidates.clone(), self.me);
+                return self.choose(now_ms, timeout_ms);
             }
             _ => {}
         }
@@ -254,17 +337,76 @@ impl Scaler {
         Some(Order::Stop { order, servers: self.unwanted.clone() })
     }
 
+    fn list_candidates(&mut self, situation: &Situation, view: &View) {
+        self.candidates.clear();
+        if let Decision::Shrink { .. } = self.decision {
+            let named = |server| {
+                let at = view.servers.iter().position(|it| it.number == server)?;
+                Some((server, view.names.get(at)?.clone()))
+            };
+            self.candidates.extend(spare(&self.policy, situation).into_iter().filter_map(named));
+        } else {
+            self.asks.succeeded();
+            self.trouble.take_if(|trouble| *trouble == Trouble::Vetoed);
+        }
+    }
+
+    /// Asks the provider about the next candidate, or removes the one that it has agreed to.
+    fn choose(&mut self, now_ms: u64, timeout_ms: u64) -> Option<Order> {
+        match self.choice.next() {
+            Next::Ask(server) => {
+                let order = self.next_order(now_ms + timeout_ms);
+                self.task = Task::Asking { order: Some(order) };
+                Some(Order::Ask { order, server })
+            }
+            // The load may have risen while the provider was asked, or the member may have moved.
+            Next::Remove(candidate) if !self.candidates.contains(&candidate) => None,
+            Next::Remove((server, name)) => {
+                self.propose(Task::Removing(server, name), now_ms);
+                Some(Order::Remove(server))
+            }
+            Next::Nobody => {
+                self.nobody_leaves(Trouble::Vetoed, now_ms);
+                None
+            }
+        }
+    }
+
+    fn nobody_leaves(&mut self, trouble: Trouble, now_ms: u64) {
+        self.trouble = Some(trouble);
+        self.asks.failed(now_ms);
+        self.turn.over();
+    }
+
+    /// Adds late servers that are needed, and gives the others back. They run already, so the wait after their failed
+    /// order does not apply.
+    fn settle_late(&mut self, view: &View, now_ms: u64) -> Option<Order> {
+        // A server that seems late may be one that another member has ordered, or one that is about to be stopped under
+        // another name.
+        let is_free =
+            self.held.is_empty() && self.unwanted.is_empty() && !another_acts(self.me, &view.servers);
+        let place = actors(&view.servers, None).iter().take_while(|actor| **actor != self.me).count() as u64;
+        match &self.decision {
+            Decision::Grow { more, .. } if is_free => {
+                let names = self.late.take_needed(count(more), place, now_ms);
+                if !names.is_empty() {
+                    self.hold(names.clone());
+                    self.propose(Task::Adding(names.clone()), now_ms);
+                    return Some(Order::Add(names));
+                }
+            }
+            decision if is_free && needs_no_more(decision) => {
+                let overdue = self.late.take_overdue(place, now_ms);
+                self.discard(overdue);
+            }
+            _ => self.late.wait(),
+        }
+        None
+    }
+
     /// Servers that nobody has needed for a while go back to the provider.
     fn give_back(&mut self, now_ms: u64) {
-        let unneeded = match &self.decision {
-            Decision::Shrink { .. } => true,
-            Decision::Stay(Stay::Resting { then, .. }) => *then == Direction::Shrink,
-            Decision::Stay(why) => {
-                matches!(why, Stay::Fits { .. } | Stay::AtLeast(_) | Stay::AtMost(_))
-            }
-            Decision::Grow { .. } => false,
-        };
-        if !unneeded || self.held.is_empty() {
+        if !needs_no_more(&self.decision) || self.held.is_empty() {
             self.unneeded_ms = None;
         } else if now_ms >= *self.unneeded_ms.get_or_insert(now_ms) + SCALE_KEEP_MS {
             let held = core::mem::take(&mut self.held);
@@ -286,6 +428,7 @@ impl Scaler {
         } else {
             // Those that came are not lost: they are added.
             self.discard(missing.clone());
+            self.late.missed(missing.len(), now_ms);
             if came.is_empty() {
                 self.fail(Trouble::NeverCame(missing), now_ms);
             } else {
@@ -372,6 +515,16 @@ impl Scaler {
         (self.task, self.began, self.until_ms) = (task, false, now_ms + SCALE_PROPOSE_MS);
     }
 
+    /// A provider that is called again may name a server again, also one that was to be stopped.
+    fn hold(&mut self, names: Vec<String>) {
+        for name in names {
+            if self.held.len() < SCALE_HELD && !self.held.contains(&name) {
+                self.unwanted.retain(|unwanted| *unwanted != name);
+                self.held.push(name);
+            }
+        }
+    }
+
     fn discard(&mut self, names: Vec<String>) {
         let room = SCALE_HELD.saturating_sub(self.unwanted.len());
         self.unwanted.extend(names.into_iter().take(room));
@@ -391,4 +544,18 @@ impl Scaler {
             self.stops.succeeded();
         }
     }
+}
+
+/// Whether the cluster is known to have enough servers.
+fn needs_no_more(decision: &Decision) -> bool {
+    match decision {
+        Decision::Shrink { .. } => true,
+        Decision::Stay(Stay::Resting { then, .. }) => *then == Direction::Shrink,
+        Decision::Stay(why) => matches!(why, Stay::Fits { .. } | Stay::AtLeast(_) | Stay::AtMost(_)),
+        Decision::Grow { .. } => false,
+    }
+}
+
+fn count(more: &[More]) -> usize {
+    more.iter().map(|more| usize::from(more.servers)).sum()
 }

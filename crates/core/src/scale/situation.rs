@@ -9,6 +9,7 @@ use super::{
 };
 use crate::ids::MemberNumber;
 use alloc::{collections::BTreeSet, vec::Vec};
+use core::cmp::Reverse;
 
 /// A member of the layout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -94,12 +95,13 @@ impl DataCentre<'_> {
         })
     }
 
-    /// The server that is the cheapest to remove: from the rack with the most servers, because replicas are spread over
+    /// The servers, the cheapest to remove first: from the rack with the most servers, because replicas are spread over
     /// racks; then with the least data; then the newest.
-    pub(super) fn cheapest(&self) -> &Server {
+    pub(super) fn cheapest_first(&self) -> Vec<&Server> {
         let in_rack = |rack| self.servers.iter().filter(|server| server.rack == rack).count();
-        let order = |server: &&&Server| (in_rack(server.rack), u16::MAX - server.weight, server.number);
-        self.servers.iter().max_by_key(order).expect("a data centre has servers")
+        let mut servers = self.servers.clone();
+        servers.sort_by_cached_key(|it| (Reverse(in_rack(it.rack)), it.weight, Reverse(it.number)));
+        servers
     }
 
     /// What a pressure becomes without this server: its data and its clients go to the others.

@@ -16,6 +16,17 @@ use crate::{
 };
 use alloc::vec::Vec;
 
+/// Whether another server is carrying out a decision.
+pub(super) fn another_acts(me: MemberNumber, servers: &[Server]) -> bool {
+    servers.iter().any(|server| server.number != me && server.up && server.report.acts)
+}
+
+/// The servers that may act, in their order.
+pub(super) fn actors(servers: &[Server], leaves: Option<MemberNumber>) -> Vec<MemberNumber> {
+    let can = |server: &&Server| server.report.scales && Some(server.number) != leaves;
+    servers.iter().filter(can).map(|server| server.number).take(SCALE_ACTORS).collect()
+}
+
 /// Since when the decision stands.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Turn(Option<(Direction, u64)>);
@@ -35,7 +46,7 @@ impl Turn {
             Decision::Shrink { server, .. } => (Direction::Shrink, Some(*server)),
             Decision::Stay(_) => return self.over(),
         };
-        if servers.iter().any(|server| server.number != me && server.up && server.report.acts) {
+        if another_acts(me, servers) {
             return self.over();
         }
         let since_ms = match self.0 {
@@ -43,9 +54,7 @@ impl Turn {
             _ => self.0.insert((direction, now_ms)).1,
         };
         // A server does not remove itself: it could not tell the provider afterwards.
-        let can = |server: &&Server| server.report.scales && Some(server.number) != leaves;
-        let actors = servers.iter().filter(can).map(|server| server.number).take(SCALE_ACTORS);
-        let actors: Vec<MemberNumber> = actors.collect();
+        let actors = actors(servers, leaves);
         let Some(place) = actors.iter().position(|number| *number == me) else { return false };
         let turns = (place + actors.len() * failures as usize) as u64;
         now_ms >= since_ms + SCALE_SURE_MS + turns * SCALE_TURN_MS

@@ -7,7 +7,7 @@ use clockwise_core::{
 };
 
 /// A cluster that has been quiet for ten minutes, and then gets 1.6 times what three servers should bear.
-fn loaded(provider: Provider) -> World {
+pub fn loaded(provider: Provider) -> World {
     let mut world = World::new(provider);
     world.run(600);
     assert!(world.orders.is_empty(), "{:?}", world.orders);

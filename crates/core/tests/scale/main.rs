@@ -3,6 +3,8 @@
 mod acting;
 mod curves;
 mod decisions;
+mod late;
+mod leaving;
 mod load;
 mod model;
 mod world;

@@ -3,7 +3,7 @@
 use super::model::policy;
 use clockwise_core::{
     ids::MemberNumber,
-    scale::{Load, More, Order, Report, Resource, Scaler, Server, Trouble, Usage, View},
+    scale::{Consent, Load, More, Order, Report, Resource, Scaler, Server, Trouble, Usage, View},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,12 @@ pub enum Provider {
     Lies,
     /// Its servers die as soon as they copy.
     Breaks,
+    /// It says that it has failed, and its servers come after so many seconds all the same.
+    Late(u64),
 }
+
+/// What the provider says about a member, given the names of all members. `None`: it hangs.
+pub type Say = fn(&str, &[&String]) -> Option<Consent>;
 
 /// How long the provider may take.
 pub const TIMEOUT_MS: u64 = 120_000;
@@ -43,6 +48,15 @@ pub struct World {
     pub broken: BTreeSet<u32>,
     /// The provider refuses to stop servers.
     pub keeps_servers: bool,
+    pub say: Say,
+    /// Racks and weights of members, where they are not 0 and 1.
+    pub places: BTreeMap<u32, (u16, u16)>,
+    /// Servers that will announce themselves, and when.
+    pub coming: Vec<(u64, String)>,
+    /// Servers that an operator has started.
+    foreign: BTreeSet<String>,
+    /// The last answer of the provider about each member.
+    said: BTreeMap<String, Consent>,
     /// CPU that all servers need together, in permille of one.
     pub demand: u32,
     pub scalers: BTreeMap<u32, Scaler>,
@@ -65,8 +79,12 @@ pub struct World {
 
 impl World {
     pub fn new(provider: Provider) -> World {
+        World::of(3, provider)
+    }
+
+    pub fn of(servers: u32, provider: Provider) -> World {
         let members: BTreeMap<u32, String> =
-            (1..=3).map(|number| (number, format!("host{number}:7001"))).collect();
+            (1..=servers).map(|number| (number, format!("host{number}:7001"))).collect();
         let scaler =
             |number: &u32| (*number, Scaler::new(MemberNumber(*number), policy(3, 6), Some(TIMEOUT_MS), 0));
         World {
@@ -74,6 +92,11 @@ impl World {
             provider,
             broken: BTreeSet::new(),
             keeps_servers: false,
+            say: |_, _| Some(Consent::Yes),
+            places: BTreeMap::new(),
+            coming: Vec::new(),
+            foreign: BTreeSet::new(),
+            said: BTreeMap::new(),
             demand: 900,
             scalers: members.keys().map(scaler).collect(),
             running: members.values().cloned().collect(),
@@ -85,7 +108,7 @@ impl World {
             change: None,
             answers: Vec::new(),
             started: 0,
-            highest: 3,
+            highest: servers,
         }
     }
 
@@ -111,6 +134,24 @@ impl World {
         }
     }
 
+    /// An operator starts a server, which the provider must never be told to stop.
+    pub fn start_by_hand(&mut self, name: &str) {
+        self.foreign.insert(name.to_owned());
+        self.waiting.insert(name.to_owned());
+    }
+
+    pub fn numbers(&self) -> Vec<u32> {
+        self.members.keys().copied().collect()
+    }
+
+    /// The checker of removals: the provider was asked, has not refused, and has agreed if it answers at all.
+    fn check_consent(&self, server: MemberNumber) {
+        let said = self.said.get(&self.members[&server.0]);
+        let never_answers = self.said.values().all(|said| *said == Consent::Unknown);
+        let may_leave = said == Some(&Consent::Yes) || said.is_some() && never_answers;
+        assert!(may_leave, "{server} leaves without consent: {:?}", self.said);
+    }
+
     pub fn starts(&self) -> Vec<(u64, u32)> {
         let starts = self.orders.iter().filter(|(.., order)| matches!(order, Order::Start { .. }));
         starts.map(|(at, who, _)| (at / 1_000, *who)).collect()
@@ -129,8 +170,8 @@ impl World {
         let server = |number: &u32| Server {
             number: MemberNumber(*number),
             dc: 0,
-            rack: 0,
-            weight: 1,
+            rack: self.places.get(number).map_or(0, |place| place.0),
+            weight: self.places.get(number).map_or(1, |place| place.1),
             up: true,
             report: Report {
                 load: Some(load),
@@ -151,7 +192,7 @@ impl World {
         }
     }
 
-    fn obey(&mut self, by: u32, order: Order) {
+    pub fn obey(&mut self, by: u32, order: Order) {
         match order {
             Order::Start { order, more } => {
                 let count: u16 = more.iter().map(|More { servers, .. }| servers).sum();
@@ -161,6 +202,12 @@ impl World {
                     Provider::Fails => Err(()),
                     _ if self.broken.contains(&by) => Err(()),
                     Provider::Lies => Ok(names),
+                    Provider::Late(seconds) => {
+                        self.running.extend(names.iter().cloned());
+                        let at_ms = self.now_ms + seconds * 1_000;
+                        self.coming.extend(names.into_iter().map(|name| (at_ms, name)));
+                        Err(())
+                    }
                     Provider::Works | Provider::Breaks => {
                         self.running.extend(names.iter().cloned());
                         Ok(names)
@@ -168,7 +215,18 @@ impl World {
                 };
                 self.answers.push(Answer { at_ms: self.now_ms + 5_000, to: by, order, names: answer });
             }
+            Order::Ask { order, server } => {
+                let Some(consent) = (self.say)(&server, &self.members.values().collect::<Vec<_>>()) else {
+                    return;
+                };
+                self.said.insert(server, consent);
+                self.scaler(by).answered(order, consent);
+            }
             Order::Stop { order, servers } => {
+                assert!(
+                    servers.iter().all(|name| !self.foreign.contains(name)),
+                    "an operator's server was stopped"
+                );
                 let result = if self.keeps_servers { Err(()) } else { Ok(()) };
                 if result.is_ok() {
                     servers.iter().for_each(|name| {
@@ -186,6 +244,8 @@ impl World {
                 self.begin_change(all_wait, Change { adds, removes: None, done_ms: self.now_ms + 40_000 });
             }
             Order::Remove(server) => {
+                assert_ne!(server.0, by, "a server removes itself");
+                self.check_consent(server);
                 let done_ms = self.now_ms + 20_000;
                 self.begin_change(true, Change { adds: Vec::new(), removes: Some(server), done_ms });
             }
@@ -217,6 +277,7 @@ impl World {
 
     fn answer(&mut self) {
         let now_ms = self.now_ms;
+        self.waiting.extend(self.coming.extract_if(.., |(at_ms, _)| *at_ms <= now_ms).map(|(_, name)| name));
         let due: Vec<Answer> = self.answers.extract_if(.., |answer| answer.at_ms <= now_ms).collect();
         for Answer { to, order, names, .. } in due {
             if self.provider != Provider::Lies {

@@ -4,20 +4,21 @@
 //! `clockwise cluster`, through this server's own cluster port. The thread takes no decision itself, and serves nobody:
 //! it may wait for others.
 
+mod members;
 mod provider;
 mod text;
 
 use crate::{
-    cli::{ServerFlags, automatic},
     client::{ScaleLoad, ScaleView},
     server::ServerHandle,
     settings::Settings,
 };
 use clockwise_core::{
     ids::MemberNumber,
-    scale::{More, Order, Policy, Pressure, Scaler, Tally, Task, View},
+    scale::{Consent, More, Order, Policy, Pressure, Scaler, Tally, Task, Trouble, View},
 };
-use provider::{Call, started};
+use members::Members;
+use provider::{Call, started, veto};
 use serde_json::{Value, json};
 use std::{
     io,
@@ -28,6 +29,8 @@ use std::{
 
 /// Time between two decisions.
 const EVERY: Duration = Duration::from_secs(1);
+/// Time between two questions to all members for new servers, while none is known to be on its way.
+const LOOK_EVERY_MS: u64 = 5_000;
 
 /// Starts the thread, if the settings want it.
 pub(crate) fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
@@ -36,11 +39,20 @@ pub(crate) fn start(settings: &Settings, server: ServerHandle) -> io::Result<()>
         policy,
         program: settings.autoscale_command.clone(),
         timeout_ms: settings.autoscale_timeout_ms,
-        own: ServerFlags::new(settings.advertise.cluster.clone(), settings.password.clone()),
+        host: settings
+            .advertise
+            .cluster
+            .rsplit_once(':')
+            .map(|(host, _)| host.to_owned())
+            .unwrap_or_default(),
+        members: Members::new(settings, server.clone()),
+        waiting: (0, Vec::new()),
+        asked: String::new(),
         server,
         scaler: None,
         call: None,
         failure: None,
+        refusal: None,
         said: None,
     };
     thread::Builder::new().name("autoscale".to_owned()).spawn(move || driver.run()).map(drop)
@@ -50,15 +62,23 @@ struct Driver {
     policy: Policy,
     program: Option<PathBuf>,
     timeout_ms: u64,
-    own: ServerFlags,
+    /// The host that this server advertises.
+    host: String,
+    members: Members,
+    /// When the members are asked for new servers again, and those that they knew of.
+    waiting: (u64, Vec<String>),
+    /// The server that the provider was asked about last.
+    asked: String,
     server: ServerHandle,
     /// Made when this server is a member.
     scaler: Option<(MemberNumber, Scaler)>,
     call: Option<Call>,
     /// Details of the last failure.
     failure: Option<String>,
+    /// Why the first candidate of the present round of questions does not leave.
+    refusal: Option<String>,
     /// The reason of the last decision that was logged.
-    said: Option<(u8, Option<MemberNumber>)>,
+    said: Option<text::Kind>,
 }
 
 impl Driver {
@@ -82,24 +102,49 @@ impl Driver {
             _ => (me, Scaler::new(me, self.policy, timeout_ms, now_ms)),
         };
         self.hear(&mut scaler, now_ms);
-        if *scaler.task() == Task::Arriving
-            && let Ok(waiting) = automatic::waiting(&self.own)
-        {
-            // A new server tells one member that it waits, which need not be this one.
-            view.waiting.extend(waiting);
-        }
+        self.look_for_servers(me, &mut scaler, &mut view, now_ms);
         let before = scaler.trouble(now_ms).map(|(trouble, _)| trouble.clone());
+        let late: Vec<String> = scaler.late().cloned().collect();
         let order = scaler.on_tick(&view, now_ms);
+        for name in scaler.late().filter(|name| !late.contains(name)) {
+            self.note(format!("takes {name} for a server of an order that has failed"));
+        }
         self.tell(&scaler, &view, now_ms);
         let trouble = scaler.trouble(now_ms).map(|(trouble, _)| trouble);
         if let Some(trouble) = trouble.filter(|trouble| before.as_ref() != Some(trouble)) {
             self.warn(text::trouble(trouble));
         }
         if let Some(order) = order {
-            self.obey(order, &mut scaler);
+            self.obey(order, me, &view, &mut scaler);
             self.tell(&scaler, &view, now_ms);
         }
         self.scaler = Some((me, scaler));
+    }
+
+    /// Completes the servers that wait: a new server tells one member, which need not be this one.
+    fn look_for_servers(&mut self, me: MemberNumber, scaler: &mut Scaler, view: &mut View, now_ms: u64) {
+        let is_arriving = *scaler.task() == Task::Arriving;
+        if self.program.is_none() || !scaler.looks_for_servers(view) {
+            self.waiting = (0, Vec::new());
+        } else if is_arriving || now_ms >= self.waiting.0 {
+            self.waiting.0 = now_ms + LOOK_EVERY_MS;
+            match self.members.waiting(me) {
+                Ok(waiting) => self.waiting.1 = waiting,
+                Err(why) => tracing::debug!("autoscale cannot ask the members for new servers: {why}"),
+            }
+        }
+        view.waiting.extend(self.waiting.1.iter().filter(|name| !view.names.contains(name)).cloned());
+        view.waiting.sort();
+        view.waiting.dedup();
+        if is_arriving && view.waiting.iter().any(|name| !scaler.held().contains(name)) {
+            let missing = scaler.held().iter().filter(|name| !view.waiting.contains(name)).cloned().collect();
+            for (given, advertised) in self.members.advertised(missing) {
+                if view.waiting.contains(&advertised) {
+                    self.note(format!("finds that {given} advertises itself as {advertised}"));
+                    scaler.rename(&given, advertised);
+                }
+            }
+        }
     }
 
     /// Takes over what the provider has answered.
@@ -108,6 +153,9 @@ impl Driver {
         let Some(result) = call.result() else { return };
         let order = call.order;
         self.call = None;
+        if matches!(scaler.task(), Task::Asking { .. }) {
+            return scaler.answered(order, self.consent(result));
+        }
         let is_start = *scaler.task() == Task::Starting { order };
         let names = match result {
             Ok(output) if is_start => started(&output),
@@ -124,7 +172,40 @@ impl Driver {
         }
     }
 
-    fn obey(&mut self, order: Order, scaler: &mut Scaler) {
+    /// Reads the answer to `may-stop`.
+    fn consent(&mut self, result: Result<String, String>) -> Consent {
+        let server = &self.asked;
+        let (consent, why) = match result.map(|output| veto(&output)) {
+            Ok(None) => return Consent::Yes,
+            Ok(Some(reason)) => (Consent::No, format!("the provider keeps {server}: {reason}")),
+            Err(why) => {
+                (Consent::Unknown, format!("the provider does not say that it can stop {server}: {why}"))
+            }
+        };
+        tracing::info!("autoscale: {why}");
+        // Only the best candidate is an event: a large cluster would push all other events out.
+        if self.refusal.is_none() {
+            self.server.note_scaling(why.clone());
+            self.refusal = Some(why);
+        }
+        consent
+    }
+
+    fn stop(&mut self, order: u64, servers: Vec<String>, scaler: &mut Scaler) {
+        let (servers, reasons) = self.members.stoppable(servers);
+        reasons
+            .into_iter()
+            .for_each(|why| self.fail(format!("the provider is not told to stop a server: {why}")));
+        if servers.is_empty() {
+            return scaler.stopped(order, Ok(()), self.server.now_ms());
+        }
+        self.note(format!("has the provider stop {}", servers.join(", ")));
+        if !self.ask(order, json!({ "action": "stop", "servers": servers })) {
+            scaler.stopped(order, Err(()), self.server.now_ms());
+        }
+    }
+
+    fn obey(&mut self, order: Order, me: MemberNumber, view: &View, scaler: &mut Scaler) {
         match order {
             Order::Start { order, more } => {
                 let count: u16 = more.iter().map(|more| more.servers).sum();
@@ -132,17 +213,21 @@ impl Driver {
                 let dc = |more: &More| json!({ "dc": self.server.dc_name(more.dc), "count": more.servers });
                 let dcs: Vec<Value> = more.iter().map(dc).collect();
                 let seeds = self.server.seeds();
-                let request = json!({ "action": "start", "count": count, "dcs": dcs, "seeds": seeds });
-                if !self.ask(order, &request) {
+                let request = json!({ "action": "start", "count": count, "dcs": dcs, "seeds": seeds, "members": view.names });
+                if !self.ask(order, request) {
                     scaler.started(order, Err(()), self.server.now_ms());
                 }
             }
-            Order::Stop { order, servers } => {
-                self.note(format!("has the provider stop {}", servers.join(", ")));
-                if !self.ask(order, &json!({ "action": "stop", "servers": servers })) {
-                    scaler.stopped(order, Err(()), self.server.now_ms());
+            Order::Ask { order, server } => {
+                // Not `servers`: a program that does not know this action must not take it for `stop`.
+                let request = json!({ "action": "may-stop", "candidate": server });
+                self.asked = server;
+                // A program that does not run could not stop the server either.
+                if !self.ask(order, request) {
+                    scaler.not_asked(order, self.server.now_ms());
                 }
             }
+            Order::Stop { order, servers } => self.stop(order, servers, scaler),
             Order::GiveUp { .. } => {
                 if let Some(call) = self.call.take() {
                     call.end();
@@ -150,17 +235,15 @@ impl Driver {
             }
             Order::Add(names) => {
                 self.note(format!("adds {}", names.join(", ")));
-                let done = automatic::change(&self.own, names, Vec::new());
-                self.proposed(done.map_err(|error| error.to_string()));
+                self.proposed(self.members.change(me, names, Vec::new()));
             }
             Order::Remove(server) => {
                 self.note(format!("removes {server}"));
-                let done = automatic::change(&self.own, Vec::new(), vec![server.to_string()]);
-                self.proposed(done.map_err(|error| error.to_string()));
+                self.proposed(self.members.change(me, Vec::new(), vec![server.to_string()]));
             }
             Order::Abort => {
                 self.note("gives the change up: it waits for new servers that are down".to_owned());
-                if let Err(error) = automatic::abort(&self.own) {
+                if let Err(error) = self.members.abort(me) {
                     self.fail(format!("the change cannot be given up: {error}"));
                 }
             }
@@ -168,9 +251,10 @@ impl Driver {
     }
 
     /// Calls the operator's program. Returns whether it runs.
-    fn ask(&mut self, order: u64, request: &Value) -> bool {
+    fn ask(&mut self, order: u64, mut request: Value) -> bool {
+        request["host"] = json!(self.host);
         let Some(program) = &self.program else { return false };
-        match Call::begin(program, order, request) {
+        match Call::begin(program, order, &request) {
             Ok(call) => self.call = Some(call),
             Err(error) => self.fail(format!("{} cannot be started: {error}", program.display())),
         }
@@ -213,6 +297,12 @@ impl Driver {
         if trouble.is_none() {
             self.failure = None;
         }
+        if !matches!(scaler.task(), Task::Asking { .. })
+            && let Some(refusal) = self.refusal.take()
+            && matches!(trouble, Some((Trouble::Vetoed, _)))
+        {
+            self.failure = Some(refusal);
+        }
         let details = self.failure.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
         let load = |it: &Pressure| ScaleLoad {
             dc: self.server.dc_name(it.dc),
@@ -232,6 +322,9 @@ impl Driver {
             task: text::task(scaler.task()),
             trouble: trouble.map(|(trouble, _)| text::trouble(trouble) + &details),
             next_attempt_ms: trouble.map_or(0, |(_, wait_ms)| wait_ms),
+            waiting: cluster.waiting.clone(),
+            late: scaler.late().cloned().collect(),
+            started: scaler.held().to_vec(),
             added,
             removed,
             failures,

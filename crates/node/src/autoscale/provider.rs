@@ -80,11 +80,11 @@ impl Call {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         let mut child = command.spawn()?;
         let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-        // Names are short and few, so the pipe has room for the whole request. A program that does not read it may still
-        // work.
-        if let Some(mut stdin) = stdin {
-            let _ = stdin.write_all(format!("{request}\n").as_bytes());
-        }
+        // The pipe may not have room for the names of all members. A program that does not read them may still work.
+        let (mut stdin, request) = (stdin.expect("it is piped"), format!("{request}\n"));
+        thread::Builder::new()
+            .name("provider".to_owned())
+            .spawn(move || stdin.write_all(request.as_bytes()))?;
         let output = Heard::listen(stdout.expect("it is piped"))?;
         let errors = Heard::listen(stderr.expect("it is piped"))?;
         Ok(Call { order, child, output, errors, ended: None })
@@ -135,9 +135,20 @@ pub(super) fn started(output: &str) -> Result<Vec<String>, String> {
     answer.servers.iter().map(|name| parse_server(name).map_err(|why| format!("`{name}`: {why}"))).collect()
 }
 
+/// Reads the answer to `may-stop` of a program that has succeeded. Returns its reason if the server must stay.
+pub(super) fn veto(output: &str) -> Option<String> {
+    // Tools that the program runs may have printed lines before the answer.
+    let object = |text: &str| serde_json::from_str::<Value>(text).ok().filter(Value::is_object);
+    let answer = object(output).or_else(|| output.lines().rev().find_map(object))?;
+    let reason = answer["reason"].as_str().unwrap_or("it gives no reason");
+    let reason = reason.chars().map(|c| if c.is_control() { ' ' } else { c }).take(SHOWN).collect();
+    // A misspelt answer must not remove a server.
+    answer.get("allowed").is_some_and(|allowed| allowed.as_bool() != Some(true)).then_some(reason)
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{Call, started};
+    use super::{Call, started, veto};
     use serde_json::json;
     use std::{
         fs,
@@ -184,6 +195,17 @@ mod tests {
         let began = Instant::now();
         call.end();
         assert!(began.elapsed() < Duration::from_secs(20));
+    }
+
+    #[test]
+    fn only_an_answer_that_says_so_is_a_veto() {
+        for consent in ["", "done", "{}", r#"{"allowed":true}"#] {
+            assert_eq!(veto(consent), None, "{consent}");
+        }
+        assert_eq!(veto(r#"{"allowed":false,"reason":"not\nlast"}"#).as_deref(), Some("not last"));
+        for refusal in ["{\n\"allowed\": false\n}", "noise\n{\"allowed\":false}", r#"{"allowed":"no"}"#] {
+            assert!(veto(refusal).is_some(), "{refusal}");
+        }
     }
 
     #[test]

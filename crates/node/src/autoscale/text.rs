@@ -27,7 +27,10 @@ pub(super) fn reason(decision: &Decision, dc: &dyn Fn(u16) -> String) -> String 
             format!("{why}: {} to add", more.join(" and "))
         }
         Decision::Shrink { server, then } => {
-            format!("{server} is not needed: without it, the others have at most {}", pressure(then))
+            let (name, dc, most) = (measure(then.resource), dc(then.dc), percent(then));
+            format!(
+                "{server} is not needed: without it, {name} in {dc} would reach at most {most} of the target"
+            )
         }
         Decision::Stay(why) => match why {
             Stay::Paused(server) => {
@@ -63,8 +66,11 @@ pub(super) fn reason(decision: &Decision, dc: &dyn Fn(u16) -> String) -> String 
     }
 }
 
-/// Changes when a decision has another reason, and not with every number in it. With the server that is the reason.
-pub(super) fn kind(decision: &Decision) -> (u8, Option<MemberNumber>) {
+/// Changes when a decision has another reason, and not with every number in it. With the server that is the reason, and
+/// the number of servers to add.
+pub(super) type Kind = (u8, Option<MemberNumber>, u16);
+
+pub(super) fn kind(decision: &Decision) -> Kind {
     let kind = match decision {
         Decision::Grow { need: Need::Load(_), .. } => 0,
         Decision::Grow { need: Need::TooFew { .. }, .. } => 1,
@@ -86,7 +92,11 @@ pub(super) fn kind(decision: &Decision) -> (u8, Option<MemberNumber>) {
         Decision::Stay(Stay::Paused(server) | Stay::Down(server) | Stay::Unmeasured(server)) => Some(*server),
         _ => None,
     };
-    (kind, server)
+    let more = match decision {
+        Decision::Grow { more, .. } => more.iter().map(|more| more.servers).sum(),
+        _ => 0,
+    };
+    (kind, server, more)
 }
 
 /// What the scaler does. `None`: nothing.
@@ -96,6 +106,7 @@ pub(super) fn task(task: &Task) -> Option<String> {
         Task::Starting { .. } => "waits for the provider to start servers".to_owned(),
         Task::Arriving => "waits for the started servers to announce themselves".to_owned(),
         Task::Adding(names) => format!("adds {}", names.join(", ")),
+        Task::Asking { .. } => "asks the provider which server it can stop".to_owned(),
         Task::Removing(server, name) => format!("removes {server} at {name}"),
         Task::Stopping { .. } => "has the provider stop servers that are not needed any more".to_owned(),
     })
@@ -117,6 +128,10 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
         ),
         Trouble::Died(names) => format!("{} died while their data was copied", names.join(", ")),
         Trouble::NotAdded(names) => format!("{} could not be added", names.join(", ")),
+        Trouble::NotAsked => "the provider could not be asked which server may leave".to_owned(),
+        Trouble::Vetoed => {
+            "the provider agrees to stop none of the servers that this one could remove".to_owned()
+        }
         Trouble::NotRemoved(server) => format!("{server} was not removed: another change was decided"),
         Trouble::NotStopped(names) => {
             format!("the provider does not stop {}: stop them yourself", names.join(", "))
@@ -144,13 +159,17 @@ fn percent(it: &Pressure) -> String {
 }
 
 fn pressure(it: &Pressure, dc: &dyn Fn(u16) -> String) -> String {
-    let name = match it.resource {
+    format!("{} in {} at {} of its target", measure(it.resource), dc(it.dc), percent(it))
+}
+
+/// A resource, for people.
+fn measure(resource: Resource) -> &'static str {
+    match resource {
         Resource::Cpu => "CPU",
         Resource::Memory => "memory for indexes",
         Resource::Disk => "disk",
-        Resource::Operations => "operations a second",
-    };
-    format!("{name} in {} at {} of its target", dc(it.dc), percent(it))
+        Resource::Operations => "the rate of operations",
+    }
 }
 
 #[cfg(test)]
@@ -166,6 +185,13 @@ mod tests {
         assert_eq!(
             reason(&grow, &dc),
             "CPU in dc1 at 134 % of its target is expected: 2 servers in dc1 to add"
+        );
+        let more = Decision::Grow { more: vec![More { dc: 0, servers: 3 }], need: Need::Load(now) };
+        assert_ne!(kind(&grow), kind(&more), "the number that is ordered is the one that was told last");
+        let then = Pressure { dc: 0, resource: Resource::Operations, permille: 650 };
+        assert_eq!(
+            reason(&Decision::Shrink { server: MemberNumber(4), then }, &dc),
+            "s4 is not needed: without it, the rate of operations in dc1 would reach at most 65 % of the target"
         );
         let down = Decision::Stay(Stay::Down(MemberNumber(3)));
         assert!(reason(&down, &dc).starts_with("s3 is down"));

@@ -12,7 +12,11 @@ use crate::client::{LoadView, ScaleView, StatusView};
 use clap::{Args, Subcommand};
 use clockwise_core::ids::MemberNumber;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, error::Error, process::ExitCode};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+    process::ExitCode,
+};
 
 /// Events that `explain` shows.
 const SHOWN: usize = 40;
@@ -153,10 +157,27 @@ fn summary(views: &Views) -> String {
             text.push_str(&format!("it tries again in {} at the earliest\n", span(*next_attempt_ms)));
         }
     }
+    text.push_str(&new_servers(views));
     if !views.values().any(|view| view.can_act) {
         text.push_str("no server can act: start them with --autoscale-command\n");
     }
     text
+}
+
+/// A line for each server that runs and is no member, with what becomes of it.
+fn new_servers(views: &Views) -> String {
+    let waiting: BTreeSet<&String> = views.values().flat_map(|view| &view.waiting).collect();
+    let line = |name: &String| {
+        let fate = if views.values().any(|view| view.started.contains(name)) {
+            "the provider has started it. It is added if it is needed, or else given back"
+        } else if views.values().any(|view| view.late.contains(name)) {
+            "it came after an order had failed. It is added if it is needed, or else given back"
+        } else {
+            "no order is known for it. Add it with `clockwise cluster plan --add waiting`, or stop it"
+        };
+        format!("{name} waits: {fate}\n")
+    };
+    waiting.into_iter().map(line).collect()
 }
 
 fn page(views: &Views, loads: &[(String, Option<LoadView>)]) -> String {
@@ -194,6 +215,16 @@ fn events(views: &Views) -> Vec<(u64, String, String)> {
 mod tests {
     use super::{MemberNumber, ScaleView, Views, events, summary};
     use crate::client::ScaleEvent;
+
+    #[test]
+    fn servers_that_wait_are_named_once() {
+        let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+        let first = ScaleView { enabled: true, waiting: names(&["a:1", "b:1"]), ..ScaleView::default() };
+        let second = ScaleView { waiting: names(&["b:1"]), late: names(&["b:1"]), ..first.clone() };
+        let text = summary(&[(MemberNumber(1), first), (MemberNumber(2), second)].into());
+        assert!(text.contains("a:1 waits: no order") && text.contains("b:1 waits: it came after"), "{text}");
+        assert_eq!(text.matches("b:1").count(), 1, "{text}");
+    }
 
     #[test]
     fn the_server_that_acts_is_heard_first() {

@@ -30,6 +30,12 @@ pub struct ScaleView {
     pub trouble: Option<String>,
     /// Milliseconds until it may try again.
     pub next_attempt_ms: u64,
+    /// New servers that wait to be added, as far as this server knows.
+    pub waiting: Vec<String>,
+    /// Those of them that it takes for servers of an order that has failed.
+    pub late: Vec<String>,
+    /// Servers that its provider has named, and that are not members yet.
+    pub started: Vec<String>,
     /// Servers that this one has added to the cluster since it started.
     pub added: u64,
     /// Servers that it has removed.

@@ -14,9 +14,10 @@ use std::{fs, io};
 
 /// A request of automatic scaling; `docs/autoscale.md` describes it.
 #[derive(Deserialize)]
-#[serde(tag = "action", rename_all = "lowercase")]
+#[serde(tag = "action", rename_all = "kebab-case")]
 enum Order {
     Start { count: usize, seeds: Vec<String> },
+    MayStop { candidate: String },
     Stop { servers: Vec<String> },
 }
 
@@ -37,6 +38,7 @@ impl Cluster<'_> {
     fn obey(&mut self, request: &str) -> Result<String, String> {
         match serde_json::from_str(request).map_err(|error| format!("{request}: {error}"))? {
             Order::Start { count, seeds } => self.add(count, &seeds),
+            Order::MayStop { candidate } => Ok(self.may_stop(&candidate)),
             Order::Stop { servers } => {
                 servers.iter().try_for_each(|server| self.remove(server))?;
                 Ok("{}".to_owned())
@@ -68,6 +70,16 @@ impl Cluster<'_> {
             true => Err("all servers run already that `dev` has room for".to_owned()),
             false => Ok(json!({ "servers": started }).to_string()),
         }
+    }
+
+    /// Added servers go first: `dev` has told its user the ports of the others.
+    fn may_stop(&self, name: &str) -> String {
+        let added = &self.servers[self.plan.members.len()..];
+        match added.is_empty() || added.iter().any(|server| address(server) == name) {
+            true => json!({ "allowed": true }),
+            false => json!({ "allowed": false, "reason": "the servers that were added leave first" }),
+        }
+        .to_string()
     }
 
     /// Ends a server that has left the cluster, or was started for nothing, and removes its data.

@@ -1,13 +1,145 @@
-//! `clockwise autoscale` against a real server. How the size follows the load is tested in `core/tests/scale`.
+//! `clockwise autoscale` and providers against real servers. How the size follows the load is tested in `core/tests/scale`.
 
-use super::harness::{TestCluster, beside, finish};
-use serde_json::Value;
+use super::harness::{TestCluster, beside, eventually, finish};
+use serde_json::{Value, json};
+use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration};
+use tempfile::TempDir;
+
+/// More than the scaler waits before any of its steps here.
+const STEP: Duration = Duration::from_secs(180);
 
 fn run(cluster: &TestCluster, command: &str) -> Value {
     let server = cluster.cluster(0).to_string();
     let done = finish(["autoscale", command, "--json", "--server", &server]);
     assert_eq!(done.code, Some(0), "{command}: {done:?}");
     serde_json::from_str(&done.out).unwrap_or_else(|error| panic!("{command}: {error}\n{}", done.out))
+}
+
+/// A provider that notes each request, and then runs the shell code in its file `answer`.
+struct Provider(TempDir);
+
+impl Provider {
+    fn new(answer: &str) -> Provider {
+        let provider = Provider(tempfile::tempdir().unwrap());
+        let script = "#!/bin/sh\ncd \"${0%/*}\"\nrequest=$(cat)\necho \"$request\" >>requests\n. ./answer\n";
+        fs::write(provider.program(), script).unwrap();
+        fs::set_permissions(provider.program(), fs::Permissions::from_mode(0o700)).unwrap();
+        provider.answers(answer);
+        provider
+    }
+
+    fn program(&self) -> PathBuf {
+        self.0.path().join("provider")
+    }
+
+    fn answers(&self, answer: &str) {
+        fs::write(self.0.path().join("answer"), answer).unwrap();
+    }
+
+    fn requests(&self, action: &str) -> Vec<Value> {
+        let text = fs::read_to_string(self.0.path().join("requests")).unwrap_or_default();
+        let whole = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        whole.filter(|request| request["action"] == action).collect()
+    }
+
+    /// Servers that call this provider, with these flags too. None runs yet.
+    fn cluster(&self, servers: usize, flags: &[&str]) -> TestCluster {
+        let program = self.program();
+        let own = ["--disk-reserve", "16MiB", "--autoscale-command", program.to_str().unwrap()];
+        TestCluster::planned(servers, 1, &[&own, flags].concat())
+    }
+}
+
+/// Makes a cluster of the first server, which has room for others.
+fn begin_alone(cluster: &mut TestCluster) {
+    cluster.start(0, &[]);
+    cluster.wait_until_it_answers(0);
+    let done = finish(["init", "--replicas", "1", "--server", &cluster.cluster(0).to_string()]);
+    assert_eq!(done.code, Some(0), "{done:?}");
+}
+
+fn join(cluster: &mut TestCluster, server: usize) {
+    let seed = cluster.peer(0).to_string();
+    cluster.start(server, &["--seeds", &seed]);
+}
+
+fn has_grown(cluster: &TestCluster) -> bool {
+    std::thread::sleep(Duration::from_millis(500));
+    run(cluster, "status")["s1"]["scaling"]["added"] == 1
+}
+
+#[test]
+#[ignore = "long: the scaler waits before it acts"]
+fn the_server_of_a_failed_order_is_added_and_another_one_is_named() {
+    let _turn = beside();
+    let provider = Provider::new("echo the cloud does not answer >&2; exit 1");
+    let mut cluster = provider.cluster(3, &["--autoscale-min", "2", "--autoscale-max", "2"]);
+    begin_alone(&mut cluster);
+    eventually("an order", STEP, || !provider.requests("start").is_empty());
+    assert_eq!(provider.requests("start")[0]["members"], json!([cluster.cluster(0).to_string()]));
+    join(&mut cluster, 1);
+    eventually("the late server is added", STEP, || has_grown(&cluster));
+    join(&mut cluster, 2);
+    let line = format!("{} waits: no order", cluster.cluster(2));
+    eventually("the other one is named", STEP, || {
+        run(&cluster, "explain")["now"].to_string().contains(&line)
+    });
+    assert!(provider.requests("stop").is_empty());
+}
+
+#[test]
+#[ignore = "long: the scaler waits before it acts"]
+fn a_server_is_known_by_its_identity_however_the_provider_spells_it() {
+    let _turn = beside();
+    let provider = Provider::new("");
+    let mut cluster = provider.cluster(2, &["--autoscale-min", "2", "--autoscale-max", "2"]);
+    provider.answers(&format!(r#"echo '{{"servers":["localhost:{}"]}}'"#, cluster.cluster(1).port()));
+    begin_alone(&mut cluster);
+    eventually("an order", STEP, || !provider.requests("start").is_empty());
+    join(&mut cluster, 1);
+    eventually("it is added", STEP, || has_grown(&cluster));
+    assert!(provider.requests("stop").is_empty());
+}
+
+#[test]
+#[ignore = "long: the scaler waits before it acts"]
+fn neither_a_member_nor_a_server_of_another_cluster_is_stopped() {
+    let _turn = beside();
+    let other = TestCluster::ready(1, &["--disk-reserve", "16MiB"]);
+    let provider = Provider::new("");
+    let flags = ["--autoscale-min", "2", "--autoscale-max", "4", "--autoscale-timeout-ms", "8000"];
+    let mut cluster = provider.cluster(2, &flags);
+    let never_comes = cluster.cluster(1).to_string();
+    let names = [
+        format!("localhost:{}", cluster.cluster(0).port()),
+        other.cluster(0).to_string(),
+        never_comes.clone(),
+    ];
+    provider.answers(&format!("echo '{}'", json!({ "servers": names })));
+    begin_alone(&mut cluster);
+    eventually("a stop", STEP, || !provider.requests("stop").is_empty());
+    assert_eq!(provider.requests("stop")[0]["servers"], json!([never_comes]));
+    let log = cluster.log(0);
+    assert!(log.contains("is the member s1") && log.contains("belongs to another cluster"), "{log}");
+}
+
+#[test]
+#[ignore = "long: the shortest cool-down is a minute"]
+fn the_server_leaves_that_the_provider_agrees_to() {
+    let _turn = beside();
+    let provider = Provider::new("");
+    let flags = ["--autoscale-max", "4", "--autoscale-cool-down-ms", "60000", "--autoscale-cpu", "95%"];
+    let mut cluster = provider.cluster(4, &[&flags[..], &["--autoscale-disk", "95%"]].concat());
+    let [second, third, fourth] = [1, 2, 3].map(|server| cluster.cluster(server).to_string());
+    provider
+        .answers(&format!(r#"case $request in *'"{second}"'*) ;; *) echo '{{"allowed":false}}' ;; esac"#));
+    (0..4).for_each(|server| cluster.start(server, &["--weight", "1"]));
+    cluster.init();
+    eventually("a stop", STEP * 2, || !provider.requests("stop").is_empty());
+    assert_eq!(provider.requests("stop")[0]["servers"], json!([second]));
+    let asked: Vec<Value> = provider.requests("may-stop").iter().map(|it| it["candidate"].clone()).collect();
+    assert!(asked.contains(&json!(fourth)) && asked.contains(&json!(third)), "{asked:?}");
+    assert!(cluster.wait(1, STEP).success());
 }
 
 #[test]

@@ -1,0 +1,95 @@
+//! Servers that come although their order has failed, as when a cloud starts the machine and its answer is lost.
+//!
+//! Nobody has named such a server. It is recognised by its time: it began to wait after an order that failed, within
+//! [`SCALE_LATE_MS`]. No more servers count as late than the failed orders asked for. All others belong to an operator.
+//!
+//! Orders of several members may have failed, and all of them see the same late servers. They take turns, so that one
+//! server settles the order of one member only.
+
+use super::decision::Direction;
+use crate::limits::{SCALE_HELD, SCALE_LATE_KEEP_MS, SCALE_LATE_MS, SCALE_TURN_MS};
+use alloc::{string::String, vec::Vec};
+
+/// See the module.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Late {
+    /// Servers of failed orders that have not been added or given back.
+    owed: usize,
+    /// When those that have not come are not expected any more.
+    until_ms: u64,
+    /// Servers that waited before the first of these orders, and so are not late.
+    earlier: Vec<String>,
+    /// Late servers that wait, and since when.
+    came: Vec<(String, u64)>,
+    /// Since when this member could add late servers, or give them back.
+    ready: Option<(Direction, u64)>,
+}
+
+impl Late {
+    /// Servers are ordered while these wait.
+    pub(super) fn ordered(&mut self, waiting: &[String]) {
+        if !self.is_expected() {
+            self.earlier = waiting.to_vec();
+        }
+    }
+
+    /// So many ordered servers were not named, or did not come in time.
+    pub(super) fn missed(&mut self, servers: usize, now_ms: u64) {
+        self.owed = (self.owed + servers).min(SCALE_HELD);
+        self.until_ms = now_ms + SCALE_LATE_MS;
+    }
+
+    /// These servers wait, and no order accounts for them.
+    pub(super) fn see(&mut self, waiting: &[&String], now_ms: u64) {
+        self.came.retain(|(name, _)| waiting.contains(&name));
+        if now_ms >= self.until_ms {
+            self.owed = self.came.len();
+        }
+        for name in waiting {
+            if self.came.len() < self.owed && !self.has(name) && !self.earlier.contains(name) {
+                self.came.push(((*name).clone(), now_ms));
+            }
+        }
+    }
+
+    /// Whether late servers wait or may come.
+    pub(super) fn is_expected(&self) -> bool {
+        self.owed > 0
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+        self.came.iter().map(|(name, _)| name)
+    }
+
+    /// Takes up to so many servers to add them, when the members before `place` have had their turn. The first waits
+    /// too: gossip may yet tell that another member has ordered these servers.
+    pub(super) fn take_needed(&mut self, servers: usize, place: u64, now_ms: u64) -> Vec<String> {
+        self.take(servers.min(self.came.len()), Direction::Grow, (place + 1) * SCALE_TURN_MS / 2, now_ms)
+    }
+
+    /// Takes the servers that an operator has had enough time to add, to give them back. A turn is longer here, because
+    /// a stopped server seems to wait for a while.
+    pub(super) fn take_overdue(&mut self, place: u64, now_ms: u64) -> Vec<String> {
+        let overdue = self.came.iter().take_while(|(_, since_ms)| now_ms >= since_ms + SCALE_LATE_KEEP_MS);
+        self.take(overdue.count(), Direction::Shrink, place * SCALE_TURN_MS * 2, now_ms)
+    }
+
+    /// No server can be taken now, so the turns begin anew.
+    pub(super) fn wait(&mut self) {
+        self.ready = None;
+    }
+
+    fn take(&mut self, servers: usize, direction: Direction, wait_ms: u64, now_ms: u64) -> Vec<String> {
+        self.ready.take_if(|(before, _)| servers == 0 || *before != direction);
+        if servers == 0 || now_ms < self.ready.get_or_insert((direction, now_ms)).1 + wait_ms {
+            return Vec::new();
+        }
+        self.ready = None;
+        self.owed -= servers;
+        self.came.drain(..servers).map(|(name, _)| name).collect()
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.names().any(|known| known == name)
+    }
+}
