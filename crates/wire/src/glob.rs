@@ -2,6 +2,109 @@
 //!
 //! Matching takes at most pattern × text steps. It only backtracks to the last `*`. This is enough, because the last
 //! `*` can match everything that an earlier one could have matched in addition.
+//!
+//! That is too slow for long patterns over many long keys. A [`Pattern`] follows all ways through a long pattern at once, 64
+//! in each machine word.
+
+use alloc::{vec, vec::Vec};
+use bytes::Bytes;
+
+/// Patterns up to this length are matched by backtracking, which needs no table.
+const SHORT_BYTES: usize = 32;
+
+/// A pattern that is prepared for many texts. It respects case.
+#[derive(Debug)]
+pub struct Pattern(Prepared);
+
+#[derive(Debug)]
+enum Prepared {
+    Short(Bytes),
+    Long(Automaton),
+}
+
+impl Pattern {
+    /// Prepares a pattern. A long one takes about 32 times its length in memory.
+    pub fn new(pattern: Bytes) -> Pattern {
+        let is_short = pattern.len() <= SHORT_BYTES;
+        Pattern(if is_short { Prepared::Short(pattern) } else { Prepared::Long(Automaton::new(&pattern)) })
+    }
+
+    /// Whether the whole text matches the whole pattern.
+    pub fn matches(&self, text: &[u8]) -> bool {
+        match &self.0 {
+            Prepared::Short(pattern) => matches(pattern, text, false),
+            Prepared::Long(automaton) => automaton.matches(text),
+        }
+    }
+
+    /// Its memory, in bytes.
+    pub fn held(&self) -> usize {
+        match &self.0 {
+            Prepared::Short(pattern) => pattern.len(),
+            Prepared::Long(automaton) => size_of_val(&automaton.accepts[..]),
+        }
+    }
+}
+
+/// A bit-parallel automaton (shift-and). Bit `n` stands for the state in which `n` elements have matched. Stars are no elements.
+#[derive(Debug)]
+struct Automaton {
+    /// For each byte, the states whose next element matches it.
+    accepts: Vec<u64>,
+    /// The states that a star follows.
+    stars: Vec<u64>,
+    elements: usize,
+}
+
+impl Automaton {
+    fn new(pattern: &[u8]) -> Automaton {
+        let words = pattern.len() / 64 + 1;
+        let (mut accepts, mut stars) = (vec![0; 256 * words], vec![0; words]);
+        let (mut p, mut elements) = (0, 0);
+        while let Some(&first) = pattern.get(p) {
+            let (word, bit) = (elements / 64, 1 << (elements % 64));
+            let mut accept = |byte: u8| accepts[usize::from(byte) * words + word] |= bit;
+            elements += usize::from(first != b'*');
+            p += 1;
+            match (first, pattern.get(p)) {
+                (b'*', _) => stars[word] |= bit,
+                (b'?', _) => (0..=u8::MAX).for_each(accept),
+                (b'[', _) => {
+                    (0..=u8::MAX).filter(|byte| set(pattern, p, *byte, false).0).for_each(accept);
+                    p = set(pattern, p, 0, false).1;
+                }
+                (b'\\', Some(&literal)) => {
+                    accept(literal);
+                    p += 1;
+                }
+                (literal, _) => accept(literal),
+            }
+        }
+        Automaton { accepts, stars, elements }
+    }
+
+    fn matches(&self, text: &[u8]) -> bool {
+        if text.len() < self.elements {
+            return false;
+        }
+        let words = self.stars.len();
+        let mut states = vec![0u64; words];
+        states[0] = 1;
+        for &byte in text {
+            let accepts = &self.accepts[usize::from(byte) * words..][..words];
+            let (mut carry, mut any) = (0, 0);
+            for ((state, accepts), stars) in states.iter_mut().zip(accepts).zip(&self.stars) {
+                let advanced = *state & accepts;
+                *state = (advanced << 1) | carry | (*state & stars);
+                (carry, any) = (advanced >> 63, any | *state);
+            }
+            if any == 0 {
+                return false;
+            }
+        }
+        states[self.elements / 64] & (1 << (self.elements % 64)) != 0
+    }
+}
 
 /// Whether the whole text matches the whole pattern. Bytes, not characters; `fold` ignores ASCII case.
 pub fn matches(pattern: &[u8], text: &[u8], fold: bool) -> bool {
@@ -38,15 +141,18 @@ pub fn matches(pattern: &[u8], text: &[u8], fold: bool) -> bool {
 fn one(pattern: &[u8], p: usize, byte: u8, fold: bool) -> Option<usize> {
     match *pattern.get(p)? {
         b'?' => Some(p + 1),
-        b'[' => set(pattern, p + 1, byte, fold),
+        b'[' => {
+            let (found, end) = set(pattern, p + 1, byte, fold);
+            found.then_some(end)
+        }
         b'\\' if p + 1 < pattern.len() => same(pattern[p + 1], byte, fold).then_some(p + 2),
         literal => same(literal, byte, fold).then_some(p + 1),
     }
 }
 
 /// Matches one byte against a set that starts after its `[` at `p`. A set without `]` ends with the pattern, as in
-/// Redis.
-fn set(pattern: &[u8], mut p: usize, byte: u8, fold: bool) -> Option<usize> {
+/// Redis. Also returns where the next element starts.
+fn set(pattern: &[u8], mut p: usize, byte: u8, fold: bool) -> (bool, usize) {
     let negated = pattern.get(p) == Some(&b'^');
     p += usize::from(negated);
     let mut found = false;
@@ -68,7 +174,7 @@ fn set(pattern: &[u8], mut p: usize, byte: u8, fold: bool) -> Option<usize> {
             }
         }
     };
-    (found != negated).then_some(end)
+    (found != negated, end)
 }
 
 fn same(a: u8, b: u8, fold: bool) -> bool {
@@ -120,9 +226,46 @@ mod tests {
         ];
         for (pattern, text, expected) in cases {
             assert_eq!(matches(pattern.as_bytes(), text.as_bytes(), false), expected, "{pattern} {text}");
+            assert_eq!(
+                Automaton::new(pattern.as_bytes()).matches(text.as_bytes()),
+                expected,
+                "{pattern} {text}"
+            );
         }
         assert!(matches(b"MAX*", b"maxmemory", true) && !matches(b"MAX*", b"maxmemory", false));
         assert!(matches(b"[A-Z]", b"q", true));
+    }
+
+    /// All strings of these bytes up to a length.
+    fn all(bytes: &[u8], longest: u32) -> impl Iterator<Item = Vec<u8>> {
+        let spell = move |length, number: usize| {
+            (0..length).map(|at| bytes[number / bytes.len().pow(at) % bytes.len()]).collect()
+        };
+        (0..=longest).flat_map(move |length| (0..bytes.len().pow(length)).map(move |it| spell(length, it)))
+    }
+
+    #[test]
+    fn long_patterns_match_the_same_as_short_ones() {
+        // The varied elements lie on both sides of the end of a word.
+        let padded = |end: Vec<u8>| [vec![b'x'; 62], end].concat();
+        let texts: Vec<Vec<u8>> = all(b"ab]", 3).map(padded).collect();
+        for pattern in all(b"ab*?[]^-\\", 4).map(padded) {
+            let prepared = Pattern::new(pattern.clone().into());
+            for text in &texts {
+                assert_eq!(prepared.matches(text), matches(&pattern, text, false), "{pattern:?} {text:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_longest_pattern_matches_the_longest_keys() {
+        let pattern = Pattern::new([&b"*"[..], &[b'a'; 2000], b"?b*"].concat().into());
+        let mut text = vec![b'a'; 4096];
+        assert!(!pattern.matches(&text));
+        text[2001] = b'b';
+        assert!(pattern.matches(&text));
+        text[0] = b'c';
+        assert!(!pattern.matches(&text));
     }
 
     #[test]
