@@ -109,6 +109,8 @@ pub const READS_BYTES: usize = 16 * 1024 * 1024;
 pub const SCAN_KEYS: u64 = 100_000;
 /// ... and bytes of keys after which it ends.
 pub const SCAN_BYTES: usize = 1024 * 1024;
+/// Commands of a server that list several cells at once. Others list one cell after another.
+pub const LOOKING_AHEAD: usize = 8;
 /// Most commands in the slow log.
 pub const SLOW_COMMANDS: usize = 1_024;
 /// Longest part of a key that the slow log keeps, in bytes, as in Redis.
@@ -259,6 +261,16 @@ pub const DIAL_BACK_MS: u64 = 3_000;
 pub const DIAL_AFTER_START_MS: u64 = 100;
 /// A server that comes back must answer this long before the routing map names it again, in milliseconds.
 pub const MAP_RETURN_MS: u64 = 1_000;
+/// The other servers are taken to name a new master this long after this one, in milliseconds.
+pub const MAP_SPREAD_MS: u64 = 1_000;
+/// Former routing maps with which the keys of a connection are compared, ...
+pub const FORMER_MAPS: usize = 8;
+/// ... commands after which that ends without a result, ...
+pub const MAP_EVIDENCE_COMMANDS: u32 = 1_024;
+/// ... and how often the connection may get `MOVED` as the result, for each new map.
+pub const MAP_REDIRECTS: u32 = 16;
+/// Pairs of a host and a library of which a server remembers the routing map that they have fetched.
+pub const MAP_FETCHES: usize = 4_096;
 /// A server that may create writes waits this long for a quorum of owners before it reports that it is ready without
 /// one, in milliseconds.
 pub const MEET_MS: u64 = 5_000;

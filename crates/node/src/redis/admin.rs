@@ -1,7 +1,12 @@
-//! What administration commands change for all connections of a server: the slow log, a pause, known scripts, and since
+//! What all connections of a server share: the slow log, a pause, known scripts, the routing maps that clients may have, and since
 //! when `INFO` counts. Nothing of it survives a restart.
 
-use super::{scripts::Scripts, slow_log::SlowLog};
+use super::{
+    look_ahead::Permits,
+    routing::{Fetches, Maps},
+    scripts::Scripts,
+    slow_log::SlowLog,
+};
 use crate::server::MetricsSnapshot;
 use std::sync::{
     Arc, Mutex, PoisonError,
@@ -17,6 +22,9 @@ pub(crate) struct Admin {
     pub(crate) slow_log: SlowLog,
     pub(crate) pause: Pause,
     pub(crate) scripts: Scripts,
+    pub(crate) maps: Maps,
+    pub(super) fetches: Fetches,
+    pub(super) look_ahead: Permits,
     since: Mutex<Arc<MetricsSnapshot>>,
 }
 

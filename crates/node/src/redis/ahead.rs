@@ -102,10 +102,13 @@ impl ClientInput {
         Ok(bytes)
     }
 
-    /// Drops everything and reads on until the client closes its side.
+    /// Drops what has been read.
+    pub(super) fn forget(&mut self) {
+        (self.buffer, self.ahead, self.ahead_bytes) = (BytesMut::new(), VecDeque::new(), 0);
+    }
+
+    /// Reads and drops input until the client closes its side.
     pub(super) async fn drop_all(&mut self) {
-        self.ahead = VecDeque::new();
-        self.ahead_bytes = 0;
         while !self.ended {
             self.buffer = BytesMut::new();
             self.ended =

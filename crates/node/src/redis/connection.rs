@@ -11,11 +11,12 @@
 use super::{
     Port,
     clients::Roll,
+    counted::is_write,
     gather::Gather,
-    moved::Told,
     reads::Reader,
     render::Shape,
     replies::{ReplyQueue, Seq},
+    routing::ClientMap,
     silence::Silence,
     steps::PendingSteps,
     transaction::Transaction,
@@ -204,11 +205,11 @@ pub(crate) struct Connection {
     pub(crate) waited_ms: u64,
     /// The place of the last write that later ones of its key must wait for: any but a plain `SET`.
     pub(crate) last_change: Option<Seq>,
-    /// The place of the command on several keys that was under way when the server was told to stop.
+    /// The last place of what was under way when the server was told to stop: see [`Connection::last_begun`].
     pub(crate) begun_before_stop: Option<Seq>,
     /// The transaction that is being executed.
     pub(crate) due: Option<Box<Transaction>>,
-    /// The socket is closed; nothing more starts.
+    /// The socket is closed. Only what has begun is finished: see [`Connection::is_writing`].
     pub(crate) broken: bool,
     /// The client was informed that the connection ends; nothing more starts.
     pub(crate) ended: bool,
@@ -220,8 +221,8 @@ pub(crate) struct Connection {
     pub(crate) charged: usize,
     /// The writes that a later `WAIT` asks about.
     pub(crate) written: Written,
-    /// The routing map that the client was last sent.
-    pub(crate) told: Option<Told>,
+    /// On the cluster port: the routing map that the client may have.
+    pub(super) map: Option<ClientMap>,
     /// When the latest command started, in monotonic milliseconds.
     pub(crate) active_ms: u64,
     /// The name of that command.
@@ -242,6 +243,7 @@ impl Connection {
         remote: SocketAddr,
         socket: OwnedWriteHalf,
         session: Session,
+        map_number: u64,
     ) -> Connection {
         Connection {
             id,
@@ -266,7 +268,7 @@ impl Connection {
             took_ms: 0,
             charged: 0,
             written: Written::default(),
-            told: None,
+            map: (port == Port::Cluster).then(|| ClientMap::new(map_number)),
             active_ms: 0,
             last_command: "NULL",
             usual_reply: 0,
@@ -325,7 +327,7 @@ impl Connection {
     /// Whether commands may be read ahead because the client does not read: many clients send all their commands before
     /// they read the first reply. Nothing is kept for a client that is not authenticated.
     pub(crate) fn may_send_ahead(&self) -> bool {
-        self.output.blocked && self.session.authenticated && !self.ended
+        self.output.blocked && self.session.authenticated && !self.ended && !self.broken
     }
 
     /// Memory that it holds, in bytes.
@@ -349,6 +351,39 @@ impl Connection {
         pending.is_some_and(
             |pending| matches!(&pending.work, PendingWork::Steps(steps) if steps.has_transaction()),
         )
+    }
+
+    /// Whether a transaction has begun and has commands that have not started.
+    fn is_executing(&self) -> bool {
+        self.due.is_some() || self.compares()
+    }
+
+    /// Whether it starts no further command.
+    pub(super) fn is_closed(&self) -> bool {
+        (self.broken || self.ended) && !self.is_executing()
+    }
+
+    /// Whether a command is under way that may write in several steps. The connection is kept until the command is finished, also
+    /// without its client: nobody else would complete a half-done `MSET`, `RENAME` or `FLUSHALL`.
+    pub(crate) fn is_writing(&self) -> bool {
+        let writes = |pending: &Pending| match &pending.work {
+            PendingWork::Many(_) => is_write(pending.command) == Some(true),
+            PendingWork::Walk(walk) => walk.is_flush(),
+            PendingWork::Steps(_) => true,
+            PendingWork::One(_) | PendingWork::Roll(_) | PendingWork::Wait(_) => false,
+        };
+        self.due.is_some() || self.barrier.and_then(|seq| self.replies.get(seq)).is_some_and(writes)
+    }
+
+    /// The last place that the command on several keys or the transaction that is under way can take.
+    pub(crate) fn last_begun(&self) -> Option<Seq> {
+        let compared = || match &self.replies.get(self.barrier?)?.work {
+            PendingWork::Steps(steps) => steps.transaction_commands(),
+            _ => None,
+        };
+        let commands = self.due.as_ref().map(|transaction| transaction.len()).or_else(compared);
+        // One more command of the transaction may be held.
+        commands.map(|commands| self.replies.next_seq() + commands as Seq).or(self.barrier)
     }
 
     /// Estimates the size of the reply to a request. `large` is the largest recent reply of the shard.

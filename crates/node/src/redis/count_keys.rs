@@ -2,7 +2,7 @@
 
 use super::{
     EXPIRING_PARTS, Gather, GatherKind, Pending, PendingWork, Port, execute::Start, info::Report,
-    render::Shape,
+    render::Shape, routing::KeylessCommand,
 };
 use crate::shard::{CountTargets, Requester, ShardState};
 use clockwise_core::{ids::MemberNumber, limits::CELLS, slot::Slot};
@@ -12,6 +12,12 @@ impl ShardState {
     /// `DBSIZE`, and the number of keys for `INFO`. On the cluster port, only the slots for which the routing map names
     /// this server are counted, else all.
     pub(super) fn count_keys(&mut self, start: Start, report: Option<Report>) {
+        // `INFO` describes one server, whichever others the client knows.
+        if report.is_none()
+            && let Err(text) = self.check_map(start.connection, KeylessCommand::Count)
+        {
+            return self.say(start, |writer| writer.error(text));
+        }
         let me = self.me();
         let only_mine = self.port(start.connection) == Port::Cluster;
         let Some(topology) = self.shared.topology() else { return self.say_not_ready(start) };

@@ -151,7 +151,7 @@ impl ShardState {
         };
         let start = Start { connection, kind: counted_as(&command) };
         let Some(client) = self.connections.get_mut(connection) else { return Step::Close };
-        if client.broken || client.ended {
+        if client.is_closed() {
             return Step::Close;
         }
         let after = after(&command);
@@ -229,8 +229,7 @@ impl ShardState {
         client.active_ms = now.mono_ms;
         client.last_command = command.name();
         client.begin_silence();
-        // Only a client that was sent a routing map is told that a key has moved.
-        if client.told.is_some()
+        if client.map.is_some()
             && let Some(text) = self.moved(start.connection, &command)
         {
             self.say(start, |writer| writer.error(&text));

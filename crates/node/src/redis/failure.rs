@@ -90,7 +90,7 @@ impl Failure {
             Rejected::DiskFull => "DISKFULL the disk is nearly full; nothing was applied",
             Rejected::RecordTooLarge => "TOOLARGE the values of this key would be too large together",
             Rejected::BadContext => "BADCONTEXT the context is damaged, forged, or of another key",
-            Rejected::NotReady => "CLUSTERDOWN this server is not part of a cluster yet, or its identity is not confirmed yet",
+            Rejected::NotReady => "CLUSTERDOWN this server is not part of a cluster yet, its identity is not confirmed yet, or it is stopping",
             Rejected::Damaged => {
                 "DAMAGED this server's copy of the key is damaged and no other replica answered; if none is left, `clockwise \
                  force-complete` accepts the loss"

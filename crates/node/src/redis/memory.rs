@@ -228,6 +228,9 @@ impl ShardState {
             mine.store(0, Relaxed);
             return;
         }
+        // A closed connection that finishes a command will free its memory: no other one is closed in its place.
+        let all = self.connections.keys().into_iter().filter_map(|key| self.connections.get(key));
+        excess = excess.saturating_sub(all.filter(|client| client.broken).map(|client| client.charged).sum());
         let keys = self.connections.keys().into_iter();
         // Clients that read come last. None of them is closed if the limit is only slightly exceeded, because they will
         // soon have read enough.
@@ -284,6 +287,12 @@ impl ShardState {
     pub(super) fn end_client(&mut self, connection: Key, text: &str) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         if client.ended || client.output.waiting() > CONNECTION_REPLY_BYTES {
+            return self.break_off(Writer::Client(connection));
+        }
+        if client.is_writing() {
+            // The command is finished without its client, whose later replies must not follow the error.
+            ReplyWriter::new(client.output.buffer(), client.session.protocol).error(text);
+            client.output.write();
             return self.break_off(Writer::Client(connection));
         }
         client.end();

@@ -19,15 +19,16 @@ mod execute;
 mod failure;
 mod gather;
 mod info;
+mod look_ahead;
 mod memory;
 mod memory_stats;
-mod moved;
 mod once;
 mod others;
 mod reads;
 mod render;
 mod replies;
 mod resend;
+mod routing;
 mod scripts;
 mod serve;
 mod session;
@@ -52,6 +53,7 @@ pub(crate) use memory::ClientMemory;
 pub(crate) use reads::{ReadySockets, read_loop};
 pub(crate) use replies::Seq;
 pub(crate) use serve::welcome;
+pub(crate) use walk::is_page;
 pub(crate) use watch::watch_loop;
 
 /// Which port a client came through.

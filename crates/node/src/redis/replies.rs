@@ -146,6 +146,11 @@ impl<O, D> ReplyQueue<O, D> {
         self.places.iter().any(|place| place.uses == Some(uses))
     }
 
+    /// The number of the next place.
+    pub(crate) fn next_seq(&self) -> Seq {
+        self.first + self.places.len() as u64
+    }
+
     /// Whether all replies before this place have left.
     pub(crate) fn is_first(&self, seq: Seq) -> bool {
         seq == self.first

@@ -2,7 +2,7 @@
 //!
 //! It stops reading while a command is held, so that a client that sends faster than it is served is slowed down by its
 //! own socket. It reads ahead only for a client that does not read its replies. After a short turn, other connections
-//! go on. The task itself does not write to the socket.
+//! go on. The task itself does not write to the socket. It outlives its client until a command of several steps is finished.
 
 use super::{Connection, Port, Session, ahead::ClientInput, execute::Step, transaction::Due};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
         TURN_MOST_US, UNAUTHENTICATED_COMMANDS, UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
     },
     server::Shared,
-    shard::{Key, ShardRef, ShardState},
+    shard::{Key, ShardRef, ShardState, output::Writer},
 };
 use bytes::{Buf, BytesMut};
 use clockwise_wire::{
@@ -78,7 +78,8 @@ pub(crate) fn welcome(shard: &ShardRef, stream: std::net::TcpStream, port: Port)
         let mut state = shard.borrow_mut();
         let id = state.shared.next_client();
         let session = new_session(&state.shared);
-        let key = state.connections.insert(Connection::new(id, port, remote, writer, session));
+        let client = Connection::new(id, port, remote, writer, session, state.shared.map_number());
+        let key = state.connections.insert(client);
         state.metrics.clients.set(state.connections.len() as u64);
         key
     };
@@ -104,7 +105,7 @@ async fn serve(shard: ShardRef, connection: Key, reader: OwnedReadHalf) {
             NextStep::Wait(command) => {
                 held = command;
                 if wait(&shard, connection, &mut input).await.is_err() {
-                    break;
+                    shard.borrow_mut().break_off(Writer::Client(connection));
                 }
             }
             NextStep::Read => {
@@ -127,7 +128,11 @@ async fn serve(shard: ShardRef, connection: Key, reader: OwnedReadHalf) {
             }
         }
     }
+    input.forget();
     shard.borrow_mut().note_input(connection, 0);
+    while shard.borrow().connections.get(connection).is_some_and(Connection::is_writing) {
+        resumed(&shard, connection).await;
+    }
     leave(&shard, connection, &mut input).await;
     let mut state = shard.borrow_mut();
     if let Some(mut client) = state.connections.remove(connection) {
@@ -297,7 +302,7 @@ fn work(
     turn: &mut Turn,
 ) -> NextStep {
     let mut state = shard.borrow_mut();
-    if state.connections.get(connection).is_none_or(|client| client.ended || client.broken) {
+    if state.connections.get(connection).is_none_or(Connection::is_closed) {
         return NextStep::Close;
     }
     let (mut next, mut frame) = held.map_or((None, 0), |(command, frame)| (Some(command), frame));
@@ -353,6 +358,7 @@ fn work(
         let Some(command) = state.execute_usual(connection, command) else { continue };
         let may_authenticate = command.needs_no_authentication();
         in_transaction |= matches!(command, Command::Exec);
+        state.note_following(connection, !input.is_empty());
         match state.execute(connection, command) {
             Step::Taken => {}
             Step::Held(command) => return NextStep::Wait(Some((command, frame))),
@@ -377,7 +383,7 @@ async fn resumed(shard: &ShardRef, connection: Key) {
             return if waits { Poll::Pending } else { Poll::Ready(()) };
         }
         match shard.borrow_mut().connections.get_mut(connection) {
-            Some(client) if !client.broken => client.resume = Some(cx.waker().clone()),
+            Some(client) if !client.broken || client.is_writing() => client.resume = Some(cx.waker().clone()),
             _ => return Poll::Ready(()),
         }
         Poll::Pending

@@ -63,6 +63,11 @@ impl PendingSteps {
         self.transaction.is_some()
     }
 
+    /// The number of commands in the transaction that waits for it.
+    pub(super) fn transaction_commands(&self) -> Option<usize> {
+        self.transaction.as_ref().map(|transaction| transaction.len())
+    }
+
     /// The next step. A transaction may begin with a change of its watched key.
     fn next(&mut self, answer: Stepped) -> Step {
         let Some(transaction) = &mut self.transaction else { return self.steps.next(answer) };

@@ -38,7 +38,7 @@ impl Connection {
             && self.waited_ms == 0
             && self.replies.len() < CONNECTION_READS
             && self.output.waiting() + self.replies.bytes() < OUTPUT_CROWDED_BYTES;
-        is_plain && is_free && self.told.as_ref().is_none_or(|told| told.map == map)
+        is_plain && is_free && self.map.as_ref().is_none_or(|known| known.is_settled(map))
     }
 }
 

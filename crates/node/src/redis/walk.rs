@@ -1,36 +1,54 @@
 //! `SCAN`, `KEYS`, `RANDOMKEY` and `FLUSHALL`: go through the keys page by page, cell after cell.
 //!
 //! Nothing is kept between two calls of `SCAN`: the cursor says where to go on, on any server. The plain port has all
-//! keys, the cluster port those in the slots for which the routing map names this server. If that map has changed since
+//! keys, the cluster port those in its [part](super::routing) of the slots. If the routing map has changed since
 //! the scan began, the scan goes on over all slots: cluster clients then get some keys twice, but miss none that this
 //! server would have listed.
 //!
-//! `FLUSHALL` deletes the keys of each page before it asks for the next one. These are deletes like any others, so a server
+//! `FLUSHALL` deletes the keys that it has listed before it goes on. These are deletes like any others, so a server
 //! that was away learns of them.
 
 use super::{
-    Failure, Gather, GatherKind, KeysLeft, Pending, PendingWork, Port, Ready, Requests, Seq, execute::Start,
+    Failure, Gather, GatherKind, KeysLeft, Pending, PendingWork, Port, Ready, Requests, Seq, Session,
+    execute::Start,
+    look_ahead::{FirstPage, LookAhead},
     resend::has_patience,
+    routing::{KeylessCommand, Ranges},
 };
 use crate::{
-    limits::{GATHER_BYTES, SCAN_BYTES, SCAN_KEYS},
+    limits::{GATHER_BYTES, GATHER_WINDOW, SCAN_BYTES, SCAN_KEYS},
     shard::{Key, Requester, ShardState},
 };
 use bytes::Bytes;
 use clockwise_core::{
-    limits::LIST_KEYS,
+    limits::{CELLS, LIST_KEYS},
     point::Point,
     request::{KeyPage, ListRequest, Outcome, Rejected},
     slot::Slot,
 };
 use clockwise_wire::{
     command::{Cursor, Scan},
-    glob,
+    glob::Pattern,
     resp::ReplyWriter,
 };
 
 /// Keys among which `RANDOMKEY` chooses. If there are no more, each is as likely as the others.
 const RANDOM_KEYS: u64 = 64;
+
+/// Requests for pages have the number of their cell as their part, plus this if they are asked for ahead, ...
+const AHEAD_PARTS: u32 = u32::MAX - CELLS as u32;
+/// ... and plus this otherwise. Deletes have lower numbers.
+const PAGE_PARTS: u32 = AHEAD_PARTS - CELLS as u32;
+
+/// Whether a part of a walk is a request for a page.
+pub(crate) fn is_page(part: u32) -> bool {
+    part >= PAGE_PARTS
+}
+
+/// The beginning of a cell, if there is such a cell.
+fn first_of(cell: u16) -> Option<Point> {
+    Slot::new(cell).filter(|slot| slot.cell() == cell).map(Point::first)
+}
 
 /// Which keys a command wants.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,8 +67,8 @@ enum Wanted {
 #[derive(Debug)]
 pub(crate) struct Walk {
     wanted: Wanted,
-    pattern: Option<Bytes>,
-    ranges: Vec<(Slot, Slot)>,
+    pattern: Option<Pattern>,
+    ranges: Ranges,
     /// As in the cursor.
     part: u16,
     /// For `RANDOMKEY`: the cell in which it began, and whether it has reached the last one and begun again.
@@ -65,27 +83,67 @@ pub(crate) struct Walk {
     after: Option<Point>,
     /// ... and when it last got on, in wall-clock milliseconds. `None` until it has deleted something.
     progress_ms: Option<u64>,
+    ahead: LookAhead,
 }
 
 impl Walk {
+    fn new(wanted: Wanted, pattern: Option<Bytes>, ranges: Ranges, from: Cursor) -> Walk {
+        Walk {
+            wanted,
+            pattern: pattern.map(Pattern::new),
+            ranges,
+            part: from.part,
+            began: (from.point.slot.cell(), false),
+            looked: 0,
+            keys: Vec::new(),
+            bytes: 0,
+            deletes: None,
+            after: None,
+            progress_ms: None,
+            ahead: LookAhead::default(),
+        }
+    }
+
+    /// Whether it is `FLUSHALL`.
+    pub(super) fn is_flush(&self) -> bool {
+        self.wanted == Wanted::Delete
+    }
+
+    /// The cells after `cell` that will probably be needed, if each has as many `keys`.
+    fn cells_after(&self, cell: u16, keys: usize) -> Vec<u16> {
+        let wanted = match self.wanted {
+            Wanted::Some(_) | Wanted::Any => {
+                self.next_count().checked_div(keys).map_or(usize::MAX, |it| it + 1)
+            }
+            Wanted::All | Wanted::Delete => usize::MAX,
+        };
+        let wraps = self.wanted == Wanted::Any && !self.began.1;
+        let again = (0..=self.began.0).filter(|_| wraps);
+        (cell + 1..CELLS).chain(again).take(wanted).collect()
+    }
+
+    fn request(&self, from: Point, session: &Session) -> ListRequest {
+        let (ranges, wanted) = (self.ranges.clone(), self.next_count());
+        ListRequest { from, ranges, wanted, level: session.read, timeout_ms: session.timeout_ms }
+    }
+
     /// Memory of the keys.
     pub(crate) fn held(&self) -> usize {
         let deletes = self.deletes.as_ref().map_or(0, Gather::held);
-        self.bytes + self.keys.len() * size_of::<Bytes>() + deletes
+        let pattern = self.pattern.as_ref().map_or(0, Pattern::held);
+        self.bytes + self.keys.len() * size_of::<Bytes>() + deletes + self.ahead.held() + pattern
     }
 
     /// Takes a page. Returns where the next one begins, if there is one.
     fn take(&mut self, page: KeyPage, cell: u16) -> Option<Point> {
         self.looked += page.keys.len() as u64;
-        let pattern = self.pattern.as_deref();
         for key in page.keys {
-            if pattern.is_none_or(|pattern| glob::matches(pattern, &key, false)) {
+            if self.pattern.as_ref().is_none_or(|pattern| pattern.matches(&key)) {
                 self.bytes += key.len();
                 self.keys.push(key);
             }
         }
-        let next_cell = || Slot::new(cell + 1).filter(|slot| slot.cell() == cell + 1).map(Point::first);
-        let next = page.next.or_else(next_cell);
+        let next = page.next.or_else(|| first_of(cell + 1));
         match self.wanted {
             Wanted::Any if next.is_none() && !self.began.1 => {
                 self.began.1 = true;
@@ -195,32 +253,11 @@ impl ShardState {
         if self.refuses_level(start, client.session.read) {
             return;
         }
-        let mut ranges = vec![(Slot::FIRST, Slot::LAST)];
-        let mut part = from.part;
-        if self.port(start.connection) == Port::Cluster {
-            let Some(own) = self.own_slots() else { return self.say_not_ready(start) };
-            let now = part_of(&own);
-            if from == Cursor::START || wanted == Wanted::Any {
-                part = now;
-            }
-            if part == now {
-                ranges = own;
-            }
-        }
-        let began = (from.point.slot.cell(), false);
-        let walk = Walk {
-            wanted,
-            pattern,
-            ranges,
-            part,
-            began,
-            looked: 0,
-            keys: Vec::new(),
-            bytes: 0,
-            deletes: None,
-            after: None,
-            progress_ms: None,
+        let (ranges, part) = match self.slots_of(start.connection, wanted, from) {
+            Ok(slots) => slots,
+            Err(text) => return self.say(start, |writer| writer.error(&text)),
         };
+        let walk = Walk::new(wanted, pattern, ranges, Cursor { part, ..from });
         let pending = Pending::new(start.kind, self.reading.mono_us, PendingWork::Walk(Box::new(walk)));
         let Some(client) = self.connections.get_mut(start.connection) else { return };
         let seq = client.replies.start(pending, None);
@@ -228,14 +265,22 @@ impl ShardState {
         self.list_from(start.connection, seq, from.point);
     }
 
-    /// The slots for which the routing map names this server.
-    fn own_slots(&self) -> Option<Vec<(Slot, Slot)>> {
-        let (me, topology) = (self.me()?, self.shared.topology()?);
-        let own = topology.map.rows.iter().filter(|row| row.master == me);
-        Some(own.map(|row| (row.first, row.last)).collect())
+    /// The slots to go through, with the digest for the cursor.
+    fn slots_of(&mut self, connection: Key, wanted: Wanted, from: Cursor) -> Result<(Ranges, u16), String> {
+        let all = || (vec![(Slot::FIRST, Slot::LAST)], from.part);
+        if self.port(connection) == Port::Plain {
+            return Ok(all());
+        }
+        let begins = from == Cursor::START || wanted == Wanted::Any;
+        let lists = begins && matches!(wanted, Wanted::Some(_) | Wanted::All);
+        let part = self.part(connection, if lists { KeylessCommand::List } else { KeylessCommand::Other })?;
+        let choices = part.covering.into_iter().chain([part.own]);
+        let mut choices = choices.map(|ranges| (part_of(&ranges), ranges));
+        let found = choices.find(|(digest, _)| begins || *digest == from.part);
+        Ok(found.map_or_else(all, |(digest, ranges)| (ranges, digest)))
     }
 
-    /// Asks again for the page that an overloaded server has refused.
+    /// Goes on with the page that an overloaded server has refused, or that was asked for ahead.
     pub(super) fn list_again(&mut self, connection: Key, seq: Seq) {
         let pending = self.connections.get(connection).and_then(|client| client.replies.get(seq));
         let Some(Pending { work: PendingWork::Walk(walk), .. }) = pending else { return };
@@ -246,16 +291,53 @@ impl ShardState {
 
     fn list_from(&mut self, connection: Key, seq: Seq, from: Point) {
         let Some(client) = self.connections.get_mut(connection) else { return };
-        let (level, timeout_ms) = (client.session.read, client.session.timeout_ms);
         let Some(Pending { work: PendingWork::Walk(walk), .. }) = client.replies.get_mut(seq) else { return };
         walk.after = Some(from);
-        let (ranges, wanted) = (walk.ranges.clone(), walk.next_count());
-        let request = ListRequest { from, ranges, wanted, level, timeout_ms };
-        self.submit_list(Requester::Client { connection, seq, part: u32::from(from.slot.cell()) }, request);
+        let cell = from.slot.cell();
+        match if first_of(cell) == Some(from) { walk.ahead.take(cell) } else { FirstPage::Missing } {
+            FirstPage::Here(page) => self.on_page(connection, seq, cell, Outcome::Listed(page)),
+            FirstPage::Coming => {}
+            FirstPage::Missing => {
+                let request = walk.request(from, &client.session);
+                self.submit_list(
+                    Requester::Client { connection, seq, part: PAGE_PARTS + u32::from(cell) },
+                    request,
+                );
+            }
+        }
     }
 
-    /// A page has arrived, of this cell.
-    pub(crate) fn on_listed(&mut self, connection: Key, seq: Seq, cell: u32, outcome: Outcome) {
+    /// Asks for the first pages of the cells after `cell`, which has so many `keys`.
+    fn look_ahead(&mut self, connection: Key, seq: Seq, cell: u16, keys: usize) {
+        let Some(client) = self.connections.get_mut(connection) else { return };
+        let Some(Pending { work: PendingWork::Walk(walk), .. }) = client.replies.get_mut(seq) else { return };
+        let cells = walk.cells_after(cell, keys);
+        if !walk.ahead.begin(&cells, &self.shared.admin.look_ahead) {
+            return;
+        }
+        let points = cells.into_iter().filter_map(first_of);
+        let requests: Vec<ListRequest> = points.map(|from| walk.request(from, &client.session)).collect();
+        for request in requests {
+            let part = AHEAD_PARTS + u32::from(request.from.slot.cell());
+            self.submit_list(Requester::Client { connection, seq, part }, request);
+        }
+    }
+
+    /// The answer to a request for a page has arrived.
+    pub(crate) fn on_listed(&mut self, connection: Key, seq: Seq, part: u32, outcome: Outcome) {
+        let Some(cell) = part.checked_sub(AHEAD_PARTS) else {
+            return self.on_page(connection, seq, (part - PAGE_PARTS) as u16, outcome);
+        };
+        let Some(client) = self.connections.get_mut(connection) else { return };
+        let Some(Pending { work: PendingWork::Walk(walk), .. }) = client.replies.get_mut(seq) else { return };
+        if walk.ahead.arrived(cell as u16, outcome) {
+            self.list_again(connection, seq);
+        }
+        self.account(connection);
+    }
+
+    /// Takes the page that the walk waits for, of this cell.
+    fn on_page(&mut self, connection: Key, seq: Seq, cell: u16, outcome: Outcome) {
         let (wall_ms, deadline_ms) = (self.reading.now.wall_ms, self.named_deadline_ms(connection, None));
         let Some(client) = self.connections.get_mut(connection) else { return };
         let Some(Pending { work: PendingWork::Walk(walk), .. }) = client.replies.get_mut(seq) else { return };
@@ -277,13 +359,15 @@ impl ShardState {
                 return self.answer_walk(connection, seq, |_, writer| writer.error(&text));
             }
         };
-        let next = walk.take(page, cell as u16);
+        let whole_cell = (page.next.is_none() && walk.after == first_of(cell)).then_some(page.keys.len());
+        let next = walk.take(page, cell);
         walk.progress_ms = walk.progress_ms.map(|_| wall_ms);
-        if walk.held() > GATHER_BYTES {
+        if walk.held() - walk.ahead.held() > GATHER_BYTES {
             let text = format!("TOOLARGE more than {GATHER_BYTES} bytes of keys match: use SCAN");
             return self.answer_walk(connection, seq, |_, writer| writer.error(&text));
         }
-        if walk.wanted == Wanted::Delete && !walk.keys.is_empty() {
+        // The keys of several small pages are deleted together.
+        if walk.is_flush() && walk.keys.len() >= if next.is_some() { GATHER_WINDOW } else { 1 } {
             let keys = clockwise_wire::command::Keys::from_vec(std::mem::take(&mut walk.keys));
             (walk.after, walk.bytes) = (next, 0);
             let keys = KeysLeft::Delete(keys.into_iter());
@@ -295,6 +379,9 @@ impl ShardState {
         }
         match next.filter(|_| !walk.is_done()) {
             Some(next) => {
+                if let Some(keys) = whole_cell {
+                    self.look_ahead(connection, seq, cell, keys);
+                }
                 self.account(connection);
                 self.list_from(connection, seq, next);
             }
@@ -337,22 +424,10 @@ fn random() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::limits::CELLS;
 
     fn walk(wanted: Wanted, pattern: Option<&'static str>, cell: u16) -> Walk {
-        Walk {
-            wanted,
-            pattern: pattern.map(Bytes::from),
-            ranges: Vec::new(),
-            part: 0,
-            began: (cell, false),
-            looked: 0,
-            keys: Vec::new(),
-            bytes: 0,
-            deletes: None,
-            after: None,
-            progress_ms: None,
-        }
+        let from = Cursor { point: first_of(cell).expect("a cell"), part: 0 };
+        Walk::new(wanted, pattern.map(Bytes::from), Vec::new(), from)
     }
 
     fn page(keys: &[&'static str]) -> KeyPage {
@@ -379,6 +454,14 @@ mod tests {
         }
         let expected: Vec<u16> = (5..CELLS).chain(0..=5).collect();
         assert_eq!(seen, expected);
+    }
+
+    #[test]
+    fn a_walk_looks_as_far_ahead_as_it_will_probably_go() {
+        assert_eq!(walk(Wanted::All, None, 0).cells_after(12, 100), [13, 14, 15]);
+        assert_eq!(walk(Wanted::Some(10), None, 0).cells_after(0, 4), [1, 2, 3]);
+        assert_eq!(walk(Wanted::Some(10), None, 0).cells_after(0, 0).len(), 15);
+        assert_eq!(walk(Wanted::Any, None, 2).cells_after(13, 0), [14, 15, 0, 1, 2]);
     }
 
     #[test]

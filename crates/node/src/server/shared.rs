@@ -252,7 +252,8 @@ impl Shared {
     }
 
     pub(crate) fn set_topology(&self, topology: Arc<Topology>) {
-        *self.topology.write().unwrap_or_else(PoisonError::into_inner) = Some(topology);
+        *self.topology.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&topology));
+        self.admin.maps.add(self.map_number() + 1, &topology, self.node, self.clock.read().now.mono_ms);
         self.maps.fetch_add(1, Relaxed);
     }
 

@@ -279,6 +279,10 @@ impl ShardState {
                     client.broken = true;
                     client.output.shut_down();
                     client.wake();
+                    if client.is_writing() {
+                        // Replies may have waited for room in the output, and further commands for them.
+                        self.touch_client(connection);
+                    }
                 }
             }
             Writer::Link(peer, shard) => {

@@ -252,7 +252,7 @@ impl ShardState {
         }
         for connection in self.connections.keys() {
             if let Some(client) = self.connections.get_mut(connection) {
-                client.begun_before_stop = client.barrier;
+                client.begun_before_stop = client.last_begun();
                 client.wake();
             }
         }
@@ -270,6 +270,6 @@ impl ShardState {
                 .connections
                 .keys()
                 .into_iter()
-                .all(|key| self.connections.get(key).is_none_or(|c| c.is_idle()))
+                .all(|key| self.connections.get(key).is_none_or(|c| c.is_idle() && !c.is_writing()))
     }
 }

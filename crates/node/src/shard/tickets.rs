@@ -130,7 +130,7 @@ impl ShardState {
     fn has_begun(&self, waiting: &Requester) -> bool {
         match waiting {
             Requester::Client { connection, seq, .. } => {
-                self.connections.get(*connection).is_some_and(|client| client.begun_before_stop == Some(*seq))
+                self.connections.get(*connection).is_some_and(|client| client.begun_before_stop >= Some(*seq))
             }
             // The shard of its connection has asked the same.
             Requester::Shard(..) => true,
@@ -236,7 +236,9 @@ impl ShardState {
             }
         }
         match work {
-            Some(PendingWork::Walk(walk)) if walk.deletes.is_none() => {
+            // A page that was asked for ahead may arrive after its command has ended.
+            None => return,
+            Some(PendingWork::Walk(_)) if crate::redis::is_page(part) => {
                 return self.on_listed(connection, seq, part, outcome);
             }
             Some(PendingWork::Steps(_)) => return self.on_step(connection, seq, outcome),

@@ -21,7 +21,7 @@ fn epoch(cluster: &Cluster, server: usize) -> u64 {
 }
 
 /// Four servers, of which the first three form the cluster.
-fn three_of_four() -> (Cluster, LayoutSpec) {
+pub fn three_of_four() -> (Cluster, LayoutSpec) {
     let cluster = Cluster::uninitialised(&[1, 2, 1, 2], |_| {});
     let all = cluster.layout([7; 16]).spec().clone();
     let first = LayoutSpec { members: all.members[..3].to_vec(), ..all.clone() };

@@ -79,6 +79,20 @@ impl Cluster {
         cluster
     }
 
+    /// Three servers in three data centres, between which each message is delayed.
+    pub fn distant(delay_ms: u64) -> Cluster {
+        let mut cluster = Cluster::uninitialised(&[1, 2, 1], |settings| settings.delay_ms = delay_ms);
+        let mut spec = cluster.layout([7; 16]).spec().clone();
+        spec.members.iter_mut().for_each(|member| member.dc = format!("dc{}", member.number.0));
+        let layout = Layout::new(spec).unwrap();
+        for server in &cluster.servers {
+            server.handle().install_layout(Bytes::from(layout.encode())).unwrap();
+        }
+        cluster.wait_ready();
+        wait_until("all serve", || cluster.servers.iter().all(|server| server.handle().quorum().is_ok()));
+        cluster
+    }
+
     pub fn uninitialised(shards: &[usize], change: impl Fn(&mut Settings)) -> Cluster {
         let folders = tempfile::tempdir().unwrap();
         let servers = shards.iter().enumerate().map(|(number, &shards)| {

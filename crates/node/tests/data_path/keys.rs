@@ -2,7 +2,10 @@
 
 use crate::harness::{Client, Cluster, text};
 use clockwise_wire::resp::Reply;
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 const KEYS: usize = 400;
 
@@ -81,4 +84,25 @@ fn a_cursor_works_on_every_server_and_shares_add_up() {
     }
     assert_eq!(client.text("DBSIZE"), "0");
     assert_eq!((client.text("RANDOMKEY"), client.text("KEYS *")), ("(nil)".to_owned(), String::new()));
+}
+
+#[test]
+fn few_keys_take_few_round_trips_between_distant_servers() {
+    const DELAY_MS: u64 = 50;
+    let cluster = Cluster::distant(DELAY_MS);
+    let mut client = cluster.servers[1].plain_client();
+    let mut time = |line: &str, expected: &str| {
+        let began = Instant::now();
+        assert_eq!(client.text(line), expected);
+        began.elapsed()
+    };
+    time("SET key x", "OK");
+    let round_trip = time("GET key", "x");
+    assert!(round_trip >= Duration::from_millis(2 * DELAY_MS), "{round_trip:?}");
+    for (line, expected) in [("KEYS *", "key"), ("SCAN 0", "0 key"), ("RANDOMKEY", "key"), ("FLUSHALL", "OK")]
+    {
+        // One cell after another would take 16.
+        let took = time(line, expected);
+        assert!(took < 12 * round_trip, "{line}: {took:?}, with round trips of {round_trip:?}");
+    }
 }

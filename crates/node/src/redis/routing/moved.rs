@@ -1,26 +1,19 @@
-//! Tells cluster clients that a server is back, with `MOVED`.
+//! Tells cluster clients with `MOVED` that a server has joined or is back. Most of them then fetch the map.
 //!
-//! Any server accepts any key, so a client with an old map is served. But a server that came back would get no
-//! requests, because most clients fetch a new map only when they are told that a slot has moved.
+//! For clients that do not know `MOVED` it is an error. So only two kinds of connections get it:
 //!
-//! For clients that do not know `MOVED` it is an error. So only connections that have asked for the map get it, and
-//! only for keys whose master was not in the map that they got. Clients that fetch the map and send commands on the
-//! same connection (redis-py, go-redis, redis-rs) then fetch the new map.
+//! - One that has asked for the map, for keys whose master was not in that map.
+//! - One whose keys prove that its client follows an outdated map. Only a command that comes alone is refused: clients do not
+//!   repeat the commands of a pipeline, or not in their order.
 
-use super::{Port, cluster};
-use crate::shard::{Key, ShardState};
+use super::{evidence::Finding, fetches::Program};
+use crate::{
+    redis::cluster,
+    shard::{Key, ShardState},
+};
 use bytes::Bytes;
-use clockwise_core::{ids::MemberNumber, slot::Slot};
+use clockwise_core::slot::Slot;
 use clockwise_wire::command::{ClusterCommand, Command};
-
-/// The routing map that a connection was sent.
-#[derive(Debug)]
-pub(crate) struct Told {
-    /// The number of the map on this server.
-    pub(super) map: u64,
-    /// The members that were in it.
-    live: Vec<MemberNumber>,
-}
 
 /// The key of a plain command with a single key.
 fn only_key(command: &Command) -> Option<&Bytes> {
@@ -39,37 +32,64 @@ fn only_key(command: &Command) -> Option<&Bytes> {
 }
 
 impl ShardState {
-    /// Notes which map a connection is sent, if the command is one whose answer clients use for routing.
-    pub(super) fn tell_map(&mut self, connection: Key, command: ClusterCommand) {
-        if !matches!(command, ClusterCommand::Slots | ClusterCommand::Shards) {
+    /// Notes which map a connection is sent, if the answer to the command has the map.
+    pub(in crate::redis) fn tell_map(&mut self, connection: Key, command: ClusterCommand) {
+        if !matches!(command, ClusterCommand::Slots | ClusterCommand::Shards | ClusterCommand::Nodes) {
             return;
         }
         // The number is read before the map. So a newer map may be stored with an older number, which only costs
         // another check. The other way round a change would be missed.
-        let map = self.shared.map_number();
-        let live = self.shared.topology().map(|topology| topology.live.clone());
-        if let Some(client) =
-            self.connections.get_mut(connection).filter(|client| client.port == Port::Cluster)
-        {
-            client.told = live.map(|live| Told { map, live });
+        let number = self.shared.map_number();
+        let Some(topology) = self.shared.topology() else { return };
+        let Some(client) = self.connections.get_mut(connection) else { return };
+        if let Some(program) = Program::of(client) {
+            self.shared.admin.fetches.note(program, number);
+        }
+        let Some(map) = &mut client.map else { return };
+        map.confirm(number);
+        // People ask for `CLUSTER NODES` too, with tools that do not follow `MOVED`.
+        if command != ClusterCommand::Nodes {
+            (map.told, map.settled) = (Some(topology.live.clone()), Some(number));
+        }
+    }
+
+    /// Notes whether more input has arrived behind the command that is executed next.
+    pub(in crate::redis) fn note_following(&mut self, connection: Key, is_followed: bool) {
+        if let Some(map) = self.connections.get_mut(connection).and_then(|client| client.map.as_mut()) {
+            map.is_followed = is_followed;
         }
     }
 
     /// The error to answer instead of executing a command, if its key has moved.
-    pub(super) fn moved(&mut self, connection: Key, command: &Command) -> Option<String> {
-        let told = self.connections.get_mut(connection)?.told.as_mut()?;
-        let map = self.shared.map_number();
-        if told.map == map {
-            return None;
-        }
-        let topology = self.shared.topology()?;
-        if topology.live.iter().all(|member| told.live.contains(member)) {
-            told.map = map;
+    pub(in crate::redis) fn moved(&mut self, connection: Key, command: &Command) -> Option<String> {
+        let number = self.shared.map_number();
+        let client = self.connections.get_mut(connection)?;
+        // A transaction that has begun is finished here.
+        if client.map.as_ref()?.is_settled(number) || client.due.is_some() {
             return None;
         }
         let slot = Slot::of(only_key(command)?);
-        let master = topology.map.row(slot).master;
-        if told.live.contains(&master) {
+        let (history, topology) = (self.shared.admin.maps.history()?, self.shared.topology()?);
+        let is_idle =
+            client.is_idle() && client.session.transaction.is_none() && client.session.watched.is_empty();
+        let map = client.map.as_mut()?;
+        let master = history.map.row(slot).master;
+        let lacks = |member| map.told.as_ref().is_some_and(|told| !told.contains(member));
+        let (lacks_any, lacks_master) = (topology.live.iter().any(lacks), lacks(&master));
+        let finding = map.note(&history, slot);
+        if matches!(finding, Finding::Current | Finding::Undecided) && !lacks_any {
+            map.settled = Some(history.number);
+        }
+        let is_misrouted = finding == Finding::Misrouted && is_idle && !map.is_followed;
+        if is_misrouted {
+            map.redirected();
+        }
+        if finding == Finding::Current
+            && let Some(program) = Program::of(client)
+        {
+            self.shared.admin.fetches.note(program, history.number);
+        }
+        if !is_misrouted && !lacks_master {
             return None;
         }
         let (host, port) = cluster::address(&self.shared, &topology, master)?;

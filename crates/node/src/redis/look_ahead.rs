@@ -1,0 +1,100 @@
+//! Pages that a walk through the keys has asked for before it needs them.
+//!
+//! A page never reaches beyond its cell. With few keys, one cell after another would take 16 round trips between the servers,
+//! which is slow across data centres. So once a whole cell has fitted into one page, the first pages of the next cells are asked
+//! for together. A page that fails is forgotten, and asked for again in its turn.
+
+use crate::limits::LOOKING_AHEAD;
+use clockwise_core::request::{KeyPage, Outcome};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// Limits how many walks of a server look ahead, so that they leave room for the lists of others.
+#[derive(Debug, Default)]
+pub(crate) struct Permits(Arc<()>);
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct LookAhead {
+    /// The first page of each cell. `None`: it has not arrived.
+    pages: BTreeMap<u16, Option<KeyPage>>,
+    /// The walk waits for the first page of this cell.
+    awaited: Option<u16>,
+    /// Kept until the walk ends: a walk looks ahead once.
+    permit: Option<Arc<()>>,
+}
+
+/// The state of the first page of a cell.
+#[derive(Debug)]
+pub(super) enum FirstPage {
+    Here(KeyPage),
+    Coming,
+    Missing,
+}
+
+impl LookAhead {
+    /// Notes that the first pages of these cells are asked for. False if that is not allowed.
+    pub(super) fn begin(&mut self, cells: &[u16], permits: &Permits) -> bool {
+        // The permits hold one reference themselves.
+        if self.permit.is_some() || cells.len() < 2 || Arc::strong_count(&permits.0) > LOOKING_AHEAD {
+            return false;
+        }
+        self.permit = Some(Arc::clone(&permits.0));
+        self.pages.extend(cells.iter().map(|cell| (*cell, None)));
+        true
+    }
+
+    /// The walk has reached a cell.
+    pub(super) fn take(&mut self, cell: u16) -> FirstPage {
+        match self.pages.remove(&cell) {
+            Some(Some(page)) => FirstPage::Here(page),
+            Some(None) => {
+                self.awaited = Some(cell);
+                FirstPage::Coming
+            }
+            None => FirstPage::Missing,
+        }
+    }
+
+    /// Takes the answer for a cell. Returns whether the walk waits for it.
+    pub(super) fn arrived(&mut self, cell: u16, outcome: Outcome) -> bool {
+        match outcome {
+            Outcome::Listed(page) => self.pages.insert(cell, Some(page)),
+            _ => self.pages.remove(&cell),
+        };
+        self.awaited.take_if(|awaited| *awaited == cell).is_some()
+    }
+
+    /// Memory of the keys.
+    pub(super) fn held(&self) -> usize {
+        let keys = self.pages.values().flatten().flat_map(|page| &page.keys);
+        keys.map(|key| key.len() + size_of_val(key)).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clockwise_core::request::Rejected;
+
+    #[test]
+    fn pages_wait_for_their_turn_and_failed_ones_are_asked_for_again() {
+        let mut ahead = LookAhead::default();
+        assert!(ahead.begin(&[1, 2, 3], &Permits::default()));
+        assert!(matches!(ahead.take(1), FirstPage::Coming));
+        assert!(!ahead.arrived(2, Outcome::Rejected(Rejected::Overloaded)));
+        assert!(!ahead.arrived(3, Outcome::Listed(KeyPage::default())));
+        assert!(ahead.arrived(1, Outcome::Listed(KeyPage::default())));
+        let pages = [1, 2, 3].map(|cell| ahead.take(cell));
+        assert!(matches!(pages, [FirstPage::Here(_), FirstPage::Missing, FirstPage::Here(_)]));
+    }
+
+    #[test]
+    fn only_a_few_walks_look_ahead_at_a_time() {
+        let permits = Permits::default();
+        let mut walks: Vec<LookAhead> = (0..LOOKING_AHEAD).map(|_| LookAhead::default()).collect();
+        assert!(walks.iter_mut().all(|walk| walk.begin(&[1, 2], &permits)));
+        assert!(!LookAhead::default().begin(&[1, 2], &permits));
+        walks.pop();
+        assert!(LookAhead::default().begin(&[1, 2], &permits));
+    }
+}

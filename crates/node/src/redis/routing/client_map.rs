@@ -1,0 +1,90 @@
+//! The oldest routing map that the client of one connection to the cluster port may have.
+//!
+//! At first that is taken to be the map at the time of connecting. A fetch by the same program, or the connection's keys, can
+//! show that it is older. A fetch on the connection itself, or its keys, can confirm a newer one.
+
+use super::{
+    evidence::{Finding, KeyEvidence},
+    fetches::Fetch,
+    history::MapHistory,
+};
+use clockwise_core::{ids::MemberNumber, slot::Slot};
+
+/// See the module. The numbers are those of maps.
+#[derive(Debug)]
+pub(crate) struct ClientMap {
+    since: u64,
+    /// The connection itself has shown that its client has map `since`.
+    is_confirmed: bool,
+    /// The map under which it was last refused a count.
+    pub(super) warned: u64,
+    /// The map under which its commands need no further look.
+    pub(super) settled: Option<u64>,
+    /// The live members in the map that it was last sent for routing.
+    pub(super) told: Option<Vec<MemberNumber>>,
+    evidence: Option<Box<KeyEvidence>>,
+    /// More input has arrived behind the present command.
+    pub(super) is_followed: bool,
+}
+
+impl ClientMap {
+    /// For a connection that is opened under this map.
+    pub(crate) fn new(since: u64) -> ClientMap {
+        ClientMap {
+            since,
+            is_confirmed: false,
+            warned: 0,
+            settled: None,
+            told: None,
+            evidence: None,
+            is_followed: false,
+        }
+    }
+
+    /// Whether no command can get `MOVED` under this map.
+    #[inline]
+    pub(crate) fn is_settled(&self, number: u64) -> bool {
+        self.settled == Some(number)
+    }
+
+    /// The client has this map.
+    pub(super) fn confirm(&mut self, number: u64) {
+        (self.since, self.is_confirmed, self.evidence) = (number, true, None);
+    }
+
+    /// Takes the slot of the next key.
+    pub(super) fn note(&mut self, history: &MapHistory, slot: Slot) -> Finding {
+        if self.evidence.as_ref().is_none_or(|evidence| evidence.number != history.number) {
+            self.since = self.oldest(history);
+            let since = if self.is_confirmed { self.since } else { 0 };
+            self.evidence = KeyEvidence::new(history, since).map(Box::new);
+        }
+        let finding = self.evidence.as_mut().map_or(Finding::Undecided, |it| it.note(history, slot));
+        if finding == Finding::Current {
+            self.confirm(history.number);
+        }
+        finding
+    }
+
+    /// The client was sent `MOVED` because of its keys.
+    pub(super) fn redirected(&mut self) {
+        self.evidence.iter_mut().for_each(|evidence| evidence.redirected());
+    }
+
+    fn oldest(&self, history: &MapHistory) -> u64 {
+        let suspected = self.evidence.as_ref().and_then(|evidence| evidence.suspected(history));
+        suspected.map_or(self.since, |suspected| suspected.min(self.since))
+    }
+
+    /// The oldest map that the client may have. `fetch`: what its program has fetched here.
+    pub(super) fn since(&self, history: &MapHistory, fetch: Option<Fetch>) -> u64 {
+        let fetched = fetch.filter(|_| !self.is_confirmed).map_or(u64::MAX, |fetch| fetch.number);
+        self.oldest(history).min(fetched)
+    }
+
+    /// The same, if the client has fetched the map each time that it was refused a count.
+    pub(super) fn since_warning(&self, history: &MapHistory, fetch: Option<Fetch>) -> u64 {
+        let fetched = fetch.filter(|_| !self.is_confirmed).map_or(u64::MAX, |it| it.number.max(it.warned));
+        self.oldest(history).min(fetched).max(self.warned)
+    }
+}

@@ -1,0 +1,174 @@
+//! Finds out from the keys of a connection which routing map its client has.
+//!
+//! A cluster client sends a server only keys of the slots for which its map names the server. The keys of any other client are
+//! spread over all slots, so each different slot makes it less likely that they fit a map by chance. Clients that do not know
+//! `MOVED` must never get it, so only overwhelming evidence counts.
+
+use super::history::MapHistory;
+use crate::limits::{MAP_EVIDENCE_COMMANDS, MAP_REDIRECTS};
+use clockwise_core::slot::Slot;
+
+/// The chance that keys fit an outdated map by accident, below which the client gets `MOVED`, ...
+const CERTAIN: f32 = 1e-6;
+/// ... and below which commands without a key cover the newcomers.
+const LIKELY: f32 = 0.01;
+/// A client has left a map if so many keys were expected in the slots that this server has lost, and none came.
+const MISSING_KEYS: f32 = 6.0;
+
+/// A set of slots in which some count as one.
+#[derive(Debug, Default)]
+struct SlotSet([u64; 8]);
+
+impl SlotSet {
+    /// Returns whether the slot is new.
+    fn insert(&mut self, slot: Slot) -> bool {
+        let number = usize::from(slot.number());
+        let (word, bit) = (number / 64 % self.0.len(), 1 << (number % 64));
+        let is_new = self.0[word] & bit == 0;
+        self.0[word] |= bit;
+        is_new
+    }
+}
+
+/// An outdated map that the client may have.
+#[derive(Debug)]
+struct Candidate {
+    /// Its place in [`MapHistory::outdated`].
+    at: usize,
+    /// The chance that the keys so far fit it by accident. `None`: a key does not fit.
+    chance: Option<f32>,
+    /// The weight of the keys since the last stray one against this map; see [`MISSING_KEYS`].
+    against: f32,
+}
+
+/// What follows from a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Finding {
+    /// Nothing yet.
+    Open,
+    /// A cluster client has sent the key to the wrong server.
+    Misrouted,
+    /// The client has the present map.
+    Current,
+    /// Further keys are not worth a look.
+    Undecided,
+}
+
+/// See the module. It holds for one map of this server.
+#[derive(Debug)]
+pub(super) struct KeyEvidence {
+    /// The number of that map.
+    pub(super) number: u64,
+    candidates: Vec<Candidate>,
+    seen: SlotSet,
+    /// The slots since the last *stray* key: one for which the present map names another server.
+    seen_lately: SlotSet,
+    has_strayed: bool,
+    /// The map that a cluster client has certainly had.
+    proven: Option<u64>,
+    /// Keys since the last misrouted one.
+    idle_keys: u32,
+    redirects: u32,
+}
+
+impl KeyEvidence {
+    /// For a client whose map is no older than `since`. `None` if no such map is outdated.
+    pub(super) fn new(history: &MapHistory, since: u64) -> Option<KeyEvidence> {
+        let places = history.outdated.iter().enumerate().filter(|(_, old)| old.until > since);
+        let candidates: Vec<Candidate> =
+            places.map(|(at, _)| Candidate { at, chance: Some(1.0), against: 0.0 }).collect();
+        (!candidates.is_empty()).then(|| KeyEvidence {
+            number: history.number,
+            candidates,
+            seen: SlotSet::default(),
+            seen_lately: SlotSet::default(),
+            has_strayed: false,
+            proven: None,
+            idle_keys: 0,
+            redirects: 0,
+        })
+    }
+
+    /// Takes the slot of the next key.
+    pub(super) fn note(&mut self, history: &MapHistory, slot: Slot) -> Finding {
+        let is_stray = !history.is_mine(slot);
+        if is_stray {
+            (self.has_strayed, self.seen_lately) = (true, SlotSet::default());
+        }
+        let (is_new, is_new_lately) = (self.seen.insert(slot), self.seen_lately.insert(slot));
+        for candidate in &mut self.candidates {
+            let old = &history.outdated[candidate.at];
+            let fits = history.was_mine(old, slot);
+            let factor = if is_new { old.share } else { 1.0 };
+            candidate.chance = candidate.chance.filter(|_| fits).map(|chance| chance * factor);
+            if is_stray {
+                candidate.against = 0.0;
+            } else if is_new_lately {
+                candidate.against += if fits { old.lost } else { 1.0 };
+            }
+        }
+        self.proven = self.proven.or_else(|| self.oldest_fitting(history, CERTAIN));
+        self.idle_keys = if is_stray && self.proven.is_some() { 0 } else { self.idle_keys + 1 };
+        match () {
+            () if self.candidates.iter().all(|it| it.against >= MISSING_KEYS) => Finding::Current,
+            () if self.idle_keys > MAP_EVIDENCE_COMMANDS || self.redirects >= MAP_REDIRECTS => {
+                Finding::Undecided
+            }
+            () if is_stray && self.proven.is_some() => Finding::Misrouted,
+            () => Finding::Open,
+        }
+    }
+
+    /// The client was sent `MOVED`. That is limited, because it may get its old map again from a server that disagrees.
+    pub(super) fn redirected(&mut self) {
+        self.redirects += 1;
+    }
+
+    /// The number of the outdated map that the client probably has.
+    pub(super) fn suspected(&self, history: &MapHistory) -> Option<u64> {
+        self.proven.or_else(|| self.oldest_fitting(history, LIKELY).filter(|_| self.number == history.number))
+    }
+
+    fn oldest_fitting(&self, history: &MapHistory, most: f32) -> Option<u64> {
+        let fitting =
+            self.candidates.iter().filter(|it| self.has_strayed && it.chance.is_some_and(|it| it < most));
+        fitting.filter_map(|it| history.outdated.get(it.at)).map(|old| old.until - 1).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::redis::routing::history::tests::history;
+
+    /// The findings for the keys `key:0`, `key:1` and so on whose slots are below `end`.
+    fn findings(end: u16, keys: impl Iterator<Item = u32>) -> Vec<Finding> {
+        let history = history(&[&[1, 2, 3], &[1, 2, 3, 4]]);
+        let mut evidence = KeyEvidence::new(&history, 0).expect("the first map is outdated");
+        let slots = keys.map(|key| Slot::of(format!("key:{key}").as_bytes()));
+        slots.filter(|slot| slot.number() < end).map(|slot| evidence.note(&history, slot)).collect()
+    }
+
+    #[test]
+    fn a_client_with_the_old_map_is_found_out_after_a_few_keys() {
+        let found = findings(5461, 0..300);
+        assert!(found[..12].iter().all(|it| *it == Finding::Open) && !found.contains(&Finding::Current));
+        assert!(found[..40].contains(&Finding::Misrouted), "{found:?}");
+    }
+
+    #[test]
+    fn a_client_with_the_present_map_is_cleared() {
+        let found = findings(4096, 0..300);
+        assert!(found[..40].contains(&Finding::Current) && !found.contains(&Finding::Misrouted));
+    }
+
+    #[test]
+    fn a_client_without_a_map_is_never_redirected() {
+        for first in (0..200_000).step_by(100) {
+            assert!(!findings(u16::MAX, first..first + 100).contains(&Finding::Misrouted), "{first}");
+        }
+        // The same few keys prove nothing, however often they come.
+        let found = findings(5461, (0..20).cycle().take(10_000));
+        assert!(!found.contains(&Finding::Misrouted) && found.last() == Some(&Finding::Undecided));
+    }
+}

@@ -1,0 +1,91 @@
+//! The slots for which the cluster port answers commands without a key.
+//!
+//! Cluster clients send them to every server that they know and add up the answers, so each server answers for the slots for which
+//! the map names it. If the client may not know a newcomer, that would leave keys out. Then:
+//!
+//! - Libraries that fetch the map and repeat the command after `CLUSTERDOWN` get that error, and so an exact answer.
+//! - For others the server also covers the slots of the newcomer. They may get a key twice, but miss none.
+//! - A count cannot be covered, so every client gets the error once.
+
+use super::{fetches::Program, history::Ranges};
+use crate::{
+    redis::Failure,
+    shard::{Key, ShardState},
+};
+use clockwise_core::request::Rejected;
+
+const OUTDATED: &str = "CLUSTERDOWN a server has joined or come back, and this client may not know it: fetch the \
+                        routing map and ask every server again";
+
+/// How `CLIENT SETINFO LIB-NAME` begins for libraries that fetch the map and repeat a command without a key after `CLUSTERDOWN`.
+const REPEATING_LIBRARIES: [&[u8]; 1] = [b"redis-py"];
+
+/// What a command without a key allows if the client may not know a newcomer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum KeylessCommand {
+    /// `DBSIZE`: no slot may count twice.
+    Count,
+    /// `KEYS` and the first `SCAN`: best without duplicates.
+    List,
+    /// `FLUSHALL`, `RANDOMKEY` and later calls of `SCAN`: never refused.
+    Other,
+}
+
+/// The slots of a command.
+#[derive(Debug)]
+pub(crate) struct Part {
+    /// Those for which the map names this server.
+    pub(crate) own: Ranges,
+    /// These and more, if the client may not know a newcomer.
+    pub(crate) covering: Option<Ranges>,
+}
+
+impl ShardState {
+    /// Refuses a command, with the text of the error, if that makes its answer exact. Otherwise returns the number of the oldest
+    /// map that the client may have.
+    pub(in crate::redis) fn check_map(
+        &mut self,
+        connection: Key,
+        command: KeylessCommand,
+    ) -> Result<u64, &'static str> {
+        let (admin, now_ms) = (&self.shared.admin, self.reading.now.mono_ms);
+        let Some((history, client)) = admin.maps.history().zip(self.connections.get_mut(connection)) else {
+            return Ok(u64::MAX);
+        };
+        let program = Program::of(client);
+        let fetch = program.and_then(|program| admin.fetches.get(program));
+        let repeats = REPEATING_LIBRARIES.iter().any(|name| client.session.library.starts_with(name));
+        let Some(map) = &mut client.map else { return Ok(u64::MAX) };
+        let since = map.since(&history, fetch);
+        if command == KeylessCommand::Other || !history.has_newcomer(since) {
+            return Ok(since);
+        }
+        // Before the map has spread, the client may get its old one again from another server.
+        if repeats && history.has_spread(now_ms) {
+            map.confirm(history.number);
+            program.into_iter().for_each(|program| admin.fetches.note(program, history.number));
+            return Err(OUTDATED);
+        }
+        if command == KeylessCommand::Count
+            && (repeats || history.has_newcomer(map.since_warning(&history, fetch)))
+        {
+            map.warned = history.number;
+            program.into_iter().for_each(|program| admin.fetches.warn(program, history.number));
+            return Err(OUTDATED);
+        }
+        Ok(since)
+    }
+
+    /// The slots of a command that goes through the keys, or the text of its error.
+    pub(in crate::redis) fn part(
+        &mut self,
+        connection: Key,
+        command: KeylessCommand,
+    ) -> Result<Part, String> {
+        let not_ready = || Failure::Rejected(Rejected::NotReady).text();
+        let since = self.check_map(connection, command)?;
+        let history = self.shared.admin.maps.history().ok_or_else(not_ready)?;
+        let own = history.own_slots().ok_or_else(not_ready)?;
+        Ok(Part { own, covering: history.has_newcomer(since).then(|| history.covering_slots(since)) })
+    }
+}
