@@ -1,5 +1,6 @@
 //! What applications do with the libraries of Redis users, also while a server is killed.
 
+mod compiled;
 mod names;
 mod redis_rs;
 
@@ -69,7 +70,8 @@ fn applications_go_on_while_a_server_is_killed() {
     sleep(Duration::from_millis(1_500));
 
     applications.iter_mut().for_each(|application| application.process.close_input());
-    let wrong: Vec<String> = applications.into_iter().filter_map(|mut it| it.finish().err()).collect();
+    let wrong: Vec<String> =
+        applications.into_iter().filter_map(|mut it| it.finish(ERRORS_MAX).err()).collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     (0..3).for_each(|server| cluster.stop(server));
 }
@@ -152,8 +154,8 @@ impl Application {
         true
     }
 
-    /// Waits for its end. The error says what was wrong.
-    fn finish(&mut self) -> Result<(), String> {
+    /// Waits for its end. `most`: the longest time without a success. The error says what was wrong.
+    fn finish(&mut self, most: Duration) -> Result<(), String> {
         let status = self.process.wait(Duration::from_secs(30));
         let (name, out, errors) = (&self.name, self.process.out(), self.process.err());
         let figures = out.lines().find_map(|line| line.strip_prefix("done ")).unwrap_or_default();
@@ -162,7 +164,7 @@ impl Application {
             return Err(format!("{name} has ended ({status}):\n{out}{errors}"));
         };
         println!("{name}: {failed} errors in {steps} steps, {longest} ms without success");
-        if !status.success() || steps < 30 || Duration::from_millis(longest) > ERRORS_MAX {
+        if !status.success() || steps < 30 || Duration::from_millis(longest) > most {
             return Err(format!("{name}: {steps} steps, {longest} ms without success ({status}):\n{errors}"));
         }
         Ok(())

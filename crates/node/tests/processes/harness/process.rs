@@ -101,6 +101,12 @@ impl Process {
         self.child.wait().expect("it was started here");
     }
 
+    /// Writes a line to its standard input. If it has ended, the next look at it shows that.
+    pub fn tell(&mut self, line: &str) {
+        let input = self.child.stdin.as_mut().expect("the input is open");
+        let _has_ended = std::io::Write::write_all(input, format!("{line}\n").as_bytes());
+    }
+
     /// Ends its standard input.
     pub fn close_input(&mut self) {
         drop(self.child.stdin.take());

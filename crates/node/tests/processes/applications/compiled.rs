@@ -1,0 +1,111 @@
+//! Jedis, Lettuce and go-redis as cluster clients, while one server is killed and then another one is frozen.
+//!
+//! `.ci/run` builds the applications in `java/` and `go/`, and names the results in two variables.
+
+use super::Application;
+use crate::harness::{Process, TestCluster, alone, eventually, skipped};
+use clockwise_wire::resp::Reply;
+use std::{env, ffi::OsString, process::Command, thread::sleep, time::Duration};
+
+const TEST: &str = "java_and_go_pause_briefly_and_list_all_keys_after_a_failure";
+
+/// The longest time in which an application may wait or get errors only.
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// Longer than that, so that an application fails if it waits for the server.
+const OUTAGE: Duration = Duration::from_secs(4);
+const LIMIT: Duration = Duration::from_secs(60);
+
+fn built(variable: &str) -> Option<OsString> {
+    let value = env::var_os(variable);
+    if value.is_none() {
+        skipped(TEST, &format!("{variable} is not set: .ci/run builds the applications and sets it"));
+    }
+    value
+}
+
+/// The applications that are built, with their names.
+fn commands() -> Vec<(&'static str, Command)> {
+    let mut commands = Vec::new();
+    if let Some(class_path) = built("CLOCKWISE_TEST_CLASS_PATH") {
+        for (name, class) in [("Jedis", "JedisApplication"), ("Lettuce", "LettuceApplication")] {
+            let mut java = Command::new("java");
+            java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"]).arg(&class_path).arg(class);
+            commands.push((name, java));
+        }
+    }
+    commands.extend(built("CLOCKWISE_TEST_GO_REDIS").map(|program| ("go-redis", Command::new(program))));
+    commands
+}
+
+/// Waits until the map of every server names all three, and then until every application has listed its keys `times` times.
+fn list_keys(cluster: &TestCluster, applications: &mut [Application], times: usize) {
+    eventually("all servers are in the map", LIMIT, || {
+        let names_all = |reply: Reply| {
+            reply.as_bytes().is_some_and(|info| String::from_utf8_lossy(info).contains("cluster_size:3"))
+        };
+        (0..3).all(|server| names_all(cluster.call(server, &["CLUSTER", "INFO"])))
+    });
+    // The applications go back to the server. A pause in doing so counts too.
+    sleep(Duration::from_secs(1));
+    for Application { name, process } in applications {
+        process.tell("list");
+        eventually(&format!("{name} lists its keys"), LIMIT, || {
+            assert!(process.is_running(), "{name} has ended:\n{}{}", process.out(), process.err());
+            process.out().matches("listed ").count() == times
+        });
+    }
+}
+
+#[test]
+#[ignore = "long: needs Java, Go and their libraries"]
+fn java_and_go_pause_briefly_and_list_all_keys_after_a_failure() {
+    let commands = commands();
+    if commands.is_empty() {
+        return;
+    }
+    let _turn = alone();
+    let mut cluster = TestCluster::ready_sharded(3, 1, &["--durability", "periodic"]);
+    let seeds: Vec<String> = (0..3).map(|server| cluster.cluster(server).to_string()).collect();
+    let mut applications = Vec::new();
+    for (name, mut command) in commands {
+        let process =
+            Process::start(command.args(&seeds), &cluster.folder.path().join(format!("{name}.log")));
+        let mut application = Application { name: name.to_owned(), process };
+        // One after another: a JVM that starts takes a whole core.
+        assert!(application.is_at_work());
+        applications.push(application);
+    }
+
+    sleep(Duration::from_millis(500));
+    cluster.kill(0);
+    sleep(OUTAGE);
+    cluster.start(0, &[]);
+    cluster.wait_until_it_answers(0);
+    list_keys(&cluster, &mut applications, 1);
+
+    cluster.process(1).signal("-STOP");
+    sleep(OUTAGE);
+    cluster.process(1).signal("-CONT");
+    list_keys(&cluster, &mut applications, 2);
+
+    applications.iter_mut().for_each(|application| application.process.tell("end"));
+    let wrong: Vec<String> =
+        applications.into_iter().filter_map(|mut it| it.finish(PAUSE_MAX).err()).collect();
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    (0..3).for_each(|server| cluster.stop(server));
+}
+
+#[test]
+fn the_manual_has_the_settings_of_the_applications() {
+    let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let manual = words(include_str!("../../../../../docs/clients.md"));
+    for source in [
+        include_str!("java/JedisApplication.java"),
+        include_str!("java/LettuceApplication.java"),
+        include_str!("go/main.go"),
+    ] {
+        let (_, rest) = source.split_once("// As in docs/clients.md:").unwrap();
+        let (settings, _) = rest.split_once("\n\n").unwrap();
+        assert!(manual.contains(&words(settings)), "{settings}");
+    }
+}
