@@ -162,9 +162,9 @@ fn only_clients_that_follow_an_old_map_are_redirected() {
     let all: Vec<String> = keys().take(300).collect();
     let mut redirects = 0;
     for server in [0, 1] {
-        redirects += moved(&mut connect(&cluster, server, None), &before[server][..150]);
+        redirects += moved(&mut connect(&cluster, server, None), &before[server]);
         assert_eq!(moved(&mut connect(&cluster, server, None), &all), 0, "a client without a map");
-        assert_eq!(moved(&mut refreshed[server], &keys_of(&cluster, server)[..150]), 0, "with the new map");
+        assert_eq!(moved(&mut refreshed[server], &keys_of(&cluster, server)), 0, "with the new map");
         let mut pipeline = connect(&cluster, server, None);
         let gets: Vec<String> = before[server][..100].iter().map(|key| format!("GET {key}")).collect();
         pipeline.send(&gets);

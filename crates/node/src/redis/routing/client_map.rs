@@ -52,12 +52,17 @@ impl ClientMap {
         (self.since, self.is_confirmed, self.evidence) = (number, true, None);
     }
 
-    /// Takes the slot of the next key.
-    pub(super) fn note(&mut self, history: &MapHistory, slot: Slot) -> Finding {
+    /// Takes the slot of the next key. `has_fetched` says whether the client's program has fetched a map here.
+    pub(super) fn note(
+        &mut self,
+        history: &MapHistory,
+        slot: Slot,
+        has_fetched: impl FnOnce() -> bool,
+    ) -> Finding {
         if self.evidence.as_ref().is_none_or(|evidence| evidence.number != history.number) {
             self.since = self.oldest(history);
             let since = if self.is_confirmed { self.since } else { 0 };
-            self.evidence = KeyEvidence::new(history, since).map(Box::new);
+            self.evidence = KeyEvidence::new(history, since, has_fetched()).map(Box::new);
         }
         let finding = self.evidence.as_mut().map_or(Finding::Undecided, |it| it.note(history, slot));
         if finding == Finding::Current {

@@ -6,7 +6,7 @@
 
 use super::history::MapHistory;
 use crate::limits::{MAP_EVIDENCE_COMMANDS, MAP_REDIRECTS};
-use clockwise_core::slot::Slot;
+use clockwise_core::{limits::SLOTS, slot::Slot};
 
 /// The chance that keys fit an outdated map by accident, below which the client gets `MOVED`, ...
 const CERTAIN: f32 = 1e-6;
@@ -14,19 +14,43 @@ const CERTAIN: f32 = 1e-6;
 const LIKELY: f32 = 0.01;
 /// A client has left a map if so many keys were expected in the slots that this server has lost, and none came.
 const MISSING_KEYS: f32 = 6.0;
+/// So many of the slots that came must be independent.
+const INDEPENDENT_SLOTS: i32 = 10;
+/// [`CERTAIN`] if only independent slots count, ...
+const CERTAIN_IF_NUMBERED: f32 = 2e-4;
+/// ... and if the client's program has also fetched a map.
+const CERTAIN_IF_FETCHED: f32 = 4e-3;
 
 /// A set of slots in which some count as one.
 #[derive(Debug, Default)]
-struct SlotSet([u64; 8]);
+struct SlotSet {
+    bits: [u64; 8],
+    /// A basis over GF(2) of the slots with a leading 1, by the highest bit.
+    basis: [u16; 15],
+}
 
 impl SlotSet {
     /// Returns whether the slot is new.
     fn insert(&mut self, slot: Slot) -> bool {
+        let mut rest = slot.number() | SLOTS;
+        while let Some(bit) = rest.checked_ilog2() {
+            let known = &mut self.basis[bit as usize];
+            if *known == 0 {
+                *known = rest;
+            }
+            rest ^= *known;
+        }
         let number = usize::from(slot.number());
-        let (word, bit) = (number / 64 % self.0.len(), 1 << (number % 64));
-        let is_new = self.0[word] & bit == 0;
-        self.0[word] |= bit;
+        let (word, bit) = (number / 64 % self.bits.len(), 1 << (number % 64));
+        let is_new = self.bits[word] & bit == 0;
+        self.bits[word] |= bit;
         is_new
+    }
+
+    /// How many slots do not follow from the others. A slot is a CRC, which is linear: the slots of keys that differ only in a
+    /// few digits are not random, and a long run of them may lie in one half of all slots.
+    fn independent(&self) -> i32 {
+        self.basis.iter().map(|vector| i32::from(*vector != 0)).sum()
     }
 }
 
@@ -64,6 +88,8 @@ pub(super) struct KeyEvidence {
     /// The slots since the last *stray* key: one for which the present map names another server.
     seen_lately: SlotSet,
     has_strayed: bool,
+    /// The same library on the same host has fetched a map from this server.
+    has_fetched: bool,
     /// The map that a cluster client has certainly had.
     proven: Option<u64>,
     /// Keys since the last misrouted one.
@@ -73,7 +99,7 @@ pub(super) struct KeyEvidence {
 
 impl KeyEvidence {
     /// For a client whose map is no older than `since`. `None` if no such map is outdated.
-    pub(super) fn new(history: &MapHistory, since: u64) -> Option<KeyEvidence> {
+    pub(super) fn new(history: &MapHistory, since: u64, has_fetched: bool) -> Option<KeyEvidence> {
         let places = history.outdated.iter().enumerate().filter(|(_, old)| old.until > since);
         let candidates: Vec<Candidate> =
             places.map(|(at, _)| Candidate { at, chance: Some(1.0), against: 0.0 }).collect();
@@ -83,6 +109,7 @@ impl KeyEvidence {
             seen: SlotSet::default(),
             seen_lately: SlotSet::default(),
             has_strayed: false,
+            has_fetched,
             proven: None,
             idle_keys: 0,
             redirects: 0,
@@ -107,10 +134,16 @@ impl KeyEvidence {
                 candidate.against += if fits { old.lost } else { 1.0 };
             }
         }
-        self.proven = self.proven.or_else(|| self.oldest_fitting(history, CERTAIN));
+        // No cluster client sends a key that fits no map.
+        let fits_any = !is_stray || history.outdated.iter().any(|old| history.was_mine(old, slot));
+        let if_numbered = if self.has_fetched { CERTAIN_IF_FETCHED } else { CERTAIN_IF_NUMBERED };
+        let found = || self.oldest_fitting(history, CERTAIN, if_numbered);
+        self.proven = self.proven.or_else(found).filter(|_| fits_any);
+        let has_left = self.seen_lately.independent() >= INDEPENDENT_SLOTS
+            && self.candidates.iter().all(|it| it.against >= MISSING_KEYS);
         self.idle_keys = if is_stray && self.proven.is_some() { 0 } else { self.idle_keys + 1 };
         match () {
-            () if self.candidates.iter().all(|it| it.against >= MISSING_KEYS) => Finding::Current,
+            () if has_left => Finding::Current,
             () if self.idle_keys > MAP_EVIDENCE_COMMANDS || self.redirects >= MAP_REDIRECTS => {
                 Finding::Undecided
             }
@@ -126,13 +159,16 @@ impl KeyEvidence {
 
     /// The number of the outdated map that the client probably has.
     pub(super) fn suspected(&self, history: &MapHistory) -> Option<u64> {
-        self.proven.or_else(|| self.oldest_fitting(history, LIKELY).filter(|_| self.number == history.number))
+        self.proven
+            .or_else(|| self.oldest_fitting(history, LIKELY, 1.0).filter(|_| self.number == history.number))
     }
 
-    fn oldest_fitting(&self, history: &MapHistory, most: f32) -> Option<u64> {
-        let fitting =
-            self.candidates.iter().filter(|it| self.has_strayed && it.chance.is_some_and(|it| it < most));
-        fitting.filter_map(|it| history.outdated.get(it.at)).map(|old| old.until - 1).min()
+    /// The oldest map that the keys fit with less than these chances: of all slots, and of the independent ones.
+    fn oldest_fitting(&self, history: &MapHistory, most: f32, most_if_numbered: f32) -> Option<u64> {
+        let fits = |it: &&Candidate| self.has_strayed && it.chance.is_some_and(|chance| chance < most);
+        let fitting = self.candidates.iter().filter(fits).filter_map(|it| history.outdated.get(it.at));
+        let fitting = fitting.filter(|old| old.share.powi(self.seen.independent()) < most_if_numbered);
+        fitting.map(|old| old.until - 1).min()
     }
 }
 
@@ -144,7 +180,7 @@ mod tests {
     /// The findings for the keys `key:0`, `key:1` and so on whose slots are below `end`.
     fn findings(end: u16, keys: impl Iterator<Item = u32>) -> Vec<Finding> {
         let history = history(&[&[1, 2, 3], &[1, 2, 3, 4]]);
-        let mut evidence = KeyEvidence::new(&history, 0).expect("the first map is outdated");
+        let mut evidence = KeyEvidence::new(&history, 0, false).expect("the first map is outdated");
         let slots = keys.map(|key| Slot::of(format!("key:{key}").as_bytes()));
         slots.filter(|slot| slot.number() < end).map(|slot| evidence.note(&history, slot)).collect()
     }
@@ -153,13 +189,27 @@ mod tests {
     fn a_client_with_the_old_map_is_found_out_after_a_few_keys() {
         let found = findings(5461, 0..300);
         assert!(found[..12].iter().all(|it| *it == Finding::Open) && !found.contains(&Finding::Current));
-        assert!(found[..40].contains(&Finding::Misrouted), "{found:?}");
+        assert!(found.contains(&Finding::Misrouted), "{found:?}");
     }
 
     #[test]
     fn a_client_with_the_present_map_is_cleared() {
         let found = findings(4096, 0..300);
-        assert!(found[..40].contains(&Finding::Current) && !found.contains(&Finding::Misrouted));
+        assert!(found.contains(&Finding::Current) && !found.contains(&Finding::Misrouted));
+    }
+
+    #[test]
+    fn numbered_keys_seldom_mislead() {
+        let history = history(&[&[1, 2], &[1, 2, 3]]);
+        let ends_with = |family: u32, end: u16, wrong: Finding| {
+            let mut evidence = KeyEvidence::new(&history, 0, false).expect("the first map is outdated");
+            let suffix = "x".repeat(family as usize % 200);
+            let slots = (100..400).map(|key| Slot::of(format!("{family}:{key}{suffix}").as_bytes()));
+            slots.filter(|slot| slot.number() < end).any(|slot| evidence.note(&history, slot) == wrong)
+        };
+        let misled = |end, wrong| (0..1_000).filter(|family| ends_with(*family, end, wrong)).count();
+        let (plain, outdated) = (misled(u16::MAX, Finding::Misrouted), misled(8192, Finding::Current));
+        assert!(plain <= 2 && outdated <= 20, "{plain} {outdated}");
     }
 
     #[test]

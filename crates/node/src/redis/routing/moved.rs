@@ -72,11 +72,12 @@ impl ShardState {
         let (history, topology) = (self.shared.admin.maps.history()?, self.shared.topology()?);
         let is_idle =
             client.is_idle() && client.session.transaction.is_none() && client.session.watched.is_empty();
+        let (program, fetches) = (Program::of(client), &self.shared.admin.fetches);
         let map = client.map.as_mut()?;
         let master = history.map.row(slot).master;
         let lacks = |member| map.told.as_ref().is_some_and(|told| !told.contains(member));
         let (lacks_any, lacks_master) = (topology.live.iter().any(lacks), lacks(&master));
-        let finding = map.note(&history, slot);
+        let finding = map.note(&history, slot, || program.is_some_and(|it| fetches.get(it).is_some()));
         if matches!(finding, Finding::Current | Finding::Undecided) && !lacks_any {
             map.settled = Some(history.number);
         }
@@ -85,9 +86,9 @@ impl ShardState {
             map.redirected();
         }
         if finding == Finding::Current
-            && let Some(program) = Program::of(client)
+            && let Some(program) = program
         {
-            self.shared.admin.fetches.note(program, history.number);
+            fetches.note(program, history.number);
         }
         if !is_misrouted && !lacks_master {
             return None;
