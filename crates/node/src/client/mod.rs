@@ -196,8 +196,6 @@ impl fmt::Display for ClientError {
                 write!(f, "NOAUTH {GIVE_PASSWORD}")
             }
             ClientError::Refused(text) => {
-                // The server's long text about `HELLO` is for libraries, and would hide the advice.
-                let text = if text.starts_with("NOAUTH HELLO") { "NOAUTH" } else { text };
                 f.write_str(text)?;
                 advice(text).map_or(Ok(()), |advice| write!(f, ". {advice}"))
             }

@@ -54,7 +54,7 @@ fn silence_ends_in_time() {
 #[test]
 fn errors_say_what_helps() {
     let refusal = |text: &str| ClientError::Refused(text.to_owned()).to_string();
-    assert!(refusal("NOAUTH HELLO must be called").starts_with("NOAUTH. This server has a password"));
+    assert!(refusal("NOAUTH HELLO must be called").contains("--password-file"));
     assert_eq!(refusal("ERR syntax error"), "ERR syntax error");
     for (address, word) in [
         ("127.0.0.1", "HOST:PORT"),
