@@ -41,10 +41,12 @@ pub const LIBRARIES: [(&str, &str); 8] = [
     ),
 ];
 
-/// Functions that build arguments. On one line, which keeps them apart in the message of a failed test.
+/// Functions that build arguments. On one line, which keeps them out of the message of a failed test. The table of
+/// `gaps` has 32 elements and a length of 671 million.
 const TOOLS: &str = "\
     local function list(n, v) local t = {} for i = 1, n do t[i] = v or (i * 7919) % 10007 end return t end \
-    local function gaps() local t = {1, 2, 3, 4} for i = 40, 70 do t[-i] = 1 end for i = 0, 28 do t[5 * 2 ^ i] = 1 end return t end \
+    local function gaps() local s = '' for i = 0, 27 do s = s .. '[' .. 5 * 2 ^ i .. '] = 1,' end \
+        return loadstring('return {1, 2, 3, 4, ' .. s .. '}')() end \
     local function nest(n, twice) local t = {} for i = 1, n do t = {t, twice and t or nil} end return t end \
     local function ring(name) local t = {} t[name] = t t[1] = t return t end \
     local function emptied(n) local t = {} for i = 1, n do t[-i] = 1 end for i = 1, n do t[-i] = nil end return t end \
