@@ -39,7 +39,7 @@ fn lua_values_become_replies() {
     says("return redis.error_reply('CODE')", "-ERR CODE");
     says("return {KEYS[1], ARGV[2], #ARGV}", "*3 $1 k $2 a2 :2");
     says(
-        "local t = {1} for i = 1, 25 do t = {t, t} end return t",
+        "local t = {('x'):rep(99):byte(1, -1)} for i = 1, 25 do t = {t, t} end return t",
         "-ERR the script answers too much; nothing of it was applied",
     );
     says("return {double=1.5}", "$3 1.5");
