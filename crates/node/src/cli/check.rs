@@ -1,13 +1,14 @@
-//! `check`: reports damage in a data folder, and which slots it affects. The checks themselves are in `store`.
+//! `check`: reports damage in a data folder or a backup, and which slots it affects. For the backups of a cluster it also
+//! says whether they can be restored together. The checks themselves are in `folder` and `store`.
 
-use super::out;
-use crate::folder;
+use super::{
+    out,
+    restore::{copies_in, is_copy, restorable},
+};
+use crate::folder::{self, Checked};
 use clap::Args;
 use clockwise_core::{hlc::Hlc, slot::Slot};
-use clockwise_store::{
-    RealDisk, SlotRange,
-    check::{Finding, Report, check},
-};
+use clockwise_store::{RealDisk, SlotRange, check::Finding};
 use serde_json::{Value, json};
 use std::{
     io,
@@ -23,10 +24,11 @@ const UNKNOWN: u8 = 2;
 /// Flags of `check`.
 #[derive(Args)]
 #[command(
-    after_help = "Nothing is changed. Exit codes: 0 the folder is good, 1 it is damaged, 2 it could not be checked."
+    after_help = "Every byte is read, and nothing is changed. Exit codes: 0 good; 1 damaged, or the backups in DIR cannot be \
+                  restored together; 2 it could not be checked."
 )]
 pub struct Check {
-    /// The data folder of a server that does not run
+    /// The backup of one server, a folder with the backups of a cluster, or the data folder of a stopped server
     #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// Print everything as JSON
@@ -34,29 +36,30 @@ pub struct Check {
     json: bool,
 }
 
+/// The result of a check, in both forms of output.
+struct Verdict {
+    code: u8,
+    text: String,
+    json: Value,
+    /// Why folders could not be checked.
+    complaints: Vec<String>,
+}
+
 impl Check {
     /// Reads all of the folder, and prints what is wrong with it.
     pub fn run(self) -> ExitCode {
-        let folder = self.folder.display().to_string();
-        let (code, text) = match look(&self.folder) {
-            Err(why) if self.json => {
-                let text = format!("{:#}\n", json!({ "folder": folder, "checked": false, "error": why }));
-                (UNKNOWN, text)
-            }
-            Err(why) => {
-                out::complain(&format!("{folder} cannot be checked: {why}"));
-                return ExitCode::from(UNKNOWN);
-            }
-            Ok(report) => {
-                let text = match self.json {
-                    true => format!("{:#}\n", as_json(&folder, &report)),
-                    false => page(&folder, &report),
-                };
-                (if report.is_good() { 0 } else { DAMAGED }, text)
-            }
+        let verdict = match copies_in(&self.folder) {
+            Ok(copies) if !is_copy(&self.folder) => of_cluster(&self.folder, &copies),
+            _ => of_server(&self.folder),
         };
-        match out::print(&text) {
-            Ok(()) => ExitCode::from(code),
+        let printed = if self.json {
+            out::line(format!("{:#}", verdict.json))
+        } else {
+            verdict.complaints.iter().for_each(|why| out::complain(why));
+            out::print(&verdict.text)
+        };
+        match printed {
+            Ok(()) => ExitCode::from(verdict.code),
             Err(error) => {
                 out::complain(&error.to_string());
                 ExitCode::from(UNKNOWN)
@@ -65,20 +68,64 @@ impl Check {
     }
 }
 
-fn look(path: &Path) -> Result<Report, String> {
+fn of_server(path: &Path) -> Verdict {
+    let folder = path.display().to_string();
+    match look(path) {
+        Ok(checked) => Verdict {
+            code: if checked.report.is_good() { 0 } else { DAMAGED },
+            text: page(&folder, &checked),
+            json: as_json(&folder, &checked),
+            complaints: Vec::new(),
+        },
+        Err(why) => Verdict {
+            code: UNKNOWN,
+            text: String::new(),
+            complaints: vec![format!("{folder} cannot be checked: {why}")],
+            json: json!({ "folder": folder, "checked": false, "error": why }),
+        },
+    }
+}
+
+fn of_cluster(path: &Path, copies: &[PathBuf]) -> Verdict {
+    let folder = path.display().to_string();
+    let each: Vec<Verdict> = copies.iter().map(|copy| of_server(copy)).collect();
+    let worst = each.iter().map(|verdict| verdict.code).max().unwrap_or(0);
+    let refusal = match worst {
+        0 => restorable(path).err(),
+        DAMAGED => Some("a copy is damaged".to_owned()),
+        _ => Some("a copy cannot be checked".to_owned()),
+    };
+    let mut text: String = each.iter().map(|verdict| verdict.text.as_str()).collect();
+    text.push_str(&match &refusal {
+        None => format!("{folder} can be restored\n"),
+        Some(why) => format!("{folder} CANNOT be restored: {why}\n"),
+    });
+    let json = json!({
+        "folder": folder,
+        "checked": worst != UNKNOWN,
+        "good": refusal.is_none(),
+        "error": refusal,
+        "copies": each.iter().map(|verdict| &verdict.json).collect::<Vec<_>>(),
+    });
+    let code = if refusal.is_some() { worst.max(DAMAGED) } else { 0 };
+    Verdict {
+        code,
+        text,
+        json,
+        complaints: each.into_iter().flat_map(|verdict| verdict.complaints).collect(),
+    }
+}
+
+fn look(path: &Path) -> Result<Checked, String> {
     let disk = RealDisk::open_to_read(path).map_err(|error| match error.kind() {
         io::ErrorKind::ResourceBusy => "a server runs on it; stop it first".to_owned(),
         io::ErrorKind::NotFound => "there is no such folder".to_owned(),
         _ => error.to_string(),
     })?;
-    let mut records = Report::default();
-    folder::check(&disk, &mut records)?;
-    let mut report = check(&disk).map_err(|error| error.to_string())?;
-    report.damage.splice(..0, records.damage);
-    Ok(report)
+    folder::check(&disk)
 }
 
-fn page(folder: &str, report: &Report) -> String {
+fn page(folder: &str, Checked { report, is_backup }: &Checked) -> String {
     let mut text = String::new();
     for finding in report.damage.iter().chain(&report.notes) {
         text.push_str(&place(finding));
@@ -101,7 +148,11 @@ fn page(folder: &str, report: &Report) -> String {
         report.table_bytes,
         report.segments,
         report.batches,
-        if report.clean { "stopped cleanly" } else { "not stopped cleanly" },
+        match (is_backup, report.clean) {
+            (true, _) => "a backup",
+            (false, true) => "stopped cleanly",
+            (false, false) => "not stopped cleanly",
+        },
     ));
     text
 }
@@ -139,7 +190,7 @@ fn slots(ranges: &[SlotRange]) -> String {
     ranges.iter().map(one).collect::<Vec<_>>().join(", and ")
 }
 
-fn as_json(folder: &str, report: &Report) -> Value {
+fn as_json(folder: &str, Checked { report, is_backup }: &Checked) -> Value {
     let finding = |finding: &Finding| {
         let slots: Vec<Value> = finding
             .slots
@@ -170,12 +221,13 @@ fn as_json(folder: &str, report: &Report) -> Value {
         "segments": report.segments,
         "batches": report.batches,
         "clean": report.clean,
+        "backup": is_backup,
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Slot, page};
+    use super::{Checked, Slot, page};
     use clockwise_store::{
         SlotRange,
         check::{Report, What},
@@ -184,12 +236,15 @@ mod tests {
     #[test]
     fn a_page_says_what_and_where() {
         let mut report = Report { tables: 2, ..Report::default() };
-        assert!(page("d", &report).starts_with("d is good: 2 tables"));
+        assert!(
+            page("d", &Checked { report: report.clone(), is_backup: false })
+                .starts_with("d is good: 2 tables")
+        );
         let slot = |number| Slot::new(number).unwrap();
         let range = SlotRange { first: slot(3), last: slot(35) };
         report.add("cells/03-1.sst", Some(16), What::Block, vec![range]);
         report.add("log", None, What::LogMissing, (0..16).map(SlotRange::cell).collect());
-        let page = page("d", &report);
+        let page = page("d", &Checked { report, is_backup: false });
         assert!(page.contains(
             "cells/03-1.sst, byte 16: a block is damaged; it touches 3 slots of cell 3, from slot 3 to slot 35\n"
         ));

@@ -1,31 +1,38 @@
-//! Backups: the records that identify the server in one, and data folders that are made from copies.
+//! Reads a copy of a server's data: a backup, or the data folder of a server that is not running. Changes nothing.
 
-use super::{BootError, Folder, IDENTITY, LAYOUT, format, layout_record, now};
-use clockwise_core::{chain::LayoutRecord, identity::Identity, layout::Layout};
-use clockwise_store::{Disk, RealDisk, SubDisk, checkpoint, meta};
+use super::{BootError, IDENTITY, LAYOUT, check, format, layout_record};
+use bytes::Bytes;
+use clockwise_core::{
+    chain::LayoutRecord,
+    identity::Identity,
+    ids::Epoch,
+    layout::{Layout, Member},
+    limits::CELLS,
+    slot::Slot,
+    version::{SlotLines, SlotState},
+};
+use clockwise_store::{RealDisk, check::Report, manifest, meta};
 use std::{
+    collections::BTreeSet,
     io,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-/// Completes a backup: adds the server's layout and identity to the data that the engine has copied into `dir`, a
-/// folder inside the data folder.
-pub(crate) fn save_backup(folder: &Folder, dir: &str) -> io::Result<()> {
-    let layout = folder.record.as_ref().map(|record| record.layout()).ok_or(io::ErrorKind::NotFound)?;
-    let disk = SubDisk::new(&*folder.disk, dir);
-    meta::save(&disk, LAYOUT, &layout.encode())?;
-    meta::save(&disk, IDENTITY, &folder.identity.encode())?;
-    format::mark_backup(&disk)
-}
-
-/// A copy of a server's data: a backup, or the data folder of a server that is not running.
+/// An open copy. No server starts on it or removes it while this exists.
 pub(crate) struct Copied {
     path: PathBuf,
-    disk: RealDisk,
-    identity: Identity,
-    /// The newest layout that the server had installed.
-    pub(crate) layout: Layout,
+    pub(super) disk: RealDisk,
+    pub(super) identity: Identity,
+    /// The record of the newest layout that the server had installed.
+    pub(crate) record: LayoutRecord,
+    /// The layout of the next record, if the server stopped while it entered that record.
+    pub(crate) entering: Option<Arc<Layout>>,
+    /// The slots that the server was filling or repairing. Of a data folder only its commit log can tell, so they are
+    /// not listed here: see [`NewFolder::incomplete`](super::NewFolder::incomplete).
+    pub(crate) incomplete: BTreeSet<Slot>,
+    /// Whether it is a backup and not a data folder.
+    pub(crate) is_backup: bool,
 }
 
 impl Copied {
@@ -38,24 +45,41 @@ impl Copied {
             }
             _ => BootError::Io { path: path.to_path_buf(), doing: "open it", error },
         })?;
-        format::is_copy(&disk).map_err(not_a_copy)?;
-        let record = |name| match meta::read(&disk, name) {
+        let is_backup = format::is_backup(&disk).map_err(not_a_copy)?;
+        let stored = |name| match meta::read(&disk, name) {
             Ok(Some(bytes)) => Ok(bytes),
-            Ok(None) if name == LAYOUT => Err(not_a_copy("its server belonged to no cluster".to_owned())),
+            Ok(None) if name == LAYOUT && !is_backup => {
+                Err(not_a_copy("its server belonged to no cluster".to_owned()))
+            }
             _ => Err(not_a_copy(format!("its record `{name}` is damaged or missing"))),
         };
         let damaged = |name| not_a_copy(format!("its record `{name}` is damaged"));
-        let identity = Identity::decode(record(IDENTITY)?).map_err(|_| damaged(IDENTITY))?;
-        let layout = Layout::decode(record(LAYOUT)?).map_err(|_| damaged(LAYOUT))?;
+        let identity = Identity::decode(stored(IDENTITY)?).map_err(|_| damaged(IDENTITY))?;
+        let layout = Layout::decode(stored(LAYOUT)?).map_err(|_| damaged(LAYOUT))?;
         if layout.by_node(identity.node).is_none() {
             return Err(not_a_copy("its server is still joining its cluster, or has left it".to_owned()));
         }
-        Ok(Copied { path: path.to_path_buf(), disk, identity, layout })
+        // A damaged record is found by the check of the copy. Older versions kept none beside the layout.
+        let first = LayoutRecord::first(Arc::new(layout));
+        let read = |epoch| {
+            let bytes = meta::read(&disk, &layout_record(epoch)).ok().flatten()?;
+            LayoutRecord::decode_after(bytes, Some(&first)).ok()
+        };
+        let entering = read(Epoch(first.epoch().0 + 1)).map(|next| Arc::clone(next.layout()));
+        let record = read(first.epoch()).filter(|record| record.layout().spec() == first.layout().spec());
+        let record = record.unwrap_or(first);
+        let incomplete = if is_backup { incomplete_in_manifests(&disk) } else { BTreeSet::new() };
+        Ok(Copied { path: path.to_path_buf(), disk, identity, record, entering, incomplete, is_backup })
+    }
+
+    /// The newest layout that the server had installed.
+    pub(crate) fn layout(&self) -> &Layout {
+        self.record.layout()
     }
 
     /// The member that was copied, as its layout describes it.
-    pub(crate) fn member(&self) -> &clockwise_core::layout::Member {
-        self.layout.by_node(self.identity.node).expect("looked at when it was opened")
+    pub(crate) fn member(&self) -> &Member {
+        self.layout().by_node(self.identity.node).expect("looked at when it was opened")
     }
 
     /// Where it is.
@@ -63,42 +87,28 @@ impl Copied {
         &self.path
     }
 
-    /// Writes a backup into a new folder. Returns the number of bytes.
-    pub(crate) fn back_up(&self, to: &Path) -> Result<u64, BootError> {
-        self.write(to, &self.layout, &self.identity, format::mark_backup)
+    /// Reads all of it, and reports what is damaged.
+    pub(crate) fn check(&self) -> Result<Report, String> {
+        check(&self.disk).map(|checked| checked.report)
     }
+}
 
-    /// Makes a data folder from the copy, for the member with the same number in this layout of another cluster.
-    pub(crate) fn restore(&self, to: &Path, layout: &Layout) -> Result<u64, BootError> {
-        let member = layout.member(self.member().number).expect("the caller made the layout of this one");
-        let identity = self.identity.restore(member.node, layout.epoch(), now());
-        self.write(to, layout, &identity, format::mark)
-    }
-
-    /// Writes the mark last, so that an incomplete folder counts neither as a backup nor as a data folder.
-    fn write(
-        &self,
-        to: &Path,
-        layout: &Layout,
-        identity: &Identity,
-        mark: fn(&dyn Disk) -> io::Result<()>,
-    ) -> Result<u64, BootError> {
-        let io = |doing| move |error| BootError::Io { path: to.to_path_buf(), doing, error };
-        let disk = RealDisk::open(to).map_err(|error| match error.kind() {
-            io::ErrorKind::ResourceBusy => BootError::InUse { path: to.to_path_buf() },
-            _ => io("open it")(error),
-        })?;
-        if !matches!(format::check(&disk, to), Ok(true)) {
-            return Err(BootError::Taken { path: to.to_path_buf() });
+/// The slots of a backup that are not complete. Its commit log is empty, so the manifests know.
+fn incomplete_in_manifests(disk: &RealDisk) -> BTreeSet<Slot> {
+    let mut incomplete = BTreeSet::new();
+    for cell in 0..CELLS {
+        match manifest::load(disk, cell) {
+            Ok(manifest) => {
+                let slots = manifest.slots.into_iter().filter(|info| !is_complete(info.lines.clone()));
+                incomplete.extend(slots.map(|info| info.slot).filter(|slot| !slot.keeps_hints()));
+            }
+            Err(_) => incomplete.extend(Slot::of_cell(cell)),
         }
-        let bytes = checkpoint::copy(&self.disk, &disk).map_err(io("copy the data"))?;
-        // For a restored cluster this layout is the first one.
-        let record = LayoutRecord::first(Arc::new(layout.clone()));
-        meta::save(&disk, &layout_record(record.epoch()), &record.encode())
-            .map_err(io("write the layout"))?;
-        meta::save(&disk, LAYOUT, &layout.encode()).map_err(io("write the layout"))?;
-        meta::save(&disk, IDENTITY, &identity.encode()).map_err(io("write its identity"))?;
-        mark(&disk).map_err(io("mark it"))?;
-        Ok(bytes)
     }
+    incomplete
+}
+
+/// Whether a slot with these stored slot lines is complete.
+pub(super) fn is_complete(lines: Option<Bytes>) -> bool {
+    lines.is_none_or(|lines| SlotLines::decode(lines).is_ok_and(|lines| lines.state == SlotState::Complete))
 }

@@ -1,7 +1,11 @@
-//! Checks the records of a data folder without starting on it, and so without changing its incarnation: part of
-//! `clockwise check`.
+//! Checks a data folder or a backup without starting on it, and so without changing its incarnation. The files of the
+//! storage engine are checked by `store`.
 
-use super::{IDENTITY, LAYOUT, LAYOUT_RECORDS, VOTE, WITNESS, format, layout_record};
+use super::{
+    IDENTITY, LAYOUT, LAYOUT_RECORDS, VOTE, WITNESS,
+    contents::{CONTENTS, Contents},
+    format, layout_record,
+};
 use clockwise_core::{
     chain::{LayoutRecord, Vote},
     identity::Identity,
@@ -16,10 +20,48 @@ use clockwise_store::{
 };
 use std::io;
 
-/// Adds what is wrong with the records of a folder to the report. An error means that this is not a data folder, or
-/// that it cannot be read.
-pub(crate) fn check(disk: &dyn Disk, report: &mut Report) -> Result<(), String> {
-    format::look(disk)?;
+/// The result of a check.
+pub(crate) struct Checked {
+    /// What was found.
+    pub(crate) report: Report,
+    /// Whether the folder is a backup and not a data folder.
+    pub(crate) is_backup: bool,
+}
+
+/// Reads all of a folder. An error means that it is neither a data folder nor a backup, or that it cannot be read.
+pub(crate) fn check(disk: &dyn Disk) -> Result<Checked, String> {
+    let is_backup = format::is_backup(disk)?;
+    let mut found = Report::default();
+    records(disk, &mut found)?;
+    // Backups of older versions have no list of their files.
+    let contents = record(disk, CONTENTS, &mut found, Contents::decode)?;
+    let mut report = clockwise_store::check::check(disk).map_err(|error| error.to_string())?;
+    report.damage.splice(..0, found.damage);
+    if let Some(contents) = contents {
+        for (path, how) in contents.compare_backup(disk).map_err(|error| error.to_string())? {
+            if report.damage.iter().all(|finding| finding.path != path) {
+                report.add(path, None, What::Contradiction(how), Vec::new());
+            }
+        }
+    }
+    if is_backup && report.segments == 0 && report.is_good() {
+        report.add("log", None, What::LogMissing, all());
+    }
+    Ok(Checked { report, is_backup })
+}
+
+/// The damage in a report, in one line. `None` if there is none.
+pub(crate) fn damage(report: &Report) -> Option<String> {
+    let (first, more) = report.damage.split_first()?;
+    let more = match more.len() {
+        0 => String::new(),
+        places => format!(" (and {places} more; `clockwise check` lists all)"),
+    };
+    Some(format!("{}: {}{more}", first.path, first.what))
+}
+
+/// Adds what is wrong with the records of a folder to the report.
+fn records(disk: &dyn Disk, report: &mut Report) -> Result<(), String> {
     let identity = record(disk, IDENTITY, report, Identity::decode)?;
     let layout = record(disk, LAYOUT, report, Layout::decode)?;
     record(disk, WITNESS, report, Witness::decode)?;

@@ -43,6 +43,15 @@ pub enum BootError {
         /// Why not.
         why: String,
     },
+    /// It could not be made from a copy.
+    Unwritten {
+        /// The folder.
+        path: PathBuf,
+        /// What was being done.
+        doing: &'static str,
+        /// The disk's answer.
+        error: io::Error,
+    },
     /// It was written in another format.
     OtherFormat {
         /// The folder.
@@ -132,6 +141,9 @@ impl fmt::Display for BootError {
                 write!(f, "{} is not empty: name a folder in which it is not yet", path.display())
             }
             BootError::NotACopy { path, why } => write!(f, "{} cannot be restored: {why}", path.display()),
+            BootError::Unwritten { path, doing, error } => {
+                write!(f, "{}: cannot {doing}: {error}", path.display())
+            }
             BootError::OtherFormat { path, found } => write!(
                 f,
                 "the data folder {} has the format `{found}`, which this version ({}) does not read",

@@ -1,11 +1,11 @@
 //! The record `format`: it distinguishes a data folder from other folders, and one version of the format from the next.
 
 use super::BootError;
-use clockwise_store::{Disk, MetaError, meta, spare};
+use clockwise_store::{Disk, MetaError, meta, spare, table};
 use std::{io, path::Path};
 
 /// The name of the record, which is the first one that is written to a new folder.
-const FORMAT: &str = "format";
+pub(super) const FORMAT: &str = "format";
 /// What this version writes and reads.
 const OURS: &[u8] = b"clockwise 1";
 
@@ -31,13 +31,18 @@ pub(super) fn check(disk: &dyn Disk, path: &Path) -> Result<bool, BootError> {
     }
 }
 
-/// Checks that this is a data folder of this format. The error says why not.
-pub(super) fn look(disk: &dyn Disk) -> Result<(), String> {
+/// Whether this is a backup and not a data folder. If it is neither, the error says why.
+pub(super) fn is_backup(disk: &dyn Disk) -> Result<bool, String> {
     match meta::read(disk, FORMAT) {
-        Ok(Some(found)) if found[..] == *OURS => Ok(()),
+        Ok(Some(found)) if found[..] == *OURS => Ok(false),
+        Ok(Some(found)) if found[..] == *BACKUP => Ok(true),
         Ok(Some(found)) => {
             let found = String::from_utf8_lossy(&found[..found.len().min(64)]).into_owned();
             Err(format!("it has the format `{found}`, which this version does not read"))
+        }
+        Ok(None) if disk.list(table::DIR).is_ok() => {
+            Err("it has data but no record `format`: the backup or restore that made it was interrupted"
+                .to_owned())
         }
         Ok(None) => Err("it is not a data folder: it has no record `format`".to_owned()),
         Err(MetaError::Damaged) => {
@@ -47,12 +52,9 @@ pub(super) fn look(disk: &dyn Disk) -> Result<(), String> {
     }
 }
 
-/// Checks that this is a backup or a data folder. The error says why not.
-pub(super) fn is_copy(disk: &dyn Disk) -> Result<(), String> {
-    match meta::read(disk, FORMAT) {
-        Ok(Some(found)) if found[..] == *BACKUP => Ok(()),
-        _ => look(disk),
-    }
+/// Whether the folder has data but no mark, as an interrupted backup or restore leaves it.
+pub(crate) fn is_unfinished(path: &Path) -> bool {
+    path.join(table::DIR).is_dir() && !path.join(FORMAT).exists()
 }
 
 /// Marks a backup, once everything else is in it.

@@ -7,17 +7,22 @@
 mod addresses;
 mod backup;
 mod check;
+mod contents;
 mod error;
 mod format;
+pub(crate) mod kept;
+mod new_folder;
 mod rejoin;
 
 #[cfg(test)]
 mod tests;
 
 pub(crate) use addresses::KnownAddresses;
-pub(crate) use backup::{Copied, save_backup};
-pub(crate) use check::check;
+pub(crate) use backup::Copied;
+pub(crate) use check::{Checked, check, damage};
 pub use error::BootError;
+pub(crate) use format::is_unfinished;
+pub(crate) use new_folder::NewFolder;
 pub(crate) use rejoin::{may_rejoin, rejoin};
 
 use crate::settings::Settings;

@@ -3,11 +3,15 @@
 //! only takes space for tables that are merged away meanwhile.
 //!
 //! A separate thread waits for the shards, and the control thread adds the server's identity and layout. There is one
-//! backup at a time. A backup that was not released is removed by the next one or at the next start.
+//! backup at a time, and the folder is never removed while somebody copies it (`folder::kept`). A backup that was not
+//! released is removed when its reader has died, by the next backup, or at the next start.
 
 use super::{ReplyTo, Shared, control::Control};
 use crate::{
-    folder::{Folder, save_backup},
+    folder::{
+        Folder,
+        kept::{self, BACKUP},
+    },
     limits::BACKUP_MS,
     shard::ShardMessage,
 };
@@ -20,31 +24,61 @@ use std::{
     time::Duration,
 };
 
-/// The name of the folder inside the data folder.
-pub(crate) const BACKUP: &str = "backup";
+/// The refusal that tells a client to ask again later.
+pub(crate) const BACKUP_UNDER_WAY: &str = "a backup is being made already: wait until it is done";
 
-/// Whether a backup is being made. Belongs to the control thread.
-#[derive(Debug, Default)]
-pub(super) struct Backups {
-    making: bool,
+/// What the server does for a backup. Belongs to the control thread.
+#[derive(Debug)]
+pub(super) enum Backups {
+    Idle,
+    /// The shards are writing their parts.
+    Making,
+    /// The folder waits to be copied and released.
+    Kept,
 }
 
 impl Backups {
-    /// Removes what an earlier process has left.
-    pub(super) fn begin(folder: &Folder) {
-        if let Err(error) = checkpoint::remove(&*folder.disk, BACKUP) {
+    /// Removes what an earlier process has left, unless it is still being copied.
+    pub(super) fn begin(shared: &Shared, folder: &Folder) -> Backups {
+        let mut backups = Backups::Kept;
+        if let Err(error) = backups.remove(shared, folder)
+            && error.kind() != io::ErrorKind::ResourceBusy
+        {
             tracing::warn!(%error, "what an earlier backup left in the data folder cannot be removed");
         }
+        backups
+    }
+
+    /// Time passed: frees the space of a backup whose reader has died.
+    pub(super) fn tend(&mut self, shared: &Shared, folder: &Folder) {
+        if matches!(self, Backups::Kept)
+            && kept::is_claimed(&shared.settings.data_dir)
+            && self.remove(shared, folder).is_ok()
+        {
+            tracing::info!("nobody copies the data that was kept for a backup any more: it is removed");
+        }
+    }
+
+    fn remove(&mut self, shared: &Shared, folder: &Folder) -> io::Result<()> {
+        if matches!(self, Backups::Making) {
+            return Err(io::ErrorKind::ResourceBusy.into());
+        }
+        kept::remove(&*folder.disk, &shared.settings.data_dir)?;
+        *self = Backups::Idle;
+        Ok(())
     }
 
     /// A client asks for a backup, or has copied it and releases it.
     pub(super) fn asked(&mut self, shared: &Arc<Shared>, folder: &Folder, release: bool, to: ReplyTo) {
-        if self.making {
-            return to.say(shared, Err("a backup is being made already: wait until it is done".to_owned()));
+        if let Err(error) = self.remove(shared, folder) {
+            let why = match error.kind() {
+                io::ErrorKind::ResourceBusy => BACKUP_UNDER_WAY.to_owned(),
+                _ => format!("the folder `{BACKUP}` in the data folder cannot be removed: {error}"),
+            };
+            return to.say(shared, Err(why));
         }
         if release {
-            let done = checkpoint::remove(&*folder.disk, BACKUP);
-            return to.say(shared, done.map(|()| "{}".to_owned()).map_err(|error| error.to_string()));
+            return to.say(shared, Ok("{}".to_owned()));
         }
         if folder.record.is_none() {
             return to.say(shared, Err("this server belongs to no cluster: it has no data".to_owned()));
@@ -55,16 +89,16 @@ impl Backups {
             for_thread.control.send_surely(Control::BackupMade { result, to });
         });
         match started {
-            Ok(_) => self.making = true,
+            Ok(_) => *self = Backups::Making,
             Err(error) => to.say(shared, Err(format!("the backup cannot be made: {error}"))),
         }
     }
 
     /// The shards have done their part.
     pub(super) fn made(&mut self, shared: &Shared, folder: &Folder, result: io::Result<u64>, to: ReplyTo) {
-        self.making = false;
+        *self = Backups::Kept;
         let result = result.and_then(|bytes| {
-            save_backup(folder, BACKUP)?;
+            kept::complete(folder)?;
             let path = shared.settings.data_dir.canonicalize()?.join(BACKUP);
             let member = folder.record.as_ref().and_then(|record| record.by_node(shared.node));
             tracing::info!(bytes, "the data is kept as of now, for a backup");
@@ -78,7 +112,7 @@ impl Backups {
         if let Err(error) = &result {
             tracing::warn!(%error, "a backup could not be made");
             // The next backup removes what is left of it.
-            let _ = checkpoint::remove(&*folder.disk, BACKUP);
+            let _ = self.remove(shared, folder);
         }
         let text = result.map(|made| made.to_string());
         to.say(shared, text.map_err(|error| format!("the backup could not be made: {error}")));
@@ -87,12 +121,13 @@ impl Backups {
 
 /// Has every shard preserve its data as of now. Returns the number of bytes.
 fn make(shared: &Shared, disk: &dyn Disk) -> io::Result<u64> {
-    checkpoint::remove(disk, BACKUP)?;
     let (sender, parts) = mpsc::channel();
     shared.tell_all(|| ShardMessage::Checkpoint(sender.clone()));
     drop(sender);
-    let part = |_| parts.recv_timeout(Duration::from_millis(BACKUP_MS)).map_err(|_| too_late())?;
+    // All shards are waited for, also when one has failed: a late one would write into the folder of the next backup.
+    let part = |_| parts.recv_timeout(Duration::from_millis(BACKUP_MS)).map_err(|_| too_late());
     let parts = (0..shared.shards).map(part).collect::<io::Result<Vec<_>>>()?;
+    let parts = parts.into_iter().collect::<io::Result<Vec<_>>>()?;
     checkpoint::seal(disk, BACKUP, &parts, &Options::default())?;
     Ok(parts.iter().map(|part| part.bytes).sum())
 }

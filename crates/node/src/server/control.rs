@@ -206,11 +206,11 @@ pub(crate) fn start_control_thread(
     let shared = Arc::clone(shared);
     thread::Builder::new().name("control".to_owned()).spawn(move || {
         let _guard = shared.watch("the control thread");
-        Backups::begin(&folder);
+        let backups = Backups::begin(&shared, &folder);
         let mut keeper = Keeper {
             shared,
             folder,
-            backups: Backups::default(),
+            backups,
             chain: ChainKeeper::default(),
             put_off: Vec::new(),
             disk_takes_nothing: false,
@@ -226,6 +226,7 @@ pub(crate) fn start_control_thread(
             }
             keeper.try_again();
             keeper.tend_chain();
+            keeper.backups.tend(&keeper.shared, &keeper.folder);
             heap.tend(&keeper.shared.metrics);
         }
         keeper.folder

@@ -51,7 +51,8 @@ pub use metrics::{CommandCounts, MetricsSnapshot, ShardNumbers};
 pub use start::{Server, StartError};
 pub use traffic::{Rates, Traffic};
 
-pub(crate) use backup::BACKUP;
+pub(crate) use crate::folder::kept::BACKUP;
+pub(crate) use backup::BACKUP_UNDER_WAY;
 pub(crate) use change::change;
 pub(crate) use control::{Control, InstallRequester};
 pub(crate) use files::{Files, Refused};

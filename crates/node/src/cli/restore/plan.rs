@@ -1,11 +1,15 @@
-//! Makes the layout of a restored cluster. Reads and writes no files.
+//! Chooses the layout of a restored cluster among those of the copies, or refuses the copies. Reads and writes no files.
 
+use super::slots::{Fit, Known, fit};
 use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::{Addresses, Layout},
+    chain::LayoutRecord,
+    ids::{Epoch, MemberNumber, NodeId},
+    layout::{Addresses, Layout, LayoutError, LayoutSpec, Member},
+    slot::Slot,
+    version::SlotState,
 };
 use sha2::{Digest, Sha256};
-use std::{collections::BTreeSet, path::Path, str::FromStr};
+use std::{cmp::Reverse, collections::BTreeSet, str::FromStr, sync::Arc};
 
 /// The new address of a member, from `--address`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,57 +34,161 @@ impl FromStr for Address {
     }
 }
 
-/// The layout of the restored cluster. Each copy is given with its path, its member and its layout.
-pub(super) fn plan(
-    copies: &[(&Path, MemberNumber, &Layout)],
-    name: Option<&str>,
-    addresses: &[Address],
-) -> Result<Layout, String> {
-    let (first, _, newest) =
-        copies.iter().max_by_key(|(.., layout)| layout.epoch()).ok_or("there is no copy to restore")?;
-    let mut members = BTreeSet::new();
-    for (path, member, layout) in copies {
-        if layout.spec().cluster != newest.spec().cluster {
-            return Err(format!(
-                "{} and {} are copies of two clusters: restore each by itself",
-                first.display(),
-                path.display()
-            ));
-        }
-        if newest.member(*member).is_none() {
-            return Err(format!(
-                "{member}, whose copy is {}, had left the cluster: leave it out",
-                path.display()
-            ));
-        }
-        if !members.insert(*member) {
-            return Err(format!("{} is a second copy of {member}: give one of each member", path.display()));
-        }
+/// What the operator asks for.
+#[derive(Default)]
+pub(super) struct Wishes<'a> {
+    pub(super) name: Option<&'a str>,
+    pub(super) addresses: &'a [Address],
+    pub(super) accept_loss: bool,
+}
+
+/// How the copies are restored.
+#[derive(Debug)]
+pub(super) struct Plan {
+    /// The first record of the new cluster. Copies of other members than its own are not used.
+    pub(super) record: LayoutRecord,
+    /// What may be lost, if the operator has accepted that.
+    pub(super) loss: Option<String>,
+    fit: Fit,
+}
+
+impl Plan {
+    /// The slots that a member must fetch from the others, and the states in which they begin.
+    pub(super) fn fetches(&self, member: MemberNumber) -> &[(Slot, SlotState)] {
+        self.fit.fetches.get(&member).map_or(&[], Vec::as_slice)
     }
-    let mut spec = newest.spec().clone();
-    let lacking = spec.members.iter().map(|member| member.number).filter(|number| !members.contains(number));
-    let lacking: Vec<String> = lacking.map(|number| number.to_string()).collect();
-    spec.cluster = match name {
-        Some(name) => derive(&[&spec.cluster, name.as_bytes()]),
-        None if lacking.is_empty() => random()?,
-        None => {
-            return Err(format!(
-                "there is no copy of {}. Give the copies of all members; or say --as NAME, with the same name wherever copies of \
-                 this cluster are restored",
-                lacking.join(", ")
-            ));
+
+    /// Judges the slots again under the same layout, because more is known of the copies.
+    pub(super) fn judge_again(&mut self, copies: &[Known<'_>], wishes: &Wishes<'_>) -> Result<(), String> {
+        self.fit = fit(copies, self.record.layout());
+        self.loss = loss(copies, &self.fit, wishes)?;
+        Ok(())
+    }
+}
+
+/// Plans the restore. The error says why the copies are refused.
+pub(super) fn plan(copies: &[Known<'_>], wishes: &Wishes<'_>) -> Result<Plan, String> {
+    let mut by_age = copies.to_vec();
+    by_age.sort_by_key(|copy| Reverse(copy.layout.epoch()));
+    let newest = by_age.first().ok_or("there is no copy to restore")?.layout;
+    are_of_one_cluster(&by_age)?;
+    let (layout, fit) = choose(&by_age, wishes)?;
+    let loss = loss(copies, &fit, wishes)?;
+    let highest = copies.iter().map(|copy| copy.highest_number).fold(MemberNumber(0), Ord::max);
+    let mut spec = LayoutSpec { epoch: newest.epoch(), ..layout.spec().clone() };
+    spec.cluster = match wishes.name {
+        None => random()?,
+        Some(name) if spec.epoch == Epoch(1) => derive(&[&spec.cluster, name.as_bytes()]),
+        // A machine cannot judge the copies that are restored elsewhere. If those are of another layout, they get
+        // another id, and the servers refuse each other.
+        Some(name) => {
+            let contents = layout.at(spec.epoch).encode();
+            derive(&[&spec.cluster, name.as_bytes(), &contents, &highest.0.to_le_bytes()])
         }
     };
     for member in &mut spec.members {
         member.node = NodeId(derive(&[&spec.cluster, &member.number.0.to_le_bytes()]));
     }
-    for address in addresses {
-        let member = spec.members.iter_mut().find(|member| member.number.to_string() == address.member);
-        let member = member.ok_or_else(|| format!("--address: there is no member `{}`", address.member))?;
-        member.addresses = moved(&member.addresses, address)
-            .ok_or_else(|| format!("--address: the other ports of {} would not be ports", address.member))?;
+    for address in wishes.addresses {
+        let is_named = |number: MemberNumber| number.to_string() == address.member;
+        match spec.members.iter_mut().find(|member| is_named(member.number)) {
+            Some(member) => {
+                member.addresses = moved(&member.addresses, address).ok_or_else(|| {
+                    format!("--address: the other ports of {} would not be ports", address.member)
+                })?;
+            }
+            None if copies.iter().any(|copy| is_named(copy.member)) => {}
+            None => return Err(format!("--address: there is no member `{}`", address.member)),
+        }
     }
-    Layout::new(spec).map_err(|error| format!("the copies make no layout: {error}"))
+    let record = Layout::like(spec, &[layout]).and_then(|layout| first_record(layout, highest));
+    Ok(Plan { record: record.map_err(|error| format!("the copies make no layout: {error}"))?, loss, fit })
+}
+
+/// `copies` are in the order of their epochs.
+fn are_of_one_cluster(copies: &[Known<'_>]) -> Result<(), String> {
+    for (one, other) in copies.iter().zip(copies.iter().skip(1)) {
+        let both = format!("{} and {}", one.path.display(), other.path.display());
+        let (one, other) = (one.layout.spec(), other.layout.spec());
+        if one.cluster != other.cluster {
+            return Err(format!("{both} are copies of two clusters: restore each by itself"));
+        }
+        if one.epoch == other.epoch && one != other {
+            return Err(format!(
+                "{both} are copies of two parts of a cluster that went on apart: restore one part"
+            ));
+        }
+    }
+    let mut members = BTreeSet::new();
+    match copies.iter().find(|copy| !members.insert(copy.member)) {
+        Some(Known { path, member, .. }) => {
+            Err(format!("{} is a second copy of {member}: give one of each member", path.display()))
+        }
+        None => Ok(()),
+    }
+}
+
+/// The newest layout that the copies fit, or else the newest of all. `copies` begin with the newest.
+fn choose<'a>(copies: &[Known<'a>], wishes: &Wishes<'_>) -> Result<(&'a Layout, Fit), String> {
+    let lacking = |layout: &Layout| -> Vec<String> {
+        let numbers = layout.spec().members.iter().map(|member| member.number);
+        numbers.filter(|it| copies.iter().all(|copy| copy.member != *it)).map(|it| it.to_string()).collect()
+    };
+    let mut layouts: Vec<&Layout> = copies.iter().map(|copy| copy.layout).collect();
+    layouts.dedup_by(|one, other| one.has_contents_of(other.spec()));
+    let newest = layouts[0];
+    let may_be_newest = wishes.name.is_some() || lacking(newest).is_empty();
+    let older = layouts[1..].iter().copied().filter(|layout| lacking(layout).is_empty());
+    let candidates = may_be_newest.then_some(newest).into_iter().chain(older);
+    match candidates.map(|layout| (layout, fit(copies, layout))).find(|(_, fit)| fit.unsound.is_empty()) {
+        Some(found) => Ok(found),
+        None if may_be_newest => Ok((newest, fit(copies, newest))),
+        None => Err(format!(
+            "there is no copy of {}. Give the copies of all members; or say --as NAME, with the same name wherever copies of \
+             this cluster are restored",
+            lacking(newest).join(", ")
+        )),
+    }
+}
+
+/// What may be lost, in words. That is an error unless the operator accepts it.
+fn loss(copies: &[Known<'_>], fit: &Fit, wishes: &Wishes<'_>) -> Result<Option<String>, String> {
+    let Some(first) = fit.unsound.first() else { return Ok(None) };
+    let state = |copy: &Known<'_>| {
+        let filling = match copy.incomplete.len() {
+            0 => String::new(),
+            slots => format!(" and was filling {slots} slots"),
+        };
+        format!("{} has epoch {}{filling}", copy.member, copy.layout.epoch().0)
+    };
+    let cause = match copies.iter().all(|copy| copy.layout.has_contents_of(copies[0].layout.spec())) {
+        true => "too many of their owners were incomplete",
+        false => "the layout changed between the copies, and too few of their owners held them",
+    };
+    let loss = format!(
+        "{} slots, the first of them {}, may lack acknowledged writes: {cause} ({})",
+        fit.unsound.len(),
+        first.number(),
+        copies.iter().map(state).collect::<Vec<_>>().join(", ")
+    );
+    if wishes.accept_loss {
+        Ok(Some(loss))
+    } else {
+        Err(format!("{loss}. Use another backup, or say --accept-loss"))
+    }
+}
+
+/// The first record of a restored cluster. The data holds writes of members that have left, and a new server with such a
+/// number could create their dots again. So the record is that of a cluster which began to add a member with the highest
+/// number and gave that up: the number counts as used.
+fn first_record(layout: Layout, highest: MemberNumber) -> Result<LayoutRecord, LayoutError> {
+    let mut wanted = layout.spec().clone();
+    let Some(last) = wanted.members.last_mut().filter(|last| last.number < highest) else {
+        return Ok(LayoutRecord::first(Arc::new(layout)));
+    };
+    *last = Member { number: highest, ..last.clone() };
+    let before = LayoutRecord::first(Arc::new(layout.at(Epoch(layout.epoch().0.saturating_sub(2).max(1)))));
+    Ok(before.begin(wanted, Vec::new())?.give_up().expect("a change was begun"))
 }
 
 /// Moves all four addresses to another host and cluster port. The distances between the ports stay the same.
@@ -113,91 +221,4 @@ fn random<const N: usize>() -> Result<[u8; N], String> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|error| format!("this machine has no random numbers: {error}"))?;
     Ok(bytes)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use clockwise_core::{
-        ids::Epoch,
-        layout::{LayoutSpec, Member},
-        version::{DigestKey, TokenKey},
-    };
-
-    fn layout(cluster: u8) -> Layout {
-        let address = |port: u16| format!("127.0.0.1:{port}");
-        let member = |number: u8| Member {
-            number: MemberNumber(number.into()),
-            node: NodeId([number; 20]),
-            token_seed: number.into(),
-            weight: 1,
-            dc: "dc".to_owned(),
-            rack: "rack".to_owned(),
-            addresses: Addresses {
-                peer: address(9000 + u16::from(number)),
-                cluster: address(7000 + u16::from(number)),
-                plain: address(6000 + u16::from(number)),
-                http: address(8000 + u16::from(number)),
-            },
-        };
-        let spec = LayoutSpec {
-            cluster: [cluster; 16],
-            epoch: Epoch(3),
-            replicas: 3,
-            replicas_by_dc: Default::default(),
-            token_key: TokenKey([1; 16]),
-            digest_key: DigestKey([2; 16]),
-            members: (1..=3).map(member).collect(),
-        };
-        Layout::new(spec).unwrap()
-    }
-
-    fn planned(members: &[u32], name: Option<&str>, addresses: &[&str]) -> Result<Layout, String> {
-        let layout = layout(7);
-        let copies: Vec<_> =
-            members.iter().map(|number| (Path::new("copy"), MemberNumber(*number), &layout)).collect();
-        let addresses: Result<Vec<Address>, String> = addresses.iter().map(|text| text.parse()).collect();
-        plan(&copies, name, &addresses?)
-    }
-
-    #[test]
-    fn the_new_cluster_has_the_places_of_the_old_one_and_ids_of_its_own() {
-        let (old, new) = (layout(7), planned(&[2, 1, 3], None, &[]).unwrap());
-        assert_ne!(old.spec().cluster, new.spec().cluster);
-        for (old, new) in old.spec().members.iter().zip(&new.spec().members) {
-            assert_ne!(old.node, new.node);
-            assert_eq!(Member { node: old.node, ..new.clone() }, *old);
-        }
-        assert_eq!(old.spec().token_key, new.spec().token_key);
-        assert_ne!(
-            new.spec(),
-            planned(&[2, 1, 3], None, &[]).unwrap().spec(),
-            "two restores are two clusters"
-        );
-    }
-
-    #[test]
-    fn machines_that_restore_one_copy_each_agree_by_the_name() {
-        let [one, two, other] = [(1, "a"), (2, "a"), (3, "b")]
-            .map(|(member, name)| planned(&[member], Some(name), &["s2=10.0.0.9:7102"]).unwrap());
-        assert_eq!(one.spec(), two.spec());
-        assert_ne!(one.spec().cluster, other.spec().cluster);
-        let moved = &one.spec().members[1].addresses;
-        assert_eq!((moved.peer.as_str(), moved.http.as_str()), ("10.0.0.9:9102", "10.0.0.9:8102"));
-    }
-
-    #[test]
-    fn what_makes_no_cluster_is_refused_with_its_reason() {
-        let refused = |members: &[u32], addresses: &[&str]| planned(members, None, addresses).unwrap_err();
-        assert!(refused(&[1, 3], &[]).contains("no copy of s2"));
-        assert!(refused(&[1, 2, 2, 3], &[]).contains("a second copy of s2"));
-        assert!(refused(&[1, 2, 3], &["s9=h:1"]).contains("no member `s9`"));
-        assert!(refused(&[1, 2, 3], &["s1=h:65000"]).contains("would not be ports"));
-        for wrong in ["s1", "s1=h", "s1=:7", "=h:7", "s1=h:0", "s1=h:x"] {
-            assert!(refused(&[1, 2, 3], &[wrong]).contains("is not MEMBER=HOST:PORT"), "{wrong}");
-        }
-        let (one, other) = (layout(1), layout(2));
-        let copies = [(Path::new("a"), MemberNumber(1), &one), (Path::new("b"), MemberNumber(2), &other)];
-        assert!(plan(&copies, None, &[]).unwrap_err().contains("two clusters"));
-    }
 }

@@ -10,7 +10,7 @@ pub use cluster::{TestCluster, ok};
 pub use pipe::Pipe;
 pub use ports::Ports;
 pub use process::{Finished, Process, clockwise, clockwise_in, finish, send_signal};
-pub use writers::Writers;
+pub use writers::{Acknowledged, Writers};
 
 use std::{
     io::Write,

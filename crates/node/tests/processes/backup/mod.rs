@@ -1,8 +1,51 @@
 //! Backups of running servers, and clusters that are restored from them.
 
-use super::harness::{TestCluster, Writers, beside, finish, ok};
+mod damage;
+mod layouts;
+mod others;
+
+use super::harness::{Finished, TestCluster, Writers, beside, finish, ok};
 use clockwise_wire::resp::Reply;
-use std::time::Duration;
+use std::{fs, path::Path, time::Duration};
+
+/// The reserve is low, because the disk of a test machine may be nearly full.
+const FLAGS: [&str; 6] =
+    ["--disk-reserve", "16MiB", "--read-level", "quorum:strict", "--write-level", "quorum:strict"];
+
+fn text(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+fn back_up(cluster: &TestCluster, server: usize, to: &Path, more: &[&str]) -> Finished {
+    finish([&["backup", text(to), "--server", &cluster.cluster(server).to_string()], more].concat())
+}
+
+/// The names in a folder, in order.
+fn names(folder: &Path) -> Vec<String> {
+    let entries = fs::read_dir(folder).unwrap();
+    let mut names: Vec<String> =
+        entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+/// Restores the copies in a folder. Returns a cluster whose servers are not started, and which of them have a folder.
+fn restore(copies: &Path, more: &[&str]) -> Result<(TestCluster, Vec<usize>), Finished> {
+    let members = names(copies);
+    let restored = TestCluster::planned(members.len(), 1, &FLAGS);
+    let data = restored.folder.path().join("restored");
+    let addresses =
+        members.iter().enumerate().map(|(at, name)| format!("--address={name}={}", restored.cluster(at)));
+    let command = [&["restore", text(copies), "--data", text(&data)], more].concat();
+    let done = finish(command.into_iter().map(str::to_owned).chain(addresses));
+    if done.code != Some(0) {
+        assert!(!data.exists() || names(&data).is_empty(), "a refusal leaves no folder: {done:?}");
+        return Err(done);
+    }
+    let made = |server: &usize| fs::rename(data.join(&members[*server]), restored.data(*server)).is_ok();
+    let servers = (0..members.len()).filter(made).collect();
+    Ok((restored, servers))
+}
 
 #[test]
 fn a_restored_backup_has_every_write_from_before_the_backup() {
@@ -41,7 +84,7 @@ fn a_restored_backup_has_every_write_from_before_the_backup() {
     let done = finish(command);
     assert_eq!(done.code, Some(0), "{done:?}");
     for server in 0..3 {
-        std::fs::rename(format!("{data}/s{}", server + 1), restored.data(server)).unwrap();
+        fs::rename(format!("{data}/s{}", server + 1), restored.data(server)).unwrap();
         restored.start(server, &[]);
     }
     restored.wait_until_ready();
@@ -55,8 +98,8 @@ fn a_restored_backup_has_every_write_from_before_the_backup() {
 
     // No server starts on a backup itself.
     cluster.stop(2);
-    std::fs::rename(cluster.data(2), cluster.folder.path().join("aside")).unwrap();
-    std::fs::rename(format!("{backup}/s3"), cluster.data(2)).unwrap();
+    fs::rename(cluster.data(2), cluster.folder.path().join("aside")).unwrap();
+    fs::rename(format!("{backup}/s3"), cluster.data(2)).unwrap();
     cluster.start(2, &[]);
     assert!(!cluster.wait(2, Duration::from_secs(20)).success());
     assert!(cluster.log(2).contains("is a backup, not a data folder"), "{}", cluster.log(2));

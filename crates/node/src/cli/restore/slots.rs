@@ -1,0 +1,106 @@
+//! Decides, slot by slot, whether copies that were taken under different layouts hold every write that a majority had
+//! acknowledged before the first of them, and which copies must fetch the slot from the others. Reads no files.
+//!
+//! It rests on what a change of the layout keeps true (rules R23 to R25): such a write is at a majority of the owners
+//! in every later layout, an owner keeps it, and a server that becomes an owner has it.
+
+use clockwise_core::{ids::MemberNumber, layout::Layout, slot::Slot, version::SlotState};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
+
+/// What is known of one copy.
+#[derive(Clone, Copy)]
+pub(super) struct Known<'a> {
+    pub(super) path: &'a Path,
+    pub(super) member: MemberNumber,
+    pub(super) layout: &'a Layout,
+    /// The layout that the server was changing to when it stopped. Its data may be that of either.
+    pub(super) entering: Option<&'a Layout>,
+    /// The highest number that a member of the cluster had ever had.
+    pub(super) highest_number: MemberNumber,
+    /// The slots that the server was filling or repairing. It goes on with them by itself.
+    pub(super) incomplete: &'a BTreeSet<Slot>,
+}
+
+impl Known<'_> {
+    fn layouts(&self) -> impl Iterator<Item = &Layout> {
+        [self.layout].into_iter().chain(self.entering)
+    }
+
+    /// Whether it has the slot as a complete owner.
+    fn holds(&self, slot: Slot) -> bool {
+        self.layouts().all(|layout| layout.owners(slot).contains(&self.member))
+            && !self.incomplete.contains(&slot)
+    }
+
+    fn has_owners(&self, slot: Slot, owners: &[MemberNumber]) -> bool {
+        let same =
+            |own: &[MemberNumber]| own.len() == owners.len() && own.iter().all(|it| owners.contains(it));
+        self.layouts().all(|layout| same(layout.owners(slot)))
+    }
+}
+
+/// How the copies fit one layout.
+#[derive(Debug, Default)]
+pub(super) struct Fit {
+    /// For each member, the slots that it must fetch from the others, and the states in which they begin.
+    pub(super) fetches: BTreeMap<MemberNumber, Vec<(Slot, SlotState)>>,
+    /// The slots that may lack acknowledged writes.
+    pub(super) unsound: Vec<Slot>,
+}
+
+/// Judges all slots for a cluster that is restored with this layout.
+pub(super) fn fit(copies: &[Known<'_>], layout: &Layout) -> Fit {
+    let by_member: BTreeMap<MemberNumber, &Known<'_>> =
+        copies.iter().map(|copy| (copy.member, copy)).collect();
+    let mut fit = Fit::default();
+    for slot in Slot::all() {
+        let owners = layout.owners(slot);
+        let given: Vec<&Known<'_>> =
+            owners.iter().filter_map(|owner| by_member.get(owner).copied()).collect();
+        let mut holders: Vec<&Known<'_>> = given.iter().copied().filter(|copy| copy.holds(slot)).collect();
+        if given.iter().all(|copy| copy.has_owners(slot, owners)) {
+            // Owners without a copy are restored elsewhere or filled by `rejoin`, and answer nothing until then.
+            if holders.len() + owners.len() - given.len() <= may_miss(owners.len()) {
+                fit.unsound.push(slot);
+            }
+            continue;
+        }
+        holders.sort_by_key(|copy| copy.layout.epoch());
+        let mut newest = (0..holders.len()).map(|oldest| &holders[oldest..]);
+        let trusted = newest.find(|trusted| suffice(trusted, slot, owners.len())).unwrap_or_else(|| {
+            fit.unsound.push(slot);
+            &holders
+        });
+        if trusted.is_empty() {
+            // Nobody could fill the slot.
+            continue;
+        }
+        for copy in given.iter().filter(|copy| trusted.iter().all(|it| it.member != copy.member)) {
+            let state = match () {
+                () if copy.incomplete.contains(&slot) => continue,
+                // Its latest writes may be in no other copy, and this state keeps them.
+                () if copy.holds(slot) => SlotState::SetBack,
+                () => SlotState::Rebuilding { lined: false },
+            };
+            fit.fetches.entry(copy.member).or_default().push((slot, state));
+        }
+    }
+    fit
+}
+
+/// How many owners can have missed a write that a majority has acknowledged.
+fn may_miss(owners: usize) -> usize {
+    owners.saturating_sub(1) / 2
+}
+
+/// Whether every read at quorum and every rebuild finds all acknowledged writes, if only these copies count as complete.
+/// The oldest copy is the first, and its layout says how many of them can have missed a write.
+fn suffice(trusted: &[&Known<'_>], slot: Slot, owners: usize) -> bool {
+    let missed = may_miss(trusted[0].layout.owners(slot).len());
+    // A rebuild counts owners that are rebuilding too among its sources. So with two of them it could hear only from
+    // copies that have missed the write.
+    missed == 0 || trusted.len() > missed && missed <= may_miss(owners) && trusted.len() + 1 >= owners
+}

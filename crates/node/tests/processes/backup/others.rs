@@ -1,0 +1,97 @@
+//! Backups beside other backups, other clusters, and targets that are no folders.
+
+use super::{FLAGS, back_up, names, text};
+use crate::harness::{Process, TestCluster, beside, clockwise, eventually, finish};
+use clockwise_wire::resp::Reply;
+use std::{
+    fs::{self, File},
+    time::Duration,
+};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Does what `clockwise backup` does before it copies. Returns its lock.
+fn begin_to_copy(cluster: &TestCluster) -> File {
+    assert!(matches!(cluster.call(0, &["CW.BACKUP"]), Reply::Bulk(_)));
+    let lock = File::open(cluster.data(0).join("backup/LOCK")).unwrap();
+    lock.lock_shared().unwrap();
+    fs::write(cluster.data(0).join("backup/claimed"), "").unwrap();
+    lock
+}
+
+#[test]
+fn data_that_is_being_copied_stays_until_its_reader_is_gone() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(1, &FLAGS);
+    cluster.serves();
+    let (kept, to) = (cluster.data(0).join("backup"), cluster.folder.path().join("second"));
+    let reader = begin_to_copy(&cluster);
+    let files = names(&kept.join("cells"));
+    cluster.stop(0);
+    cluster.start(0, &[]);
+    cluster.wait_until_ready();
+    for command in [&["CW.BACKUP"][..], &["CW.BACKUP", "RELEASE"]] {
+        let refused = format!("{:?}", cluster.call(0, command));
+        assert!(refused.contains("a backup is being made already"), "{refused}");
+    }
+    let mut command = clockwise();
+    command.args(["backup", text(&to), "--server", &cluster.cluster(0).to_string()]);
+    let mut second = Process::start(&mut command, &cluster.folder.path().join("second.log"));
+    eventually("the second backup waits", PATIENCE, || second.err().contains("waiting for another backup"));
+    assert_eq!(names(&kept.join("cells")), files);
+    drop(reader);
+    assert!(second.wait(PATIENCE).success(), "{}", second.err());
+    assert_eq!(finish(["check", text(&to)]).code, Some(0));
+
+    drop(begin_to_copy(&cluster));
+    eventually("the data of a reader that died is removed", PATIENCE, || !kept.exists());
+}
+
+#[test]
+fn a_backup_names_the_members_that_it_lacks_and_copies_no_stranger() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(2, &FLAGS);
+    let [one, all, none] = ["one", "all", "none"].map(|name| cluster.folder.path().join(name));
+    let done = back_up(&cluster, 0, &one, &[]);
+    assert!(done.code == Some(0) && done.err.contains("has no copy of s2"), "{done:?}");
+    let checked = finish(["check", text(&one)]);
+    assert!(checked.code == Some(1) && checked.out.contains("no copy of s2"), "{checked:?}");
+    let inside = back_up(&cluster, 0, &cluster.data(0).join("backup"), &[]);
+    assert!(inside.code == Some(1) && inside.err.contains("the server itself uses"), "{inside:?}");
+
+    // A new server takes the address of s2, and then becomes a cluster of its own.
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.data(1)).unwrap();
+    cluster.start(1, &[]);
+    cluster.wait_until_it_answers(1);
+    let empty = back_up(&cluster, 1, &none, &["--all"]);
+    assert!(empty.code == Some(1) && empty.err.contains("belongs to no cluster"), "{empty:?}");
+    let init = finish(["init", "--replicas", "1", "--server", &cluster.cluster(1).to_string()]);
+    assert_eq!(init.code, Some(0), "{init:?}");
+    let done = back_up(&cluster, 0, &all, &["--all"]);
+    assert!(done.code == Some(1) && done.err.contains("another cluster"), "{done:?}");
+    assert_eq!(names(&all), ["s1"]);
+}
+
+#[test]
+fn remote_storage_is_refused_and_no_folder_is_made_for_it() {
+    let folder = tempfile::tempdir().unwrap();
+    for remote in ["s3://bucket/monday", "host:/backups"] {
+        for command in [
+            &["backup", remote][..],
+            &["restore", remote, "--data", "r"],
+            &["restore", "b", "--data", remote],
+        ] {
+            // A backup that passed the guard must reach no server.
+            let mut run = clockwise();
+            run.args(command).current_dir(folder.path()).env("CLOCKWISE_PASSWORD_FILE", "missing");
+            let done = run.output().unwrap();
+            let err = String::from_utf8_lossy(&done.stderr);
+            assert!(
+                done.status.code() == Some(1) && err.contains("no folder on this machine"),
+                "{command:?}: {err}"
+            );
+        }
+    }
+    assert!(names(folder.path()).is_empty());
+}
