@@ -155,6 +155,8 @@ fn only_clients_that_follow_an_old_map_are_redirected() {
     let mut cluster = with_one_down();
     let before = [0, 1].map(|server| keys_of(&cluster, server));
     let mut refreshed = [0, 1].map(|server| connect(&cluster, server, None));
+    let library = Some("node-redis");
+    assert!([0, 1].iter().all(|server| !is_error(&connect(&cluster, *server, library).say("CLUSTER SLOTS"))));
     bring_back(&mut cluster);
     let moved = |client: &mut Client, keys: &[String]| {
         keys.iter().filter(|key| client.text(&format!("GET {key}")).starts_with("MOVED")).count()
@@ -162,10 +164,17 @@ fn only_clients_that_follow_an_old_map_are_redirected() {
     let all: Vec<String> = keys().take(300).collect();
     let mut redirects = 0;
     for server in [0, 1] {
-        redirects += moved(&mut connect(&cluster, server, None), &before[server]);
-        assert_eq!(moved(&mut connect(&cluster, server, None), &all), 0, "a client without a map");
+        redirects += moved(&mut connect(&cluster, server, library), &before[server]);
+        assert_eq!(moved(&mut connect(&cluster, server, library), &all), 0, "a client without a map");
+        for plain in [None, Some("phpredis")] {
+            assert_eq!(
+                moved(&mut connect(&cluster, server, plain), &before[server]),
+                0,
+                "whatever its keys are"
+            );
+        }
         assert_eq!(moved(&mut refreshed[server], &keys_of(&cluster, server)), 0, "with the new map");
-        let mut pipeline = connect(&cluster, server, None);
+        let mut pipeline = connect(&cluster, server, library);
         let gets: Vec<String> = before[server][..100].iter().map(|key| format!("GET {key}")).collect();
         pipeline.send(&gets);
         assert!(gets.iter().all(|_| text(&pipeline.reply()) == "x"), "a pipeline is served");

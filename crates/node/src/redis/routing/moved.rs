@@ -3,8 +3,8 @@
 //! For clients that do not know `MOVED` it is an error. So only two kinds of connections get it:
 //!
 //! - One that has asked for the map, for keys whose master was not in that map.
-//! - One whose keys prove that its client follows an outdated map. Only a command that comes alone is refused: clients do not
-//!   repeat the commands of a pipeline, or not in their order.
+//! - One whose program has fetched a map here, and whose keys prove that it follows an outdated one. Only a command that comes
+//!   alone is refused: clients do not repeat the commands of a pipeline, or not in their order.
 
 use super::{evidence::Finding, fetches::Program};
 use crate::{
@@ -77,11 +77,13 @@ impl ShardState {
         let master = history.map.row(slot).master;
         let lacks = |member| map.told.as_ref().is_some_and(|told| !told.contains(member));
         let (lacks_any, lacks_master) = (topology.live.iter().any(lacks), lacks(&master));
-        let finding = map.note(&history, slot, || program.is_some_and(|it| fetches.get(it).is_some()));
+        let has_fetched = || program.is_some_and(|it| fetches.get(it).is_some());
+        let finding = map.note(&history, slot, has_fetched);
         if matches!(finding, Finding::Current | Finding::Undecided) && !lacks_any {
             map.settled = Some(history.number);
         }
-        let is_misrouted = finding == Finding::Misrouted && is_idle && !map.is_followed;
+        // Keys alone can fit a map by chance, and a client of a single server must not get `MOVED`.
+        let is_misrouted = finding == Finding::Misrouted && is_idle && !map.is_followed && has_fetched();
         if is_misrouted {
             map.redirected();
         }
