@@ -35,15 +35,16 @@ impl Status {
     /// Asks one server, then all members that it names.
     pub fn run(self) -> Done {
         let password = self.server.password()?;
-        let survey = Survey::around(ask_first(&self.server)?, password.as_deref());
+        let (address, asked) = ask_first(&self.server)?;
+        let survey = Survey::around(asked, password.as_deref());
         let findings = Findings::of(&survey);
         if self.json {
-            out::line(serde_json::to_string_pretty(&as_json(&self.server.server, &survey, &findings))?)?;
+            out::line(serde_json::to_string_pretty(&as_json(&address, &survey, &findings))?)?;
         } else if self.check {
             out::line(findings.grade().name())?;
             findings.reasons().try_for_each(out::line)?;
         } else {
-            out::print(&page(&self.server.server, &survey))?;
+            out::print(&page(&address, &survey))?;
         }
         Ok(if self.check { findings.grade().exit_code() } else { ExitCode::SUCCESS })
     }

@@ -38,11 +38,13 @@ pub(super) struct Surveyed {
     pub(super) answer: Result<Said, String>,
 }
 
-/// Asks the server of the command line alone.
-pub(super) fn ask_first(server: &ServerFlags) -> Result<Said, Box<dyn Error>> {
-    let said: Value = server.connect()?.wait_up_to(FIRST)?.json(&[b"CW.STATUS"])?;
+/// Asks the server of the command line alone. Also returns its address, since the command line may have a list.
+pub(super) fn ask_first(server: &ServerFlags) -> Result<(String, Said), Box<dyn Error>> {
+    let client = server.connect()?;
+    let address = client.address().to_owned();
+    let said: Value = client.wait_up_to(FIRST)?.json(&[b"CW.STATUS"])?;
     let view = serde_json::from_value(said.clone())?;
-    Ok((said, view))
+    Ok((address, (said, view)))
 }
 
 impl Survey {

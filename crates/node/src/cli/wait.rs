@@ -32,7 +32,7 @@ pub struct Wait {
     #[arg(long = "for", value_name = "STATE", value_enum, default_value_t = State::Healthy)]
     state: State,
     /// Longest wait
-    #[arg(long, value_name = "MS", default_value_t = 300_000, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "MS", default_value_t = 300_000, value_parser = crate::settings::parse_ms)]
     timeout_ms: u64,
     #[command(flatten)]
     server: ServerFlags,
@@ -64,6 +64,12 @@ impl Wait {
     pub fn run(self) -> Done {
         let Wait { state, timeout_ms, server } = self;
         let name = state.to_possible_value().expect("no state is hidden").get_name().to_owned();
+        if timeout_ms == 0 {
+            return Err("--timeout-ms must be at least 1".into());
+        }
+        if matches!(state, State::Ready | State::Quorum | State::SafeToStop) {
+            server.one()?;
+        }
         let password = server.password()?;
         let (began, limit) = (Instant::now(), Duration::from_millis(timeout_ms));
         // Another thread asks, so that a server that is frozen cannot make this take longer than the limit.
@@ -90,7 +96,7 @@ impl Wait {
 
 fn look(state: State, server: &ServerFlags, password: Option<&str>) -> Look {
     let asked = match ask_first(server) {
-        Ok(asked) => asked,
+        Ok((_, asked)) => asked,
         Err(error) => {
             return match error.downcast_ref() {
                 Some(ClientError::Refused(text)) if text.contains("max number of clients") => {
