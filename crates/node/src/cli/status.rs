@@ -152,7 +152,7 @@ fn health(name: &str, view: &StatusView) -> String {
     let no_writes = health.no_write_quorum.as_ref().filter(|_| health.no_quorum.is_none());
     let not_ready = health.not_ready.as_ref().filter(|why| Some(*why) != health.no_quorum.as_ref());
     let lines =
-        [("NO QUORUM", health.no_quorum.as_ref()), ("WRITES FAIL", no_writes), ("NOT READY", not_ready)];
+        [("NO QUORUM", health.no_quorum.as_ref()), ("NO WRITE QUORUM", no_writes), ("NOT READY", not_ready)];
     lines.iter().filter_map(|(word, why)| Some(format!("\n{name}: {word}, {}", (*why)?))).collect()
 }
 

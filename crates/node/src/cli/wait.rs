@@ -7,7 +7,7 @@ use super::{
     server::ServerFlags,
     survey::{Survey, ask_first},
 };
-use crate::client::ClientError;
+use crate::{client::ClientError, settings::parse_ms};
 use clap::{Args, ValueEnum};
 use std::{
     process::ExitCode,
@@ -31,8 +31,8 @@ pub struct Wait {
     /// The state to wait for
     #[arg(long = "for", value_name = "STATE", value_enum, default_value_t = State::Healthy)]
     state: State,
-    /// Longest wait
-    #[arg(long, value_name = "MS", default_value_t = 300_000, value_parser = crate::settings::parse_ms)]
+    /// Longest wait, in milliseconds or with a unit, such as 30s
+    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "5m", value_parser = parse_ms)]
     timeout_ms: u64,
     #[command(flatten)]
     server: ServerFlags,
@@ -102,7 +102,7 @@ fn look(state: State, server: &ServerFlags, password: Option<&str>) -> Look {
                 Some(ClientError::Refused(text)) if text.contains("max number of clients") => {
                     Look::NotYet(error.to_string())
                 }
-                Some(ClientError::Refused(_) | ClientError::Strange { .. }) => {
+                Some(ClientError::Refused(_) | ClientError::Strange { .. } | ClientError::WrongServer(_)) => {
                     Look::Hopeless(error.to_string())
                 }
                 _ => Look::NotYet(error.to_string()),

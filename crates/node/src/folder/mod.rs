@@ -14,6 +14,8 @@ pub(crate) mod kept;
 mod new_folder;
 mod rejoin;
 
+pub(crate) mod last_backup;
+
 #[cfg(test)]
 mod tests;
 

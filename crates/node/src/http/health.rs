@@ -1,7 +1,21 @@
-//! Metrics for alerts: the answers of the health checks, the layout, and a change that is under way.
+//! Metrics for alerts: the answers of the health checks, the layout, a change that is under way, the last backup.
 
 use super::{Family, Sample, Value};
-use crate::client::{ChangeView, StatusView};
+use crate::{
+    client::{ChangeView, StatusView},
+    folder::last_backup,
+};
+use std::path::Path;
+
+pub(super) fn last_backup(data: &Path) -> Family {
+    let time = Value::Gauge(last_backup::time(data).unwrap_or_default().as_secs_f64());
+    Family::one(
+        "last_backup_timestamp",
+        "When the last good backup was made, since 1970; 0 if none was",
+        time,
+    )
+    .in_unit("seconds")
+}
 
 pub(super) fn families(status: &StatusView, change: &ChangeView) -> Vec<Family> {
     let Some(health) = &status.health else { return Vec::new() };

@@ -68,6 +68,7 @@ impl Served for ServerHandle {
         let status = self.status();
         let mut families = server(&status.metrics);
         families.extend(health::families(&status, &self.change()));
+        families.push(health::last_backup(&self.settings().data_dir));
         families.extend(members::families(&status));
         families.extend(autoscale::families(&self.scaling()));
         families.extend(process::families(status.uptime_ms));

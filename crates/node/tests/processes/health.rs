@@ -154,5 +154,19 @@ fn wait_ends_at_once_if_waiting_cannot_help() {
     let wrong = run(&cluster, 0, "wait --password wrong --timeout-ms 60000");
     assert!(wrong.code == Some(1) && wrong.err.contains("WRONGPASS"), "{wrong:?}");
     cluster.process(0).signal("-STOP");
-    assert_eq!(run(&cluster, 0, "wait --password right --timeout-ms 200").code, Some(3));
+    assert_eq!(run(&cluster, 0, "wait --password right --timeout 0.2s").code, Some(3));
+    let list = run(&cluster, 0, &format!("wait --for safe-to-stop --server {}", cluster.plain(0)));
+    assert!(list.code == Some(1) && list.err.contains("--server"), "{list:?}");
+}
+
+#[test]
+fn only_a_good_backup_sets_the_time_of_the_last_one() {
+    let _turn = beside();
+    let cluster = TestCluster::ready(1, &[]);
+    let last = || cluster.metric(0, "clockwise_last_backup_timestamp_seconds");
+    let back_up =
+        |to: &str| run(&cluster, 0, &format!("backup {}", cluster.folder.path().join(to).display()));
+    assert_eq!((back_up("secret/in-a-file").code, last()), (Some(1), 0.0));
+    assert_eq!(back_up("backup").code, Some(0));
+    assert!(last() + 1.0 >= cluster.metric(0, "process_start_time_seconds"));
 }

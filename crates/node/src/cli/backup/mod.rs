@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     client::{MemberView, StatusView},
-    folder::{Copied, NewFolder, damage},
+    folder::{Copied, NewFolder, damage, last_backup},
     limits::{BACKUP_AGAIN_MS, BACKUP_ATTEMPTS},
 };
 use clap::Args;
@@ -122,6 +122,9 @@ impl Backup {
         if let Some(damage) = damage(&folder.into_backup(from)?) {
             let path = path.display();
             return Err(format!("its data is damaged, and so is the copy in {path}: {damage}").into());
+        }
+        if let Some(Err(error)) = from.path().parent().map(last_backup::note) {
+            out::complain(&format!("warning: the metrics of {address} will not show this backup: {error}"));
         }
         out::line(format!("{address}: {bytes} bytes in {}", path.display()))?;
         Ok(from.layout().clone())

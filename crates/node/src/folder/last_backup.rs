@@ -1,0 +1,25 @@
+//! When the last good backup of a server was made: the modification time of an empty file in its data folder. Only
+//! `clockwise backup` knows that a copy is whole, so that command writes the file, and the server reads it for a metric.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::Path,
+    time::{Duration, UNIX_EPOCH},
+};
+
+const NAME: &str = "last-backup";
+
+/// Notes in a data folder that a backup has just been verified.
+pub(crate) fn note(data: &Path) -> io::Result<()> {
+    // Another user may have made the last backup, and own the file.
+    match fs::remove_file(data.join(NAME)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => File::create_new(data.join(NAME)).map(drop),
+    }
+}
+
+/// The time since 1970. `None` if no backup is noted.
+pub(crate) fn time(data: &Path) -> Option<Duration> {
+    fs::metadata(data.join(NAME)).ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()
+}
