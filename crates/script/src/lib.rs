@@ -24,6 +24,15 @@ pub fn begin() {
     lua::begin();
 }
 
+/// The same for one of many changes that the thread works through without serving others. `step` names that stretch of work.
+/// Once one of its scripts has run out of time, each further change gets only a little.
+pub fn begin_in(step: u64) {
+    #[cfg(feature = "lua")]
+    lua::begin_in(step);
+    #[cfg(not(feature = "lua"))]
+    let _unused = step;
+}
+
 /// Runs a script on the value of its key. Needs time from [`begin`]. `wall_ms`: the time that the script sees, in wall-clock milliseconds.
 ///
 /// If the script ends with an error, what it has written before stays, as in Redis. Nothing stays of a script that takes

@@ -150,7 +150,7 @@ impl ShardState {
 
     /// The command that runs a script: a change of its key, or the answer, if it names no key or cannot be run.
     pub(super) fn script_command(&self, eval: Eval) -> Command {
-        clockwise_script::begin();
+        clockwise_script::begin_in(self.reading.now.wall_ms);
         self.script_command_in_time(eval)
     }
 

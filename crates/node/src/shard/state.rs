@@ -453,7 +453,8 @@ impl ShardState {
                     collect: true,
                     rmw: self.shared.settings.rmw,
                     apply: |change, old, wall_ms| {
-                        clockwise_script::begin();
+                        // A step of the shard reads the clock once.
+                        clockwise_script::begin_in(wall_ms);
                         clockwise_wire::change::apply(change, old, wall_ms, clockwise_script::run)
                     },
                     bug: bug(),

@@ -33,8 +33,8 @@ mod tests;
 use crate::{
     digest,
     limits::{
-        COMPILED, COMPILED_BYTES, ERROR_LETTERS, KEPT_BYTES, LEFT_BYTES, LEFT_OBJECT_BYTES, MEMORY_BYTES,
-        TIME_MS,
+        COMPILED, COMPILED_BYTES, ERROR_LETTERS, KEPT_BYTES, LATE_TIME_MS, LEFT_BYTES, LEFT_OBJECT_BYTES,
+        MEMORY_BYTES, TIME_MS,
     },
 };
 use budget::{Budget, Excess, busy};
@@ -65,6 +65,17 @@ thread_local! {
     static INTERPRETER: RefCell<Option<Interpreter>> = const { RefCell::new(None) };
     /// What is left of the time for the scripts of this change.
     static LEFT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    /// The present step of the thread, and whether a script of it has run out of time.
+    static STEP: Cell<(u64, bool)> = const { Cell::new((0, false)) };
+}
+
+/// Like [`begin`], with less time if a script of this step has run out of time.
+pub(crate) fn begin_in(step: u64) {
+    begin();
+    match STEP.get() == (step, true) {
+        true => LEFT.set(Duration::from_millis(LATE_TIME_MS)),
+        false => STEP.set((step, false)),
+    }
 }
 
 /// Gives the scripts that follow new time, and new room in the log.
@@ -93,6 +104,9 @@ pub(crate) fn with<T>(text: &[u8], act: impl FnOnce(&mut Interpreter) -> Answere
         result
     });
     LEFT.set((began + left).saturating_sub(busy()));
+    if LEFT.get().is_zero() {
+        STEP.set((STEP.get().0, true));
+    }
     result
 }
 

@@ -227,6 +227,18 @@ fn the_scripts_of_a_change_share_their_time() {
 }
 
 #[test]
+fn a_step_with_many_endless_scripts_ends_soon() {
+    let (endless, began) = (script("while true do end"), super::busy());
+    for _ in 0..32 {
+        crate::begin_in(1);
+        assert!(matches!(run(&endless, None, 1_000).0, Said::Failed(_)));
+    }
+    assert!((super::busy() - began).as_millis() < 500);
+    crate::begin_in(2);
+    assert_eq!(super::LEFT.get().as_millis(), 100);
+}
+
+#[test]
 fn libraries_work_as_in_redis() {
     says("return cjson.encode({1, 2, {a = 1.5}})", "$15 [1,2,{\"a\":1.5}]");
     says("return cjson.encode({[1] = 1, [3] = 'é/\\n'})", "$17 [1,null,\"é\\/\\n\"]");
