@@ -74,6 +74,9 @@ struct KnownMember {
     starts: u32,
 }
 
+/// The cluster, its status, and the name of the member.
+type Found = (Members, StatusView, String);
+
 impl Rejoin {
     /// Asks the other members, and makes the folder.
     pub fn run(self) -> Done {
@@ -126,9 +129,8 @@ impl Rejoin {
         Ok(ExitCode::SUCCESS)
     }
 
-    /// The cluster, its status, and the name of the member. The inner error says that there is no such member, or no
-    /// cluster.
-    fn find(&self) -> Result<Result<(Members, StatusView, String), String>, Box<dyn Error>> {
+    /// The inner error says that there is no such member, or no cluster.
+    fn find(&self) -> Result<Result<Found, String>, Box<dyn Error>> {
         let password = self.server.password()?;
         let mut client = match connect(&self.server.server, password.as_deref()) {
             Err(error @ ClientError::Unreachable { .. }) => return Ok(Err(error.to_string())),

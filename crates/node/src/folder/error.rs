@@ -177,14 +177,7 @@ impl fmt::Display for BootError {
                  from those of different servers",
                 path.display()
             ),
-            BootError::LayoutLost { path, epoch, found } => write!(
-                f,
-                "the data folder {} had installed the layout of epoch {epoch} but holds {}: it was put together \
-                 from different times. Its data must not be served: `clockwise rejoin` makes an empty folder that the others \
-                 fill",
-                path.display(),
-                if *found == 0 { "none".to_owned() } else { format!("that of epoch {found}") }
-            ),
+            BootError::LayoutLost { path, epoch, found } => layout_lost(f, path, *epoch, *found),
             BootError::Damaged { path, record } => write!(
                 f,
                 "the record `{record}` in the data folder {} is damaged or missing; without it the server cannot \
@@ -194,6 +187,16 @@ impl fmt::Display for BootError {
             BootError::Io { path, doing, error } => io_failed(f, path, doing, error),
         }
     }
+}
+
+fn layout_lost(f: &mut fmt::Formatter<'_>, path: &Path, epoch: u64, found: u64) -> fmt::Result {
+    write!(
+        f,
+        "the data folder {} had installed the layout of epoch {epoch} but holds {}: it was put together from different \
+         times. Its data must not be served: `clockwise rejoin` makes an empty folder that the others fill",
+        path.display(),
+        if found == 0 { "none".to_owned() } else { format!("that of epoch {found}") }
+    )
 }
 
 fn io_failed(f: &mut fmt::Formatter<'_>, path: &Path, doing: &str, error: &io::Error) -> fmt::Result {
