@@ -18,6 +18,9 @@ use clockwise_wire::change::{Said, Script};
 use sha1::{Digest, Sha1};
 use std::fmt::Write;
 
+/// The stack that a thread needs to run scripts, in bytes. The deepest calls take less than half of it in an unoptimised build.
+pub const STACK_BYTES: usize = 8 * 1024 * 1024;
+
 /// Gives the scripts that this thread runs from now on the time that the scripts of one change may take together.
 pub fn begin() {
     #[cfg(feature = "lua")]

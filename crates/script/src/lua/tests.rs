@@ -372,11 +372,15 @@ fn a_script_cannot_catch_the_lack_of_memory_or_leave_memory_behind() {
 
 #[test]
 fn the_deepest_calls_with_the_deepest_json_fit_in_the_stack_of_a_thread() {
-    says(
-        "local function f(n) \
+    let deepest = || {
+        says(
+            "local function f(n) \
            if n == 0 then return #cjson.encode(cjson.decode(('{\"a\":'):rep(1000) .. '1' .. ('}'):rep(1000))) end \
            return (('a'):gsub('a', function() return f(n - 1) end)) \
          end return f(190)",
-        "$4 6001",
-    );
+            "$4 6001",
+        )
+    };
+    let thread = std::thread::Builder::new().stack_size(crate::STACK_BYTES).spawn(deepest);
+    thread.expect("a thread can be made").join().expect("the script has its answer");
 }
