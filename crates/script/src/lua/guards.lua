@@ -26,6 +26,7 @@ local ESCAPE = 27
 local guards = {}
 
 -- The number that C makes of an argument, or nil.
+---@type fun(value: any): integer?
 local function integer(value)
   local number = tonumber(value)
   if not number then return nil end
@@ -34,18 +35,21 @@ local function integer(value)
   return int(number)
 end
 
+---@type fun(value: any): boolean
 local function is_text(value)
   local kind = type(value)
   return kind == 'string' or kind == 'number'
 end
 
 -- Lets the budget see a new string before the script can use it.
+---@type fun(text: string): string
 local function seen(text)
   if #text > PIECE then look() end
   return text
 end
 
 -- One long string may be passed thousands of times, and be read as a number each time.
+---@type fun(...: any)
 local function measure(...)
   local count = select('#', ...)
   if count <= 4 then return end
@@ -59,32 +63,40 @@ local function measure(...)
 end
 
 -- A function that runs instructions when a C loop calls it. Only the functions of a script have other global variables.
+---@type fun(act: any): any
 local function counted(act)
   if type(act) ~= 'function' or getfenv(act) ~= own_globals then return act end
   return function(first, second) return (act(first, second)) end
 end
 
 -- Follows each caught error: a script that must end cannot go on.
+---@type fun(problem: any)
 function guards.caught(problem)
   if problem == 'not enough memory' then native.lacks_memory() end
   switched()
 end
 
+---@type fun(...: integer): string
 function string.char(...) measure(...) return seen(char(...)) end
+---@type fun(...: any): string
 function string.format(...) measure(...) return seen(format(...)) end
+---@type fun(...: number): number
 function math.max(...) measure(...) return max(...) end
+---@type fun(...: number): number
 function math.min(...) measure(...) return min(...) end
 for _, name in ipairs({'band', 'bor', 'bxor'}) do
   local act = native.bit[name]
   native.bit[name] = function(...) measure(...) return act(...) end
 end
 
+---@type fun(text: string|number, times: number): string
 function string.rep(text, times)
   local count = integer(times)
   if count and is_text(text) then return native.rep(text, count) end
   return rep(text, times)
 end
 
+---@type fun(text: string, pattern: string): function
 function string.gmatch(text, pattern)
   local place = 0
   local function keep(next, ...)
@@ -97,6 +109,7 @@ string.gfind = string.gmatch
 
 -- Moves each element from `first` to `last` to the place before it, in the direction of `step`. A table with gaps can have
 -- any length, so this loop must be one that can be stopped.
+---@type fun(list: table, first: integer, last: integer, step: integer)
 local function shift(list, first, last, step)
   if getmetatable(list) == nil then
     for at = first, last, step do list[at - step] = list[at] end
@@ -105,6 +118,7 @@ local function shift(list, first, last, step)
   end
 end
 
+---@type fun(list: table, ...: any)
 function table.insert(list, ...)
   if select('#', ...) == 2 and type(list) == 'table' then
     local place, value = ...
@@ -118,6 +132,7 @@ function table.insert(list, ...)
   return insert(list, ...)
 end
 
+---@type fun(list: table, position: number?): any
 function table.remove(list, position)
   local place = position and type(list) == 'table' and integer(position)
   if not place or place < 1 or is_short(#list - place) then return remove(list, position) end
@@ -127,16 +142,21 @@ function table.remove(list, position)
   return value
 end
 
+---@type fun(first: any, second: any): boolean
 local function less(first, second) return first < second end
 
+---@type fun(list: table, order: function?)
 function table.sort(list, order)
   if order == nil then order = less else order = counted(order) end
   return sort(list, order)
 end
 
+---@type fun(list: table, act: function): any
 function table.foreach(list, act) return foreach(list, counted(act)) end
+---@type fun(list: table, act: function): any
 function table.foreachi(list, act) return foreachi(list, counted(act)) end
 
+---@type fun(list: table, separator: string?, from: number?, to: number?): string
 function table.concat(list, separator, from, to)
   local first = from == nil and 1 or integer(from)
   local last = type(list) == 'table' and (to == nil and #list or integer(to))
@@ -150,6 +170,7 @@ function table.concat(list, separator, from, to)
 end
 
 -- In C the number of results can overflow.
+---@type fun(list: table, from: number?, to: number?): ...
 function guards.unpack(list, from, to)
   local first = from and type(list) == 'table' and integer(from)
   local last = first and (to == nil and #list or integer(to))
@@ -158,25 +179,32 @@ function guards.unpack(list, from, to)
 end
 
 -- Each coroutine counts its instructions by itself, so the budget must know of every switch.
+---@type fun(...: any): ...
 local function after_switch(...)
   switched()
   return ...
 end
 
+---@type fun(act: function, name: string): thread
 local function thread(act, name)
   if type(act) ~= 'function' then error("bad argument #1 to '" .. name .. "' (Lua function expected)") end
   return create(function(...) return act(after_switch(...)) end)
 end
 
+---@type fun(ok: boolean, ...: any): ...
 local function unwrapped(ok, ...)
   if ok then return after_switch(...) end
   guards.caught((...))
   error((...))
 end
 
+---@type fun(act: function): thread
 function coroutine.create(act) return thread(act, 'create') end
+---@type fun(...: any): boolean, ...
 function coroutine.resume(...) return after_switch(resume(...)) end
+---@type fun(...: any): ...
 function coroutine.yield(...) return after_switch(yield(...)) end
+---@type fun(act: function): function
 function coroutine.wrap(act)
   local wrapped = thread(act, 'wrap')
   return function(...) return unwrapped(resume(wrapped, ...)) end
@@ -184,6 +212,7 @@ end
 
 -- Compiles source text. Returns the function, which still needs its global variables, or nil and the error. The time that the
 -- compiler takes can grow with the square of the length, so it gets the text in pieces.
+---@type fun(text: string, name: string): function?, string?
 function guards.compile(text, name)
   -- Bytecode could do anything.
   if byte(text) == ESCAPE then return nil, 'attempt to load a binary chunk' end

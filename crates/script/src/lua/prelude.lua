@@ -117,7 +117,8 @@ local globals = {__index = base, __newindex = refuse, __metatable = false}
 
 -- An error as a table with its text and the line in the script. Calls nothing of the script, because no time limit holds here.
 local function describe(problem)
-  local kind, text = type(problem), nil
+  local kind = type(problem)
+  local text
   if kind == 'table' then
     text = rawget(problem, 'err')
   elseif kind == 'userdata' then
