@@ -55,7 +55,7 @@ pub const WATCH_READS: usize = 256;
 pub const WATCH_TRIES: u64 = 3;
 /// ... and the pause between two looks, in milliseconds.
 pub const WATCH_AGAIN_MS: u64 = 400;
-/// The stack of a shard's thread, in bytes. The deepest calls of a Lua script take about 1.5 MiB of it.
+/// The stack of a shard's thread, in bytes. Lua scripts run on it.
 pub const SHARD_STACK_BYTES: usize = clockwise_script::STACK_BYTES;
 /// Most Lua scripts of `EVAL` that a server remembers for `EVALSHA`, ...
 pub const SCRIPTS: usize = 1_000;

@@ -9,7 +9,7 @@ const MIB: usize = 1024 * KIB;
 /// wait meanwhile.
 pub(crate) const TIME_MS: u64 = 100;
 /// The same after a script has run out of time in the same step of the shard.
-pub(crate) const LATE_TIME_MS: u64 = 2;
+pub(crate) const LATE_TIME_MS: u64 = 5;
 /// Most memory that the interpreter of a thread may use, in bytes.
 pub(crate) const MEMORY_BYTES: usize = 32 * MIB;
 /// Longest string that a library function builds, and longest arguments of one call together, in bytes.

@@ -227,15 +227,16 @@ fn the_scripts_of_a_change_share_their_time() {
 }
 
 #[test]
-fn a_step_with_many_endless_scripts_ends_soon() {
-    let (endless, began) = (script("while true do end"), super::busy());
-    for _ in 0..32 {
-        crate::begin_in(1);
-        assert!(matches!(run(&endless, None, 1_000).0, Said::Failed(_)));
-    }
-    assert!((super::busy() - began).as_millis() < 500);
-    crate::begin_in(2);
-    assert_eq!(super::LEFT.get().as_millis(), 100);
+fn scripts_get_little_time_in_a_step_in_which_one_has_run_out_of_it() {
+    let time_ms = |step, text| {
+        crate::begin_in(step);
+        let granted = super::LEFT.get();
+        run(&script(text), None, 1_000);
+        granted.as_millis()
+    };
+    let (quick, endless) = ("return 1", "while true do end");
+    let steps = [(1, quick), (1, endless), (1, endless), (1, quick), (2, quick)];
+    assert_eq!(steps.map(|(step, text)| time_ms(step, text)), [100, 100, 5, 5, 100]);
 }
 
 #[test]
