@@ -42,8 +42,11 @@ pub fn begin_in(step: u64) {
 /// too much time or memory.
 pub fn run(script: &Script, old: Option<&Valued>, wall_ms: u64) -> (Said, Effect) {
     #[cfg(feature = "lua")]
-    return lua::with(&script.text, |interpreter| interpreter.run(script, old, wall_ms))
-        .unwrap_or_else(|error| (Said::Failed(error.into()), Effect::None));
+    {
+        let (own, old) = (script.clone(), old.cloned());
+        lua::with(&script.text, move |interpreter| interpreter.run(&own, old.as_ref(), wall_ms))
+            .unwrap_or_else(|error| (Said::Failed(error.into()), Effect::None))
+    }
     #[cfg(not(feature = "lua"))]
     clockwise_wire::change::no_scripts(script, old, wall_ms)
 }
@@ -51,7 +54,10 @@ pub fn run(script: &Script, old: Option<&Valued>, wall_ms: u64) -> (Said, Effect
 /// Checks the syntax of a script. Needs time from [`begin`]. The error is the answer to the client.
 pub fn check(text: &[u8]) -> Result<(), String> {
     #[cfg(feature = "lua")]
-    return lua::with(text, |interpreter| interpreter.check(text));
+    {
+        let text = bytes::Bytes::copy_from_slice(text);
+        lua::with(&text.clone(), move |interpreter| interpreter.check(&text))
+    }
     #[cfg(not(feature = "lua"))]
     Err(format!("ERR this server is built without scripts, so it keeps none of {} bytes", text.len()))
 }

@@ -58,3 +58,12 @@ pub(crate) const LEFT_OBJECT_BYTES: usize = 512 * KIB;
 pub(crate) const KEPT_BYTES: usize = 8 * MIB;
 
 const _: () = assert!(STRING_BYTES < MEMORY_BYTES && KEPT_BYTES + LEFT_BYTES < MEMORY_BYTES / 2);
+/// A script with a larger string or table runs on a worker thread, in bytes. A table of this size has about 4,000 keys, and grows
+/// in some tens of milliseconds even if they all collide.
+pub(crate) const INLINE_OBJECT_BYTES: usize = 128 * 1024;
+/// A worker is given up when its script has had this much more than its time, in milliseconds of the processor, ...
+pub(crate) const WORKER_GRACE_MS: u64 = 150;
+/// ... which is checked this often, in milliseconds.
+pub(crate) const WORKER_POLL_MS: u64 = 20;
+/// While so many workers of a shard are given up and still run, its scripts with large objects fail.
+pub(crate) const ABANDONED_WORKERS: usize = 2;

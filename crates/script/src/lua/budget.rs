@@ -5,7 +5,7 @@
 //! watches how much the memory grows from one look to the next, which bounds the largest object, and looks more often when
 //! that is large.
 
-use crate::limits::{LOOK_EVERY, MEMORY_BYTES, STRING_BYTES, TIME_MS, UNWATCHED_BYTES};
+use crate::limits::{INLINE_OBJECT_BYTES, LOOK_EVERY, MEMORY_BYTES, STRING_BYTES, TIME_MS, UNWATCHED_BYTES};
 use clockwise_wire::limits::DRAFT_BYTES;
 use mlua::{Error, HookTriggers, Lua, Result, VmState};
 use rustix::time::{ClockId, clock_gettime};
@@ -22,13 +22,15 @@ pub(super) enum Excess {
     Memory,
     Writes,
     Answer,
+    /// An object is too large for the shard's thread. The script runs again on a worker.
+    Inline,
 }
 
 impl Excess {
     /// The error for the client.
     pub(super) fn text(self) -> String {
         let what = match self {
-            Excess::Time => format!("took longer than {TIME_MS} ms"),
+            Excess::Time | Excess::Inline => format!("took longer than {TIME_MS} ms"),
             Excess::Memory => format!("needs more than {} MiB", MEMORY_BYTES >> 20),
             Excess::Writes => format!("writes too many bytes (at most {} MiB)", DRAFT_BYTES >> 20),
             Excess::Answer => "answers too much".to_owned(),
@@ -45,6 +47,8 @@ pub(super) struct Budget {
     /// The script has time at least until then. To ask for the time of the processor takes longer.
     sure_until: Cell<Option<Instant>>,
     excess: Cell<Option<Excess>>,
+    /// The script runs on a worker, where its objects may be large.
+    pub(super) is_on_worker: Cell<bool>,
     /// The memory of the interpreter at the last look.
     used_bytes: Cell<usize>,
     /// No string or table of the script is much larger.
@@ -103,6 +107,9 @@ impl Budget {
         let grown_bytes = used_bytes.saturating_sub(self.used_bytes.replace(used_bytes));
         let largest_bytes = self.largest_bytes.get().max(grown_bytes);
         self.largest_bytes.set(largest_bytes);
+        if largest_bytes > INLINE_OBJECT_BYTES && !self.is_on_worker.get() {
+            return Err(self.exceed(Excess::Inline));
+        }
         let interval = LOOK_EVERY.iter().find(|(most, _)| largest_bytes <= *most).map_or(1, |row| row.1);
         if self.interval.replace(interval) != interval {
             self.arm(lua)?;

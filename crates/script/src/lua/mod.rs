@@ -3,6 +3,7 @@
 //! | file | task |
 //! |---|---|
 //! | `budget` | the time and the memory that a script may still spend |
+//! | `worker` | a second thread for scripts with large objects |
 //! | `guards.lua` | keeps the C functions of Lua within the budget |
 //! | `prelude.lua` | what scripts see: global functions, libraries, `redis` |
 //! | `native` | functions of the server that these two use |
@@ -29,6 +30,7 @@ mod random;
 mod strings;
 #[cfg(test)]
 mod tests;
+mod worker;
 
 use crate::{
     digest,
@@ -67,6 +69,9 @@ thread_local! {
     static LEFT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     /// The present step of the thread, and whether a script of it has run out of time.
     static STEP: Cell<(u64, bool)> = const { Cell::new((0, false)) };
+    static WORKERS: RefCell<worker::Workers> = RefCell::default();
+    /// The last script that had large objects. It goes to the worker at once.
+    static LARGE: RefCell<Option<Bytes>> = const { RefCell::new(None) };
 }
 
 /// Like [`begin`], with less time if a script of this step has run out of time.
@@ -84,30 +89,64 @@ pub(crate) fn begin() {
     log::begin();
 }
 
-/// Uses the interpreter of this thread for the script `text`, within the limits. To make the interpreter and to clean it up
-/// counts as time of the script too.
-pub(crate) fn with<T>(text: &[u8], act: impl FnOnce(&mut Interpreter) -> Answered<T>) -> Answered<T> {
-    let (began, left) = (busy(), LEFT.get());
+/// Runs `act` for the script `text` within the limits: on this thread, or on its worker if the script has large objects.
+pub(crate) fn with<T, A>(text: &Bytes, act: A) -> Answered<T>
+where
+    T: Send + 'static,
+    A: Fn(&mut Interpreter) -> Answered<T> + Send + 'static,
+{
+    let left = LEFT.get();
     if left.is_zero() {
         return Err(Excess::Time.text());
     }
-    let result = INTERPRETER.with_borrow_mut(|kept| {
-        let unable = |error| format!("ERR no interpreter for scripts: {error}");
-        let mut interpreter = kept.take().map_or_else(Interpreter::new, Ok).map_err(unable)?;
-        let budget = Rc::clone(&interpreter.state.budget);
-        budget.begin(&interpreter.lua, (began, left), text.len()).map_err(unable)?;
-        let result = act(&mut interpreter);
-        if let Some(excess) = budget.excess() {
-            return Err(excess.text());
+    let was_large = LARGE.with_borrow(|large| large.as_ref() == Some(text));
+    let inline = (!was_large).then(|| attempt(text.len(), left, false, &act));
+    let (result, left) = match inline {
+        Some((Err(Excess::Inline), _)) | None => {
+            LARGE.set(Some(Bytes::copy_from_slice(text)));
+            let text_bytes = text.len();
+            let job = move || {
+                log::begin();
+                attempt(text_bytes, left, true, &act)
+            };
+            let done = WORKERS.with_borrow_mut(|workers| workers.run(left, job));
+            done.unwrap_or((Err(Excess::Time), Duration::ZERO))
         }
-        *kept = interpreter.cleaned();
-        result
-    });
-    LEFT.set((began + left).saturating_sub(busy()));
-    if LEFT.get().is_zero() {
+        Some(done) => done,
+    };
+    LEFT.set(left);
+    if left.is_zero() {
         STEP.set((STEP.get().0, true));
     }
-    result
+    result.unwrap_or_else(|excess| Err(excess.text()))
+}
+
+/// Uses the interpreter of this thread. Also returns what is left of the time. To make the interpreter and to clean it up
+/// counts as time of the script too.
+fn attempt<T>(
+    text_bytes: usize,
+    left: Duration,
+    is_on_worker: bool,
+    act: impl Fn(&mut Interpreter) -> Answered<T>,
+) -> (std::result::Result<Answered<T>, Excess>, Duration) {
+    let began = busy();
+    let result = INTERPRETER.with_borrow_mut(|kept| {
+        let unable = |error| format!("ERR no interpreter for scripts: {error}");
+        let mut interpreter = match kept.take().map_or_else(Interpreter::new, Ok) {
+            Ok(interpreter) => interpreter,
+            Err(error) => return Ok(Err(unable(error))),
+        };
+        let budget = Rc::clone(&interpreter.state.budget);
+        budget.is_on_worker.set(is_on_worker);
+        let begun = budget.begin(&interpreter.lua, (began, left), text_bytes).map_err(unable);
+        let result = begun.and_then(|()| act(&mut interpreter));
+        if let Some(excess) = budget.excess() {
+            return Err(excess);
+        }
+        *kept = interpreter.cleaned();
+        Ok(result)
+    });
+    (result, (began + left).saturating_sub(busy()))
 }
 
 /// What the functions of the server share with the interpreter.

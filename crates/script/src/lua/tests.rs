@@ -240,6 +240,15 @@ fn scripts_get_little_time_in_a_step_in_which_one_has_run_out_of_it() {
 }
 
 #[test]
+fn a_table_whose_keys_collide_when_it_grows_does_not_hold_the_thread() {
+    let colliding = script("local t = {} for i = 1, 32769 do t[2^52 + i * 65535] = 1 end return 1");
+    let began = super::busy();
+    assert!(answer(&colliding, None).0.contains("took longer"));
+    assert!((super::busy() - began).as_millis() < 300);
+    says("return #string.rep('x', 2^20) + #redis.call('get', KEYS[1])", ":1048580");
+}
+
+#[test]
 fn libraries_work_as_in_redis() {
     says("return cjson.encode({1, 2, {a = 1.5}})", "$15 [1,2,{\"a\":1.5}]");
     says("return cjson.encode({[1] = 1, [3] = 'é/\\n'})", "$17 [1,null,\"é\\/\\n\"]");

@@ -1,0 +1,93 @@
+//! A second thread for scripts with large objects, so that the shard can stop waiting for one.
+//!
+//! Lua cannot be stopped inside an instruction, and its hash function has no secret. A table whose keys collide only after it
+//! has grown makes one instruction take time with the square of their number. With few keys that is harmless.
+//!
+//! A worker that was given up runs on until its instruction ends. It cannot change anything: a script has no effect but its
+//! result.
+
+use super::budget::busy;
+use crate::{
+    STACK_BYTES,
+    limits::{ABANDONED_WORKERS, WORKER_GRACE_MS, WORKER_POLL_MS},
+};
+use std::{
+    path::{Path, PathBuf},
+    sync::mpsc::{self, RecvTimeoutError, Sender},
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// The worker of one thread, and those that it has given up.
+#[derive(Default)]
+pub(super) struct Workers {
+    present: Option<(Sender<Job>, JoinHandle<()>)>,
+    abandoned: Vec<JoinHandle<()>>,
+}
+
+/// What a worker says about its job.
+enum Progress<T> {
+    /// With the worker's processor time so far, and the file in which other threads can read that time.
+    Began(Duration, Option<PathBuf>),
+    Done(T),
+}
+
+impl Workers {
+    /// Runs a job that should take at most this much of the processor's time. `None`: it was given up, or too many workers
+    /// that were given up still run.
+    pub(super) fn run<T: Send + 'static>(
+        &mut self,
+        limit: Duration,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let (sender, progress) = mpsc::sync_channel(2);
+        let job = move || {
+            let stat = std::fs::read_link("/proc/thread-self").ok();
+            let stat = stat.map(|task| Path::new("/proc").join(task).join("stat"));
+            let _nobody_waits = sender.send(Progress::Began(busy(), stat));
+            let _nobody_waits = sender.send(Progress::Done(job()));
+        };
+        self.jobs()?.send(Box::new(job)).ok()?;
+        let (sent, mut began) = (Instant::now(), None);
+        loop {
+            match progress.recv_timeout(Duration::from_millis(WORKER_POLL_MS)) {
+                Ok(Progress::Done(result)) => return Some(result),
+                Ok(Progress::Began(time, stat)) => began = Some((time, stat)),
+                Err(RecvTimeoutError::Timeout) => {
+                    let Some((time, stat)) = &began else { continue };
+                    let used = stat.as_deref().and_then(processor_time).map(|now| now.saturating_sub(*time));
+                    if used.unwrap_or_else(|| sent.elapsed()) > limit + Duration::from_millis(WORKER_GRACE_MS)
+                    {
+                        break;
+                    }
+                }
+                Err(RecvTimeoutError::Disconnected) => break,
+            }
+        }
+        // Without its sender the worker ends after this job.
+        self.abandoned.extend(self.present.take().map(|(_, thread)| thread));
+        None
+    }
+
+    fn jobs(&mut self) -> Option<&Sender<Job>> {
+        self.abandoned.retain(|thread| !thread.is_finished());
+        if self.present.is_none() && self.abandoned.len() < ABANDONED_WORKERS {
+            let (sender, jobs) = mpsc::channel::<Job>();
+            let thread = thread::Builder::new().name("script".to_owned()).stack_size(STACK_BYTES);
+            self.present = Some((sender, thread.spawn(move || jobs.into_iter().for_each(|job| job())).ok()?));
+        }
+        self.present.as_ref().map(|(sender, _)| sender)
+    }
+}
+
+/// The processor time of a thread, by its file `stat`.
+fn processor_time(stat: &Path) -> Option<Duration> {
+    // Linux has 100 ticks a second in this file.
+    const TICK_MS: u64 = 10;
+    let text = std::fs::read_to_string(stat).ok()?;
+    let user_and_system = text.rsplit(')').next()?.split_whitespace().skip(11).take(2);
+    let ticks: Option<u64> = user_and_system.map(|ticks| ticks.parse::<u64>().ok()).sum();
+    Some(Duration::from_millis(ticks? * TICK_MS))
+}
