@@ -3,7 +3,7 @@
 use crate::server::Server;
 use anyhow::{Result, anyhow};
 use clockwise_core::{
-    chain::LayoutRecord,
+    layout_log::LayoutRecord,
     hlc::Now,
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutSpec, Member},

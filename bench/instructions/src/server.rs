@@ -5,7 +5,7 @@ use anyhow::{Result, anyhow};
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_core::{
     bug::Bug,
-    chain::LayoutRecord,
+    layout_log::LayoutRecord,
     hints::HintBudget,
     hlc::{Hlc, Now},
     ids::MemberNumber,
@@ -138,7 +138,7 @@ impl Server {
                     self.request(key, Op::Set { basis: Basis::Plain, value, expires_ms }, level, now);
                 }
                 Ok(Command::Modify { key, change }) => {
-                    self.request(key, Op::Change { change: change.encode() }, level, now);
+                    self.request(key, Op::Rmw { change: change.encode() }, level, now);
                 }
                 Ok(Command::Get { key }) => self.request(key, Op::Get, level, now),
                 _ => self.writer().error("ERR no such command here"),
@@ -160,7 +160,7 @@ impl Server {
 
     fn request(&mut self, key: Bytes, op: Op, level: Level, now: Now) {
         self.tickets += 1;
-        let detail = if matches!(op, Op::Change { .. }) { Detail::Whole } else { Detail::Bare };
+        let detail = if matches!(op, Op::Rmw { .. }) { Detail::Whole } else { Detail::ValueOnly };
         let request = Request { key, op, level, timeout_ms: 1_500 };
         self.shard.on_routed(
             (Ticket(self.tickets), detail),

@@ -9,9 +9,9 @@
 
 use crate::{
     bug::Bug,
-    chain::Stage,
-    collect::Collector,
+    gc::Collector,
     ids::{Lsn, MemberNumber},
+    layout_log::Stage,
     limits::{
         CATCH_UP_FETCHES, CATCH_UP_LOOK_MS, CATCH_UP_REST_MS, CATCH_UP_TIMEOUT_MS, CELLS, EXCHANGE_GROUP,
     },

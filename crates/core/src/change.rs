@@ -9,14 +9,14 @@ use siphasher::sip128::{Hasher128, SipHasher24};
 
 /// A value with its expiry.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Valued {
+pub struct Entry {
     /// The bytes.
     pub bytes: Bytes,
     /// When the value expires, in wall-clock milliseconds; `None`: never.
     pub expires_ms: Option<u64>,
 }
 
-impl Valued {
+impl Entry {
     /// Tells the value with its expiry apart from all others.
     pub fn digest(&self) -> u128 {
         let mut hasher = SipHasher24::new();
@@ -32,7 +32,7 @@ pub enum Effect {
     /// It stays as it is.
     None,
     /// This is the new value.
-    Set(Valued),
+    Set(Entry),
     /// The key is deleted.
     Delete,
 }
@@ -47,9 +47,9 @@ pub struct Changed {
 }
 
 /// Applies a change to a value; `None` if the key does not exist. The last argument is the wall clock in milliseconds.
-pub type Apply = fn(&Bytes, Option<&Valued>, u64) -> Changed;
+pub type Apply = fn(&Bytes, Option<&Entry>, u64) -> Changed;
 
 /// Refuses to change anything. For programs without changes.
-pub fn nothing(_: &Bytes, _: Option<&Valued>, _: u64) -> Changed {
+pub fn nothing(_: &Bytes, _: Option<&Entry>, _: u64) -> Changed {
     Changed { effect: Effect::None, said: Bytes::new() }
 }

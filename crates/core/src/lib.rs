@@ -9,7 +9,7 @@
 //! replica, sends messages to the other owners of the slot, and replies when enough of them have answered. At those
 //! owners `shard` routes the messages to `replica`, and the answers back to the coordinator.
 //!
-//! `Coordinator`, `Hints`, `Rebuilds`, [`exchange`] and `Collector` each own their state. Each gets a
+//! `Coordinator`, `Hints`, `Rebuilds`, [`anti_entropy`] and `Collector` each own their state. Each gets a
 //! `replica::Context` with every input: time, layout, storage and outbox. What one of them needs from another, it
 //! leaves as a `task::Step`, which `shard` delivers.
 //!
@@ -19,18 +19,18 @@
 //! | `coordinator` | client requests: which replicas to ask, how many answers are enough, what to reply |
 //! | `replica` | the only way into storage: reads, joins and writes single records |
 //! | [`hints`] | writes that a stand-in keeps for owners that are down |
-//! | [`exchange`] | anti-entropy: owners compare their copies of a slot and fetch what they lack |
+//! | [`anti_entropy`] | anti-entropy: owners compare their copies of a slot and fetch what they lack |
 //! | `fetch` | fetches from another owner what this one lacks of a slot, for an exchange or a GC round |
 //! | [`rebuild`] | slots whose copy is damaged, lost or outdated: salvage, then a new copy from the other owners |
 //! | `catch_up` | new owners fetch what they lack before the old owners give a slot up |
 //! | `drain` | the orderly stop of a server |
-//! | [`collect`] | GC rounds, and the removal of deleted and expired records |
+//! | [`gc`] | GC rounds, and the removal of deleted and expired records |
 //! | `task` | what state machines ask of each other, and what waits for the disk |
 //! | `pace` | limits how many bytes are received in a second |
 //! | [`version`] | concurrent versions of a key: dots, records, joins, new writes, tokens |
 //! | [`tree`] | the digest tree of a slot |
 //! | [`layout`] | members, the ring, the owners of each slot, the routing map for clients |
-//! | [`chain`] | records of layouts, and the ballot that decides the next one |
+//! | [`layout_log`] | records of layouts, and the ballot that decides the next one |
 //! | [`gossip`] | heartbeats, and the verdict which members are down |
 //! | `liveness` | which peers answer pings |
 //! | [`scale`] | automatic scaling: when the cluster grows or shrinks |
@@ -56,18 +56,17 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+pub mod anti_entropy;
 pub mod bug;
 mod catch_up;
-pub mod chain;
 pub mod change;
 mod clock;
-pub mod collect;
 pub mod config;
 mod coordinator;
 pub mod copies;
 mod drain;
-pub mod exchange;
 mod fetch;
+pub mod gc;
 pub mod gossip;
 pub mod hints;
 pub mod hlc;
@@ -75,6 +74,7 @@ pub mod identity;
 pub mod ids;
 mod incarnations;
 pub mod layout;
+pub mod layout_log;
 pub mod limits;
 mod lister;
 mod liveness;

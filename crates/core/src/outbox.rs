@@ -6,7 +6,7 @@ use crate::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
     message::{ChainMessage, Message},
-    request::{BareOutcome, Outcome, Ticket},
+    request::{FastOutcome, Outcome, Ticket},
     timekeeper::Pong,
 };
 use alloc::vec::Vec;
@@ -25,11 +25,11 @@ pub struct Send {
 /// Something that concerns the whole server and its records on disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// Pass this message of a peer to the server's [`Chain`](crate::chain::Chain).
+    /// Pass this message of a peer to the server's [`Chain`](crate::layout_log::Chain).
     Chain(MemberNumber, ChainMessage),
     /// Remember this script of a client.
     Script(Bytes),
-    /// This peer works under a newer layout: tell the server's [`Chain`](crate::chain::Chain).
+    /// This peer works under a newer layout: tell the server's [`Chain`](crate::layout_log::Chain).
     ToldNewer(MemberNumber),
     /// This shard has done its part under the record of this epoch. When all shards have, tell the other members.
     Ready(Epoch),
@@ -92,7 +92,7 @@ pub struct Outbox {
     /// Replies to clients of this shard.
     pub replies: Vec<(Ticket, Outcome)>,
     /// The same, for requests that need no whole outcome.
-    pub bare_replies: Vec<(Ticket, BareOutcome)>,
+    pub bare_replies: Vec<(Ticket, FastOutcome)>,
     /// What must be written to disk outside the storage engine.
     pub actions: Vec<Action>,
     /// For metrics and logs.

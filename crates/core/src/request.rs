@@ -107,7 +107,7 @@ pub enum Op {
         basis: Basis,
     },
     /// Computes the new value from the old one.
-    Change {
+    Rmw {
         /// What [`Apply`](crate::change::Apply) gets.
         change: Bytes,
     },
@@ -138,7 +138,7 @@ impl Op {
     /// Whether it depends on the old value, so that a majority of the owners decides on it.
     pub fn is_decided(&self) -> bool {
         match self {
-            Op::Change { .. } | Op::Once { .. } => true,
+            Op::Rmw { .. } | Op::Once { .. } => true,
             Op::Set { basis, .. } | Op::Delete { basis } => matches!(basis, Basis::Checked(_)),
             Op::Get | Op::Explain => false,
         }
@@ -375,13 +375,13 @@ pub enum Outcome {
 pub enum Detail {
     /// The whole [`Outcome`].
     Whole,
-    /// A [`BareOutcome`] is enough. The request may still end with a whole one.
-    Bare,
+    /// A [`FastOutcome`] is enough. The request may still end with a whole one.
+    ValueOnly,
 }
 
 /// A read or plain write that is done, with its record not decoded. That is enough to answer `GET` and `SET`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct BareOutcome {
+pub struct FastOutcome {
     /// The record that was read or written, in its stored form.
     pub record: Bytes,
     /// The owners that have it.
@@ -390,7 +390,7 @@ pub struct BareOutcome {
     pub kind: BareKind,
 }
 
-/// What a request with a [`BareOutcome`] has done.
+/// What a request with a [`FastOutcome`] has done.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BareKind {
     /// A read, with the place of the value in the record if there is one.
@@ -399,7 +399,7 @@ pub enum BareKind {
     Written,
 }
 
-impl BareOutcome {
+impl FastOutcome {
     /// The value that a read has found.
     #[inline]
     pub fn into_value(self) -> Option<Bytes> {

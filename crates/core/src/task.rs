@@ -7,7 +7,7 @@ use crate::{
     message::{Body, Delivered, KeyList, Lines, OpId, RepairVerdict, StampedRecord, Vote},
     point::Point,
     slot::Slot,
-    version::{Record, SlotLines, Write},
+    version::{Record, SlotMeta, Write},
 };
 use alloc::{boxed::Box, collections::VecDeque, sync::Arc, vec::Vec};
 use bytes::Bytes;
@@ -199,7 +199,7 @@ pub(crate) enum HintTask {
     Keep(MemberNumber, Option<OpId>, Targets, Arc<Write>),
     /// The coordinator creates a write as a stand-in. The slot lines cover what this server has created as an owner
     /// before.
-    Mint(OpId, SlotLines),
+    Mint(OpId, SlotMeta),
     /// The coordinator reads as a stand-in.
     Read(OpId),
     /// A read from another server.

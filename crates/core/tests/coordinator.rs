@@ -2,12 +2,12 @@
 
 mod cluster;
 
+#[path = "coordinator/anti_entropy.rs"]
+mod anti_entropy;
 #[path = "coordinator/at_once.rs"]
 mod at_once;
 #[path = "coordinator/changes.rs"]
 mod changes;
-#[path = "coordinator/collect.rs"]
-mod collect;
 #[path = "coordinator/compact.rs"]
 mod compact;
 #[path = "coordinator/dcs.rs"]
@@ -22,12 +22,12 @@ mod doubts;
 mod early;
 #[path = "coordinator/epochs.rs"]
 mod epochs;
-#[path = "coordinator/exchange.rs"]
-mod exchange;
 #[path = "coordinator/far.rs"]
 mod far;
 #[path = "coordinator/full.rs"]
 mod full;
+#[path = "coordinator/gc.rs"]
+mod gc;
 #[path = "coordinator/hints.rs"]
 mod hints;
 #[path = "coordinator/hot.rs"]

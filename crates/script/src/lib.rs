@@ -13,7 +13,7 @@ mod limits;
 #[cfg(feature = "lua")]
 mod lua;
 
-use clockwise_core::change::{Effect, Valued};
+use clockwise_core::change::{Effect, Entry};
 use clockwise_wire::change::{Said, Script};
 use sha1::{Digest, Sha1};
 use std::fmt::Write;
@@ -40,7 +40,7 @@ pub fn begin_in(step: u64) {
 ///
 /// If the script ends with an error, what it has written before stays, as in Redis. Nothing stays of a script that takes
 /// too much time or memory.
-pub fn run(script: &Script, old: Option<&Valued>, wall_ms: u64) -> (Said, Effect) {
+pub fn run(script: &Script, old: Option<&Entry>, wall_ms: u64) -> (Said, Effect) {
     #[cfg(feature = "lua")]
     {
         let (own, old) = (script.clone(), old.cloned());

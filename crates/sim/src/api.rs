@@ -78,7 +78,7 @@ impl World {
     pub fn note_handed_on(&mut self, server: usize, request: &Request) {
         let Some(process) = &self.servers[server].process else { return };
         let value = match &request.op {
-            Op::Set { value, .. } | Op::Change { change: value } | Op::Once { change: value, .. } => {
+            Op::Set { value, .. } | Op::Rmw { change: value } | Op::Once { change: value, .. } => {
                 writer_of(value)
             }
             Op::Delete { .. } => None,

@@ -15,7 +15,7 @@ use clockwise_core::{
     slot::Slot,
     storage::Storage,
     tree,
-    version::{Record, SlotLines},
+    version::{Record, SlotMeta},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -319,7 +319,7 @@ impl World {
                 self.record.layout().owners(*slot).iter().map(|owner| &self.servers[owner.0 as usize - 1]);
             let roots = owners.filter_map(|server| {
                 let unit = &server.process.as_ref()?.units[server.shard_of(Some(*slot))];
-                let lines = unit.store.lines(*slot).and_then(|bytes| SlotLines::decode(bytes).ok());
+                let lines = unit.store.lines(*slot).and_then(|bytes| SlotMeta::decode(bytes).ok());
                 let collect = lines.unwrap_or_default().watermark;
                 Some(tree::total(&unit.store.sums(*slot)?, collect))
             });

@@ -6,7 +6,7 @@ use crate::{
     storage::Disk,
     world::World,
 };
-use clockwise_core::{chain::LayoutRecord, identity::Identity};
+use clockwise_core::{identity::Identity, layout_log::LayoutRecord};
 use fastrand::Rng;
 use std::sync::Arc;
 

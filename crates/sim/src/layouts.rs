@@ -3,7 +3,7 @@
 
 use crate::storage::Disk;
 use bytes::Bytes;
-use clockwise_core::{chain::LayoutRecord, ids::Epoch};
+use clockwise_core::{ids::Epoch, layout_log::LayoutRecord};
 use std::{cell::RefCell, collections::VecDeque, sync::Arc};
 
 /// How many of the last records are remembered.

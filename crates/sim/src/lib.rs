@@ -33,8 +33,6 @@ pub mod api;
 pub mod apps;
 mod attend;
 pub mod catch;
-#[doc(hidden)]
-pub mod chain;
 pub mod checkers;
 #[doc(hidden)]
 pub mod client;
@@ -54,6 +52,8 @@ pub mod finale;
 pub mod frame;
 pub mod history;
 pub mod joining;
+#[doc(hidden)]
+pub mod layout_log;
 #[doc(hidden)]
 pub mod layouts;
 #[doc(hidden)]

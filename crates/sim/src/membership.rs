@@ -3,10 +3,10 @@
 
 use crate::{server::Process, world::World};
 use clockwise_core::{
-    chain::LayoutRecord,
     gossip::{Gossip, GossipConfig, Membership, Verdict},
     hlc::Now,
     ids::MemberNumber,
+    layout_log::LayoutRecord,
     limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS},
 };
 

@@ -34,7 +34,7 @@ pub fn change(operation: &Operation, number: u64) -> Op {
     let change = value_of(number, 0);
     match token(operation, number) {
         Some(token) => Op::Once { token, change },
-        None => Op::Change { change },
+        None => Op::Rmw { change },
     }
 }
 

@@ -30,7 +30,7 @@ pub fn begin(
             return out.replies.push((ticket, Outcome::Read(answer)));
         }
     }
-    let detail = if ticket.0.is_multiple_of(WHOLE_EVERY) { Detail::Whole } else { Detail::Bare };
+    let detail = if ticket.0.is_multiple_of(WHOLE_EVERY) { Detail::Whole } else { Detail::ValueOnly };
     shard.on_routed((ticket, detail), slot, request, now, store, out);
 }
 

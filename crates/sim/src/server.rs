@@ -14,7 +14,6 @@ use crate::{
 };
 use clockwise_core::{
     bug::Bug,
-    chain::{Chain, LayoutRecord},
     change::Apply,
     gossip::{Gossip, Verdict},
     hints::HintBudget,
@@ -22,6 +21,7 @@ use clockwise_core::{
     identity::Identity,
     ids::{Epoch, MemberNumber, NodeId},
     layout::RoutingMap,
+    layout_log::{Chain, LayoutRecord},
     message::{ChainMessage, Message},
     outbox::Outbox,
     request::{Request, Ticket},

@@ -2,18 +2,18 @@
 
 use crate::{
     apps,
-    chain::WEIGHT,
     clock::Clock,
     history::append,
+    layout_log::WEIGHT,
     profile::{Maps, Plan},
     random::stream,
     server::{Build, Server},
     storage::Disk,
 };
 use clockwise_core::{
-    chain::LayoutRecord,
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutSpec, MapRow, Member, RoutingMap},
+    layout_log::LayoutRecord,
     slot::Slot,
     version::{DigestKey, TokenKey},
 };

@@ -4,9 +4,9 @@ use crate::{files::Files, server::Stop};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    chain::{LayoutRecord, Vote},
     identity::Identity,
     ids::{Epoch, Lsn, MemberNumber},
+    layout_log::{LayoutRecord, Vote},
     rebuild::vacant,
     slot::Slot,
     storage::{JobId, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, Probe, Refusal, SpaceUse, Storage},

@@ -1,10 +1,10 @@
 //! The layouts that operators want.
 
-use crate::{chain::WEIGHT, joining::MemberState, server::ProcessState, world::World};
+use crate::{joining::MemberState, layout_log::WEIGHT, server::ProcessState, world::World};
 use clockwise_core::{
-    chain::LayoutRecord,
     ids::MemberNumber,
     layout::{Addresses, Layout, LayoutSpec, Member},
+    layout_log::LayoutRecord,
     slot::Slot,
 };
 use fastrand::Rng;

@@ -14,7 +14,7 @@ use crate::{
     setup::{first_layout, new_server},
     trace::Trace,
 };
-use clockwise_core::{chain::LayoutRecord, shard::LinkState, slot::Slot};
+use clockwise_core::{layout_log::LayoutRecord, shard::LinkState, slot::Slot};
 use clockwise_wire::peer::cluster_tag;
 use fastrand::Rng;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ mod messages;
 
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
-    exchange::{Exchange, Lines},
+    anti_entropy::{Exchange, Lines},
     gossip::{Beat, Contents, Entry, GossipMessage, Mark, Suspicion},
     hlc::Hlc,
     ids::{Epoch, MemberNumber, NodeId},

@@ -16,7 +16,7 @@ use crate::{
     ids::MemberNumber,
     limits::{KEY_BYTES, VALUE_BYTES},
     message::Body,
-    replica::{Context, Replacement, Whole},
+    replica::{Context, EncodedRecord, Replacement},
     request::{Ack, Basis, Level, Op, ReadAnswer, Receipt, narrow},
     slot::Slot,
     storage::SpaceUse,
@@ -142,7 +142,11 @@ impl Coordinator {
 /// Creates a plain write that replaces the whole record, and stores it. Also returns whether there was a value. `None`: nothing
 /// has changed, and the write must be created like any other.
 #[inline]
-fn mint_whole(asked: Asked<'_>, whole: &Whole, cx: &mut Context<'_>) -> Option<(Write, bool, Replacement)> {
+fn mint_whole(
+    asked: Asked<'_>,
+    whole: &EncodedRecord,
+    cx: &mut Context<'_>,
+) -> Option<(Write, bool, Replacement)> {
     let Asked { slot, request, .. } = asked;
     let Op::Set { value, expires_ms, .. } = &request.op else { return None };
     let before = whole.summary().filter(|_| cx.may_overwrite())?;

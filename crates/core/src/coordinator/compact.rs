@@ -1,5 +1,5 @@
 //! Compact operations: plain writes and reads that need two of three healthy owners. Most `GET`s and `SET`s are of
-//! this kind. They keep the stored form of the record, need no allocation for small values, and end with a [`BareOutcome`].
+//! this kind. They keep the stored form of the record, need no allocation for small values, and end with a [`FastOutcome`].
 //!
 //! This module handles only the expected answers: "taken" for a write, "the same as yours" for a read. Everything else goes
 //! through `Operations::get`, which first turns the operation into a general one in the same state: other answers, slow
@@ -16,7 +16,7 @@ use crate::{
     ids::{Lsn, MemberNumber},
     message::{Body, OpId, Stamp},
     replica::Context,
-    request::{Ack, BareKind, BareOutcome, Detail, Request, Ticket},
+    request::{Ack, BareKind, Detail, FastOutcome, Request, Ticket},
     slot::Slot,
     task::Members,
     version::Record,
@@ -40,7 +40,7 @@ pub(super) fn other_owners(asked: Asked<'_>, cx: &Context<'_>) -> Option<[Member
     let &[first, second, third] = cx.layout.owner_set(asked.slot) else { return None };
     let me = cx.config.me;
     let others = [if first == me { second } else { first }, if third == me { second } else { third }];
-    let is_usual = asked.detail == Detail::Bare && asked.request.level.need.of(3) == REQUIRED;
+    let is_usual = asked.detail == Detail::ValueOnly && asked.request.level.need.of(3) == REQUIRED;
     (is_usual && are_live(others, cx)).then_some(others)
 }
 
@@ -109,7 +109,7 @@ impl Coordinator {
         let record = core::mem::take(&mut compact.record);
         cx.out
             .bare_replies
-            .push((ticket, BareOutcome { record, acks: [first, ack], kind: BareKind::Written }));
+            .push((ticket, FastOutcome { record, acks: [first, ack], kind: BareKind::Written }));
         self.operations.remove(op);
         true
     }
@@ -157,7 +157,7 @@ impl Coordinator {
         let Some(value) = Record::value_at(&compact.record, cx.now.wall_ms, watermark) else { return false };
         let acks = [compact.me, from].map(|member| Ack { member, owner: true, durable: false });
         let record = core::mem::take(&mut compact.record);
-        cx.out.bare_replies.push((ticket, BareOutcome { record, acks, kind: BareKind::Read(value) }));
+        cx.out.bare_replies.push((ticket, FastOutcome { record, acks, kind: BareKind::Read(value) }));
         self.operations.remove(op);
         true
     }

@@ -15,7 +15,7 @@ use crate::{
     slot::Slot,
     storage::{LoadError, Refusal, SpaceUse},
     task::HintTask,
-    version::{self, Intent, MintError, MintInput, Payload, SlotLines, Token, Write},
+    version::{self, Intent, MintError, MintInput, Payload, SlotMeta, Token, Write},
 };
 use alloc::sync::Arc;
 use bytes::Bytes;
@@ -71,7 +71,7 @@ impl Coordinator {
         &mut self,
         op: OpId,
         place: Slot,
-        lines: &SlotLines,
+        lines: &SlotMeta,
         key: &Bytes,
         record: &mut version::Record,
         cx: &mut Context<'_>,
@@ -191,7 +191,7 @@ impl Coordinator {
     pub(crate) fn mint_hint(
         &mut self,
         op: OpId,
-        past: &SlotLines,
+        past: &SlotMeta,
         at: &HeldKey,
         hints: &mut Hints,
         cx: &mut Context<'_>,

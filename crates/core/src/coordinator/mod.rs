@@ -276,7 +276,7 @@ impl Coordinator {
         }
         match &request.op {
             Op::Set { value, .. } if value.len() > VALUE_BYTES => Err(Rejected::BadRequest),
-            Op::Change { change } | Op::Once { change, .. } if change.len() > CHANGE_BYTES => {
+            Op::Rmw { change } | Op::Once { change, .. } if change.len() > CHANGE_BYTES => {
                 Err(Rejected::BadRequest)
             }
             // It would keep the record from being collected.

@@ -8,9 +8,9 @@
 use super::operation::WriteOp;
 use crate::{
     bug::Bug,
-    chain::Stage,
     ids::MemberNumber,
     layout::Layout,
+    layout_log::Stage,
     replica::{Context, DcPart},
     request::{Ack, Level, Need},
     slot::Slot,

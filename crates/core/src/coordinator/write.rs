@@ -49,7 +49,7 @@ impl Coordinator {
         let (basis, payload) = match request.op {
             Op::Set { basis, value, expires_ms } => (basis, Payload::Value { bytes: value, expires_ms }),
             Op::Delete { basis } => (basis, Payload::Delete),
-            Op::Get | Op::Explain | Op::Change { .. } | Op::Once { .. } => return None,
+            Op::Get | Op::Explain | Op::Rmw { .. } | Op::Once { .. } => return None,
         };
         self.writes += 1;
         let write = WriteOp { arrival: self.writes, ..WriteOp::new(basis, payload) };

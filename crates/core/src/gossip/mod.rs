@@ -23,9 +23,9 @@ pub use judge::Verdict;
 pub use view::{MemberState, MemberView};
 
 use crate::{
-    chain::LayoutRecord,
     ids::{Epoch, MemberNumber},
     layout::Addresses,
+    layout_log::LayoutRecord,
     limits::{GOSSIP_LOAD_MS, GOSSIP_LOADS, GOSSIP_STALL_MS, HEARTBEATS},
     message::{CONDITION, HINTS, READY, REPORT, first_load},
     random::Random,

@@ -13,7 +13,7 @@ use crate::{
     slot::Slot,
     storage::{LoadError, Refusal},
     task::Asker,
-    version::{Kind, SlotLines, Write},
+    version::{Kind, SlotMeta, Write},
 };
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
@@ -126,13 +126,13 @@ impl Hints {
 
     /// The slot lines above which this server creates a write as a stand-in. They include `past`, the lines of the slot
     /// from its time as an owner. `None`: the hints of the slot are not all counted yet.
-    pub(crate) fn lines_to_mint(&self, slot: Slot, past: &SlotLines, cx: &Context<'_>) -> Option<SlotLines> {
+    pub(crate) fn lines_to_mint(&self, slot: Slot, past: &SlotMeta, cx: &Context<'_>) -> Option<SlotMeta> {
         if !self.ledger.knows(slot) {
             return None;
         }
         let mut lines = cx.lines(slot.hints()).beside(cx.actor(), past);
         if cx.config.bug.is(Bug::StandInForgetsUsed) {
-            lines = SlotLines::default();
+            lines = SlotMeta::default();
         }
         lines.time_floor = lines.time_floor.max(self.promised(slot, cx));
         Some(lines)

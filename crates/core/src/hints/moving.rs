@@ -8,8 +8,8 @@
 use super::{Hints, held::Held, replay::Reader};
 use crate::{
     bug::Bug,
-    chain::{LayoutRecord, Stage},
     hlc::Hlc,
+    layout_log::{LayoutRecord, Stage},
     replica::{Context, Cursor, Progress},
     slot::Slot,
     storage::Page,

@@ -4,20 +4,20 @@
 //! has left, and the sender's hybrid logical time. A server serves requests about data only under its own epoch (rule
 //! R10).
 
+mod anti_entropy;
 mod borrowed;
-mod chain;
-mod exchange;
 mod gossip;
 mod keys;
+mod layout_log;
 mod rounds;
 mod vote;
 
+pub use anti_entropy::{Exchange, Lines};
 pub use borrowed::{BodyRef, MessageRef};
-pub use chain::{AcceptedRecord, BallotMessage, BallotStep, ChainMessage, ProposalNumber};
-pub use exchange::{Exchange, Lines};
 pub use gossip::{Ability, Beat, Contents, Entry, GossipMessage, Mark, Suspicion};
 pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, READY, REPORT, first_load, member_bytes};
 pub use keys::KeyList;
+pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, ChainMessage, ProposalNumber};
 pub use rounds::RoundStep;
 pub use vote::Vote;
 

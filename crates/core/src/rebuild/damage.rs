@@ -8,7 +8,7 @@ use super::{
     work::{Next, Phase},
 };
 use crate::{
-    bug::Bug, chain::LayoutRecord, ids::Lsn, outbox::Forgets, replica::Context, slot::Slot,
+    bug::Bug, ids::Lsn, layout_log::LayoutRecord, outbox::Forgets, replica::Context, slot::Slot,
     version::SlotState,
 };
 use alloc::vec::Vec;

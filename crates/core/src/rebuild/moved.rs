@@ -10,8 +10,8 @@
 use super::{Rebuilds, work::Phase};
 use crate::{
     bug::Bug,
-    chain::{LayoutRecord, Stage},
     ids::{Lsn, MemberNumber},
+    layout_log::{LayoutRecord, Stage},
     limits::LOST_SLOTS_A_TICK,
     outbox::Forgets,
     pace::Pace,

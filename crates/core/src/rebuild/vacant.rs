@@ -1,17 +1,17 @@
 //! The slots of an empty data folder that replaces a lost one.
 
 use crate::{
-    chain::LayoutRecord,
     ids::MemberNumber,
+    layout_log::LayoutRecord,
     slot::Slot,
-    version::{SlotLines, SlotState},
+    version::{SlotMeta, SlotState},
 };
 use alloc::vec::Vec;
 
 /// The first slot lines of a data folder that replaces a lost one. They mark all slots that the member keeps and others own
 /// as slots to be rebuilt. A slot with a single owner cannot be restored: it gets no slot lines, and starts empty.
 pub fn vacant(record: &LayoutRecord, member: MemberNumber) -> impl Iterator<Item = (Slot, Vec<u8>)> {
-    let lines = SlotLines { state: SlotState::Rebuilding { lined: false }, ..SlotLines::default() };
+    let lines = SlotMeta { state: SlotState::Rebuilding { lined: false }, ..SlotMeta::default() };
     let mut encoded = Vec::new();
     lines.encode(&mut encoded);
     let owned = move |slot: &Slot| {

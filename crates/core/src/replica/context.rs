@@ -2,13 +2,13 @@
 
 use super::Replica;
 use crate::{
-    chain::LayoutRecord,
     clock::Clock,
     config::{Durability, ShardConfig},
     hlc::{Hlc, Now},
     ids::{Actor, Epoch, Lsn, MemberNumber},
     incarnations::Incarnations,
     layout::{Layout, RoutingMap},
+    layout_log::LayoutRecord,
     limits::{COLLECT_LISTED_MS, FULL_GRACE_MS},
     liveness::Liveness,
     message::{Body, Message, OpId},

@@ -8,7 +8,7 @@ use crate::{
     slot::Slot,
     storage::SpaceUse,
     task::{Asker, Step},
-    version::{self, Record, Summary},
+    version::{self, Record, RecordHeader},
 };
 use bytes::Bytes;
 
@@ -58,7 +58,7 @@ impl Context<'_> {
             return None;
         }
         let stored = self.find_at_once(slot, key)?;
-        let Summary { seen, mark, .. } = &Summary::of(&stored)?;
+        let RecordHeader { seen, mark, .. } = &RecordHeader::of(&stored)?;
         Some((stored, self.layout.spec().digest_key.digest_of(slot, key, seen, *mark, None)))
     }
 

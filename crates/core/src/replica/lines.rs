@@ -12,7 +12,7 @@ use crate::{
     storage::Mutation,
     task::Step,
     tree,
-    version::{SlotLines, SlotState},
+    version::{SlotMeta, SlotState},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 
@@ -43,16 +43,16 @@ impl Replica {
 impl Context<'_> {
     /// The slot lines as they are stored, without what this server remembers of the slot in its other role, as owner or
     /// as stand-in.
-    pub(crate) fn stored_lines(&self, slot: Slot) -> SlotLines {
+    pub(crate) fn stored_lines(&self, slot: Slot) -> SlotMeta {
         // The storage engine has verified the checksum. So lines that cannot be decoded have another format, and what
         // they promised is unknown. The slot counts as damaged and is rebuilt.
-        let unknown = || SlotLines { state: SlotState::Salvaging, ..SlotLines::default() };
+        let unknown = || SlotMeta { state: SlotState::Salvaging, ..SlotMeta::default() };
         let lines = self.store.lines(slot);
-        lines.map_or(SlotLines::default(), |bytes| SlotLines::decode(bytes).unwrap_or_else(|_| unknown()))
+        lines.map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).unwrap_or_else(|_| unknown()))
     }
 
     /// The slot lines. Those of an owner include what this server remembers of the slot as a stand-in.
-    pub(crate) fn lines(&self, slot: Slot) -> SlotLines {
+    pub(crate) fn lines(&self, slot: Slot) -> SlotMeta {
         let lines = self.stored_lines(slot);
         match slot.keeps_hints() {
             true => lines,
@@ -68,13 +68,13 @@ impl Context<'_> {
 
     /// The stamp for records that are read now.
     pub(crate) fn stamp(&self, slot: Slot) -> Stamp {
-        let SlotLines { fence, watermark, .. } = self.lines(slot);
+        let SlotMeta { fence, watermark, .. } = self.lines(slot);
         let (epoch, sender) = (self.layout.epoch(), self.config.me);
         Stamp { epoch, sender, incarnation: self.actor().incarnation, fence, watermark }
     }
 
     /// Writes the slot lines. With `drop`, the same batch removes all records of the slot.
-    pub(crate) fn mark_slot(&mut self, slot: Slot, lines: &SlotLines, drop: bool) -> Lsn {
+    pub(crate) fn mark_slot(&mut self, slot: Slot, lines: &SlotMeta, drop: bool) -> Lsn {
         assert!(lines.watermark <= lines.fence, "the GC watermark is never above the write fence");
         let mut encoded = Vec::new();
         lines.encode(&mut encoded);

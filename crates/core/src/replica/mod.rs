@@ -40,7 +40,7 @@ pub(crate) use context::{Context, Load, Server};
 pub(crate) use dcs::DcPart;
 pub(crate) use lines::Partial;
 pub(crate) use observed::Fate;
-pub(crate) use overwrite::{Replacement, Whole};
+pub(crate) use overwrite::{EncodedRecord, Replacement};
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use record::{Current, NotKept};
 pub(crate) use votes::UNDER_ONE_PROMISE;

@@ -13,7 +13,7 @@ use crate::{
     slot::Slot,
     storage::{Mutation, Probe},
     tree::Item,
-    version::{Record, Summary, Write},
+    version::{Record, RecordHeader, Write},
 };
 use bytes::Bytes;
 
@@ -25,14 +25,14 @@ pub(crate) struct Replacement {
 }
 
 /// A record in memory that a write is about to change.
-pub(crate) struct Whole {
+pub(crate) struct EncodedRecord {
     stored: Bytes,
 }
 
-impl Whole {
+impl EncodedRecord {
     /// What the record says, if a write may replace it.
-    pub(crate) fn summary(&self) -> Option<Summary> {
-        Summary::of(&self.stored)
+    pub(crate) fn summary(&self) -> Option<RecordHeader> {
+        RecordHeader::of(&self.stored)
     }
 
     /// The record, for every other write.
@@ -44,12 +44,12 @@ impl Whole {
 
 impl Context<'_> {
     /// The record that a write is about to change, if it is in memory and nothing waits for it.
-    pub(crate) fn whole_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<Whole> {
+    pub(crate) fn whole_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<EncodedRecord> {
         // Steps that were queued before may change the record.
         if !self.steps.is_empty() {
             return None;
         }
-        Some(Whole { stored: self.find_at_once(slot, key)? })
+        Some(EncodedRecord { stored: self.find_at_once(slot, key)? })
     }
 
     /// Time passed: no copy of a record stays that could be deleted later.
@@ -85,7 +85,7 @@ impl Context<'_> {
     }
 
     /// The record that a write of another server with this time may replace.
-    fn whole_to_replace(&mut self, slot: Slot, key: &[u8], time: Hlc) -> Option<Whole> {
+    fn whole_to_replace(&mut self, slot: Slot, key: &[u8], time: Hlc) -> Option<EncodedRecord> {
         let is_usual =
             self.may_overwrite() && self.holds(slot) && !self.withholds(slot) && self.admits().is_ok();
         let lines = self.stored_lines(slot);
@@ -147,8 +147,8 @@ impl Context<'_> {
         &mut self,
         slot: Slot,
         write: &Write,
-        whole: &Whole,
-        before: &Summary,
+        whole: &EncodedRecord,
+        before: &RecordHeader,
         tells: bool,
     ) -> Option<Replacement> {
         let after = before.after(write)?;

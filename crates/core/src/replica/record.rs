@@ -9,7 +9,7 @@ use crate::{
     slot::Slot,
     storage::{LoadError, Mutation, Probe},
     tree::Item,
-    version::{Record, SlotLines},
+    version::{Record, SlotMeta},
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -138,8 +138,8 @@ impl Context<'_> {
         place: Slot,
         key: &[u8],
         (record, live): (&[u8], i8),
-        before: &SlotLines,
-        lines: &SlotLines,
+        before: &SlotMeta,
+        lines: &SlotMeta,
     ) -> Lsn {
         let change = match record.is_empty() {
             true => Mutation::Forget { key, live, sums: &[] },
@@ -153,8 +153,8 @@ impl Context<'_> {
         &mut self,
         slot: Slot,
         change: Mutation<'_>,
-        before: &SlotLines,
-        lines: &SlotLines,
+        before: &SlotMeta,
+        lines: &SlotMeta,
     ) -> Lsn {
         if lines == before {
             return self.store.apply(slot, &[change]);

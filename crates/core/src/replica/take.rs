@@ -10,7 +10,7 @@ use crate::{
     outbox::{Event, Forgets},
     slot::Slot,
     storage::{Refusal, SpaceUse},
-    version::{self, Mark, Record, SlotLines, Token, Write},
+    version::{self, Mark, Record, SlotMeta, Token, Write},
 };
 use alloc::boxed::Box;
 
@@ -127,7 +127,7 @@ impl Context<'_> {
 
     /// Whether the write has a dot of this server's present incarnation that is not known here. Then this server has
     /// forgotten a write of its own (rule R18).
-    fn own_dot_unknown(&self, current: &Current, write: &Write, lines: &SlotLines) -> bool {
+    fn own_dot_unknown(&self, current: &Current, write: &Write, lines: &SlotMeta) -> bool {
         write.dot.actor == self.actor()
             && !current.record.seen.contains(write.dot)
             && write.dot.counter > lines.used(self.actor())

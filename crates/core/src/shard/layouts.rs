@@ -3,8 +3,8 @@
 
 use super::Machines;
 use crate::{
-    chain::LayoutRecord,
     ids::{Epoch, MemberNumber},
+    layout_log::LayoutRecord,
     limits::LAYOUT_AGAIN_MS,
     message::{Body, OpId},
     outbox::Action,

@@ -23,18 +23,18 @@ pub use crate::config::{Capacity, Durability, Rmw, ShardConfig};
 pub use stats::ShardStats;
 
 use crate::{
+    anti_entropy::AntiEntropy,
     bug::Bug,
     catch_up::CatchUp,
-    chain::LayoutRecord,
-    collect::Collector,
     coordinator::Coordinator,
     drain::Drain,
-    exchange::Comparer,
+    gc::Collector,
     gossip::{Gossip, GossipOut, Verdict},
     hints::{Hints, HintsFor},
     hlc::{Hlc, Now},
     ids::{Epoch, MemberNumber},
     layout::{Layout, RoutingMap},
+    layout_log::LayoutRecord,
     limits::{CELLS, SERVING_MS},
     lister::Lister,
     message::{Body, ChainMessage, Message},
@@ -73,7 +73,7 @@ struct Machines {
     coordinator: Coordinator,
     hints: Hints,
     rebuilds: Rebuilds,
-    comparer: Comparer,
+    comparer: AntiEntropy,
     collector: Collector,
     lister: Lister,
     layouts: Layouts,
@@ -92,7 +92,7 @@ impl Shard {
             coordinator: Coordinator::new(starts, config.capacity.operations),
             hints: Hints::default(),
             rebuilds: Rebuilds::default(),
-            comparer: Comparer::new(seed),
+            comparer: AntiEntropy::new(seed),
             collector: Collector::default(),
             lister: Lister::default(),
             layouts: Layouts::default(),
@@ -432,7 +432,7 @@ impl Shard {
         said
     }
 
-    /// Sends messages of this server's [`Chain`](crate::chain::Chain).
+    /// Sends messages of this server's [`Chain`](crate::layout_log::Chain).
     pub fn send_chain(
         &mut self,
         sends: Vec<(MemberNumber, ChainMessage)>,

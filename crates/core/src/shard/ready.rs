@@ -1,7 +1,7 @@
 //! When this shard has done its part under the newest record, so that the change of the layout can go on (rule R21).
 
 use super::Machines;
-use crate::{chain::Stage, ids::Epoch, outbox::Action, replica::Context};
+use crate::{ids::Epoch, layout_log::Stage, outbox::Action, replica::Context};
 
 impl Machines {
     /// Time passed: reports once for each epoch that the part of this shard is done.

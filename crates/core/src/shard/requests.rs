@@ -26,7 +26,7 @@ impl Shard {
         self.on_routed((ticket, Detail::Whole), request.slot(), request, now, store, out);
     }
 
-    /// The same for a caller that has computed the key's slot. With [`Detail::Bare`] the ticket may come back in
+    /// The same for a caller that has computed the key's slot. With [`Detail::ValueOnly`] the ticket may come back in
     /// `out.bare_replies` instead.
     pub fn on_routed(
         &mut self,

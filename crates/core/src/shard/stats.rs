@@ -1,6 +1,6 @@
 //! Numbers about a shard, for metrics.
 
-use crate::{collect::CollectStats, exchange::ExchangeStats, hints::HintStats, rebuild::RebuildStats};
+use crate::{anti_entropy::ExchangeStats, gc::CollectStats, hints::HintStats, rebuild::RebuildStats};
 
 /// Numbers about a shard, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -8,7 +8,7 @@ use crate::{
     limits::{TREE_DEPTH, TREE_DEPTH_LEAST},
     sip::Sip,
     slot::Slot,
-    version::{DigestKey, Record, Summary},
+    version::{DigestKey, Record, RecordHeader},
 };
 
 /// Lower names are leaves.
@@ -114,8 +114,8 @@ impl Item {
     }
 
     /// The item of a key's summary.
-    pub(crate) fn of_summary(digest_key: &DigestKey, slot: Slot, key: &[u8], summary: &Summary) -> Item {
-        let Summary { seen, mark, hi, has_version, expires_ms, .. } = summary;
+    pub(crate) fn of_summary(digest_key: &DigestKey, slot: Slot, key: &[u8], summary: &RecordHeader) -> Item {
+        let RecordHeader { seen, mark, hi, has_version, expires_ms, .. } = summary;
         if seen.is_empty() {
             return Item::default();
         }

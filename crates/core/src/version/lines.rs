@@ -67,7 +67,7 @@ impl SlotState {
 
 /// What a replica remembers of a slot beside its records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct SlotLines {
+pub struct SlotMeta {
     /// The write fence g: writes with a time at or below it are refused if they are not known yet.
     pub fence: Hlc,
     /// The GC watermark W: every write up to it is on the disk of every owner or is refused. Never above `fence`.
@@ -84,7 +84,7 @@ pub struct SlotLines {
     pub state: SlotState,
 }
 
-impl SlotLines {
+impl SlotMeta {
     /// `used` for this actor.
     pub fn used(&self, me: Actor) -> u64 {
         if self.actor == Some(me) { self.used } else { 0 }
@@ -119,7 +119,7 @@ impl SlotLines {
 
     /// These slot lines, raised by what the same server remembers of the slot in its other role, as owner or as
     /// stand-in. Writes that it has created in that role may exist on other servers without being visible in this one.
-    pub fn beside(mut self, me: Actor, other: &SlotLines) -> SlotLines {
+    pub fn beside(mut self, me: Actor, other: &SlotMeta) -> SlotMeta {
         self.time_floor = self.time_floor.max(other.time_floor).max(other.fence).max(other.watermark);
         if other.used(me) > 0 {
             self.take_actor(me);
@@ -150,7 +150,7 @@ impl SlotLines {
     }
 
     /// Reads the stored form.
-    pub fn decode(bytes: Bytes) -> Result<SlotLines, Malformed> {
+    pub fn decode(bytes: Bytes) -> Result<SlotMeta, Malformed> {
         let mut reader = Reader::new(bytes);
         if reader.u8()? != FORMAT {
             return Err(Malformed);
@@ -169,6 +169,6 @@ impl SlotLines {
         if watermark > fence || gone > used || used > COUNTER_MAX {
             return Err(Malformed);
         }
-        Ok(SlotLines { fence, watermark, actor, used, gone, time_floor, state })
+        Ok(SlotMeta { fence, watermark, actor, used, gone, time_floor, state })
     }
 }

@@ -6,7 +6,7 @@
 //! Other modules decide whether this server may create writes at all, and make sure that it never uses a dot twice,
 //! even after a crash.
 
-use super::{COUNTER_MAX, DotSet, Kind, Payload, Record, SlotLines, Token, Write};
+use super::{COUNTER_MAX, DotSet, Kind, Payload, Record, SlotMeta, Token, Write};
 use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, Epoch},
@@ -34,7 +34,7 @@ pub struct MintInput<'a> {
     /// The actor of this server.
     pub me: Actor,
     /// The slot lines.
-    pub lines: &'a SlotLines,
+    pub lines: &'a SlotMeta,
     /// A new time of this server's clock, above all that the clock has given out before.
     pub clock: Hlc,
     /// Plain or causal.
@@ -88,14 +88,14 @@ pub fn mint(record: &mut Record, input: MintInput<'_>) -> Result<Write, MintErro
 }
 
 /// The time of a write: above all times with which it can be compared.
-pub(super) fn time_above<const N: usize>(clock: Hlc, lines: &SlotLines, known: [Hlc; N]) -> Hlc {
+pub(super) fn time_above<const N: usize>(clock: Hlc, lines: &SlotMeta, known: [Hlc; N]) -> Hlc {
     let floors = [lines.fence, lines.watermark, lines.time_floor].into_iter().chain(known);
     floors.fold(clock, |time, floor| time.max(floor.next()))
 }
 
 /// Whether the dots of a record or token that arrives prove that this server has forgotten a write of its own (rule
 /// R18).
-pub fn amnesia(known: &Record, lines: &SlotLines, me: Actor, arriving: &DotSet) -> bool {
+pub fn amnesia(known: &Record, lines: &SlotMeta, me: Actor, arriving: &DotSet) -> bool {
     arriving.top(me) > known.seen.top(me).max(lines.used(me))
 }
 

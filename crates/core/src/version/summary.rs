@@ -6,7 +6,7 @@ use crate::{hlc::Hlc, ids::Dot};
 
 /// What a record with one version or none says besides its value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Summary {
+pub(crate) struct RecordHeader {
     /// As in [`super::Record`].
     pub(crate) seen: DotSet,
     /// As in [`super::Record`].
@@ -22,9 +22,9 @@ pub(crate) struct Summary {
     pub(crate) head: usize,
 }
 
-impl Summary {
+impl RecordHeader {
     /// The summary of the record after a write, if the write replaces everything that this one holds.
-    pub(crate) fn after(&self, write: &Write) -> Option<Summary> {
+    pub(crate) fn after(&self, write: &Write) -> Option<RecordHeader> {
         let Write { dot, ctx, time, .. } = write;
         let super::Payload::Value { expires_ms, .. } = &write.payload else { return None };
         let is_usual = write.kind == Kind::Register
@@ -38,7 +38,7 @@ impl Summary {
         let mut seen = ctx.clone();
         seen.add(*dot);
         let mark = Some((*time, *dot));
-        Some(Summary { seen, mark, hi: *time, has_version: true, expires_ms: *expires_ms, head: 0 })
+        Some(RecordHeader { seen, mark, hi: *time, has_version: true, expires_ms: *expires_ms, head: 0 })
     }
 
     /// Whether there is a value at this instant.

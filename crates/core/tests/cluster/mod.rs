@@ -10,16 +10,16 @@ pub use memory::Memory;
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    chain::LayoutRecord,
-    change::{Changed, Effect, Valued},
+    change::{Changed, Effect, Entry},
     hints::HintBudget,
     hlc::{Hlc, Now},
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutSpec, Member},
+    layout_log::LayoutRecord,
     message::{Body, Message},
     outbox::{Action, Event, Outbox},
     request::{
-        BareOutcome, Basis, Detail, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer,
+        Basis, Detail, FastOutcome, Level, Need, Op, Outcome, ReadAnswer, Request, Ticket, WriteAnswer,
     },
     shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig},
     slot::Slot,
@@ -50,7 +50,7 @@ pub struct Cluster {
     pub mono_ms: u64,
     pub queue: VecDeque<Sent>,
     pub replies: BTreeMap<Ticket, Outcome>,
-    pub bare_replies: BTreeMap<Ticket, BareOutcome>,
+    pub bare_replies: BTreeMap<Ticket, FastOutcome>,
     pub events: Vec<(MemberNumber, Event)>,
     /// Links that lose every message, as (from, to).
     pub cut: Vec<(u32, u32)>,
@@ -94,7 +94,7 @@ fn first(layout: Arc<Layout>) -> Arc<LayoutRecord> {
 
 /// Changes for tests: `+` adds a number, `?` sets a value if there is none, `=` only reads. Each returns the value after
 /// it.
-fn apply(change: &Bytes, old: Option<&Valued>, _: u64) -> Changed {
+fn apply(change: &Bytes, old: Option<&Entry>, _: u64) -> Changed {
     let old = old.map(|old| old.bytes.clone());
     let number = |bytes: &[u8]| {
         std::str::from_utf8(bytes).ok().and_then(|text| text.parse::<i64>().ok()).expect("a number")
@@ -104,7 +104,7 @@ fn apply(change: &Bytes, old: Option<&Valued>, _: u64) -> Changed {
         (b'?', None) => change.slice(1..),
         _ => return Changed { effect: Effect::None, said: old.unwrap_or_default() },
     };
-    Changed { said: Bytes::clone(&new), effect: Effect::Set(Valued { bytes: new, expires_ms: None }) }
+    Changed { said: Bytes::clone(&new), effect: Effect::Set(Entry { bytes: new, expires_ms: None }) }
 }
 
 fn config(number: u32, bug: Bug) -> ShardConfig {

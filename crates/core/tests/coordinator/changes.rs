@@ -3,9 +3,9 @@
 use super::cluster::{Cluster, layout, level};
 use clockwise_core::{
     bug::Bug,
-    chain::LayoutRecord,
     ids::MemberNumber,
     layout::Layout,
+    layout_log::LayoutRecord,
     message::{Body, WriteVerdict},
     request::{Basis, Level, Need, Op, Outcome},
     shard::LinkState,

@@ -43,7 +43,7 @@ fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
             74..90 => cluster.settle(),
             _ => {
                 let next = rng.usize(..cluster.queue.len().max(1));
-                seen.extend(deliver(&mut cluster, next, rng.usize(1..4), detail == Detail::Bare));
+                seen.extend(deliver(&mut cluster, next, rng.usize(1..4), detail == Detail::ValueOnly));
             }
         }
         bare += cluster.bare_replies.len();
@@ -92,7 +92,7 @@ fn take_replies(cluster: &mut Cluster) -> Vec<String> {
 #[test]
 fn servers_and_clients_see_the_same_as_with_general_operations() {
     for seed in 0..20 {
-        let ((general, none), (compact, bare)) = (run(seed, Detail::Whole), run(seed, Detail::Bare));
+        let ((general, none), (compact, bare)) = (run(seed, Detail::Whole), run(seed, Detail::ValueOnly));
         assert_eq!(general.iter().zip(&compact).find(|(left, right)| left != right), None, "seed {seed}");
         assert_eq!((general.len(), none), (compact.len(), 0), "seed {seed}");
         assert!(bare > 50, "seed {seed}: {bare} bare outcomes");

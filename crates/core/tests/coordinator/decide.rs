@@ -15,7 +15,7 @@ use clockwise_core::{
 };
 
 pub(super) fn change(text: &str) -> Op {
-    Op::Change { change: Bytes::copy_from_slice(text.as_bytes()) }
+    Op::Rmw { change: Bytes::copy_from_slice(text.as_bytes()) }
 }
 
 fn set(value: &str) -> Op {

@@ -354,7 +354,7 @@ fn slot_lines_rise_with_the_step_that_forgets_a_record() {
         assert_eq!(all_held(&cluster), 0);
         let store = &cluster.servers[others[0] as usize - 1].store;
         let lines = store.lines(Slot::of(b"k").hints()).expect("it minted there");
-        let lines = clockwise_core::version::SlotLines::decode(lines).expect("as core wrote them");
+        let lines = clockwise_core::version::SlotMeta::decode(lines).expect("as core wrote them");
         assert_eq!(lines.gone, if bug == Bug::None { 1 } else { 0 });
         assert_eq!(lines.used, 1);
         owners.iter().for_each(|&owner| cluster.stop(owner));

@@ -4,8 +4,8 @@
 use crate::cluster::{BLIND, Cluster, level};
 use bytes::Bytes;
 use clockwise_core::{
+    anti_entropy::Exchange,
     bug::Bug,
-    exchange::Exchange,
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber},
     limits::{EXCHANGE_BYTES, REBUILD_REST_MS, REBUILD_TICK_BYTES},
@@ -15,7 +15,7 @@ use clockwise_core::{
     shard::LinkState,
     slot::Slot,
     storage::{Mutation, Storage},
-    version::{DotSet, Kind, Payload, SlotLines, SlotState, Write},
+    version::{DotSet, Kind, Payload, SlotMeta, SlotState, Write},
 };
 
 const MAJORITY: clockwise_core::request::Level = level(2, true);
@@ -43,12 +43,12 @@ fn damaged(cluster: &mut Cluster, number: u32) {
     });
 }
 
-fn lines(cluster: &Cluster, number: u32) -> SlotLines {
+fn lines(cluster: &Cluster, number: u32) -> SlotMeta {
     let bytes: Option<Bytes> = cluster.servers[number as usize - 1].store.lines(slot());
-    bytes.map_or(SlotLines::default(), |bytes| SlotLines::decode(bytes).expect("they were encoded"))
+    bytes.map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).expect("they were encoded"))
 }
 
-fn put_lines(cluster: &mut Cluster, number: u32, lines: SlotLines) {
+fn put_lines(cluster: &mut Cluster, number: u32, lines: SlotMeta) {
     let mut encoded = Vec::new();
     lines.encode(&mut encoded);
     cluster.servers[number as usize - 1].store.apply(slot(), &[Mutation::Lines(&encoded)]);
@@ -233,7 +233,7 @@ fn no_write_is_acknowledged_before_the_lines_of_a_complete_owner() {
         cut(&mut cluster, 1, 2);
         cut(&mut cluster, 1, 3);
         // The other owners have finished a GC round up to this time. s1 has lost what it knew about that.
-        let closed = SlotLines { fence: Hlc(900 << 16), watermark: Hlc(900 << 16), ..SlotLines::default() };
+        let closed = SlotMeta { fence: Hlc(900 << 16), watermark: Hlc(900 << 16), ..SlotMeta::default() };
         put_lines(&mut cluster, 2, closed);
         put_lines(&mut cluster, 3, closed);
         damaged(&mut cluster, 1);
@@ -261,7 +261,7 @@ fn a_buffered_write_is_judged_by_the_gc_watermark_alone() {
     let verdict = offer(&mut cluster, a_write(b"{tag}late", Hlc(800 << 16)));
     assert!(matches!(verdict, Some(WriteVerdict::Taken { durable: true, .. })), "{verdict:?}");
     // A GC round that never finished has raised the write fence above it.
-    let raised = SlotLines { fence: Hlc(900 << 16), watermark: Hlc(700 << 16), ..SlotLines::default() };
+    let raised = SlotMeta { fence: Hlc(900 << 16), watermark: Hlc(700 << 16), ..SlotMeta::default() };
     put_lines(&mut cluster, 3, raised);
     heal(&mut cluster);
     cluster.pass_with_disks(3_000);
@@ -285,7 +285,7 @@ fn a_page_under_a_higher_gc_watermark_voids_what_was_fetched_before() {
         damaged(&mut cluster, 1);
         cluster.pass_with_disks(500);
         assert!(cluster.servers[0].store.records().contains_key(&(slot(), b"{tag}a".to_vec())));
-        let closed = SlotLines { fence: Hlc(1 << 50), watermark: Hlc(1 << 50), ..SlotLines::default() };
+        let closed = SlotMeta { fence: Hlc(1 << 50), watermark: Hlc(1 << 50), ..SlotMeta::default() };
         put_lines(&mut cluster, 2, closed);
         put_lines(&mut cluster, 3, closed);
         cluster.servers[2].store.apply(slot(), &[Mutation::DropSlot]);
@@ -462,7 +462,7 @@ fn a_slot_that_is_being_rebuilt_is_not_compared_and_sends_nothing() {
             slot: Some(slot()),
             body: Body::Exchange(ask),
         };
-        let lines = clockwise_core::exchange::Lines::default();
+        let lines = clockwise_core::anti_entropy::Lines::default();
         for question in [
             Exchange::Sums { session, lines, watch: false },
             Exchange::Keys { session, names: Vec::new(), after: None, above: None },

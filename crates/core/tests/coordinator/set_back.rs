@@ -8,7 +8,7 @@ use clockwise_core::{
     shard::LinkState,
     slot::Slot,
     storage::Storage,
-    version::{SlotLines, SlotState},
+    version::{SlotMeta, SlotState},
 };
 
 const MAJORITY: Level = level(2, true);
@@ -62,10 +62,10 @@ fn set_back(cluster: &Cluster) -> Vec<u64> {
     cluster.servers.iter().map(|server| server.shard.stats().rebuild.slots_set_back).collect()
 }
 
-fn lines(store: &Memory, key: &str) -> SlotLines {
+fn lines(store: &Memory, key: &str) -> SlotMeta {
     store
         .lines(Slot::of(key.as_bytes()))
-        .map_or(SlotLines::default(), |it| SlotLines::decode(it).expect("sound"))
+        .map_or(SlotMeta::default(), |it| SlotMeta::decode(it).expect("sound"))
 }
 
 #[test]

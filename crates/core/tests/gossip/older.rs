@@ -2,10 +2,10 @@
 
 use super::world::World;
 use clockwise_core::{
-    chain::LayoutRecord,
     gossip::{Ability, Beat, Contents, Entry, GossipMessage, Membership},
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutSpec, Member},
+    layout_log::LayoutRecord,
     scale::{Load, Report, Resource, Usage},
     version::{DigestKey, TokenKey},
 };

@@ -2,9 +2,9 @@
 
 use super::{cluster, decode, golden_spec, members, spread};
 use clockwise_core::{
-    chain::LayoutRecord,
     ids::{Epoch, MemberNumber},
     layout::{Layout, LayoutError, LayoutSpec, Member},
+    layout_log::LayoutRecord,
     slot::Slot,
 };
 use cluster::member;

@@ -8,8 +8,8 @@ use clockwise_core::{
     limits::{KEY_BYTES, VALUE_BYTES},
     varint::{Malformed, Reader},
     version::{
-        DotSet, Ended, Kind, Mark, Payload, Record, Repeated, Retries, Retry, RetryToken, Revision,
-        SlotLines, Token, Value, Version, Write,
+        DotSet, Ended, Kind, Mark, Payload, Record, Repeated, Retries, Retry, RetryToken, Revision, SlotMeta,
+        Token, Value, Version, Write,
     },
 };
 use std::{sync::Arc, vec::Vec};
@@ -245,7 +245,7 @@ fn is_harmless(bytes: &[u8]) {
         record.join_write(&write);
         record.join(&write.delta());
     }
-    if let Ok(lines) = SlotLines::decode(shared.clone()) {
+    if let Ok(lines) = SlotMeta::decode(shared.clone()) {
         let mut again = Vec::new();
         lines.encode(&mut again);
         assert_eq!(again, bytes);

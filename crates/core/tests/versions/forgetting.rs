@@ -6,7 +6,7 @@ use clockwise_core::{
     hlc::Hlc,
     ids::Actor,
     varint::Malformed,
-    version::{MintError, Record, SlotLines, SlotState, Token, amnesia},
+    version::{MintError, Record, SlotMeta, SlotState, Token, amnesia},
 };
 use std::vec::Vec;
 
@@ -81,7 +81,7 @@ fn without_claimed_counters_a_hot_key_gets_a_range_per_put() {
 #[test]
 fn new_key_in_a_slot_with_a_floor_prints_a_gap() {
     let mut s1 = Server::new(1);
-    s1.lines = SlotLines { actor: Some(s1.me), used: 50, ..SlotLines::default() };
+    s1.lines = SlotMeta { actor: Some(s1.me), used: 50, ..SlotMeta::default() };
     let first = s1.blind(0, 10);
     assert_eq!(s1.clocks(), ["([s1,51*])"]);
     assert_eq!((first.lo, s1.record.seen.clone()), (1, dots(&[(1, 1, 51)])));
@@ -164,17 +164,17 @@ fn amnesia_looks_at_the_floor_too() {
     s1.collect();
     assert!(!amnesia(&s1.record, &s1.lines, s1.me, &w0.reply().seen));
     s1.put(&w0.reply(), 1, 20);
-    assert!(amnesia(&Record::default(), &SlotLines::default(), s1.me, &w0.reply().seen));
+    assert!(amnesia(&Record::default(), &SlotMeta::default(), s1.me, &w0.reply().seen));
 }
 
 #[test]
 fn times_stay_above_every_line() {
-    let lines = SlotLines { fence: Hlc(70), watermark: Hlc(60), time_floor: Hlc(50), ..SlotLines::default() };
+    let lines = SlotMeta { fence: Hlc(70), watermark: Hlc(60), time_floor: Hlc(50), ..SlotMeta::default() };
     let mut s1 = Server::new(1);
     s1.lines = lines;
     assert_eq!(s1.blind(0, 10).time, Hlc(71));
     let mut s2 = Server::new(2);
-    s2.lines = SlotLines { time_floor: Hlc(80), ..lines };
+    s2.lines = SlotMeta { time_floor: Hlc(80), ..lines };
     assert_eq!(s2.set(0, 10).time, Hlc(81));
     let mut s3 = Server::new(3);
     s3.lines = lines;
@@ -197,7 +197,7 @@ fn slot_lines_of_another_actor_do_not_count() {
     assert_eq!(s1.lines.time_floor, Hlc(10), "a collection needs no floor of time");
 }
 
-fn encoded(lines: &SlotLines) -> Vec<u8> {
+fn encoded(lines: &SlotMeta) -> Vec<u8> {
     let mut bytes = Vec::new();
     lines.encode(&mut bytes);
     bytes
@@ -205,8 +205,8 @@ fn encoded(lines: &SlotLines) -> Vec<u8> {
 
 #[test]
 fn lines_round_trip() {
-    let empty = SlotLines::default();
-    let some = SlotLines {
+    let empty = SlotMeta::default();
+    let some = SlotMeta {
         fence: Hlc(70),
         watermark: Hlc(60),
         actor: Some(Actor { incarnation: 3, ..actor(300) }),
@@ -215,9 +215,9 @@ fn lines_round_trip() {
         time_floor: Hlc(u64::MAX),
         state: SlotState::Rebuilding { lined: true },
     };
-    let salvaging = SlotLines { state: SlotState::Salvaging, ..some };
+    let salvaging = SlotMeta { state: SlotState::Salvaging, ..some };
     for lines in [empty, some, salvaging] {
-        assert_eq!(SlotLines::decode(Bytes::from(encoded(&lines))), Ok(lines));
+        assert_eq!(SlotMeta::decode(Bytes::from(encoded(&lines))), Ok(lines));
     }
 }
 
@@ -225,16 +225,16 @@ fn lines_round_trip() {
 fn lines_that_break_their_rules_are_refused() {
     let me = Some(actor(1));
     for lines in [
-        SlotLines { fence: Hlc(1), watermark: Hlc(2), ..SlotLines::default() },
-        SlotLines { actor: me, used: 1, gone: 2, ..SlotLines::default() },
-        SlotLines { actor: me, used: 1 << 63, ..SlotLines::default() },
+        SlotMeta { fence: Hlc(1), watermark: Hlc(2), ..SlotMeta::default() },
+        SlotMeta { actor: me, used: 1, gone: 2, ..SlotMeta::default() },
+        SlotMeta { actor: me, used: 1 << 63, ..SlotMeta::default() },
     ] {
-        assert_eq!(SlotLines::decode(Bytes::from(encoded(&lines))), Err(Malformed));
+        assert_eq!(SlotMeta::decode(Bytes::from(encoded(&lines))), Err(Malformed));
     }
-    let good = encoded(&SlotLines { actor: me, used: 3, gone: 2, ..SlotLines::default() });
+    let good = encoded(&SlotMeta { actor: me, used: 3, gone: 2, ..SlotMeta::default() });
     for end in 0..good.len() {
         // The format without an actor ends there.
-        let shorter = SlotLines::decode(Bytes::copy_from_slice(&good[..end]));
+        let shorter = SlotMeta::decode(Bytes::copy_from_slice(&good[..end]));
         assert_eq!(shorter.is_ok(), end == 26);
     }
 }

@@ -7,7 +7,7 @@ use clockwise_core::{
     ids::{Actor, Dot, Epoch},
     slot::Slot,
     version::{
-        DigestKey, Ended, Intent, Record, Repeated, Retries, Retry, Revision, SlotLines, SlotState, Token,
+        DigestKey, Ended, Intent, Record, Repeated, Retries, Retry, Revision, SlotMeta, SlotState, Token,
         TokenKey, Value, Write,
     },
 };
@@ -34,7 +34,7 @@ fn of_write(write: &Write) -> String {
     hex(&bytes)
 }
 
-fn of_lines(lines: &SlotLines) -> String {
+fn of_lines(lines: &SlotMeta) -> String {
     let mut bytes = Vec::new();
     lines.encode(&mut bytes);
     hex(&bytes)
@@ -134,10 +134,10 @@ fn retries_in_the_second_form() {
 
 #[test]
 fn lines() {
-    assert_eq!(of_lines(&SlotLines::default()), "0200000000000000000000000000000000000000000000000000");
-    let filling = SlotLines { state: SlotState::Rebuilding { lined: true }, ..SlotLines::default() };
+    assert_eq!(of_lines(&SlotMeta::default()), "0200000000000000000000000000000000000000000000000000");
+    let filling = SlotMeta { state: SlotState::Rebuilding { lined: true }, ..SlotMeta::default() };
     assert_eq!(of_lines(&filling), "0203000000000000000000000000000000000000000000000000");
-    let set_back = SlotLines { state: SlotState::SetBack, ..SlotLines::default() };
+    let set_back = SlotMeta { state: SlotState::SetBack, ..SlotMeta::default() };
     assert_eq!(of_lines(&set_back), "0204000000000000000000000000000000000000000000000000");
     let (mut s2, _) = plain();
     s2.lines.fence.0 = T + 9;

@@ -14,7 +14,7 @@ mod traces;
 
 use bytes::Bytes;
 use clockwise_core::version::{
-    DotSet, Intent, MintError, MintInput, Payload, Record, SlotLines, Token, Value, Write, mint, print_clock,
+    DotSet, Intent, MintError, MintInput, Payload, Record, SlotMeta, Token, Value, Write, mint, print_clock,
 };
 use clockwise_core::{
     bug::Bug,
@@ -46,7 +46,7 @@ fn dots(ranges: &[(u32, u64, u64)]) -> DotSet {
 struct Server {
     me: Actor,
     record: Record,
-    lines: SlotLines,
+    lines: SlotMeta,
     bug: Bug,
 }
 
@@ -56,7 +56,7 @@ impl Server {
     }
 
     fn with(member: u32, bug: Bug) -> Server {
-        Server { me: actor(member), record: Record::default(), lines: SlotLines::default(), bug }
+        Server { me: actor(member), record: Record::default(), lines: SlotMeta::default(), bug }
     }
 
     fn try_write(&mut self, intent: Intent<'_>, payload: Payload, clock: u64) -> Result<Write, MintError> {

@@ -3,7 +3,7 @@
 use clockwise_core::{
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
-    version::{DotRange, DotSet, Mark, Record, SlotLines, Token, Write},
+    version::{DotRange, DotSet, Mark, Record, SlotMeta, Token, Write},
 };
 use std::collections::{BTreeSet, HashMap};
 
@@ -40,7 +40,7 @@ pub struct Minted {
 pub struct Replica {
     pub me: Actor,
     pub known: Known,
-    pub lines: SlotLines,
+    pub lines: SlotMeta,
     /// States of this incarnation that a crash may restore.
     pub history: Vec<Known>,
     /// How far its wall clock is ahead.
@@ -81,7 +81,7 @@ impl World {
         let replica = |member| Replica {
             me: Actor { member: MemberNumber(member), incarnation: 1 },
             known: Known::default(),
-            lines: SlotLines::default(),
+            lines: SlotMeta::default(),
             history: vec![Known::default()],
             skew_ms: rng.u64(0..=max_skew_ms),
         };

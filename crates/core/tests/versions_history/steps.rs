@@ -8,7 +8,7 @@ use bytes::Bytes;
 use clockwise_core::{
     hlc::Hlc,
     ids::{Actor, Epoch},
-    version::{Intent, MintInput, Payload, Record, SlotLines, Value, Write, amnesia, mint},
+    version::{Intent, MintInput, Payload, Record, SlotMeta, Value, Write, amnesia, mint},
 };
 
 impl World {
@@ -185,7 +185,7 @@ impl World {
     /// Loses everything. The new incarnation rebuilds its copy from all others before it counts.
     fn wipe(&mut self, at: usize) {
         let mut known = Known::default();
-        let mut lines = SlotLines::default();
+        let mut lines = SlotMeta::default();
         for (index, other) in self.replicas.iter().enumerate().filter(|&(index, _)| index != at) {
             assert_ne!(index, at);
             known.join(&other.known);

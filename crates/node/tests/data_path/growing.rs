@@ -3,9 +3,9 @@
 use super::harness::{Cluster, wait_for, wait_until};
 use clockwise::server::Exit;
 use clockwise_core::{
-    chain::LayoutChange,
     ids::{Epoch, MemberNumber},
     layout::{Layout, LayoutSpec},
+    layout_log::LayoutChange,
 };
 use std::{
     sync::{

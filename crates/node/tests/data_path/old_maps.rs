@@ -4,7 +4,7 @@ use crate::{
     growing::three_of_four,
     harness::{Client, Cluster, text, wait_for, wait_until},
 };
-use clockwise_core::{chain::LayoutChange, ids::Epoch, slot::Slot};
+use clockwise_core::{ids::Epoch, layout_log::LayoutChange, slot::Slot};
 use clockwise_wire::resp::Reply;
 use std::{collections::BTreeSet, time::Duration};
 

@@ -42,7 +42,7 @@ use crate::{
 use budget::{Budget, Excess, busy};
 use bytes::Bytes;
 use call::Running;
-use clockwise_core::change::{Effect, Valued};
+use clockwise_core::change::{Effect, Entry};
 use clockwise_wire::change::{Draft, Said, Script};
 use header::Header;
 use mlua::{
@@ -283,7 +283,7 @@ impl Interpreter {
     pub(crate) fn run(
         &mut self,
         script: &Script,
-        old: Option<&Valued>,
+        old: Option<&Entry>,
         wall_ms: u64,
     ) -> Answered<(Said, Effect)> {
         let Compiled { digest, header, place, is_one_line } = self.compiled(&script.text)?;

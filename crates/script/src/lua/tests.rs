@@ -1,7 +1,7 @@
 //! Scripts, with their answers in the form of RESP2. The answers are those of Redis 7.
 
 use crate::{begin, digest, run};
-use clockwise_core::change::{Effect, Valued};
+use clockwise_core::change::{Effect, Entry};
 use clockwise_wire::{
     change::{Said, Script},
     resp::{Protocol, ReplyWriter},
@@ -12,12 +12,12 @@ fn script(text: &str) -> Script {
     Script { text: text.to_owned().into(), key: "k".into(), keys: 1, args, reads_only: false }
 }
 
-fn valued(text: &str) -> Valued {
-    Valued { bytes: text.to_owned().into(), expires_ms: None }
+fn valued(text: &str) -> Entry {
+    Entry { bytes: text.to_owned().into(), expires_ms: None }
 }
 
 /// The answer and what happens to the value `old`.
-fn answer(script: &Script, old: Option<&Valued>) -> (String, Effect) {
+fn answer(script: &Script, old: Option<&Entry>) -> (String, Effect) {
     begin();
     let (said, effect) = run(script, old, 1_000);
     let mut bytes = Vec::new();
@@ -154,7 +154,7 @@ fn a_script_sees_its_own_writes_and_they_take_effect_together() {
         "local n = redis.call('incrby', KEYS[1], 2) if n == 2 then redis.call('pexpire', KEYS[1], 500) end \
          return {n, redis.call('pttl', KEYS[1]), redis.call('get', KEYS[1])}",
     );
-    let effect = |bytes: &str, expires_ms| Effect::Set(Valued { bytes: bytes.to_owned().into(), expires_ms });
+    let effect = |bytes: &str, expires_ms| Effect::Set(Entry { bytes: bytes.to_owned().into(), expires_ms });
     assert_eq!(answer(&count, None), ("*3 :2 :500 $1 2".into(), effect("2", Some(1_500))));
     assert_eq!(answer(&count, Some(&valued("5"))), ("*3 :7 :-1 $1 7".into(), effect("7", None)));
     let release = script(

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::client::StatusView;
 use clap::Args;
-use clockwise_core::{chain::LayoutRecord, ids::NodeId};
+use clockwise_core::{ids::NodeId, layout_log::LayoutRecord};
 use std::{collections::BTreeSet, process::ExitCode, time::Duration};
 
 /// Longest wait until the servers are connected to each other.

@@ -18,9 +18,9 @@ use crate::{
 };
 use clap::Args;
 use clockwise_core::{
-    chain::LayoutRecord,
     ids::{MemberNumber, NodeId},
     layout::Member,
+    layout_log::LayoutRecord,
     limits::SILENT_MS,
     slot::Slot,
 };

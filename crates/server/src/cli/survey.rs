@@ -6,7 +6,7 @@ use crate::{
     client::{Client, Identified, MemberView, StatusView},
     hex::unhex,
 };
-use clockwise_core::{chain::LayoutRecord, layout::Member};
+use clockwise_core::{layout::Member, layout_log::LayoutRecord};
 use serde_json::Value;
 use std::{error::Error, time::Duration};
 

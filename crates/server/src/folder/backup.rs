@@ -3,13 +3,13 @@
 use super::{BootError, IDENTITY, LAYOUT, check, format, layout_record};
 use bytes::Bytes;
 use clockwise_core::{
-    chain::LayoutRecord,
     identity::Identity,
     ids::Epoch,
     layout::{Layout, Member},
+    layout_log::LayoutRecord,
     limits::CELLS,
     slot::Slot,
-    version::{SlotLines, SlotState},
+    version::{SlotMeta, SlotState},
 };
 use clockwise_store::{RealDisk, check::Report, manifest, meta};
 use std::{
@@ -110,5 +110,5 @@ fn incomplete_in_manifests(disk: &RealDisk) -> BTreeSet<Slot> {
 
 /// Whether a slot with these stored slot lines is complete.
 pub(super) fn is_complete(lines: Option<Bytes>) -> bool {
-    lines.is_none_or(|lines| SlotLines::decode(lines).is_ok_and(|lines| lines.state == SlotState::Complete))
+    lines.is_none_or(|lines| SlotMeta::decode(lines).is_ok_and(|lines| lines.state == SlotState::Complete))
 }

@@ -7,10 +7,10 @@ use super::{
     format, layout_record,
 };
 use clockwise_core::{
-    chain::{LayoutRecord, Vote},
     identity::Identity,
     ids::{Epoch, NodeId},
     layout::Layout,
+    layout_log::{LayoutRecord, Vote},
     witness::Witness,
 };
 use clockwise_store::{

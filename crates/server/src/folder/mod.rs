@@ -31,11 +31,11 @@ use crate::settings::Settings;
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    chain::LayoutRecord,
     hlc::{Hlc, Now},
     identity::Identity,
     ids::{Epoch, NodeId},
     layout::Layout,
+    layout_log::LayoutRecord,
     witness::Witness,
 };
 use clockwise_store::{Disk, MetaError, RealDisk, meta, spare, takes_nothing};

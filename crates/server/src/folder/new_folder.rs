@@ -11,11 +11,11 @@ use super::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    chain::LayoutRecord,
     identity::Identity,
+    layout_log::LayoutRecord,
     slot::Slot,
     storage::Storage,
-    version::{SlotLines, SlotState},
+    version::{SlotMeta, SlotState},
 };
 use clockwise_store::{Disk, Options, RealDisk, check::Report, checkpoint, meta, open, vacant};
 use std::{
@@ -97,9 +97,9 @@ impl NewFolder {
         if !states.is_empty() {
             let stored = self.slot_lines()?;
             let lines = states.iter().map(|&(slot, state)| {
-                let lines = stored.get(&slot).and_then(|lines| SlotLines::decode(lines.clone()).ok());
+                let lines = stored.get(&slot).and_then(|lines| SlotMeta::decode(lines.clone()).ok());
                 let mut encoded = Vec::new();
-                SlotLines { state, ..lines.unwrap_or_default() }.encode(&mut encoded);
+                SlotMeta { state, ..lines.unwrap_or_default() }.encode(&mut encoded);
                 (slot, encoded)
             });
             vacant(Arc::clone(&self.disk), Options::default(), lines)

@@ -6,7 +6,7 @@
 use super::{
     ADDRESSES, BootError, IDENTITY, KnownAddresses, LAYOUT, OUTLIVED, format, layout_record, load, now,
 };
-use clockwise_core::{chain::LayoutRecord, identity::Identity, ids::MemberNumber, rebuild};
+use clockwise_core::{identity::Identity, ids::MemberNumber, layout_log::LayoutRecord, rebuild};
 use clockwise_store::{Disk, OpenError, Options, RealDisk, meta, vacant};
 use std::{io, path::Path, sync::Arc};
 

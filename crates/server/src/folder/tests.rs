@@ -3,11 +3,11 @@
 use super::{BootError, Folder};
 use crate::settings::Settings;
 use clockwise_core::{
-    chain::LayoutRecord,
     hlc::Hlc,
     identity::Identity,
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutSpec, Member},
+    layout_log::LayoutRecord,
     version::{DigestKey, TokenKey},
 };
 use std::{fs, path::Path, sync::Arc};

@@ -10,7 +10,7 @@ use crate::{
     folder::KnownAddresses,
     limits::{SEEDS, TROUBLE_BYTES},
 };
-use clockwise_core::{chain::LayoutRecord, ids::MemberNumber, layout::Addresses};
+use clockwise_core::{ids::MemberNumber, layout::Addresses, layout_log::LayoutRecord};
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},

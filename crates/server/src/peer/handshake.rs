@@ -15,9 +15,9 @@ use super::pairs::Pairing;
 use crate::server::{Judged, Shared};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
-    chain::LayoutRecord,
     ids::{Epoch, MemberNumber, NodeId},
     layout::Addresses,
+    layout_log::LayoutRecord,
     limits::RECORDS_BYTES,
 };
 use clockwise_wire::peer::{

@@ -125,7 +125,7 @@ pub(crate) fn counted_as(command: &Command) -> usize {
 pub(crate) fn counted_request(op: &Op) -> usize {
     match op {
         Op::Get => 9,
-        Op::Set { basis: Basis::Plain, .. } | Op::Change { .. } | Op::Once { .. } => 1,
+        Op::Set { basis: Basis::Plain, .. } | Op::Rmw { .. } | Op::Once { .. } => 1,
         Op::Set { .. } => 10,
         Op::Delete { basis: Basis::Plain } => 2,
         Op::Delete { .. } => 11,

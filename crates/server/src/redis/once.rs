@@ -9,7 +9,7 @@ impl ShardState {
     /// The request for a change. `None`: it was refused.
     pub(super) fn op_of(&mut self, start: Start, change: &Change) -> Option<Op> {
         let Change::Once { token, change } = change else {
-            return Some(Op::Change { change: change.encode() });
+            return Some(Op::Rmw { change: change.encode() });
         };
         let refusal = if self.shared.settings.rmw == Rmw::Available {
             "ERR CW.ONCE needs the setting rmw = linearizable: otherwise nobody can tell what took effect"

@@ -172,7 +172,7 @@ impl ShardState {
         let (key, op, purpose) = match it.next(answer) {
             Step::Read(key) => (key, Op::Get, Purpose::Value),
             Step::Sight(key) => (key, Op::Get, Purpose::Sight),
-            Step::Change(key, change) => (key, Op::Change { change: change.encode() }, Purpose::Value),
+            Step::Change(key, change) => (key, Op::Rmw { change: change.encode() }, Purpose::Value),
             Step::Reply(reply) => return self.end_steps(connection, seq, |writer| writer.reply(&reply)),
             Step::Watch(watched) => {
                 // A key that is watched again keeps its first watch.

@@ -116,7 +116,8 @@ impl ShardState {
             KeyUse::Reads(hash)
         };
         let Some(client) = self.connections.get_mut(connection) else { return };
-        let detail = if matches!(shape, Shape::Value | Shape::Done) { Detail::Bare } else { Detail::Whole };
+        let detail =
+            if matches!(shape, Shape::Value | Shape::Done) { Detail::ValueOnly } else { Detail::Whole };
         let pending = Pending {
             command: start.kind,
             started_us: self.reading.mono_us,

@@ -12,7 +12,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    change::Valued,
+    change::Entry,
     request::{Level, Need, Op, Outcome, Request},
     shard::Rmw,
     version::{Record, Value},
@@ -22,10 +22,10 @@ use std::time::Duration;
 use tokio::{sync::oneshot, time::sleep};
 
 /// The value that `GET` returns.
-pub(super) fn valued(record: &Record, wall_ms: u64) -> Option<Valued> {
+pub(super) fn valued(record: &Record, wall_ms: u64) -> Option<Entry> {
     let version = record.plain(wall_ms)?;
     let Value::Bytes(bytes) = &version.value else { return None };
-    Some(Valued { bytes: bytes.clone(), expires_ms: version.expires_ms })
+    Some(Entry { bytes: bytes.clone(), expires_ms: version.expires_ms })
 }
 
 /// What a read has found. Its times are in wall-clock milliseconds.

@@ -3,8 +3,8 @@
 use super::{Shared, capacity::capacity};
 use crate::client::{ChangeView, PartView, WorkView};
 use clockwise_core::{
-    chain::{LayoutRecord, Stage},
     ids::MemberNumber,
+    layout_log::{LayoutRecord, Stage},
 };
 use clockwise_store::Options;
 

@@ -2,7 +2,7 @@
 //! folder's records, so that each change is on disk before any shard learns of it. If the disk has no room, the change
 //! is tried again until there is some, and nothing relies on it before.
 
-use super::{Proposal, ReplyTo, Shared, backup::Backups, chain::ChainKeeper, heap::Heap};
+use super::{Proposal, ReplyTo, Shared, backup::Backups, heap::Heap, layout_log::ChainKeeper};
 use crate::{
     folder::{Folder, KnownAddresses},
     redis::Seq,
@@ -10,7 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    chain::LayoutRecord, hlc::Hlc, ids::MemberNumber, layout::Layout, limits::HLC_RESERVE_MS,
+    hlc::Hlc, ids::MemberNumber, layout::Layout, layout_log::LayoutRecord, limits::HLC_RESERVE_MS,
     message::ChainMessage, outbox::Forgets,
 };
 use clockwise_store::takes_nothing;

@@ -9,7 +9,7 @@ use crate::{
     limits::PROVIDER_SEEDS,
 };
 use bytes::Bytes;
-use clockwise_core::{chain::LayoutChange, ids::MemberNumber, layout::Layout, scale::View};
+use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::LayoutChange, scale::View};
 use std::{sync::Arc, time::Duration};
 
 /// Longest wait for a layout to become durable.

@@ -1,7 +1,7 @@
 //! Changes of the layout that somebody wants, on their way to the control thread.
 
 use super::{ReplyTo, Shared};
-use clockwise_core::{chain::LayoutChange, ids::MemberNumber, layout::Layout};
+use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::LayoutChange};
 use clockwise_wire::command::ChangeCommand;
 use std::{io, sync::mpsc::SyncSender};
 

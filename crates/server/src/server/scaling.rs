@@ -4,9 +4,9 @@
 use super::{Control, Shared};
 use crate::client::{ScaleEvent, ScaleView};
 use clockwise_core::{
-    chain::LayoutRecord,
     ids::MemberNumber,
     layout::Member,
+    layout_log::LayoutRecord,
     scale::{Load, Report, Server, View},
 };
 use std::{

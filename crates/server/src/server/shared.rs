@@ -27,11 +27,11 @@ use crate::{
     shard::{Crowding, Gate, Mailbox, ShardMessage},
 };
 use clockwise_core::{
-    chain::LayoutRecord,
     hints::HintBudget,
     hlc::Hlc,
     ids::{Epoch, MemberNumber, NodeId},
     layout::Layout,
+    layout_log::LayoutRecord,
 };
 use clockwise_store::Options;
 use std::{

@@ -38,9 +38,7 @@ impl ShardState {
     /// Starts a request, or lets it wait for room.
     pub(super) fn on_ask(&mut self, ask: Ask) {
         let bytes = match &ask.request.op {
-            Op::Set { value, .. } | Op::Change { change: value } | Op::Once { change: value, .. } => {
-                value.len()
-            }
+            Op::Set { value, .. } | Op::Rmw { change: value } | Op::Once { change: value, .. } => value.len(),
             Op::Delete { .. } => 0,
             Op::Get | Op::Explain => return self.start_asked(ask, 0),
         };

@@ -4,9 +4,9 @@
 use super::{ShardMessage, ShardState};
 use crate::server::{MembershipView, health::Peer};
 use clockwise_core::{
-    chain::LayoutRecord,
     gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
     ids::MemberNumber,
+    layout_log::LayoutRecord,
     slot::Slot,
 };
 

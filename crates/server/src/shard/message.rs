@@ -8,12 +8,12 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    chain::LayoutRecord,
     gossip::Verdict,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
+    layout_log::LayoutRecord,
     message::ChainMessage,
-    request::{BareOutcome, Detail, ListRequest, Outcome, Request, Ticket},
+    request::{Detail, FastOutcome, ListRequest, Outcome, Request, Ticket},
     slot::Slot,
     timekeeper::Judgement,
 };
@@ -38,7 +38,7 @@ pub(crate) enum ShardMessage {
         /// This shard's ticket.
         ticket: Ticket,
         /// How it ended.
-        outcome: BareOutcome,
+        outcome: FastOutcome,
     },
     /// A client of another shard counts keys.
     Count {

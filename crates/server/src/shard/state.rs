@@ -18,9 +18,9 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    chain::LayoutRecord,
     gossip::Gossip,
     ids::{Epoch, MemberNumber},
+    layout_log::LayoutRecord,
     message::{ChainMessage, Message},
     outbox::Outbox,
     shard::{LinkState, Shard, ShardConfig},

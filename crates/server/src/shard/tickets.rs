@@ -14,7 +14,7 @@ use clockwise_core::{
     ids::MemberNumber,
     limits::OPERATIONS,
     request::{
-        BareKind, BareOutcome, Detail, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request, Ticket,
+        BareKind, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request, Ticket,
     },
     slot::Slot,
 };
@@ -187,7 +187,7 @@ impl ShardState {
     }
 
     /// Passes the outcome of a `GET` or `SET` to the requester.
-    pub(super) fn deliver_bare(&mut self, ticket: Ticket, outcome: BareOutcome) {
+    pub(super) fn deliver_bare(&mut self, ticket: Ticket, outcome: FastOutcome) {
         let (connection, seq) = match self.close_ticket(ticket) {
             None => return,
             Some(Requester::Client { connection, seq, .. }) => (connection, seq),

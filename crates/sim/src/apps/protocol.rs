@@ -4,7 +4,7 @@ use super::history::{Command, Reply, Value};
 use crate::history::{list_in, value_of};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Changed, Valued},
+    change::{Changed, Entry},
     request::{Basis, Op, Outcome, Receipt},
     version::{self, RetryToken},
 };
@@ -14,7 +14,7 @@ use clockwise_wire::change::{self, Change, Look, Said, Tells, no_scripts};
 const LONG_MS: i64 = 24 * 3_600_000;
 
 /// Applies a change, for [`ShardConfig`](clockwise_core::shard::ShardConfig).
-pub fn apply(change: &Bytes, old: Option<&Valued>, wall_ms: u64) -> Changed {
+pub fn apply(change: &Bytes, old: Option<&Entry>, wall_ms: u64) -> Changed {
     change::apply(change, old, wall_ms, no_scripts)
 }
 
@@ -39,7 +39,7 @@ pub fn op(command: &Command, call: u64, padding: usize, token: Option<RetryToken
     };
     match token {
         Some(token) => Op::Once { token, change: change.encode() },
-        None => Op::Change { change: change.encode() },
+        None => Op::Rmw { change: change.encode() },
     }
 }
 
@@ -55,7 +55,7 @@ fn since(watched: &Value) -> Change {
         Value::Number(number) => Some(Bytes::from(number.to_string())),
         Value::List(list) => Some(list.iter().flat_map(|call| value_of(*call, 0)).collect()),
     };
-    Change::Since { digest: bytes.map(|bytes| Valued { bytes, expires_ms: None }.digest()) }
+    Change::Since { digest: bytes.map(|bytes| Entry { bytes, expires_ms: None }.digest()) }
 }
 
 /// The reply to a command, and whether a stand-in is in its receipt. An error if the outcome does not fit the command.

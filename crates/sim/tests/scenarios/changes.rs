@@ -12,7 +12,7 @@ use clockwise_sim::{client::Answer, profile::Plan, server::Stop};
 const ONE: Level = Level { need: Need::One, strict: false };
 
 fn append() -> Op {
-    Op::Change { change: Bytes::new() }
+    Op::Rmw { change: Bytes::new() }
 }
 
 fn lab(rmw: Rmw, bug: Bug) -> Lab {

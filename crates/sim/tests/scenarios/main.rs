@@ -1,15 +1,15 @@
 //! Scenarios: they test promises step by step, and replay every failure that a seed once found.
 #![allow(clippy::unwrap_used, reason = "all of this is test code")]
 
+mod anti_entropy;
 mod blind;
 mod changes;
 mod clocks;
-mod collect;
 mod disks;
 mod dynamo;
 mod epochs;
-mod exchange;
 mod full;
+mod gc;
 mod hints;
 mod levels;
 mod membership;
@@ -24,9 +24,9 @@ mod time;
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    chain::LayoutChange,
     ids::{Epoch, MemberNumber},
     layout::LayoutSpec,
+    layout_log::LayoutChange,
     limits::CLOCK_JUDGE_MS,
     request::{Basis, Level, Need, Op, Request},
     version::{Kind, PrintedClock, Token, Value, Version, print_clock},
@@ -105,7 +105,7 @@ impl Lab {
             Op::Set { basis, expires_ms, .. } => {
                 Op::Set { basis, value: value_of(number, self.padding), expires_ms }
             }
-            Op::Change { .. } => Op::Change { change: value_of(number, 0) },
+            Op::Rmw { .. } => Op::Rmw { change: value_of(number, 0) },
             other => other,
         };
         let request = Request { key: name, op, level, timeout_ms: 500 };

@@ -72,7 +72,7 @@ fn a_slow_server_delays_no_request_that_others_can_serve() {
         lab.wait_ms(2_000);
         lab.world.network.busy(0, HANDLING_US);
         let set = |_| plain();
-        let append = |number| Op::Change { change: value_of(number, 0) };
+        let append = |number| Op::Rmw { change: value_of(number, 0) };
         let kinds: [(&str, Level, MakeOp<'_>); 5] = [
             ("SET", QUORUM, &set),
             ("strict SET", STRICT, &set),

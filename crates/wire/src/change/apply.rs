@@ -4,7 +4,7 @@ use super::{Change, RunScript, Said, Tells, When, decimal, edit::Edit, transacti
 use crate::{command::Expiry, decimal as integers};
 use alloc::vec::Vec;
 use bytes::{Bytes, BytesMut};
-use clockwise_core::change::{Effect, Valued};
+use clockwise_core::change::{Effect, Entry};
 
 pub(crate) type Result = (Said, Effect);
 
@@ -18,7 +18,7 @@ impl Said {
         Said::Failed(Bytes::from_static(text.as_bytes()))
     }
 
-    pub(super) fn old(old: Option<&Valued>) -> Said {
+    pub(super) fn old(old: Option<&Entry>) -> Said {
         old.map_or(Said::Nothing, |old| Said::Bytes(old.bytes.clone()))
     }
 
@@ -32,19 +32,19 @@ fn refuse(text: &'static str) -> Result {
 }
 
 /// Another value with the same expiry.
-fn keep_expiry(old: Option<&Valued>, bytes: impl Into<Bytes>) -> Effect {
-    Effect::Set(Valued { bytes: bytes.into(), expires_ms: old.and_then(|old| old.expires_ms) })
+fn keep_expiry(old: Option<&Entry>, bytes: impl Into<Bytes>) -> Effect {
+    Effect::Set(Entry { bytes: bytes.into(), expires_ms: old.and_then(|old| old.expires_ms) })
 }
 
 /// Edits a copy of the value.
-fn edited(edit: Edit<'_>, old: Option<&Valued>) -> Result {
+fn edited(edit: Edit<'_>, old: Option<&Entry>) -> Result {
     let mut new = old.map(|old| BytesMut::from(&old.bytes[..])).unwrap_or_default();
     let (said, changed) = edit.apply(&mut new);
     (said, if changed { keep_expiry(old, new) } else { Effect::None })
 }
 
 impl Change {
-    pub(crate) fn apply(self, old: Option<&Valued>, wall_ms: u64, run: RunScript) -> Result {
+    pub(crate) fn apply(self, old: Option<&Entry>, wall_ms: u64, run: RunScript) -> Result {
         match self {
             Change::Add { by } => add(by, old),
             Change::AddDecimal { by } => add_decimal(&by, old),
@@ -64,7 +64,7 @@ impl Change {
                 let kept = old.and_then(|old| old.expires_ms).filter(|_| keeps_expiry);
                 let expires_ms = expiry.map(|expiry| expiry.at_ms(wall_ms)).or(kept);
                 let effect =
-                    if sets { Effect::Set(Valued { bytes: value, expires_ms }) } else { Effect::None };
+                    if sets { Effect::Set(Entry { bytes: value, expires_ms }) } else { Effect::None };
                 (said, effect)
             }
             Change::Take => (Said::old(old), if old.is_some() { Effect::Delete } else { Effect::None }),
@@ -73,7 +73,7 @@ impl Change {
             Change::Persist => match old {
                 Some(old) if old.expires_ms.is_some() => {
                     let bytes = old.bytes.clone();
-                    (Said::Number(1), Effect::Set(Valued { bytes, expires_ms: None }))
+                    (Said::Number(1), Effect::Set(Entry { bytes, expires_ms: None }))
                 }
                 _ => (Said::Number(0), Effect::None),
             },
@@ -92,7 +92,7 @@ impl Change {
     }
 }
 
-fn add(by: i64, old: Option<&Valued>) -> Result {
+fn add(by: i64, old: Option<&Entry>) -> Result {
     let Some(number) = old.map_or(Some(0), |old| integers::parse_i64(&old.bytes)) else {
         return refuse(NOT_AN_INTEGER);
     };
@@ -104,7 +104,7 @@ fn add(by: i64, old: Option<&Valued>) -> Result {
     (Said::Number(sum), keep_expiry(old, text))
 }
 
-fn add_decimal(by: &[u8], old: Option<&Valued>) -> Result {
+fn add_decimal(by: &[u8], old: Option<&Entry>) -> Result {
     let old_text: &[u8] = old.map_or(b"0", |old| &old.bytes);
     let infinite = "ERR increment would produce NaN or Infinity";
     let (number, by) = match (decimal::parse(old_text), decimal::parse(by)) {
@@ -117,16 +117,16 @@ fn add_decimal(by: &[u8], old: Option<&Valued>) -> Result {
     (Said::Bytes(text.clone()), keep_expiry(old, text))
 }
 
-fn touch(expiry: Option<Expiry>, old: Option<&Valued>, wall_ms: u64) -> Effect {
+fn touch(expiry: Option<Expiry>, old: Option<&Entry>, wall_ms: u64) -> Effect {
     let Some(old) = old else { return Effect::None };
     match expiry.map(|expiry| expiry.at_ms(wall_ms)) {
         Some(at_ms) if at_ms <= wall_ms => Effect::Delete,
         expires_ms if expires_ms == old.expires_ms => Effect::None,
-        expires_ms => Effect::Set(Valued { bytes: old.bytes.clone(), expires_ms }),
+        expires_ms => Effect::Set(Entry { bytes: old.bytes.clone(), expires_ms }),
     }
 }
 
-fn expire((ms, from_now): (i64, bool), only_if: Option<When>, old: Option<&Valued>, wall_ms: u64) -> Result {
+fn expire((ms, from_now): (i64, bool), only_if: Option<When>, old: Option<&Entry>, wall_ms: u64) -> Result {
     let nothing = (Said::Number(0), Effect::None);
     let Some(old) = old else { return nothing };
     let base = if from_now { i64::try_from(wall_ms).unwrap_or(i64::MAX) } else { 0 };
@@ -141,7 +141,7 @@ fn expire((ms, from_now): (i64, bool), only_if: Option<When>, old: Option<&Value
         false => nothing,
         true if at_ms <= wall_ms => (Said::Number(1), Effect::Delete),
         true => {
-            let new = Valued { bytes: old.bytes.clone(), expires_ms: Some(at_ms) };
+            let new = Entry { bytes: old.bytes.clone(), expires_ms: Some(at_ms) };
             (Said::Number(1), Effect::Set(new))
         }
     }
@@ -154,12 +154,12 @@ mod tests {
     use alloc::{format, string::String};
     use clockwise_core::limits::VALUE_BYTES;
 
-    fn valued(text: &str, expires_ms: Option<u64>) -> Valued {
-        Valued { bytes: Bytes::copy_from_slice(text.as_bytes()), expires_ms }
+    fn valued(text: &str, expires_ms: Option<u64>) -> Entry {
+        Entry { bytes: Bytes::copy_from_slice(text.as_bytes()), expires_ms }
     }
 
     /// The answer and the new value, as text.
-    fn run(change: Change, old: Option<&Valued>) -> (String, String) {
+    fn run(change: Change, old: Option<&Entry>) -> (String, String) {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let (said, effect) = change.apply(old, 1_000, no_scripts);
         let said = match said {
@@ -173,13 +173,13 @@ mod tests {
         let effect = match effect {
             Effect::None => "stays".into(),
             Effect::Delete => "deleted".into(),
-            Effect::Set(Valued { bytes, expires_ms: None }) => text(&bytes),
-            Effect::Set(Valued { bytes, expires_ms: Some(at) }) => format!("{} until {at}", text(&bytes)),
+            Effect::Set(Entry { bytes, expires_ms: None }) => text(&bytes),
+            Effect::Set(Entry { bytes, expires_ms: Some(at) }) => format!("{} until {at}", text(&bytes)),
         };
         (said, effect)
     }
 
-    fn is(change: Change, old: Option<&Valued>, said: &str, effect: &str) {
+    fn is(change: Change, old: Option<&Entry>, said: &str, effect: &str) {
         assert_eq!(run(change.clone(), old), (said.into(), effect.into()), "{change:?} of {old:?}");
     }
 

@@ -3,12 +3,12 @@
 use super::{Change, Look, RunScript, Said, edit::Edit};
 use crate::limits::DRAFT_BYTES;
 use bytes::{Bytes, BytesMut};
-use clockwise_core::change::{Effect, Valued};
+use clockwise_core::change::{Effect, Entry};
 
 /// See the module.
 #[derive(Clone, Debug)]
 pub struct Draft {
-    value: Option<Valued>,
+    value: Option<Entry>,
     existed: bool,
     changed: bool,
     /// Bytes that the commands have written or copied. Limits the time that one change takes.
@@ -18,12 +18,12 @@ pub struct Draft {
 
 impl Draft {
     /// Begins with the stored value. `wall_ms`: the time at which all commands take effect, in wall-clock milliseconds.
-    pub fn new(old: Option<&Valued>, wall_ms: u64) -> Draft {
+    pub fn new(old: Option<&Entry>, wall_ms: u64) -> Draft {
         Draft { value: old.cloned(), existed: old.is_some(), changed: false, work: 0, wall_ms }
     }
 
     /// The value as the next command sees it.
-    pub fn value(&self) -> Option<&Valued> {
+    pub fn value(&self) -> Option<&Entry> {
         self.value.as_ref()
     }
 
@@ -62,7 +62,7 @@ impl Draft {
             _ => bytes.len() - before,
         };
         self.changed |= changed;
-        self.value = (existed || changed).then(|| Valued { bytes: bytes.freeze(), expires_ms });
+        self.value = (existed || changed).then(|| Entry { bytes: bytes.freeze(), expires_ms });
         said
     }
 

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
     use crate::change::{Change, no_scripts};
     use alloc::{borrow::ToOwned, vec};
-    use clockwise_core::change::{Effect, Valued};
+    use clockwise_core::change::{Effect, Entry};
 
     fn step(kind: &str, offset: u32, act: FieldAct, overflow: Overflow) -> FieldStep {
         let width = kind[1..].parse().expect("a width");
@@ -121,7 +121,7 @@ mod tests {
     }
 
     fn run(steps: &[FieldStep], old: &str) -> (Vec<Reply>, Effect) {
-        let old = Valued { bytes: old.to_owned().into(), expires_ms: None };
+        let old = Entry { bytes: old.to_owned().into(), expires_ms: None };
         let (said, effect) = Change::Fields(steps.to_vec()).apply(Some(&old), 0, no_scripts);
         let Reply::Array(answers) = said.into_reply() else { panic!("a list") };
         (answers, effect)
@@ -136,7 +136,7 @@ mod tests {
         let set = step("u8", 4, FieldAct::Set(255), Overflow::Wrap);
         let (answers, effect) = run(&[set, get("u16", 0)], "\0\0");
         assert_eq!(answers, [Reply::Integer(0), Reply::Integer(0x0ff0)]);
-        assert_eq!(effect, Effect::Set(Valued { bytes: vec![0x0f, 0xf0].into(), expires_ms: None }));
+        assert_eq!(effect, Effect::Set(Entry { bytes: vec![0x0f, 0xf0].into(), expires_ms: None }));
     }
 
     #[test]

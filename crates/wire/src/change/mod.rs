@@ -21,12 +21,12 @@ use crate::command::{Expiry, Span};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Changed, Effect, Valued},
+    change::{Changed, Effect, Entry},
     version::RetryToken,
 };
 
 /// Runs a script on the value of its key. The last argument is the wall clock in milliseconds.
-pub type RunScript = fn(&Script, Option<&Valued>, u64) -> (Said, Effect);
+pub type RunScript = fn(&Script, Option<&Entry>, u64) -> (Said, Effect);
 
 /// What a client wants to be done with a value.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -253,7 +253,7 @@ pub(crate) fn is_decimal(text: &[u8]) -> bool {
 }
 
 /// Applies an encoded change, for [`ShardConfig::apply`](clockwise_core::shard::ShardConfig). `run`: runs scripts.
-pub fn apply(change: &Bytes, old: Option<&Valued>, wall_ms: u64, run: RunScript) -> Changed {
+pub fn apply(change: &Bytes, old: Option<&Entry>, wall_ms: u64, run: RunScript) -> Changed {
     let (said, effect) = match Change::decode(change) {
         Some(change) => change.apply(old, wall_ms, run),
         None => (Said::error("ERR the server that changes this key does not know the command"), Effect::None),
@@ -262,6 +262,6 @@ pub fn apply(change: &Bytes, old: Option<&Valued>, wall_ms: u64, run: RunScript)
 }
 
 /// Refuses all scripts. For programs that run none.
-pub fn no_scripts(_: &Script, _: Option<&Valued>, _: u64) -> (Said, Effect) {
+pub fn no_scripts(_: &Script, _: Option<&Entry>, _: u64) -> (Said, Effect) {
     (Said::error("ERR the server that changes this key is built without scripts"), Effect::None)
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::change::{Effect, Valued};
+use clockwise_core::change::{Effect, Entry};
 
 /// Room for the form of each change or answer beside its bytes.
 const FORM_BYTES: usize = 64;
@@ -92,7 +92,7 @@ impl Command {
 }
 
 impl Look {
-    pub(super) fn answer(self, old: Option<&Valued>, wall_ms: u64) -> Said {
+    pub(super) fn answer(self, old: Option<&Entry>, wall_ms: u64) -> Said {
         let bytes = old.map(|old| old.bytes.clone()).unwrap_or_default();
         match self {
             Look::Value => Said::old(old),
@@ -124,10 +124,10 @@ impl Said {
 }
 
 /// Applies changes one after another. As in Redis, an error of one does not stop the others.
-pub(super) fn apply(changes: Vec<Change>, old: Option<&Valued>, wall_ms: u64, run: RunScript) -> Result {
+pub(super) fn apply(changes: Vec<Change>, old: Option<&Entry>, wall_ms: u64, run: RunScript) -> Result {
     let mut draft = Draft::new(old, wall_ms);
     let (mut answers, mut answered) = (Vec::with_capacity(changes.len()), 0);
-    let now = old.map(Valued::digest);
+    let now = old.map(Entry::digest);
     for change in changes {
         if let Change::Since { digest } = change {
             if digest != now {
@@ -161,8 +161,8 @@ mod tests {
     };
     use alloc::vec;
 
-    fn valued(text: &'static str) -> Valued {
-        Valued { bytes: text.into(), expires_ms: None }
+    fn valued(text: &'static str) -> Entry {
+        Entry { bytes: text.into(), expires_ms: None }
     }
 
     #[test]
@@ -228,7 +228,7 @@ mod tests {
         let Some(Ok(Command::Modify { change, .. })) = Command::all_at_once([add].iter(), &watched) else {
             panic!("it has one key")
         };
-        let run = |old: Option<&Valued>| change.clone().apply(old, 1_000, no_scripts);
+        let run = |old: Option<&Entry>| change.clone().apply(old, 1_000, no_scripts);
         assert_eq!(run(Some(&valued("1"))), (Said::All(vec![Said::Number(2)]), Effect::Set(valued("2"))));
         assert_eq!(run(Some(&valued("5"))), (Said::Changed, Effect::None));
         assert_eq!(run(None), (Said::Changed, Effect::None));
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn many_small_changes_of_a_long_value_do_what_they_do_one_by_one() {
-        let old = Valued { bytes: vec![0; 1_000_000].into(), expires_ms: Some(9_000) };
+        let old = Entry { bytes: vec![0; 1_000_000].into(), expires_ms: Some(9_000) };
         let add = FieldStep {
             offset: 77,
             width: 9,
@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn what_would_take_too_long_is_refused_as_a_whole() {
         let long = Bytes::from(vec![b'x'; 900_000]);
-        let old = Valued { bytes: long.clone(), expires_ms: None };
+        let old = Entry { bytes: long.clone(), expires_ms: None };
         let reads = vec![Change::Look(Look::Value); 5];
         let anew = [Change::Remove, Change::SetBit { offset: 8_000_000, bit: true }];
         for changes in [reads, anew.iter().cycle().take(40).cloned().collect()] {

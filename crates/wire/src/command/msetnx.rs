@@ -11,7 +11,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::change::Valued;
+use clockwise_core::change::Entry;
 
 pub(super) static ROW: Row = Row {
     name: "msetnx",
@@ -78,6 +78,6 @@ impl SetNew {
     }
 }
 
-fn valued(value: &Bytes) -> Valued {
-    Valued { bytes: value.clone(), expires_ms: None }
+fn valued(value: &Bytes) -> Entry {
+    Entry { bytes: value.clone(), expires_ms: None }
 }

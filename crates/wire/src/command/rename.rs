@@ -11,7 +11,7 @@ use crate::{
 };
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::change::Valued;
+use clockwise_core::change::Entry;
 
 /// How often the new value is moved too, if the old key is written meanwhile.
 const MOVES: usize = 16;
@@ -26,7 +26,7 @@ pub struct Rename {
     /// The last step.
     last: Last,
     /// What the new key had before.
-    replaced: Option<Valued>,
+    replaced: Option<Entry>,
     /// The digest of the value that the new key has got.
     moved: Option<u128>,
     moves: usize,

@@ -11,7 +11,7 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::change::Valued;
+use clockwise_core::change::Entry;
 
 /// A command with its progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -81,7 +81,7 @@ pub enum Stepped {
     /// There was none: the command begins.
     Begun,
     /// The value of the key.
-    Value(Option<Valued>),
+    Value(Option<Entry>),
     /// What was found of a key that is watched.
     Sighted(Sighting),
     /// What the change has answered.
@@ -158,7 +158,7 @@ impl Steps {
                 let bytes = result.as_ref().map(|result| Bytes::copy_from_slice(result)).unwrap_or_default();
                 let change = match bytes.is_empty() {
                     true => Change::Remove,
-                    false => set(Valued { bytes, expires_ms: None }, None),
+                    false => set(Entry { bytes, expires_ms: None }, None),
                 };
                 Step::Change(to.clone(), change)
             }
@@ -189,7 +189,7 @@ impl Steps {
     }
 }
 
-pub(super) fn set(value: Valued, only_if: Option<bool>) -> Change {
+pub(super) fn set(value: Entry, only_if: Option<bool>) -> Change {
     let expiry = value.expires_ms.map(Expiry::AtMs);
     Change::Set { value: value.bytes, expiry, keeps_expiry: false, only_if, tells: Tells::Number }
 }
@@ -201,11 +201,11 @@ mod tests {
     use alloc::{boxed::Box, collections::BTreeMap};
     use clockwise_core::change::Effect;
 
-    type Keys = BTreeMap<Bytes, Valued>;
+    type Keys = BTreeMap<Bytes, Entry>;
 
     fn carry_out(keys: &mut Keys, step: Step) -> Result<Stepped, Box<Step>> {
         match step {
-            Step::Sight(key) => Ok(Stepped::Sighted(Sighting::at(0, keys.get(&key).map(Valued::digest), 1))),
+            Step::Sight(key) => Ok(Stepped::Sighted(Sighting::at(0, keys.get(&key).map(Entry::digest), 1))),
             Step::Read(key) => Ok(Stepped::Value(keys.get(&key).cloned())),
             Step::Change(key, change) => {
                 let (said, effect) = change.apply(keys.get(&key), 1_000, no_scripts);
@@ -234,7 +234,7 @@ mod tests {
     }
 
     fn keys(pairs: &[(&'static str, &'static str)]) -> Keys {
-        let valued = |text: &'static str| Valued { bytes: text.into(), expires_ms: Some(5_000) };
+        let valued = |text: &'static str| Entry { bytes: text.into(), expires_ms: Some(5_000) };
         pairs.iter().map(|(key, value)| (Bytes::from(*key), valued(value))).collect()
     }
 

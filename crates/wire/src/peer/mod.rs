@@ -9,16 +9,16 @@
 //! Cryptography is not part of this module: it only determines which bytes are signed, and the node computes the MACs.
 //! The node also chooses links and decides about order and retries.
 
+mod anti_entropy;
 mod batch;
 mod body;
-mod chain;
 mod change;
 mod envelope;
-mod exchange;
 mod field;
 mod frame;
 mod gossip;
 mod handshake;
+mod layout_log;
 mod outcome;
 mod parts;
 mod request;

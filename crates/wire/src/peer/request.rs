@@ -21,7 +21,7 @@ variants! {
         1 => Set { basis: Basis, expires_ms: Option<u64>, value: Prefixed<VALUE_BYTES> },
         2 => Delete { basis: Basis },
         3 => Explain,
-        4 => Change { change: Prefixed<CHANGE_BYTES> },
+        4 => Rmw { change: Prefixed<CHANGE_BYTES> },
         5 => Once { token: RetryToken, change: Prefixed<CHANGE_BYTES> },
     }
 }

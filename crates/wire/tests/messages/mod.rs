@@ -5,7 +5,7 @@ mod rounds;
 
 use bytes::Bytes;
 use clockwise_core::{
-    exchange::{Exchange, Lines},
+    anti_entropy::{Exchange, Lines},
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
     layout::Addresses,
@@ -148,7 +148,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
                     token: RetryToken { name: rng.u128(..), number: number(rng) },
                     change: bytes(rng, 200),
                 },
-                0 => Op::Change { change: bytes(rng, 200) },
+                0 => Op::Rmw { change: bytes(rng, 200) },
                 1 => Op::Delete { basis: Basis::Checked(token(rng)) },
                 _ => Op::Set { basis: Basis::Checked(token(rng)), value: bytes(rng, 200), expires_ms: None },
             };

@@ -263,7 +263,7 @@ impl Coordinator {
     pub(crate) fn settle(&mut self, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
         // With a full table of operations too: requests may wait for the proposal. Their number limits these.
         if !self.changes.keys.contains_key(&key) && cx.owns(slot) && self.operations.has_spare_room() {
-            let op = Op::Change { change: Bytes::new() };
+            let op = Op::Rmw { change: Bytes::new() };
             let request = Request { key, op, level: Level::MAJORITY, timeout_ms: SETTLE_MS };
             self.begin_change(Origin::Nobody, slot, request, cx);
         }

@@ -2,7 +2,7 @@
 
 use crate::{
     bug::Bug,
-    change::{Effect, Valued},
+    change::{Effect, Entry},
     hlc::Hlc,
     limits::RETRY_MS,
     message::OpId,
@@ -32,7 +32,7 @@ impl Wanted {
     /// `None` if a request needs no decision.
     pub(super) fn of(op: Op) -> Option<Wanted> {
         match op {
-            Op::Change { change } => Some(Wanted::Change(change)),
+            Op::Rmw { change } => Some(Wanted::Change(change)),
             Op::Once { token, change } => Some(Wanted::Once(token, change)),
             Op::Set { basis: Basis::Checked(token), value, expires_ms } => {
                 Some(Wanted::Replace(token, Payload::Value { bytes: value, expires_ms }))
@@ -55,7 +55,7 @@ impl Wanted {
     /// The same request again.
     pub(super) fn into_op(self) -> Op {
         match self {
-            Wanted::Change(change) => Op::Change { change },
+            Wanted::Change(change) => Op::Rmw { change },
             Wanted::Once(token, change) => Op::Once { token, change },
             Wanted::Replace(token, Payload::Value { bytes, expires_ms }) => {
                 Op::Set { basis: Basis::Checked(token), value: bytes, expires_ms }
@@ -232,16 +232,16 @@ pub(super) fn register(base: &Record, cx: &Context<'_>) -> Payload {
     payload(base.versions.iter().find(is_there).and_then(valued))
 }
 
-fn valued(version: &Version) -> Option<Valued> {
+fn valued(version: &Version) -> Option<Entry> {
     match &version.value {
-        Value::Bytes(bytes) => Some(Valued { bytes: bytes.clone(), expires_ms: version.expires_ms }),
+        Value::Bytes(bytes) => Some(Entry { bytes: bytes.clone(), expires_ms: version.expires_ms }),
         Value::Freed => None,
     }
 }
 
-fn payload(value: Option<Valued>) -> Payload {
+fn payload(value: Option<Entry>) -> Payload {
     match value {
-        Some(Valued { bytes, expires_ms }) => Payload::Value { bytes, expires_ms },
+        Some(Entry { bytes, expires_ms }) => Payload::Value { bytes, expires_ms },
         None => Payload::Delete,
     }
 }

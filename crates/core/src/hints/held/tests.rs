@@ -4,7 +4,7 @@ use super::{HELD_WRITES, Held};
 use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber},
-    version::{DotSet, Intent, MintInput, Payload, Record, SlotLines, Token, Write, mint},
+    version::{DotSet, Intent, MintInput, Payload, Record, SlotMeta, Token, Write, mint},
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -16,7 +16,7 @@ fn minted(record: &mut Record, intent: Intent<'_>, time: u64) -> Write {
     let input = MintInput {
         key: &Bytes::from_static(b"key"),
         me: ME,
-        lines: &SlotLines::default(),
+        lines: &SlotMeta::default(),
         clock: Hlc(time),
         intent,
         payload: Payload::Value { bytes: Bytes::from_static(b"value"), expires_ms: None },

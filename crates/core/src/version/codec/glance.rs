@@ -8,7 +8,7 @@ use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
     limits::DOT_RANGES,
-    version::{COUNTER_MAX, DotRange, DotSet, Mark, Record, Summary},
+    version::{COUNTER_MAX, DotRange, DotSet, Mark, Record, RecordHeader},
 };
 use core::ops::Range;
 
@@ -103,11 +103,11 @@ pub struct Glance {
     pub expires_ms: Option<u64>,
 }
 
-impl Summary {
+impl RecordHeader {
     /// The summary of a stored record. `None`: the record must be decoded.
-    pub(crate) fn of(stored: &[u8]) -> Option<Summary> {
+    pub(crate) fn of(stored: &[u8]) -> Option<RecordHeader> {
         if stored.is_empty() {
-            return Some(Summary::default());
+            return Some(RecordHeader::default());
         }
         let (hi, rest) = stored.strip_prefix(&[FORMAT])?.split_first_chunk()?;
         let (hi, mut rest) = (Hlc(u64::from_le_bytes(*hi)), Rest(rest));
@@ -127,7 +127,7 @@ impl Summary {
             }
             _ => return None,
         };
-        Some(Summary { seen, mark, hi, has_version, expires_ms, head })
+        Some(RecordHeader { seen, mark, hi, has_version, expires_ms, head })
     }
 }
 

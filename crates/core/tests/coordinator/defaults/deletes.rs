@@ -6,7 +6,7 @@ use clockwise_core::{
     outbox::Event,
     slot::Slot,
     storage::{Refusal, Storage},
-    version::SlotLines,
+    version::SlotMeta,
 };
 
 #[test]
@@ -97,7 +97,7 @@ fn a_change_after_a_collection_wins_over_the_delete_that_one_owner_still_has() {
         run(&mut cluster, first, DELETE);
         let watermark = |cluster: &Cluster| {
             let lines = cluster.servers[third as usize - 1].store.lines(Slot::of(b"k"));
-            lines.map(|lines| SlotLines::decode(lines).unwrap().watermark).unwrap_or_default()
+            lines.map(|lines| SlotMeta::decode(lines).unwrap().watermark).unwrap_or_default()
         };
         while watermark(&cluster) == Hlc::ZERO {
             cluster.pass_with_disks(10);

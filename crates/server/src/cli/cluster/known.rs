@@ -8,7 +8,7 @@ use crate::{
     client::{Capacity, ChangeView, Identified, StatusView},
     server::metrics::Part,
 };
-use clockwise_core::{chain::LayoutRecord, ids::MemberNumber};
+use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord};
 use std::{collections::BTreeMap, error::Error};
 
 /// See the module.

@@ -10,9 +10,9 @@ use crate::{
     hex::{hex, unhex},
 };
 use clockwise_core::{
-    chain::LayoutRecord,
     ids::{MemberNumber, NodeId},
     layout::Member,
+    layout_log::LayoutRecord,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,7 @@
 //! Who gives how much to whom in a planned change. Does no I/O.
 
 use super::known::{Known, Load};
-use clockwise_core::{chain::LayoutRecord, ids::MemberNumber, slot::Slot};
+use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord, slot::Slot};
 use std::collections::BTreeMap;
 
 /// Bytes that a server copies in a second, measured on two cores that clients used as well. Better machines are faster.

@@ -2,7 +2,7 @@
 
 use super::members::{Answers, STRANGER};
 use crate::client::ChangeView;
-use clockwise_core::{chain::LayoutRecord, ids::MemberNumber};
+use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord};
 use std::collections::BTreeMap;
 
 /// See the module.

@@ -14,9 +14,9 @@ use super::{
     wishes::Wishes,
 };
 use clockwise_core::{
-    chain::Unfit,
     ids::{Epoch, MemberNumber},
     layout::Layout,
+    layout_log::Unfit,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Whether a planned change can come to its end. Does no I/O.
 
 use super::known::Known;
-use clockwise_core::{chain::LayoutRecord, ids::MemberNumber, layout::LayoutSpec, slot::Slot};
+use clockwise_core::{ids::MemberNumber, layout::LayoutSpec, layout_log::LayoutRecord, slot::Slot};
 use std::collections::BTreeSet;
 
 /// Names that an error lists. More would hide the reason.

@@ -8,8 +8,8 @@ use super::{
 };
 use crate::client::{ChangeView, WorkView};
 use clockwise_core::{
-    chain::{LayoutRecord, Stage},
     ids::MemberNumber,
+    layout_log::{LayoutRecord, Stage},
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,9 +6,9 @@ use crate::{
     hex::hex,
 };
 use clockwise_core::{
-    chain::{LayoutRecord, Stage},
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Layout, LayoutSpec, Member},
+    layout_log::{LayoutRecord, Stage},
 };
 use std::{
     thread::sleep,

@@ -8,7 +8,7 @@ use super::{
     propose,
 };
 use clap::Args;
-use clockwise_core::{chain::LayoutRecord, ids::MemberNumber, slot::Slot};
+use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord, slot::Slot};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,

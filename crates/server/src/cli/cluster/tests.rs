@@ -10,9 +10,9 @@ use super::{
 use crate::cli::replicas::Replicas;
 use crate::client::{Capacity, ChangeView, Identified, PartView, ServerAddresses, WorkView};
 use clockwise_core::{
-    chain::LayoutRecord,
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Layout, LayoutSpec, Member},
+    layout_log::LayoutRecord,
     slot::Slot,
     version::{DigestKey, TokenKey},
 };

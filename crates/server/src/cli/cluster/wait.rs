@@ -8,7 +8,7 @@ use super::{
     propose::leads_to,
 };
 use crate::client::ChangeView;
-use clockwise_core::{chain::Stage, ids::MemberNumber, layout::LayoutSpec};
+use clockwise_core::{ids::MemberNumber, layout::LayoutSpec, layout_log::Stage};
 use std::{
     collections::VecDeque,
     io::{self, IsTerminal},

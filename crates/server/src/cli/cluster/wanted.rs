@@ -8,9 +8,9 @@ use super::{
 };
 use crate::{client::Identified, settings::without_password};
 use clockwise_core::{
-    chain::Stage,
     ids::{MemberNumber, NodeId},
     layout::{LayoutSpec, Member},
+    layout_log::Stage,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -11,9 +11,9 @@ use crate::cli::{
 };
 use crate::client::Identified;
 use clockwise_core::{
-    chain::LayoutRecord,
     ids::MemberNumber,
     layout::{Layout, LayoutSpec, Member},
+    layout_log::LayoutRecord,
     slot::Slot,
 };
 use std::collections::{BTreeMap, BTreeSet};

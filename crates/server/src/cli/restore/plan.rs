@@ -2,9 +2,9 @@
 
 use super::slots::{Fit, Known, fit};
 use clockwise_core::{
-    chain::LayoutRecord,
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutError, LayoutSpec, Member},
+    layout_log::LayoutRecord,
     slot::Slot,
     version::SlotState,
 };

@@ -9,9 +9,9 @@ use crate::{
     server::{Shared, Topology},
 };
 use clockwise_core::{
-    chain::{LayoutRecord, Stage},
     ids::{Epoch, MemberNumber},
     layout::Layout,
+    layout_log::{LayoutRecord, Stage},
     request::Need,
     slot::Slot,
 };

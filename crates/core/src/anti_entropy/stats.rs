@@ -1,6 +1,6 @@
 //! Figures on anti-entropy.
 
-use super::Comparer;
+use super::AntiEntropy;
 use crate::{ids::MemberNumber, replica::Replica};
 use alloc::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ pub struct ExchangeStats {
     pub slots_waiting: u64,
 }
 
-impl Comparer {
+impl AntiEntropy {
     /// The current figures.
     pub(crate) fn stats(&self, replica: &Replica) -> ExchangeStats {
         let asking = &self.asking;

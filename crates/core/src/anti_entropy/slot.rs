@@ -1,6 +1,6 @@
 //! The asker, for one slot: compares the sums, and fetches what differs for long enough.
 
-use super::{Comparer, ask::Asking};
+use super::{AntiEntropy, ask::Asking};
 use crate::{
     fetch::{Fetch, FetchResult},
     ids::MemberNumber,
@@ -20,7 +20,7 @@ pub(super) struct SlotWork {
     looks: u8,
 }
 
-impl Comparer {
+impl AntiEntropy {
     pub(super) fn begin_slot(&mut self, slot: Slot, cx: &mut Context<'_>) {
         if cx.withholds(slot) {
             return;

@@ -3,7 +3,7 @@
 //! the answer "busy". Between two questions nothing is remembered of the asker, except for GC rounds (`watched`).
 
 use super::{
-    Comparer, GROUPS,
+    AntiEntropy, GROUPS,
     shared_slots::{Common, group},
 };
 use crate::{
@@ -107,7 +107,7 @@ impl Serving {
     }
 }
 
-impl Comparer {
+impl AntiEntropy {
     /// Another owner asks a question.
     pub(crate) fn asked(&mut self, from: MemberNumber, slot: Slot, ask: Exchange, cx: &mut Context<'_>) {
         self.note_common(cx);

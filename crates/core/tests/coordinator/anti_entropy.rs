@@ -1,13 +1,13 @@
 //! Anti-entropy on a cluster without delay or loss: a server fetches what it lacks, without any read.
 
-#[path = "exchange/cost.rs"]
+#[path = "anti_entropy/cost.rs"]
 mod cost;
 
 use crate::cluster::{Cluster, level};
 use bytes::Bytes;
 use clockwise_core::{
+    anti_entropy::Exchange,
     bug::Bug,
-    exchange::Exchange,
     hlc::Hlc,
     ids::MemberNumber,
     limits::{BUSY_OPERATIONS, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITS},
@@ -18,7 +18,7 @@ use clockwise_core::{
     slot::Slot,
     storage::{Mutation, Storage},
     tree,
-    version::SlotLines,
+    version::SlotMeta,
 };
 
 const MAJORITY: clockwise_core::request::Level = level(2, true);
@@ -277,7 +277,7 @@ fn lines_are_raised_before_anything_is_read() {
     away(&mut cluster, 3);
     set(&mut cluster, 1, "key", "value");
     let slot = Slot::of(b"key");
-    let raised = SlotLines { fence: Hlc(5 << 16), watermark: Hlc(4 << 16), ..SlotLines::default() };
+    let raised = SlotMeta { fence: Hlc(5 << 16), watermark: Hlc(4 << 16), ..SlotMeta::default() };
     let mut encoded = Vec::new();
     raised.encode(&mut encoded);
     cluster.servers[2].store.apply(slot, &[Mutation::Lines(&encoded)]);
@@ -286,7 +286,7 @@ fn lines_are_raised_before_anything_is_read() {
     assert!(are_the_same(&cluster));
     let lines = |number: usize| {
         let bytes: Option<Bytes> = cluster.servers[number].store.lines(slot);
-        bytes.map_or(SlotLines::default(), |bytes| SlotLines::decode(bytes).expect("they were encoded"))
+        bytes.map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).expect("they were encoded"))
     };
     assert!(
         (0..2)

@@ -8,9 +8,9 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    chain::{Chain, ChainOut, LayoutChange, LayoutRecord, Stage, Unfit},
     gossip::Membership,
     ids::{Epoch, MemberNumber},
+    layout_log::{Chain, ChainOut, LayoutChange, LayoutRecord, Stage, Unfit},
     message::ChainMessage,
 };
 use std::{collections::BTreeSet, sync::Arc};

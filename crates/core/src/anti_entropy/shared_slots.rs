@@ -1,6 +1,6 @@
 //! The slots of a cell that both this server and another one own. Only these are compared.
 
-use super::{Comparer, GROUPS};
+use super::{AntiEntropy, GROUPS};
 use crate::{
     ids::MemberNumber,
     limits::{CELLS, EXCHANGE_GROUP, SLOTS},
@@ -73,7 +73,7 @@ impl Common {
     }
 }
 
-impl Comparer {
+impl AntiEntropy {
     /// The slots of a cell that this server has in common with another one.
     pub(super) fn common(&self, cell: u16, peer: MemberNumber) -> Shared {
         self.asking.common.get(&(peer, cell)).copied().unwrap_or_default()

@@ -50,15 +50,15 @@ use serve::Serving;
 
 /// Compares slots with other owners, and answers their questions.
 #[derive(Debug)]
-pub(crate) struct Comparer {
+pub(crate) struct AntiEntropy {
     asking: Asking,
     serving: Serving,
 }
 
-impl Comparer {
+impl AntiEntropy {
     /// The seed decides the order of owners and cells.
-    pub(crate) fn new(seed: u64) -> Comparer {
-        Comparer { asking: Asking::new(seed), serving: Serving::default() }
+    pub(crate) fn new(seed: u64) -> AntiEntropy {
+        AntiEntropy { asking: Asking::new(seed), serving: Serving::default() }
     }
 
     /// The layout has changed, so all comparisons start again.

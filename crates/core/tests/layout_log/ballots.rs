@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    chain::{Ballot, BallotMessage, BallotOut, Vote},
     ids::{Epoch, MemberNumber},
+    layout_log::{Ballot, BallotMessage, BallotOut, Vote},
 };
 use fastrand::Rng;
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! GC rounds and collection, on a cluster without delay or loss.
 
-#[path = "collect/rules.rs"]
+#[path = "gc/rules.rs"]
 mod rules;
 
 use crate::cluster::{Cluster, level};

@@ -3,9 +3,9 @@
 use crate::cluster::{layout, member};
 use clockwise_core::{
     bug::Bug,
-    chain::{AcceptedRecord, Chain, LayoutChange, LayoutRecord, ProposalNumber, Stage, Unfit, Vote},
     ids::{Epoch, MemberNumber, NodeId},
     layout::{LayoutSpec, Member},
+    layout_log::{AcceptedRecord, Chain, LayoutChange, LayoutRecord, ProposalNumber, Stage, Unfit, Vote},
     message::{BallotMessage, BallotStep, ChainMessage},
 };
 use std::{collections::BTreeSet, sync::Arc};

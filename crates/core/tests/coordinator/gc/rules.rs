@@ -16,14 +16,14 @@ use clockwise_core::{
     slot::Slot,
     storage::Storage,
     tree,
-    version::{DotSet, Kind, Payload, Record, SlotLines, Write},
+    version::{DotSet, Kind, Payload, Record, SlotMeta, Write},
 };
 
 const ONE: Level = Level { need: Need::One, strict: false };
 
-fn lines(cluster: &Cluster, number: u32, key: &str) -> SlotLines {
+fn lines(cluster: &Cluster, number: u32, key: &str) -> SlotMeta {
     let stored = cluster.servers[number as usize - 1].store.lines(Slot::of(key.as_bytes()));
-    stored.and_then(|bytes| SlotLines::decode(bytes).ok()).unwrap_or_default()
+    stored.and_then(|bytes| SlotMeta::decode(bytes).ok()).unwrap_or_default()
 }
 
 fn record(cluster: &Cluster, number: u32, key: &str) -> Record {
@@ -252,7 +252,7 @@ fn what_a_round_finds_at_one_owner_alone_reaches_all() {
     }
     // Each delete reaches one server only, and no server runs anti-entropy.
     cluster.lost = Some(
-        |_, body| matches!(body, Body::Exchange(ask) if matches!(ask, clockwise_core::exchange::Exchange::Roots { .. })),
+        |_, body| matches!(body, Body::Exchange(ask) if matches!(ask, clockwise_core::anti_entropy::Exchange::Roots { .. })),
     );
     for (at, key) in [(1, "{s}a"), (2, "{s}b"), (3, "{s}c")] {
         away(&mut cluster, at);

@@ -6,8 +6,8 @@ use crate::{folder::Folder, limits::LINK_LEAVES_MS, shard::ShardMessage};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    chain::{Chain, ChainMessage, ChainOut, LayoutChange, LayoutRecord, Vote},
     ids::{Epoch, MemberNumber},
+    layout_log::{Chain, ChainMessage, ChainOut, LayoutChange, LayoutRecord, Vote},
 };
 use std::{
     io,

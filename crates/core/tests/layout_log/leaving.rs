@@ -3,8 +3,8 @@
 use crate::records::{begin, first, members};
 use clockwise_core::{
     bug::Bug,
-    chain::{Chain, LayoutRecord},
     ids::{Epoch, MemberNumber},
+    layout_log::{Chain, LayoutRecord},
     message::ChainMessage,
 };
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! goes into round trips (`window`). What it receives in a second has the same limits as with near owners.
 
 use super::{
-    Comparer, GROUPS,
+    AntiEntropy, GROUPS,
     serve::groups,
     shared_slots::{Shared, group},
     slot::SlotWork,
@@ -184,7 +184,7 @@ impl Asking {
     }
 }
 
-impl Comparer {
+impl AntiEntropy {
     /// The copy of a slot is known to be behind. It is compared with each other owner before all other slots.
     pub(crate) fn slot_behind(&mut self, slot: Slot, cx: &Context<'_>) {
         let own = slot.cell() % cx.config.shards == cx.config.shard;

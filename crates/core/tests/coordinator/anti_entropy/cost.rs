@@ -8,7 +8,8 @@
 use super::{ROUND_MS, are_the_same, away, back, cluster};
 use crate::cluster::Cluster;
 use clockwise_core::{
-    bug::Bug, exchange::ExchangeStats, limits::EXCHANGE_QUIET, request::Basis, slot::Slot, storage::Storage,
+    anti_entropy::ExchangeStats, bug::Bug, limits::EXCHANGE_QUIET, request::Basis, slot::Slot,
+    storage::Storage,
 };
 
 fn keys() -> u64 {
