@@ -7,10 +7,10 @@ use crate::{
     damage::SlotRange, disk::Disk, error::OpenError, log, manifest, manifest::Manifest, meta, table,
 };
 use clockwise_core::{ids::Lsn, limits::CELLS};
+use read_only_disk::ReadOnlyDisk;
 use std::{collections::BTreeSet, fmt, io};
-use still::StillDisk;
 
-mod still;
+mod read_only_disk;
 mod tables;
 
 /// The result of a check.
@@ -224,7 +224,7 @@ fn log_of(
     let everything = || (0..CELLS).map(SlotRange::cell).collect::<Vec<_>>();
     let mut counting = Counting { manifests, segments: 0 };
     let found = if there {
-        log::recover::recover(&StillDisk(disk), &mut counting, false)
+        log::recover::recover(&ReadOnlyDisk(disk), &mut counting, false)
     } else {
         Ok(Default::default())
     };

@@ -9,9 +9,9 @@
 
 use crate::{
     cache::Cache,
-    job::{Done, Job, JobDone, ScanJob, Work},
+    engine::job::{Done, Job, JobDone, ScanJob, Work},
     limits::PENDING_LOG_BYTES,
-    log::LogBatch,
+    log::{Flushed, LogBatch},
     options::Options,
     table::{BuilderOptions, KeyRef, Table},
 };
@@ -33,6 +33,7 @@ mod compaction;
 mod damage;
 mod erase;
 mod expected;
+pub mod job;
 mod lookup;
 mod memory;
 pub(crate) mod memtable;
@@ -48,15 +49,6 @@ pub(crate) use checkpoint::Noted;
 pub(crate) use remembered::Draft;
 pub use scan::{Scan, ScanRange, Scanned};
 pub use stats::EngineStats;
-
-/// Tells the log that the tables of a cell durably contain its changes up to a position.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Flushed {
-    /// The cell.
-    pub cell: u16,
-    /// The tables contain all changes of the cell up to this position.
-    pub lsn: Lsn,
-}
 
 /// A shard's storage.
 pub struct Engine {

@@ -11,13 +11,12 @@
 //! | [`spare`] | a little reserved room for when the disk is full |
 //! | [`meta`] | small records that are replaced as a whole |
 //! | [`log`] | the commit log of a server: segments, frames, group commit |
-//! | [`engine`] | one shard's cells: memtables, lookups, planning of flushes and merges |
+//! | [`engine`] | one shard's cells: memtables, lookups, and the jobs that use the disk |
 //! | [`table`] | SSTables: blocks, index, Bloom filter, builder, merge |
 //! | [`damage`] | which slots damage affects |
 //! | [`manifest`] | which tables make up a cell, and what is remembered per slot |
 //! | [`cache`] | records and decompressed blocks within a byte budget |
 //! | [`mod@checkpoint`] | a folder of linked tables that can be opened like any other |
-//! | [`job`] | jobs: work that uses the disk |
 //! | [`mod@open`] | creating and recovering a data folder |
 //! | [`vacant()`] | a new data folder without records, but with slot lines |
 //! | [`check`] | checking a folder that no server uses |
@@ -35,8 +34,8 @@ pub mod disk;
 mod drops;
 pub mod engine;
 pub mod error;
-pub mod job;
 pub mod limits;
+mod linear_hash;
 pub mod log;
 pub mod manifest;
 pub mod meta;
@@ -44,16 +43,15 @@ pub mod open;
 pub mod options;
 mod prefetch;
 pub mod spare;
-mod steady;
 pub mod table;
 mod vacant;
 
 pub use damage::SlotRange;
 pub use disk::{Disk, DiskFile, RealDisk, SimDisk, Space, SubDisk};
-pub use engine::{Engine, EngineStats, Flushed, Scan, ScanRange, Scanned};
+pub use engine::job::{Job, JobDone, JobKind, Lane};
+pub use engine::{Engine, EngineStats, Scan, ScanRange, Scanned};
 pub use error::{LogError, MetaError, OpenError, takes_nothing};
-pub use job::{Job, JobDone, JobKind, Lane};
-pub use log::{AtOnce, Log, LogBatch, LogStats, Preparing, Syncing};
+pub use log::{AtOnce, Flushed, Log, LogBatch, LogStats, Preparing, Syncing};
 pub use open::{Opened, RecoveryReport, open};
 pub use options::{Compression, Options, RecordTime, SyncPart};
 pub use vacant::vacant;

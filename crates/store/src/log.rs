@@ -7,7 +7,6 @@
 
 use crate::{
     disk::{Disk, DiskFile},
-    engine::Flushed,
     error::LogError,
     spare,
 };
@@ -30,6 +29,15 @@ mod segment;
 
 pub use apart::Preparing;
 pub use batch::LogBatch;
+
+/// Tells the log that the tables of a cell durably contain its changes up to a position.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Flushed {
+    /// The cell.
+    pub cell: u16,
+    /// The tables contain all changes of the cell up to this position.
+    pub lsn: Lsn,
+}
 
 /// The folder of the segments.
 pub(crate) use segment::{DIR, path as segment_path};

@@ -3,7 +3,7 @@
 //! does a bounded amount of work, however many blocks there are.
 
 use super::pieces::Pieces;
-use crate::steady::SteadyTable;
+use crate::linear_hash::LinearHashTable;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -22,7 +22,7 @@ pub(super) const SWEPT_AT_ONCE: usize = 256;
 pub(super) struct Blocks {
     /// Bytes of the blocks with their allocations.
     pub(super) block_bytes: usize,
-    places: SteadyTable<u32>,
+    places: LinearHashTable<u32>,
     pub(super) list: Pieces<Cached>,
     /// The CLOCK hand: the last block that it looked at.
     hand: usize,
@@ -55,7 +55,7 @@ impl Blocks {
     pub(super) fn new() -> Blocks {
         Blocks {
             block_bytes: 0,
-            places: SteadyTable::new(),
+            places: LinearHashTable::new(),
             list: Pieces::new(),
             hand: 0,
             sweeps: VecDeque::new(),

@@ -10,7 +10,7 @@
 //! The budget is up to the cache: every record is accepted here.
 
 use super::pieces::Pieces;
-use crate::{steady::SteadyTable, table::KeyRef};
+use crate::{linear_hash::LinearHashTable, table::KeyRef};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -34,7 +34,7 @@ const YOUNG_PART: usize = 8;
 
 /// The cached records.
 pub(super) struct Records {
-    places: SteadyTable<u32>,
+    places: LinearHashTable<u32>,
     segments: Pieces<Segment>,
     /// Numbers of empty segments.
     free: Vec<u32>,
@@ -145,7 +145,7 @@ pub(super) fn most_bytes(budget_bytes: usize) -> usize {
 impl Records {
     pub(super) fn new() -> Records {
         Records {
-            places: SteadyTable::new(),
+            places: LinearHashTable::new(),
             segments: Pieces::new(),
             free: Vec::new(),
             young: VecDeque::new(),

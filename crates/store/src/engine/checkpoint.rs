@@ -9,7 +9,7 @@
 use super::{Draft, Engine, cell::Cell};
 use crate::{
     checkpoint::Part,
-    job::{CheckpointJob, Job, Work},
+    engine::job::{CheckpointJob, Job, Work},
 };
 use clockwise_core::ids::Lsn;
 use std::{io, sync::Arc};

@@ -10,7 +10,7 @@ use super::Engine;
 use crate::{
     damage::SlotRange,
     drops::Drops,
-    job::{Job, Work},
+    engine::job::{Job, Work},
     table::{Damage, Table},
 };
 use clockwise_core::{slot::Slot, storage::LoadError};

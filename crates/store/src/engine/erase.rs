@@ -9,7 +9,7 @@
 use super::{Engine, checkpoint::Making};
 use crate::{
     drops::Drops,
-    job::Job,
+    engine::job::Job,
     limits::{ERASE_PART, ERASE_SAVED_BYTES, ERASE_TICK_BYTES},
     table::Table,
 };

@@ -25,7 +25,7 @@
 use super::cell::Cell;
 use super::{Engine, memtable};
 use crate::{
-    job::{Job, ReadDone, ReadJob, Work},
+    engine::job::{Job, ReadDone, ReadJob, Work},
     limits::READS_BEGUN,
     table::{self, Guess, KeyRef, Place, Value},
 };

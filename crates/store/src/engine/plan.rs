@@ -18,13 +18,13 @@ use super::{
 };
 use crate::{
     drops::Drops,
-    engine::Flushed,
-    error::takes_nothing,
-    job::{
+    engine::job::{
         CompactDone, CompactJob, CompactPlan, Done, FlushDone, FlushJob, Flushing, FreeJob, Installed, Job,
         Work,
     },
+    error::takes_nothing,
     limits::{COMPACT_RUNS, FLUSH_BYTES, HELD_TABLES, RECLAIM_TABLES, SLOW_RUNS, STALL_RUNS},
+    log::Flushed,
     table::Table,
 };
 use clockwise_core::{

@@ -4,17 +4,17 @@
 use crate::disk::{Disk, DiskFile, Space};
 use std::io;
 
-pub(super) struct StillDisk<'a>(pub(super) &'a dyn Disk);
+pub(super) struct ReadOnlyDisk<'a>(pub(super) &'a dyn Disk);
 
-struct StillFile(Box<dyn DiskFile>);
+struct ReadOnlyFile(Box<dyn DiskFile>);
 
-impl Disk for StillDisk<'_> {
+impl Disk for ReadOnlyDisk<'_> {
     fn create(&self, _path: &str) -> io::Result<Box<dyn DiskFile>> {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
 
     fn open(&self, path: &str) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(StillFile(self.0.open(path)?)))
+        Ok(Box::new(ReadOnlyFile(self.0.open(path)?)))
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
@@ -46,7 +46,7 @@ impl Disk for StillDisk<'_> {
     }
 }
 
-impl DiskFile for StillFile {
+impl DiskFile for ReadOnlyFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.0.read_at(buffer, offset)
     }

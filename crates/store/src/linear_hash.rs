@@ -12,7 +12,7 @@ const MEAN: usize = 832;
 const FEW: usize = MEAN / 4;
 
 /// The hash table.
-pub(crate) struct SteadyTable<T> {
+pub(crate) struct LinearHashTable<T> {
     /// At least one part. Those from the middle of the next power of two on have the entries whose next hash bit is
     /// set.
     parts: Vec<HashTable<T>>,
@@ -25,10 +25,10 @@ pub(crate) struct SteadyTable<T> {
     allocated: usize,
 }
 
-impl<T> SteadyTable<T> {
+impl<T> LinearHashTable<T> {
     /// An empty table. It has no memory except for a list with one part.
-    pub(crate) fn new() -> SteadyTable<T> {
-        SteadyTable { parts: vec![HashTable::new()], mask: 0, len: 0, most: MEAN, allocated: 0 }
+    pub(crate) fn new() -> LinearHashTable<T> {
+        LinearHashTable { parts: vec![HashTable::new()], mask: 0, len: 0, most: MEAN, allocated: 0 }
     }
 
     /// How many entries there are.
@@ -54,7 +54,7 @@ impl<T> SteadyTable<T> {
         self.parts[self.part_of(hash)].find(hash, same)
     }
 
-    /// Like [`SteadyTable::find`]. The caller must not change the hash of the entry.
+    /// Like [`LinearHashTable::find`]. The caller must not change the hash of the entry.
     #[inline]
     pub(crate) fn find_mut(&mut self, hash: u64, same: impl FnMut(&T) -> bool) -> Option<&mut T> {
         let part = self.part_of(hash);
@@ -129,7 +129,7 @@ impl<T> SteadyTable<T> {
     #[cold]
     fn join(&mut self, hash_of: impl Fn(&T) -> u64) {
         if self.len == 0 {
-            *self = SteadyTable::new();
+            *self = LinearHashTable::new();
             return;
         }
         let Some(last) = self.parts.pop() else { return };

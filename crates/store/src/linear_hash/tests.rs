@@ -1,6 +1,6 @@
 //! Compares the table with an ordered map while it grows and shrinks, and measures how many entries one change moves.
 
-use super::{MEAN, SteadyTable};
+use super::{LinearHashTable, MEAN};
 use std::{cell::Cell, collections::BTreeMap};
 
 fn hash(key: u64) -> u64 {
@@ -12,14 +12,14 @@ fn hash_of(entry: &(u64, u64)) -> u64 {
 }
 
 /// The memory of the parts, computed again.
-fn allocated(table: &SteadyTable<(u64, u64)>) -> usize {
+fn allocated(table: &LinearHashTable<(u64, u64)>) -> usize {
     table.parts.iter().map(hashbrown::HashTable::allocation_size).sum()
 }
 
 #[test]
 fn says_what_an_ordered_map_says() {
     let mut rng = fastrand::Rng::with_seed(1);
-    let (mut table, mut map) = (SteadyTable::new(), BTreeMap::new());
+    let (mut table, mut map) = (LinearHashTable::new(), BTreeMap::new());
     for phase in 0..12 {
         // Sizes from a handful to some tens of parts.
         let (keys, removals) = ([50, 3_000, 60_000][phase % 3], [1, 3, 8][phase / 4]);
@@ -63,7 +63,7 @@ fn no_change_moves_many_entries() {
         moved.set(moved.get() + 1);
         hash_of(entry)
     };
-    let mut table = SteadyTable::new();
+    let mut table = LinearHashTable::new();
     let (mut most, mut all, mut fullness, mut looks) = (0, 0, 0.0, 0);
     for key in 0..500_000 {
         moved.set(0);
