@@ -2,11 +2,10 @@
 //! run.
 
 mod apps;
-mod faults;
+pub(crate) mod faults;
 
 use crate::{
     apps::Workload,
-    faults::{KINDS, LASTS_US, LONG_US},
     network::Style,
     random::{chance, stream},
     workload::Shares,
@@ -17,7 +16,7 @@ use clockwise_core::{
     shard::{Capacity, Rmw},
 };
 use fastrand::Rng;
-use faults::{CUTS, weights};
+use faults::{CUTS, KINDS, LASTS_US, LONG_US, weights};
 
 /// A fault profile: what a run is mostly about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -326,9 +325,7 @@ impl Plan {
         };
         if profile.has_apps() { apps::plan(plan) } else { plan }
     }
-}
 
-impl Plan {
     /// The plan of a cluster in which nothing happens unless a test does it. Clocks are right, links and disks are
     /// fast, and each server has one shard.
     pub fn quiet(servers: usize, bug: Bug) -> Plan {

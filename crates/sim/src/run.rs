@@ -174,7 +174,7 @@ pub fn run(options: Options) -> Report {
         hints_refused: world.servers.iter().map(Server::hints_refused).sum(),
         collected: world.stats.collected,
         rounds: world.stats.rounds,
-        downs: world.said.iter().filter(|said| said.verdict == Verdict::Down).count() as u64,
+        downs: world.verdicts.iter().filter(|said| said.verdict == Verdict::Down).count() as u64,
         amnesia: world.stats.amnesia,
         simulated_us: world.queue.now_us(),
         hash: world.trace.hash(),

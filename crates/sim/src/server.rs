@@ -3,15 +3,18 @@
 //! It does with plain values what `node` does with threads, files and sockets: makes the identity durable before it is
 //! used, syncs the log in groups, and takes out the effects after every input.
 
-use crate::{
-    clock::Clock,
-    event::Event,
-    joining::MemberState,
-    layouts,
-    membership::machine,
-    requests,
+pub mod files;
+mod gossip;
+mod layout_log;
+mod layouts;
+mod requests;
+pub mod storage;
+
+use self::{
+    gossip::machine,
     storage::{Disk, ShardStore, Work},
 };
+use crate::{clock::Clock, event::Event};
 use clockwise_core::{
     bug::Bug,
     change::Apply,
@@ -493,4 +496,22 @@ impl Server {
         self.disk.save_identity(&process.identity)?;
         Ok(process.identity.reserved)
     }
+
+    /// Whether its process has begun to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.stops_by_us.is_some())
+    }
+}
+
+/// How far a server is on its way into the cluster and out of it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MemberState {
+    /// Not yet: its folder is empty.
+    Waits,
+    /// It has got its first record, and has not noted it as entered.
+    Joins,
+    /// It is a member.
+    Member,
+    /// Not any more. No process starts on its folder again.
+    Left,
 }

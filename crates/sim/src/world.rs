@@ -1,20 +1,34 @@
-//! The state of a run: virtual time, servers, links and clients. Handles one event after the other.
+//! The whole simulated cluster: virtual time, servers, links and clients. This file has the state and dispatches each
+//! event; the files of the folder handle the events.
+
+mod api;
+mod applications;
+mod effects;
+mod faults;
+mod final_checks;
+mod joining;
+mod layout_log;
+mod links;
+mod retry;
+mod run_clients;
+mod setup;
+mod target_layouts;
 
 use crate::{
     apps::Applications,
     client::{Answer, Client},
     event::{Event, FaultEnd, Queue},
     history::{History, Operation},
-    joining::MemberState,
-    membership::Said,
     network::Network,
     profile::Plan,
     random::{span, stream},
-    server::{ProcessState, Server, ShardInput, Stop},
-    setup::{first_layout, new_server},
+    server::{MemberState, ProcessState, Server, ShardInput, Stop},
     trace::Trace,
+    world::setup::{first_layout, new_server},
 };
-use clockwise_core::{layout_log::LayoutRecord, shard::LinkState, slot::Slot};
+use clockwise_core::{
+    gossip::Verdict, ids::MemberNumber, layout_log::LayoutRecord, shard::LinkState, slot::Slot,
+};
 use clockwise_wire::peer::cluster_tag;
 use fastrand::Rng;
 use std::sync::Arc;
@@ -85,7 +99,7 @@ pub struct World {
     /// Answers to questions of scenarios and of the last reads, by operation.
     pub inbox: Vec<(u64, Answer)>,
     /// The verdicts of gossip.
-    pub said: Vec<Said>,
+    pub verdicts: Vec<LoggedVerdict>,
     /// Why the run cannot go on.
     pub broken: Option<String>,
 }
@@ -117,7 +131,7 @@ impl World {
             healing: false,
             idle: false,
             inbox: Vec::new(),
-            said: Vec::new(),
+            verdicts: Vec::new(),
             broken: None,
             servers,
             plan,
@@ -338,4 +352,17 @@ fn addressee(event: &Event) -> Option<usize> {
         | Event::Acted { server, .. } => Some(*server),
         _ => None,
     }
+}
+
+/// A verdict of gossip, and who came to it when.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LoggedVerdict {
+    /// When, in microseconds of virtual time.
+    pub at_us: u64,
+    /// The index of the server that came to it.
+    pub by: usize,
+    /// The member that it is about.
+    pub of: MemberNumber,
+    /// The verdict.
+    pub verdict: Verdict,
 }

@@ -1,7 +1,95 @@
-//! The faults of each profile, and how often each fault happens in relation to the others.
+//! The kinds of faults, the faults of each profile, and how often each fault happens in relation to the others.
 
 use super::Profile;
-use crate::faults::{FaultKind, KINDS};
+
+/// A kind of fault.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FaultKind {
+    /// A server is stopped cleanly and started.
+    Restart,
+    /// A server's process is killed.
+    Kill,
+    /// A server loses its power.
+    Power,
+    /// Some servers lose their power at once.
+    PowerSome,
+    /// All servers lose their power at once.
+    PowerAll,
+    /// A process stands still for a while.
+    Pause,
+    /// A link's session breaks.
+    Reset,
+    /// One direction of a link is cut.
+    OneWay,
+    /// Both directions of a link are cut. With three servers that is a partition that is not transitive.
+    Pair,
+    /// The cluster splits into two parts. If there are data centres, these are the parts.
+    Split,
+    /// One direction of a link is slow.
+    Slow,
+    /// A disk is slow.
+    SlowDisk,
+    /// A wall clock steps.
+    Jump,
+    /// A wall clock runs fast or slow.
+    Drift,
+    /// All owners of a key stop at once, each in its own way, and come back one by one.
+    Owners,
+    /// All owners of a key are cut off from all other servers.
+    CutOwners,
+    /// A disk is nearly full.
+    Full,
+    /// Bits flip in files of the one server whose disk rots.
+    Rot,
+    /// That server loses its disk with everything on it and gets an empty one.
+    Lost,
+    /// The next sync of a log fails, and its process ends.
+    Unsynced,
+    /// One operator or two at the same time propose the next record of a layout.
+    Operators,
+    /// The cluster splits into two parts, and one server still reaches both.
+    Bridge,
+    /// All frames from a server, or to it, are late by up to some tenths of a second.
+    Lag,
+    /// A server is asked to stop, finishes its work first, and is started again.
+    Orderly,
+}
+
+/// How many kinds there are.
+pub const KINDS: usize = 24;
+
+/// All kinds, in the order of their weights.
+pub const ALL: [FaultKind; KINDS] = [
+    FaultKind::Restart,
+    FaultKind::Kill,
+    FaultKind::Power,
+    FaultKind::PowerSome,
+    FaultKind::PowerAll,
+    FaultKind::Pause,
+    FaultKind::Reset,
+    FaultKind::OneWay,
+    FaultKind::Pair,
+    FaultKind::Split,
+    FaultKind::Slow,
+    FaultKind::SlowDisk,
+    FaultKind::Jump,
+    FaultKind::Drift,
+    FaultKind::Owners,
+    FaultKind::CutOwners,
+    FaultKind::Full,
+    FaultKind::Rot,
+    FaultKind::Lost,
+    FaultKind::Unsynced,
+    FaultKind::Operators,
+    FaultKind::Bridge,
+    FaultKind::Lag,
+    FaultKind::Orderly,
+];
+
+/// Longest time that a fault lasts in most profiles: too short for gossip to declare a server down.
+pub const LASTS_US: u64 = 1_500_000;
+/// Longest time in profiles whose faults last long enough for gossip to do so.
+pub const LONG_US: u64 = 9_000_000;
 
 impl Profile {
     /// The kinds of faults, with their weights.

@@ -1,27 +1,14 @@
 //! A server's gossip and its timekeeper. As in production, the first shard runs both, and all shards learn their
 //! verdicts.
 
-use crate::{server::Process, world::World};
+use crate::server::Process;
 use clockwise_core::{
-    gossip::{Gossip, GossipConfig, Membership, Verdict},
+    gossip::{Gossip, GossipConfig, Membership},
     hlc::Now,
     ids::MemberNumber,
     layout_log::LayoutRecord,
     limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS},
 };
-
-/// A verdict of gossip, and who came to it when.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Said {
-    /// When, in microseconds of virtual time.
-    pub at_us: u64,
-    /// The index of the server that came to it.
-    pub by: usize,
-    /// The member that it is about.
-    pub of: MemberNumber,
-    /// The verdict.
-    pub verdict: Verdict,
-}
 
 /// The gossip of a process that starts now.
 pub fn machine(me: MemberNumber, starts: u32, record: &LayoutRecord, now: Now, at_us: u64) -> Gossip {
@@ -50,9 +37,7 @@ impl Process {
         }
         self.verdicts.extend(said.verdicts);
     }
-}
 
-impl Process {
     /// Gives the timekeeper what other servers' clocks have shown. With a tick it also lets time pass. Returns how far
     /// the time to go by is ahead of the monotonic clock, if that has changed.
     pub fn judge_clocks(&mut self, tick: bool, now: Now) -> Option<i64> {
@@ -70,16 +55,5 @@ impl Process {
             self.units.iter_mut().for_each(|unit| unit.shard.on_clocks(judgement.clone()));
         }
         Some(self.timekeeper.ahead_ms()).filter(|ahead_ms| *ahead_ms != before_ms)
-    }
-}
-
-impl World {
-    /// Notes the verdicts that a server came to.
-    pub fn note_verdicts(&mut self, by: usize) {
-        let Some(process) = &mut self.servers[by].process else { return };
-        let at_us = self.queue.now_us();
-        for (of, verdict) in std::mem::take(&mut process.verdicts) {
-            self.said.push(Said { at_us, by, of, verdict });
-        }
     }
 }

@@ -1,7 +1,7 @@
 //! A cache of decoded records of layouts, by their stored bytes. Decoding one takes as long as many steps of a
 //! simulation, and all servers of a cluster use the same.
 
-use crate::storage::Disk;
+use crate::server::storage::Disk;
 use bytes::Bytes;
 use clockwise_core::{ids::Epoch, layout_log::LayoutRecord};
 use std::{cell::RefCell, collections::VecDeque, sync::Arc};

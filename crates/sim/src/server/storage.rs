@@ -1,6 +1,6 @@
 //! The simulated disk of a server, and the stores of its shards.
 
-use crate::{files::Files, server::Stop};
+use crate::server::{Stop, files::Files};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,

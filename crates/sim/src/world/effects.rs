@@ -5,7 +5,7 @@ use crate::{
     network::{Frame, Sent},
     random::span,
     server::{ProcessState, ShardInput},
-    world::World,
+    world::{LoggedVerdict, World},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -168,6 +168,15 @@ impl World {
                     self.drive_all(server, || ShardInput::Reserved(reserved));
                 }
             }
+        }
+    }
+
+    /// Notes the verdicts that a server came to.
+    pub fn note_verdicts(&mut self, by: usize) {
+        let Some(process) = &mut self.servers[by].process else { return };
+        let at_us = self.queue.now_us();
+        for (of, verdict) in std::mem::take(&mut process.verdicts) {
+            self.verdicts.push(LoggedVerdict { at_us, by, of, verdict });
         }
     }
 }

@@ -3,102 +3,17 @@
 use crate::{
     event::{Event, FaultEnd},
     network::Cut,
-    profile::Profile,
+    profile::{
+        Profile,
+        faults::{ALL, FaultKind, LASTS_US, LONG_US},
+    },
     random::{chance, span, weighted},
-    server::{ProcessState, Stop},
-    storage::Disk,
+    server::{ProcessState, ShardInput, Stop, storage::Disk},
     world::World,
 };
 use clockwise_core::{ids::NodeId, slot::Slot};
 use fastrand::Rng;
 
-/// A kind of fault.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FaultKind {
-    /// A server is stopped cleanly and started.
-    Restart,
-    /// A server's process is killed.
-    Kill,
-    /// A server loses its power.
-    Power,
-    /// Some servers lose their power at once.
-    PowerSome,
-    /// All servers lose their power at once.
-    PowerAll,
-    /// A process stands still for a while.
-    Pause,
-    /// A link's session breaks.
-    Reset,
-    /// One direction of a link is cut.
-    OneWay,
-    /// Both directions of a link are cut. With three servers that is a partition that is not transitive.
-    Pair,
-    /// The cluster splits into two parts. If there are data centres, these are the parts.
-    Split,
-    /// One direction of a link is slow.
-    Slow,
-    /// A disk is slow.
-    SlowDisk,
-    /// A wall clock steps.
-    Jump,
-    /// A wall clock runs fast or slow.
-    Drift,
-    /// All owners of a key stop at once, each in its own way, and come back one by one.
-    Owners,
-    /// All owners of a key are cut off from all other servers.
-    CutOwners,
-    /// A disk is nearly full.
-    Full,
-    /// Bits flip in files of the one server whose disk rots.
-    Rot,
-    /// That server loses its disk with everything on it and gets an empty one.
-    Lost,
-    /// The next sync of a log fails, and its process ends.
-    Unsynced,
-    /// One operator or two at the same time propose the next record of a layout.
-    Operators,
-    /// The cluster splits into two parts, and one server still reaches both.
-    Bridge,
-    /// All frames from a server, or to it, are late by up to some tenths of a second.
-    Lag,
-    /// A server is asked to stop, finishes its work first, and is started again.
-    Orderly,
-}
-
-/// How many kinds there are.
-pub const KINDS: usize = 24;
-
-const ALL: [FaultKind; KINDS] = [
-    FaultKind::Restart,
-    FaultKind::Kill,
-    FaultKind::Power,
-    FaultKind::PowerSome,
-    FaultKind::PowerAll,
-    FaultKind::Pause,
-    FaultKind::Reset,
-    FaultKind::OneWay,
-    FaultKind::Pair,
-    FaultKind::Split,
-    FaultKind::Slow,
-    FaultKind::SlowDisk,
-    FaultKind::Jump,
-    FaultKind::Drift,
-    FaultKind::Owners,
-    FaultKind::CutOwners,
-    FaultKind::Full,
-    FaultKind::Rot,
-    FaultKind::Lost,
-    FaultKind::Unsynced,
-    FaultKind::Operators,
-    FaultKind::Bridge,
-    FaultKind::Lag,
-    FaultKind::Orderly,
-];
-
-/// Longest time that a fault lasts in most profiles: too short for gossip to declare a server down.
-pub const LASTS_US: u64 = 1_500_000;
-/// Longest time in profiles whose faults last long enough for gossip to do so.
-pub const LONG_US: u64 = 9_000_000;
 /// Faults that are injected in the middle of GC rounds.
 const IN_ROUNDS: [FaultKind; 8] = [
     FaultKind::Restart,
@@ -133,6 +48,11 @@ const RELAPSES: u8 = 3;
 const LAG_US: u64 = 500_000;
 /// How far beyond the usual bound a clock may jump.
 const BEYOND_US: u64 = 2_000_000;
+
+/// How long a server that stops may take to finish its work, as in `node`, in microseconds.
+const DRAIN_US: u64 = 2_000_000;
+/// How long a server is down at least, and how long a rolling restart waits after a start, in microseconds.
+const STEP_US: u64 = 300_000;
 
 impl World {
     /// Injects the next fault.
@@ -441,6 +361,36 @@ impl World {
             FaultEnd::Break { a, b } => self.break_link(a, b),
             FaultEnd::Speed { from, to } => self.network.slow(from, to, 1),
             FaultEnd::Disk { server } => self.servers[server].disk_slowness = 1,
+        }
+    }
+
+    /// Whether a rolling restart may go on to the next server.
+    pub fn all_serve(&self) -> bool {
+        self.servers.iter().all(|server| {
+            let has_settled = server.clock.started_us + STEP_US <= self.queue.now_us();
+            server.state == ProcessState::Running && !server.is_stopping() && has_settled
+        })
+    }
+
+    /// Asks a server to stop.
+    pub fn begin_stop(&mut self, server: usize) {
+        let host = &mut self.servers[server];
+        if host.state != ProcessState::Running || host.is_stopping() {
+            return;
+        }
+        let Some(process) = &mut host.process else { return };
+        process.stops_by_us = Some(self.queue.now_us() + DRAIN_US);
+        self.drive_all(server, || ShardInput::Stop);
+    }
+
+    /// Ends the process of a server that stops, if its work is done or its time is up. Another one starts later.
+    pub fn stop_if_drained(&mut self, server: usize) {
+        let Some(process) = &self.servers[server].process else { return };
+        let Some(by_us) = process.stops_by_us else { return };
+        let is_drained = process.open.is_empty() && process.units.iter().all(|unit| unit.shard.is_drained());
+        if is_drained || by_us <= self.queue.now_us() {
+            let lasts = self.fault_rng.u64(STEP_US..2 * STEP_US);
+            self.halt_for(server, Stop::Clean, lasts);
         }
     }
 }

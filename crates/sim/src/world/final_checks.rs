@@ -3,8 +3,8 @@
 use crate::{
     client::Answer,
     clock::WALL_BASE_MS,
-    faults::FaultKind,
     history::{End, Final, Held, Operation, What},
+    profile::faults::FaultKind,
     server::ProcessState,
     world::World,
 };

@@ -2,50 +2,14 @@
 
 use crate::{
     random::chance,
-    server::{Server, Stop, Unit},
-    storage::Disk,
+    server::{MemberState, Stop, storage::Disk},
     world::World,
 };
-use clockwise_core::{identity::Identity, layout_log::LayoutRecord};
 use fastrand::Rng;
 use std::sync::Arc;
 
 /// In how many of a thousand ticks a member reaches a new server that it looks for.
 const REACHED_PER_MILLE: u32 = 100;
-
-/// How far a server is on its way into the cluster and out of it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum MemberState {
-    /// Not yet: its folder is empty.
-    Waits,
-    /// It has got its first record, and has not noted it as entered.
-    Joins,
-    /// It is a member.
-    Member,
-    /// Not any more. No process starts on its folder again.
-    Left,
-}
-
-impl Server {
-    /// Starts as a new member, with this as its first record.
-    fn join(&mut self, record: &Arc<LayoutRecord>, at_us: u64) -> Result<(), String> {
-        let minted = Identity::mint(self.node);
-        let identity =
-            Identity { epoch: record.epoch(), clean: true, starts: self.starts.max(minted.starts), ..minted };
-        self.disk.save_layout_record(record)?;
-        self.disk.save_identity(&identity)?;
-        self.start(at_us)?;
-        self.member_state = MemberState::Joins;
-        let now = self.clock.now(at_us);
-        if let Some(process) = &mut self.process {
-            process.entering = Some(record.epoch());
-            for Unit { shard, store, out } in &mut process.units {
-                shard.begin_empty(now, store, out);
-            }
-        }
-        Ok(())
-    }
-}
 
 impl World {
     /// A member looks for servers that its record names as new, and gives them the record.

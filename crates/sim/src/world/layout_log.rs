@@ -1,16 +1,13 @@
 //! The chain of layouts on simulated servers: what the control thread does in production.
 
 use crate::{
-    joining::MemberState,
     server::{Process, Server, ShardInput},
     world::World,
 };
-use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    gossip::Membership,
     ids::{Epoch, MemberNumber},
-    layout_log::{Chain, ChainOut, LayoutChange, LayoutRecord, Stage, Unfit},
+    layout_log::{ChainOut, LayoutChange, LayoutRecord, Stage, Unfit},
     message::ChainMessage,
 };
 use std::{collections::BTreeSet, sync::Arc};
@@ -21,50 +18,6 @@ pub const WEIGHT: u16 = 8;
 const AGREE_US: u64 = 120_000_000;
 /// How often that is checked, in microseconds.
 const STEP_US: u64 = 100_000;
-
-impl Server {
-    /// Gives its chain an input.
-    fn on_chain(
-        &mut self,
-        at_us: u64,
-        input: impl FnOnce(&mut Chain, u64, &dyn Fn(Epoch) -> Option<Bytes>) -> ChainOut,
-    ) -> ChainOut {
-        let now_ms = self.clock.now(at_us).mono_ms;
-        let (disk, Some(process)) = (&self.disk, &mut self.process) else { return ChainOut::default() };
-        // A new member takes part when it has entered its first record.
-        if self.member_state == MemberState::Joins {
-            return ChainOut::default();
-        }
-        input(&mut process.chain, now_ms, &|epoch| disk.layout_record(epoch))
-    }
-
-    /// Makes a record durable. All shards are to work under it.
-    fn begin_to_enter(&mut self, record: &Arc<LayoutRecord>) -> Result<(), String> {
-        let Some(process) = &mut self.process else { return Ok(()) };
-        if self.bug != Bug::RecordNotKept {
-            self.disk.save_layout_record(record)?;
-        }
-        (process.record, process.entering) = (Arc::clone(record), Some(record.epoch()));
-        Ok(())
-    }
-
-    /// Notes a record as entered once what it has changed is on disk. Returns whether that has just happened.
-    fn end_to_enter(&mut self, at_us: u64) -> Result<bool, String> {
-        let now = self.clock.now(at_us);
-        let Some(process) = &mut self.process else { return Ok(false) };
-        let Some(epoch) = process.entering else { return Ok(false) };
-        if !process.units.iter().all(|unit| unit.shard.has_entered(&unit.store)) {
-            return Ok(false);
-        }
-        (process.entering, process.identity.epoch) = (None, epoch);
-        self.disk.save_identity(&process.identity)?;
-        if process.record.member(self.number).is_some() {
-            process.gossip.on_layout(&Membership::of(&process.record), now.mono_ms);
-        }
-        self.member_state = MemberState::Member;
-        Ok(true)
-    }
-}
 
 impl World {
     /// A peer has sent a message about records of layouts.

@@ -3,8 +3,7 @@
 
 use crate::{
     event::{Event, FaultEnd},
-    joining::MemberState,
-    server::{ProcessState, ShardInput},
+    server::{MemberState, ProcessState, ShardInput},
     world::World,
 };
 use clockwise_core::shard::LinkState;

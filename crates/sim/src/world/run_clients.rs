@@ -6,9 +6,8 @@ use crate::{
     history::{Class, End, Operation, What, Writing, value_of},
     profile::Profile,
     random::{chance, weighted},
-    repeat,
     workload::{Intent, any_level, intent, level, overlapping, own_key, shared_keys},
-    world::World,
+    world::{World, retry},
 };
 use bytes::Bytes;
 use clockwise_core::request::{Basis, Level, Need, Op, Rejected, Request};
@@ -191,7 +190,7 @@ impl World {
         });
         self.queue.after(patience_us, Event::Impatience { client, operation: number });
         let op = match call.append {
-            true => repeat::change(&self.history.operations[number as usize], number),
+            true => retry::change(&self.history.operations[number as usize], number),
             false => op,
         };
         self.send_request(server, number, Request { key, op, level: call.level, timeout_ms }, call.context);

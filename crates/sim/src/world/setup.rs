@@ -4,11 +4,10 @@ use crate::{
     apps,
     clock::Clock,
     history::append,
-    layout_log::WEIGHT,
     profile::{Maps, Plan},
     random::stream,
-    server::{Build, Server},
-    storage::Disk,
+    server::{Build, Server, storage::Disk},
+    world::layout_log::WEIGHT,
 };
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},

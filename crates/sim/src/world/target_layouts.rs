@@ -1,6 +1,9 @@
 //! The layouts that operators want.
 
-use crate::{joining::MemberState, layout_log::WEIGHT, server::ProcessState, world::World};
+use crate::{
+    server::{MemberState, ProcessState},
+    world::{World, layout_log::WEIGHT},
+};
 use clockwise_core::{
     ids::MemberNumber,
     layout::{Addresses, Layout, LayoutSpec, Member},
@@ -39,9 +42,7 @@ impl World {
         }
         best.1
     }
-}
 
-impl World {
     /// A layout in which a server joins, leaves or is replaced, or a member has another weight. Also returns who leaves as
     /// dead: a server that is down and holds no hints, because those would be lost with it.
     pub fn wanted_members(&mut self, record: &LayoutRecord) -> (LayoutSpec, Vec<MemberNumber>) {

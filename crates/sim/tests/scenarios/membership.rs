@@ -8,9 +8,9 @@ use clockwise_core::{
     limits::SILENT_MS,
 };
 use clockwise_sim::{
-    membership::Said,
     network::Cut,
     server::{ProcessState, Stop},
+    world::LoggedVerdict,
 };
 
 /// Whether the gossip of the server `by` considers the server `of` down, and all its shards skip `of`.
@@ -20,7 +20,7 @@ fn skips(lab: &Lab, by: usize, of: usize) -> bool {
     process.gossip.is_down(of) && process.units.iter().all(|unit| !unit.shard.is_live(of))
 }
 
-fn counts(said: &[Said]) -> (usize, usize) {
+fn counts(said: &[LoggedVerdict]) -> (usize, usize) {
     let ups = said.iter().filter(|said| said.verdict == Verdict::Up).count();
     (said.len() - ups, ups)
 }
@@ -45,7 +45,7 @@ fn a_killed_server_is_skipped_by_all_within_five_seconds_and_taken_back_when_it_
             lab.wait_ms(1_500);
             assert!(others().all(|other| !skips(&lab, other, victim)), "s{victim} of {servers}");
         }
-        let (downs, ups) = counts(&lab.world.said);
+        let (downs, ups) = counts(&lab.world.verdicts);
         assert_eq!((downs, ups), (servers * (servers - 1), servers * (servers - 1)));
     }
 }
@@ -68,7 +68,7 @@ fn a_server_that_pauses_for_two_seconds_is_not_declared_down() {
             pause(&mut lab, victim, 2_000);
             lab.wait_ms(2_000);
         }
-        assert_eq!(lab.world.said, []);
+        assert_eq!(lab.world.verdicts, []);
     }
 }
 
@@ -78,8 +78,8 @@ fn a_server_that_pauses_for_long_is_declared_down_and_declares_nobody_down_after
     lab.wait_ms(3_000);
     pause(&mut lab, 3, 20_000);
     lab.wait_ms(3_000);
-    assert_eq!(counts(&lab.world.said), (4, 4));
-    assert!(lab.world.said.iter().all(|said| said.by != 2 && said.of == MemberNumber(3)));
+    assert_eq!(counts(&lab.world.verdicts), (4, 4));
+    assert!(lab.world.verdicts.iter().all(|said| said.by != 2 && said.of == MemberNumber(3)));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn a_one_way_partition_does_not_flap() {
         // No frame gets from the first server to the second.
         let number = lab.world.network.cut(0, 1, cut);
         lab.wait_ms(60_000);
-        assert_eq!(lab.world.said, [], "the others bring its heartbeats");
+        assert_eq!(lab.world.verdicts, [], "the others bring its heartbeats");
         lab.heal(1, 2, number);
         lab.wait_ms(3_000);
         // No frame gets from the first server to any other.
@@ -101,7 +101,7 @@ fn a_one_way_partition_does_not_flap() {
             lab.heal(1, to, number);
         }
         lab.wait_ms(SILENT_MS + 2_000);
-        assert_eq!(counts(&lab.world.said), (4, 4), "{cut:?}: down once, up once");
+        assert_eq!(counts(&lab.world.verdicts), (4, 4), "{cut:?}: down once, up once");
     }
 }
 
@@ -136,5 +136,5 @@ fn two_halves_leave_each_other_out_until_they_meet_again() {
         lab.heal(from, to, cut);
     }
     lab.wait_ms(2_000);
-    assert_eq!(counts(&lab.world.said), (12, 12));
+    assert_eq!(counts(&lab.world.verdicts), (12, 12));
 }
