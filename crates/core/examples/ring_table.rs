@@ -1,4 +1,4 @@
-//! Prints how evenly the ring spreads slots; `docs/algorithms.md` has a summary.
+//! Prints how evenly the ring spreads slots; `docs/internals/ring.md` has a summary.
 //!
 //! `cargo run --release -p clockwise-core --example ring_table`
 

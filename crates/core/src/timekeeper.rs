@@ -12,7 +12,7 @@
 //! before it has been judged. [`crate::clock`] makes the timestamps of writes from this time, but the safety of writes
 //! does not depend on it.
 //!
-//! See "Clocks" in `docs/algorithms.md`.
+//! See `docs/internals/clocks.md`.
 
 use crate::{
     hlc::Now,

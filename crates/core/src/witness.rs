@@ -11,7 +11,7 @@
 //! that the outdated members could harm.
 //!
 //! "Met" means: connected over a link on which the other side has proven its identity. See "Witnesses" in
-//! `docs/algorithms.md`.
+//! `docs/internals/clocks.md`.
 
 use crate::{
     ids::MemberNumber,

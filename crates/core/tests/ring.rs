@@ -1,4 +1,4 @@
-//! Measures what the ring promises about load and movement. `docs/algorithms.md` has a table of the results.
+//! Measures what the ring promises about load and movement. `docs/internals/ring.md` has a table of the results.
 
 #[path = "ring/measure.rs"]
 mod measure;

@@ -1,5 +1,5 @@
 //! Failure detection by gossip: spreads the heartbeats of all members and judges which members are down.
-//! `docs/algorithms.md` explains it under "Failure detection by gossip".
+//! `docs/internals/gossip.md` explains it.
 //!
 //! Each server has one [`Gossip`]. In each round it adds one to its own heartbeat and exchanges what it knows of all
 //! members with a few random ones. It writes only its own [`Entry`]. A heartbeat that has stood still for too long is

@@ -9,7 +9,7 @@
 //!
 //! The result depends only on these numbers, and on token seed, weight, data centre and rack of the members, so every
 //! server computes the same. The algorithms never change: another one would get another number. `docs/formats/layout.md`
-//! describes them for other programs, "Placement" in `docs/algorithms.md` explains them.
+//! describes them for other programs, `docs/internals/ring.md` explains them.
 
 use super::{LayoutSpec, Member, spread::Spread};
 use crate::{

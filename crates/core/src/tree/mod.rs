@@ -21,7 +21,7 @@
 //! | `sums` | the list of a slot: changes, totals, comparison |
 //!
 //! The tree does not detect damaged bytes: block checksums and the scrub do. See "The digest tree" in
-//! `docs/algorithms.md`.
+//! `docs/internals/anti-entropy.md`.
 
 mod name;
 mod sums;

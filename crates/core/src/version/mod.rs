@@ -23,7 +23,7 @@
 //! | `trim` | what a too long token in the reply to a write leaves out |
 //!
 //! Sources: Preguiça, Baquero et al., "Dotted Version Vectors" (2010, 2012); Kulkarni et al. (2014) for hybrid logical
-//! time. The rules are in `docs/algorithms.md`, under "Versions".
+//! time. The rules are in `docs/internals/versions.md`.
 //!
 //! This module knows nothing of owners, quorums or the present time. The replica decides before a join whether a record
 //! or write that arrives may be joined at all, because it may be too old.

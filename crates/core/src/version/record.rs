@@ -188,7 +188,7 @@ impl Record {
         self.versions.retain(|it| it.kind == Kind::Causal || mark == Some(it.rank()));
     }
 
-    /// Checks the invariants that `docs/algorithms.md` lists under "Versions", "Invariants of a record". The error
+    /// Checks the invariants that `docs/internals/versions.md` lists under "Invariants of a record". The error
     /// names the one that is broken. That is due to a bug, or to a peer that sends wrong data. Nothing is repaired
     /// here.
     pub fn check(&self) -> Result<(), &'static str> {

@@ -3,8 +3,8 @@
 use crate::repository::{Finding, Repository};
 use std::collections::BTreeSet;
 
-/// The page with the numbered rules of replication.
-const RULES: &str = "docs/algorithms.md";
+/// The folder of the pages with the numbered rules of replication.
+const RULES: &str = "docs/internals/";
 
 /// Checks that the file of every relative link exists, and the heading that the link names.
 pub fn links(repository: &Repository) -> Vec<Finding> {
@@ -29,8 +29,8 @@ pub fn links(repository: &Repository) -> Vec<Finding> {
 
 /// Checks that the pages and rules that comments cite exist.
 pub fn citations(repository: &Repository) -> Vec<Finding> {
-    let rules: BTreeSet<&str> =
-        repository.files.get(RULES).map_or("", String::as_str).lines().filter_map(rule).collect();
+    let pages = repository.files.iter().filter(|(path, _)| path.starts_with(RULES));
+    let rules: BTreeSet<&str> = pages.flat_map(|(_, text)| text.lines()).filter_map(rule).collect();
     let mut findings = Vec::new();
     for (path, text) in repository.files.iter().filter(|(path, _)| path.ends_with(".rs")) {
         for (number, line) in (1..).zip(text.lines()) {
@@ -54,7 +54,7 @@ pub fn citations(repository: &Repository) -> Vec<Finding> {
     findings
 }
 
-/// The number of a rule in its heading: `### R4: A write that arrives`.
+/// The number of a rule in its heading: `## R4: A write that arrives`.
 fn rule(line: &str) -> Option<&str> {
     line.trim_start_matches('#')
         .trim_start()
@@ -129,9 +129,9 @@ mod tests {
 
     #[test]
     fn citations_of_lost_rules_and_pages_are_seen() {
-        let rules = ("docs/algorithms.md", "### R4: A write that arrives\n");
+        let rules = ("docs/internals/quorums.md", "## R4: A write that arrives\n");
         let source = |text| found(citations, &[rules, ("crates/core/src/a.rs", text)]);
-        assert!(source("let r9 = R9; // Rule R4, see `docs/algorithms.md`.").is_empty());
+        assert!(source("let r9 = R9; // Rule R4, see `docs/internals/quorums.md`.").is_empty());
         assert_eq!(source("//! Rule R5.").len(), 1);
         assert_eq!(source(concat!("/// See docs", "/lost.md.")).len(), 1);
     }
