@@ -1,5 +1,8 @@
-//! The `clockwise` binary. All of its code is in the library.
+//! The `clockwise` binary. It reads flags and prints; `server` and `admin` do the work.
 #![forbid(unsafe_code)]
+
+mod cli;
+mod dev;
 
 use std::process::ExitCode;
 
@@ -7,5 +10,5 @@ use std::process::ExitCode;
 static HEAP: clockwise_heap::Wiping = clockwise_heap::Wiping;
 
 fn main() -> ExitCode {
-    clockwise::cli::run()
+    cli::run()
 }

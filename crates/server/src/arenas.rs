@@ -23,7 +23,7 @@ const BEGUN_ANEW: &str = "CLOCKWISE_BEGUN_ANEW";
 ///
 /// Returns the reason if the number could not be set and the process can go on without it. An error means that it
 /// cannot go on.
-pub(crate) fn limit() -> Result<Option<&'static str>, String> {
+pub fn limit() -> Result<Option<&'static str>, String> {
     let (name, number) = ARENAS;
     if !cfg!(target_env = "gnu") || env::var_os(name).is_some() {
         return Ok(None);

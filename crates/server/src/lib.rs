@@ -1,4 +1,4 @@
-//! The server: sockets, clocks, threads, configuration and the `clockwise` binary.
+//! The server: sockets, clocks, threads, and settings.
 //!
 //! This is the only crate that uses tokio, the network and the machine's clock. It takes no decision that belongs to
 //! `core`.
@@ -14,26 +14,18 @@
 //! | `shown` | what clients see of a version, in both protocols |
 //! | [`folder`] | the data folder: its lock, the identity and the layout, durable before they are used |
 //! | [`settings`] | flags, environment, file and defaults, made into one checked value |
-//! | [`cli`] | the command line |
-//! | [`client`] | a small blocking Redis client for the command line |
 //! | `autoscale` | adds and removes servers as the load demands |
-//! | [`dev`] | a whole cluster on one machine |
 //! | [`signals`] | how the process reacts to signals |
 //! | [`logging`] | structured logs |
 //! | `stderr` | writes to standard error without holding up other threads |
 //! | `policy` | whether busy threads preempt others |
 //! | `arenas` | how many heaps the allocator keeps |
 //! | `limits` | every limit of the data path |
-//! | `hex` | bytes as hex digits |
 #![forbid(unsafe_code)]
 
-mod arenas;
-mod autoscale;
-pub mod cli;
-pub mod client;
-pub mod dev;
+pub mod arenas;
+pub mod autoscale;
 pub mod folder;
-mod hex;
 pub mod http;
 mod limits;
 mod log;
@@ -46,4 +38,6 @@ pub mod settings;
 mod shard;
 mod shown;
 pub mod signals;
-mod stderr;
+pub mod stderr;
+
+pub use limits::{BACKUP_MS, DELAY_MS};

@@ -289,12 +289,6 @@ pub const SETTLE_MS: u64 = 4_000;
 pub const SETTLE_BYTES: u64 = 16 * 1024 * 1024;
 /// Time limit for each shard to write its memory to tables for a backup, in milliseconds.
 pub const BACKUP_MS: u64 = 600_000;
-/// How long `clockwise backup` waits for another backup of the same server, in milliseconds.
-pub const BACKUP_WAIT_MS: u64 = 600_000;
-/// How often `clockwise backup` takes a snapshot while the layout keeps changing.
-pub const BACKUP_ATTEMPTS: u32 = 10;
-/// The pause before `clockwise backup` asks a server again, in milliseconds.
-pub const BACKUP_AGAIN_MS: u64 = 200;
 /// Most rounds of one flush in which effects lead to further effects.
 pub const FLUSH_ROUNDS: usize = 64;
 /// Longest pause after a failed accept, in milliseconds.

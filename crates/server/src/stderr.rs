@@ -62,7 +62,7 @@ fn queue() -> &'static Queue {
 }
 
 /// Queues a line.
-pub(crate) fn say(line: &str) {
+pub fn say(line: &str) {
     queue().push(format!("{line}\n").into_bytes());
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn dropped() -> u64 {
 }
 
 /// Waits a short time until everything is written. Must be called before the process ends.
-pub(crate) fn flush() {
+pub fn flush() {
     let (written, wait) = sync_channel(1);
     if queue().items.send(StderrItem::Mark(written)).is_ok() {
         // If nobody reads standard error, the rest is lost.

@@ -1,7 +1,7 @@
 //! Servers that all move at the same time, and a member whose data folder is empty.
 
 use super::harness::{Pipe, TestCluster, beside, eventually, finish, ok};
-use clockwise::client::has_quorum;
+use clockwise_admin::client::has_quorum;
 use clockwise_wire::resp::Reply;
 use std::{fs, net::SocketAddr, time::Duration};
 

@@ -1,7 +1,7 @@
 //! The subcommands against real servers.
 
 use super::harness::{Finished, TestCluster, beside, finish};
-use clockwise::client::{has_quorum, is_ready};
+use clockwise_admin::client::{has_quorum, is_ready};
 use std::{fs, net::TcpListener};
 
 fn run(cluster: &TestCluster, server: usize, arguments: &[&str]) -> Finished {

@@ -119,8 +119,8 @@ fn a_damaged_value_without_another_replica_is_an_error_until_the_loss_is_accepte
         assert!(error(cluster.call(0, command)).starts_with("DAMAGED"), "{command:?}");
     }
     eventually("health names the damage", Duration::from_secs(10), || {
-        let found =
-            clockwise::client::has_quorum(&cluster.http(0).to_string(), Duration::from_secs(5)).unwrap();
+        let found = clockwise_admin::client::has_quorum(&cluster.http(0).to_string(), Duration::from_secs(5))
+            .unwrap();
         found.is_err_and(|why| why.contains("damaged"))
     });
     let server = cluster.cluster(0).to_string();

@@ -1,7 +1,7 @@
 //! Health checks, `status --check` and `wait` say yes only if requests would succeed.
 
 use super::harness::{Finished, TestCluster, beside, eventually, finish, ok};
-use clockwise::client::{has_quorum, is_ready, is_safe_to_stop};
+use clockwise_admin::client::{has_quorum, is_ready, is_safe_to_stop};
 use clockwise_wire::resp::Reply;
 use std::{fs, io, time::Duration};
 

@@ -1,7 +1,7 @@
 //! Servers on outdated or copied data folders.
 
 use super::harness::{TestCluster, beside, eventually, finish, ok};
-use clockwise::client::is_ready;
+use clockwise_admin::client::is_ready;
 use clockwise_wire::resp::Reply;
 use std::{fs, path::Path, process::Command, time::Duration};
 

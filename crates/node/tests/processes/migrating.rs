@@ -5,7 +5,7 @@ use super::{
     harness::{Pipe, Ports, Process, TestCluster, beside, eventually, ok, skipped},
     redis_clients::is_here,
 };
-use clockwise::client::is_ready;
+use clockwise_admin::client::is_ready;
 use clockwise_wire::resp::Reply;
 use std::{net::SocketAddr, path::Path, process::Command, time::Duration};
 

@@ -43,7 +43,7 @@ fn a_paused_server_costs_the_others_little_memory() {
         cluster.process(2).memory_bytes() > 0
             && (0..3).all(|server| {
                 let http = cluster.http(server).to_string();
-                matches!(clockwise::client::has_quorum(&http, Duration::from_secs(1)), Ok(Ok(())))
+                matches!(clockwise_admin::client::has_quorum(&http, Duration::from_secs(1)), Ok(Ok(())))
             })
     });
     for mut client in told {

@@ -18,7 +18,7 @@ pub fn check(cluster: &TestCluster, clocks: &Clocks) {
     clocks.set(wrong, 600_000);
     let session = || cluster.call_when_able(wrong, &["GET", "session"]);
     let http = cluster.http(wrong).to_string();
-    let ready = || clockwise::client::is_ready(&http, PATIENCE).unwrap();
+    let ready = || clockwise_admin::client::is_ready(&http, PATIENCE).unwrap();
     eventually("the server finds itself wrong", PATIENCE, || {
         assert_eq!(session(), Reply::Bulk(Bytes::from_static(b"alive")), "{}", cluster.log(wrong));
         ready().is_err_and(|why| why.contains("clock"))

@@ -3,12 +3,12 @@
 //! A provider may spell a name otherwise than its server does, and an address may have passed to another server, so a
 //! name alone decides nothing.
 
-use crate::{
-    cli::{ServerFlags, automatic},
+use crate::{server::ServerHandle, settings::Settings};
+use clockwise_admin::{
+    change::{Known, Wishes, plan, propose, random},
     client::{Client, ClientError},
     hex::hex,
-    server::ServerHandle,
-    settings::Settings,
+    members,
 };
 use clockwise_core::{
     ids::{MemberNumber, NodeId},
@@ -46,7 +46,7 @@ impl Members {
 
     /// The new servers that have announced themselves to any member.
     pub(super) fn waiting(&self, me: MemberNumber) -> Result<Vec<String>, String> {
-        automatic::waiting(&self.own(me)?).map_err(|error| error.to_string())
+        Ok(self.own(me)?.waiting().into_iter().collect())
     }
 
     /// Begins to add new servers and to remove members.
@@ -56,12 +56,22 @@ impl Members {
         add: Vec<String>,
         remove: Vec<String>,
     ) -> Result<(), String> {
-        automatic::change(&self.own(me)?, add, remove).map_err(|error| error.to_string())
+        let mut members = self.own(me)?;
+        members.look();
+        let wishes = Wishes { add, remove, ..Wishes::default() };
+        let known = Known::ask(&members, &wishes.new_servers(), self.password.as_deref())
+            .map_err(|error| error.to_string())?;
+        let plan = plan(&known, &wishes, &mut random)?;
+        // An operator may remove a dead server and lose what only that one has. A machine must not.
+        if let Some(dead) = plan.wanted.dead.first() {
+            return Err(format!("{dead} does not answer"));
+        }
+        propose::begin(&mut members, plan.on, &plan.wanted)
     }
 
     /// Gives up the change that is under way.
     pub(super) fn abort(&self, me: MemberNumber) -> Result<(), String> {
-        automatic::abort(&self.own(me)?).map_err(|error| error.to_string())
+        propose::give_up(&mut self.own(me)?)
     }
 
     /// The names that lead to new servers, each with the name that its server advertises.
@@ -89,11 +99,11 @@ impl Members {
     }
 
     /// The way to this server's own cluster port, if the advertised address leads there.
-    fn own(&self, me: MemberNumber) -> Result<ServerFlags, String> {
+    fn own(&self, me: MemberNumber) -> Result<members::Members, String> {
         let address = &self.address;
         match self.standings(std::slice::from_ref(address)).pop() {
             Some(Ok(Standing::Member(member))) if member == me => {
-                Ok(ServerFlags::new(address.clone(), self.password.clone()))
+                members::Members::of(address, self.password.clone()).map_err(|error| error.to_string())
             }
             Some(Err(error)) => Err(error.to_string()),
             _ => Err(format!(

@@ -8,11 +8,8 @@ mod members;
 mod provider;
 mod text;
 
-use crate::{
-    client::{ScaleLoad, ScaleView},
-    server::ServerHandle,
-    settings::Settings,
-};
+use crate::{server::ServerHandle, settings::Settings};
+use clockwise_admin::view::{ScaleLoad, ScaleView};
 use clockwise_core::{
     ids::MemberNumber,
     scale::{Consent, More, Order, Policy, Pressure, Scaler, Tally, Task, Trouble, View},
@@ -33,7 +30,7 @@ const EVERY: Duration = Duration::from_secs(1);
 const LOOK_EVERY_MS: u64 = 5_000;
 
 /// Starts the thread, if the settings want it.
-pub(crate) fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
+pub fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
     let Some(policy) = settings.autoscale else { return Ok(()) };
     let driver = Driver {
         policy,

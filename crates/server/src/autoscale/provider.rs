@@ -4,7 +4,8 @@
 //! The program runs without a shell, and in a process group of its own, so that a hanging one can be ended with all that
 //! it has started. What it prints is limited.
 
-use crate::{cli::parse_server, limits::PROVIDER_BYTES};
+use crate::limits::PROVIDER_BYTES;
+use clockwise_admin::address::parse_server;
 use clockwise_core::limits::SCALE_HELD;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;

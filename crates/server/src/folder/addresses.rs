@@ -15,11 +15,11 @@ const FORMAT: u8 = 1;
 
 /// See the module.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct KnownAddresses {
+pub struct KnownAddresses {
     /// The addresses that each member last announced.
-    pub(crate) said: BTreeMap<MemberNumber, Addresses>,
+    pub said: BTreeMap<MemberNumber, Addresses>,
     /// Peer addresses that operators named, the latest first.
-    pub(crate) told: Vec<String>,
+    pub told: Vec<String>,
 }
 
 impl KnownAddresses {

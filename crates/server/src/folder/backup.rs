@@ -20,24 +20,24 @@ use std::{
 };
 
 /// An open copy. No server starts on it or removes it while this exists.
-pub(crate) struct Copied {
+pub struct Copied {
     path: PathBuf,
     pub(super) disk: RealDisk,
     pub(super) identity: Identity,
     /// The record of the newest layout that the server had installed.
-    pub(crate) record: LayoutRecord,
+    pub record: LayoutRecord,
     /// The layout of the next record, if the server stopped while it entered that record.
-    pub(crate) entering: Option<Arc<Layout>>,
+    pub entering: Option<Arc<Layout>>,
     /// The slots that the server was filling or repairing. Of a data folder only its commit log can tell, so they are
     /// not listed here: see [`NewFolder::incomplete`](super::NewFolder::incomplete).
-    pub(crate) incomplete: BTreeSet<Slot>,
+    pub incomplete: BTreeSet<Slot>,
     /// Whether it is a backup and not a data folder.
-    pub(crate) is_backup: bool,
+    pub is_backup: bool,
 }
 
 impl Copied {
     /// Opens a copy and reads its identity and layout.
-    pub(crate) fn open(path: &Path) -> Result<Copied, BootError> {
+    pub fn open(path: &Path) -> Result<Copied, BootError> {
         let not_a_copy = |why| BootError::NotACopy { path: path.to_path_buf(), why };
         let disk = RealDisk::open_to_read(path).map_err(|error| match error.kind() {
             io::ErrorKind::ResourceBusy => {
@@ -73,22 +73,22 @@ impl Copied {
     }
 
     /// The newest layout that the server had installed.
-    pub(crate) fn layout(&self) -> &Layout {
+    pub fn layout(&self) -> &Layout {
         self.record.layout()
     }
 
     /// The member that was copied, as its layout describes it.
-    pub(crate) fn member(&self) -> &Member {
+    pub fn member(&self) -> &Member {
         self.layout().by_node(self.identity.node).expect("looked at when it was opened")
     }
 
     /// Where it is.
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Reads all of it, and reports what is damaged.
-    pub(crate) fn check(&self) -> Result<Report, String> {
+    pub fn check(&self) -> Result<Report, String> {
         check(&self.disk).map(|checked| checked.report)
     }
 }

@@ -21,15 +21,15 @@ use clockwise_store::{
 use std::io;
 
 /// The result of a check.
-pub(crate) struct Checked {
+pub struct Checked {
     /// What was found.
-    pub(crate) report: Report,
+    pub report: Report,
     /// Whether the folder is a backup and not a data folder.
-    pub(crate) is_backup: bool,
+    pub is_backup: bool,
 }
 
 /// Reads all of a folder. An error means that it is neither a data folder nor a backup, or that it cannot be read.
-pub(crate) fn check(disk: &dyn Disk) -> Result<Checked, String> {
+pub fn check(disk: &dyn Disk) -> Result<Checked, String> {
     let is_backup = format::is_backup(disk)?;
     let mut found = Report::default();
     records(disk, &mut found)?;
@@ -51,7 +51,7 @@ pub(crate) fn check(disk: &dyn Disk) -> Result<Checked, String> {
 }
 
 /// The damage in a report, in one line. `None` if there is none.
-pub(crate) fn damage(report: &Report) -> Option<String> {
+pub fn damage(report: &Report) -> Option<String> {
     let (first, more) = report.damage.split_first()?;
     let more = match more.len() {
         0 => String::new(),

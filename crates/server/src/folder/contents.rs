@@ -104,7 +104,7 @@ impl Contents {
 #[cfg(test)]
 mod tests {
     use super::Contents;
-    use crate::hex::hex;
+    use clockwise_admin::hex::hex;
     use clockwise_store::{Disk, SimDisk};
 
     #[test]

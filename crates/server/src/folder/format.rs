@@ -53,7 +53,7 @@ pub(super) fn is_backup(disk: &dyn Disk) -> Result<bool, String> {
 }
 
 /// Whether the folder has data but no mark, as an interrupted backup or restore leaves it.
-pub(crate) fn is_unfinished(path: &Path) -> bool {
+pub fn is_unfinished(path: &Path) -> bool {
     path.join(table::DIR).is_dir() && !path.join(FORMAT).exists()
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn complete(folder: &Folder) -> io::Result<()> {
 }
 
 /// Lets the server remove the folder `kept` as soon as its readers are gone. The caller must hold the shared lock.
-pub(crate) fn claim(kept: &Path) -> io::Result<()> {
+pub fn claim(kept: &Path) -> io::Result<()> {
     File::create(kept.join(CLAIMED)).map(drop)
 }
 

@@ -11,7 +11,7 @@ use std::{
 const NAME: &str = "last-backup";
 
 /// Notes in a data folder that a backup has just been verified.
-pub(crate) fn note(data: &Path) -> io::Result<()> {
+pub fn note(data: &Path) -> io::Result<()> {
     // Another user may have made the last backup, and own the file.
     match fs::remove_file(data.join(NAME)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

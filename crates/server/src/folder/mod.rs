@@ -10,22 +10,22 @@ mod check;
 mod contents;
 mod error;
 mod format;
-pub(crate) mod kept;
+pub mod kept;
 mod new_folder;
 mod rejoin;
 
-pub(crate) mod last_backup;
+pub mod last_backup;
 
 #[cfg(test)]
 mod tests;
 
-pub(crate) use addresses::KnownAddresses;
-pub(crate) use backup::Copied;
-pub(crate) use check::{Checked, check, damage};
+pub use addresses::KnownAddresses;
+pub use backup::Copied;
+pub use check::{Checked, check, damage};
 pub use error::BootError;
-pub(crate) use format::is_unfinished;
-pub(crate) use new_folder::NewFolder;
-pub(crate) use rejoin::{may_rejoin, rejoin};
+pub use format::is_unfinished;
+pub use new_folder::NewFolder;
+pub use rejoin::{may_rejoin, rejoin};
 
 use crate::settings::Settings;
 use bytes::Bytes;

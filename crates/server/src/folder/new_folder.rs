@@ -26,7 +26,7 @@ use std::{
 };
 
 /// A folder that was empty, and is locked until it is finished.
-pub(crate) struct NewFolder {
+pub struct NewFolder {
     path: PathBuf,
     disk: Arc<dyn Disk>,
     existed: bool,
@@ -36,7 +36,7 @@ pub(crate) struct NewFolder {
 
 impl NewFolder {
     /// Creates and locks the folder, which must be missing or empty.
-    pub(crate) fn create(path: &Path) -> Result<NewFolder, BootError> {
+    pub fn create(path: &Path) -> Result<NewFolder, BootError> {
         let (existed, path) = (path.exists(), path.to_path_buf());
         let disk = match RealDisk::open(&path) {
             Ok(disk) if matches!(format::check(&disk, &path), Ok(true)) => Arc::new(disk),
@@ -49,12 +49,12 @@ impl NewFolder {
     }
 
     /// Where it is.
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Copies the files of the storage engine. Returns the number of bytes.
-    pub(crate) fn fill(&mut self, from: &Copied) -> Result<u64, BootError> {
+    pub fn fill(&mut self, from: &Copied) -> Result<u64, BootError> {
         let wanted = Contents::of_engine(&from.disk).map_err(self.failed("read its source"))?;
         let bytes = checkpoint::copy(&from.disk, &*self.disk).map_err(self.failed("copy the data"))?;
         self.contents = Contents::of_engine(&*self.disk).map_err(self.failed("read the data again"))?;
@@ -67,7 +67,7 @@ impl NewFolder {
     }
 
     /// Finishes it as a backup. The report names the damage that the server's data had already.
-    pub(crate) fn into_backup(mut self, from: &Copied) -> Result<Report, BootError> {
+    pub fn into_backup(mut self, from: &Copied) -> Result<Report, BootError> {
         let report = clockwise_store::check::check(&*self.disk).map_err(self.failed("check it"))?;
         self.save(&from.record, &from.identity)?;
         let mut contents = std::mem::take(&mut self.contents);
@@ -81,14 +81,14 @@ impl NewFolder {
     }
 
     /// The slots that are not complete, once the commit log is replayed.
-    pub(crate) fn incomplete(&self) -> Result<BTreeSet<Slot>, BootError> {
+    pub fn incomplete(&self) -> Result<BTreeSet<Slot>, BootError> {
         let lines = self.slot_lines()?.into_iter();
         Ok(lines.filter(|(_, lines)| !is_complete(Some(lines.clone()))).map(|(slot, _)| slot).collect())
     }
 
     /// Finishes it as the data folder of the copied member in another cluster, whose first record is `record`. The slots
     /// in `states` begin in these states.
-    pub(crate) fn into_restored(
+    pub fn into_restored(
         mut self,
         from: &Copied,
         record: &LayoutRecord,

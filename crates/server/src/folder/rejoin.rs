@@ -11,7 +11,7 @@ use clockwise_store::{Disk, OpenError, Options, RealDisk, meta, vacant};
 use std::{io, path::Path, sync::Arc};
 
 /// Whether [`rejoin`] can create the folder.
-pub(crate) fn may_rejoin(path: &Path) -> Result<(), BootError> {
+pub fn may_rejoin(path: &Path) -> Result<(), BootError> {
     open(path).map(|_| ())
 }
 
@@ -34,7 +34,7 @@ fn open(path: &Path) -> Result<(Arc<dyn Disk>, bool), BootError> {
 /// the majority of the others has met. `addresses` are those of the other members.
 ///
 /// The identity is written last. An incomplete folder has none, so no server starts on it.
-pub(crate) fn rejoin(
+pub fn rejoin(
     path: &Path,
     record: &LayoutRecord,
     member: MemberNumber,

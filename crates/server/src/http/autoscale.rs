@@ -1,7 +1,7 @@
 //! Metrics of automatic scaling, as this server sees it. There are none if it is off.
 
 use super::{Family, Sample, Value};
-use crate::client::{ScaleLoad, ScaleView};
+use clockwise_admin::view::{ScaleLoad, ScaleView};
 
 pub(super) fn families(scaling: &ScaleView) -> Vec<Family> {
     if !scaling.enabled {

@@ -1,10 +1,8 @@
 //! Metrics for alerts: the answers of the health checks, the layout, a change that is under way, the last backup.
 
 use super::{Family, Sample, Value};
-use crate::{
-    client::{ChangeView, StatusView},
-    folder::last_backup,
-};
+use crate::folder::last_backup;
+use clockwise_admin::view::{ChangeView, StatusView};
 use std::path::Path;
 
 pub(super) fn last_backup(data: &Path) -> Family {

@@ -1,7 +1,7 @@
 //! Metrics about each member: state, clock, hints for it, and garbage collection that waits for it.
 
 use super::{Family, Sample, Value};
-use crate::client::{ClockView, GossipView, HintsView, StatusView, WaitView};
+use clockwise_admin::view::{ClockView, GossipView, HintsView, StatusView, WaitView};
 
 pub(super) fn families(status: &StatusView) -> Vec<Family> {
     let gossip: Vec<(&str, &GossipView)> =

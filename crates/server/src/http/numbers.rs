@@ -2,10 +2,8 @@
 //! has one family with all numbers of that part, whether they are counts, bytes or times.
 
 use super::{Family, Sample, Value};
-use crate::server::{
-    MetricsSnapshot,
-    metrics::{Metric, NUMBERS, Part},
-};
+use crate::server::metrics::{Metric, NUMBERS};
+use clockwise_admin::view::{MetricsSnapshot, Part};
 
 const PARTS: [(Part, &str, &str); 4] = [
     (Part::Engine, "engine", "Numbers of the storage engine, by name"),

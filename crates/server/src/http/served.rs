@@ -3,11 +3,8 @@
 use super::{
     Check, Family, Held, Keys, Later, Sample, Served, Value, autoscale, health, members, numbers, process,
 };
-use crate::{
-    server::{HistogramSnapshot, MetricsSnapshot, ServerHandle, metrics::Numbers},
-    settings::Settings,
-    stderr,
-};
+use crate::{server::ServerHandle, settings::Settings, stderr};
+use clockwise_admin::view::{HistogramSnapshot, MetricsSnapshot, Numbers};
 use clockwise_core::{
     ids::MemberNumber,
     layout::Layout,
@@ -205,7 +202,7 @@ fn seconds(ms: u64) -> Value {
 #[cfg(test)]
 mod tests {
     use super::{super::exposition, server};
-    use crate::server::{CommandCounts, MetricsSnapshot, ShardNumbers};
+    use clockwise_admin::view::{CommandCounts, MetricsSnapshot, ShardNumbers};
 
     #[test]
     fn every_number_has_a_name() {

@@ -7,7 +7,7 @@ use super::{
     scripts::Scripts,
     slow_log::SlowLog,
 };
-use crate::server::MetricsSnapshot;
+use clockwise_admin::view::MetricsSnapshot;
 use std::sync::{
     Arc, Mutex, PoisonError,
     atomic::{

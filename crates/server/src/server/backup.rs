@@ -15,6 +15,7 @@ use crate::{
     limits::BACKUP_MS,
     shard::ShardMessage,
 };
+use clockwise_admin::view::BACKUP_UNDER_WAY;
 use clockwise_store::{Disk, Options, checkpoint};
 use serde_json::json;
 use std::{
@@ -23,9 +24,6 @@ use std::{
     thread,
     time::Duration,
 };
-
-/// The refusal that tells a client to ask again later.
-pub(crate) const BACKUP_UNDER_WAY: &str = "a backup is being made already: wait until it is done";
 
 /// What the server does for a backup. Belongs to the control thread.
 #[derive(Debug)]

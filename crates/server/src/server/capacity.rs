@@ -1,9 +1,7 @@
 //! What the machine offers to this server. `clockwise init` and `clockwise cluster plan` derive weights from it.
 
-use crate::{
-    client::Capacity,
-    settings::{machine_memory_bytes, machine_millicores},
-};
+use crate::settings::{machine_memory_bytes, machine_millicores};
+use clockwise_admin::view::Capacity;
 use std::{path::Path, sync::OnceLock};
 
 /// Reads the capacity. What the system does not tell is 0.

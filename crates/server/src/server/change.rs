@@ -1,7 +1,7 @@
 //! The answer to `CW.CHANGE STATUS`: how far a change of the layout has come, as this server sees it.
 
 use super::{Shared, capacity::capacity};
-use crate::client::{ChangeView, PartView, WorkView};
+use clockwise_admin::view::{ChangeView, PartView, WorkView};
 use clockwise_core::{
     ids::MemberNumber,
     layout_log::{LayoutRecord, Stage},

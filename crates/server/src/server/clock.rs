@@ -1,7 +1,7 @@
 //! The clocks that every input of `core` carries: the monotonic clock, and the time by which this server goes according
 //! to `core::timekeeper`. Shard 0 updates that time, and all shards read the same.
 
-use crate::client::ClockView;
+use clockwise_admin::view::ClockView;
 use clockwise_core::{
     hlc::{Now, steady_ms},
     ids::MemberNumber,

@@ -1,5 +1,6 @@
 //! Counters that one thread changes and any thread reads.
 
+use clockwise_admin::view::HistogramSnapshot;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// A counter with a single writer, which therefore needs no locked instruction.
@@ -48,39 +49,6 @@ impl Histogram {
             *total += bucket.get();
         }
         snapshot.sum_us += self.sum_us.get();
-    }
-}
-
-/// A histogram as it was at one moment.
-#[derive(Clone, Debug, Default, serde::Serialize)]
-pub struct HistogramSnapshot {
-    /// Bucket *i* counts durations below 2^i microseconds that no bucket before it counts; the last one counts
-    /// all that are longer.
-    pub buckets: [u64; HistogramSnapshot::BUCKETS],
-    /// All durations together, in microseconds.
-    pub sum_us: u64,
-}
-
-impl HistogramSnapshot {
-    /// The last bucket begins at about 67 seconds, beyond every deadline.
-    pub const BUCKETS: usize = 28;
-
-    /// How many durations were recorded.
-    pub fn count(&self) -> u64 {
-        self.buckets.iter().sum()
-    }
-
-    /// Upper bound of the bucket in which the given share (in per mille) is reached, in microseconds.
-    pub fn quantile_us(&self, per_mille: u64) -> u64 {
-        let wanted = (self.count() * per_mille).div_ceil(1000);
-        let mut seen = 0;
-        for (bucket, count) in self.buckets.iter().enumerate() {
-            seen += count;
-            if seen >= wanted {
-                return 1 << bucket;
-            }
-        }
-        1 << (HistogramSnapshot::BUCKETS - 1)
     }
 }
 

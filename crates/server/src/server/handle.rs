@@ -1,14 +1,12 @@
 //! A running server, as the rest of the process sees it.
 
 use super::{
-    Control, Exit, InstallError, InstallRequester, MetricsSnapshot, Proposal, Shared, health,
+    Control, Exit, InstallError, InstallRequester, Proposal, Shared, health,
     status::{snapshot, status},
 };
-use crate::{
-    client::{ChangeView, ScaleView, StatusView},
-    limits::PROVIDER_SEEDS,
-};
+use crate::limits::PROVIDER_SEEDS;
 use bytes::Bytes;
+use clockwise_admin::view::{ChangeView, MetricsSnapshot, ScaleView, StatusView};
 use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::LayoutChange, scale::View};
 use std::{sync::Arc, time::Duration};
 

@@ -1,7 +1,7 @@
 //! What gossip knows about the members, for status and metrics. Shard 0 updates it now and then, and all threads read
 //! it.
 
-use crate::client::{AGAIN_SOON, GossipView};
+use clockwise_admin::view::{AGAIN_SOON, GossipView};
 use clockwise_core::{
     gossip::{Ability, Gossip, MemberState, MemberView},
     ids::MemberNumber,

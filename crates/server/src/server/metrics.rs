@@ -8,14 +8,14 @@ mod snapshot;
 mod table;
 
 pub(crate) use gauges::Load;
-pub use snapshot::{CommandCounts, MetricsSnapshot, Numbers, ShardNumbers};
-pub(crate) use table::{Metric, NUMBERS, Part};
+pub(crate) use table::{Metric, NUMBERS};
 
 use super::{
     counter::{Counter, Histogram},
     traffic::{ServerTraffic, ShardTraffic},
 };
 use crate::redis::COUNTED;
+use clockwise_admin::view::Numbers;
 use clockwise_core::outbox::Event;
 use clockwise_store::{LogStats, RecoveryReport};
 use gauges::Gauges;

@@ -42,17 +42,13 @@ mod topology;
 mod traffic;
 
 pub use control::InstallError;
-pub use counter::HistogramSnapshot;
 pub use files::check_files;
 pub use handle::ServerHandle;
 pub use lifecycle::Exit;
 pub use listeners::Listeners;
-pub use metrics::{CommandCounts, MetricsSnapshot, ShardNumbers};
 pub use start::{Server, StartError};
-pub use traffic::{Rates, Traffic};
 
 pub(crate) use crate::folder::kept::BACKUP;
-pub(crate) use backup::BACKUP_UNDER_WAY;
 pub(crate) use change::change;
 pub(crate) use control::{Control, InstallRequester};
 pub(crate) use files::{Files, Refused};

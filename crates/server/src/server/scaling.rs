@@ -2,7 +2,7 @@
 //! cluster as the scaler sees it. The thread in `autoscale` decides and acts.
 
 use super::{Control, Shared};
-use crate::client::{ScaleEvent, ScaleView};
+use clockwise_admin::view::{ScaleEvent, ScaleView};
 use clockwise_core::{
     ids::MemberNumber,
     layout::Member,

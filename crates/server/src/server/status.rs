@@ -1,10 +1,10 @@
 //! The status of a server and its cluster.
 
-use super::{MetricsSnapshot, Shared, capacity::capacity, health};
-use crate::{
-    client::{HintsView, Identified, LoadView, MemberView, StatusView, WaitView},
+use super::{Shared, capacity::capacity, health};
+use crate::settings::durability_text;
+use clockwise_admin::{
     hex::hex,
-    settings::durability_text,
+    view::{HintsView, Identified, LoadView, MemberView, MetricsSnapshot, StatusView, WaitView},
 };
 use clockwise_core::{
     layout::Layout,

@@ -1,6 +1,7 @@
 //! Statistics about clients for `INFO`: connections, keys that were found, errors, and rates per second.
 
 use super::{counter::Counter, metrics::Metrics};
+use clockwise_admin::view::{Rates, Traffic};
 use std::{
     collections::BTreeMap,
     sync::{
@@ -44,17 +45,6 @@ impl ShardTraffic {
             *errors.entry(code).or_default() += 1;
         }
     }
-}
-
-/// What happened in the last second.
-#[derive(Clone, Copy, Debug, Default, serde::Serialize)]
-pub struct Rates {
-    /// Commands.
-    pub commands: u64,
-    /// Bytes read from clients.
-    pub bytes_in: u64,
-    /// Bytes written to clients.
-    pub bytes_out: u64,
 }
 
 /// Numbers of the whole server.
@@ -126,23 +116,6 @@ impl Metrics {
         }
         all
     }
-}
-
-/// Statistics about clients, over all shards.
-#[derive(Clone, Debug, Default, serde::Serialize)]
-pub struct Traffic {
-    /// Connections taken since the start.
-    pub accepted: u64,
-    /// Connections that wait in `WAIT`.
-    pub blocked: u64,
-    /// Keys that were read and existed.
-    pub hits: u64,
-    /// Keys that were read and did not exist.
-    pub misses: u64,
-    /// Errors answered, by their code.
-    pub errors: BTreeMap<String, u64>,
-    /// The last second.
-    pub rates: Rates,
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@
 use super::{
     Listen,
     check::{SettingsError, refuse},
-    without_password,
 };
+use clockwise_admin::address::without_password;
 use clockwise_core::{layout::Addresses, limits::NAME_BYTES};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 

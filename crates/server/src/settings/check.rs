@@ -6,10 +6,10 @@ use super::{
 };
 use crate::limits::{CLIENT_MEMORY_LEAST_BYTES, DELAY_MS};
 use clap::Args;
+use clockwise_admin::names::one_form;
 use clockwise_core::limits::{CELLS, MAX_TIMEOUT_MS, NAME_BYTES, SILENT_MS};
 use clockwise_wire::limits::CREDENTIAL_BYTES;
 use std::{fmt, net::SocketAddr, os::unix::fs::PermissionsExt, path::Path};
-use unicode_normalization::UnicodeNormalization;
 
 /// Shortest cluster secret, in bytes.
 const SECRET_BYTES_MIN: usize = 16;
@@ -122,12 +122,6 @@ fn secret(
         return refuse(format!("the {name} is empty or longer than {most_bytes} bytes"));
     }
     Ok(Some(found))
-}
-
-/// Normalises a name: Unicode has several forms of the same accent or space, which look the same.
-pub(crate) fn one_form(name: &str) -> String {
-    let composed: String = name.nfc().map(|c| if c.is_whitespace() { ' ' } else { c }).collect();
-    composed.trim().to_owned()
 }
 
 /// Settings that are accepted but are probably mistakes.

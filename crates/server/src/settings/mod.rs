@@ -23,14 +23,12 @@ mod words;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use check::one_form;
 pub use check::{Checked, LogSettings, SettingsError};
 pub use compression::{compression_text, parse_compression};
 pub use duration::parse_ms;
 pub use level::parse_level;
 pub use load::{Flags, load};
 pub(crate) use machine::{memory_bytes as machine_memory_bytes, millicores as machine_millicores};
-pub(crate) use secrets::without_password;
 pub use size::ByteSize;
 pub use text::read_text;
 pub use words::{DurabilityName, LogFormat, RmwName, durability_text, rmw_text};

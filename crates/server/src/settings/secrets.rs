@@ -1,22 +1,7 @@
 //! Keeps secrets out of messages that repeat what was typed. Such messages end up in the logs of services.
 
-use std::borrow::Cow;
-
 /// Keys of the file whose values are secrets.
 const KEYS: [&str; 2] = ["password", "cluster_secret"];
-
-/// An address without what may be a password: all that stands before an `@`, or after the `?` of a URL.
-pub(crate) fn without_password(text: &str) -> Cow<'_, str> {
-    let scheme = text.find("://").filter(|at| text[..*at].bytes().all(|byte| byte.is_ascii_alphabetic()));
-    let (scheme, rest) = text.split_at(scheme.map_or(0, |at| at + 3));
-    match (rest.rsplit_once('@'), text.contains("://") && rest.contains('?')) {
-        // Either sign may be a part of the password.
-        (Some(_), true) => Cow::Owned(format!("{scheme}***")),
-        (Some((_, place)), false) => Cow::Owned(format!("{scheme}***@{place}")),
-        (None, true) => Cow::Owned(format!("{scheme}{}?***", rest.split('?').next().unwrap_or_default())),
-        (None, false) => Cow::Borrowed(text),
-    }
-}
 
 /// The parser's error for a file. It shows the wrong line only if that is certainly no secret: a line with a misspelt key,
 /// or without any, may be one. `is_setting`: whether a key is known.

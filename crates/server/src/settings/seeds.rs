@@ -3,9 +3,9 @@
 use super::{
     advertise::checked,
     check::{SettingsError, refuse},
-    without_password,
 };
 use crate::limits::SEEDS;
+use clockwise_admin::address::without_password;
 
 /// `HOST:PORT` of each seed. The default port is the one on which this server listens for other servers.
 pub(super) fn seeds(given: &[String], own_port: u16) -> Result<Vec<String>, SettingsError> {

@@ -6,7 +6,7 @@ use super::{
     harness::{Pipe, TestCluster},
     recorder::Recorder,
 };
-use clockwise::client::Client;
+use clockwise_admin::client::Client;
 use clockwise_core::hlc::Hlc;
 use clockwise_sim::history::{Final, Held, Seen};
 use clockwise_wire::resp::Reply;

@@ -13,7 +13,7 @@ use super::{
     proxy::{FRONT, Proxy},
     recorder::{Recorded, Recorder},
 };
-use clockwise::client::{Client, Identified};
+use clockwise_admin::{client::Client, view::Identified};
 use clockwise_core::layout::Layout;
 use clockwise_sim::{
     checkers,

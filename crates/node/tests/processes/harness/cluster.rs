@@ -2,7 +2,7 @@
 
 use super::{Pipe, Ports, Process, clockwise, clockwise_in, eventually, finish};
 use bytes::Bytes;
-use clockwise::client::{has_quorum, is_ready};
+use clockwise_admin::client::{has_quorum, is_ready};
 use clockwise_wire::resp::Reply;
 use std::{
     fs,

@@ -15,7 +15,7 @@ use crate::{
     chaos::{Between, FRONT, Faults, Proxy, sum},
     harness::{TestCluster, eventually},
 };
-use clockwise::client::Client;
+use clockwise_admin::client::Client;
 use clockwise_sim::random::stream;
 use serde_json::Value;
 use std::{

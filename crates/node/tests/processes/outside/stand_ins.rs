@@ -3,7 +3,7 @@
 
 use super::world::World;
 use crate::chaos::sum;
-use clockwise::client::Client;
+use clockwise_admin::client::Client;
 use serde_json::Value;
 use std::{collections::BTreeMap, ops::Range, thread::sleep, time::Duration};
 

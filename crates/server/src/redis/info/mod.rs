@@ -8,10 +8,11 @@ mod statistics;
 
 use super::{Port, Ready, Seq, execute::Start};
 use crate::{
-    server::{self, MetricsSnapshot, health, snapshot},
+    server::{self, health, snapshot},
     shard::{Key, ShardState},
 };
 use bytes::Bytes;
+use clockwise_admin::view::MetricsSnapshot;
 use clockwise_core::{limits::SLOTS, shard::Durability, slot::Slot};
 use clockwise_wire::{command::REDIS_VERSION, resp::ReplyWriter};
 use std::fmt::Write;

@@ -1,7 +1,7 @@
 //! The sections of `INFO` with totals over all shards, since the start or the last `CONFIG RESETSTAT`.
 
 use super::Lines;
-use crate::server::{CommandCounts, MetricsSnapshot, metrics::Part};
+use clockwise_admin::view::{CommandCounts, MetricsSnapshot, Part};
 use std::fmt::Write;
 
 /// `since` has the numbers from which on is counted.

@@ -2,11 +2,11 @@
 
 use super::owners::{Obstacle, Owners, Purpose};
 use crate::{
-    client::HealthView,
     limits::{DRAIN_MS, LAYOUT_LAG_MS, MEET_MS, SETTLE_MS, SHARD_HUNG_MS, SHARD_STALL_MS},
     peer::SECRETS_DIFFER,
     server::Shared,
 };
+use clockwise_admin::view::HealthView;
 use clockwise_core::{hlc::Hlc, ids::MemberNumber, limits::SLOTS, request::Need, timekeeper::Standing};
 
 /// Limit for the members that a reason names.

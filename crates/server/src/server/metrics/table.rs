@@ -1,22 +1,8 @@
 //! Every number of a shard, declared once: `CW.STATUS`, `/metrics` and `INFO` take their numbers from this table.
 
 use super::{ShardMetrics, gauges::Gauges};
+use clockwise_admin::view::Part;
 use clockwise_core::hlc::Hlc;
-
-/// Where a number stands in `CW.STATUS`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Part {
-    /// A field of the shard.
-    Own,
-    /// In the list of the storage engine.
-    Engine,
-    /// In the list of anti-entropy.
-    Exchange,
-    /// In the list of slots being rebuilt.
-    Fill,
-    /// In the list of the garbage collection of deletes.
-    Collect,
-}
 
 /// One number of a shard.
 #[derive(Debug)]

@@ -1,0 +1,259 @@
+//! How far a change has come, put together from what all members say. Does no I/O.
+
+use super::{moves::takes_ms, obstacle::Obstacle};
+use crate::{
+    amounts::{size, span},
+    members::Answers,
+    view::{ChangeView, WorkView},
+};
+use clockwise_core::{
+    ids::MemberNumber,
+    layout_log::{LayoutRecord, Stage},
+};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Characters of the bar, and of the one for narrow terminals.
+const BAR: u64 = 30;
+const SHORT_BAR: u64 = 10;
+
+/// See the module.
+#[derive(Clone, Debug)]
+pub struct Progress {
+    pub epoch: u64,
+    pub stage: Stage,
+    pub members: Vec<Part>,
+    /// What keeps members from their work. Also those without a part: others copy from them, and need their votes.
+    obstacles: BTreeMap<MemberNumber, Obstacle>,
+    /// The lowest limit of a member that copies, in bytes a second.
+    pub pace: Option<u64>,
+    /// The expected time until all is copied, in milliseconds. `None` while a pause, a full disk or a server that
+    /// does not answer keeps the change from its end.
+    pub left_ms: Option<u64>,
+    /// The cluster ports of new servers that wait to be added.
+    pub new_servers: BTreeSet<String>,
+}
+
+/// What one member does for the change.
+#[derive(Clone, Debug)]
+pub struct Part {
+    pub member: MemberNumber,
+    /// Why it does not answer.
+    pub silent: Option<String>,
+    /// The change waits for it.
+    pub awaited: bool,
+    leaves: bool,
+    /// Slots that it gains.
+    pub slots: u64,
+    pub left: WorkView,
+}
+
+/// What is left for a member that has not said how far it is.
+fn nothing_done(stage: Stage, slots: u64) -> WorkView {
+    match stage {
+        Stage::Copy => WorkView { slots_to_copy: slots, ..WorkView::default() },
+        _ => WorkView { slots_behind: slots, ..WorkView::default() },
+    }
+}
+
+/// What a member says about its work is a second old. Its report that it is ready is newer.
+fn done(left: WorkView) -> WorkView {
+    let copied = left.copied_bytes.map(|copied| copied + left.left_bytes.unwrap_or(0));
+    WorkView { copied_bytes: copied, ..WorkView::default() }
+}
+
+/// New servers that wait to be added: each has told one of the members.
+pub fn new_servers(views: &Answers<ChangeView>) -> BTreeSet<String> {
+    views.values().flatten().flat_map(|view| view.new_servers.iter().cloned()).collect()
+}
+
+impl Progress {
+    /// Combines the answers. A member knows best what it has to do itself; for one that does not answer, the others
+    /// know whether it is ready.
+    pub fn of(record: &LayoutRecord, views: &Answers<ChangeView>) -> Progress {
+        let epoch = record.epoch().0;
+        let current = || views.values().flatten().filter(|view| view.epoch == epoch);
+        let part = |member: MemberNumber| {
+            let name = member.to_string();
+            let said = || current().flat_map(|view| &view.members).filter(|part| part.member == name);
+            let part = said().find(|part| part.own).or_else(|| said().next())?;
+            let silent = match views.get(&member) {
+                Some(Err(why)) => Some(why.clone()),
+                _ => None,
+            };
+            let ready = said().any(|part| part.ready);
+            Some(Part {
+                member,
+                silent,
+                awaited: !ready,
+                leaves: part.leaves,
+                slots: part.slots,
+                left: match part.left {
+                    Some(left) if ready => done(left),
+                    Some(left) => left,
+                    None if ready => WorkView::default(),
+                    None => nothing_done(record.stage(), part.slots),
+                },
+            })
+        };
+        let members: Vec<Part> =
+            record.everyone().into_iter().filter_map(|member| part(member.number)).collect();
+        let left = members.iter().map(|part| (part.left.slots_to_copy, part.left.left_bytes.unwrap_or(0)));
+        // Limits of members that copy nothing do not matter.
+        let copies = |view: &&ChangeView| view.members.iter().any(|part| part.own && part.slots > 0);
+        let pace = current().filter(copies).filter_map(|view| view.pace).min();
+        let limit = pace.filter(|pace| *pace > 0);
+        let left_ms = (record.stage() == Stage::Copy).then(|| takes_ms(left, limit));
+        let obstacles = Obstacle::all(record, views);
+        let stands =
+            |part: &Part| part.awaited && obstacles.get(&part.member).is_some_and(Obstacle::stops_work);
+        let goes_on = pace != Some(0) && !members.iter().any(stands);
+        let new_servers = new_servers(views);
+        Progress {
+            epoch,
+            stage: record.stage(),
+            members,
+            obstacles,
+            pace,
+            left_ms: left_ms.filter(|_| goes_on),
+            new_servers,
+        }
+    }
+
+    /// Slots that are moved and those that are still to copy.
+    pub fn slots(&self) -> (u64, u64) {
+        let all: u64 = self.members.iter().map(|part| part.slots).sum();
+        let left: u64 = self.members.iter().map(|part| part.left.slots_to_copy).sum();
+        (all.saturating_sub(left), all)
+    }
+
+    /// A number that changes as long as the change goes on: slots and hints that are left.
+    pub fn work_left(&self) -> u64 {
+        let left = self.members.iter().map(|part| part.left);
+        left.map(|left| left.slots_to_copy + left.slots_behind + left.hints).sum()
+    }
+
+    /// Bytes that are copied, and all, as far as that is known.
+    pub fn bytes(&self) -> (u64, u64) {
+        let sum = |part: fn(&WorkView) -> Option<u64>| {
+            self.members.iter().filter_map(|member| part(&member.left)).sum::<u64>()
+        };
+        let copied = sum(|left| left.copied_bytes);
+        (copied, copied + sum(|left| left.left_bytes))
+    }
+
+    /// One line for people.
+    pub fn line(&self) -> String {
+        self.line_within(usize::MAX)
+    }
+
+    /// The same in so many characters. The amounts are left out first, so that the time and the reason stay.
+    pub fn line_within(&self, width: usize) -> String {
+        let forms = [(BAR, true, true), (SHORT_BAR, true, true), (SHORT_BAR, false, true)];
+        let mut lines = forms.into_iter().map(|(bar, slots, bytes)| self.form(bar, slots, bytes));
+        let line = lines.find(|line| line.chars().count() <= width);
+        line.unwrap_or_else(|| self.form(SHORT_BAR, false, false).chars().take(width).collect())
+    }
+
+    fn form(&self, bar: u64, with_slots: bool, with_bytes: bool) -> String {
+        match self.stage {
+            Stage::Stable => return format!("epoch {}: no change is under way", self.epoch),
+            Stage::Joint => {
+                let behind: u64 = self.members.iter().map(|part| part.left.slots_behind).sum();
+                let whom = self.whom();
+                let left = if with_slots { format!(": {behind} slots are left") } else { String::new() };
+                return format!("copied; the new owners catch up{left}{whom}");
+            }
+            Stage::Copy => {}
+        }
+        let ((done, all), (copied, bytes)) = (self.slots(), self.bytes());
+        if all == 0 {
+            return format!("no data is copied{}", self.whom());
+        }
+        let part = |of: u64| done * of / all;
+        let bar: String = (0..bar).map(|at| if at < part(bar) { '#' } else { '-' }).collect();
+        let time = match (self.pace, self.left_ms) {
+            (Some(0), _) => ", PAUSED".to_owned(),
+            (_, Some(left_ms)) if done < all => format!(", about {} left", span(left_ms.max(1_000))),
+            _ => String::new(),
+        };
+        let slots = if with_slots { format!(", {done} of {all} slots") } else { String::new() };
+        let data = if with_bytes && bytes > 0 {
+            format!(", {} of {}", size(copied), size(bytes))
+        } else {
+            String::new()
+        };
+        format!("[{bar}] {} %{slots}{data}{time}{}", part(100), self.whom())
+    }
+
+    /// For whom the change waits, and for what.
+    pub fn whom(&self) -> String {
+        /// The line must fit a terminal.
+        const SHOWN: usize = 4;
+        let mut awaited: Vec<&Part> = self.members.iter().filter(|part| part.awaited).collect();
+        // Those that cannot go on must not be cut off.
+        awaited.sort_by_key(|part| !self.obstacles.contains_key(&part.member));
+        let mut waits: Vec<String> =
+            awaited.iter().map(|part| part.waits(self.obstacles.get(&part.member))).collect();
+        if waits.is_empty() {
+            // All have done their part, and the next step needs the votes of a majority.
+            waits.extend(self.obstacles.iter().map(|(member, why)| format!("{member} ({})", why.brief())));
+        }
+        let more = waits.len().saturating_sub(SHOWN);
+        waits.truncate(SHOWN);
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        if waits.is_empty() { String::new() } else { format!("; waits for {}{more}", waits.join(", ")) }
+    }
+
+    /// Why the change may stand still, and what helps: a sentence for each reason.
+    pub fn reasons(&self) -> Vec<String> {
+        let paused = (self.pace == Some(0))
+            .then(|| "copying is paused: `clockwise cluster resume` goes on".to_owned());
+        paused.into_iter().chain(self.obstacles.iter().map(|(member, why)| why.sentence(*member))).collect()
+    }
+
+    /// For programs.
+    pub fn json(&self) -> Value {
+        let ((done, all), (copied, bytes)) = (self.slots(), self.bytes());
+        let part = |part: &Part| {
+            json!({
+                "member": part.member.to_string(),
+                "ready": !part.awaited,
+                "leaves": part.leaves,
+                "error": part.silent,
+                "slots": part.slots,
+                "left": part.left,
+            })
+        };
+        let awaited = self.members.iter().filter(|part| part.awaited).map(|part| part.member.to_string());
+        json!({
+            "epoch": self.epoch,
+            "stage": self.stage.name(),
+            "waits_for": awaited.collect::<Vec<_>>(),
+            "reasons": self.reasons(),
+            "slots": all,
+            "slots_copied": done,
+            "bytes": bytes,
+            "bytes_copied": copied,
+            "left_ms": self.left_ms,
+            "pace": self.pace,
+            "new_servers": self.new_servers,
+            "members": self.members.iter().map(part).collect::<Vec<_>>(),
+        })
+    }
+}
+
+impl Part {
+    /// What the change waits for here.
+    fn waits(&self, obstacle: Option<&Obstacle>) -> String {
+        let WorkView { slots_to_copy, slots_behind, hints, .. } = self.left;
+        let what = match (obstacle, slots_to_copy, slots_behind, hints) {
+            (Some(obstacle), ..) => obstacle.brief(),
+            (None, 0, 0, 0) => return self.member.to_string(),
+            (None, 0, 0, hints) => format!("{hints} hints"),
+            (None, 0, behind, _) => format!("{behind} slots"),
+            (None, slots, ..) => format!("{slots} slots"),
+        };
+        format!("{} ({what})", self.member)
+    }
+}

@@ -1,0 +1,90 @@
+//! Connects to one server of a list. The servers must belong to one cluster.
+
+use super::{Client, ClientError};
+use crate::view::Identified;
+use std::{
+    cmp::Reverse,
+    io,
+    sync::mpsc,
+    thread,
+    time::{Duration, Instant},
+};
+
+/// Longest wait for a connection, in milliseconds; answers may take as long as the command's own deadline.
+const CONNECT_MS: u64 = 3_000;
+/// Longest deadline that a server accepts, plus time for the answer to arrive, in milliseconds.
+const ANSWER_MS: u64 = clockwise_core::limits::MAX_TIMEOUT_MS + 2_000;
+/// When one member of a list has answered, the others have this long. One that hangs must not delay every command.
+const OTHERS: Duration = Duration::from_millis(300);
+
+/// Connects to a server, or to one of several that are separated by commas.
+pub fn connect(server: &str, password: Option<&str>) -> Result<Client, ClientError> {
+    let client = match server.contains(',') {
+        true => choose(server, ask_all(server, password))?,
+        false => Client::connect(server, password, Duration::from_millis(CONNECT_MS))?,
+    };
+    client.wait_up_to(Duration::from_millis(ANSWER_MS))
+}
+
+type Answer = Result<(Client, Identified), ClientError>;
+
+/// Asks all servers of a list who they are, at the same time. Returns the answers in the order of the list.
+fn ask_all(list: &str, password: Option<&str>) -> Vec<Answer> {
+    let (send, arrived) = mpsc::channel();
+    let mut answers: Vec<(usize, Answer)> = Vec::new();
+    for (at, address) in list.split(',').enumerate() {
+        let (send, server, password) = (send.clone(), address.to_owned(), password.map(str::to_owned));
+        let ask = move || {
+            let client = Client::connect(&server, password.as_deref(), Duration::from_millis(CONNECT_MS));
+            // The command may have gone on with another server.
+            let _ = send.send((at, client.and_then(Client::identified)));
+        };
+        if let Err(error) = thread::Builder::new().spawn(ask) {
+            answers.push((at, Err(ClientError::Unreachable { address: address.to_owned(), error })));
+        }
+    }
+    drop(send);
+    let mut end: Option<Instant> = None;
+    loop {
+        let next = match end {
+            Some(end) => arrived.recv_timeout(end.saturating_duration_since(Instant::now())).ok(),
+            None => arrived.recv().ok(),
+        };
+        let Some((at, answer)) = next else { break };
+        if answer.as_ref().is_ok_and(|(_, identified)| identified.cluster.is_some()) {
+            end.get_or_insert_with(|| Instant::now() + OTHERS);
+        }
+        answers.push((at, answer));
+    }
+    answers.sort_by_key(|(at, _)| *at);
+    answers.into_iter().map(|(_, answer)| answer).collect()
+}
+
+/// The first server with the newest layout. Fails if the servers belong to several clusters: which of them a command
+/// changes must not depend on who is up.
+fn choose(list: &str, answers: Vec<Answer>) -> Result<Client, ClientError> {
+    let mut members =
+        answers.iter().flatten().filter_map(|(client, it)| Some((client, it.cluster.as_ref()?)));
+    if let Some((first, one)) = members.next()
+        && let Some((second, other)) = members.find(|(_, cluster)| *cluster != one)
+    {
+        return Err(ClientError::WrongServer(format!(
+            "{} belongs to cluster {one} and {} to cluster {other}: give --server the servers of one cluster",
+            first.address(),
+            second.address()
+        )));
+    }
+    let (mut up, mut reasons, mut refusal) = (Vec::new(), Vec::new(), None);
+    for answer in answers {
+        match answer {
+            Ok(server) => up.push(server),
+            Err(error @ ClientError::Refused(_)) => refusal = refusal.or(Some(error)),
+            Err(error) => reasons.push(error.to_string()),
+        }
+    }
+    let best = up.into_iter().min_by_key(|(_, identified)| Reverse(identified.epoch));
+    best.map(|(client, _)| client).ok_or_else(|| {
+        let error = io::Error::other(format!("none of these servers answers: {}", reasons.join("; ")));
+        refusal.unwrap_or(ClientError::Unreachable { address: list.to_owned(), error })
+    })
+}

@@ -1,0 +1,240 @@
+//! The flag `--replicas`: copies of every key, in all or for each data centre. Does no I/O.
+
+use crate::names::one_form;
+use clockwise_core::{layout::Member, limits::REPLICAS};
+use std::{collections::BTreeMap, fmt, str::FromStr};
+
+const EXAMPLE: &str = "west=3,east=2";
+
+/// What an operator has written.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Replicas {
+    /// So many, spread evenly over data centres and racks.
+    InAll(u8),
+    /// So many in each data centre.
+    ByDc(Vec<(String, u8)>),
+}
+
+/// What a layout gets: N, and how many of them are in each data centre. Without these they are spread evenly.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Numbers {
+    pub replicas: u8,
+    pub by_dc: BTreeMap<String, u8>,
+}
+
+/// How many servers each data centre has. One that loses all of them counts 0.
+pub type Servers = BTreeMap<String, usize>;
+
+impl FromStr for Replicas {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Replicas, String> {
+        let in_all = |number: u64| match u8::try_from(number)
+            .ok()
+            .filter(|it| (1..=REPLICAS).contains(&usize::from(*it)))
+        {
+            Some(number) => Ok(number),
+            None => Err(format!("a key has 1 to {REPLICAS} copies, not {number}")),
+        };
+        if let Ok(number) = text.trim().parse() {
+            return in_all(number).map(Replicas::InAll);
+        }
+        let mut parts = Vec::new();
+        for part in parts_of(text) {
+            let (name, number) = part
+                .rsplit_once('=')
+                .map(|(name, number)| (one_form(name), number.trim()))
+                .filter(|(name, number)| !name.is_empty() && !number.is_empty())
+                .ok_or_else(|| {
+                    format!("`{part}` is not the number of a data centre: write it like {EXAMPLE}")
+                })?;
+            let number = number.parse::<u8>();
+            parts.push((
+                name,
+                number.map_err(|_| format!("`{part}`: copies are a whole number from 0 to {REPLICAS}"))?,
+            ));
+        }
+        if parts.is_empty() {
+            return Err(format!("write a number, or one for each data centre, like {EXAMPLE}"));
+        }
+        in_all(parts.iter().map(|(_, number)| u64::from(*number)).sum())?;
+        Ok(Replicas::ByDc(parts))
+    }
+}
+
+/// The text between the commas that separate data centres. The name of one may contain commas too: before a comma of that
+/// kind there is no `=`.
+fn parts_of(text: &str) -> Vec<&str> {
+    let (mut parts, mut begins) = (Vec::new(), 0);
+    let commas = text.match_indices(',').map(|(at, _)| at);
+    for ends in commas.chain([text.len()]) {
+        let part = text[begins..ends].trim();
+        if part.is_empty() || part.contains('=') || ends == text.len() {
+            parts.extend(Some(part).filter(|part| !part.is_empty()));
+            begins = ends + 1;
+        }
+    }
+    parts
+}
+
+impl Replicas {
+    /// The numbers for these data centres. Each that has servers needs one.
+    pub fn numbers(&self, servers: &Servers) -> Result<Numbers, String> {
+        let parts = match self {
+            Replicas::InAll(replicas) => return Ok(Numbers { replicas: *replicas, by_dc: BTreeMap::new() }),
+            Replicas::ByDc(parts) => parts,
+        };
+        let mut by_dc = BTreeMap::new();
+        for (name, number) in parts {
+            let dc = find(name, servers)?;
+            if by_dc.insert(dc.clone(), *number).is_some() {
+                return Err(format!("--replicas names the data centre {dc} twice"));
+            }
+        }
+        let numbers = Numbers::of(by_dc);
+        numbers.covers(servers)?;
+        Ok(numbers)
+    }
+}
+
+/// The data centre with this name. Upper and lower case only matter if names differ in nothing else.
+fn find<'a>(name: &str, servers: &'a Servers) -> Result<&'a String, String> {
+    let same = |dc: &&String| dc.to_lowercase() == name.to_lowercase();
+    let mut alike = servers.keys().filter(same);
+    match (servers.get_key_value(name), alike.next(), alike.next()) {
+        (Some((dc, _)), ..) | (None, Some(dc), None) => Ok(dc),
+        _ => {
+            let names: Vec<&str> = servers.keys().map(String::as_str).collect();
+            Err(format!("no server is in a data centre {name}: there are {}", names.join(", ")))
+        }
+    }
+}
+
+impl Numbers {
+    fn of(by_dc: BTreeMap<String, u8>) -> Numbers {
+        Numbers { replicas: by_dc.values().fold(0, |sum, number| sum.saturating_add(*number)), by_dc }
+    }
+
+    /// Fails if a data centre with servers has no number, and data centres have numbers.
+    pub fn covers(&self, servers: &Servers) -> Result<(), String> {
+        let lacks = |(dc, count): &(&String, &usize)| **count > 0 && !self.by_dc.contains_key(*dc);
+        let lacking: Vec<&String> = servers.iter().filter(lacks).map(|(dc, _)| dc).collect();
+        let Some(dc) = lacking.first().filter(|_| !self.by_dc.is_empty()) else { return Ok(()) };
+        let mut by_dc = self.by_dc.clone();
+        by_dc.extend(lacking.iter().map(|dc| ((*dc).clone(), 0)));
+        Err(format!(
+            "the data centre {dc} has servers, but no number of copies: say --replicas {}, or more than 0 to keep copies there",
+            Numbers::of(by_dc)
+        ))
+    }
+
+    /// Data centres with fewer servers than copies: the name, the copies and the servers.
+    pub fn too_many<'a>(&'a self, servers: &'a Servers) -> impl Iterator<Item = (&'a str, u8, usize)> {
+        let all = self
+            .by_dc
+            .iter()
+            .map(|(dc, copies)| (dc.as_str(), *copies, servers.get(dc).copied().unwrap_or(0)));
+        all.filter(|(_, copies, servers)| *servers < usize::from(*copies))
+    }
+
+    /// The highest numbers below these for which there are servers; `None` if no copy would be left.
+    pub fn possible(&self, servers: &Servers) -> Option<Numbers> {
+        let most = |(dc, copies): (&String, &u8)| {
+            let servers = servers.get(dc).filter(|servers| **servers > 0)?;
+            Some((dc.clone(), u8::try_from(*servers).map_or(*copies, |servers| servers.min(*copies))))
+        };
+        Some(Numbers::of(self.by_dc.iter().filter_map(most).collect())).filter(|numbers| numbers.replicas > 0)
+    }
+}
+
+/// As `--replicas` takes it.
+impl fmt::Display for Numbers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.by_dc.is_empty() {
+            return write!(f, "{}", self.replicas);
+        }
+        f.write_str(&list(&self.by_dc))
+    }
+}
+
+fn list(by_dc: &BTreeMap<String, u8>) -> String {
+    by_dc.iter().map(|(dc, copies)| format!("{dc}={copies}")).collect::<Vec<_>>().join(",")
+}
+
+/// For people: the number in all, with those of the data centres.
+pub fn shown(replicas: u8, by_dc: &BTreeMap<String, u8>) -> String {
+    format!("{replicas}{}", in_brackets(by_dc))
+}
+
+/// The numbers of the data centres, to be put behind the number in all.
+pub fn in_brackets(by_dc: &BTreeMap<String, u8>) -> String {
+    if by_dc.is_empty() { String::new() } else { format!(" ({})", list(by_dc)) }
+}
+
+/// Counts the servers of each data centre.
+pub fn servers<'a>(members: impl IntoIterator<Item = &'a Member>) -> Servers {
+    let mut servers = Servers::new();
+    members.into_iter().for_each(|member| *servers.entry(member.dc.clone()).or_default() += 1);
+    servers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Replicas, Servers, shown};
+
+    fn numbers(text: &str) -> Result<String, String> {
+        let servers: Servers =
+            [("west", 3), ("East", 2), ("north", 0)].map(|(dc, count)| (dc.to_owned(), count)).into();
+        text.parse::<Replicas>()?.numbers(&servers).map(|numbers| shown(numbers.replicas, &numbers.by_dc))
+    }
+
+    #[test]
+    fn numbers_are_read_as_people_type_them() {
+        assert_eq!(numbers(" 3 ").unwrap(), "3");
+        for text in ["west=3,East=2", "east = 2 , WEST = 3,", "West=3,,east=2"] {
+            assert_eq!(numbers(text).unwrap(), "5 (East=2,west=3)", "{text}");
+        }
+        let alike: Servers = [("dc", 1), ("DC", 1)].map(|(dc, count)| (dc.to_owned(), count)).into();
+        let exact = "DC=1,dc=0".parse::<Replicas>().unwrap().numbers(&alike).unwrap();
+        assert_eq!(exact.to_string(), "DC=1,dc=0");
+    }
+
+    #[test]
+    fn names_may_contain_commas() {
+        let servers: Servers =
+            [("Zürich, West", 2), ("a,,b", 1), ("c", 1)].map(|(dc, count)| (dc.to_owned(), count)).into();
+        let numbers =
+            |text: &str| text.parse::<Replicas>()?.numbers(&servers).map(|numbers| numbers.to_string());
+        let shown = numbers("c=1, Zürich, West=2, a,,b=0").unwrap();
+        assert_eq!(shown, "Zürich, West=2,a,,b=0,c=1");
+        assert_eq!(numbers(&shown), Ok(shown.clone()), "what is shown can be typed");
+        assert!(numbers("c=1,Zürich").unwrap_err().contains("`Zürich` is not"));
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        for (text, why) in [
+            ("", "like west=3,east=2"),
+            (",", "like west=3,east=2"),
+            ("three", "`three` is not the number of a data centre"),
+            ("west", "like west=3,east=2"),
+            ("west=3,east", "`east` is not"),
+            ("west=,east=2", "`west=` is not"),
+            ("=3", "`=3` is not"),
+            ("west=-1", "`west=-1`: copies are a whole number from 0 to 16"),
+            ("0", "1 to 16 copies, not 0"),
+            ("17", "1 to 16 copies, not 17"),
+            ("west=0,east=0", "1 to 16 copies, not 0"),
+            ("west=9,east=8", "1 to 16 copies, not 17"),
+            ("west=3,east=1,WEST=1", "the data centre west twice"),
+            ("west=3,south=2", "no server is in a data centre south: there are East, north, west"),
+            (
+                "west=3",
+                "the data centre East has servers, but no number of copies: say --replicas East=0,west=3",
+            ),
+        ] {
+            let said = numbers(text).expect_err(text);
+            assert!(said.contains(why), "{text}: {said}");
+        }
+    }
+}

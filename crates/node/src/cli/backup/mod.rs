@@ -1,0 +1,174 @@
+//! `backup`: copies the data of running servers, each as of one instant, into a folder, and verifies the copies.
+
+mod snapshot;
+
+use super::{
+    Done, out,
+    restore::{local_folder, restorable},
+    server::ServerFlags,
+};
+use clap::Args;
+use clockwise::folder::{Copied, NewFolder, damage, last_backup};
+use clockwise_admin::{
+    client::connect,
+    view::{MemberView, StatusView},
+};
+use clockwise_core::layout::Layout;
+use snapshot::{BACKUP_AGAIN_MS, BACKUP_ATTEMPTS, Snapshot, Source};
+use std::{
+    error::Error,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    thread::sleep,
+    time::Duration,
+};
+
+/// Flags of `backup`.
+#[derive(Args)]
+#[command(
+    mut_arg("server", |arg| arg.help("Cluster or plain port of the server to back up; with --all, of any member")),
+    after_help = "Run it on the server's machine: it reads the server's data folder. The copy has every write that the server \
+                  had when the command began, and is read again to verify it. A cluster needs the copies of all its servers \
+                  in one DIR: `clockwise check DIR` says whether they can be restored, and `clockwise restore DIR` makes a \
+                  cluster of them. Exit codes: 0 done, 1 a copy is missing or damaged, or with --all the copies cannot be restored."
+)]
+pub struct Backup {
+    /// A folder on this machine. Each server's copy goes into a new folder in it with the member's name, such as `s1`
+    #[arg(value_name = "DIR")]
+    to: PathBuf,
+    /// Back up all members of the cluster. They must all run on this machine
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    server: ServerFlags,
+}
+
+/// A server, and its snapshot or why there is none.
+type Taken = (Source, Result<Snapshot, Box<dyn Error>>);
+
+impl Backup {
+    /// Backs up one server, or all.
+    pub fn run(self) -> Done {
+        local_folder(&self.to)?;
+        let password = self.server.password()?;
+        let taken = match self.all {
+            true => self.take_all(password.as_deref())?,
+            false => vec![take(
+                Source { address: self.server.one()?.to_owned(), expected: None },
+                password.as_deref(),
+            )],
+        };
+        let (mut failed, mut newest) = (false, None::<Layout>);
+        for (Source { address, .. }, snapshot) in taken {
+            match snapshot.and_then(|snapshot| self.write(&address, &snapshot.copy)) {
+                Ok(layout) => newest = newest.into_iter().chain([layout]).max_by_key(Layout::epoch),
+                Err(why) => {
+                    failed = true;
+                    out::complain(&format!("{address} is not backed up: {why}"));
+                }
+            }
+        }
+        if let Some(why) = newest.and_then(|layout| lacks(&self.to, &layout)) {
+            out::complain(&why);
+            failed |= self.all;
+        }
+        Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    }
+
+    /// Takes the snapshots of all members before the first is copied, so that they are close in time, and again if the
+    /// layout has changed in between. Members are taken in the order of their numbers, so two backups never wait for
+    /// each other.
+    fn take_all(&self, password: Option<&str>) -> Result<Vec<Taken>, Box<dyn Error>> {
+        let mut client = self.server.connect()?;
+        let mut sources = members(client.json(&[b"CW.STATUS"])?)?;
+        let mut attempts = 1;
+        loop {
+            let taken: Vec<Taken> = sources.into_iter().map(|source| take(source, password)).collect();
+            if are_of_one_layout(&taken) || attempts == BACKUP_ATTEMPTS {
+                return Ok(taken);
+            }
+            let Some(newest) = copies(&taken).max_by_key(|copy| copy.record.epoch()) else {
+                return Ok(taken);
+            };
+            // The server that was asked first may be the one that has left.
+            let stays = taken.iter().filter(|(_, snapshot)| snapshot.is_ok()).map(|(source, _)| source).find(
+                |source| {
+                    let members = &newest.layout().spec().members;
+                    members.iter().any(|member| source.is_node(&member.node.to_string()))
+                },
+            );
+            if let Some(source) = stays {
+                client = connect(&source.address, password)?;
+            }
+            drop(taken);
+            attempts += 1;
+            sleep(Duration::from_millis(BACKUP_AGAIN_MS));
+            sources = members(client.json(&[b"CW.STATUS"])?)?;
+        }
+    }
+
+    /// Writes and verifies the backup of one server. Returns its layout.
+    fn write(&self, address: &str, from: &Copied) -> Result<Layout, Box<dyn Error>> {
+        let is_kept =
+            |folder: &Path| folder.canonicalize().is_ok_and(|folder| folder.starts_with(from.path()));
+        if self.to.ancestors().any(is_kept) {
+            return Err(
+                format!("the server itself uses {}: name another folder", from.path().display()).into()
+            );
+        }
+        let path = self.to.join(from.member().number.to_string());
+        let mut folder = NewFolder::create(&path)?;
+        let bytes = folder.fill(from)?;
+        if let Some(damage) = damage(&folder.into_backup(from)?) {
+            let path = path.display();
+            return Err(format!("its data is damaged, and so is the copy in {path}: {damage}").into());
+        }
+        if let Some(Err(error)) = from.path().parent().map(last_backup::note) {
+            out::complain(&format!("warning: the metrics of {address} will not show this backup: {error}"));
+        }
+        out::line(format!("{address}: {bytes} bytes in {}", path.display()))?;
+        Ok(from.layout().clone())
+    }
+}
+
+fn take(source: Source, password: Option<&str>) -> Taken {
+    let snapshot = Snapshot::take(&source, password);
+    (source, snapshot)
+}
+
+fn members(status: StatusView) -> Result<Vec<Source>, &'static str> {
+    let cluster = status.identity.cluster.ok_or("this server belongs to no cluster: it has no data")?;
+    let source = |member: MemberView| Source {
+        address: member.addresses.cluster,
+        expected: Some((cluster.clone(), member.node)),
+    };
+    Ok(status.members.into_iter().map(source).collect())
+}
+
+fn copies(taken: &[Taken]) -> impl Iterator<Item = &Copied> {
+    taken.iter().filter_map(|(_, snapshot)| Some(&snapshot.as_ref().ok()?.copy))
+}
+
+/// Whether all snapshots have the same layout, and its members are the servers that were asked.
+fn are_of_one_layout(taken: &[Taken]) -> bool {
+    let Some(first) = copies(taken).next().map(|copy| copy.layout().spec()) else { return true };
+    let asked = |node: String| taken.iter().any(|(source, _)| source.is_node(&node));
+    first.members.len() == taken.len()
+        && first.members.iter().all(|member| asked(member.node.to_string()))
+        && copies(taken).all(|copy| copy.layout().has_contents_of(first))
+}
+
+/// Why the copies in a folder are no backup of the whole cluster.
+fn lacks(folder: &Path, layout: &Layout) -> Option<String> {
+    let names = layout.spec().members.iter().map(|member| member.number.to_string());
+    let missing: Vec<String> = names.filter(|name| !folder.join(name).join("format").exists()).collect();
+    if !missing.is_empty() {
+        return Some(format!(
+            "{} has no copy of {}. A backup of the cluster needs all members: run `clockwise backup` for each on its \
+             machine, and bring the copies together",
+            folder.display(),
+            missing.join(", ")
+        ));
+    }
+    restorable(folder).err().map(|why| format!("{} cannot be restored: {why}", folder.display()))
+}

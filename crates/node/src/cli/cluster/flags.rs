@@ -1,0 +1,136 @@
+//! What an operator wants of the cluster: the flags of `cluster plan`.
+
+use clap::Args;
+use clockwise_admin::{
+    address::Addresses,
+    change::{WAITING, Wishes},
+    replicas::Replicas,
+};
+use clockwise_core::limits::NAME_BYTES;
+
+/// The wanted changes. Any number of them are made at once.
+#[derive(Args, Clone, Debug, Default)]
+pub(super) struct ChangeFlags {
+    /// Add a server: the cluster or plain port of one that runs and belongs to no cluster, or `waiting` for all that
+    /// were started with a member as --seeds. Separate several by commas
+    #[arg(long, value_name = "HOST:PORT", value_parser = added)]
+    add: Vec<String>,
+    /// Remove a member, such as s3. Separate several by commas
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    remove: Vec<String>,
+    /// Put a new server in the place of a member. It takes over its weight, rack and share of the data. OLD=waiting
+    /// names the one new server that was started with a member as --seeds
+    #[arg(long, value_name = "OLD=HOST:PORT", value_parser = replaced)]
+    replace: Vec<(String, String)>,
+    /// Give a member another share of the data. NAME may also be the HOST:PORT of a new server
+    #[arg(long, value_name = "NAME=N", value_parser = weighed)]
+    weight: Vec<(String, u16)>,
+    /// Say that a member stands in another rack
+    #[arg(long, value_name = "NAME=RACK", value_parser = racked)]
+    rack: Vec<(String, String)>,
+    /// Keep another number of copies of every key, or one for each data centre, like west=3,east=2
+    #[arg(long, value_name = "N")]
+    replicas: Option<Replicas>,
+}
+
+impl From<ChangeFlags> for Wishes {
+    fn from(ChangeFlags { add, remove, replace, weight, rack, replicas }: ChangeFlags) -> Wishes {
+        Wishes { add, remove, replace, weight, rack, replicas }
+    }
+}
+
+/// Splits `NAME=VALUE`.
+fn pair<'a>(text: &'a str, example: &str) -> Result<(&'a str, &'a str), String> {
+    let pair = text.rsplit_once('=').map(|(name, value)| (name.trim(), value.trim()));
+    pair.filter(|(name, value)| !name.is_empty() && !value.is_empty())
+        .ok_or_else(|| format!("write it like {example}"))
+}
+
+/// New servers, with commas between them. They are asked with the password of the cluster, which they must have.
+fn added(text: &str) -> Result<String, String> {
+    if text.trim().eq_ignore_ascii_case(WAITING) {
+        return Ok(WAITING.to_owned());
+    }
+    Ok(Addresses::parse(text)?.servers.join(","))
+}
+
+fn replaced(text: &str) -> Result<(String, String), String> {
+    // The password in a URL may contain `=`.
+    let pair = text.split_once('=').map(|(old, server)| (old.trim(), server.trim()));
+    let pair = pair.filter(|(old, server)| !old.is_empty() && !old.contains(':') && !server.is_empty());
+    let (old, server) = pair.ok_or("write it like s3=10.0.0.4:7001 or s3=waiting")?;
+    let server = added(server)?;
+    if server.contains(',') {
+        return Err("one server replaces one member: repeat the flag for more".to_owned());
+    }
+    Ok((old.to_owned(), server))
+}
+
+/// A member's name, or the address of a new server as `--add` reads it.
+fn named(name: &str) -> Result<String, String> {
+    if name.contains("://") { added(name) } else { Ok(name.to_owned()) }
+}
+
+fn weighed(text: &str) -> Result<(String, u16), String> {
+    let (name, weight) = pair(text, "s3=2")?;
+    let weight = weight.parse().ok().filter(|weight| *weight > 0);
+    Ok((named(name)?, weight.ok_or("a weight is a whole number from 1 to 65535")?))
+}
+
+fn racked(text: &str) -> Result<(String, String), String> {
+    let (name, rack) = pair(text, "s3=rack2")?;
+    if rack.len() > NAME_BYTES {
+        return Err(format!("the name of a rack has at most {NAME_BYTES} bytes"));
+    }
+    Ok((named(name)?, rack.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Wishes, added, racked, replaced, weighed};
+
+    #[test]
+    fn waiting_stands_for_the_new_servers_that_no_other_flag_names() {
+        let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
+        let (add, replace) =
+            (names(&["waiting", "db4:7001"]), vec![("s3".to_owned(), "db5:7001".to_owned())]);
+        let mut wishes = Wishes { add, replace, ..Wishes::default() };
+        assert!(wishes.clone().name_waiting(&[].into()).unwrap_err().contains("--seeds"));
+        wishes.name_waiting(&names(&["db4:7001", "db5:7001", "db6:7001"]).into_iter().collect()).unwrap();
+        assert_eq!(wishes.add, ["db4:7001", "db6:7001"]);
+        assert!(Wishes::default().name_waiting(&[].into()).is_ok());
+        assert!(added("waiting").is_ok() && added("db4:7001").is_ok() && added("later").is_err());
+    }
+
+    #[test]
+    fn the_one_server_that_waits_can_replace_a_member() {
+        let resolved = |add: &str, waiting: &[&str]| {
+            let (add, replace) = (vec![added(add).unwrap()], vec![replaced("s3=waiting").unwrap()]);
+            let mut wishes = Wishes { add, replace, ..Wishes::default() };
+            let waiting = waiting.iter().map(|server| (*server).to_owned()).collect();
+            wishes.name_waiting(&waiting).map(|()| wishes.new_servers().join(" "))
+        };
+        assert_eq!(resolved("a:1,redis://b:1", &["a:1", "c:1"]).unwrap(), "a:1 b:1 c:1");
+        assert!(resolved("a:1", &["b:1", "c:1"]).unwrap_err().contains("--replace s3=b:1"));
+        assert!(resolved("a:1", &["a:1"]).unwrap_err().contains("left to replace s3"));
+    }
+
+    #[test]
+    fn pairs_are_read_and_errors_show_how_to_write_them() {
+        assert_eq!(replaced("s3=db4:7001"), Ok(("s3".to_owned(), "db4:7001".to_owned())));
+        assert_eq!(weighed("s3=2"), Ok(("s3".to_owned(), 2)));
+        assert_eq!(weighed("[::1]:7001=2"), Ok(("[::1]:7001".to_owned(), 2)));
+        assert_eq!(racked("s3=r 2"), Ok(("s3".to_owned(), "r 2".to_owned())));
+        for (wrong, why) in [
+            (weighed("s3").unwrap_err(), "s3=2"),
+            (weighed("s3=").unwrap_err(), "s3=2"),
+            (weighed("s3=0").unwrap_err(), "from 1"),
+            (weighed("s3=70000").unwrap_err(), "65535"),
+            (replaced("s3=db4").unwrap_err(), "db4:7001"),
+            (racked("=r").unwrap_err(), "s3=rack2"),
+            (racked(&format!("s3={}", "r".repeat(300))).unwrap_err(), "255"),
+        ] {
+            assert!(wrong.contains(why), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! The command line of `clockwise`: one module for each subcommand.
+//!
+//! Answers go to standard output, everything else to standard error. Exit codes: 0 done, 1 failed, 2 wrong usage, 4 the
+//! key has no value. `check`, `status --check` and `wait` have exit codes of its own.
+
+mod autoscale;
+mod backup;
+mod check;
+mod cluster;
+mod explain;
+mod findings;
+mod force_complete;
+mod init;
+mod kv;
+mod meet;
+pub(crate) mod out;
+mod rejoin;
+mod restore;
+mod server;
+mod start;
+mod status;
+mod survey;
+mod usage;
+mod wait;
+
+pub use init::initialise;
+pub use server::Password;
+
+use crate::dev;
+use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clockwise::{arenas, stderr};
+use std::process::ExitCode;
+
+/// A leaderless, replicated key-value store that speaks Redis
+#[derive(Parser)]
+#[command(
+    name = "clockwise",
+    version,
+    after_help = "To try it: `clockwise dev` starts three servers on this machine; then `redis-cli -p 7001`."
+)]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Run one server
+    Start(Box<start::Start>),
+    /// Create a cluster from running, empty servers
+    Init(init::Init),
+    /// Run a whole cluster on this machine, each server a process of its own
+    Dev(dev::Dev),
+    /// Pass a request for servers on to `dev`
+    #[command(hide = true)]
+    DevProvider(dev::DevProvider),
+    /// Add, remove and replace servers, and change weights, while the cluster serves
+    Cluster(cluster::Cluster),
+    /// Show, explain and pause how the cluster grows and shrinks by itself
+    Autoscale(autoscale::Autoscale),
+    /// Show servers, layout and numbers of a cluster
+    Status(status::Status),
+    /// Wait until the cluster is healthy, or a server is ready or safe to stop
+    Wait(wait::Wait),
+    /// Read the values of a key, with their context
+    Get(kv::Get),
+    /// Write a value
+    Put(kv::Put),
+    /// Delete a key
+    Del(kv::Del),
+    /// Show where a key lives, and who holds which version of it
+    Explain(explain::Explain),
+    /// Accept damaged data as it is, when no other server has a copy to repair it from
+    ForceComplete(force_complete::ForceComplete),
+    /// Prepare a new data folder for a member that has lost its disk
+    Rejoin(rejoin::Rejoin),
+    /// Tell the servers of a cluster where the others are, after all have moved
+    Meet(meet::Meet),
+    /// Back up running servers into a folder
+    Backup(backup::Backup),
+    /// Restore a backup into the data folders of a new cluster
+    Restore(restore::Restore),
+    /// Check a backup, or the data folder of a stopped server, for damage
+    Check(check::Check),
+}
+
+/// Runs the subcommand that the command line names.
+pub fn run() -> ExitCode {
+    let done = match parse().command {
+        Command::Start(start) => arenas::limit().map_err(Into::into).and_then(|heaps| start.run(heaps)),
+        Command::Init(init) => init.run(),
+        Command::Dev(dev) => dev.run(),
+        Command::DevProvider(provider) => provider.run(),
+        Command::Cluster(cluster) => cluster.run(),
+        Command::Autoscale(autoscale) => autoscale.run(),
+        Command::Status(status) => status.run(),
+        Command::Wait(wait) => wait.run(),
+        Command::Get(get) => get.run(),
+        Command::Put(put) => put.run(),
+        Command::Del(del) => del.run(),
+        Command::Explain(explain) => explain.run(),
+        Command::ForceComplete(force) => force.run(),
+        Command::Rejoin(rejoin) => rejoin.run(),
+        Command::Meet(meet) => meet.run(),
+        Command::Backup(backup) => backup.run(),
+        Command::Restore(restore) => restore.run(),
+        Command::Check(check) => Ok(check.run()),
+    };
+    let code = done.unwrap_or_else(|error| {
+        out::complain(&error.to_string());
+        ExitCode::FAILURE
+    });
+    stderr::flush();
+    code
+}
+
+/// Reads the command line and the environment.
+fn parse() -> Cli {
+    // Kubernetes puts the addresses of all services into the environment. For a service called `clockwise` it sets
+    // `CLOCKWISE_PORT=tcp://10.0.0.11:7001`, which is not a setting.
+    let of_a_service = |arg: &Arg| {
+        let name = arg.get_env().and_then(|name| name.to_str()).filter(|name| name.ends_with("_PORT"));
+        name.and_then(|name| std::env::var(name).ok()).is_some_and(|value| value.contains("://"))
+    };
+    let without = |arg: Arg| if of_a_service(&arg) { arg.env(None) } else { arg };
+    let mut command = Cli::command();
+    let names: Vec<String> = command.get_subcommands().map(|sub| sub.get_name().to_owned()).collect();
+    for name in names {
+        command = command.mut_subcommand(name, |sub| sub.mut_args(without));
+    }
+    command.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)).unwrap_or_else(|error| {
+        let words: Vec<String> =
+            std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+        usage::explained(error, &words).exit()
+    })
+}
+
+/// The result of a subcommand. The error is shown to the user on one line.
+pub(crate) type Done = Result<ExitCode, Box<dyn std::error::Error>>;
+
+/// The exit code of a read that found nothing.
+fn no_value() -> ExitCode {
+    ExitCode::from(4)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Cli;
+    use clap::CommandFactory;
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Cli::command().debug_assert();
+    }
+}

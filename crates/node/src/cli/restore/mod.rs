@@ -1,0 +1,155 @@
+//! `restore`: makes the data folders of a new cluster from copies of another cluster's servers.
+//!
+//! The new cluster has the same members, ring positions and token keys, but its own cluster id and node ids, so that
+//! servers of one cluster never take part in the other. The copies may be from different moments: once the servers run,
+//! owners compare their slots and fetch what they are missing (`core::rebuild::keep`). Copies that are damaged, or that
+//! may lack acknowledged writes because the layout changed between them, are refused.
+
+mod copies;
+mod plan;
+mod slots;
+
+#[cfg(test)]
+mod tests;
+
+pub(super) use copies::{copies_in, is_copy, local_folder};
+
+use super::{Done, out};
+use clap::Args;
+use clockwise::folder::{Copied, NewFolder, damage};
+use clockwise_admin::hex::hex;
+use copies::{known, open_all};
+use plan::{Address, Plan, Wishes, plan};
+use std::{
+    error::Error,
+    io,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+/// Flags of `restore`.
+#[derive(Args)]
+#[command(
+    after_help = "A copy is a folder that `clockwise backup` made, or the data folder of a server that is stopped. Every copy is \
+                  verified. The new cluster has every write that a majority had acknowledged before the first copy was taken; \
+                  if the copies cannot show that, they are refused. If the copy of a member is lost, restore the others with \
+                  --as, start them, and make its folder with `clockwise rejoin`."
+)]
+pub struct Restore {
+    /// Backups of the servers of one cluster, or folders with such backups in them
+    #[arg(value_name = "COPY", required = true)]
+    copies: Vec<PathBuf>,
+    /// Where the data folders go: each into a new folder in it that has the member's name, such as `s1`
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+    /// Restore only some members. The id of the new cluster is computed from NAME, so folders that are restored with the
+    /// same NAME on several machines form one cluster
+    #[arg(long = "as", value_name = "NAME")]
+    name: Option<String>,
+    /// The cluster port that a member will have, if not the old one; its other ports move along
+    #[arg(long = "address", value_name = "MEMBER=HOST:PORT")]
+    addresses: Vec<Address>,
+    /// Also restore copies that are damaged or do not fit together. Acknowledged writes may be missing then, and deleted
+    /// values may come back
+    #[arg(long)]
+    accept_loss: bool,
+}
+
+impl Restore {
+    /// Makes the data folders.
+    pub fn run(self) -> Done {
+        local_folder(&self.data)?;
+        let wishes =
+            Wishes { name: self.name.as_deref(), addresses: &self.addresses, accept_loss: self.accept_loss };
+        let mut copies = open_all(&self.copies)?;
+        // What can be refused is refused before anything is copied.
+        let mut planned = plan(&known(&copies), &wishes)?;
+        for copy in copies.extract_if(.., |copy| planned.record.member(copy.member().number).is_none()) {
+            let (path, member) = (copy.path().display(), copy.member().number);
+            out::complain(&format!(
+                "{path} is left out: {member} is no member of the layout that is restored"
+            ));
+        }
+        let good = copies.iter().map(|copy| self.verify(copy)).collect::<Result<Vec<_>, _>>()?;
+        let create = |copy: &Copied| NewFolder::create(&self.data.join(copy.member().number.to_string()));
+        let mut folders = copies.iter().map(create).collect::<Result<Vec<_>, _>>()?;
+        let mut sizes = Vec::new();
+        for ((copy, folder), good) in copies.iter_mut().zip(&mut folders).zip(good) {
+            sizes.push(folder.fill(copy)?);
+            // Damage is left for the server to find when it starts.
+            if !copy.is_backup && good {
+                copy.incomplete = folder.incomplete()?;
+            }
+        }
+        planned.judge_again(&known(&copies), &wishes)?;
+        for ((copy, folder), bytes) in copies.iter().zip(folders).zip(sizes) {
+            finish(copy, folder, bytes, &planned)?;
+        }
+        self.say_what_is_next(&copies, &planned)?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    /// Whether the copy is good. A damaged one is refused, unless the loss is accepted.
+    fn verify(&self, copy: &Copied) -> Result<bool, String> {
+        let path = copy.path().display();
+        let report = copy.check().map_err(|why| format!("{path} cannot be checked: {why}"))?;
+        let Some(damage) = damage(&report) else { return Ok(true) };
+        if !self.accept_loss {
+            return Err(format!(
+                "{path} is damaged: {damage}. Use another backup; or restore the other copies with --as NAME and fill {} with \
+                 `clockwise rejoin`; or say --accept-loss",
+                copy.member().number
+            ));
+        }
+        out::complain(&format!("{path} is damaged, and is restored as it is: {damage}"));
+        Ok(false)
+    }
+
+    fn say_what_is_next(&self, copies: &[Copied], planned: &Plan) -> io::Result<()> {
+        if let Some(loss) = &planned.loss {
+            out::complain(loss);
+        }
+        let spec = planned.record.layout().spec();
+        let id = hex(&spec.cluster);
+        match &self.name {
+            Some(name) => out::line(format!("The new cluster `{name}` has the id {id}"))?,
+            None => out::line(format!("The new cluster has the id {id}"))?,
+        }
+        let is_given = |number| copies.iter().any(|copy| copy.member().number == number);
+        let missing = spec.members.iter().map(|member| member.number).filter(|number| !is_given(*number));
+        let missing: Vec<String> = missing.map(|number| number.to_string()).collect();
+        if !missing.is_empty() {
+            out::line(format!(
+                "Not restored here: {}. Where they are restored, the same id must be printed. Another id means that the \
+                 layout changed between the copies: then restore all copies with one command",
+                missing.join(", ")
+            ))?;
+        }
+        let first = copies.first().map(|copy| copy.member().number.to_string()).unwrap_or_default();
+        out::line(format!(
+            "Start each server with --data and its folder, and with the address and the flags that it had: \
+             `clockwise start --data {} …`. They are a cluster already; `clockwise status` shows when it serves",
+            self.data.join(first).display()
+        ))
+    }
+}
+
+fn finish(copy: &Copied, folder: NewFolder, bytes: u64, planned: &Plan) -> Result<(), Box<dyn Error>> {
+    let member = planned.record.member(copy.member().number).expect("other copies were left out");
+    let (number, fetches) = (member.number, planned.fetches(member.number));
+    let path = folder.path().display().to_string();
+    folder.into_restored(copy, &planned.record, fetches)?;
+    out::line(format!("{number}: {bytes} bytes in {path}, to serve at {}", member.addresses.cluster))?;
+    if !fetches.is_empty() {
+        let slots = fetches.len();
+        out::line(format!(
+            "{number} was copied under another layout: it fetches {slots} slots once the others run"
+        ))?;
+    }
+    Ok(())
+}
+
+/// Whether `restore` takes the copies in a folder without further flags, if none is damaged. The error says why not.
+pub(super) fn restorable(folder: &Path) -> Result<(), String> {
+    plan(&known(&open_all(&[folder.to_path_buf()])?), &Wishes::default()).map(drop)
+}

@@ -1,0 +1,142 @@
+//! `start`: runs one server until it is told to stop.
+
+use super::Done;
+use clap::Args;
+use clockwise::{
+    autoscale,
+    folder::Folder,
+    http::{HttpListener, Served},
+    logging,
+    server::{Exit, Listeners, Server, ServerHandle, StartError, check_files},
+    settings::{ByteSize, Flags, durability_text, load},
+    signals::{self, Hangup},
+    stderr,
+};
+use std::{
+    io::{self, Read},
+    net::TcpListener,
+    path::PathBuf,
+    process::ExitCode,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+};
+
+/// Flags of `start`.
+#[derive(Args)]
+#[command(
+    after_help = "Flags win over the environment, the environment over the file, the file over the defaults. \
+                        In the file, settings have the names of the flags with `_` for `-`: `log_level = \"debug\"`."
+)]
+pub struct Start {
+    /// TOML file with settings
+    #[arg(long, value_name = "FILE", env = "CLOCKWISE_CONFIG")]
+    config: Option<PathBuf>,
+    /// Stop in order when standard input ends: `dev` starts servers so, which then never outlive it
+    #[arg(long, hide = true)]
+    stop_on_stdin_eof: bool,
+    #[command(flatten)]
+    flags: Flags,
+}
+
+impl Start {
+    /// Serves until SIGTERM or SIGINT; a second one ends the process at once. `heaps` says why the allocator is not
+    /// limited.
+    pub fn run(self, heaps: Option<&'static str>) -> Done {
+        let checked = load(self.flags, self.config.as_deref())?;
+        logging::start(&checked.log)?;
+        if let Some(why) = heaps {
+            tracing::warn!("{why}");
+        }
+        checked.warnings.iter().for_each(|why| tracing::warn!("{why}"));
+        let settings = checked.settings;
+        check_files()?;
+        // Bind first: if a port is taken, the folder does not start a new incarnation.
+        let listeners = Listeners::bind(&settings.listen)?;
+        let http = TcpListener::bind(settings.listen.http).map_err(|error| StartError::Bind {
+            name: "http",
+            address: settings.listen.http,
+            error,
+        })?;
+        let folder = Folder::open(&settings)?;
+        tracing::info!(
+            version = env!("CARGO_PKG_VERSION"),
+            node = %folder.identity.node,
+            incarnation = folder.identity.incarnation,
+            clean_start = folder.clean_start,
+            epoch = folder.identity.epoch.0,
+            data = %settings.data_dir.display(),
+            cluster = %settings.listen.cluster,
+            plain = %settings.listen.plain,
+            http = %settings.listen.http,
+            peer = %settings.listen.peer,
+            advertised = settings.advertise.cluster,
+            durability = durability_text(settings.durability),
+            memory = %ByteSize(settings.memory_bytes),
+            shards = settings.shards,
+            "starting"
+        );
+        // Signals are handled before HTTP answers, because the server may be stopped as soon as it does.
+        let started: Arc<OnceLock<ServerHandle>> = Arc::default();
+        let asked = Arc::new(AtomicBool::new(false));
+        let (to_stop, ask) = (Arc::clone(&started), Arc::clone(&asked));
+        signals::on_stop(Hangup::GoesOn, move |before| {
+            if before > 0 {
+                tracing::warn!("stopping at once, without order: asked twice");
+                stderr::flush();
+                std::process::exit(130);
+            }
+            tracing::info!("stopping");
+            ask.store(true, Ordering::SeqCst);
+            if let Some(server) = to_stop.get() {
+                server.shutdown();
+            }
+        })?;
+        // HTTP answers while the data is read, which may take long, so that a liveness check succeeds.
+        let listener = HttpListener::open(http, Arc::clone(&started) as Arc<dyn Served>)?;
+        let handle = Server::start_on(listeners, settings.clone(), folder)?;
+        let handle = started.get_or_init(|| handle).clone();
+        autoscale::start(&settings, handle.clone())?;
+        if asked.load(Ordering::SeqCst) {
+            handle.shutdown();
+        }
+        if self.stop_on_stdin_eof {
+            stop_at_eof(handle.clone())?;
+        }
+        let exit = handle.wait();
+        listener.close();
+        Ok(match exit {
+            Exit::Clean => {
+                tracing::info!("stopped cleanly");
+                ExitCode::SUCCESS
+            }
+            // The failure is already in the log.
+            Exit::Failed(_) => ExitCode::FAILURE,
+        })
+    }
+}
+
+/// Stops the server when standard input ends.
+fn stop_at_eof(server: ServerHandle) -> io::Result<()> {
+    let wait = move || {
+        wait_for_eof();
+        tracing::info!("stopping: standard input ended");
+        server.shutdown();
+    };
+    thread::Builder::new().name("stdin".to_owned()).spawn(wait).map(drop)
+}
+
+fn wait_for_eof() {
+    let mut stdin = io::stdin().lock();
+    let mut chunk = [0; 256];
+    loop {
+        match stdin.read(&mut chunk) {
+            Ok(0) => return,
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(_) => return,
+        }
+    }
+}

@@ -1,0 +1,409 @@
+//! `status`: what each server of a cluster says of itself, and which others see it alive.
+
+use super::{
+    Done,
+    findings::{Findings, incomplete_slots},
+    out,
+    server::ServerFlags,
+    survey::{Survey, Surveyed, ask_first},
+};
+use clap::Args;
+use clockwise_admin::{
+    amounts::span,
+    replicas::shown,
+    table::columns,
+    view::{HintsView, MemberView, Part, StatusView},
+};
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, process::ExitCode};
+
+/// Flags of `status`.
+#[derive(Args)]
+pub struct Status {
+    /// Print everything as JSON
+    #[arg(long)]
+    json: bool,
+    /// Print only what is wrong. Exit code 0: healthy; 3: degraded; 5: requests at quorum fail; 1: no answer
+    #[arg(long)]
+    check: bool,
+    #[command(flatten)]
+    server: ServerFlags,
+}
+
+impl Status {
+    /// Asks one server, then all members that it names.
+    pub fn run(self) -> Done {
+        let password = self.server.password()?;
+        let (address, asked) = ask_first(&self.server)?;
+        let survey = Survey::around(asked, password.as_deref());
+        let findings = Findings::of(&survey);
+        if self.json {
+            out::line(serde_json::to_string_pretty(&as_json(&address, &survey, &findings))?)?;
+        } else if self.check {
+            out::line(findings.grade().name())?;
+            findings.reasons().try_for_each(out::line)?;
+        } else {
+            out::print(&page(&address, &survey))?;
+        }
+        Ok(if self.check { findings.grade().exit_code() } else { ExitCode::SUCCESS })
+    }
+}
+
+fn as_json(server: &str, survey: &Survey, findings: &Findings) -> Value {
+    let said = |it: &Surveyed| match &it.answer {
+        Ok((status, _)) => json!({ "member": it.member.member, "status": status }),
+        Err(why) => json!({ "member": it.member.member, "error": why }),
+    };
+    let all = |joins| survey.servers.iter().filter(|it| it.joins == joins).map(said).collect::<Vec<_>>();
+    json!({
+        "asked": server,
+        "status": survey.asked.0,
+        "servers": all(false),
+        "joining": all(true),
+        "health": findings.grade().name(),
+        "problems": findings.reasons().collect::<Vec<_>>(),
+    })
+}
+
+fn page(server: &str, survey: &Survey) -> String {
+    let asked = &survey.asked.1;
+    let Some(cluster) = &asked.identity.cluster else {
+        let advice = asked.waits_for.as_deref().unwrap_or("run `clockwise init`");
+        return format!("{server} (node {}) belongs to no cluster yet: {advice}\n", asked.identity.node);
+    };
+    let mut text = format!(
+        "cluster {cluster}  epoch {}  replicas {}  {}\nas {} at {server} sees it\n\n",
+        asked.identity.epoch,
+        shown(asked.replicas, &asked.replicas_by_dc),
+        if asked.quorum { "every slot has a quorum" } else { "NOT every slot has a quorum" },
+        asked.name().unwrap_or("the server"),
+    );
+    if survey.changes() {
+        text.insert_str(
+            text.len() - 1,
+            "a change of the cluster is under way: see `clockwise cluster status`\n",
+        );
+    }
+    let head = [
+        "server",
+        "state",
+        "seen by",
+        "missed by",
+        "heartbeat",
+        "cluster port",
+        "plain port",
+        "dc",
+        "rack",
+        "weight",
+        "slots",
+        "epoch",
+        "life",
+        "shards",
+        "keys",
+        "clients",
+        "durability",
+        "up",
+        "version",
+        "owned slots",
+    ];
+    let mut rows = vec![head.map(str::to_owned).to_vec()];
+    rows.extend(survey.servers.iter().map(|server| row(server, survey)));
+    let same = take_same(&mut rows);
+    text.push_str(&columns(&rows));
+    text.push_str(&same);
+    for remark in REMARKS {
+        text.extend(survey.views().map(|(name, view)| remark(name, view)));
+    }
+    for server in &survey.servers {
+        if let Err(why) = &server.answer {
+            text.push_str(&format!("\n{}: {why}", server.member.member));
+        }
+    }
+    text.trim_end().to_owned() + "\n"
+}
+
+/// Columns that matter only where servers differ.
+const MOSTLY_SAME: [&str; 8] =
+    ["dc", "rack", "weight", "epoch", "shards", "durability", "version", "owned slots"];
+
+/// Replaces columns in which all servers that answer say the same by one line, so that the table fits a terminal.
+fn take_same(rows: &mut [Vec<String>]) -> String {
+    let mut same = Vec::new();
+    for name in MOSTLY_SAME {
+        let Some(at) = rows[0].iter().position(|head| head == name) else { continue };
+        let mut known = rows[1..].iter().map(|row| &row[at]).filter(|cell| *cell != "?");
+        let Some(first) = known.next().cloned() else { continue };
+        if known.all(|cell| *cell == first) {
+            same.push(format!("{name} {first}"));
+            rows.iter_mut().for_each(|row| drop(row.remove(at)));
+        }
+    }
+    if same.is_empty() { String::new() } else { format!("all: {}\n", same.join(", ")) }
+}
+
+/// Lines about a server, each with a line break in front; the first argument is its name.
+type Remark = fn(&str, &StatusView) -> String;
+const REMARKS: [Remark; 6] = [health, disk, clock, exchange, hints, collection];
+
+/// Why requests through a server fail.
+fn health(name: &str, view: &StatusView) -> String {
+    let Some(health) = &view.health else { return String::new() };
+    let no_writes = health.no_write_quorum.as_ref().filter(|_| health.no_quorum.is_none());
+    let not_ready = health.not_ready.as_ref().filter(|why| Some(*why) != health.no_quorum.as_ref());
+    let lines =
+        [("NO QUORUM", health.no_quorum.as_ref()), ("NO WRITE QUORUM", no_writes), ("NOT READY", not_ready)];
+    lines.iter().filter_map(|(word, why)| Some(format!("\n{name}: {word}, {}", (*why)?))).collect()
+}
+
+fn disk(name: &str, view: &StatusView) -> String {
+    let most = |name| view.metrics.each(Part::Engine, name).max().unwrap_or(0);
+    if !view.metrics.disk_full() {
+        return String::new();
+    }
+    format!(
+        "\n{name}: DISK FULL, writes are refused and reads go on: {} MiB are free, {} MiB must be (--disk-reserve)",
+        most("disk_free_bytes") >> 20,
+        most("disk_reserve_bytes") >> 20,
+    )
+}
+
+/// Clocks that are wrong, or that no majority agrees with.
+fn clock(name: &str, view: &StatusView) -> String {
+    let off_ms = view.clock.off_ms;
+    let off = format!("{} ms {}", off_ms.unsigned_abs(), if off_ms < 0 { "behind" } else { "ahead of" });
+    match view.clock.state.as_str() {
+        "wrong" => format!(
+            "\n{name}: CLOCK WRONG, {off} those of most other servers; it leaves requests to them until its machine's clock is set"
+        ),
+        "apart" => format!(
+            "\n{name}: the servers' clocks differ and no majority agrees; it keeps the time that it had, and its machine's clock is \
+             {off} that"
+        ),
+        _ => String::new(),
+    }
+}
+
+/// Anti-entropy, and slots that are not complete.
+fn exchange(name: &str, view: &StatusView) -> String {
+    let sum = |name| view.metrics.total(Part::Exchange, name);
+    let most = |name| view.metrics.each(Part::Exchange, name).max();
+    let Some(age_ms) = most("round_age_ms") else { return String::new() };
+    let round = match age_ms {
+        u64::MAX => "not compared with all others yet".to_owned(),
+        age_ms => format!("compared with all others within {}", span(age_ms)),
+    };
+    let doubt = match (sum("slots_in_doubt"), most("oldest_doubt_ms").unwrap_or(0)) {
+        (0, _) => "no slot in doubt".to_owned(),
+        (slots, oldest_ms) => format!("{slots} slots in doubt, the oldest for {}", span(oldest_ms)),
+    };
+    let fetched = sum("records_fetched");
+    let mut text = format!("\n{name}: {round}, {doubt}, {fetched} records fetched");
+    if age_ms != u64::MAX {
+        let oldest = span(view.metrics.oldest_unreplicated_ms);
+        text.push_str(&format!(", no owner lacks a write older than {oldest}"));
+    }
+    text + &fill(name, view)
+}
+
+/// Slots that are not complete after damage or the loss of a disk.
+fn fill(name: &str, view: &StatusView) -> String {
+    let [salvaging, filling] =
+        ["slots_salvaging", "slots_filling"].map(|name| view.metrics.total(Part::Fill, name));
+    if salvaging + filling == 0 {
+        return String::new();
+    }
+    if incomplete_slots(view, false) == 0
+        && view.health.as_ref().is_some_and(|it| it.change_stage_ms.is_some())
+    {
+        return format!("\n{name}: copies {} slots for the change of the cluster", salvaging + filling);
+    }
+    let mut text = format!("\n{name}: INCOMPLETE, {salvaging} slots being salvaged, {filling} being filled");
+    let mut owners: BTreeMap<&str, u64> = BTreeMap::new();
+    for (owner, slots) in view.metrics.shards.iter().flat_map(|shard| &shard.fill_waits) {
+        *owners.entry(owner).or_default() += slots;
+    }
+    let waits: Vec<String> = owners.iter().map(|(owner, slots)| format!("{owner} ({slots})")).collect();
+    if !waits.is_empty() {
+        text.push_str(&format!("; they wait for {}", waits.join(", ")));
+    }
+    text
+}
+
+fn hints(name: &str, view: &StatusView) -> String {
+    let held = |hints: &HintsView| {
+        format!("{} bytes for {}, the oldest of {}", hints.bytes, hints.member, age(hints.oldest_age_ms))
+    };
+    let held: Vec<String> = view.hints.iter().map(held).collect();
+    if held.is_empty() { String::new() } else { format!("\n{name}: holds {}", held.join("; ")) }
+}
+
+/// Garbage collection that waits.
+fn collection(name: &str, view: &StatusView) -> String {
+    let slots = view.metrics.total(Part::Collect, "slots_waiting");
+    if slots == 0 {
+        return String::new();
+    }
+    let oldest = span(view.metrics.each(Part::Collect, "oldest_wait_ms").max().unwrap_or(0));
+    let whom: Vec<String> =
+        view.collection_waits.iter().map(|wait| format!("{} in {}", wait.member, wait.slots)).collect();
+    let whom = if whom.is_empty() { String::new() } else { format!(", for {}", whom.join(", ")) };
+    format!("\n{name}: deletes of {slots} slots wait to be collected, the oldest for {oldest}{whom}")
+}
+
+fn row(server: &Surveyed, survey: &Survey) -> Vec<String> {
+    let Surveyed { member, joins, answer } = server;
+    let owned = survey.record.as_ref().and_then(|record| {
+        let number =
+            record.everyone().iter().map(|it| it.number).find(|it| it.to_string() == member.member)?;
+        Some(record.layout().slots_owned(number))
+    });
+    let own =
+        |part: fn(&StatusView) -> String| answer.as_ref().map_or("?".to_owned(), |(_, view)| part(view));
+    vec![
+        member.member.clone(),
+        if *joins { "joining" } else { member.state() }.to_owned(),
+        if *joins { "-".to_owned() } else { witnesses(&member.member, survey) },
+        missing(member, survey),
+        member.gossip.as_ref().map_or("-".to_owned(), |gossip| age(gossip.heartbeat_age_ms)),
+        member.addresses.cluster.clone(),
+        member.addresses.plain.clone(),
+        member.dc.clone(),
+        member.rack.clone(),
+        member.weight.to_string(),
+        member.slots.to_string(),
+        own(|view| view.identity.epoch.to_string()),
+        own(|view| view.incarnation.to_string()),
+        own(|view| view.shards.to_string()),
+        own(|view| view.metrics.total(Part::Own, "live_keys").to_string()),
+        own(|view| view.metrics.clients.to_string()),
+        own(|view| view.durability.clone()),
+        own(|view| span(view.uptime_ms)),
+        own(|view| view.identity.version.clone()),
+        owned.map_or("?".to_owned(), |slots| slots.to_string()),
+    ]
+}
+
+/// The other servers that see a member alive.
+fn witnesses(name: &str, survey: &Survey) -> String {
+    let sees = |(_, view): &(&str, &StatusView)| {
+        view.members.iter().any(|other| other.member == name && other.live && !other.own)
+    };
+    let names: Vec<&str> = survey.views().filter(sees).map(|(name, _)| name).collect();
+    if names.is_empty() { "nobody".to_owned() } else { names.join(",") }
+}
+
+/// The other servers that take a member for down, or have seen no newer heartbeat of it than the server that was asked.
+fn missing(member: &MemberView, survey: &Survey) -> String {
+    let holds_down = |(_, view): &(&str, &StatusView)| {
+        view.members.iter().any(|other| other.member == member.member && other.state() == "down")
+    };
+    let mut names: Vec<&str> = survey.views().filter(holds_down).map(|(name, _)| name).collect();
+    if let Some(gossip) = &member.gossip {
+        names.extend(gossip.said_by.iter().map(String::as_str));
+    }
+    names.sort_unstable();
+    names.dedup();
+    if names.is_empty() { "nobody".to_owned() } else { names.join(",") }
+}
+
+/// A time span, with tenths of a second below a minute.
+fn age(ms: u64) -> String {
+    if ms < 60_000 { format!("{}.{}s", ms / 1_000, ms % 1_000 / 100) } else { span(ms) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::StatusView;
+    use super::{Findings, Survey, Surveyed, page};
+    use crate::cli::findings::Grade;
+    use serde_json::json;
+
+    fn view(own: &str, silent: &str) -> StatusView {
+        let members: Vec<_> = ["s1", "s2"]
+            .iter()
+            .map(|name| {
+                let address = format!("{name}:1");
+                json!({
+                    "member": name, "own": *name == own, "live": *name != silent, "dc": "dc1", "rack": "rack1",
+                    "gossip": (*name == silent)
+                        .then(|| json!({ "state": "down", "said_by": ["s3"], "heartbeat_age_ms": 4_250 })),
+                    "weight": 1, "slots": 8192, "node": "00",
+                    "addresses": { "peer": address, "cluster": address, "plain": address, "http": address },
+                })
+            })
+            .collect();
+        let metrics = json!({ "clients": 4, "oldest_unreplicated_ms": 68_000, "shards": [
+            { "live_keys": 3, "engine": [["disk_full", 1], ["disk_free_bytes", 3_145_728], ["disk_reserve_bytes", 104_857_600]],
+              "exchange": [["round_age_ms", 7_000], ["slots_in_doubt", 2], ["oldest_doubt_ms", 61_000]],
+              "fill": [["slots_filling", 5], ["slots_salvaging", 1]], "fill_waits": [["s2", 6]],
+              "collect": [["slots_waiting", 3], ["oldest_wait_ms", 62_000]] },
+            { "live_keys": 4 },
+        ] });
+        let addresses = json!({ "peer": "", "cluster": "", "plain": "", "http": "" });
+        let identity = json!({ "node": "00", "version": "0.1", "epoch": 1, "cluster": "abcd",
+                               "addresses": addresses, "dc": "dc1", "rack": "rack1", "weight": 1 });
+        serde_json::from_value(json!({
+            "identity": identity, "incarnation": 2, "durability": "sync", "shards": 2, "uptime_ms": 61_000,
+            "replicas": 3, "quorum": false, "members": members, "metrics": metrics,
+            "clock": { "state": "wrong", "off_ms": -2_000 },
+            "collection_waits": [{ "member": "s2", "slots": 3 }],
+            "hints": [{ "member": "s2", "bytes": 4_096, "oldest_age_ms": 7_250 }],
+        }))
+        .unwrap()
+    }
+
+    fn survey(asked: StatusView, other: Result<StatusView, String>) -> Survey {
+        let answers = asked.members.iter().cloned().zip([Ok(asked.clone()), other]);
+        let servers = answers.map(|(member, answer)| Surveyed {
+            member,
+            joins: false,
+            answer: answer.map(|it| (json!({}), it)),
+        });
+        Survey { servers: servers.collect(), record: None, asked: (json!({}), asked) }
+    }
+
+    #[test]
+    fn a_check_reads_the_numbers_of_older_servers() {
+        let lost = Findings::of(&survey(view("s1", "s2"), Err("s2:1: refused".to_owned())));
+        let reasons = [
+            "s1: not every slot has a quorum",
+            "s1: sees s2 as down",
+            "s1: 6 slots are being filled",
+            "s1: its disk is full",
+            "s1: holds 4096 bytes of writes for s2",
+            "s2: s2:1: refused",
+        ];
+        assert_eq!(
+            (lost.grade(), lost.reasons().collect::<Vec<_>>()),
+            (Grade::Unavailable, reasons.to_vec())
+        );
+        let serves = |own| StatusView { quorum: true, ..view(own, "") };
+        assert_eq!(Findings::of(&survey(serves("s1"), Ok(serves("s2")))).grade(), Grade::Degraded);
+    }
+
+    #[test]
+    fn a_page_shows_states_witnesses_and_silence() {
+        let page = page("s1:1", &survey(view("s1", "s2"), Err("s2:1: refused".to_owned())));
+        let cells = |line: usize| page.lines().nth(line).unwrap().split_whitespace().collect::<Vec<_>>();
+        assert!(page.contains("NOT every slot has a quorum"), "{page}");
+        assert_eq!(cells(4)[..6], ["s1", "live", "nobody", "nobody", "-", "s1:1"]);
+        assert_eq!(cells(4)[7..], ["8192", "2", "7", "4", "1m1s", "?"]);
+        let same = "\nall: dc dc1, rack rack1, weight 1, epoch 1, shards 2, durability sync, version 0.1\n";
+        assert!(page.contains(same), "{page}");
+        assert_eq!(cells(5)[..5], ["s2", "down", "nobody", "s1,s3", "4.2s"]);
+        assert!(page.contains("s1: DISK FULL") && page.contains("3 MiB are free, 100 MiB must be"), "{page}");
+        let compared = "s1: compared with all others within 7s, 2 slots in doubt, the oldest for 1m1s, 0 records fetched, \
+                        no owner lacks a write older than 1m8s";
+        assert!(page.contains(compared), "{page}");
+        let damaged = "s1: INCOMPLETE, 1 slots being salvaged, 5 being filled; they wait for s2 (6)";
+        assert!(page.contains(damaged), "{page}");
+        assert!(page.contains("\ns1: holds 4096 bytes for s2, the oldest of 7.2s\n"), "{page}");
+        let clock = "\ns1: CLOCK WRONG, 2000 ms behind those of most other servers; it leaves";
+        assert!(page.contains(clock), "{page}");
+        let waits = "\ns1: deletes of 3 slots wait to be collected, the oldest for 1m2s, for s2 in 3\n";
+        assert!(page.contains(waits), "{page}");
+        assert!(page.ends_with("\ns2: s2:1: refused\n"), "{page}");
+        let both = survey(view("s1", ""), Ok(view("s2", "")));
+        assert!(super::page("s1:1", &both).lines().nth(5).unwrap().contains("  s1  "));
+    }
+}

@@ -1,0 +1,167 @@
+//! One server process.
+
+use super::{found, plan::Member};
+use clockwise::stderr;
+use rustix::process::Pid;
+use std::{
+    fs::{File, OpenOptions},
+    io::{self, BufRead, BufReader, Read, Seek, SeekFrom},
+    os::unix::process::CommandExt,
+    path::Path,
+    process::{Child, Command, ExitStatus, Stdio},
+    thread,
+    time::{Duration, Instant},
+};
+
+/// A server that takes longer to stop is killed, in milliseconds.
+pub(super) const STOP_MS: u64 = 10_000;
+/// Pause between two looks at a server that is expected to change, in milliseconds.
+pub(super) const POLL_MS: u64 = 10;
+/// How much of a log is shown when its server does not start, in bytes.
+const TAIL_BYTES: u64 = 2_000;
+
+/// The process of a server.
+#[derive(Debug)]
+enum Running {
+    /// Started here. The server stops when its standard input closes.
+    Child(Child),
+    /// Started elsewhere, such as in a shell.
+    Found(Pid),
+}
+
+/// The exit status of a server that has ended, if it is known.
+pub(super) type Ended = Option<ExitStatus>;
+
+/// One server of the cluster, from its start to its end and to the next start.
+#[derive(Debug)]
+pub(super) struct Server {
+    pub(super) member: Member,
+    running: Running,
+    ended: Option<Ended>,
+    /// [`Server::newly_ended`] has reported the end.
+    told: bool,
+    started: Instant,
+}
+
+impl Server {
+    /// Starts the server. Its log goes to a file, or with `verbose` to standard error with the server's number in
+    /// front.
+    pub(super) fn start(program: &Path, member: &Member, verbose: bool) -> io::Result<Server> {
+        let mut command = Command::new(program);
+        command.args(&member.flags).arg("--stop-on-stdin-eof").stdin(Stdio::piped()).stdout(Stdio::null());
+        // These settings are already among the flags.
+        std::env::vars_os()
+            .filter(|(name, _)| name.to_string_lossy().starts_with("CLOCKWISE_"))
+            .filter(|(name, _)| name != "CLOCKWISE_CANARY")
+            .for_each(|(name, _)| {
+                command.env_remove(name);
+            });
+        // Ctrl-C in a terminal must reach only this process, which then stops the servers cleanly.
+        command.process_group(0);
+        if verbose {
+            command.stderr(Stdio::piped());
+        } else {
+            command.stderr(OpenOptions::new().create(true).append(true).open(&member.log)?);
+        }
+        let mut child = command.spawn()?;
+        if let Some(log) = child.stderr.take() {
+            let number = member.number;
+            thread::Builder::new().name(format!("log {number}")).spawn(move || {
+                for line in BufReader::new(log).lines().map_while(Result::ok) {
+                    stderr::say(&format!("server {number} | {line}"));
+                }
+            })?;
+        }
+        Ok(Server::new(member, Running::Child(child)))
+    }
+
+    /// Takes over a server that runs already.
+    pub(super) fn found(member: &Member, pid: Pid) -> Server {
+        Server::new(member, Running::Found(pid))
+    }
+
+    fn new(member: &Member, running: Running) -> Server {
+        Server { member: member.clone(), running, ended: None, told: false, started: Instant::now() }
+    }
+
+    pub(super) fn pid(&self) -> u32 {
+        match &self.running {
+            Running::Child(child) => child.id(),
+            Running::Found(pid) => pid.as_raw_nonzero().get().unsigned_abs(),
+        }
+    }
+
+    /// How long ago it was started or found.
+    pub(super) fn age(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// How the server ended. Reports each end only once.
+    pub(super) fn newly_ended(&mut self) -> Option<Ended> {
+        if self.told || !self.has_ended() {
+            return None;
+        }
+        self.told = true;
+        self.ended
+    }
+
+    pub(super) fn has_ended(&mut self) -> bool {
+        if self.ended.is_none() {
+            self.ended = match &mut self.running {
+                Running::Child(child) => child.try_wait().ok().flatten().map(Some),
+                Running::Found(pid) => (!found::is_running(*pid)).then_some(None),
+            };
+        }
+        self.ended.is_some()
+    }
+
+    /// Asks the server to stop cleanly.
+    pub(super) fn ask_to_stop(&mut self) {
+        match &mut self.running {
+            Running::Child(child) => child.stdin = None,
+            Running::Found(pid) if self.ended.is_none() => found::end(*pid, false),
+            Running::Found(_) => {}
+        }
+    }
+
+    /// Stops the server, and kills it if that takes too long.
+    pub(super) fn end(&mut self) {
+        self.ask_to_stop();
+        let began = Instant::now();
+        while !self.has_ended() {
+            if began.elapsed() > Duration::from_millis(STOP_MS) {
+                self.kill();
+            }
+            thread::sleep(Duration::from_millis(POLL_MS));
+        }
+    }
+
+    /// Kills the server, and waits for the process if it was started here.
+    pub(super) fn kill(&mut self) {
+        match &mut self.running {
+            Running::Child(child) => {
+                // Fails only if the process has ended already.
+                let _ = child.kill();
+                self.ended = Some(child.wait().ok());
+            }
+            Running::Found(pid) => found::end(*pid, true),
+        }
+    }
+
+    /// The last lines of its log.
+    pub(super) fn log_tail(&self) -> String {
+        tail(&self.member.log).unwrap_or_default()
+    }
+}
+
+fn tail(path: &Path) -> io::Result<String> {
+    let mut file = File::open(path)?;
+    let length = file.metadata()?.len();
+    file.seek(SeekFrom::Start(length.saturating_sub(TAIL_BYTES)))?;
+    let mut bytes = Vec::new();
+    file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
+    let text = String::from_utf8_lossy(&bytes).into_owned();
+    // The first line is cut unless the file is short.
+    let whole = if length > TAIL_BYTES { text.split_once('\n').map_or("", |(_, rest)| rest) } else { &text };
+    Ok(whole.trim_end().to_owned())
+}

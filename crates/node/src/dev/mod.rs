@@ -1,0 +1,132 @@
+//! `dev`: a whole cluster on this machine, each server a process of its own.
+//!
+//! Starts the servers of a folder, forms a cluster if there is none yet, says when it is ready, and stops all servers
+//! when `dev` itself is stopped. If a server has lost its data folder, the others rebuild its data. When a server ends,
+//! `dev` prints the command that starts it again, or starts it itself with `--restart`. Servers that `dev` started
+//! never outlive it: they stop when the pipe to their standard input closes.
+
+mod child;
+mod cluster;
+mod found;
+mod orders;
+mod place;
+mod plan;
+mod refill;
+mod shape;
+mod spares;
+mod watch;
+mod welcome;
+
+use crate::cli::{Done, Password, out};
+use clap::Args;
+use clockwise::{
+    settings::{DurabilityName, parse_ms},
+    signals::{self, Hangup},
+};
+use cluster::Cluster;
+pub use orders::DevProvider;
+use place::DevFolder;
+use plan::Plan;
+use shape::{DataCentres, Wanted};
+use std::{ffi::OsString, path::PathBuf, process::ExitCode, sync::mpsc, time::Instant};
+
+/// Flags of `dev`.
+#[derive(Args)]
+pub struct Dev {
+    /// How many servers [default: 3, or as many as the folder holds]
+    #[arg(long, value_name = "N")]
+    servers: Option<u16>,
+    /// Several data centres with the same number of servers: 3x2 are dc1, dc2 and dc3 with two servers each
+    #[arg(long, alias = "data-centers", value_name = "DxS", conflicts_with = "servers")]
+    data_centres: Option<DataCentres>,
+    /// Delay messages between data centres by this many milliseconds each way, at most 250 [default: none, or that of
+    /// the folder]
+    #[arg(long, value_name = "TIME", value_parser = parse_ms)]
+    delay_ms: Option<u64>,
+    /// Add servers when the load grows, and remove them when it falls
+    #[arg(long, conflicts_with = "data_centres")]
+    autoscale: bool,
+    /// Least number of servers with --autoscale [default: --servers]
+    #[arg(long, value_name = "N", requires = "autoscale")]
+    min: Option<u16>,
+    /// Highest number of servers with --autoscale [default: twice --servers]
+    #[arg(long, value_name = "N", requires = "autoscale")]
+    max: Option<u16>,
+    /// Folder of the cluster; made if it is not there. On the same folder the data comes back
+    #[arg(long, value_name = "DIR", default_value = "clockwise-data")]
+    data: PathBuf,
+    /// Cluster port of the first server; plain ports 1000 below, HTTP 1000 above, peers 2000 above
+    /// [default: 7001, or that of the folder]
+    #[arg(long, value_name = "PORT")]
+    port: Option<u16>,
+    /// Acknowledge a write after the sync of its log, or at once and sync from time to time
+    #[arg(long, value_name = "WHEN", default_value = "sync", ignore_case = true)]
+    durability: DurabilityName,
+    /// Copies of every key [default: 3 in each data centre, or as many as the folder's cluster keeps]
+    #[arg(long, value_name = "N")]
+    replicas: Option<u8>,
+    /// Shard threads of each server [default: cores / servers]
+    #[arg(long, value_name = "N")]
+    shards: Option<usize>,
+    /// Start a server again when it ends
+    #[arg(long)]
+    restart: bool,
+    /// Show the servers' logs here instead of writing them to files
+    #[arg(long)]
+    verbose: bool,
+    #[command(flatten)]
+    password: Password,
+    /// Further flags for every server, as of `clockwise start`. They win over --shards and --durability
+    #[arg(last = true, value_name = "FLAGS")]
+    more: Vec<OsString>,
+}
+
+impl Dev {
+    fn wanted(&self) -> Wanted {
+        Wanted {
+            servers: self.servers,
+            data_centres: self.data_centres,
+            port: self.port,
+            replicas: self.replicas,
+            delay_ms: self.delay_ms,
+        }
+    }
+
+    /// Runs the cluster until SIGTERM, SIGINT, or the end of its last server.
+    pub fn run(self) -> Done {
+        let began = Instant::now();
+        let place = DevFolder::open(&self.data)?;
+        let planned = place.shape(&self.wanted()).and_then(|shape| {
+            let plan = Plan::new(&place, shape, &self)?;
+            plan.check_ports().map(|()| (shape, plan))
+        });
+        let (shape, plan) = match planned {
+            Ok(planned) => planned,
+            Err(error) => {
+                place.undo();
+                return Err(error.into());
+            }
+        };
+        place.keep(shape, plan.password())?;
+        if self.autoscale {
+            place.make_provider(&plan.program)?;
+        }
+        let (send, stop) = mpsc::channel();
+        signals::on_stop(Hangup::Stops, move |_| {
+            // The receiver is gone only when all servers have stopped.
+            let _ = send.send(());
+        })?;
+        let mut cluster = Cluster::start(&plan, self.verbose)?;
+        if let Err(error) = cluster.become_ready(&stop) {
+            cluster.stop();
+            return Err(error.into());
+        }
+        if cluster.is_stopping() {
+            cluster.stop();
+            return Ok(ExitCode::SUCCESS);
+        }
+        // The servers run even if this text cannot be printed.
+        let _ = out::line(plan.welcome(&cluster.pids(), began.elapsed(), self.verbose));
+        Ok(if cluster.watch(self.restart, &stop) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    }
+}

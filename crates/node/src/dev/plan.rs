@@ -1,0 +1,272 @@
+//! Which server gets which folder, ports and flags.
+
+use super::{
+    Dev,
+    found::find,
+    place::DevFolder,
+    shape::{SERVERS, Shape},
+};
+use clap::Args;
+use clockwise::{
+    folder,
+    settings::{DurabilityName, Listen, Settings, default_shards},
+};
+use std::{
+    ffi::OsString,
+    io,
+    net::{Ipv4Addr, SocketAddr, TcpListener},
+    path::{Path, PathBuf},
+};
+
+/// One server.
+#[derive(Clone, Debug)]
+pub(super) struct Member {
+    /// From 1.
+    pub(super) number: u16,
+    /// Its sockets.
+    pub(super) listen: Listen,
+    /// Its data folder.
+    pub(super) folder: PathBuf,
+    /// Where its log goes.
+    pub(super) log: PathBuf,
+    /// The arguments of `clockwise`.
+    pub(super) flags: Vec<OsString>,
+}
+
+/// The whole cluster.
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) shape: Shape,
+    pub(super) members: Vec<Member>,
+    /// Servers that automatic scaling may add, or has added.
+    pub(super) spares: Vec<Member>,
+    /// This binary, to be started once for each server.
+    pub(super) program: PathBuf,
+    /// The password of the servers, and the file that holds it.
+    pub(super) password: Option<(String, PathBuf)>,
+    pub(super) folder: PathBuf,
+    /// Whether the cluster grows and shrinks by itself.
+    pub(super) autoscale: bool,
+}
+
+impl Plan {
+    /// Plans all servers. Fails if their ports would be out of range.
+    pub(super) fn new(place: &DevFolder, shape: Shape, dev: &Dev) -> io::Result<Plan> {
+        let most = match dev.autoscale {
+            true => most_servers(shape, dev)?,
+            false => shape.servers,
+        };
+        let password = dev.password.read()?.map(|password| (password, place.password_file()));
+        let (mut members, mut spares) = (Vec::new(), Vec::new());
+        for number in 1..=SERVERS {
+            let folder = place.path.join(format!("server{number}"));
+            if number > most && !folder.exists() {
+                continue;
+            }
+            let listen = listen(shape, number - 1).ok_or_else(|| {
+                refused(format!("port {} leaves no room: take one from 1025 to 63000", shape.port))
+            })?;
+            let mut flags = flags(place, shape, dev, (number, &folder, &listen), password.is_some())?;
+            if number > shape.servers {
+                // Until it is a member, it must announce itself.
+                flags.extend(["--seeds".into(), seeds(&members).into()]);
+            }
+            let log = place.path.join(format!("server{number}.log"));
+            let member = Member { number, listen, folder, log, flags };
+            if number > shape.servers { spares.push(member) } else { members.push(member) }
+        }
+        let (program, folder) = (std::env::current_exe()?, place.path.clone());
+        Ok(Plan { shape, members, spares, program, password, folder, autoscale: dev.autoscale })
+    }
+
+    /// The password for `AUTH`.
+    pub(super) fn password(&self) -> Option<&str> {
+        self.password.as_ref().map(|(password, _)| password.as_str())
+    }
+
+    /// The servers to start: the first ones, then those that automatic scaling added before and that have not left since.
+    pub(super) fn to_start(&self) -> impl Iterator<Item = &Member> {
+        let in_use = |member: &&Member| member.folder.exists() && !folder::has_left(&member.folder);
+        self.members.iter().chain(self.spares.iter().filter(in_use))
+    }
+
+    /// Fails, before anything is started, if a port is taken by anything but the server that belongs there.
+    pub(super) fn check_ports(&self) -> io::Result<()> {
+        for member in self.members.iter().chain(&self.spares) {
+            for (name, address) in member.listen.named() {
+                if let Err(error) = TcpListener::bind(address) {
+                    if find(member, self.password()).is_some() {
+                        break;
+                    }
+                    let why = format!(
+                        "{address} ({name} port of server {}) cannot be used: {error}; give another --port",
+                        member.number
+                    );
+                    return Err(io::Error::new(error.kind(), why));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The peer ports of the first servers.
+fn seeds(members: &[Member]) -> String {
+    let peers: Vec<String> = members.iter().map(|member| member.listen.peer.to_string()).collect();
+    peers.join(",")
+}
+
+fn refused(why: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, why)
+}
+
+/// The highest number of servers with `--autoscale`.
+fn most_servers(shape: Shape, dev: &Dev) -> io::Result<u16> {
+    let least = dev.min.unwrap_or(shape.servers);
+    let most = dev.max.unwrap_or(2 * shape.servers).min(SERVERS);
+    if shape.data_centres > 1 {
+        return Err(refused("--autoscale needs a cluster in one data centre".to_owned()));
+    }
+    if !(1..=most).contains(&least) || most < shape.servers || dev.max.is_some_and(|max| max > SERVERS) {
+        return Err(refused(format!(
+            "--min {least} --max {most}: the cluster begins with {} servers, and there are at most {SERVERS}",
+            shape.servers
+        )));
+    }
+    Ok(most)
+}
+
+/// The arguments of `clockwise` for a server.
+fn flags(
+    place: &DevFolder,
+    shape: Shape,
+    dev: &Dev,
+    (number, folder, listen): (u16, &Path, &Listen),
+    has_password: bool,
+) -> io::Result<Vec<OsString>> {
+    let shards = dev.shards.unwrap_or_else(|| default_shards(usize::from(shape.servers)));
+    let durability = match dev.durability {
+        DurabilityName::Sync => "sync",
+        DurabilityName::Periodic => "periodic",
+    };
+    let mut own: Vec<(&str, OsString)> = Vec::new();
+    let mut flag = |name, value: OsString| own.push((name, value));
+    flag("--data", folder.into());
+    flag("--port", listen.cluster.port().to_string().into());
+    flag("--cluster-secret-file", place.secret_file().into());
+    flag("--shards", shards.to_string().into());
+    flag("--durability", durability.into());
+    if let Some(dc) = shape.data_centre(number) {
+        flag("--dc", dc.into());
+    }
+    if shape.delay_ms > 0 {
+        flag("--delay-ms", shape.delay_ms.to_string().into());
+    }
+    if has_password {
+        flag("--password-file", place.password_file().into());
+    }
+    if dev.autoscale {
+        flag("--autoscale-min", dev.min.unwrap_or(shape.servers).to_string().into());
+        flag("--autoscale-max", dev.max.unwrap_or(2 * shape.servers).min(SERVERS).to_string().into());
+        flag("--autoscale-command", place.provider_file().into());
+    }
+    let sets = |name: &str| ALWAYS_OF_DEV.contains(&name) || own.iter().any(|(own, _)| *own == name);
+    if let Some((name, advice)) = OF_DEV.iter().find(|(name, _)| sets(name) && has_flag(&dev.more, name)) {
+        return Err(refused(format!("{name} cannot stand after `--`: {advice}")));
+    }
+    own.retain(|(name, _)| !has_flag(&dev.more, name));
+    let mut flags = vec![OsString::from("start")];
+    flags.extend(own.into_iter().flat_map(|(name, value)| [name.into(), value]));
+    flags.extend(dev.more.iter().cloned());
+    flags.extend(from_environment(&flags));
+    Ok(flags)
+}
+
+/// Flags of the servers on whose values `dev` relies if it sets them, and what to say instead.
+const OF_DEV: [(&str, &str); 10] = [
+    ("--data", "each server needs its own folder. Put it before `--`"),
+    ("--port", "each server needs its own ports. Put it before `--`"),
+    ("--password", "`dev` needs it too. Put it before `--`"),
+    ("--password-file", "`dev` needs it too. Put it before `--`"),
+    ("--cluster-secret", "`dev` makes a secret itself, and --cluster-secret-file names another"),
+    ("--dc", "--data-centres names the data centres"),
+    ("--delay-ms", "put it before `--`"),
+    ("--autoscale-min", "put --min before `--`"),
+    ("--autoscale-max", "put --max before `--`"),
+    ("--autoscale-command", "with --autoscale, `dev` starts the servers itself"),
+];
+/// Those of them that never work after `--`.
+const ALWAYS_OF_DEV: [&str; 3] = ["--password", "--password-file", "--cluster-secret"];
+
+/// Whether the words have this flag, with its value behind `=` or in the next word.
+fn has_flag(words: &[OsString], flag: &str) -> bool {
+    words.iter().any(|word| word.to_string_lossy().split('=').next() == Some(flag))
+}
+
+/// How to call this binary from any folder: by its name if `PATH` leads to it, otherwise by its path.
+pub(super) fn command_name(program: &Path) -> String {
+    let name = program.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+    let search = std::env::var_os("PATH").unwrap_or_default();
+    if std::env::split_paths(&search).any(|folder| folder.join(&name) == program) {
+        return name;
+    }
+    quoted(&program.to_string_lossy())
+}
+
+/// Quotes a word for a shell if that is necessary.
+pub(super) fn quoted(word: &str) -> String {
+    let plain = |c: char| c.is_alphanumeric() || "_@%+=:,./-".contains(c);
+    if !word.is_empty() && word.chars().all(plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', "'\\''"))
+}
+
+/// Environment variables that `dev` does not pass on, because they differ between servers or `dev` sets them itself.
+const NOT_FOR_ALL: [&str; 11] = [
+    "CLOCKWISE_CONFIG",
+    "CLOCKWISE_HOST",
+    "CLOCKWISE_ADVERTISE_HOST",
+    "CLOCKWISE_LISTEN_PEER",
+    "CLOCKWISE_LISTEN_CLUSTER",
+    "CLOCKWISE_LISTEN_PLAIN",
+    "CLOCKWISE_LISTEN_HTTP",
+    "CLOCKWISE_NODE_ID",
+    "CLOCKWISE_CLUSTER_SECRET",
+    "CLOCKWISE_PASSWORD",
+    "CLOCKWISE_PASSWORD_FILE",
+];
+
+/// The settings of the environment as flags, except those that a flag sets already. With them, the command that `dev`
+/// prints starts the same server from any shell.
+fn from_environment(given: &[OsString]) -> Vec<OsString> {
+    let known = Settings::augment_args(clap::Command::new("start"));
+    let flag = |arg: &clap::Arg| {
+        let name = arg.get_env().filter(|name| NOT_FOR_ALL.iter().all(|other| name != other))?;
+        let (flag, value) = (format!("--{}", arg.get_long()?), std::env::var_os(name)?);
+        if has_flag(given, &flag) {
+            return None;
+        }
+        let mut flag = OsString::from(flag);
+        flag.push("=");
+        flag.push(value);
+        Some(flag)
+    };
+    known.get_arguments().filter_map(flag).collect()
+}
+
+fn listen(shape: Shape, at: u16) -> Option<Listen> {
+    let socket = |offset: i32| {
+        let port =
+            u16::try_from(i32::from(shape.port) + i32::from(at) + offset).ok().filter(|port| *port > 0)?;
+        Some(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
+    };
+    Some(Listen { peer: socket(2_000)?, cluster: socket(0)?, plain: socket(-1_000)?, http: socket(1_000)? })
+}
+
+#[test]
+fn words_reach_a_shell_as_they_are() {
+    assert_eq!(quoted("/a/b-c_1.2"), "/a/b-c_1.2");
+    assert_eq!(quoted("$HOME (it's)"), "'$HOME (it'\\''s)'");
+    assert_eq!(quoted(""), "''");
+}
