@@ -25,19 +25,24 @@
 
 pub mod arenas;
 pub mod autoscale;
+mod control;
+mod disk;
 pub mod folder;
 pub mod http;
 mod limits;
-mod log;
 pub mod logging;
 mod peer;
 mod policy;
+mod process;
 mod redis;
 pub mod server;
 pub mod settings;
 mod shard;
+mod shared;
 mod shown;
 pub mod signals;
+mod sockets;
+mod status;
 pub mod stderr;
 
 pub use limits::{BACKUP_MS, DELAY_MS};

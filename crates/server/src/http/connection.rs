@@ -2,12 +2,15 @@
 //! key it counts as a client instead, so that clients never take all places.
 
 use super::{
-    Held, Keys,
+    Keys,
     idle::HeadTimer,
     readers::{Answers, Reader},
     stall::StallLimit,
 };
-use crate::limits::{HTTP_HEAD_BYTES, HTTP_HEAD_MS, HTTP_IDLE_MS};
+use crate::{
+    limits::{HTTP_HEAD_BYTES, HTTP_HEAD_MS, HTTP_IDLE_MS},
+    shared::Held,
+};
 use axum::{Router, extract::Request};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};

@@ -3,7 +3,8 @@
 use super::{Served, connection, readers::Answers, routes};
 use crate::{
     limits::{ACCEPT_PAUSE_MS, HTTP_CONNECTIONS, HTTP_DRAIN_MS},
-    server::{Files, Refused, sockets},
+    shared::{Files, Refused},
+    sockets,
 };
 use std::{io, net::TcpListener, sync::Arc, thread, time::Duration};
 use tokio::{

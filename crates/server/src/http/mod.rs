@@ -25,9 +25,11 @@ mod stall;
 #[cfg(test)]
 mod tests;
 
+pub use crate::shared::Held;
 pub use error::ErrorBody;
 pub use exposition::{Family, Sample, Value};
 pub use listener::HttpListener;
+pub(crate) use served::families;
 
 use crate::settings::Settings;
 use clockwise_core::{
@@ -35,7 +37,7 @@ use clockwise_core::{
     layout::Layout,
     request::{Level, Outcome, Request},
 };
-use std::{any::Any, os::fd::RawFd, pin::Pin, sync::Arc};
+use std::{os::fd::RawFd, pin::Pin, sync::Arc};
 
 /// A question about health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,9 +67,6 @@ pub trait Served: Send + Sync + 'static {
     /// What serves requests for keys; else why there is nothing yet.
     fn keys(&self) -> Result<&dyn Keys, String>;
 }
-
-/// Something that counts until it is dropped.
-pub type Held = Box<dyn Any + Send + Sync>;
 
 /// An answer that comes later.
 pub type Later<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

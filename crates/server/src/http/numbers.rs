@@ -2,7 +2,7 @@
 //! has one family with all numbers of that part, whether they are counts, bytes or times.
 
 use super::{Family, Sample, Value};
-use crate::server::metrics::{Metric, NUMBERS};
+use crate::shared::metrics::{Metric, NUMBERS};
 use clockwise_admin::view::{MetricsSnapshot, Part};
 
 const PARTS: [(Part, &str, &str); 4] = [
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn each_is_still_counted_and_has_a_name_of_its_own() {
-        let metrics = crate::server::metrics::Metrics::new(1);
+        let metrics = crate::shared::metrics::Metrics::new(1);
         let shared = Arc::clone(&metrics.shards[0]);
         let all = MetricsSnapshot { shards: vec![shared.numbers(0)], ..Default::default() };
         let families = families(&all);

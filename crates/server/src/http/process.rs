@@ -1,11 +1,11 @@
 //! Metrics of the process, under the names that dashboards know from other programs, and the version.
 
 use super::{Family, Sample, Value};
-use crate::server;
+use crate::{process, shared::clock};
 
 pub(super) fn families(uptime_ms: u64) -> Vec<Family> {
-    let (memory, cpu) = (server::memory(), server::cpu());
-    let started_s = (server::clock::wall_ms().saturating_sub(uptime_ms)) as f64 / 1_000.0;
+    let (memory, cpu) = (process::memory(), process::cpu());
+    let started_s = (clock::wall_ms().saturating_sub(uptime_ms)) as f64 / 1_000.0;
     let version = Sample::new([("version", env!("CARGO_PKG_VERSION"))], Value::Gauge(1.0));
     vec![
         Family::new("build_info", "1, with the version of this program", [version]),
@@ -15,6 +15,6 @@ pub(super) fn families(uptime_ms: u64) -> Vec<Family> {
             .in_unit("seconds"),
         Family::one("process_start_time", "When the process started, since 1970", Value::Gauge(started_s))
             .in_unit("seconds"),
-        Family::one("process_open_fds", "Open files and sockets", Value::Gauge(server::open_files() as f64)),
+        Family::one("process_open_fds", "Open files and sockets", Value::Gauge(process::open_files() as f64)),
     ]
 }

@@ -2,13 +2,12 @@
 
 use super::{
     handshake::{self, Refusal},
-    receive::Handover,
     socket,
 };
 use crate::{
     limits::{ACCEPT_PAUSE_MS, HANDSHAKE_MS, HANDSHAKES},
-    server::{Control, Refused, Shared},
-    shard::{ShardMessage, ShardRef},
+    shard::ShardRef,
+    shared::{Control, Handover, Refused, ShardMessage, Shared},
 };
 use std::{cell::Cell, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 use tokio::{

@@ -6,7 +6,7 @@
 
 use crate::{
     limits::{DELAYED_BYTES, KEEP_BUFFER_BYTES, PEER_READ_BYTES},
-    server::Shared,
+    shared::Shared,
 };
 use bytes::{Buf, BufMut, BytesMut};
 use clockwise_core::ids::MemberNumber;

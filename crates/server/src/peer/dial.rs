@@ -11,19 +11,17 @@
 //! once.
 
 use super::{
-    book::DialTarget,
     handshake::{self, Ends, Refusal},
     links::Followed,
     receive::adopt_dialled,
-    resolve::resolve,
     socket,
 };
 use crate::{
     limits::{
         DIAL_AFTER_START_MS, DIAL_BACK_MS, HANDSHAKE_MS, LINK_LEAVES_MS, REDIAL_FIRST_MS, REDIAL_LAST_MS,
     },
-    server::Shared,
     shard::ShardRef,
+    shared::{DialTarget, Shared, resolve},
 };
 use bytes::BytesMut;
 use clockwise_core::ids::{Epoch, MemberNumber};

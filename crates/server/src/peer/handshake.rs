@@ -12,7 +12,7 @@
 //! A server without a cluster may also dial: it proves that it knows the secret, and waits to be added.
 
 use super::pairs::Pairing;
-use crate::server::{Judged, Shared};
+use crate::shared::{Judged, SECRETS_DIFFER, Shared};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
@@ -32,9 +32,6 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
-
-/// Why a peer with another secret is refused.
-pub(crate) const SECRETS_DIFFER: &str = "the cluster secrets differ";
 
 /// Why there is no link.
 #[derive(Debug)]

@@ -2,12 +2,11 @@
 
 use super::{
     handshake::{self, Refusal},
-    resolve::resolve,
     socket,
 };
 use crate::{
     limits::{HANDSHAKE_MS, JOIN_AGAIN_MS},
-    server::Shared,
+    shared::{Shared, resolve},
 };
 use clockwise_wire::peer::Hello;
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};

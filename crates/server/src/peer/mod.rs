@@ -32,7 +32,6 @@
 //! Deliberately absent: bulk links.
 
 mod accept;
-mod book;
 mod delay;
 mod dial;
 mod handshake;
@@ -41,15 +40,11 @@ mod link;
 mod links;
 mod pairs;
 mod receive;
-mod resolve;
 mod socket;
 
 pub(crate) use accept::accept;
-pub(crate) use book::PeerBook;
 pub(crate) use dial::follow;
-pub(crate) use handshake::SECRETS_DIFFER;
 pub(crate) use join::wait_to_be_added;
 pub(crate) use link::Unsent;
 pub(crate) use links::Links;
-pub(crate) use receive::{Handover, take_over};
-pub(crate) use resolve::resolve;
+pub(crate) use receive::take_over;

@@ -6,7 +6,8 @@ use super::{
 };
 use crate::{
     limits::{EXPECTED_AT_ONCE, PEER_READ_BYTES, PEER_SPARE_BYTES, SLOW_PEER_MS},
-    shard::{Crossed, ShardRef, ShardState, output::Output, room_behind},
+    shard::{ShardRef, ShardState, output::Output},
+    shared::{Crossed, Handover, room_behind},
 };
 use bytes::BytesMut;
 use clockwise_core::ids::MemberNumber;
@@ -17,18 +18,6 @@ use clockwise_wire::{
 use smallvec::SmallVec;
 use std::{io, sync::Arc, time::Duration};
 use tokio::{net::TcpStream, task::spawn_local, time::sleep};
-
-/// An authenticated connection on its way to its shard.
-#[derive(Debug)]
-pub(crate) struct Handover {
-    pub(crate) peer: MemberNumber,
-    /// Which shard of the peer is at the other end.
-    pub(crate) shard: u16,
-    pub(crate) session: u64,
-    pub(crate) stream: std::net::TcpStream,
-    /// Bytes after the handshake that were already read.
-    pub(crate) input: BytesMut,
-}
 
 /// Names one connection.
 #[derive(Clone, Copy, Debug)]

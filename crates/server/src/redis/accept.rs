@@ -1,10 +1,11 @@
 //! Accepts clients on shard 0 and spreads them evenly over the shards.
 
-use super::{Port, serve::welcome};
+use super::serve::welcome;
 use crate::{
     limits::{ACCEPT_PAUSE_MS, STRANGER_MS},
-    server::{Refused, sockets},
-    shard::{Key, ShardMessage, ShardRef, ShardState},
+    shard::{ShardRef, ShardState},
+    shared::{ConnectionId, Port, Refused, ShardMessage},
+    sockets,
 };
 use std::{
     os::fd::AsRawFd,
@@ -59,14 +60,15 @@ impl ShardState {
         if std::mem::replace(&mut self.refusals_seen, refused) == refused {
             return;
         }
-        let now_ms = crate::server::clock::wall_ms();
-        let is_idle_stranger = |key: &Key| {
+        let now_ms = crate::shared::clock::wall_ms();
+        let is_idle_stranger = |key: &ConnectionId| {
             let client = self.connections.get(*key);
             client.is_some_and(|client| {
                 !client.session.authenticated && client.connected_ms + STRANGER_MS < now_ms
             })
         };
-        let strangers: Vec<Key> = self.connections.keys().into_iter().filter(is_idle_stranger).collect();
+        let strangers: Vec<ConnectionId> =
+            self.connections.keys().into_iter().filter(is_idle_stranger).collect();
         for connection in strangers {
             self.end_client(
                 connection,

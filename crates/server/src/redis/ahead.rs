@@ -7,7 +7,8 @@
 use super::reads::{Arrived, Wanted, read_together};
 use crate::{
     limits::{CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES},
-    shard::{Key, ShardRef},
+    shard::ShardRef,
+    shared::ConnectionId,
 };
 use bytes::BytesMut;
 use std::{collections::VecDeque, future::poll_fn, io, rc::Rc};
@@ -50,7 +51,7 @@ impl ClientInput {
     pub(super) async fn next(
         &mut self,
         shard: &ShardRef,
-        connection: Key,
+        connection: ConnectionId,
         most: usize,
         begins: bool,
     ) -> io::Result<Option<Arrived>> {

@@ -1,14 +1,16 @@
 //! Commands that are answered without asking a replica.
 
 use super::{
-    Pending, PendingWork, Port, Ready, Seq, cluster, config,
+    Pending, PendingWork, Ready, cluster, config,
     execute::{Start, Step},
     render::Shape,
     serve::new_session,
 };
 use crate::{
-    server::{Control, InstallError, InstallRequester, Proposal, ReplyTo},
-    shard::{Key, ShardMessage, ShardState},
+    shard::ShardState,
+    shared::{
+        ConnectionId, Control, InstallError, InstallRequester, Port, Proposal, ReplyTo, Seq, ShardMessage,
+    },
 };
 use bytes::Bytes;
 use clockwise_core::request::{Level, Rejected};
@@ -66,11 +68,11 @@ impl ShardState {
             Command::Help(row) => self.say(start, |writer| write_help(row, writer)),
             Command::Cluster(command) => self.cluster(start, command),
             Command::Status => {
-                let status = crate::server::status(&self.shared);
+                let status = crate::status::status(&self.shared);
                 self.say_json(start, &status);
             }
             Command::Identify => {
-                let identity = crate::server::identify(&self.shared);
+                let identity = crate::status::identify(&self.shared);
                 self.say_json(start, &identity);
             }
             Command::Install { layout } => self.install(start, layout),
@@ -115,7 +117,7 @@ impl ShardState {
                 });
             }
             Command::ResetStatistics => {
-                self.shared.admin.count_from(crate::server::snapshot(&self.shared));
+                self.shared.admin.count_from(crate::status::snapshot(&self.shared));
                 self.say(start, |writer| writer.ok());
             }
             other => {
@@ -194,7 +196,7 @@ impl ShardState {
     fn change_layout(&mut self, start: Start, command: ChangeCommand) {
         match command {
             ChangeCommand::Status => {
-                let change = crate::server::change(&self.shared);
+                let change = crate::status::change(&self.shared);
                 self.say_json(start, &change);
             }
             ChangeCommand::Pace { bytes_per_s } => {
@@ -216,10 +218,10 @@ impl ShardState {
     /// `CW.SCALE`: shows, pauses and resumes automatic scaling.
     fn scale(&mut self, start: Start, command: ScaleCommand) {
         if command == ScaleCommand::Status {
-            let scaling = crate::server::scaling(&self.shared);
+            let scaling = crate::shared::scaling::scaling(&self.shared);
             return self.say_json(start, &scaling);
         }
-        crate::server::pause_scaling(&self.shared, command == ScaleCommand::Pause);
+        crate::shared::scaling::pause_scaling(&self.shared, command == ScaleCommand::Pause);
         self.say(start, |writer| writer.ok());
     }
 
@@ -241,7 +243,7 @@ impl ShardState {
     }
 
     /// The answer to a command that the control thread has worked on.
-    pub(crate) fn on_answer(&mut self, connection: Key, seq: Seq, result: Result<String, String>) {
+    pub(crate) fn on_answer(&mut self, connection: ConnectionId, seq: Seq, result: Result<String, String>) {
         self.answer_later(connection, seq, |writer| match result {
             Ok(text) => writer.bulk(text.as_bytes()),
             Err(why) => writer.error(&format!("ERR {why}")),
@@ -249,7 +251,12 @@ impl ShardState {
     }
 
     /// The answer to `CW.INSTALL`.
-    pub(crate) fn on_installed(&mut self, connection: Key, seq: Seq, result: Result<(), InstallError>) {
+    pub(crate) fn on_installed(
+        &mut self,
+        connection: ConnectionId,
+        seq: Seq,
+        result: Result<(), InstallError>,
+    ) {
         self.answer_later(connection, seq, |writer| match result {
             Ok(()) => writer.ok(),
             Err(why) => writer.error(&format!("ERR {why}")),
@@ -257,7 +264,7 @@ impl ShardState {
     }
 
     /// Answers a command that another thread worked on.
-    fn answer_later(&mut self, connection: Key, seq: Seq, write: impl FnOnce(&mut ReplyWriter<'_>)) {
+    fn answer_later(&mut self, connection: ConnectionId, seq: Seq, write: impl FnOnce(&mut ReplyWriter<'_>)) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         let mut bytes = Vec::new();
         write(&mut ReplyWriter::new(&mut bytes, client.session.protocol));

@@ -5,19 +5,16 @@
 //! here (subscriptions, transactions, redirections) are shown as Redis shows them for a connection without any, because
 //! clients' parsers expect every field.
 
-use super::{Connection, Pending, PendingWork, Ready, Seq, execute::Start};
+use super::{Connection, Pending, PendingWork, Ready, execute::Start};
 use crate::{
-    server::clock::wall_ms,
-    shard::{Key, ShardMessage, ShardState},
+    shard::ShardState,
+    shared::{ConnectionId, Lines, Purpose, RollCall, Seq, ShardMessage, clock::wall_ms},
 };
 use clockwise_wire::{
-    command::{ClientFilter, ClientKill},
+    command::{ClientFilter, SlowLogCommand},
     resp::ReplyWriter,
 };
 use std::{fmt::Write, os::fd::AsRawFd};
-
-/// Lines by the numbers of their connections; empty lines for connections that were killed or unblocked.
-pub(crate) type Lines = Vec<(u64, String)>;
 
 /// Lines that are being collected.
 #[derive(Debug)]
@@ -28,32 +25,13 @@ pub(crate) struct Roll {
     lines: Lines,
 }
 
-/// What a roll call is for.
-#[derive(Clone, Debug)]
-pub(crate) enum Purpose {
-    /// `CLIENT LIST`.
-    List(ClientFilter),
-    /// `CLIENT KILL`, by the connection with this number.
-    Kill(ClientKill, u64),
-    /// `CLIENT UNBLOCK`.
-    Unblock {
-        /// The connection that may wait.
-        id: u64,
-        /// It gets an error.
-        error: bool,
-    },
-}
-
-/// The command that wants the lines.
-#[derive(Clone, Debug)]
-pub(crate) struct RollCall {
-    shard: u16,
-    connection: Key,
-    seq: Seq,
-    purpose: Purpose,
-}
-
 impl ShardState {
+    /// `SLOWLOG`.
+    pub(super) fn slow_log(&mut self, start: Start, command: SlowLogCommand) {
+        let shared = std::sync::Arc::clone(&self.shared);
+        self.say(start, |writer| shared.admin.slow_log.write(command, writer));
+    }
+
     /// `CLIENT INFO`.
     pub(super) fn describe_client(&mut self, start: Start) {
         let now_ms = self.reading.now.mono_ms;
@@ -97,7 +75,7 @@ impl ShardState {
     }
 
     /// The lines of one shard. After the last ones the client gets its answer, sorted by connection number.
-    pub(crate) fn on_rolled(&mut self, connection: Key, seq: Seq, mut lines: Lines) {
+    pub(crate) fn on_rolled(&mut self, connection: ConnectionId, seq: Seq, mut lines: Lines) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         let Some(Pending { work: PendingWork::Roll(roll), .. }) = client.replies.get_mut(seq) else { return };
         roll.lines.append(&mut lines);

@@ -4,9 +4,11 @@
 //! `CONFIG SET` changes the settings of the slow log, until the server stops. All others are only read when a server
 //! starts. Setting one to the value that it has succeeds, because tools do that.
 
-use super::slow_log::SlowLog;
-use crate::limits::SLOW_COMMANDS;
-use crate::settings::{Settings, compression_text, durability_text, rmw_text};
+use crate::{
+    limits::SLOW_COMMANDS,
+    settings::{Settings, compression_text, durability_text, rmw_text},
+    shared::SlowLog,
+};
 use bytes::Bytes;
 use clockwise_core::{
     limits::VALUE_BYTES,

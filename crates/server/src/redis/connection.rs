@@ -9,13 +9,11 @@
 //! not authenticated is never owed more than a few KiB.
 
 use super::{
-    Port,
     clients::Roll,
-    counted::is_write,
     gather::Gather,
     reads::Reader,
     render::Shape,
-    replies::{ReplyQueue, Seq},
+    replies::ReplyQueue,
     routing::ClientMap,
     silence::Silence,
     steps::PendingSteps,
@@ -30,6 +28,7 @@ use crate::{
         UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
     },
     shard::{Expected, Turn, output::Output},
+    shared::{Port, Seq, metrics::is_write},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -249,7 +248,7 @@ impl Connection {
             id,
             port,
             remote,
-            connected_ms: crate::server::clock::wall_ms(),
+            connected_ms: crate::shared::clock::wall_ms(),
             session,
             reader: None,
             output: Output::to_client(socket),

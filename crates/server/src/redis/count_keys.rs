@@ -1,10 +1,13 @@
 //! The commands that count keys in the whole cluster, such as `DBSIZE`.
 
 use super::{
-    EXPIRING_PARTS, Gather, GatherKind, Pending, PendingWork, Port, execute::Start, info::Report,
-    render::Shape, routing::KeylessCommand,
+    EXPIRING_PARTS, Gather, GatherKind, Pending, PendingWork, execute::Start, info::Report, render::Shape,
+    routing::KeylessCommand,
 };
-use crate::shard::{CountTargets, Requester, ShardState};
+use crate::{
+    shard::{Requester, ShardState},
+    shared::{CountTargets, Port},
+};
 use clockwise_core::{ids::MemberNumber, limits::CELLS, slot::Slot};
 use std::{collections::BTreeMap, sync::Arc};
 

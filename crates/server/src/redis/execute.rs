@@ -6,12 +6,15 @@
 //! Nothing starts beyond the connection's budgets.
 
 use super::{
-    Connection, Gather, GatherKind, KeysLeft, Pending, PendingWork, Port, Ready, Requests,
+    Connection, Gather, GatherKind, KeysLeft, Pending, PendingWork, Ready, Requests,
     connection::outcome_bytes,
-    counted::{UNPARSABLE, counted_as, is_write},
+    counted::{UNPARSABLE, counted_as},
     render::Shape,
 };
-use crate::shard::{self, Key, Requester, ShardState, Turn};
+use crate::{
+    shard::{self, Requester, ShardState, Turn},
+    shared::{ConnectionId, Port, Seq, metrics::is_write},
+};
 use bytes::Bytes;
 use clockwise_core::request::{Basis, Level, Op, Outcome, ReadAnswer, Rejected, Request};
 use clockwise_wire::{
@@ -144,7 +147,7 @@ fn needs_map(command: &Command) -> bool {
 
 impl ShardState {
     /// Takes one command of a connection.
-    pub(crate) fn execute(&mut self, connection: Key, command: Command) -> Step {
+    pub(crate) fn execute(&mut self, connection: ConnectionId, command: Command) -> Step {
         let command = match command {
             Command::Eval(eval) if self.runs_scripts(connection) => self.script_command(eval),
             command => command,
@@ -217,7 +220,7 @@ impl ShardState {
     }
 
     /// The deadline that the client has set for the command or the connection.
-    pub(super) fn named_deadline_ms(&self, connection: Key, command: Option<u64>) -> Option<u64> {
+    pub(super) fn named_deadline_ms(&self, connection: ConnectionId, command: Option<u64>) -> Option<u64> {
         let session = self.connections.get(connection)?.session.timeout_ms;
         command.or_else(|| (session != self.shared.settings.timeout_ms).then_some(session))
     }
@@ -406,7 +409,7 @@ impl ShardState {
 
     /// Reserves the place of a reply that combines several outcomes. Later commands of the connection wait for it.
     /// Returns `None` if the connection is closed.
-    pub(super) fn start_gather(&mut self, start: Start, gather: Box<Gather>) -> Option<super::Seq> {
+    pub(super) fn start_gather(&mut self, start: Start, gather: Box<Gather>) -> Option<Seq> {
         let pending = Pending::new(start.kind, self.reading.mono_us, PendingWork::Many(gather));
         let client = self.connections.get_mut(start.connection)?;
         let seq = client.replies.start(pending, None);
@@ -415,7 +418,7 @@ impl ShardState {
     }
 
     /// Starts as many requests of a command over several keys as its window allows.
-    pub(crate) fn start_parts(&mut self, connection: Key, seq: super::Seq) {
+    pub(crate) fn start_parts(&mut self, connection: ConnectionId, seq: Seq) {
         loop {
             if self.must_wait(connection, seq) {
                 return;
@@ -460,7 +463,7 @@ impl ShardState {
         }
     }
 
-    fn gather(&mut self, connection: Key, seq: super::Seq) -> Option<&mut Gather> {
+    fn gather(&mut self, connection: ConnectionId, seq: Seq) -> Option<&mut Gather> {
         self.connections.get_mut(connection)?.replies.get_mut(seq)?.work.gather()
     }
 
@@ -493,7 +496,7 @@ impl ShardState {
     }
 
     /// Answers input that cannot be parsed.
-    pub(super) fn refuse_unparsable(&mut self, connection: Key, error: &WireError) {
+    pub(super) fn refuse_unparsable(&mut self, connection: ConnectionId, error: &WireError) {
         if self.queue_error(connection, error) {
             return;
         }
@@ -509,14 +512,14 @@ impl ShardState {
 
     /// Whether a connection may owe another small reply. Also true for one that is closed or broken, so that its task
     /// goes on and ends.
-    pub(super) fn has_room(&self, connection: Key) -> bool {
+    pub(super) fn has_room(&self, connection: ConnectionId) -> bool {
         let crowded = self.shared.client_memory.is_crowded();
         let room = |client: &Connection| client.broken || client.ended || client.has_room(true, crowded);
         self.connections.get(connection).is_none_or(room)
     }
 
     /// The port through which the connection came.
-    pub(crate) fn port(&self, connection: Key) -> Port {
+    pub(crate) fn port(&self, connection: ConnectionId) -> Port {
         self.connections.get(connection).map_or(Port::Plain, |client| client.port)
     }
 }
@@ -524,7 +527,7 @@ impl ShardState {
 /// A command that starts: its connection, and its index in the metrics.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Start {
-    pub(crate) connection: Key,
+    pub(crate) connection: ConnectionId,
     pub(crate) kind: usize,
 }
 

@@ -8,10 +8,12 @@
 use super::{
     failure::Failure,
     info::Report,
-    memory::SetAside,
     resend::{KeyWrite, Resend},
 };
-use crate::limits::{CONNECTION_REPLY_BYTES, GATHER_BYTES, GATHER_WINDOW};
+use crate::{
+    limits::{CONNECTION_REPLY_BYTES, GATHER_BYTES, GATHER_WINDOW},
+    shared::SetAside,
+};
 use bytes::Bytes;
 use clockwise_core::{
     copies::detached,

@@ -4,13 +4,9 @@
 //! which is slow across data centres. So once a whole cell has fitted into one page, the first pages of the next cells are asked
 //! for together. A page that fails is forgotten, and asked for again in its turn.
 
-use crate::limits::LOOKING_AHEAD;
+use crate::{limits::LOOKING_AHEAD, shared::Permits};
 use clockwise_core::request::{KeyPage, Outcome};
 use std::{collections::BTreeMap, sync::Arc};
-
-/// Limits how many walks of a server look ahead, so that they leave room for the lists of others.
-#[derive(Debug, Default)]
-pub(crate) struct Permits(Arc<()>);
 
 /// See the module.
 #[derive(Debug, Default)]

@@ -12,140 +12,21 @@
 //!
 //! Every shard counts its own connections after each write to a socket, and leaves out those that use very little.
 
-use super::{Connection, Pending, PendingWork, Seq};
+use super::{Connection, Pending, PendingWork};
 use crate::{
     limits::{
-        CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, GATHER_FIRST, GATHER_PATIENCE_MS, OUTPUT_CROWDED_BYTES,
-        SHARDS, SLOWED_MS, STALLED_MS, UNCOUNTED_BYTES,
+        CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, GATHER_PATIENCE_MS, OUTPUT_CROWDED_BYTES, SLOWED_MS,
+        STALLED_MS, UNCOUNTED_BYTES,
     },
-    shard::{Key, ShardState, output::Writer},
+    shard::{ShardState, output::Writer},
+    shared::{ConnectionId, Seq},
 };
-use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::{limits::COMMAND_BYTES, resp::ReplyWriter};
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
-};
-
-/// See the module.
-#[derive(Debug)]
-pub(crate) struct ClientMemory {
-    most: usize,
-    held: AtomicUsize,
-    /// The memory of the largest connection of each shard, while the limit is exceeded.
-    largest: [AtomicUsize; SHARDS],
-    /// The number of values that are being read while their sizes are not known.
-    aside: Arc<AtomicUsize>,
-    /// The connection that may go on with a large command or reply while memory is short; 0 is none.
-    turn: AtomicU64,
-    /// When that connection got its turn, in monotonic milliseconds.
-    turn_ms: AtomicU64,
-}
-
-impl ClientMemory {
-    pub(crate) fn new(most: usize) -> ClientMemory {
-        let largest = [const { AtomicUsize::new(0) }; SHARDS];
-        ClientMemory {
-            most,
-            held: AtomicUsize::new(0),
-            largest,
-            aside: Arc::default(),
-            turn: AtomicU64::new(0),
-            turn_ms: AtomicU64::new(0),
-        }
-    }
-
-    /// The memory of all connections, in bytes.
-    pub(crate) fn held(&self) -> usize {
-        self.held.load(Relaxed)
-    }
-
-    /// Whether so much memory is in use that each connection may have fewer bytes of waiting replies.
-    pub(crate) fn is_crowded(&self) -> bool {
-        self.held() > self.most / 2
-    }
-
-    /// Whether a connection may go on with a large command or reply over several keys. While much memory is in use,
-    /// only one connection at a time may, and only if there is room for the rest of its bytes: all together would not
-    /// fit, and none would finish. A connection that has `waited` for long goes on in any case, and a slow one keeps
-    /// its turn only for a while.
-    pub(super) fn may_go_on(&self, client: u64, to_come: usize, waited: bool, now_ms: u64) -> bool {
-        if !self.is_crowded() {
-            return true;
-        }
-        let holder = self.turn.load(Relaxed);
-        if holder == client {
-            return true;
-        }
-        let is_free = holder == 0 || self.turn_ms.load(Relaxed) + GATHER_PATIENCE_MS < now_ms;
-        let has_room = waited || self.held() + to_come <= self.most;
-        let takes =
-            is_free && has_room && self.turn.compare_exchange(holder, client, Relaxed, Relaxed).is_ok();
-        if takes {
-            self.turn_ms.store(now_ms, Relaxed);
-        }
-        takes
-    }
-
-    /// Ends the turn of a connection: its reply is complete or no longer needed.
-    pub(crate) fn gathered(&self, client: u64) {
-        let _another_has_it = self.turn.compare_exchange(client, 0, Relaxed, Relaxed);
-    }
-
-    /// Reserves memory for the first values of a reply, whose sizes are not known yet: for all of them, unless many
-    /// replies wait for their first values.
-    pub(super) fn set_aside(&self, values: usize) -> SetAside {
-        let taken = self.held() + self.aside.load(Relaxed) * VALUE_BYTES;
-        // Only a part of the free memory, so that something is left for the next replies.
-        let free = (self.most / 2).saturating_sub(taken) / VALUE_BYTES / 8;
-        let values = values.min(free.max(GATHER_FIRST));
-        self.aside.fetch_add(values, Relaxed);
-        SetAside { values, all: Arc::clone(&self.aside) }
-    }
-
-    /// Whether clients use more than the limit, so that some of them will be closed.
-    pub(super) fn is_exceeded(&self) -> bool {
-        self.excess() > 0
-    }
-
-    /// Bytes above the limit.
-    fn excess(&self) -> usize {
-        self.held().saturating_sub(self.most)
-    }
-
-    /// Counts that a connection holds more or less than before.
-    pub(crate) fn change(&self, before: usize, after: usize) {
-        if after >= before {
-            self.held.fetch_add(after - before, Relaxed);
-        } else {
-            self.held.fetch_sub(before - after, Relaxed);
-        }
-    }
-}
-
-/// Memory that is reserved for values of unknown size, until this is dropped.
-#[derive(Debug)]
-pub(crate) struct SetAside {
-    values: usize,
-    all: Arc<AtomicUsize>,
-}
-
-impl SetAside {
-    /// The number of values.
-    pub(super) fn values(&self) -> usize {
-        self.values
-    }
-}
-
-impl Drop for SetAside {
-    fn drop(&mut self) {
-        self.all.fetch_sub(self.values, Relaxed);
-    }
-}
+use std::sync::atomic::Ordering::Relaxed;
 
 impl ShardState {
     /// Updates the counted memory of a connection.
-    pub(crate) fn account(&mut self, connection: Key) {
+    pub(crate) fn account(&mut self, connection: ConnectionId) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         let held = client.held();
         let counted = if held < UNCOUNTED_BYTES { 0 } else { held };
@@ -157,7 +38,7 @@ impl ShardState {
     }
 
     /// Notes how many bytes of a client's input wait to be executed.
-    pub(super) fn note_input(&mut self, connection: Key, bytes: usize) {
+    pub(super) fn note_input(&mut self, connection: ConnectionId, bytes: usize) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         let before = std::mem::replace(&mut client.input, bytes);
         if before.max(bytes) >= UNCOUNTED_BYTES {
@@ -166,7 +47,7 @@ impl ShardState {
     }
 
     /// Whether a connection may read more of a large command, of which `bytes` have arrived.
-    pub(super) fn may_read_on(&mut self, connection: Key, bytes: usize, waited: bool) -> bool {
+    pub(super) fn may_read_on(&mut self, connection: ConnectionId, bytes: usize, waited: bool) -> bool {
         self.note_input(connection, bytes);
         let now_ms = self.reading.now.mono_ms;
         let client = self.connections.get(connection).filter(|client| !client.broken);
@@ -198,7 +79,7 @@ impl ShardState {
     }
 
     /// Whether a large reply must wait for others. This is checked again with every answer and every tick.
-    pub(super) fn must_wait(&mut self, connection: Key, seq: Seq) -> bool {
+    pub(super) fn must_wait(&mut self, connection: ConnectionId, seq: Seq) -> bool {
         let now_ms = self.reading.now.mono_ms;
         // As long as clients read their replies, memory will become free.
         let waited =
@@ -245,7 +126,7 @@ impl ShardState {
             false => client.charged / 8,
         };
         let held = |key| self.connections.get(key).filter(|client| !client.broken).map_or(0, rank);
-        let mut clients: Vec<(usize, Key)> = keys.map(|key| (held(key), key)).collect();
+        let mut clients: Vec<(usize, ConnectionId)> = keys.map(|key| (held(key), key)).collect();
         clients.sort_unstable_by_key(|(held, _)| std::cmp::Reverse(*held));
         let before = mine.swap(clients.first().map_or(0, |(held, _)| *held), Relaxed);
         let largest = memory.largest.iter().map(|of| of.load(Relaxed)).max().unwrap_or(0);
@@ -263,7 +144,7 @@ impl ShardState {
     }
 
     /// Closes a connection that uses too much memory. Replies that are not rendered yet are dropped.
-    fn end_for_memory(&mut self, connection: Key) {
+    fn end_for_memory(&mut self, connection: ConnectionId) {
         let most = self.shared.client_memory.most;
         let Some(client) = self.connections.get_mut(connection) else { return };
         if !client.ended {
@@ -284,7 +165,7 @@ impl ShardState {
 
     /// Closes a connection with an error in place of its next reply. Replies that are not rendered yet are dropped. If
     /// much is already rendered, the socket is closed at once, without the error.
-    pub(super) fn end_client(&mut self, connection: Key, text: &str) {
+    pub(super) fn end_client(&mut self, connection: ConnectionId, text: &str) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         if client.ended || client.output.waiting() > CONNECTION_REPLY_BYTES {
             return self.break_off(Writer::Client(connection));

@@ -2,13 +2,13 @@
 //! scripts.
 
 use super::execute::Start;
-use crate::{server, shard::ShardState};
+use crate::{process, shard::ShardState, status::snapshot};
 
 impl ShardState {
     /// `MEMORY STATS`.
     pub(super) fn memory_stats(&mut self, start: Start) {
-        let memory = server::memory();
-        let metrics = server::snapshot(&self.shared);
+        let memory = process::memory();
+        let metrics = snapshot(&self.shared);
         let clients = self.shared.client_memory.held() as u64;
         let fields = [
             ("peak.allocated", memory.peak),

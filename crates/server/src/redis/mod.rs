@@ -5,7 +5,6 @@
 //! commands ([`replies`]). Nothing here waits for storage or peers, and only the flush writes to sockets.
 
 mod accept;
-mod admin;
 mod ahead;
 mod at_once;
 mod causal;
@@ -33,7 +32,6 @@ mod scripts;
 mod serve;
 mod session;
 mod silence;
-mod slow_log;
 mod steps;
 mod transaction;
 mod users;
@@ -43,24 +41,10 @@ mod walk;
 mod watch;
 
 pub(crate) use accept::accept;
-pub(crate) use admin::Admin;
-pub(crate) use clients::{Lines, RollCall};
 pub(crate) use connection::{Connection, Pending, PendingWork, Ready, Session, outcome_bytes};
-pub(crate) use counted::{COUNTED, counted_request, is_write};
 pub(crate) use failure::Failure;
 pub(crate) use gather::{EXPIRING_PARTS, Gather, GatherKind, KeysLeft, Requests};
-pub(crate) use memory::ClientMemory;
 pub(crate) use reads::{ReadySockets, read_loop};
-pub(crate) use replies::Seq;
 pub(crate) use serve::welcome;
 pub(crate) use walk::is_page;
 pub(crate) use watch::watch_loop;
-
-/// Which port a client came through.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Port {
-    /// For cluster clients: commands without a key answer for the slots for which the routing map names this server.
-    Cluster,
-    /// For single-server clients: commands without a key answer for the whole cluster.
-    Plain,
-}

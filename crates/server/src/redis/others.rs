@@ -1,7 +1,10 @@
 //! What one connection does to others: `CLIENT KILL`, `CLIENT UNBLOCK` and `CLIENT PAUSE`.
 
-use super::{Connection, execute::Start, is_write};
-use crate::shard::{Key, ShardState, output::Writer};
+use super::{Connection, execute::Start};
+use crate::{
+    shard::{ShardState, output::Writer},
+    shared::{ConnectionId, metrics::is_write},
+};
 use clockwise_wire::command::{ClientKill, Command};
 
 impl ShardState {
@@ -31,7 +34,7 @@ impl ShardState {
     }
 
     /// Closes a connection that has killed itself, once its reply is sent.
-    pub(super) fn leave_after_reply(&mut self, connection: Key) {
+    pub(super) fn leave_after_reply(&mut self, connection: ConnectionId) {
         if let Some(client) = self.connections.get_mut(connection) {
             client.ended = true;
             self.leaving.push(connection);

@@ -6,7 +6,8 @@
 
 use crate::{
     limits::{CLIENT_READ_BYTES, EXPECTED_FEW_BYTES},
-    shard::{Key, ShardRef, ShardState},
+    shard::{ShardRef, ShardState},
+    shared::ConnectionId,
 };
 use bytes::{Buf, BytesMut};
 use clockwise_kernel::CALLS_AT_ONCE;
@@ -62,7 +63,7 @@ pub(crate) struct ReadySockets(Arc<Mutex<ReadyQueue>>);
 #[derive(Default)]
 struct ReadyQueue {
     /// A connection is added once each time that it is watched.
-    connections: VecDeque<Key>,
+    connections: VecDeque<ConnectionId>,
     /// The task of [`read_loop`], while it sleeps.
     task: Option<Waker>,
 }
@@ -74,7 +75,7 @@ impl ReadySockets {
 }
 
 /// What the runtime wakes when a connection's socket is ready.
-struct OnReady(ReadySockets, Key);
+struct OnReady(ReadySockets, ConnectionId);
 
 impl Wake for OnReady {
     fn wake(self: Arc<Self>) {
@@ -116,7 +117,7 @@ impl Reader {
 /// silent client takes none. Must not be cancelled while the connection lasts.
 pub(super) async fn read_together(
     shard: &ShardRef,
-    connection: Key,
+    connection: ConnectionId,
     socket: &Rc<OwnedReadHalf>,
     buffer: &mut BytesMut,
     wanted: Wanted,
@@ -169,7 +170,7 @@ pub(crate) async fn read_loop(shard: ShardRef) {
 
 impl ShardState {
     /// Reads sockets, and gives the readers back to their connections.
-    fn read_batch(&mut self, batch: &mut Vec<(Key, Box<Reader>)>) {
+    fn read_batch(&mut self, batch: &mut Vec<(ConnectionId, Box<Reader>)>) {
         batch.iter_mut().for_each(|(_, reader)| reader.buffer.reserve(reader.wanted.room));
         if let Some(calls) = self.socket_calls.as_mut().filter(|_| batch.len() > 1) {
             let receives =
@@ -201,7 +202,7 @@ impl ShardState {
     }
 
     /// Answers the `GET`s at the front of a short input. True if nothing is left for the connection's task.
-    fn answer_all(&mut self, connection: Key, reader: &mut Reader) -> bool {
+    fn answer_all(&mut self, connection: ConnectionId, reader: &mut Reader) -> bool {
         let Some(Ok(bytes @ 1..)) = reader.result else { return false };
         self.metrics.client_bytes_in.add(bytes as u64);
         // The task adapts the size of reads, and takes turns with others during a long input.

@@ -2,14 +2,17 @@
 
 use super::{
     Pending, PendingWork, Ready,
-    counted::is_write,
     failure::Failure,
     gather::{Gather, GatherKind},
 };
 use crate::{
     limits::CLIENT_READ_BYTES,
-    server::{clock::Reading, metrics::ShardMetrics},
-    shard::{Key, ShardState},
+    shard::ShardState,
+    shared::{
+        ConnectionId,
+        clock::Reading,
+        metrics::{ShardMetrics, is_write},
+    },
     shown::{ShownVersion, Viewer, bytes_of, rest_ms},
 };
 use bytes::Bytes;
@@ -74,7 +77,7 @@ struct Stage<'a> {
 impl ShardState {
     /// Renders a reply and the replies that waited for it, as far as the output has room. `next` is `None` if the reply
     /// itself must wait.
-    pub(crate) fn render(&mut self, connection: Key, mut next: Option<Ready>) {
+    pub(crate) fn render(&mut self, connection: ConnectionId, mut next: Option<Ready>) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         if next.is_none() {
             // A read may have waited for this very write.
@@ -125,7 +128,13 @@ impl ShardState {
                 stage.count(pending, verdict);
                 ended.push((pending.command, pending.started_us));
                 let now_us = self.reading.mono_us;
-                self.shared.admin.slow_log.note(pending, now_us, client.remote, &client.session.name);
+                self.shared.admin.slow_log.note(
+                    pending.command,
+                    &pending.key,
+                    now_us.saturating_sub(pending.started_us),
+                    client.remote,
+                    &client.session.name,
+                );
             }
             // For a command over several keys, the size per key.
             let bytes = (client.output.buffer().len() - begin) / parts;

@@ -5,13 +5,11 @@
 //! write for the reads, which could return it otherwise. It counts the bytes that its places hold or are expected to need. It
 //! does not render replies and does not use the socket.
 
+use crate::shared::Seq;
 use std::collections::VecDeque;
 
 /// Places for which an empty queue keeps memory.
 const KEPT_PLACES: usize = 16;
-
-/// The number of a place. Each new place gets the next number.
-pub(crate) type Seq = u64;
 
 /// The hash of the key that a command uses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

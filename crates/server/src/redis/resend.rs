@@ -3,10 +3,11 @@
 //!
 //! Only requests that were certainly not applied are sent again. A command that makes no progress for long fails.
 
-use super::{PendingWork, Seq};
+use super::PendingWork;
 use crate::{
     limits::SLOWED_MS,
-    shard::{Key, ShardState},
+    shard::ShardState,
+    shared::{ConnectionId, Seq},
 };
 use bytes::Bytes;
 use std::collections::{BTreeSet, HashSet, VecDeque};
@@ -114,7 +115,7 @@ impl ShardState {
         }
     }
 
-    fn go_on(&mut self, connection: Key, seq: Seq) {
+    fn go_on(&mut self, connection: ConnectionId, seq: Seq) {
         let Some(pending) = self.connections.get_mut(connection).and_then(|it| it.replies.get_mut(seq))
         else {
             return;

@@ -4,15 +4,15 @@
 //! own socket. It reads ahead only for a client that does not read its replies. After a short turn, other connections
 //! go on. The task itself does not write to the socket. It outlives its client until a command of several steps is finished.
 
-use super::{Connection, Port, Session, ahead::ClientInput, execute::Step, transaction::Due};
+use super::{Connection, Session, ahead::ClientInput, execute::Step, transaction::Due};
 use crate::{
     limits::{
         CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES, DRAIN_MS, INPUT_LARGE_BYTES, INPUT_LOOK_MS, LINGER_MS,
         READS_BYTES, ROUND_US, SLOW_WRITES_MS, SLOWED_MS, STUCK_MS, TURN_COMMANDS, TURN_LEAST_US,
         TURN_MOST_US, UNAUTHENTICATED_COMMANDS, UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
     },
-    server::Shared,
-    shard::{Key, ShardRef, ShardState, output::Writer},
+    shard::{ShardRef, ShardState, output::Writer},
+    shared::{ConnectionId, Port, Shared},
 };
 use bytes::{Buf, BytesMut};
 use clockwise_wire::{
@@ -86,7 +86,7 @@ pub(crate) fn welcome(shard: &ShardRef, stream: std::net::TcpStream, port: Port)
     spawn_local(serve(shard.clone(), key, reader));
 }
 
-async fn serve(shard: ShardRef, connection: Key, reader: OwnedReadHalf) {
+async fn serve(shard: ShardRef, connection: ConnectionId, reader: OwnedReadHalf) {
     let mut is_known = shard.borrow().shared.settings.password.is_none();
     let mut parser = RequestParser::new(is_known);
     let mut input = ClientInput::new(reader);
@@ -145,7 +145,7 @@ async fn serve(shard: ShardRef, connection: Key, reader: OwnedReadHalf) {
 
 /// Waits until the connection may go on. If the client reads nothing for a moment, its input is read meanwhile: the
 /// client may start to read only after it has sent everything.
-async fn wait(shard: &ShardRef, connection: Key, input: &mut ClientInput) -> io::Result<()> {
+async fn wait(shard: &ShardRef, connection: ConnectionId, input: &mut ClientInput) -> io::Result<()> {
     let sends_ahead = shard.borrow().connections.get(connection).is_some_and(Connection::may_send_ahead);
     let read_ahead = async {
         sleep(Duration::from_millis(STUCK_MS)).await;
@@ -175,7 +175,7 @@ async fn wait(shard: &ShardRef, connection: Key, input: &mut ClientInput) -> io:
 
 /// Waits until the client has received the last replies, as long as it reads. Its further input is read and dropped: if
 /// a socket is closed with unread bytes, the client may lose those replies.
-async fn leave(shard: &ShardRef, connection: Key, input: &mut ClientInput) {
+async fn leave(shard: &ShardRef, connection: ConnectionId, input: &mut ClientInput) {
     let owed = || {
         let state = shard.borrow();
         let owed = |client: &Connection| client.replies.len() + client.output.waiting();
@@ -192,7 +192,7 @@ async fn leave(shard: &ShardRef, connection: Key, input: &mut ClientInput) {
 }
 
 /// Ends when everything is sent and the client has closed its side.
-async fn last_replies(shard: &ShardRef, connection: Key, input: &mut ClientInput) {
+async fn last_replies(shard: &ShardRef, connection: ConnectionId, input: &mut ClientInput) {
     let drop_input = async {
         input.drop_all().await;
         std::future::pending().await
@@ -210,7 +210,7 @@ async fn last_replies(shard: &ShardRef, connection: Key, input: &mut ClientInput
 /// How long to wait before a connection with writes is read again.
 fn pause(
     shard: &ShardRef,
-    connection: Key,
+    connection: ConnectionId,
     owed: &mut Duration,
     came: usize,
     input_bytes: usize,
@@ -222,7 +222,7 @@ fn pause(
 }
 
 /// Stops reading a large, incomplete command while clients use much memory, until it is the connection's turn.
-async fn until_it_may_read_on(shard: &ShardRef, connection: Key, bytes: usize) {
+async fn until_it_may_read_on(shard: &ShardRef, connection: ConnectionId, bytes: usize) {
     let began = Instant::now();
     let may = || {
         let waited = began.elapsed() > Duration::from_millis(SLOWED_MS);
@@ -295,7 +295,7 @@ impl Turn {
 /// Executes all complete commands, until one must wait.
 fn work(
     shard: &ShardRef,
-    connection: Key,
+    connection: ConnectionId,
     parser: &mut RequestParser,
     input: &mut BytesMut,
     held: Option<Held>,
@@ -373,7 +373,7 @@ fn work(
 }
 
 /// Waits until the shard says that the connection may go on.
-async fn resumed(shard: &ShardRef, connection: Key) {
+async fn resumed(shard: &ShardRef, connection: ConnectionId) {
     let mut asked = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut asked, true) {
@@ -392,7 +392,7 @@ async fn resumed(shard: &ShardRef, connection: Key) {
 }
 
 /// Waits until all replies have been sent.
-async fn drained(shard: &ShardRef, connection: Key) {
+async fn drained(shard: &ShardRef, connection: ConnectionId) {
     loop {
         let idle =
             shard.borrow().connections.get(connection).is_none_or(|client| client.broken || client.is_idle());

@@ -1,7 +1,10 @@
 //! Commands about the connection itself: `HELLO`, `AUTH`, `CLIENT …`.
 
-use super::{Port, clients::Purpose, execute::Start};
-use crate::shard::ShardState;
+use super::execute::Start;
+use crate::{
+    shard::ShardState,
+    shared::{Port, Purpose},
+};
 use bytes::Bytes;
 use clockwise_wire::command::{ClientCommand, Hello, HelloReply};
 

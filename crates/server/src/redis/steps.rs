@@ -3,7 +3,7 @@
 //! [`Steps`] says what each needs next. Later commands of the connection wait for all of it.
 
 use super::{
-    Failure, Pending, PendingWork, Ready, Seq,
+    Failure, Pending, PendingWork, Ready,
     execute::Start,
     resend::has_patience,
     transaction::{Form, Transaction},
@@ -11,7 +11,8 @@ use super::{
 };
 use crate::{
     limits::WATCHED_KEYS,
-    shard::{Key, Requester, ShardState},
+    shard::{Requester, ShardState},
+    shared::{ConnectionId, Seq},
 };
 use bytes::Bytes;
 use clockwise_core::request::{Op, Outcome, Rejected, Request};
@@ -125,7 +126,7 @@ impl ShardState {
     }
 
     /// The answer to the last step has arrived.
-    pub(crate) fn on_step(&mut self, connection: Key, seq: Seq, outcome: Outcome) {
+    pub(crate) fn on_step(&mut self, connection: ConnectionId, seq: Seq, outcome: Outcome) {
         let (wall_ms, deadline_ms) = (self.reading.now.wall_ms, self.named_deadline_ms(connection, None));
         let Some(client) = self.connections.get_mut(connection) else { return };
         let is_strict = client.session.read.strict;
@@ -165,7 +166,7 @@ impl ShardState {
         self.step(connection, seq, answer);
     }
 
-    fn step(&mut self, connection: Key, seq: Seq, answer: Stepped) {
+    fn step(&mut self, connection: ConnectionId, seq: Seq, answer: Stepped) {
         let since_ms = self.reading.now.wall_ms;
         let Some(client) = self.connections.get_mut(connection) else { return };
         let Some(Pending { work: PendingWork::Steps(it), .. }) = client.replies.get_mut(seq) else { return };
@@ -198,7 +199,7 @@ impl ShardState {
     }
 
     /// Sends the request of the present step.
-    pub(super) fn send_step(&mut self, connection: Key, seq: Seq) {
+    pub(super) fn send_step(&mut self, connection: ConnectionId, seq: Seq) {
         let Some(client) = self.connections.get(connection) else { return };
         let Some(Pending { work: PendingWork::Steps(it), .. }) = client.replies.get(seq) else { return };
         let Some(Asked { key, op, purpose, .. }) = it.asked.clone() else { return };
@@ -217,7 +218,7 @@ impl ShardState {
         self.account(connection);
     }
 
-    fn end_steps(&mut self, connection: Key, seq: Seq, write: impl FnOnce(&mut ReplyWriter<'_>)) {
+    fn end_steps(&mut self, connection: ConnectionId, seq: Seq, write: impl FnOnce(&mut ReplyWriter<'_>)) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         if client.barrier == Some(seq) {
             client.barrier = None;

@@ -7,10 +7,7 @@
 //! is watched, the commands on it also compare its value, in the same step in which they take effect.
 
 use super::{counted::counted_as, execute::Start};
-use crate::{
-    limits::TRANSACTION_BYTES,
-    shard::{Key, ShardState},
-};
+use crate::{limits::TRANSACTION_BYTES, shard::ShardState, shared::ConnectionId};
 use bytes::Bytes;
 use clockwise_wire::{
     change::{Change, Guarded, Said},
@@ -97,7 +94,7 @@ impl Transaction {
 
 impl ShardState {
     /// A command was refused: the transaction to which it belongs, if any, is not executed.
-    pub(super) fn abort_transaction(&mut self, connection: Key) {
+    pub(super) fn abort_transaction(&mut self, connection: ConnectionId) {
         let transaction = self.connections.get_mut(connection).and_then(|c| c.session.transaction.as_mut());
         if let Some(transaction) = transaction {
             **transaction = Transaction { aborted: true, ..Transaction::default() };
@@ -105,7 +102,7 @@ impl ShardState {
     }
 
     /// `EXEC` with arguments: ends the transaction, as in Redis, and returns the answer. `None` for other errors.
-    pub(super) fn end_wrongly(&mut self, connection: Key, error: &WireError) -> Option<String> {
+    pub(super) fn end_wrongly(&mut self, connection: ConnectionId, error: &WireError) -> Option<String> {
         let why = error.text().strip_prefix("ERR ").filter(|why| *why == EXEC_ARGUMENTS)?;
         let client = self.connections.get_mut(connection)?;
         client.session.transaction = None;
@@ -115,7 +112,7 @@ impl ShardState {
 
     /// Queues the error for wrong arguments in place of its command. False if the connection has no transaction, or the
     /// error ends it.
-    pub(super) fn queue_error(&mut self, connection: Key, error: &WireError) -> bool {
+    pub(super) fn queue_error(&mut self, connection: ConnectionId, error: &WireError) -> bool {
         let client = self.connections.get(connection);
         let queues = error.can_wait() && client.is_some_and(|client| client.session.transaction.is_some());
         if queues {
@@ -136,7 +133,7 @@ impl ShardState {
     }
 
     /// Queues a command of a transaction. `frame` is about how much memory its arguments hold, in bytes.
-    pub(super) fn queue(&mut self, connection: Key, command: Command, frame: usize) {
+    pub(super) fn queue(&mut self, connection: ConnectionId, command: Command, frame: usize) {
         let start = Start { connection, kind: counted_as(&command) };
         let command = match command {
             // In a transaction it answers at once, as in Redis.
@@ -214,7 +211,7 @@ impl ShardState {
     }
 
     /// The next command of a transaction that is being executed. It comes before any further input.
-    pub(super) fn next_due(&mut self, connection: Key) -> Due {
+    pub(super) fn next_due(&mut self, connection: ConnectionId) -> Due {
         let Some(client) = self.connections.get_mut(connection) else { return Due::Nothing };
         if client.compares() {
             return Due::Later;

@@ -3,7 +3,7 @@
 
 use super::{
     Connection, Pending, PendingWork,
-    counted::{COUNTED, GET, counted_as},
+    counted::{GET, counted_as},
     execute::{Start, short_hash},
     render::Shape,
     replies::KeyUse,
@@ -11,7 +11,8 @@ use super::{
 };
 use crate::{
     limits::{CONNECTION_READS, OUTPUT_CROWDED_BYTES},
-    shard::{Key, Requester, ShardState, Turn},
+    shard::{Requester, ShardState, Turn},
+    shared::{ConnectionId, metrics::COUNTED},
 };
 use clockwise_core::request::{Basis, Detail, Level, Op, Request};
 use clockwise_wire::{
@@ -45,7 +46,7 @@ impl Connection {
 impl ShardState {
     /// The connection, if its commands may take the short way.
     #[inline]
-    fn at_ease(&self, connection: Key) -> Option<&Connection> {
+    fn at_ease(&self, connection: ConnectionId) -> Option<&Connection> {
         let admin = &self.shared.admin;
         self.connections.get(connection).filter(|client| {
             client.is_at_ease(self.shared.map_number())
@@ -60,7 +61,7 @@ impl ShardState {
 
     /// Executes a `GET` or `SET` if nothing but the usual has to be considered. Otherwise nothing has changed, and the command
     /// is given back.
-    pub(super) fn execute_usual(&mut self, connection: Key, command: Command) -> Option<Command> {
+    pub(super) fn execute_usual(&mut self, connection: ConnectionId, command: Command) -> Option<Command> {
         let (key, value_bytes) = match &command {
             Command::Get { key } => (key, None),
             Command::Set { key, value, .. } => (key, Some(value.len())),
@@ -139,7 +140,7 @@ impl ShardState {
     /// Answers the command with which the input begins if it is a `GET` that this shard can answer alone and from memory, and no reply is
     /// owed before it. Returns its length.
     #[inline]
-    pub(super) fn answer_get(&mut self, connection: Key, input: &[u8]) -> Option<usize> {
+    pub(super) fn answer_get(&mut self, connection: ConnectionId, input: &[u8]) -> Option<usize> {
         let level = self.connections.get(connection).filter(|client| client.replies.is_empty())?.session.read;
         let (key, length) = RequestParser::leading_get(input).filter(|_| self.needs_one(level))?;
         self.at_ease(connection)?;

@@ -6,10 +6,11 @@
 //! behind. Reads that fail are repeated until the time is up. For a connection that wrote nothing, the answer is the
 //! number of replicas, as in Redis.
 
-use super::{Gather, GatherKind, KeysLeft, Pending, PendingWork, Ready, Requests, Seq, execute::Start};
+use super::{Gather, GatherKind, KeysLeft, Pending, PendingWork, Ready, Requests, execute::Start};
 use crate::{
     limits::{WAIT_AGAIN_MS, WRITTEN_CONNECTION_BYTES, WRITTEN_SHARD_BYTES},
-    shard::{Key, ShardState},
+    shard::ShardState,
+    shared::{ConnectionId, Seq},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -115,7 +116,7 @@ impl PendingWait {
 
 impl ShardState {
     /// Remembers a key that a connection is about to write.
-    pub(super) fn note_written(&mut self, connection: Key, key: &[u8]) {
+    pub(super) fn note_written(&mut self, connection: ConnectionId, key: &[u8]) {
         let part = WRITTEN_SHARD_BYTES / self.connections.len().max(1);
         if let Some(client) = self.connections.get_mut(connection) {
             client.written.note(key, part.clamp(2 * key.len() + 4, WRITTEN_CONNECTION_BYTES));
@@ -150,7 +151,7 @@ impl ShardState {
     }
 
     /// Answers a `WAIT`, or reads again. Returns whether it is answered.
-    fn see_to_wait(&mut self, connection: Key, seq: Seq) -> bool {
+    fn see_to_wait(&mut self, connection: ConnectionId, seq: Seq) -> bool {
         let (now_ms, stopping) = (self.reading.now.mono_ms, self.stopping);
         let (owners, live) = self.copies();
         let Some(client) = self.connections.get_mut(connection) else { return true };
@@ -180,7 +181,7 @@ impl ShardState {
     }
 
     /// The reads of a `WAIT` have ended.
-    pub(crate) fn on_wait_read(&mut self, connection: Key, seq: Seq) {
+    pub(crate) fn on_wait_read(&mut self, connection: ConnectionId, seq: Seq) {
         let now_ms = self.reading.now.mono_ms;
         let (owners, _) = self.copies();
         let Some(client) = self.connections.get_mut(connection) else { return };
@@ -217,7 +218,7 @@ impl ShardState {
 
     /// Ends the `WAIT` of a connection of this shard before its time. Returns the number of the connection if it waits.
     pub(super) fn end_wait(&mut self, id: u64, error: bool) -> Vec<u64> {
-        let is_meant = |(connection, _): &&(Key, Seq)| {
+        let is_meant = |(connection, _): &&(ConnectionId, Seq)| {
             self.connections.get(*connection).is_some_and(|client| client.id == id && !client.broken)
         };
         let Some(&(connection, seq)) = self.waits.iter().find(is_meant) else { return Vec::new() };
@@ -233,12 +234,17 @@ impl ShardState {
         vec![id]
     }
 
-    fn waited(&mut self, connection: Key, seq: Seq, replicas: usize) {
+    fn waited(&mut self, connection: ConnectionId, seq: Seq, replicas: usize) {
         let replicas = i64::try_from(replicas).unwrap_or(i64::MAX);
         self.end_wait_with(connection, seq, |writer| writer.integer(replicas));
     }
 
-    fn end_wait_with(&mut self, connection: Key, seq: Seq, write: impl FnOnce(&mut ReplyWriter<'_>)) {
+    fn end_wait_with(
+        &mut self,
+        connection: ConnectionId,
+        seq: Seq,
+        write: impl FnOnce(&mut ReplyWriter<'_>),
+    ) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         if client.barrier == Some(seq) {
             client.barrier = None;

@@ -9,15 +9,16 @@
 //! that was away learns of them.
 
 use super::{
-    Failure, Gather, GatherKind, KeysLeft, Pending, PendingWork, Port, Ready, Requests, Seq, Session,
+    Failure, Gather, GatherKind, KeysLeft, Pending, PendingWork, Ready, Requests, Session,
     execute::Start,
     look_ahead::{FirstPage, LookAhead},
     resend::has_patience,
-    routing::{KeylessCommand, Ranges},
+    routing::KeylessCommand,
 };
 use crate::{
     limits::{GATHER_BYTES, GATHER_WINDOW, SCAN_BYTES, SCAN_KEYS},
-    shard::{Key, Requester, ShardState},
+    shard::{Requester, ShardState},
+    shared::{ConnectionId, Port, Seq, map_history::Ranges},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -229,7 +230,7 @@ impl ShardState {
     }
 
     /// The keys of a page are deleted.
-    pub(crate) fn on_deleted(&mut self, connection: Key, seq: Seq) {
+    pub(crate) fn on_deleted(&mut self, connection: ConnectionId, seq: Seq) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         let Some(Pending { work: PendingWork::Walk(walk), .. }) = client.replies.get_mut(seq) else { return };
         walk.progress_ms = Some(self.reading.now.wall_ms);
@@ -266,7 +267,12 @@ impl ShardState {
     }
 
     /// The slots to go through, with the digest for the cursor.
-    fn slots_of(&mut self, connection: Key, wanted: Wanted, from: Cursor) -> Result<(Ranges, u16), String> {
+    fn slots_of(
+        &mut self,
+        connection: ConnectionId,
+        wanted: Wanted,
+        from: Cursor,
+    ) -> Result<(Ranges, u16), String> {
         let all = || (vec![(Slot::FIRST, Slot::LAST)], from.part);
         if self.port(connection) == Port::Plain {
             return Ok(all());
@@ -281,7 +287,7 @@ impl ShardState {
     }
 
     /// Goes on with the page that an overloaded server has refused, or that was asked for ahead.
-    pub(super) fn list_again(&mut self, connection: Key, seq: Seq) {
+    pub(super) fn list_again(&mut self, connection: ConnectionId, seq: Seq) {
         let pending = self.connections.get(connection).and_then(|client| client.replies.get(seq));
         let Some(Pending { work: PendingWork::Walk(walk), .. }) = pending else { return };
         if let Some(from) = walk.after {
@@ -289,7 +295,7 @@ impl ShardState {
         }
     }
 
-    fn list_from(&mut self, connection: Key, seq: Seq, from: Point) {
+    fn list_from(&mut self, connection: ConnectionId, seq: Seq, from: Point) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         let Some(Pending { work: PendingWork::Walk(walk), .. }) = client.replies.get_mut(seq) else { return };
         walk.after = Some(from);
@@ -308,7 +314,7 @@ impl ShardState {
     }
 
     /// Asks for the first pages of the cells after `cell`, which has so many `keys`.
-    fn look_ahead(&mut self, connection: Key, seq: Seq, cell: u16, keys: usize) {
+    fn look_ahead(&mut self, connection: ConnectionId, seq: Seq, cell: u16, keys: usize) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         let Some(Pending { work: PendingWork::Walk(walk), .. }) = client.replies.get_mut(seq) else { return };
         let cells = walk.cells_after(cell, keys);
@@ -324,7 +330,7 @@ impl ShardState {
     }
 
     /// The answer to a request for a page has arrived.
-    pub(crate) fn on_listed(&mut self, connection: Key, seq: Seq, part: u32, outcome: Outcome) {
+    pub(crate) fn on_listed(&mut self, connection: ConnectionId, seq: Seq, part: u32, outcome: Outcome) {
         let Some(cell) = part.checked_sub(AHEAD_PARTS) else {
             return self.on_page(connection, seq, (part - PAGE_PARTS) as u16, outcome);
         };
@@ -337,7 +343,7 @@ impl ShardState {
     }
 
     /// Takes the page that the walk waits for, of this cell.
-    fn on_page(&mut self, connection: Key, seq: Seq, cell: u16, outcome: Outcome) {
+    fn on_page(&mut self, connection: ConnectionId, seq: Seq, cell: u16, outcome: Outcome) {
         let (wall_ms, deadline_ms) = (self.reading.now.wall_ms, self.named_deadline_ms(connection, None));
         let Some(client) = self.connections.get_mut(connection) else { return };
         let Some(Pending { work: PendingWork::Walk(walk), .. }) = client.replies.get_mut(seq) else { return };
@@ -389,7 +395,12 @@ impl ShardState {
         }
     }
 
-    fn answer_walk(&mut self, connection: Key, seq: Seq, write: impl FnOnce(&Walk, &mut ReplyWriter<'_>)) {
+    fn answer_walk(
+        &mut self,
+        connection: ConnectionId,
+        seq: Seq,
+        write: impl FnOnce(&Walk, &mut ReplyWriter<'_>),
+    ) {
         let now_us = self.reading.mono_us;
         let Some(client) = self.connections.get_mut(connection) else { return };
         let (protocol, remote) = (client.session.protocol, client.remote);
@@ -397,7 +408,13 @@ impl ShardState {
         let PendingWork::Walk(walk) = &pending.work else { return };
         let mut bytes = Vec::new();
         write(walk, &mut ReplyWriter::new(&mut bytes, protocol));
-        self.shared.admin.slow_log.note(pending, now_us, remote, &client.session.name);
+        self.shared.admin.slow_log.note(
+            pending.command,
+            &pending.key,
+            now_us.saturating_sub(pending.started_us),
+            remote,
+            &client.session.name,
+        );
         if client.barrier == Some(seq) {
             client.barrier = None;
         }

@@ -7,8 +7,8 @@
 use super::Session;
 use crate::{
     limits::{WATCH_AGAIN_MS, WATCH_READS, WATCH_TRIES},
-    server::clock::wall_ms,
-    shard::{Ask, Key, ShardMessage, ShardRef, ShardState},
+    shard::{ShardRef, ShardState},
+    shared::{Ask, ConnectionId, ShardMessage, clock::wall_ms},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -71,7 +71,7 @@ impl ShardState {
     }
 
     /// The watched keys that must be read again now, each with its connection.
-    fn due_watches(&self, now_ms: u64) -> Vec<(Key, Bytes)> {
+    fn due_watches(&self, now_ms: u64) -> Vec<(ConnectionId, Bytes)> {
         let mut due = Vec::new();
         for connection in self.connections.keys() {
             let watched = self.connections.get(connection).into_iter().flat_map(|it| &it.session.watched);
@@ -81,7 +81,7 @@ impl ShardState {
         due
     }
 
-    fn read_watched(&self, connection: Key, key: &Bytes) -> oneshot::Receiver<Outcome> {
+    fn read_watched(&self, connection: ConnectionId, key: &Bytes) -> oneshot::Receiver<Outcome> {
         let (reply, outcome) = oneshot::channel();
         if let Some(client) = self.connections.get(connection) {
             let (level, timeout_ms) = (self.watch_level(client.session.read), client.session.timeout_ms);
@@ -113,7 +113,7 @@ pub(crate) async fn watch_loop(shard: ShardRef) {
     }
 }
 
-async fn read_again(shard: &ShardRef, keys: &[(Key, Bytes)]) {
+async fn read_again(shard: &ShardRef, keys: &[(ConnectionId, Bytes)]) {
     let asked_ms = wall_ms();
     let reads: Vec<_> =
         keys.iter().map(|(connection, key)| shard.borrow().read_watched(*connection, key)).collect();

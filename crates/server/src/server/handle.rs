@@ -1,10 +1,10 @@
 //! A running server, as the rest of the process sees it.
 
-use super::{
-    Control, Exit, InstallError, InstallRequester, Proposal, Shared, health,
-    status::{snapshot, status},
+use crate::{
+    limits::PROVIDER_SEEDS,
+    shared::{Control, Exit, InstallError, InstallRequester, Proposal, Shared, scaling},
+    status::{change, health, snapshot, status},
 };
-use crate::limits::PROVIDER_SEEDS;
 use bytes::Bytes;
 use clockwise_admin::view::{ChangeView, MetricsSnapshot, ScaleView, StatusView};
 use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::LayoutChange, scale::View};
@@ -66,7 +66,7 @@ impl ServerHandle {
 
     /// How far a change of the layout has come.
     pub(crate) fn change(&self) -> ChangeView {
-        super::change(&self.shared)
+        change(&self.shared)
     }
 
     /// Makes an encoded layout durable and adopts it. Installing the same layout again is allowed. Blocks until it is
@@ -107,7 +107,7 @@ impl ServerHandle {
 
     /// The cluster as automatic scaling sees it, and this server's number. `None` while it is no member.
     pub(crate) fn scale_view(&self) -> Option<(MemberNumber, View)> {
-        super::scaling::view(&self.shared)
+        scaling::view(&self.shared)
     }
 
     /// Publishes how automatic scaling stands, and whether this server acts.
@@ -117,7 +117,7 @@ impl ServerHandle {
 
     /// How automatic scaling stands, as `CW.SCALE STATUS` answers it.
     pub(crate) fn scaling(&self) -> ScaleView {
-        super::scaling(&self.shared)
+        scaling::scaling(&self.shared)
     }
 
     /// Remembers what automatic scaling has decided or done.

@@ -1,11 +1,10 @@
 //! What HTTP needs to serve keys: requests to the shards, and the limits that HTTP clients share with all others.
 
-use super::{ServerHandle, Shared};
+use super::ServerHandle;
 use crate::{
-    http::Held,
-    limits::{HTTP_MEMORY_PART, UNCOUNTED_BYTES},
+    limits::UNCOUNTED_BYTES,
     settings::Settings,
-    shard::{Ask, ShardMessage},
+    shared::{Ask, Held, HttpMemory, ShardMessage, Shared, UNIT_BYTES},
 };
 use clockwise_core::{
     ids::MemberNumber,
@@ -15,24 +14,7 @@ use std::{
     os::fd::RawFd,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
-
-/// The unit in which client memory is divided among HTTP clients, in bytes.
-const UNIT_BYTES: usize = 1024;
-
-/// The part of the client memory that HTTP clients may hold.
-#[derive(Debug)]
-pub(crate) struct HttpMemory {
-    free: Arc<Semaphore>,
-    units: usize,
-}
-
-impl HttpMemory {
-    pub(super) fn new(client_memory_bytes: usize) -> HttpMemory {
-        let units = (client_memory_bytes / HTTP_MEMORY_PART / UNIT_BYTES).min(u32::MAX as usize);
-        HttpMemory { free: Arc::new(Semaphore::new(units)), units }
-    }
-}
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 /// A connection that counts as a client until this is dropped.
 #[derive(Debug)]

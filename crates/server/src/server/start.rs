@@ -1,16 +1,13 @@
 //! Starts a server: binds the sockets, recovers the data, starts the threads. Also stops them in order.
 
-use super::{
-    Exit, Listeners, ServerHandle, Shared,
-    control::{ControlLine, start_control_thread},
-    identity::Standing,
-    shared::StartState,
-};
+use super::ServerHandle;
 use crate::{
+    control::start_control_thread,
+    disk::{start_job_threads, start_log_thread, sync_and_rest},
     folder::Folder,
-    log::{start_job_threads, start_log_thread, sync_and_rest},
     settings::Settings,
-    shard::{ShardMessage, start_shard},
+    shard::{Listeners, start_shard},
+    shared::{ControlLine, Exit, ShardMessage, Shared, Standing, StartState},
 };
 use clockwise_core::{slot::Slot, version::Record, witness::Process};
 use clockwise_store::{OpenError, Opened, Options, RecoveryReport};
@@ -79,7 +76,7 @@ impl Server {
         settings: Settings,
         mut folder: Folder,
     ) -> Result<ServerHandle, StartError> {
-        super::files::raise_limit(settings.max_connections);
+        crate::shared::raise_limit(settings.max_connections);
         let opened = open(&settings, &folder)?;
         let before = folder.identity.incarnation;
         take_new_incarnation_after_loss(&mut folder, &opened.report)?;
@@ -184,7 +181,7 @@ fn start_threads(
     opened: Opened,
     folder: Folder,
     listeners: Listeners,
-    steps: std::sync::mpsc::Receiver<super::Control>,
+    steps: std::sync::mpsc::Receiver<crate::shared::Control>,
 ) -> io::Result<Threads> {
     let disk = Arc::clone(&folder.disk);
     let control = start_control_thread(shared, folder, steps)?;

@@ -2,29 +2,7 @@
 //!
 //! The key of a removed value finds nothing, even if another value has taken its index.
 
-/// The key of a value in one [`Arena`]. Fits in a `u64`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Key(u64);
-
-impl Key {
-    /// The key as a number, to be used as a [`clockwise_core::request::Ticket`].
-    pub(crate) fn number(self) -> u64 {
-        self.0
-    }
-
-    /// From [`Key::number`].
-    pub(crate) fn from_number(number: u64) -> Key {
-        Key(number)
-    }
-
-    fn index(self) -> usize {
-        (self.0 & 0xffff_ffff) as usize
-    }
-
-    fn generation(self) -> u32 {
-        (self.0 >> 32) as u32
-    }
-}
+use std::marker::PhantomData;
 
 #[derive(Debug)]
 struct ArenaPlace<T> {
@@ -32,16 +10,22 @@ struct ArenaPlace<T> {
     value: Option<T>,
 }
 
-/// See the module.
+/// Values of type `T` under keys of type `K`. A key has the generation in its upper half and the index in its lower half.
 #[derive(Debug)]
-pub(crate) struct Arena<T> {
+pub(crate) struct Arena<K, T> {
     places: Vec<ArenaPlace<T>>,
     free: Vec<u32>,
+    key: PhantomData<K>,
 }
 
-impl<T> Arena<T> {
-    pub(crate) fn new() -> Arena<T> {
-        Arena { places: Vec::new(), free: Vec::new() }
+fn split(key: impl Into<u64>) -> (usize, u32) {
+    let key = key.into();
+    ((key & 0xffff_ffff) as usize, (key >> 32) as u32)
+}
+
+impl<K: From<u64> + Into<u64>, T> Arena<K, T> {
+    pub(crate) fn new() -> Arena<K, T> {
+        Arena { places: Vec::new(), free: Vec::new(), key: PhantomData }
     }
 
     /// The number of values.
@@ -49,7 +33,7 @@ impl<T> Arena<T> {
         self.places.len() - self.free.len()
     }
 
-    pub(crate) fn insert(&mut self, value: T) -> Key {
+    pub(crate) fn insert(&mut self, value: T) -> K {
         let index = match self.free.pop() {
             Some(index) => index,
             None => {
@@ -60,34 +44,37 @@ impl<T> Arena<T> {
         };
         let place = &mut self.places[index as usize];
         place.value = Some(value);
-        Key(u64::from(place.generation) << 32 | u64::from(index))
+        K::from(u64::from(place.generation) << 32 | u64::from(index))
     }
 
-    pub(crate) fn get(&self, key: Key) -> Option<&T> {
-        let place = self.places.get(key.index())?;
-        if place.generation == key.generation() { place.value.as_ref() } else { None }
+    pub(crate) fn get(&self, key: K) -> Option<&T> {
+        let (index, generation) = split(key);
+        let place = self.places.get(index)?;
+        if place.generation == generation { place.value.as_ref() } else { None }
     }
 
-    pub(crate) fn get_mut(&mut self, key: Key) -> Option<&mut T> {
-        let place = self.places.get_mut(key.index())?;
-        if place.generation == key.generation() { place.value.as_mut() } else { None }
+    pub(crate) fn get_mut(&mut self, key: K) -> Option<&mut T> {
+        let (index, generation) = split(key);
+        let place = self.places.get_mut(index)?;
+        if place.generation == generation { place.value.as_mut() } else { None }
     }
 
-    pub(crate) fn remove(&mut self, key: Key) -> Option<T> {
-        let place = self.places.get_mut(key.index())?;
-        if place.generation != key.generation() {
+    pub(crate) fn remove(&mut self, key: K) -> Option<T> {
+        let (index, generation) = split(key);
+        let place = self.places.get_mut(index)?;
+        if place.generation != generation {
             return None;
         }
         let value = place.value.take()?;
         place.generation = place.generation.wrapping_add(1);
-        self.free.push(key.index() as u32);
+        self.free.push(index as u32);
         Some(value)
     }
 
     /// All keys, in no particular order.
-    pub(crate) fn keys(&self) -> Vec<Key> {
+    pub(crate) fn keys(&self) -> Vec<K> {
         let occupied = self.places.iter().enumerate().filter(|(_, place)| place.value.is_some());
-        occupied.map(|(index, place)| Key(u64::from(place.generation) << 32 | index as u64)).collect()
+        occupied.map(|(index, place)| K::from(u64::from(place.generation) << 32 | index as u64)).collect()
     }
 }
 
@@ -97,7 +84,7 @@ mod tests {
 
     #[test]
     fn a_key_of_a_removed_value_finds_nothing_in_its_successor() {
-        let mut arena = Arena::new();
+        let mut arena = Arena::<u64, _>::new();
         let first = arena.insert("first");
         assert_eq!(arena.remove(first), Some("first"));
         let second = arena.insert("second");

@@ -7,23 +7,12 @@ use super::{
     Requester, ShardState,
     room::{Waiter, WantedWrite},
 };
-use crate::{
-    http::Held,
-    redis::{counted_request, is_write},
+use crate::shared::{
+    Ask,
+    metrics::{counted_request, is_write},
 };
-use clockwise_core::request::{Op, Outcome, Rejected, Request};
+use clockwise_core::request::{Op, Outcome, Rejected};
 use tokio::sync::oneshot;
-
-/// A request, and where its outcome goes.
-#[derive(Debug)]
-pub(crate) struct Ask {
-    pub(crate) request: Request,
-    /// The deadline that the client has set, if any.
-    pub(crate) deadline_ms: Option<u64>,
-    pub(crate) reply: oneshot::Sender<Outcome>,
-    /// The memory of the value counts as that of clients until the request starts.
-    pub(crate) held: Option<Held>,
-}
 
 /// What is kept of an [`Ask`] until its outcome is known.
 #[derive(Debug)]

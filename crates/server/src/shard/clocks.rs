@@ -1,7 +1,8 @@
 //! Shard 0 judges the clocks of all servers: it passes the measurements of the other clocks to the server's clock, and
 //! sends the judgement to all shards.
 
-use super::{ShardMessage, ShardState};
+use super::ShardState;
+use crate::shared::ShardMessage;
 use clockwise_core::{
     ids::MemberNumber,
     outbox::Event,

@@ -6,11 +6,14 @@
 //! other shards; last, each socket with new bytes gets one write.
 
 use super::{
-    ShardMessage, ShardRef, ShardState,
-    message::LogMessage,
+    ShardRef, ShardState,
     output::{Progress, Writer, write_when_possible},
 };
-use crate::{limits::FLUSH_ROUNDS, peer::Unsent, server::Control};
+use crate::{
+    limits::FLUSH_ROUNDS,
+    peer::Unsent,
+    shared::{Control, LogMessage, ShardMessage},
+};
 use clockwise_core::{
     ids::MemberNumber,
     message::Message,

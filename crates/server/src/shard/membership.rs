@@ -1,8 +1,8 @@
 //! Shard 0 runs the server's gossip: it passes messages and the time to gossip, sends the verdicts to all shards, and
 //! publishes the state of the members.
 
-use super::{ShardMessage, ShardState};
-use crate::server::{MembershipView, health::Peer};
+use super::ShardState;
+use crate::shared::{MembershipView, ShardMessage, health::Peer};
 use clockwise_core::{
     gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
     ids::MemberNumber,

@@ -10,9 +10,8 @@ mod clocks;
 mod crossing;
 mod expect;
 mod flush;
-mod mailbox;
+mod listeners;
 mod membership;
-mod message;
 pub(crate) mod output;
 mod pace;
 mod receive;
@@ -23,22 +22,11 @@ mod store;
 mod ticker;
 mod tickets;
 
-pub(crate) use arena::Key;
-pub(crate) use ask::Ask;
-pub(crate) use crossing::{Crossed, Gate, room_behind};
-pub(crate) use mailbox::Mailbox;
-pub(crate) use message::{LogMessage, ShardMessage};
-pub(crate) use room::{Crowding, Turn, WantedWrite};
-pub(crate) use state::{ShardRef, ShardState};
-pub(crate) use store::Expected;
-use ticker::Ticker;
-pub(crate) use tickets::{CountTargets, Requester};
-
-use crate::{
-    limits::LATE_TICK_MS,
-    server::{Listeners, Shared},
-};
+use crate::{limits::LATE_TICK_MS, shared::Shared};
 use clockwise_store::Engine;
+pub use listeners::Listeners;
+pub(crate) use room::{Turn, WantedWrite};
+pub(crate) use state::{ShardRef, ShardState};
 use std::{
     cell::RefCell,
     io,
@@ -46,6 +34,9 @@ use std::{
     sync::Arc,
     thread::{self, JoinHandle},
 };
+pub(crate) use store::Expected;
+use ticker::Ticker;
+pub(crate) use tickets::Requester;
 use tokio::{
     runtime::{Builder, LocalOptions},
     task::spawn_local,

@@ -3,8 +3,11 @@
 //! A shard never waits for a socket. Bytes that the socket does not accept stay in the buffer, and a task writes them
 //! when the socket has room.
 
-use super::{Key, ShardRef, ShardState};
-use crate::limits::{KEEP_BUFFER_BYTES, KEEP_CLIENT_BUFFER_BYTES};
+use super::{ShardRef, ShardState};
+use crate::{
+    limits::{KEEP_BUFFER_BYTES, KEEP_CLIENT_BUFFER_BYTES},
+    shared::ConnectionId,
+};
 use clockwise_core::ids::MemberNumber;
 use clockwise_kernel::{CALLS_AT_ONCE, SocketCalls};
 use smallvec::SmallVec;
@@ -143,7 +146,7 @@ impl Output {
 /// The owner of an output.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Writer {
-    Client(Key),
+    Client(ConnectionId),
     Link(MemberNumber, u16),
 }
 
@@ -205,7 +208,7 @@ impl ShardState {
     }
 
     /// Marks a connection for the next flush, because it has something to write or may continue.
-    pub(crate) fn touch_client(&mut self, connection: Key) {
+    pub(crate) fn touch_client(&mut self, connection: ConnectionId) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         if !client.output.dirty {
             client.output.dirty = true;

@@ -1,7 +1,7 @@
 //! Handles messages from other threads and from peers, in order.
 
-use super::{Requester, ShardMessage, ShardRef, ShardState};
-use crate::{limits::DRAIN_MS, peer, redis, server::BACKUP};
+use super::{Requester, ShardRef, ShardState};
+use crate::{folder::kept::BACKUP, limits::DRAIN_MS, peer, redis, shared::ShardMessage};
 use clockwise_core::{
     hlc::Hlc,
     ids::MemberNumber,

@@ -9,41 +9,16 @@
 //! The number of requests in flight is divided among the connections as well ([`Pace`]): a single long pipeline may
 //! have many, and each of twenty gets a share.
 
-use super::{Ask, Key, ShardState, pace::Pace};
-use crate::limits::{
-    LARGE_BYTES, LARGE_PRESSURE, LARGE_REST, LARGE_REST_MS, LARGE_WRITES_BYTES, LOG_LARGE_BYTES, SHARDS,
-    SLOWED_MS, WRITE_PRESSURE,
+use super::{ShardState, pace::Pace};
+use crate::{
+    limits::{
+        LARGE_BYTES, LARGE_PRESSURE, LARGE_REST, LARGE_REST_MS, LARGE_WRITES_BYTES, LOG_LARGE_BYTES,
+        SLOWED_MS, WRITE_PRESSURE,
+    },
+    shared::{Ask, ConnectionId},
 };
 use clockwise_core::{limits::OPERATIONS, slot::Slot};
-use std::{
-    collections::VecDeque,
-    sync::atomic::{AtomicU16, AtomicUsize, Ordering::Relaxed},
-};
-
-/// How busy each shard of the server is. All shards read this, and each publishes its own part.
-#[derive(Debug, Default)]
-pub(crate) struct Crowding {
-    /// The shards that would soon refuse all writes, as bits.
-    full: AtomicU16,
-    /// Large frames that wait for the slowest peer of each shard, in bytes.
-    behind: [AtomicUsize; SHARDS],
-}
-
-const _: () = assert!(SHARDS <= u16::BITS as usize);
-
-impl Crowding {
-    /// Whether some shard would soon refuse all writes.
-    fn is_full(&self) -> bool {
-        self.full.load(Relaxed) != 0
-    }
-
-    fn set_full(&self, shard: u16, full: bool) {
-        let bit = 1 << shard;
-        if (self.full.load(Relaxed) & bit != 0) != full {
-            self.full.fetch_xor(bit, Relaxed);
-        }
-    }
-}
+use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
 /// Whether a connection may start the write that it wants to start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -81,7 +56,7 @@ impl WantedWrite {
 #[derive(Debug)]
 pub(super) enum Waiter {
     /// A connection, which is told when it may.
-    Connection(Key),
+    Connection(ConnectionId),
     /// A thread that is not a shard. The write is started for it.
     Thread(Box<Ask>),
 }
@@ -141,7 +116,7 @@ impl Room {
 
 impl ShardState {
     /// Whether a write of this many bytes may start without asking for its turn: it is small, and no other one waits.
-    pub(crate) fn may_write_at_once(&self, connection: Key, bytes: usize) -> bool {
+    pub(crate) fn may_write_at_once(&self, connection: ConnectionId, bytes: usize) -> bool {
         bytes < LARGE_BYTES
             && self.room.small.is_empty()
             && !self.shared.crowding.is_full()
@@ -149,7 +124,7 @@ impl ShardState {
     }
 
     /// Whether a write may start. If not, the connection is woken when it may, or when it has waited for too long.
-    pub(crate) fn turn(&mut self, connection: Key, wanted: WantedWrite) -> Turn {
+    pub(crate) fn turn(&mut self, connection: ConnectionId, wanted: WantedWrite) -> Turn {
         let Some(client) = self.connections.get_mut(connection) else { return Turn::Late };
         match client.turn {
             Turn::None => {}
@@ -256,7 +231,7 @@ impl ShardState {
         }
     }
 
-    fn give_turn(&mut self, connection: Key, turn: Turn) {
+    fn give_turn(&mut self, connection: ConnectionId, turn: Turn) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         client.turn = turn;
         let gathers = client.barrier.filter(|&seq| {

@@ -1,10 +1,11 @@
 //! The last step of a shard at a clean stop: it writes its memtables to tables, so that the next start need not read
 //! everything from the log. It has a few seconds for that. The rest stays in the log.
 
-use super::{ShardMessage, ShardState, arena::Arena};
+use super::{ShardState, arena::Arena};
 use crate::{
     limits::{SETTLE_BYTES, SETTLE_MS},
     peer::Links,
+    shared::ShardMessage,
 };
 use std::{
     thread,

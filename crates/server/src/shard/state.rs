@@ -4,16 +4,16 @@
 //! ([`super::flush`]) carries these out once per wake-up. Nothing here blocks, and the state is never borrowed for
 //! longer than one step of a task.
 
-use super::{
-    Key, ShardMessage, arena::Arena, crossing::Crossing, output::socket_calls, room::Room, store::Store,
-    ticker::Ticker, tickets::Tickets,
-};
+use super::{arena::Arena, output::socket_calls, room::Room, store::Store, ticker::Ticker, tickets::Tickets};
 use crate::{
     limits::PUBLISH_MS,
     peer::Links,
     policy::ThreadPolicy,
-    redis::{Connection, ReadySockets, Seq},
-    server::{MapKeeper, OwnLoad, Shared, clock::Reading, metrics::ShardMetrics},
+    redis::{Connection, ReadySockets},
+    shared::{
+        ConnectionId, Crossing, MapKeeper, OwnLoad, Seq, ShardMessage, Shared, clock::Reading,
+        metrics::ShardMetrics,
+    },
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -59,7 +59,7 @@ pub(crate) struct ShardState {
     pub(super) store: Store,
     pub(super) outbox: Outbox,
     pub(crate) tickets: Tickets,
-    pub(crate) connections: Arena<Connection>,
+    pub(crate) connections: Arena<ConnectionId, Connection>,
     /// Writes of clients that wait for their turn.
     pub(crate) room: Room,
     pub(crate) links: Links,
@@ -75,19 +75,19 @@ pub(crate) struct ShardState {
     /// long they took.
     pub(crate) ended: Vec<(usize, u64)>,
     /// Connections with something to write.
-    pub(super) dirty_clients: Vec<Key>,
+    pub(super) dirty_clients: Vec<ConnectionId>,
     /// Connections that wait in `WAIT`, with the places of their replies.
-    pub(crate) waits: Vec<(Key, Seq)>,
+    pub(crate) waits: Vec<(ConnectionId, Seq)>,
     /// Connections whose command waits for the end of a pause.
-    pub(crate) paused: Vec<Key>,
+    pub(crate) paused: Vec<ConnectionId>,
     /// Commands that overload has held up until the next tick; at most one for each connection.
-    pub(crate) resting: Vec<(Key, Seq)>,
+    pub(crate) resting: Vec<(ConnectionId, Seq)>,
     /// Connections that are to be closed once their last reply is sent.
-    pub(crate) leaving: Vec<Key>,
+    pub(crate) leaving: Vec<ConnectionId>,
     /// Links with something to write.
     pub(crate) dirty_links: Vec<(MemberNumber, u16)>,
     /// Commands over several keys with large replies, which wait until other such commands are done.
-    pub(crate) large_gathers: Vec<(Key, Seq)>,
+    pub(crate) large_gathers: Vec<(ConnectionId, Seq)>,
     /// When one of `large_gathers` last continued, in monotonic milliseconds.
     pub(crate) gathered_ms: u64,
     /// When clients last read replies while `large_gathers` waited, in monotonic milliseconds.
@@ -126,7 +126,7 @@ pub(crate) struct ShardState {
     /// Whether the versions of all members have been known once.
     pub(super) knows_versions: bool,
     /// Connections whose command waits for the first map.
-    map_waits: Vec<Key>,
+    map_waits: Vec<ConnectionId>,
     /// Writes were refused at the last check because the disk is nearly full.
     disk_full: bool,
     /// The epoch of the last record of which everything is on disk.
@@ -222,7 +222,7 @@ impl ShardState {
 
     /// Whether a connection must wait for the first routing map: a server that has just started waits for its peers
     /// before it makes one. The connection is woken when the map exists.
-    pub(crate) fn waits_for_map(&mut self, connection: Key) -> bool {
+    pub(crate) fn waits_for_map(&mut self, connection: ConnectionId) -> bool {
         let waits = self.shared.topology().is_none() && self.shared.layout().is_some();
         if waits {
             self.map_waits.push(connection);

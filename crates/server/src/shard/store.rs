@@ -1,7 +1,7 @@
 //! The storage that `core` uses: the engine of a shard. It also slows writers down, and at last refuses them, when the
 //! commit log is behind.
 
-use crate::{limits::SLOW_READ_BYTES, log::LogQueue};
+use crate::{limits::SLOW_READ_BYTES, shared::LogQueue};
 use bytes::Bytes;
 use clockwise_core::{
     ids::Lsn,
@@ -185,7 +185,7 @@ impl Storage for Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{limits::LOG_SLOW_BYTES, shard::LogMessage};
+    use crate::{limits::LOG_SLOW_BYTES, shared::LogMessage};
     use clockwise_store::{Options, SimDisk};
 
     #[test]

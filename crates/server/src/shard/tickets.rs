@@ -1,17 +1,13 @@
 //! Sends requests to the shards that own their keys, remembers who made each request, and delivers the outcome.
 
-use super::{
-    Expected, ShardMessage, ShardState,
-    arena::{Arena, Key},
-    ask::Asked,
-};
+use super::{Expected, ShardState, arena::Arena, ask::Asked};
 use crate::{
     limits::LARGE_BYTES,
-    redis::{PendingWork, Ready, Seq, outcome_bytes},
+    redis::{PendingWork, Ready, outcome_bytes},
+    shared::{ConnectionId, CountTargets, Seq, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_core::{
-    ids::MemberNumber,
     limits::OPERATIONS,
     request::{
         BareKind, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request, Ticket,
@@ -20,16 +16,13 @@ use clockwise_core::{
 };
 use std::sync::Arc;
 
-/// For a count of live keys: the members to ask, each with ranges of slots.
-pub(crate) type CountTargets = Vec<(MemberNumber, Vec<(Slot, Slot)>)>;
-
 /// Where an outcome goes.
 #[derive(Debug)]
 pub(crate) enum Requester {
     /// A command of a client connection of this shard.
     Client {
         /// The connection.
-        connection: Key,
+        connection: ConnectionId,
         /// The command's place among its replies.
         seq: Seq,
         /// Which of the command's keys.
@@ -53,7 +46,7 @@ struct Open {
 /// The requests of a shard that have no outcome yet.
 #[derive(Debug)]
 pub(crate) struct Tickets {
-    open: Arena<Open>,
+    open: Arena<u64, Open>,
     /// Bytes of large values that are being written.
     large_bytes: usize,
 }
@@ -90,7 +83,7 @@ impl ShardState {
         };
         let is_too_late = self.stopping && !self.has_begun(&waiting);
         let open = Open { waiting, large_bytes, since_ms: self.reading.now.mono_ms };
-        let ticket = Ticket(self.tickets.open.insert(open).number());
+        let ticket = Ticket(self.tickets.open.insert(open));
         self.tickets.large_bytes += large_bytes;
         self.flush_later();
         let refusal = match () {
@@ -167,7 +160,7 @@ impl ShardState {
     /// Rejects a request that has not started.
     pub(crate) fn reject(&mut self, waiting: Requester, why: Rejected) {
         let open = Open { waiting, large_bytes: 0, since_ms: self.reading.now.mono_ms };
-        let ticket = Ticket(self.tickets.open.insert(open).number());
+        let ticket = Ticket(self.tickets.open.insert(open));
         self.outbox.replies.push((ticket, Outcome::Rejected(why)));
         self.flush_later();
     }
@@ -175,7 +168,7 @@ impl ShardState {
     /// Notes that a request has ended, and returns who waits for it.
     #[inline]
     fn close_ticket(&mut self, ticket: Ticket) -> Option<Requester> {
-        let Open { waiting, large_bytes, since_ms } = self.tickets.open.remove(Key::from_number(ticket.0))?;
+        let Open { waiting, large_bytes, since_ms } = self.tickets.open.remove(ticket.0)?;
         self.tickets.large_bytes -= large_bytes;
         let now_ms = self.reading.now.mono_ms;
         let took_ms = now_ms.saturating_sub(since_ms);
@@ -262,7 +255,7 @@ impl ShardState {
     }
 
     /// All requests of a command are answered.
-    pub(crate) fn gathered(&mut self, connection: Key, seq: Seq) {
+    pub(crate) fn gathered(&mut self, connection: ConnectionId, seq: Seq) {
         let Some(client) = self.connections.get_mut(connection) else { return };
         self.shared.client_memory.gathered(client.id);
         let bytes = match client.replies.get_mut(seq).map(|pending| &mut pending.work) {
@@ -287,7 +280,7 @@ impl ShardState {
     /// Lists keys of a cell in the shard that owns it.
     pub(crate) fn submit_list(&mut self, waiting: Requester, request: ListRequest) {
         let open = Open { waiting, large_bytes: 0, since_ms: self.reading.now.mono_ms };
-        let ticket = Ticket(self.tickets.open.insert(open).number());
+        let ticket = Ticket(self.tickets.open.insert(open));
         self.flush_later();
         let owner = self.owner_of(request.from.slot);
         match &mut self.core {
@@ -312,7 +305,7 @@ impl ShardState {
         expiring: bool,
     ) {
         let open = Open { waiting, large_bytes: 0, since_ms: self.reading.now.mono_ms };
-        let ticket = Ticket(self.tickets.open.insert(open).number());
+        let ticket = Ticket(self.tickets.open.insert(open));
         self.flush_later();
         let owner = cell % self.shared.shards;
         match &mut self.core {

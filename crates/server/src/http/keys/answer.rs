@@ -6,8 +6,9 @@ use super::{
     memory,
 };
 use crate::{
-    http::{ErrorBody, Held, accept, connection::Standing, readers::UnderWay},
+    http::{ErrorBody, accept, connection::Standing, readers::UnderWay},
     limits::{HTTP_ASIDE_BYTES, UNCOUNTED_BYTES},
+    shared::Held,
     shown::{Viewer, bytes_of},
 };
 use axum::{

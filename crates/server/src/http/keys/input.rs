@@ -2,8 +2,9 @@
 
 use super::{Failure, Keys, memory};
 use crate::{
-    http::{Held, connection::Standing},
+    http::connection::Standing,
     limits::{HTTP_DROPPED_BYTES, HTTP_VALUE_MS, LINGER_MS},
+    shared::Held,
 };
 use axum::{
     body::{Body, HttpBody},

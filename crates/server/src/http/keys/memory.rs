@@ -1,10 +1,7 @@
 //! Memory for values and answers. All HTTP clients share a part of the memory for clients.
 
 use super::{Failure, Keys};
-use crate::{
-    http::{Held, connection::Standing},
-    limits::SLOWED_MS,
-};
+use crate::{http::connection::Standing, limits::SLOWED_MS, shared::Held};
 use std::time::Duration;
 use tokio::time::timeout;
 

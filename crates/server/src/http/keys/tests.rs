@@ -1,8 +1,9 @@
 //! Requests for keys over real sockets, answered by a server that says what it is told to.
 
 use crate::{
-    http::{Check, ErrorBody, Family, Held, HttpListener, Keys, Later, Served, tests::ask},
+    http::{Check, ErrorBody, Family, HttpListener, Keys, Later, Served, tests::ask},
     settings::Settings,
+    shared::Held,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 //! reports itself if it is not.
 
 use super::shown;
-use crate::server::Topology;
+use crate::shared::Topology;
 use clockwise_core::{ids::MemberNumber, limits::SLOTS};
 use std::{collections::BTreeSet, fmt::Write};
 

@@ -16,7 +16,7 @@ mod shards;
 mod slots;
 
 use super::failure::Failure;
-use crate::server::{Shared, Topology};
+use crate::shared::{Shared, Topology};
 use clockwise_core::{
     ids::MemberNumber,
     layout::{Addresses, Member},

@@ -2,7 +2,7 @@
 //! `fail`, without slots.
 
 use super::{NodeEntry, entry, entry_of, shown};
-use crate::server::{Shared, Topology};
+use crate::shared::{Shared, Topology};
 use clockwise_core::{ids::MemberNumber, layout::MapRow};
 use std::fmt::Write;
 

@@ -1,7 +1,7 @@
 //! `CLUSTER SHARDS`: each master with its ranges of slots.
 
 use super::{NodeEntry, entry, nodes::ranges};
-use crate::server::{Shared, Topology};
+use crate::shared::{Shared, Topology};
 use clockwise_core::ids::MemberNumber;
 use clockwise_wire::resp::ReplyWriter;
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! `CLUSTER SLOTS`: the range and the master of each row of the map.
 
 use super::entry;
-use crate::server::{Shared, Topology};
+use crate::shared::{Shared, Topology};
 use clockwise_wire::resp::ReplyWriter;
 
 pub(super) fn write(shared: &Shared, topology: &Topology, writer: &mut ReplyWriter<'_>) {

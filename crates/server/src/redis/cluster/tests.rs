@@ -2,8 +2,8 @@
 
 use super::{entry_of, info, nodes, split};
 use crate::{
-    server::{Control, Shared, Standing, StartState, Topology},
     settings::Settings,
+    shared::{Control, Shared, Standing, StartState, Topology},
 };
 use clockwise_core::{
     hlc::Hlc,

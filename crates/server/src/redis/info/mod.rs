@@ -6,10 +6,12 @@
 
 mod statistics;
 
-use super::{Port, Ready, Seq, execute::Start};
+use super::{Ready, execute::Start};
 use crate::{
-    server::{self, health, snapshot},
-    shard::{Key, ShardState},
+    process,
+    shard::ShardState,
+    shared::{ConnectionId, Port, Seq},
+    status::{health, snapshot},
 };
 use bytes::Bytes;
 use clockwise_admin::view::MetricsSnapshot;
@@ -89,7 +91,7 @@ impl ShardState {
     /// Completes `INFO` when the keys are counted, or cannot be.
     pub(crate) fn finish_info(
         &mut self,
-        connection: Key,
+        connection: ConnectionId,
         seq: Seq,
         report: &Report,
         keys: Option<(u64, u64)>,
@@ -129,7 +131,7 @@ fn push_section(
     text: &mut String,
     section: &str,
     state: &ShardState,
-    connection: Key,
+    connection: ConnectionId,
     (metrics, since): (&MetricsSnapshot, &MetricsSnapshot),
 ) {
     let title = match section {
@@ -168,7 +170,7 @@ fn server(state: &ShardState, port: Port) -> Lines {
         ("redis_version", REDIS_VERSION.to_owned()),
         ("clockwise_version", env!("CARGO_PKG_VERSION").to_owned()),
         ("redis_mode", mode.to_owned()),
-        ("os", server::system()),
+        ("os", process::system()),
         ("arch_bits", usize::BITS.to_string()),
         ("process_id", std::process::id().to_string()),
         ("process_supervised", "no".to_owned()),
@@ -190,8 +192,8 @@ fn clients(state: &ShardState, metrics: &MetricsSnapshot) -> Lines {
 }
 
 fn memory() -> Lines {
-    let memory = server::memory();
-    let machine = server::machine_memory();
+    let memory = process::memory();
+    let machine = process::machine_memory();
     vec![
         // The allocator does not report how much memory is allocated.
         ("used_memory", memory.resident.to_string()),
@@ -242,7 +244,7 @@ fn replication(state: &ShardState) -> Lines {
 }
 
 fn cpu() -> Lines {
-    let cpu = server::cpu();
+    let cpu = process::cpu();
     vec![("used_cpu_sys", format!("{:.6}", cpu.system)), ("used_cpu_user", format!("{:.6}", cpu.user))]
 }
 

@@ -3,11 +3,8 @@
 //! At first that is taken to be the map at the time of connecting. A fetch by the same program, or the connection's keys, can
 //! show that it is older. A fetch on the connection itself, or its keys, can confirm a newer one.
 
-use super::{
-    evidence::{Finding, KeyEvidence},
-    fetches::Fetch,
-    history::MapHistory,
-};
+use super::evidence::{Finding, KeyEvidence};
+use crate::shared::{map_fetches::Fetch, map_history::MapHistory};
 use clockwise_core::{ids::MemberNumber, slot::Slot};
 
 /// See the module. The numbers are those of maps.

@@ -4,8 +4,10 @@
 //! spread over all slots, so each different slot makes it less likely that they fit a map by chance. Clients that do not know
 //! `MOVED` must never get it, so only overwhelming evidence counts.
 
-use super::history::MapHistory;
-use crate::limits::{MAP_EVIDENCE_COMMANDS, MAP_REDIRECTS};
+use crate::{
+    limits::{MAP_EVIDENCE_COMMANDS, MAP_REDIRECTS},
+    shared::map_history::MapHistory,
+};
 use clockwise_core::{limits::SLOTS, slot::Slot};
 
 /// The chance that keys fit an outdated map by accident, below which the client gets `MOVED`, ...
@@ -175,7 +177,7 @@ impl KeyEvidence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::redis::routing::history::tests::history;
+    use crate::shared::map_history::tests::history;
 
     /// The findings for the keys `key:0`, `key:1` and so on whose slots are below `end`.
     fn findings(end: u16, keys: impl Iterator<Item = u32>) -> Vec<Finding> {

@@ -6,8 +6,8 @@
 //!
 //! | module | |
 //! |---|---|
-//! | [`history`] | the maps that this server has had, and since when each master is named |
-//! | [`fetches`] | which map each library on each host has fetched here |
+//! | `shared::map_history` | the maps that this server has had, and since when each master is named |
+//! | `shared::map_fetches` | which map each library on each host has fetched here |
 //! | [`evidence`] | which of these maps the keys of a connection fit |
 //! | [`client_map`] | the oldest map that the client of a connection may have |
 //! | [`moved`] | `MOVED`, so that the client fetches the map |
@@ -15,12 +15,8 @@
 
 mod client_map;
 mod evidence;
-mod fetches;
-mod history;
 mod moved;
 mod part;
 
 pub(super) use client_map::ClientMap;
-pub(super) use fetches::Fetches;
-pub(super) use history::{Maps, Ranges};
 pub(super) use part::KeylessCommand;

@@ -6,10 +6,11 @@
 //! - One whose program has fetched a map here, and whose keys prove that it follows an outdated one. Only a command that comes
 //!   alone is refused: clients do not repeat the commands of a pipeline, or not in their order.
 
-use super::{evidence::Finding, fetches::Program};
+use super::evidence::Finding;
 use crate::{
     redis::cluster,
-    shard::{Key, ShardState},
+    shard::ShardState,
+    shared::{ConnectionId, map_fetches::Program},
 };
 use bytes::Bytes;
 use clockwise_core::slot::Slot;
@@ -33,7 +34,7 @@ fn only_key(command: &Command) -> Option<&Bytes> {
 
 impl ShardState {
     /// Notes which map a connection is sent, if the answer to the command has the map.
-    pub(in crate::redis) fn tell_map(&mut self, connection: Key, command: ClusterCommand) {
+    pub(in crate::redis) fn tell_map(&mut self, connection: ConnectionId, command: ClusterCommand) {
         if !matches!(command, ClusterCommand::Slots | ClusterCommand::Shards | ClusterCommand::Nodes) {
             return;
         }
@@ -42,7 +43,7 @@ impl ShardState {
         let number = self.shared.map_number();
         let Some(topology) = self.shared.topology() else { return };
         let Some(client) = self.connections.get_mut(connection) else { return };
-        if let Some(program) = Program::of(client) {
+        if let Some(program) = Program::of(client.remote.ip(), &client.session.library) {
             self.shared.admin.fetches.note(program, number);
         }
         let Some(map) = &mut client.map else { return };
@@ -54,14 +55,14 @@ impl ShardState {
     }
 
     /// Notes whether more input has arrived behind the command that is executed next.
-    pub(in crate::redis) fn note_following(&mut self, connection: Key, is_followed: bool) {
+    pub(in crate::redis) fn note_following(&mut self, connection: ConnectionId, is_followed: bool) {
         if let Some(map) = self.connections.get_mut(connection).and_then(|client| client.map.as_mut()) {
             map.is_followed = is_followed;
         }
     }
 
     /// The error to answer instead of executing a command, if its key has moved.
-    pub(in crate::redis) fn moved(&mut self, connection: Key, command: &Command) -> Option<String> {
+    pub(in crate::redis) fn moved(&mut self, connection: ConnectionId, command: &Command) -> Option<String> {
         let number = self.shared.map_number();
         let client = self.connections.get_mut(connection)?;
         // A transaction that has begun is finished here.
@@ -72,7 +73,8 @@ impl ShardState {
         let (history, topology) = (self.shared.admin.maps.history()?, self.shared.topology()?);
         let is_idle =
             client.is_idle() && client.session.transaction.is_none() && client.session.watched.is_empty();
-        let (program, fetches) = (Program::of(client), &self.shared.admin.fetches);
+        let (program, fetches) =
+            (Program::of(client.remote.ip(), &client.session.library), &self.shared.admin.fetches);
         let map = client.map.as_mut()?;
         let master = history.map.row(slot).master;
         let lacks = |member| map.told.as_ref().is_some_and(|told| !told.contains(member));

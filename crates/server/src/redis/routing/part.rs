@@ -7,10 +7,10 @@
 //! - For others the server also covers the slots of the newcomer. They may get a key twice, but miss none.
 //! - A count cannot be covered, so every client gets the error once.
 
-use super::{fetches::Program, history::Ranges};
 use crate::{
     redis::Failure,
-    shard::{Key, ShardState},
+    shard::ShardState,
+    shared::{ConnectionId, map_fetches::Program, map_history::Ranges},
 };
 use clockwise_core::request::Rejected;
 
@@ -45,14 +45,14 @@ impl ShardState {
     /// map that the client may have.
     pub(in crate::redis) fn check_map(
         &mut self,
-        connection: Key,
+        connection: ConnectionId,
         command: KeylessCommand,
     ) -> Result<u64, &'static str> {
         let (admin, now_ms) = (&self.shared.admin, self.reading.now.mono_ms);
         let Some((history, client)) = admin.maps.history().zip(self.connections.get_mut(connection)) else {
             return Ok(u64::MAX);
         };
-        let program = Program::of(client);
+        let program = Program::of(client.remote.ip(), &client.session.library);
         let fetch = program.and_then(|program| admin.fetches.get(program));
         let repeats = REPEATING_LIBRARIES.iter().any(|name| client.session.library.starts_with(name));
         let Some(map) = &mut client.map else { return Ok(u64::MAX) };
@@ -79,7 +79,7 @@ impl ShardState {
     /// The slots of a command that goes through the keys, or the text of its error.
     pub(in crate::redis) fn part(
         &mut self,
-        connection: Key,
+        connection: ConnectionId,
         command: KeylessCommand,
     ) -> Result<Part, String> {
         let not_ready = || Failure::Rejected(Rejected::NotReady).text();

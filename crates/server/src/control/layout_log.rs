@@ -1,0 +1,230 @@
+//! The chain of layouts on this server, as part of the control thread: makes votes and records durable, has all shards
+//! work under a new record, and passes messages between the chain and its peers.
+
+use crate::{
+    folder::Folder,
+    limits::LINK_LEAVES_MS,
+    shared::{ShardMessage, Shared},
+};
+use bytes::Bytes;
+use clockwise_core::{
+    bug::Bug,
+    ids::{Epoch, MemberNumber},
+    layout_log::{Chain, ChainMessage, ChainOut, LayoutChange, LayoutRecord, Vote},
+};
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct ChainKeeper {
+    /// `None` until the server has a layout.
+    chain: Option<Chain>,
+    /// The epoch of the record that the shards are changing to.
+    entering: Option<Epoch>,
+    /// When this server has entered a record without itself.
+    left: Option<Instant>,
+    /// When an operator or a peer last said something about the layout.
+    asked: Option<Instant>,
+}
+
+/// A ballot may go on for this long without a message, and needs ticks meanwhile.
+const ATTENDS: Duration = Duration::from_secs(60);
+
+/// For this long at least after it has left, a server still passes requests on to the others.
+const LEAVES: Duration = Duration::from_millis(LINK_LEAVES_MS / 2);
+
+impl ChainKeeper {
+    /// Takes what is on disk.
+    fn begin(&mut self, shared: &Shared, folder: &Folder) {
+        self.entering = None;
+        self.chain = folder.record.clone().and_then(|newest| {
+            let me = newest.by_node(shared.node)?.number;
+            let mut seed = [0; 8];
+            // Without randomness two proposers may take longer to get out of each other's way.
+            let _ = getrandom::fill(&mut seed);
+            let vote = folder.vote().map(|stored| stored.map(Vote::decode).transpose());
+            let damaged = !matches!(vote, Ok(Ok(_)));
+            let vote = vote.ok().and_then(Result::ok).flatten();
+            let mut chain = Chain::new(me, newest, vote, u64::from_le_bytes(seed), Bug::None);
+            if damaged {
+                tracing::warn!("the record `vote` is damaged: this server does not vote on the next layout");
+                chain.abstain();
+            }
+            Some(chain)
+        });
+    }
+
+    /// Called when the server starts and when it gets its first layout. Goes on with a record that an earlier process
+    /// has written but not entered with all shards.
+    pub(crate) fn start(&mut self, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
+        self.begin(shared, folder);
+        let Some(newest) = self.chain.as_ref().map(|chain| Arc::clone(chain.newest())) else { return Ok(()) };
+        shared.note_entered(newest.epoch());
+        if folder.layout_record(newest.epoch()).is_none() {
+            // Folders of the first release have only the layout itself. Other servers may ask for its record.
+            folder.save_layout_record(&newest)?;
+        }
+        match folder.layout_record(Epoch(newest.epoch().0 + 1)) {
+            Some(record) => self.with(shared, folder, |chain, now_ms, stored| {
+                chain.on_message(MemberNumber(0), ChainMessage::Records(vec![record]), now_ms, stored)
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// A cluster has made this server, which belonged to none, a member.
+    pub(crate) fn join(&mut self, record: Bytes, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
+        let record = LayoutRecord::decode(record).ok().map(Arc::new);
+        let Some(record) = record.filter(|it| it.by_node(shared.node).is_some()) else { return Ok(()) };
+        if folder.record.is_some() || self.entering.is_some() {
+            return Ok(());
+        }
+        folder.save_layout_record(&record)?;
+        tracing::info!(epoch = record.epoch().0, "this server becomes a member of a cluster");
+        self.entering = Some(record.epoch());
+        shared.set_record(Arc::clone(&record));
+        shared.confirm_if_enough();
+        shared.tell_all(|| ShardMessage::Joined(Arc::clone(&record)));
+        Ok(())
+    }
+
+    /// A member says that this server has left the cluster. If that is news, it serves nothing from now on, and no process
+    /// starts on its folder again.
+    pub(super) fn told_left(
+        &mut self,
+        by: MemberNumber,
+        shared: &Shared,
+        folder: &mut Folder,
+    ) -> io::Result<()> {
+        if let Some(chain) = self.chain.as_mut().filter(|chain| chain.has_left()) {
+            chain.informed(by);
+            return Ok(());
+        }
+        folder.mark_left()?;
+        shared.end_left();
+        Ok(())
+    }
+
+    /// A message of a peer.
+    pub(crate) fn on_message(
+        &mut self,
+        from: MemberNumber,
+        message: ChainMessage,
+        shared: &Shared,
+        folder: &mut Folder,
+    ) -> io::Result<()> {
+        self.asked = Some(Instant::now());
+        self.with(shared, folder, |chain, now_ms, stored| chain.on_message(from, message, now_ms, stored))
+    }
+
+    /// A peer works under a newer layout.
+    pub(super) fn told_newer(
+        &mut self,
+        from: MemberNumber,
+        shared: &Shared,
+        folder: &mut Folder,
+    ) -> io::Result<()> {
+        self.asked = Some(Instant::now());
+        self.with(shared, folder, |chain, now_ms, _| chain.told_newer(from, now_ms))
+    }
+
+    /// An operator wants to change the layout. The inner result says why the change cannot be proposed.
+    pub(crate) fn change(
+        &mut self,
+        change: LayoutChange,
+        shared: &Shared,
+        folder: &mut Folder,
+    ) -> io::Result<Result<(), String>> {
+        self.asked = Some(Instant::now());
+        let mut told = Err("this server follows no layout".to_owned());
+        self.with(shared, folder, |chain, now_ms, _| {
+            let proposed = chain.change(change, now_ms);
+            told = proposed.as_ref().map(|_| ()).map_err(ToString::to_string);
+            proposed.unwrap_or_default()
+        })?;
+        Ok(told)
+    }
+
+    /// Whether no change of the layout is under way or proposed, so that [`ChainKeeper::tend`] may come rarely.
+    pub(crate) fn rests(&self) -> bool {
+        let is_stable =
+            self.chain.as_ref().is_some_and(|chain| chain.newest().next().is_none() && !chain.has_left());
+        is_stable && self.entering.is_none() && self.asked.is_none_or(|at| at.elapsed() > ATTENDS)
+    }
+
+    /// Time passed, or a shard has changed to a new layout.
+    pub(super) fn tend(&mut self, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
+        let entered = self.entering.filter(|epoch| shared.all_shards_are_at(*epoch));
+        if let Some((epoch, record)) = entered.and_then(|epoch| Some((epoch, shared.record()?))) {
+            folder.enter(record)?;
+            self.entering = None;
+            shared.note_entered(epoch);
+            match &self.chain {
+                Some(_) => self.with(shared, folder, |chain, _, _| chain.entered())?,
+                // This is the first record of a new member.
+                None => self.start(shared, folder)?,
+            }
+            if let Some(record) = shared.record() {
+                let members = record.layout().spec().members.len();
+                tracing::info!(epoch = epoch.0, stage = ?record.stage(), members, "layout installed");
+                shared.mailboxes[0].post(ShardMessage::Entered(record));
+            }
+        }
+        if let Some(chain) = &mut self.chain {
+            shared.reports().into_iter().for_each(|(member, epoch)| chain.reported_ready(member, epoch));
+        }
+        let is_member = shared.record().is_none_or(|record| record.by_node(shared.node).is_some());
+        if !is_member && self.entering.is_none() {
+            let may_stop = self.chain.as_ref().is_none_or(|chain| chain.may_stop());
+            let is_over = self.left.get_or_insert_with(Instant::now).elapsed() > LEAVES;
+            if is_over && may_stop && !shared.lifecycle.stopping() {
+                folder.mark_left()?;
+                tracing::info!("this server has left the cluster: the others have its data, and it stops");
+                shared.lifecycle.stop();
+                return Ok(());
+            }
+        }
+        self.with(shared, folder, |chain, now_ms, _| chain.on_tick(now_ms))
+    }
+
+    /// Gives the chain an input and carries out what it asks for.
+    fn with(
+        &mut self,
+        shared: &Shared,
+        folder: &mut Folder,
+        input: impl FnOnce(&mut Chain, u64, &dyn Fn(Epoch) -> Option<bytes::Bytes>) -> ChainOut,
+    ) -> io::Result<()> {
+        let now_ms = shared.clock.read().now.mono_ms;
+        let Some(chain) = &mut self.chain else { return Ok(()) };
+        let out = input(chain, now_ms, &|epoch| folder.layout_record(epoch));
+        let done = self.carry_out(out, shared, folder);
+        if done.is_err() {
+            // The chain must not rely on a vote or record that is not on disk.
+            self.begin(shared, folder);
+        }
+        done
+    }
+
+    fn carry_out(&mut self, out: ChainOut, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
+        if let Some(vote) = out.vote {
+            folder.save_vote(&vote)?;
+        }
+        if let Some(record) = out.enter {
+            folder.save_layout_record(&record)?;
+            self.entering = Some(record.epoch());
+            shared.set_record(Arc::clone(&record));
+            shared.tell_all(|| ShardMessage::Record(Arc::clone(&record)));
+        }
+        if let Some(member) = out.conflict {
+            tracing::error!(%member, "this member has another layout of the same epoch: stop it and find out why");
+        }
+        if !out.sends.is_empty() {
+            shared.mailboxes[0].post(ShardMessage::Chain(out.sends));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,316 @@
+//! Durable changes outside the storage engine: layouts, incarnations, clock reservations. One thread owns the data
+//! folder's records, so that each change is on disk before any shard learns of it. If the disk has no room, the change
+//! is tried again until there is some, and nothing relies on it before.
+
+mod backup;
+mod heap;
+mod layout_log;
+mod proposal;
+
+use crate::{
+    folder::Folder,
+    shared::{Control, InstallError, InstallRequester, ShardMessage, Shared},
+};
+use backup::Backups;
+use bytes::Bytes;
+use clockwise_core::{
+    hlc::Hlc, layout::Layout, layout_log::LayoutRecord, limits::HLC_RESERVE_MS, outbox::Forgets,
+};
+use clockwise_store::takes_nothing;
+use heap::Heap;
+use layout_log::ChainKeeper;
+use std::{
+    io,
+    mem::discriminant,
+    sync::{
+        Arc,
+        mpsc::{Receiver, RecvTimeoutError},
+    },
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+/// Pause before a step is tried again for which the disk had no room.
+const AGAIN: Duration = Duration::from_millis(500);
+/// The longest sleep while nothing is under way. The next reservation of the clock wakes the thread earlier.
+const REST: Duration = Duration::from_millis(HLC_RESERVE_MS);
+
+/// Starts the thread. It returns the folder when it ends.
+pub(crate) fn start_control_thread(
+    shared: &Arc<Shared>,
+    folder: Folder,
+    steps: Receiver<Control>,
+) -> io::Result<JoinHandle<Folder>> {
+    let shared = Arc::clone(shared);
+    thread::Builder::new().name("control".to_owned()).spawn(move || {
+        let _guard = shared.watch("the control thread");
+        let backups = Backups::begin(&shared, &folder);
+        let mut keeper = Keeper {
+            shared,
+            folder,
+            backups,
+            chain: ChainKeeper::default(),
+            put_off: Vec::new(),
+            disk_takes_nothing: false,
+        };
+        keeper.begin_chain();
+        let mut heap = Heap::new(Instant::now());
+        loop {
+            let rests = keeper.put_off.is_empty() && keeper.chain.rests();
+            match steps.recv_timeout(if rests { REST } else { AGAIN }) {
+                Ok(Control::End) | Err(RecvTimeoutError::Disconnected) => break,
+                Ok(step) => keeper.step(step),
+                Err(RecvTimeoutError::Timeout) => {}
+            }
+            keeper.try_again();
+            keeper.tend_chain();
+            keeper.backups.tend(&keeper.shared, &keeper.folder);
+            heap.tend(&keeper.shared.metrics);
+        }
+        keeper.folder
+    })
+}
+
+struct Keeper {
+    shared: Arc<Shared>,
+    folder: Folder,
+    backups: Backups,
+    chain: ChainKeeper,
+    /// Steps for which the disk had no room, at most one of each kind, and when each is tried again.
+    put_off: Vec<(Instant, Control)>,
+    /// The last step found no room on the disk, and that was logged.
+    disk_takes_nothing: bool,
+}
+
+impl Control {
+    /// A copy of the step, if it must be tried again when the disk has room. There is none for a layout whose requester
+    /// gets the error instead, nor for an outdated folder, on which the server stops in any case.
+    fn again(&self) -> Option<Control> {
+        match self {
+            Control::Incarnation(incarnation, why) => Some(Control::Incarnation(*incarnation, *why)),
+            Control::LoneIncarnation(incarnation) => Some(Control::LoneIncarnation(*incarnation)),
+            Control::Witness(bytes) => Some(Control::Witness(bytes.clone())),
+            Control::Addresses(known) => Some(Control::Addresses(known.clone())),
+            Control::CopyLimit => Some(Control::CopyLimit),
+            Control::ScalePause => Some(Control::ScalePause),
+            Control::ReserveClock(up_to) => Some(Control::ReserveClock(*up_to)),
+            // Its operator or peer sends it again.
+            Control::ChangeLayout(_)
+            | Control::Chain(..)
+            | Control::ToldNewer(_)
+            | Control::Entered
+            | Control::Invited(_)
+            | Control::Left(_) => None,
+            Control::Layout { .. }
+            | Control::Backup { .. }
+            | Control::BackupMade { .. }
+            | Control::Outlived
+            | Control::End => None,
+        }
+    }
+}
+
+impl Keeper {
+    fn step(&mut self, step: Control) {
+        // A later step of the same kind replaces earlier ones.
+        let kind = discriminant(&step);
+        self.put_off.retain(|(_, earlier)| discriminant(earlier) != kind);
+        let again = step.again();
+        let (doing, result) = match step {
+            Control::Layout { layout, asker } => {
+                let result = self.install(layout, matches!(asker, InstallRequester::Client { .. }));
+                let io = match &result {
+                    Err(InstallError::Io(kind, error)) => Err(io::Error::new(*kind, error.clone())),
+                    _ => Ok(()),
+                };
+                self.answer(asker, result);
+                ("install a layout", io)
+            }
+            Control::ChangeLayout(proposal) => {
+                let propose = |change| self.chain.change(change, &self.shared, &mut self.folder);
+                ("take part in a change of the layout", proposal.make(&self.shared, propose))
+            }
+            Control::Chain(from, message) => {
+                let result = self.chain.on_message(from, message, &self.shared, &mut self.folder);
+                ("take part in a change of the layout", result)
+            }
+            Control::ToldNewer(from) => {
+                let result = self.chain.told_newer(from, &self.shared, &mut self.folder);
+                ("take part in a change of the layout", result)
+            }
+            // The control thread looks after every step.
+            Control::Entered => return,
+            Control::Invited(record) => {
+                ("become a member", self.chain.join(record, &self.shared, &mut self.folder))
+            }
+            Control::Left(by) => {
+                ("leave the cluster", self.chain.told_left(by, &self.shared, &mut self.folder))
+            }
+            Control::Incarnation(incarnation, why) => {
+                ("take an incarnation", self.take_incarnation(incarnation, why))
+            }
+            Control::LoneIncarnation(incarnation) => ("take an incarnation", self.go_alone(incarnation)),
+            Control::Outlived => {
+                let result = self.folder.mark_outlived();
+                self.shared.end_outlived();
+                ("note that the folder is old", result)
+            }
+            Control::Witness(bytes) => ("remember a peer", self.folder.save_witness(&bytes)),
+            Control::CopyLimit => {
+                let limit = self.shared.copy_limit.encode();
+                ("keep the limit for copying", self.folder.save_copy_limit(&limit))
+            }
+            Control::ScalePause => {
+                let paused = self.shared.scaling.is_paused();
+                ("keep the pause of scaling", self.folder.save_scaling_paused(paused))
+            }
+            Control::Backup { release, to } => {
+                return self.backups.asked(&self.shared, &self.folder, release, to);
+            }
+            Control::BackupMade { result, to } => {
+                return self.backups.made(&self.shared, &self.folder, result, to);
+            }
+            Control::Addresses(known) => match self.folder.save_addresses(&known) {
+                Err(error) if !takes_nothing(error.kind()) => {
+                    // The next change is stored again. Until then, a restarted server may search longer for the others.
+                    tracing::warn!(%error, "the addresses of the other servers cannot be written down");
+                    return;
+                }
+                result => ("write down the addresses of the other servers", result),
+            },
+            Control::ReserveClock(up_to) => ("reserve the clock", self.reserve_clock(up_to)),
+            Control::End => return,
+        };
+        self.settle(doing, result, again);
+    }
+
+    /// Goes on after a step: tries it again if the disk had no room, and ends the server after other errors.
+    fn settle(&mut self, doing: &str, result: io::Result<()>, again: Option<Control>) {
+        match result {
+            Ok(()) => self.disk_takes_nothing = false,
+            Err(error) if takes_nothing(error.kind()) => {
+                if !std::mem::replace(&mut self.disk_takes_nothing, true) {
+                    tracing::error!(%error, "cannot {doing}: it is tried again until the disk takes it");
+                }
+                if let Some(again) = again {
+                    self.put_off.push((Instant::now() + AGAIN, again));
+                }
+            }
+            Err(error) => self.shared.lifecycle.fail(format!("cannot {doing}: {error}")),
+        }
+    }
+
+    fn begin_chain(&mut self) {
+        let result = self.chain.start(&self.shared, &mut self.folder);
+        self.settle("take part in a change of the layout", result, None);
+    }
+
+    fn tend_chain(&mut self) {
+        if let Err(error) = self.chain.tend(&self.shared, &mut self.folder) {
+            self.settle("take part in a change of the layout", Err(error), None);
+        }
+    }
+
+    /// Tries again what is due.
+    fn try_again(&mut self) {
+        let now = Instant::now();
+        let due: Vec<_> = self.put_off.extract_if(.., |(at, _)| *at <= now).collect();
+        due.into_iter().for_each(|(_, step)| self.step(step));
+    }
+
+    fn answer(&self, asker: InstallRequester, result: Result<(), InstallError>) {
+        match (asker, result) {
+            // The thread may have given up.
+            (InstallRequester::Thread(reply), result) => drop(reply.try_send(result)),
+            (InstallRequester::Client { shard, connection, seq }, result) => {
+                self.shared.mailboxes[usize::from(shard)].post(ShardMessage::Installed {
+                    connection,
+                    seq,
+                    result,
+                });
+            }
+        }
+    }
+
+    /// Installs the first layout of a new server. The same layout again is accepted as well. Newer ones are decided by
+    /// the members of the cluster.
+    fn install(&mut self, bytes: Bytes, from_client: bool) -> Result<(), InstallError> {
+        let layout = Arc::new(Layout::decode(bytes).map_err(|_| InstallError::Malformed)?);
+        if layout.by_node(self.shared.node).is_none() {
+            return Err(InstallError::NotAMember);
+        }
+        if let Some(old) = self.folder.record.as_ref().map(|record| record.layout()) {
+            if old.spec().cluster != layout.spec().cluster {
+                return Err(InstallError::OtherCluster);
+            }
+            if old.spec() == layout.spec() {
+                return Ok(());
+            }
+            if from_client {
+                return Err(InstallError::Member);
+            }
+            return Err(InstallError::Older);
+        }
+        if self.shared.joining.wants_another(&layout.spec().cluster) {
+            return Err(InstallError::Joins);
+        }
+        let record = Arc::new(LayoutRecord::first(Arc::clone(&layout)));
+        self.folder.save_first(&record).map_err(|error| InstallError::Io(error.kind(), error.to_string()))?;
+        tracing::info!(epoch = layout.epoch().0, members = layout.spec().members.len(), "layout installed");
+        self.shared.set_record(Arc::clone(&record));
+        self.shared.confirm_if_enough();
+        self.shared.tell_all(|| ShardMessage::Record(Arc::clone(&record)));
+        self.begin_chain();
+        Ok(())
+    }
+
+    fn take_incarnation(&mut self, incarnation: u32, why: Forgets) -> io::Result<()> {
+        if incarnation > self.folder.identity.incarnation {
+            self.folder.take_incarnation(incarnation)?;
+            match why {
+                Forgets::Told => tracing::warn!(
+                    incarnation,
+                    "a peer knew more of this server than it did itself: new incarnation"
+                ),
+                Forgets::Damaged => tracing::warn!(
+                    incarnation,
+                    "data is damaged or outdated, and may lack writes of this server: new incarnation"
+                ),
+                Forgets::Moved => tracing::info!(
+                    incarnation,
+                    "slots have moved to other servers, as the layout says: new incarnation"
+                ),
+            }
+            self.shared.set_start_state(|start| start.incarnation = incarnation);
+        }
+        let incarnation = self.folder.identity.incarnation;
+        self.shared.tell_all(|| ShardMessage::Incarnation(incarnation));
+        Ok(())
+    }
+
+    /// Takes an incarnation that no other process can have, because too few others have confirmed this process in time.
+    fn go_alone(&mut self, incarnation: u32) -> io::Result<()> {
+        self.folder.take_incarnation(incarnation)?;
+        tracing::warn!(
+            incarnation,
+            "too few of the other servers answer to confirm this process: new incarnation"
+        );
+        let incarnation = self.folder.identity.incarnation;
+        self.shared.set_start_state(|start| start.incarnation = incarnation);
+        self.shared.tell_all(|| ShardMessage::Incarnation(incarnation));
+        self.shared.confirmed_alone();
+        Ok(())
+    }
+
+    fn reserve_clock(&mut self, up_to: Hlc) -> io::Result<()> {
+        // Every shard asks at about the same time, so one reservation serves them all.
+        if up_to > self.folder.identity.reserved {
+            self.folder.reserve_clock(up_to)?;
+            self.folder.keep_spare();
+        }
+        let reserved = self.folder.identity.reserved;
+        self.shared.set_start_state(|start| start.clock_reserved = reserved);
+        self.shared.tell_all(|| ShardMessage::ClockReserved(reserved));
+        Ok(())
+    }
+}

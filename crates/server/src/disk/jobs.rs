@@ -1,0 +1,86 @@
+//! Threads for the jobs of the storage engines. Each lane has its own threads, so that no job waits for a job of
+//! another lane.
+
+use crate::shared::{ShardMessage, Shared};
+use clockwise_store::{Disk, DiskFile, Lane as JobLane};
+use std::{
+    io,
+    sync::Arc,
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+/// Name and number of a lane's threads. Threads that read spend most of their time waiting for the disk.
+fn threads_of(lane: JobLane) -> (&'static str, usize) {
+    match lane {
+        JobLane::Read => ("read", 32),
+        JobLane::Flush => ("flush", 1),
+        JobLane::Merge => ("compaction", 1),
+        JobLane::Free => ("free", 1),
+    }
+}
+
+/// A flush or merge that is not urgent pauses when it has run for this long, ...
+const TURN: Duration = Duration::from_micros(200);
+/// ... for as long as it has run, but no longer than this.
+const PATIENCE: Duration = Duration::from_millis(2);
+
+/// Longest pause after a part of a table was synced.
+const REST: Duration = Duration::from_millis(20);
+
+/// Syncs a part of a table, then pauses for as long as the sync took. The commit log, whose syncs had to wait, can use
+/// the disk meanwhile.
+pub(crate) fn sync_and_rest(file: &dyn DiskFile) -> io::Result<()> {
+    let began = Instant::now();
+    file.sync()?;
+    thread::sleep(began.elapsed().min(REST));
+    Ok(())
+}
+
+/// Starts the threads; they end when the queue is closed.
+pub(crate) fn start_job_threads(
+    shared: &Arc<Shared>,
+    disk: &Arc<dyn Disk>,
+) -> io::Result<Vec<JoinHandle<()>>> {
+    let mut threads = Vec::new();
+    for lane in JobLane::ALL {
+        let (name, count) = threads_of(lane);
+        for number in 0..count {
+            let (shared, disk) = (Arc::clone(shared), Arc::clone(disk));
+            let thread = thread::Builder::new().name(format!("{name}-{number}"));
+            threads.push(thread.spawn(move || {
+                let _guard = shared.watch("a job thread");
+                run_lane(&shared, &*disk, lane);
+            })?);
+        }
+    }
+    Ok(threads)
+}
+
+/// Runs the jobs of a lane until it is closed.
+fn run_lane(shared: &Shared, disk: &dyn Disk, lane: JobLane) {
+    let mut jobs = Vec::new();
+    let mut done: Vec<Vec<ShardMessage>> = shared.mailboxes.iter().map(|_| Vec::new()).collect();
+    while shared.jobs.take(lane, &mut jobs) {
+        // The first job reads at once, so only the others are announced.
+        jobs.iter().skip(1).for_each(|(_, job)| job.announce());
+        let mut since = Instant::now();
+        for (shard, job) in jobs.drain(..) {
+            let result = job.run_with_pauses(disk, &mut || pause_if_due(&mut since));
+            done[usize::from(shard)].push(ShardMessage::JobDone(Box::new(result)));
+        }
+        for (mailbox, done) in shared.mailboxes.iter().zip(&mut done) {
+            mailbox.post_all(done);
+        }
+    }
+}
+
+/// Leaves the processor to others for half of the time. Without pauses, a shard on the same core would wait for whole time
+/// slices of the scheduler, which are milliseconds. `since`: the end of the last pause.
+fn pause_if_due(since: &mut Instant) {
+    let ran = since.elapsed();
+    if ran >= TURN {
+        thread::sleep(ran.min(PATIENCE));
+        *since = Instant::now();
+    }
+}

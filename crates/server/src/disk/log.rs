@@ -1,0 +1,285 @@
+//! The thread of the commit log.
+//!
+//! The thread takes all waiting batches, writes them, syncs once and informs every shard. It does not lock the log
+//! during a sync, so that shards can write meanwhile: with periodic durability they write to the log themselves as long
+//! as that takes no longer than a system call.
+//!
+//! While the disk accepts no writes, the thread keeps what it has, unacknowledged, and writes it once there is space.
+
+use super::{
+    prepare::Preparer,
+    syncer::{Synced, Syncer, sync},
+};
+use crate::{
+    limits::LOG_RETRY_MS,
+    policy::ThreadPolicy,
+    shared::{LogMessage, LogQueue, ShardMessage, Shared},
+};
+use clockwise_core::{ids::Lsn, shard::Durability};
+use clockwise_store::{Log, LogError};
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+/// Forgotten keys leave the log when no more keys have been forgotten for this long, ...
+const ERASE_QUIET: Duration = Duration::from_secs(5);
+/// ... and at the latest this long after the first one was forgotten. That flushes all memtables, so it should not
+/// happen often.
+const ERASE_AFTER: Duration = Duration::from_secs(20);
+/// If no write follows a sync for this long, the log records that the sync was completed.
+const QUIET: Duration = Duration::from_millis(100);
+
+/// Starts the thread; it ends when the queue is closed, with the log synced and closed.
+pub(crate) fn start_log_thread(shared: &Arc<Shared>, mut log: Log) -> io::Result<JoinHandle<()>> {
+    let shared = Arc::clone(shared);
+    let is_periodic = shared.settings.durability == Durability::Periodic;
+    if is_periodic {
+        log.syncs_in_background();
+    }
+    shared.log.open(log);
+    let preparer = Preparer::start(&shared)?;
+    let syncer = is_periodic.then(|| Syncer::start(&shared)).transpose()?;
+    thread::Builder::new().name("log".to_owned()).spawn(move || {
+        let _guard = shared.watch("the log thread");
+        let queue = Arc::clone(&shared.log);
+        let told = vec![Lsn(0); shared.mailboxes.len()];
+        let mut writer = LogWriter {
+            shared: Arc::clone(&shared),
+            queue: Arc::clone(&queue),
+            told_written: told.clone(),
+            told,
+            unwritten_bytes: 0,
+            unsynced: false,
+            synced_at: Instant::now(),
+            note_at: None,
+            retry_at: None,
+            forgotten: None,
+            preparer,
+            syncer,
+        };
+        let ended = writer.run();
+        // No other thread may have the log when it is closed.
+        drop(writer);
+        let closed = ended.and_then(|()| {
+            let log = queue.log().take();
+            log.map_or(Ok(()), Log::close)
+        });
+        if let Err(error) = closed {
+            shared.lifecycle.fail(error.to_string());
+        }
+    })
+}
+
+struct LogWriter {
+    shared: Arc<Shared>,
+    queue: Arc<LogQueue>,
+    /// The position up to which each shard was told that its log is durable.
+    told: Vec<Lsn>,
+    /// The position up to which each shard was told that its log is written.
+    told_written: Vec<Lsn>,
+    /// Bytes that were appended but not written yet.
+    unwritten_bytes: usize,
+    /// There are written bytes that are not synced.
+    unsynced: bool,
+    synced_at: Instant,
+    /// When to record in the log that the last sync was completed, if nothing else happens before.
+    note_at: Option<Instant>,
+    /// When to try again after the disk accepted nothing.
+    retry_at: Option<Instant>,
+    /// Set while the log still holds forgotten keys: when the first and the last of them were forgotten.
+    forgotten: Option<(Instant, Instant)>,
+    preparer: Preparer,
+    /// `None`: this thread syncs, and the batches that arrive meanwhile share the next sync.
+    syncer: Option<Syncer>,
+}
+
+impl LogWriter {
+    fn run(&mut self) -> Result<(), LogError> {
+        let (queue, mut messages) = (Arc::clone(&self.queue), Vec::new());
+        let mut policy = ThreadPolicy::new(self.shared.settings.batch_scheduling);
+        self.erase()?;
+        while queue.take(&mut messages, self.retry_at.or_else(|| self.next_step())) {
+            let mut changes = 0;
+            self.unwritten_bytes += self.with_log(|log| {
+                let mut bytes = 0;
+                for message in messages.drain(..) {
+                    match message {
+                        LogMessage::Batch(batch) => {
+                            bytes += batch.bytes();
+                            changes += batch.applied();
+                            log.append(batch);
+                        }
+                        LogMessage::Flushed(flushed) => log.on_flushed(flushed),
+                        LogMessage::Touched => {}
+                    }
+                }
+                bytes
+            });
+            let now_ms = self.shared.clock.read().now.mono_ms;
+            policy.note_batch(changes, now_ms);
+            policy.adapt(now_ms);
+            if self.retry_at.is_some_and(|at| at > Instant::now()) {
+                continue;
+            }
+            match self.write_and_sync().and_then(|()| self.maintain()) {
+                Err(error) if error.waits => self.wait_for_room(&error),
+                other => {
+                    other?;
+                    self.go_on();
+                }
+            }
+        }
+        self.take_sync(true)
+    }
+
+    /// Locks the log for one step.
+    fn with_log<T>(&self, act: impl FnOnce(&mut Log) -> T) -> T {
+        act(self.queue.log().as_mut().expect("only this thread closes it"))
+    }
+
+    /// Writes what is waiting, syncs if that is due, and informs the shards.
+    fn write_and_sync(&mut self) -> Result<(), LogError> {
+        // Shards write nothing while batches wait, so the answer holds until they are written.
+        self.take_sync(self.is_syncing() && self.with_log(|log| log.needs_segment()))?;
+        let shards = self.told.len();
+        let written: Vec<Lsn> = self.with_log(|log| {
+            log.write()?;
+            Ok((0..shards).map(|shard| log.written(shard)).collect())
+        })?;
+        // Not reset before the sync: the thread knows now, and no shard has to wake it again.
+        self.unsynced |= self.queue.unsynced.load(Relaxed);
+        let bytes = std::mem::take(&mut self.unwritten_bytes);
+        if bytes > 0 {
+            self.queue.written(bytes);
+            self.unsynced = true;
+        }
+        if self.shared.settings.durability == Durability::Periodic {
+            // This also repeats positions that the shards know because they wrote the log themselves.
+            for ((mailbox, written), told) in
+                self.shared.mailboxes.iter().zip(written).zip(&mut self.told_written)
+            {
+                if written > *told {
+                    *told = written;
+                    mailbox.post(ShardMessage::Written(written));
+                }
+            }
+        }
+        if self.next_sync().is_none_or(|at| at > Instant::now() && !self.with_log(|log| log.wants_sync())) {
+            return Ok(());
+        }
+        // This sync may miss what shards write from now on.
+        self.queue.unsynced.store(false, Relaxed);
+        let syncing = self.with_log(Log::begin_sync)?;
+        (self.unsynced, self.note_at) = (false, None);
+        let Some(syncer) = &mut self.syncer else { return self.on_synced(sync(syncing)) };
+        syncer.begin(syncing);
+        Ok(())
+    }
+
+    fn is_syncing(&self) -> bool {
+        self.syncer.as_ref().is_some_and(Syncer::is_busy)
+    }
+
+    /// Takes the result of a sync on the other thread, if there is one.
+    fn take_sync(&mut self, waits: bool) -> Result<(), LogError> {
+        self.syncer
+            .as_mut()
+            .and_then(|syncer| syncer.take(waits))
+            .map_or(Ok(()), |synced| self.on_synced(synced))
+    }
+
+    /// Tells the shards what a sync has made durable.
+    fn on_synced(&mut self, Synced { syncing, result, took }: Synced) -> Result<(), LogError> {
+        self.with_log(|log| log.end_sync(syncing, result))?;
+        self.synced_at = Instant::now();
+        self.note_at = Some(self.synced_at + QUIET);
+        self.shared.metrics.log_syncs.record(took);
+        for (shard, told) in self.told.iter_mut().enumerate() {
+            let synced = self.queue.log().as_ref().map_or(Lsn(0), |log| log.synced(shard));
+            if synced > *told {
+                *told = synced;
+                self.shared.mailboxes[shard].post(ShardMessage::Durable(synced));
+            }
+        }
+        Ok(())
+    }
+
+    /// Does everything else that is due.
+    fn maintain(&mut self) -> Result<(), LogError> {
+        if self.note_at.is_some_and(|at| at <= Instant::now()) {
+            self.with_log(Log::note_sync)?;
+            self.note_at = None;
+        }
+        if self.with_log(|log| log.wants_preparing()) {
+            self.preparer.wake();
+        }
+        self.erase()?;
+        self.shared.metrics.set_log(self.with_log(|log| log.stats()));
+        Ok(())
+    }
+
+    /// Removes forgotten keys from the files of the log, if that is due.
+    fn erase(&mut self) -> Result<(), LogError> {
+        let now = Instant::now();
+        let mut noted = self.with_log(Log::take_forgotten);
+        // All writes wait for the sync that ends the segment, so one in the background comes first.
+        let is_synced = |at| self.syncer.is_none() || !self.unsynced || self.synced_at >= at;
+        if self.next_erasure().is_some_and(|at| at <= now && is_synced(at)) {
+            self.forgotten = None;
+            if self.with_log(Log::turn_over)? {
+                self.shared.mailboxes.iter().for_each(|mailbox| mailbox.post(ShardMessage::Flush));
+            } else {
+                // Tries again later, when there is space.
+                noted = true;
+            }
+        }
+        if noted {
+            self.forgotten = Some((self.forgotten.map_or(now, |(first, _)| first), now));
+        }
+        Ok(())
+    }
+
+    /// When to begin a new segment, so that the old ones with forgotten keys can be removed. Not during a sync.
+    fn next_erasure(&self) -> Option<Instant> {
+        let (first, last) = self.forgotten.filter(|_| !self.is_syncing())?;
+        Some((first + ERASE_AFTER).min(last + ERASE_QUIET))
+    }
+
+    /// When the next step is due, if no message arrives before.
+    fn next_step(&self) -> Option<Instant> {
+        self.next_sync().or(self.note_at).into_iter().chain(self.next_erasure()).min()
+    }
+
+    /// When to sync what is written.
+    fn next_sync(&self) -> Option<Instant> {
+        if !self.unsynced || self.is_syncing() {
+            return None;
+        }
+        let regular = self.synced_at + Duration::from_millis(self.shared.settings.sync_every_ms);
+        match (self.shared.settings.durability, self.next_erasure()) {
+            (Durability::Sync, _) => Some(self.synced_at),
+            (Durability::Periodic, None) => Some(regular),
+            // If a sync has ended since the erasure became due, the erasure comes next and syncs the rest.
+            (Durability::Periodic, Some(at)) => (self.synced_at < at).then_some(regular.min(at)),
+        }
+    }
+
+    /// The disk accepted nothing. Everything is kept, and tried again in a moment.
+    fn wait_for_room(&mut self, error: &LogError) {
+        if self.retry_at.is_none() {
+            tracing::error!(%error, "writes are refused until the disk takes them; reads go on");
+            self.queue.set_stalled(true);
+        }
+        self.retry_at = Some(Instant::now() + Duration::from_millis(LOG_RETRY_MS));
+    }
+
+    fn go_on(&mut self) {
+        if self.retry_at.take().is_some() {
+            tracing::info!("the disk takes the commit log again");
+            self.queue.set_stalled(false);
+        }
+    }
+}

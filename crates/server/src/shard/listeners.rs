@@ -1,0 +1,40 @@
+//! The listening sockets of the data path. Shard 0 accepts on them.
+
+use super::ShardRef;
+use crate::{
+    peer, redis,
+    shared::{Port, look_up_own_name},
+};
+use std::net::TcpListener;
+use tokio::task::spawn_local;
+
+/// The bound sockets of the peer port and the two Redis ports.
+#[derive(Debug)]
+pub struct Listeners {
+    pub(crate) peer: TcpListener,
+    pub(crate) cluster: TcpListener,
+    pub(crate) plain: TcpListener,
+}
+
+impl Listeners {
+    /// Begins to accept, on the calling shard's thread.
+    pub(crate) fn open(self, shard: &ShardRef) {
+        let asynchronous = |listener: TcpListener| match tokio::net::TcpListener::from_std(listener) {
+            Ok(listener) => Some(listener),
+            Err(error) => {
+                shard.borrow().shared.lifecycle.fail(format!("a socket cannot be used: {error}"));
+                None
+            }
+        };
+        spawn_local(look_up_own_name(std::sync::Arc::clone(&shard.borrow().shared)));
+        spawn_local(peer::wait_to_be_added(std::sync::Arc::clone(&shard.borrow().shared)));
+        if let Some(listener) = asynchronous(self.peer) {
+            spawn_local(peer::accept(shard.clone(), listener));
+        }
+        for (listener, port) in [(self.cluster, Port::Cluster), (self.plain, Port::Plain)] {
+            if let Some(listener) = asynchronous(listener) {
+                spawn_local(redis::accept(shard.clone(), listener, port));
+            }
+        }
+    }
+}

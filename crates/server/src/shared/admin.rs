@@ -1,0 +1,78 @@
+//! What all connections of a server share: the slow log, a pause, known scripts, the routing maps that clients may have, and since
+//! when `INFO` counts. Nothing of it survives a restart.
+
+use super::{map_fetches::Fetches, map_history::Maps, scripts::Scripts, slow_log::SlowLog};
+use clockwise_admin::view::MetricsSnapshot;
+use std::sync::{
+    Arc, Mutex, PoisonError,
+    atomic::{
+        AtomicBool, AtomicU64,
+        Ordering::{Acquire, Relaxed, Release},
+    },
+};
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Admin {
+    pub(crate) slow_log: SlowLog,
+    pub(crate) pause: Pause,
+    pub(crate) scripts: Scripts,
+    pub(crate) maps: Maps,
+    pub(crate) fetches: Fetches,
+    pub(crate) look_ahead: Permits,
+    since: Mutex<Arc<MetricsSnapshot>>,
+}
+
+impl Admin {
+    /// The numbers at the last `CONFIG RESETSTAT`; zeros without one.
+    pub(crate) fn since(&self) -> Arc<MetricsSnapshot> {
+        Arc::clone(&self.since.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// `CONFIG RESETSTAT`. The counters themselves go on, because metrics are made from them too.
+    pub(crate) fn count_from(&self, now: MetricsSnapshot) {
+        *self.since.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(now);
+    }
+}
+
+/// `CLIENT PAUSE`.
+#[derive(Debug, Default)]
+pub(crate) struct Pause {
+    /// In monotonic milliseconds.
+    until_ms: AtomicU64,
+    writes_only: AtomicBool,
+}
+
+impl Pause {
+    /// Begins a pause, or changes its end.
+    pub(crate) fn set(&self, until_ms: u64, writes_only: bool) {
+        self.writes_only.store(writes_only, Relaxed);
+        self.until_ms.store(until_ms, Release);
+    }
+
+    /// Whether a command must wait.
+    pub(crate) fn holds(&self, is_write: bool, now_ms: u64) -> bool {
+        now_ms < self.until_ms.load(Acquire) && (is_write || !self.writes_only.load(Relaxed))
+    }
+}
+
+/// Limits how many walks of a server look ahead, so that they leave room for the lists of others.
+#[derive(Debug, Default)]
+pub(crate) struct Permits(pub(crate) Arc<()>);
+
+#[cfg(test)]
+mod tests {
+    use super::Pause;
+
+    #[test]
+    fn a_pause_ends_by_itself_and_may_spare_reads() {
+        let pause = Pause::default();
+        assert!(!pause.holds(true, 0));
+        pause.set(10, true);
+        assert!(pause.holds(true, 9) && !pause.holds(true, 10) && !pause.holds(false, 9));
+        pause.set(10, false);
+        assert!(pause.holds(false, 9));
+        pause.set(0, false);
+        assert!(!pause.holds(true, 9));
+    }
+}

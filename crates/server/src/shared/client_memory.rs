@@ -1,0 +1,142 @@
+//! Counts the memory that all clients use together. Each protocol enforces the limit on its own connections.
+
+use crate::limits::{GATHER_FIRST, GATHER_PATIENCE_MS, HTTP_MEMORY_PART, SHARDS};
+use clockwise_core::limits::VALUE_BYTES;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+};
+use tokio::sync::Semaphore;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct ClientMemory {
+    pub(crate) most: usize,
+    pub(crate) held: AtomicUsize,
+    /// The memory of the largest connection of each shard, while the limit is exceeded.
+    pub(crate) largest: [AtomicUsize; SHARDS],
+    /// The number of values that are being read while their sizes are not known.
+    aside: Arc<AtomicUsize>,
+    /// The connection that may go on with a large command or reply while memory is short; 0 is none.
+    turn: AtomicU64,
+    /// When that connection got its turn, in monotonic milliseconds.
+    turn_ms: AtomicU64,
+}
+
+impl ClientMemory {
+    pub(crate) fn new(most: usize) -> ClientMemory {
+        let largest = [const { AtomicUsize::new(0) }; SHARDS];
+        ClientMemory {
+            most,
+            held: AtomicUsize::new(0),
+            largest,
+            aside: Arc::default(),
+            turn: AtomicU64::new(0),
+            turn_ms: AtomicU64::new(0),
+        }
+    }
+
+    /// The memory of all connections, in bytes.
+    pub(crate) fn held(&self) -> usize {
+        self.held.load(Relaxed)
+    }
+
+    /// Whether so much memory is in use that each connection may have fewer bytes of waiting replies.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.held() > self.most / 2
+    }
+
+    /// Whether a connection may go on with a large command or reply over several keys. While much memory is in use,
+    /// only one connection at a time may, and only if there is room for the rest of its bytes: all together would not
+    /// fit, and none would finish. A connection that has `waited` for long goes on in any case, and a slow one keeps
+    /// its turn only for a while.
+    pub(crate) fn may_go_on(&self, client: u64, to_come: usize, waited: bool, now_ms: u64) -> bool {
+        if !self.is_crowded() {
+            return true;
+        }
+        let holder = self.turn.load(Relaxed);
+        if holder == client {
+            return true;
+        }
+        let is_free = holder == 0 || self.turn_ms.load(Relaxed) + GATHER_PATIENCE_MS < now_ms;
+        let has_room = waited || self.held() + to_come <= self.most;
+        let takes =
+            is_free && has_room && self.turn.compare_exchange(holder, client, Relaxed, Relaxed).is_ok();
+        if takes {
+            self.turn_ms.store(now_ms, Relaxed);
+        }
+        takes
+    }
+
+    /// Ends the turn of a connection: its reply is complete or no longer needed.
+    pub(crate) fn gathered(&self, client: u64) {
+        let _another_has_it = self.turn.compare_exchange(client, 0, Relaxed, Relaxed);
+    }
+
+    /// Reserves memory for the first values of a reply, whose sizes are not known yet: for all of them, unless many
+    /// replies wait for their first values.
+    pub(crate) fn set_aside(&self, values: usize) -> SetAside {
+        let taken = self.held() + self.aside.load(Relaxed) * VALUE_BYTES;
+        // Only a part of the free memory, so that something is left for the next replies.
+        let free = (self.most / 2).saturating_sub(taken) / VALUE_BYTES / 8;
+        let values = values.min(free.max(GATHER_FIRST));
+        self.aside.fetch_add(values, Relaxed);
+        SetAside { values, all: Arc::clone(&self.aside) }
+    }
+
+    /// Whether clients use more than the limit, so that some of them will be closed.
+    pub(crate) fn is_exceeded(&self) -> bool {
+        self.excess() > 0
+    }
+
+    /// Bytes above the limit.
+    pub(crate) fn excess(&self) -> usize {
+        self.held().saturating_sub(self.most)
+    }
+
+    /// Counts that a connection holds more or less than before.
+    pub(crate) fn change(&self, before: usize, after: usize) {
+        if after >= before {
+            self.held.fetch_add(after - before, Relaxed);
+        } else {
+            self.held.fetch_sub(before - after, Relaxed);
+        }
+    }
+}
+
+/// Memory that is reserved for values of unknown size, until this is dropped.
+#[derive(Debug)]
+pub(crate) struct SetAside {
+    values: usize,
+    all: Arc<AtomicUsize>,
+}
+
+impl SetAside {
+    /// The number of values.
+    pub(crate) fn values(&self) -> usize {
+        self.values
+    }
+}
+
+impl Drop for SetAside {
+    fn drop(&mut self) {
+        self.all.fetch_sub(self.values, Relaxed);
+    }
+}
+
+/// The unit in which client memory is divided among HTTP clients, in bytes.
+pub(crate) const UNIT_BYTES: usize = 1024;
+
+/// The part of the client memory that HTTP clients may hold.
+#[derive(Debug)]
+pub(crate) struct HttpMemory {
+    pub(crate) free: Arc<Semaphore>,
+    pub(crate) units: usize,
+}
+
+impl HttpMemory {
+    pub(crate) fn new(client_memory_bytes: usize) -> HttpMemory {
+        let units = (client_memory_bytes / HTTP_MEMORY_PART / UNIT_BYTES).min(u32::MAX as usize);
+        HttpMemory { free: Arc::new(Semaphore::new(units)), units }
+    }
+}

@@ -1,0 +1,211 @@
+//! What other threads ask of the control thread, and the channel to it.
+
+use super::{
+    Shared,
+    message::{ConnectionId, Seq, ShardMessage},
+};
+use crate::folder::KnownAddresses;
+use bytes::Bytes;
+use clockwise_core::{
+    hlc::Hlc, ids::MemberNumber, layout_log::LayoutChange, message::ChainMessage, outbox::Forgets,
+};
+use clockwise_wire::command::ChangeCommand;
+use std::{
+    io,
+    sync::{
+        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+        mpsc::{Receiver, SyncSender},
+    },
+};
+
+/// Steps that may wait at the same time. Shards ask for few of them; the rest comes from clients.
+const WAITING: usize = 256;
+
+/// Who wants to have a layout installed.
+#[derive(Debug)]
+pub(crate) enum InstallRequester {
+    /// A thread that waits.
+    Thread(SyncSender<Result<(), InstallError>>),
+    /// A client, by its connection and the place of the reply.
+    Client { shard: u16, connection: ConnectionId, seq: Seq },
+}
+
+/// A durable step.
+#[derive(Debug)]
+pub(crate) enum Control {
+    /// Install the first layout of this server.
+    Layout {
+        /// Encoded.
+        layout: Bytes,
+        /// Who gets the result.
+        asker: InstallRequester,
+    },
+    /// Propose a change of the layout.
+    ChangeLayout(Proposal),
+    /// A message of a peer about records of layouts.
+    Chain(MemberNumber, ChainMessage),
+    /// This peer works under a newer layout.
+    ToldNewer(MemberNumber),
+    /// A shard has changed to a new layout.
+    Entered,
+    /// A cluster has made this server a member: the record of its layout.
+    Invited(Bytes),
+    /// A member says that this server has left the cluster.
+    Left(MemberNumber),
+    /// Take an incarnation, for this reason.
+    Incarnation(u32, Forgets),
+    /// Take this incarnation because too few others confirm this process, and let the shards create writes.
+    LoneIncarnation(u32),
+    /// Store the processes that this server has met.
+    Witness(Vec<u8>),
+    /// Store the addresses of the others.
+    Addresses(KnownAddresses),
+    /// Store the limit for copying.
+    CopyLimit,
+    /// Store whether automatic scaling is paused.
+    ScalePause,
+    /// Mark the folder as outdated, so that no server starts on it again, and stop.
+    Outlived,
+    /// Preserve the data as of now for a client to copy, or remove it again.
+    Backup {
+        /// Remove it.
+        release: bool,
+        /// Who wants it.
+        to: ReplyTo,
+    },
+    /// All shards have preserved their data for a backup, or have failed to.
+    BackupMade {
+        /// The number of bytes.
+        result: io::Result<u64>,
+        /// Who wants it.
+        to: ReplyTo,
+    },
+    /// Reserve the clock.
+    ReserveClock(Hlc),
+    /// End the thread, which returns the folder.
+    End,
+}
+
+/// Why a layout is not installed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum InstallError {
+    /// The bytes are no layout.
+    Malformed,
+    /// This server is not a member of it.
+    NotAMember,
+    /// This server belongs to another cluster.
+    OtherCluster,
+    /// This server has a newer layout, or another one of the same epoch.
+    Older,
+    /// A client sent another layout to a server that is a member. Only the server's own cluster may do that.
+    Member,
+    /// This server waits to be added to another cluster.
+    Joins,
+    /// The disk answered with an error; nothing was installed.
+    Io(io::ErrorKind, String),
+    /// The server is stopping or busy.
+    Unavailable,
+}
+
+impl std::fmt::Display for InstallError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            InstallError::Malformed => "the layout is malformed",
+            InstallError::NotAMember => "this server is not a member of the layout",
+            InstallError::OtherCluster => "this server belongs to another cluster",
+            InstallError::Older => "this server has a newer layout, or another one of the same epoch",
+            InstallError::Member => {
+                "this server has a layout already; newer ones come from the members of its cluster only"
+            }
+            InstallError::Joins => {
+                "this server waits to be added to the cluster of its seeds: use `clockwise cluster plan --add`, or \
+                 start it without --seeds"
+            }
+            InstallError::Io(_, error) => return write!(f, "the layout could not be made durable: {error}"),
+            InstallError::Unavailable => "the server is stopping or busy",
+        })
+    }
+}
+
+impl std::error::Error for InstallError {}
+
+/// The channel to the control thread. A step that every shard asks for at about the same time, or again with every
+/// tick, is passed on only once.
+#[derive(Debug)]
+pub(crate) struct ControlLine {
+    steps: SyncSender<Control>,
+    incarnation: AtomicU32,
+    reserve: AtomicU64,
+}
+
+impl ControlLine {
+    pub(crate) fn new(sender: SyncSender<Control>) -> ControlLine {
+        ControlLine { steps: sender, incarnation: AtomicU32::new(0), reserve: AtomicU64::new(0) }
+    }
+
+    /// Both ends of a new channel.
+    pub(crate) fn open() -> (SyncSender<Control>, Receiver<Control>) {
+        std::sync::mpsc::sync_channel(WAITING)
+    }
+
+    /// Asks for a step without waiting. False: there is no room, or the thread has ended.
+    pub(crate) fn send(&self, control: Control) -> bool {
+        let known = match &control {
+            Control::Incarnation(wanted, _) => self.incarnation.fetch_max(*wanted, Relaxed) >= *wanted,
+            Control::ReserveClock(up_to) => self.reserve.fetch_max(up_to.0, Relaxed) >= up_to.0,
+            Control::Layout { .. }
+            | Control::ChangeLayout(_)
+            | Control::Chain(..)
+            | Control::ToldNewer(_)
+            | Control::Entered
+            | Control::Invited(_)
+            | Control::Left(_)
+            | Control::LoneIncarnation(_)
+            | Control::Witness(_)
+            | Control::Addresses(_)
+            | Control::CopyLimit
+            | Control::ScalePause
+            | Control::Outlived
+            | Control::Backup { .. }
+            | Control::BackupMade { .. }
+            | Control::End => false,
+        };
+        known || self.steps.try_send(control).is_ok()
+    }
+
+    /// Asks for a step, and waits for room: for threads that may.
+    pub(crate) fn send_surely(&self, control: Control) {
+        // The thread may have ended. Then nobody waits for the step any more.
+        let _ = self.steps.send(control);
+    }
+
+    /// Ends the thread after all waiting steps.
+    pub(crate) fn end(&self) {
+        self.send_surely(Control::End);
+    }
+}
+
+/// A wanted change, and who gets the answer: the proposal has begun, or why it cannot.
+#[derive(Debug)]
+pub(crate) enum Proposal {
+    /// By a thread that waits.
+    Thread(LayoutChange, SyncSender<Result<(), String>>),
+    /// By a client. Its layout is decoded on the control thread, because that computes the owners of all slots.
+    Client(ChangeCommand, ReplyTo),
+}
+
+/// The place of a reply to a client, for commands that another thread works on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReplyTo {
+    pub(crate) shard: u16,
+    pub(crate) connection: ConnectionId,
+    pub(crate) seq: Seq,
+}
+
+impl ReplyTo {
+    /// Sends the answer, or why nothing was done.
+    pub(crate) fn say(self, shared: &Shared, result: Result<String, String>) {
+        let ReplyTo { shard, connection, seq } = self;
+        shared.mailboxes[usize::from(shard)].post(ShardMessage::Answer { connection, seq, result });
+    }
+}

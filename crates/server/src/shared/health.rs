@@ -1,0 +1,203 @@
+//! What the shards report for health checks. Other threads read it without waiting for a shard, so that a shard which
+//! stands still is seen.
+
+use super::{
+    Shared,
+    condition::{Condition, Incomplete},
+};
+use crate::limits::{PUBLISH_MS, SHARD_STALL_MS};
+use clockwise_core::{
+    ids::{Epoch, MemberNumber},
+    slot::Slot,
+    timekeeper::Standing,
+};
+use std::sync::{
+    Mutex, MutexGuard, PoisonError,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
+
+/// See the module. Times are monotonic milliseconds.
+#[derive(Debug)]
+pub(crate) struct Board {
+    shards: Vec<ShardReport>,
+    heard: Mutex<Heard>,
+    /// When this process got its newest record of the layout.
+    record_ms: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct ShardReport {
+    /// Its last tick; 0 before the first.
+    ticked_ms: AtomicU64,
+    /// Its incomplete slots, as an encoded [`Condition`].
+    incomplete: AtomicU64,
+    /// When they are counted again; 0 while there are none.
+    count_due_ms: AtomicU64,
+}
+
+/// Another member, as shard 0 knows it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Peer {
+    pub(crate) member: MemberNumber,
+    pub(crate) answers: bool,
+    /// Which of its processes has said the rest; 0 if none has.
+    pub(crate) process: u32,
+    pub(crate) epoch: Epoch,
+    /// `None` if its version says nothing.
+    pub(crate) condition: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+struct Heard {
+    peers: Vec<Peer>,
+    lag: Option<Lag>,
+}
+
+/// A member that answers has a newer layout than this server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Lag {
+    pub(crate) own: Epoch,
+    pub(crate) newest: Epoch,
+    /// Since when that is so, without a step of this server.
+    pub(crate) since_ms: u64,
+}
+
+impl Board {
+    pub(crate) fn new(shards: u16) -> Board {
+        Board {
+            shards: (0..shards).map(|_| ShardReport::default()).collect(),
+            heard: Mutex::default(),
+            record_ms: AtomicU64::new(0),
+        }
+    }
+
+    fn heard(&self) -> MutexGuard<'_, Heard> {
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn note_tick(&self, shard: u16, now_ms: u64) {
+        self.shards[usize::from(shard)].ticked_ms.store(now_ms.max(1), Relaxed);
+    }
+
+    /// For each shard the time since its last tick; 0 before the first.
+    pub(crate) fn tick_ages_ms(&self, now_ms: u64) -> impl Iterator<Item = u64> {
+        self.shards.iter().map(move |shard| match shard.ticked_ms.load(Relaxed) {
+            0 => 0,
+            ticked_ms => now_ms.saturating_sub(ticked_ms),
+        })
+    }
+
+    /// Takes the incomplete slots of a shard; `owns` says which of them count. The first and the last one show at once.
+    /// In between they are counted once a second, because there may be thousands.
+    pub(crate) fn note_incomplete(
+        &self,
+        shard: u16,
+        slots: impl ExactSizeIterator<Item = Slot>,
+        owns: impl Fn(&Slot) -> bool,
+        now_ms: u64,
+    ) {
+        let report = &self.shards[usize::from(shard)];
+        let due_ms = match slots.len() {
+            0 => 0,
+            _ if now_ms < report.count_due_ms.load(Relaxed) => return,
+            _ => now_ms + PUBLISH_MS,
+        };
+        report.count_due_ms.store(due_ms, Relaxed);
+        let condition = Condition { incomplete: Incomplete::of(slots.filter(owns)), ..Condition::default() };
+        report.incomplete.store(condition.encode(), Relaxed);
+    }
+
+    /// The incomplete slots of all shards. `None` until each has counted them.
+    fn incomplete(&self) -> Option<Incomplete> {
+        self.shards.iter().try_fold(Incomplete::default(), |all, shard| {
+            Some(all.and(Condition::decode(shard.incomplete.load(Relaxed))?.incomplete))
+        })
+    }
+
+    /// Takes all other members. `own`: the epoch under which this server works.
+    pub(crate) fn note_peers(&self, peers: impl Iterator<Item = Peer>, own: Epoch, now_ms: u64) {
+        let mut heard = self.heard();
+        heard.peers.clear();
+        heard.peers.extend(peers);
+        let newest = heard.peers.iter().filter(|peer| peer.answers).map(|peer| peer.epoch).max();
+        let since_ms = heard.lag.filter(|lag| lag.own == own).map_or(now_ms, |lag| lag.since_ms);
+        heard.lag = newest.filter(|newest| *newest > own).map(|newest| Lag { own, newest, since_ms });
+    }
+
+    pub(crate) fn peers(&self) -> Vec<Peer> {
+        self.heard().peers.clone()
+    }
+
+    pub(crate) fn lag(&self) -> Option<Lag> {
+        self.heard().lag
+    }
+
+    pub(crate) fn note_record(&self, now_ms: u64) {
+        self.record_ms.store(now_ms, Relaxed);
+    }
+
+    /// How long this process has had its newest record of the layout.
+    pub(crate) fn record_age_ms(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.record_ms.load(Relaxed))
+    }
+
+    /// This server's condition. `None` until all shards have counted their incomplete slots.
+    pub(crate) fn condition(&self, shared: &Shared, now_ms: u64) -> Option<Condition> {
+        Some(Condition {
+            incomplete: self.incomplete()?,
+            starting: !shared.is_confirmed() || shared.clock.judgement().standing == Standing::Unknown,
+            stalled: self.tick_ages_ms(now_ms).any(|age_ms| age_ms >= SHARD_STALL_MS),
+            disk_full: shared.metrics.disk_full(),
+        })
+    }
+
+    /// The same as a number for gossip.
+    pub(crate) fn gossiped(&self, shared: &Shared, now_ms: u64) -> u64 {
+        self.condition(shared, now_ms).map_or(Condition::UNKNOWN, Condition::encode)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shard_that_stops_ticking_is_seen() {
+        let board = Board::new(3);
+        board.note_tick(0, 1_000);
+        board.note_tick(1, 8_900);
+        assert_eq!(board.tick_ages_ms(9_000).collect::<Vec<_>>(), [8_000, 100, 0]);
+    }
+
+    #[test]
+    fn the_first_and_the_last_incomplete_slot_show_at_once() {
+        let board = Board::new(2);
+        let note = |shard, slots: usize, now_ms| {
+            let slots: Vec<Slot> = Slot::of_cell(shard).take(slots).collect();
+            board.note_incomplete(shard, slots.into_iter(), |slot| slot.number() > 0, now_ms);
+            board.incomplete().map(|it| it.count)
+        };
+        assert_eq!(note(0, 0, 10), None, "one shard has not counted");
+        assert_eq!(note(1, 0, 10), Some(0));
+        assert_eq!(note(0, 9, 20), Some(8), "slot 0 is not its own");
+        assert_eq!(note(0, 5, 30), Some(8));
+        assert_eq!(note(0, 5, 20 + PUBLISH_MS), Some(4));
+        assert_eq!(note(0, 0, 30 + PUBLISH_MS), Some(0));
+    }
+
+    #[test]
+    fn a_lag_lasts_until_this_server_takes_a_step() {
+        let board = Board::new(1);
+        let lag = |answers, theirs, own, now_ms| {
+            let peer =
+                Peer { member: MemberNumber(2), answers, process: 1, epoch: Epoch(theirs), condition: None };
+            board.note_peers([peer].into_iter(), Epoch(own), now_ms);
+            board.lag().map(|lag| (lag.newest.0, lag.since_ms))
+        };
+        assert_eq!(lag(true, 2, 1, 10), Some((2, 10)));
+        assert_eq!(lag(true, 3, 1, 20), Some((3, 10)));
+        assert_eq!(lag(true, 3, 2, 30), Some((3, 30)));
+        assert_eq!(lag(false, 3, 2, 40), None, "a member that is away refuses no request");
+        assert_eq!(lag(true, 3, 3, 50), None);
+    }
+}

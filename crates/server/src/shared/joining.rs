@@ -1,0 +1,112 @@
+//! New servers that wait to be added to a cluster. A member remembers those that have told it so. A new server remembers
+//! the cluster, so that `init` does not make a new one with this server.
+
+use super::Shared;
+use crate::limits::{JOIN_AGAIN_MS, NEW_SERVERS};
+use clockwise_core::{ids::NodeId, layout::Addresses};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+/// A new server that has said nothing for so long does not wait any more. Seeds that do not answer delay the server.
+const FORGOTTEN: Duration = Duration::from_millis(10 * JOIN_AGAIN_MS);
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Joining {
+    /// New servers that have told this member that they wait: their cluster ports, and when they said so last.
+    waiting: Mutex<BTreeMap<NodeId, (String, Instant)>>,
+    /// The cluster for which this new server waits, and the cluster port of a member.
+    wanted: Mutex<Option<([u8; 16], String)>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Joining {
+    /// A new server says that it waits.
+    pub(crate) fn waits(&self, node: NodeId, addresses: Addresses) {
+        let mut waiting = lock(&self.waiting);
+        waiting.retain(|_, (_, since)| since.elapsed() < FORGOTTEN);
+        if waiting.len() < NEW_SERVERS || waiting.contains_key(&node) {
+            waiting.insert(node, (addresses.cluster, Instant::now()));
+        }
+    }
+
+    /// This new server has told a member of this cluster that it waits, or found none. Returns whether that is news.
+    pub(crate) fn wants(&self, cluster: Option<([u8; 16], String)>) -> bool {
+        let mut wanted = lock(&self.wanted);
+        let id = |wanted: &Option<([u8; 16], String)>| wanted.as_ref().map(|(id, _)| *id);
+        let is_news = id(&wanted) != id(&cluster);
+        *wanted = cluster;
+        is_news
+    }
+
+    /// Whether this new server waits for another cluster than this one.
+    pub(crate) fn wants_another(&self, cluster: &[u8; 16]) -> bool {
+        lock(&self.wanted).as_ref().is_some_and(|(wanted, _)| wanted != cluster)
+    }
+}
+
+impl Shared {
+    /// The cluster port of a member of the cluster for which this new server waits. `None` once it is a member.
+    pub(crate) fn joins(&self) -> Option<String> {
+        let wanted = lock(&self.joining.wanted);
+        wanted.as_ref().filter(|_| self.record().is_none()).map(|(_, member)| member.clone())
+    }
+
+    /// The cluster ports of new servers that wait, by their node ids.
+    pub(crate) fn new_nodes(&self) -> BTreeMap<String, String> {
+        let record = self.record();
+        let is_new = |node| record.as_ref().is_none_or(|record| record.by_node(node).is_none());
+        let waiting = lock(&self.joining.waiting);
+        waiting
+            .iter()
+            .filter(|(node, (_, since))| since.elapsed() < FORGOTTEN && is_new(**node))
+            .map(|(node, (address, _))| (node.to_string(), address.clone()))
+            .collect()
+    }
+
+    /// The cluster ports of new servers that wait, in order.
+    pub(crate) fn new_servers(&self) -> Vec<String> {
+        Vec::from_iter(self.new_nodes().into_values().collect::<BTreeSet<_>>())
+    }
+
+    /// How this new server becomes a member. `None` if it has told no member that it waits.
+    pub(crate) fn joining_advice(&self) -> Option<String> {
+        let member = self.joins()?;
+        let own = &self.settings.advertise.cluster;
+        Some(format!(
+            "this server waits to be added to a cluster: run `clockwise cluster plan --add {own} --server {member}`"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_of_new_servers_is_limited_and_known_ones_stay_on_it() {
+        let joining = Joining::default();
+        for number in 0..=NEW_SERVERS {
+            joining.waits(NodeId([number as u8; 20]), Addresses::default());
+        }
+        joining.waits(NodeId([0; 20]), Addresses { cluster: "db1:7001".to_owned(), ..Addresses::default() });
+        let waiting = lock(&joining.waiting);
+        assert_eq!((waiting.len(), &*waiting[&NodeId([0; 20])].0), (NEW_SERVERS, "db1:7001"));
+    }
+
+    #[test]
+    fn a_server_that_waits_for_a_cluster_knows_it_from_others() {
+        let joining = Joining::default();
+        assert!(!joining.wants_another(&[1; 16]));
+        assert!(joining.wants(Some(([1; 16], "db1:7001".to_owned()))));
+        assert!(!joining.wants(Some(([1; 16], "db2:7001".to_owned()))), "another member of the same");
+        assert!(joining.wants_another(&[2; 16]) && !joining.wants_another(&[1; 16]));
+        assert!(joining.wants(None) && !joining.wants_another(&[2; 16]));
+    }
+}

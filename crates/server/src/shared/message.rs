@@ -1,0 +1,250 @@
+//! The messages that other threads send to a shard, and the values in them.
+
+use super::{control::InstallError, crossing::Crossing};
+use bytes::{Bytes, BytesMut};
+use clockwise_core::{
+    gossip::Verdict,
+    hlc::Hlc,
+    ids::{Epoch, MemberNumber},
+    layout_log::LayoutRecord,
+    message::ChainMessage,
+    request::{Detail, FastOutcome, ListRequest, Outcome, Request, Ticket},
+    slot::Slot,
+    timekeeper::Judgement,
+};
+use clockwise_store::{Flushed, JobDone};
+use clockwise_wire::command::{ClientFilter, ClientKill};
+use std::{any::Any, sync::Arc};
+use tokio::sync::oneshot;
+
+/// Names a client connection within its shard. It is never used again.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct ConnectionId(u64);
+
+impl From<u64> for ConnectionId {
+    fn from(number: u64) -> ConnectionId {
+        ConnectionId(number)
+    }
+}
+
+impl From<ConnectionId> for u64 {
+    fn from(id: ConnectionId) -> u64 {
+        id.0
+    }
+}
+
+/// A message in a shard's mailbox.
+pub(crate) enum ShardMessage {
+    /// A client of another shard asks for a key of this shard.
+    Request {
+        /// The shard that gets the [`ShardMessage::Reply`].
+        from: u16,
+        /// The ticket of that shard for the request.
+        ticket: Ticket,
+        /// The request.
+        request: Request,
+        /// How much of the outcome is needed.
+        detail: Detail,
+    },
+    /// The answer to a request of this shard that needs no whole outcome.
+    BareReply {
+        /// This shard's ticket.
+        ticket: Ticket,
+        /// How it ended.
+        outcome: FastOutcome,
+    },
+    /// A client of another shard counts keys.
+    Count {
+        /// The shard that gets the [`ShardMessage::Reply`].
+        from: u16,
+        /// The ticket of that shard for the request.
+        ticket: Ticket,
+        /// The cell, which this shard owns.
+        cell: u16,
+        /// Which members to ask for which slots.
+        targets: Arc<CountTargets>,
+        /// Count only keys that expire, in this server's own copies.
+        expiring: bool,
+    },
+    /// A client of another shard lists keys of a cell of this shard.
+    List {
+        /// The shard that gets the [`ShardMessage::Reply`].
+        from: u16,
+        /// The ticket of that shard for the request.
+        ticket: Ticket,
+        /// The request.
+        request: ListRequest,
+    },
+    /// The answer to a request of this shard.
+    Reply {
+        /// The ticket that this shard issued.
+        ticket: Ticket,
+        /// How it ended.
+        outcome: Outcome,
+    },
+    /// A thread that is not a shard asks for a key of this shard.
+    Ask(Box<Ask>),
+    /// Messages from peers that arrived on links of another shard.
+    Crossing(Crossing),
+    /// Another shard lost a link to this peer that carried messages for this shard.
+    LinkLost(MemberNumber),
+    /// An operator declares a slot, or all slots, complete.
+    ForceComplete(Option<Arc<[Slot]>>),
+    /// The log is durable up to this position.
+    Durable(clockwise_core::ids::Lsn),
+    /// The log is written to the operating system up to this position.
+    Written(clockwise_core::ids::Lsn),
+    /// The commit log has begun a new segment to get rid of deleted data. The shard must flush its memtables, so that
+    /// the old segments can be removed.
+    Flush,
+    /// A job of this shard's engine is done.
+    JobDone(Box<JobDone>),
+    /// A client connected.
+    Client(std::net::TcpStream, Port),
+    /// A peer has connected and proved its identity.
+    Link(Box<Handover>),
+    /// The peer book has a new number of shards for a peer.
+    PeerShards,
+    /// The result of installing a client's layout.
+    Installed {
+        /// The client's connection.
+        connection: ConnectionId,
+        /// The place of the reply.
+        seq: Seq,
+        /// The result.
+        result: Result<(), InstallError>,
+    },
+    /// Preserve all changes that the shard has applied so far, for a backup. The shard answers with its part of the
+    /// backup.
+    Checkpoint(std::sync::mpsc::Sender<std::io::Result<clockwise_store::checkpoint::Part>>),
+    /// The answer to a command of a client that another thread has worked on.
+    Answer {
+        /// The client's connection.
+        connection: ConnectionId,
+        /// The place of the reply.
+        seq: Seq,
+        /// The answer, or the reason why nothing was done.
+        result: Result<String, String>,
+    },
+    /// There is a new limit for copying slots.
+    CopyLimit,
+    /// A client asks for a list of all connections.
+    RollCall(Box<RollCall>),
+    /// The answer of one shard to a roll call.
+    Rolled {
+        /// The client's connection.
+        connection: ConnectionId,
+        /// The place of the reply.
+        seq: Seq,
+        /// A line for each connection.
+        lines: Lines,
+    },
+    /// The record of a layout is durable.
+    Record(Arc<LayoutRecord>),
+    /// This server becomes a member with this durable record.
+    Joined(Arc<LayoutRecord>),
+    /// All shards work under this record, and the folder says so.
+    Entered(Arc<LayoutRecord>),
+    /// A member says that it has done its part for a change of the layout, under the record of this epoch.
+    Reported(MemberNumber, Epoch),
+    /// All shards have done their part for a change of the layout, under the record of this epoch.
+    Ready(Epoch),
+    /// Messages about records of layouts, for other servers.
+    Chain(Vec<(MemberNumber, ChainMessage)>),
+    /// A client has sent a new script, which the other servers should know.
+    Script(Bytes),
+    /// An incarnation is durable.
+    Incarnation(u32),
+    /// The shard may create writes.
+    Confirmed,
+    /// The clock is reserved up to this time.
+    ClockReserved(Hlc),
+    /// Gossip has reached a verdict about a member.
+    Verdict(MemberNumber, Verdict),
+    /// Gossip has learned the versions of the members.
+    VersionsKnown,
+    /// There is a new judgement of the servers' clocks.
+    Clocks(Judgement),
+    /// Stop: accept nothing new, finish the requests in flight, then end.
+    Stop,
+}
+
+/// Messages to the log thread.
+#[derive(Debug)]
+pub(crate) enum LogMessage {
+    /// Bytes of a shard's engine.
+    Batch(clockwise_store::LogBatch),
+    /// A shard has written to the log itself. The log must be synced, and may need a new segment.
+    Touched,
+    /// A shard's engine has written tables, so that older parts of the log are no longer needed.
+    Flushed(Flushed),
+}
+
+/// The number of a place. Each new place gets the next number.
+pub(crate) type Seq = u64;
+
+/// Which port a client came through.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Port {
+    /// For cluster clients: commands without a key answer for the slots for which the routing map names this server.
+    Cluster,
+    /// For single-server clients: commands without a key answer for the whole cluster.
+    Plain,
+}
+
+/// For a count of live keys: the members to ask, each with ranges of slots.
+pub(crate) type CountTargets = Vec<(MemberNumber, Vec<(Slot, Slot)>)>;
+
+/// An authenticated connection on its way to its shard.
+#[derive(Debug)]
+pub(crate) struct Handover {
+    pub(crate) peer: MemberNumber,
+    /// Which shard of the peer is at the other end.
+    pub(crate) shard: u16,
+    pub(crate) session: u64,
+    pub(crate) stream: std::net::TcpStream,
+    /// Bytes after the handshake that were already read.
+    pub(crate) input: BytesMut,
+}
+
+/// Something that counts until it is dropped.
+pub type Held = Box<dyn Any + Send + Sync>;
+
+/// A request, and where its outcome goes.
+#[derive(Debug)]
+pub(crate) struct Ask {
+    pub(crate) request: Request,
+    /// The deadline that the client has set, if any.
+    pub(crate) deadline_ms: Option<u64>,
+    pub(crate) reply: oneshot::Sender<Outcome>,
+    /// The memory of the value counts as that of clients until the request starts.
+    pub(crate) held: Option<Held>,
+}
+
+/// Lines by the numbers of their connections; empty lines for connections that were killed or unblocked.
+pub(crate) type Lines = Vec<(u64, String)>;
+
+/// What a roll call is for.
+#[derive(Clone, Debug)]
+pub(crate) enum Purpose {
+    /// `CLIENT LIST`.
+    List(ClientFilter),
+    /// `CLIENT KILL`, by the connection with this number.
+    Kill(ClientKill, u64),
+    /// `CLIENT UNBLOCK`.
+    Unblock {
+        /// The connection that may wait.
+        id: u64,
+        /// It gets an error.
+        error: bool,
+    },
+}
+
+/// The command that wants the lines.
+#[derive(Clone, Debug)]
+pub(crate) struct RollCall {
+    pub(crate) shard: u16,
+    pub(crate) connection: ConnectionId,
+    pub(crate) seq: Seq,
+    pub(crate) purpose: Purpose,
+}

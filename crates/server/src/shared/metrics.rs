@@ -1,0 +1,170 @@
+//! Numbers of a running server. Each has one writer and any number of readers.
+//!
+//! This module holds the counters, [`gauges`] how the shards stand, [`table`] the name, type and help text of every
+//! number of a shard, and [`snapshot`] all numbers at one moment.
+
+mod gauges;
+mod labels;
+mod snapshot;
+mod table;
+
+pub(crate) use gauges::Load;
+pub(crate) use labels::{COUNTED, counted_request, is_write};
+pub(crate) use table::{Metric, NUMBERS};
+
+use super::{
+    counter::{Counter, Histogram},
+    traffic::{ServerTraffic, ShardTraffic},
+};
+use clockwise_admin::view::Numbers;
+use clockwise_core::outbox::Event;
+use clockwise_store::{LogStats, RecoveryReport};
+use gauges::Gauges;
+use std::{
+    sync::{Arc, Mutex, OnceLock, PoisonError, atomic::AtomicU64},
+    time::Duration,
+};
+
+/// How often a command ended in which way. [`CommandCounts`] explains the fields.
+#[derive(Debug, Default)]
+pub(crate) struct CommandCounters {
+    pub(crate) done: Counter,
+    pub(crate) rejected: Counter,
+    pub(crate) unknown: Counter,
+    pub(crate) took_us: Counter,
+}
+
+/// The counters of each command in [`COUNTED`].
+#[derive(Debug)]
+pub(crate) struct PerCommand([CommandCounters; COUNTED.len()]);
+
+impl Default for PerCommand {
+    fn default() -> PerCommand {
+        PerCommand(std::array::from_fn(|_| CommandCounters::default()))
+    }
+}
+
+impl std::ops::Deref for PerCommand {
+    type Target = [CommandCounters];
+
+    fn deref(&self) -> &[CommandCounters] {
+        &self.0
+    }
+}
+
+/// Names of events, in the order of [`event_number`].
+const EVENTS: [&str; 14] = [
+    "peer_suspected",
+    "peer_alive",
+    "peer_skewed",
+    "own_clock_skewed",
+    "amnesia",
+    "second_round",
+    "beaten_below_majority",
+    "read_repair",
+    "clock_cut",
+    "damaged",
+    "member_down",
+    "member_up",
+    "tree_repaired",
+    "changes_undone",
+];
+
+fn event_number(event: Event) -> usize {
+    match event {
+        Event::PeerSuspected(_) => 0,
+        Event::PeerAlive(_) => 1,
+        Event::PeerSkewed(_) => 2,
+        Event::OwnClockSkewed => 3,
+        Event::Amnesia => 4,
+        Event::SecondRound => 5,
+        Event::BeatenBelowMajority => 6,
+        Event::ReadRepair => 7,
+        Event::ClockCut => 8,
+        Event::Damaged => 9,
+        Event::MemberDown(_) => 10,
+        Event::MemberUp(_) => 11,
+        Event::TreeRepaired => 12,
+        Event::ChangesUndone => 13,
+    }
+}
+
+/// Counters of one shard; its thread is the only writer.
+#[derive(Debug, Default)]
+pub(crate) struct ShardMetrics {
+    pub(crate) commands: PerCommand,
+    pub(crate) reads: Histogram,
+    pub(crate) writes: Histogram,
+    pub(crate) clients: Counter,
+    pub(crate) slow_clients: Counter,
+    pub(crate) client_bytes_in: Counter,
+    pub(crate) client_bytes_out: Counter,
+    pub(crate) peer_bytes_in: Counter,
+    pub(crate) peer_bytes_out: Counter,
+    pub(crate) messages_in: Counter,
+    pub(crate) messages_out: Counter,
+    pub(crate) send_failures: Counter,
+    pub(crate) messages_crossed: Counter,
+    pub(crate) flushes: Counter,
+    pub(crate) clock_cuts: Counter,
+    pub(crate) late_ticks: Counter,
+    pub(crate) paused_ms: Counter,
+    /// Writes that waited for memory.
+    pub(crate) slowed_writes: Counter,
+    pub(crate) links_up: Counter,
+    pub(crate) links_wanted: Counter,
+    events: [Counter; EVENTS.len()],
+    pub(crate) traffic: ShardTraffic,
+    gauges: Mutex<Gauges>,
+}
+
+impl ShardMetrics {
+    pub(crate) fn event(&self, event: Event) {
+        self.events[event_number(event)].one();
+    }
+}
+
+/// Syncs of the commit log.
+#[derive(Debug, Default)]
+pub(crate) struct SyncTimes(Histogram);
+
+impl SyncTimes {
+    pub(crate) fn record(&self, took: Duration) {
+        self.0.record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
+    }
+}
+
+/// All numbers of a server.
+#[derive(Debug)]
+pub(crate) struct Metrics {
+    pub(crate) shards: Vec<Arc<ShardMetrics>>,
+    pub(crate) log_syncs: SyncTimes,
+    log: Mutex<LogStats>,
+    pub(crate) refused_clients: AtomicU64,
+    pub(crate) http_slow_clients: AtomicU64,
+    pub(crate) traffic: ServerTraffic,
+    /// What recovery found when the server started.
+    recovery: OnceLock<Numbers>,
+}
+
+impl Metrics {
+    pub(crate) fn new(shards: usize) -> Metrics {
+        Metrics {
+            shards: (0..shards).map(|_| Arc::default()).collect(),
+            log_syncs: SyncTimes::default(),
+            log: Mutex::default(),
+            refused_clients: AtomicU64::default(),
+            http_slow_clients: AtomicU64::default(),
+            traffic: ServerTraffic::default(),
+            recovery: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn set_log(&self, log: LogStats) {
+        *self.log.lock().unwrap_or_else(PoisonError::into_inner) = log;
+    }
+
+    pub(crate) fn recovered(&self, report: &RecoveryReport) {
+        self.recovery.get_or_init(|| snapshot::recovery_numbers(report));
+    }
+}

@@ -1,0 +1,93 @@
+//! Reads all numbers at one moment.
+
+use super::{EVENTS, Metrics, ShardMetrics, labels::COUNTED, table};
+use clockwise_admin::view::{CommandCounts, MetricsSnapshot, Numbers, Part, ShardNumbers};
+use clockwise_store::{LogStats, RecoveryReport};
+use std::sync::{PoisonError, atomic::Ordering::Relaxed};
+
+impl Metrics {
+    pub(crate) fn snapshot(&self) -> MetricsSnapshot {
+        let shards = &self.shards;
+        let mut all = MetricsSnapshot {
+            refused_clients: self.refused_clients.load(Relaxed),
+            http_slow_clients: self.http_slow_clients.load(Relaxed),
+            traffic: self.traffic(),
+            recovery: self.recovery.get().cloned().unwrap_or_default(),
+            log: log_numbers(&self.log.lock().unwrap_or_else(PoisonError::into_inner)),
+            clients: shards.iter().map(|shard| shard.clients.get()).sum(),
+            shards: shards.iter().enumerate().map(|(number, shard)| shard.numbers(number)).collect(),
+            ..Default::default()
+        };
+        self.log_syncs.0.add_to(&mut all.log_sync);
+        for shard in shards {
+            shard.reads.add_to(&mut all.read_latency);
+            shard.writes.add_to(&mut all.write_latency);
+        }
+        let commands = COUNTED.iter().enumerate().map(|(at, &command)| {
+            let mut total = CommandCounts { command: command.into(), ..Default::default() };
+            for counters in shards.iter().map(|shard| &shard.commands[at]) {
+                total.done += counters.done.get();
+                total.rejected += counters.rejected.get();
+                total.unknown += counters.unknown.get();
+                total.took_us += counters.took_us.get();
+            }
+            total
+        });
+        all.commands = commands.collect();
+        let events = EVENTS.iter().enumerate().map(|(at, &event)| {
+            // Clocks are cut in two places: by `core`, which reports an event, and when a reply is written.
+            let cuts = |shard: &ShardMetrics| if event == "clock_cut" { shard.clock_cuts.get() } else { 0 };
+            (event, shards.iter().map(|shard| shard.events[at].get() + cuts(shard)).sum())
+        });
+        all.events = events.collect::<Vec<_>>().into();
+        all
+    }
+}
+
+impl ShardMetrics {
+    pub(crate) fn numbers(&self, shard: usize) -> ShardNumbers {
+        let gauges = self.gauges().clone();
+        let part = |part| {
+            let numbers = table::NUMBERS.iter().filter(|number| number.part == part);
+            numbers.map(|number| (number.name, (number.read)(self, &gauges))).collect::<Vec<_>>().into()
+        };
+        ShardNumbers {
+            shard,
+            // One for the whole server: [`crate::status::snapshot`] fills it in.
+            own_clock_skewed: false,
+            own: part(Part::Own),
+            engine: part(Part::Engine),
+            exchange: part(Part::Exchange),
+            fill: part(Part::Fill),
+            fill_waits: gauges.fill_waits.iter().map(|(owner, slots)| (owner.to_string(), *slots)).collect(),
+            collect: part(Part::Collect),
+        }
+    }
+}
+
+pub(super) fn recovery_numbers(report: &RecoveryReport) -> Numbers {
+    let numbers = vec![
+        ("batches", report.batches),
+        ("replayed", report.replayed),
+        ("torn_bytes", report.torn_bytes),
+        ("damaged_log_places", report.damaged_log_places),
+        ("damaged_tables", report.damaged_tables.len() as u64),
+        ("damaged_slots", report.damaged_slots.len() as u64),
+        ("tables", report.tables),
+        ("orphans", report.orphans),
+    ];
+    numbers.into()
+}
+
+fn log_numbers(log: &LogStats) -> Numbers {
+    let numbers = vec![
+        ("batches", log.batches),
+        ("written_bytes", log.bytes),
+        ("syncs", log.syncs),
+        ("segments_begun", log.segments_begun),
+        ("segments_recycled", log.segments_recycled),
+        ("segments_kept", log.segments_kept),
+        ("kept_bytes", log.kept_bytes),
+    ];
+    numbers.into()
+}

@@ -1,0 +1,160 @@
+//! The Lua scripts that a server knows, by digest.
+
+use crate::limits::{LOADED_SCRIPTS, SCRIPTS, SCRIPTS_BYTES};
+use bytes::Bytes;
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
+
+/// The scripts that a server knows.
+#[derive(Debug, Default)]
+pub(crate) struct Scripts {
+    known: Mutex<Known>,
+    /// Length of the scripts that wait to be sent to other servers, in bytes.
+    pub(crate) sharing: AtomicUsize,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    loaded: Cache<LOADED_SCRIPTS>,
+    pub(crate) evaluated: Cache<SCRIPTS>,
+}
+
+/// Scripts by digest. If there are too many, those that were used longest ago are forgotten.
+#[derive(Debug, Default)]
+struct Cache<const MOST: usize> {
+    /// The source, and the number of its last use.
+    by_digest: HashMap<String, (Bytes, u64)>,
+    pub(crate) by_use: BTreeMap<u64, String>,
+    uses: u64,
+    bytes: usize,
+}
+
+impl<const MOST: usize> Cache<MOST> {
+    /// Counts as a use.
+    pub(crate) fn find(&mut self, digest: &str) -> Option<Bytes> {
+        let (text, used) = self.by_digest.get_mut(digest)?;
+        if *used != self.uses {
+            self.uses += 1;
+            let digest = self.by_use.remove(&std::mem::replace(used, self.uses));
+            self.by_use.insert(self.uses, digest.expect("both maps have every script"));
+        }
+        Some(text.clone())
+    }
+
+    fn remove(&mut self, digest: &str) {
+        if let Some((text, used)) = self.by_digest.remove(digest) {
+            self.by_use.remove(&used);
+            self.bytes -= text.len();
+        }
+    }
+
+    /// Adds a script that is not there.
+    fn insert(&mut self, digest: &str, text: &[u8]) {
+        self.uses += 1;
+        self.bytes += text.len();
+        // A copy: the argument of a command keeps the buffer in which it came.
+        self.by_digest.insert(digest.to_owned(), (Bytes::copy_from_slice(text), self.uses));
+        self.by_use.insert(self.uses, digest.to_owned());
+        while self.by_digest.len() > MOST || self.bytes > SCRIPTS_BYTES {
+            let Some((_, oldest)) = self.by_use.pop_first() else { break };
+            self.remove(&oldest);
+        }
+    }
+}
+
+impl Known {
+    pub(crate) fn find(&mut self, digest: &str) -> Option<Bytes> {
+        self.loaded.find(digest).or_else(|| self.evaluated.find(digest))
+    }
+
+    /// Keeps a script of `EVAL`. Returns whether it is a new one.
+    fn keep(&mut self, digest: &str, text: &[u8]) -> bool {
+        let is_new = self.find(digest).is_none();
+        if is_new {
+            self.evaluated.insert(digest, text);
+        }
+        is_new
+    }
+
+    /// Keeps a script of `SCRIPT LOAD`.
+    pub(crate) fn load(&mut self, digest: &str, text: &[u8]) {
+        self.evaluated.remove(digest);
+        if self.loaded.find(digest).is_none() {
+            self.loaded.insert(digest, text);
+        }
+    }
+}
+
+impl Scripts {
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps a script of `EVAL`, if its syntax is right. Returns whether it is a new one.
+    pub(crate) fn check(&self, text: &[u8]) -> Result<bool, String> {
+        let digest = clockwise_script::digest(text);
+        if self.known().find(&digest).is_some() {
+            return Ok(false);
+        }
+        clockwise_script::check(text)?;
+        Ok(self.known().keep(&digest, text))
+    }
+
+    pub(crate) fn find(&self, digest: &[u8]) -> Option<Bytes> {
+        let digest = std::str::from_utf8(digest).ok()?.to_ascii_lowercase();
+        self.known().find(&digest)
+    }
+
+    /// `SCRIPT LOAD`.
+    pub(crate) fn load(&self, digest: &str, text: &[u8]) {
+        self.known().load(digest, text);
+    }
+
+    /// `SCRIPT FLUSH`.
+    pub(crate) fn flush(&self) {
+        *self.known() = Known::default();
+    }
+
+    /// A script was sent to the other servers.
+    pub(crate) fn shared(&self, text: &Bytes) {
+        self.sharing.fetch_sub(text.len(), Relaxed);
+    }
+
+    /// Keeps a script that another server has sent. One that comes again was loaded.
+    pub(crate) fn told(&self, text: &[u8]) {
+        let digest = clockwise_script::digest(text);
+        let mut known = self.known();
+        if !known.keep(&digest, text) {
+            known.load(&digest, text);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scripts_that_were_used_longest_ago_are_forgotten_but_no_loaded_one() {
+        let scripts = Scripts::default();
+        let has = |text: &str| scripts.find(clockwise_script::digest(text.as_bytes()).as_bytes()).is_some();
+        for text in ["return 0", "return 'used'", "return 'loaded'", "return 'loaded'"] {
+            scripts.told(text.as_bytes());
+        }
+        let first = scripts.find(b"06D3D9B2060DD51343D5F19F0E531F15C507E3D1");
+        assert_eq!(first, Some(Bytes::from_static(b"return 0")));
+        for number in 1..=SCRIPTS {
+            scripts.told(format!("return {number}").as_bytes());
+            assert!(has("return 'used'"));
+        }
+        assert_eq!((has("return 0"), scripts.known().evaluated.by_use.len()), (false, SCRIPTS));
+        scripts.told(&vec![b' '; SCRIPTS_BYTES]);
+        assert_eq!(scripts.known().evaluated.by_use.len(), 1);
+        assert!(has("return 'loaded'"));
+    }
+}

@@ -1,0 +1,140 @@
+//! `SLOWLOG`: the last commands that took long, from their arrival to their reply. Time in which other servers worked
+//! counts too. Each entry has the name of the command and its key, but no value.
+
+use super::{clock::wall_ms, metrics::COUNTED};
+use crate::limits::{SLOW_ARGUMENT_BYTES, SLOW_COMMANDS};
+use clockwise_wire::{command::SlowLogCommand, resp::ReplyWriter};
+use std::{
+    collections::VecDeque,
+    net::SocketAddr,
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
+    },
+};
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct SlowLog {
+    /// Commands that took this long are noted, in microseconds. Negative: none.
+    pub(crate) from_us: AtomicI64,
+    /// The most entries.
+    pub(crate) most: AtomicUsize,
+    entries: Mutex<Entries>,
+}
+
+#[derive(Debug, Default)]
+struct Entries {
+    next: i64,
+    /// The latest first.
+    slow: VecDeque<SlowCommand>,
+}
+
+#[derive(Debug)]
+struct SlowCommand {
+    number: i64,
+    ended_s: u64,
+    took_us: u64,
+    arguments: Vec<Vec<u8>>,
+    remote: SocketAddr,
+    client: Vec<u8>,
+}
+
+impl Default for SlowLog {
+    /// The defaults of Redis.
+    fn default() -> SlowLog {
+        SlowLog { from_us: AtomicI64::new(10_000), most: AtomicUsize::new(128), entries: Mutex::default() }
+    }
+}
+
+impl SlowLog {
+    /// Notes a command that has ended, if it took long.
+    #[inline]
+    pub(crate) fn note(&self, command: usize, key: &[u8], took_us: u64, remote: SocketAddr, client: &[u8]) {
+        if u64::try_from(self.from_us.load(Relaxed)).is_ok_and(|from_us| took_us >= from_us) {
+            self.add(command, key, took_us, remote, client);
+        }
+    }
+
+    #[cold]
+    fn add(&self, command: usize, key: &[u8], took_us: u64, remote: SocketAddr, client: &[u8]) {
+        let mut arguments = vec![COUNTED[command].as_bytes().to_vec()];
+        if !key.is_empty() {
+            arguments.push(shortened(key));
+        }
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let number = entries.next;
+        entries.next += 1;
+        let ended_s = wall_ms() / 1000;
+        let client = client.to_vec();
+        entries.slow.push_front(SlowCommand { number, ended_s, took_us, arguments, remote, client });
+        entries.slow.truncate(self.most.load(Relaxed).min(SLOW_COMMANDS));
+    }
+
+    pub(crate) fn write(&self, command: SlowLogCommand, writer: &mut ReplyWriter<'_>) {
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        match command {
+            SlowLogCommand::Length => writer.integer(entries.slow.len() as i64),
+            SlowLogCommand::Reset => {
+                entries.slow.clear();
+                writer.ok();
+            }
+            SlowLogCommand::Get(count) => {
+                writer.array(entries.slow.len().min(count));
+                for slow in entries.slow.iter().take(count) {
+                    writer.array(6);
+                    writer.integer(slow.number);
+                    writer.integer(slow.ended_s as i64);
+                    writer.integer(i64::try_from(slow.took_us).unwrap_or(i64::MAX));
+                    writer.array(slow.arguments.len());
+                    slow.arguments.iter().for_each(|argument| writer.bulk(argument));
+                    writer.bulk(slow.remote.to_string().as_bytes());
+                    writer.bulk(&slow.client);
+                }
+            }
+        }
+    }
+}
+
+/// Long arguments are cut as by Redis.
+fn shortened(argument: &[u8]) -> Vec<u8> {
+    let mut short = argument[..argument.len().min(SLOW_ARGUMENT_BYTES)].to_vec();
+    if argument.len() > short.len() {
+        let more = argument.len() - short.len();
+        short.extend_from_slice(format!("... ({more} more bytes)").as_bytes());
+    }
+    short
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clockwise_wire::resp::Protocol;
+
+    #[test]
+    fn the_latest_slow_commands_are_kept() {
+        let log = SlowLog::default();
+        let remote = SocketAddr::from(([127, 0, 0, 1], 5));
+        let write = |command| {
+            let mut out = Vec::new();
+            log.write(command, &mut ReplyWriter::new(&mut out, Protocol::Resp2));
+            String::from_utf8(out).unwrap()
+        };
+        let ended = |key: &str, took_us| log.note(0, key.as_bytes(), took_us, remote, b"me");
+        ended("quick", 9_999);
+        assert_eq!(write(SlowLogCommand::Length), ":0\r\n");
+        (0..200).for_each(|_| ended("slow", 10_000));
+        assert_eq!(write(SlowLogCommand::Length), ":128\r\n");
+        let last = write(SlowLogCommand::Get(1));
+        assert!(last.starts_with("*1\r\n*6\r\n:199\r\n:"), "{last}");
+        assert!(
+            last.contains(":10000\r\n*2\r\n$3\r\nget\r\n$4\r\nslow\r\n$11\r\n127.0.0.1:5\r\n$2\r\nme\r\n")
+        );
+        assert_eq!(write(SlowLogCommand::Reset), "+OK\r\n");
+        assert_eq!(write(SlowLogCommand::Get(usize::MAX)), "*0\r\n");
+        log.from_us.store(-1, Relaxed);
+        ended("slow", 1_000_000);
+        assert_eq!(write(SlowLogCommand::Length), ":0\r\n");
+        assert_eq!(shortened(&[b'a'; 130])[120..], *b"aaaaaaaa... (2 more bytes)");
+    }
+}

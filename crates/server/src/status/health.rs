@@ -1,0 +1,248 @@
+//! The answers of the health checks: yes, or the reason why not.
+
+use super::owners::{Obstacle, Owners, Purpose};
+use crate::{
+    limits::{DRAIN_MS, LAYOUT_LAG_MS, MEET_MS, SETTLE_MS, SHARD_HUNG_MS, SHARD_STALL_MS},
+    shared::{SECRETS_DIFFER, Shared},
+};
+use clockwise_admin::view::HealthView;
+use clockwise_core::{hlc::Hlc, ids::MemberNumber, limits::SLOTS, request::Need, timekeeper::Standing};
+
+/// Limit for the members that a reason names.
+const NAMED: usize = 5;
+const UNCONFIRMED: &str = "too few of the other servers have confirmed this process yet";
+
+/// Whether the process works; else it needs a restart.
+pub(crate) fn live(shared: &Shared) -> Result<(), String> {
+    // A shard that writes its memory to tables at a stop does not tick.
+    let stop_ms = if shared.lifecycle.stopping() { DRAIN_MS + SETTLE_MS } else { 0 };
+    shards_run(shared, SHARD_HUNG_MS + stop_ms)
+}
+
+/// Whether this server can take requests. Other servers that are down do not matter: a load balancer would otherwise
+/// remove the remaining servers too. A server that has just started waits for the others for a while.
+pub(crate) fn ready(shared: &Shared) -> Result<(), String> {
+    if shared.lifecycle.stopping() {
+        return Err("this server is stopping".to_owned());
+    }
+    if shared.layout().is_none() {
+        return Err(no_layout(shared));
+    }
+    clock_ready(shared)?;
+    works(shared)?;
+    shut_out(shared).map_or(Ok(()), Err)?;
+    let Some(since_ms) = shared.confirmed_ms() else {
+        return Err(UNCONFIRMED.to_owned());
+    };
+    if !shared.lifecycle.was_ready() {
+        let waits = shared.clock.read().now.mono_ms < since_ms + MEET_MS;
+        let reason = quorum(shared).err().or_else(|| clock_waits(shared)).or_else(|| unknown_version(shared));
+        reason.filter(|_| waits).map_or(Ok(()), Err)?;
+        shared.lifecycle.note_ready();
+    }
+    Ok(())
+}
+
+/// Whether clients of Redis should wait before they send commands. A server with a wrong clock is not ready, but passes
+/// their commands on.
+pub(crate) fn is_loading(shared: &Shared) -> bool {
+    clock_ready(shared).is_ok() && ready(shared).is_err()
+}
+
+/// Whether every slot has a quorum of owners that can serve.
+pub(crate) fn quorum(shared: &Shared) -> Result<(), String> {
+    lack(shared, Purpose::Reads).map_or(Ok(()), |lack| Err(lack.why))
+}
+
+/// The same, if owners with a full disk do not count.
+pub(crate) fn write_quorum(shared: &Shared) -> Result<(), String> {
+    lack(shared, Purpose::Writes).map_or(Ok(()), |lack| Err(lack.why))
+}
+
+/// Why requests at quorum are not served yet.
+pub(crate) fn waits_for(shared: &Shared, health: &HealthView) -> Option<String> {
+    let unconfirmed = || (!shared.is_confirmed()).then(|| UNCONFIRMED.to_owned());
+    health.no_quorum.clone().or_else(unconfirmed).or_else(|| unknown_version(shared))
+}
+
+/// Whether requests at quorum, and at this server's default levels, would succeed without this server.
+pub(crate) fn safe_to_stop(shared: &Shared) -> Result<(), String> {
+    // A server outside of a cluster owns nothing.
+    let Some(record) = shared.record() else { return Ok(()) };
+    let topology = shared.topology().ok_or_else(|| unmet(shared))?;
+    // What it knows of the others may be out of date.
+    works(shared)?;
+    if record.next().is_some() {
+        return Err("a change of the cluster is under way: see `clockwise cluster status`".to_owned());
+    }
+    let replicas = record.layout().replicas();
+    let owners = Owners::now(shared, record, &topology, Purpose::Stop);
+    let settings = &shared.settings;
+    let mut needs = vec![(Need::Quorum, "no quorum")];
+    for (level, lacks) in [
+        (settings.read_level, "too few owners for --read-level"),
+        (settings.write_level, "too few owners for --write-level"),
+    ] {
+        needs.extend((level.need != Need::Quorum).then_some((level.need, lacks)));
+    }
+    for (need, lacks) in needs {
+        let slots = owners.slots_short_of(need);
+        if slots > 0 {
+            let why = obstacles(shared, &owners).unwrap_or_else(|| format!("keys have {replicas} replicas"));
+            return Err(format!("without this server {slots} slots would have {lacks}: {why}"));
+        }
+    }
+    match shared.metrics.hints_held().into_values().find(|held| held.hints > 0 && owners.answers(held.target))
+    {
+        Some(held) => {
+            Err(format!("this server is still delivering {} writes to {}", held.hints, held.target))
+        }
+        None => Ok(()),
+    }
+}
+
+/// All answers, with their numbers.
+pub(crate) fn view(shared: &Shared) -> HealthView {
+    let (board, now_ms) = (&shared.health, shared.clock.read().now.mono_ms);
+    let [reads, writes] = [Purpose::Reads, Purpose::Writes].map(|purpose| lack(shared, purpose));
+    let changes = shared.record().is_some_and(|record| record.next().is_some());
+    HealthView {
+        not_ready: ready(shared).err(),
+        not_safe_to_stop: safe_to_stop(shared).err(),
+        slots_without_quorum: reads.as_ref().map_or(0, |lack| lack.slots),
+        slots_without_write_quorum: writes.as_ref().map_or(0, |lack| lack.slots),
+        no_quorum: reads.map(|lack| lack.why),
+        no_write_quorum: writes.map(|lack| lack.why),
+        incomplete_slots: board.condition(shared, now_ms).map_or(0, |own| own.incomplete.count.into()),
+        tick_ages_ms: board.tick_ages_ms(now_ms).collect(),
+        layout_lag_ms: board.lag().map_or(0, |lag| now_ms.saturating_sub(lag.since_ms)),
+        change_stage_ms: changes.then(|| board.record_age_ms(now_ms)),
+    }
+}
+
+/// Slots without a quorum.
+struct Lack {
+    slots: u64,
+    why: String,
+}
+
+fn lack(shared: &Shared, purpose: Purpose) -> Option<Lack> {
+    let all = |why| Some(Lack { slots: SLOTS.into(), why });
+    let Some(record) = shared.record() else { return all(no_layout(shared)) };
+    let Some(topology) = shared.topology() else { return all(unmet(shared)) };
+    if let Err(why) = works(shared) {
+        return all(why);
+    }
+    // With several replicas the other owners have the data.
+    let damaged = shared.metrics.slots_salvaging();
+    if damaged > 0 && topology.layout.replicas() == 1 {
+        let why = format!(
+            "{damaged} slots are damaged on the disk and have no other replica: restore a backup, or accept the loss with \
+             `clockwise force-complete`"
+        );
+        return Some(Lack { slots: damaged, why });
+    }
+    let owners = Owners::now(shared, record, &topology, purpose);
+    let slots = owners.slots_short_of(Need::Quorum);
+    (slots > 0).then(|| {
+        let can = if purpose == Purpose::Reads { "answer" } else { "take writes" };
+        let why = obstacles(shared, &owners).unwrap_or_default();
+        Lack { slots, why: format!("{slots} slots have no quorum of owners that {can}: {why}") }
+    })
+}
+
+/// Whether requests get through this server itself: its shards run, and the others take its layout.
+fn works(shared: &Shared) -> Result<(), String> {
+    shards_run(shared, SHARD_STALL_MS)?;
+    let now_ms = shared.clock.read().now.mono_ms;
+    // Every step of a change reaches some members a moment later. One that has just started has missed it.
+    let grace_ms = if shared.lifecycle.was_ready() { LAYOUT_LAG_MS } else { 0 };
+    match shared.health.lag().filter(|lag| now_ms >= lag.since_ms + grace_ms) {
+        Some(lag) => Err(format!(
+            "this server is on the old layout of epoch {}, and others have epoch {}",
+            lag.own.0, lag.newest.0
+        )),
+        None => Ok(()),
+    }
+}
+
+fn shards_run(shared: &Shared, limit_ms: u64) -> Result<(), String> {
+    let mut ages = shared.health.tick_ages_ms(shared.clock.read().now.mono_ms).enumerate();
+    match ages.find(|(_, age_ms)| *age_ms >= limit_ms) {
+        Some((shard, age_ms)) => Err(format!("shard {shard} of this server has stood still for {age_ms} ms")),
+        None => Ok(()),
+    }
+}
+
+/// Why a server has no quorum although others run: it has another secret than they. Its clients are better off there.
+fn shut_out(shared: &Shared) -> Option<String> {
+    let silent = shared.health.peers().into_iter().filter(|peer| !peer.answers);
+    let mut troubles = silent.filter_map(|peer| shared.book.trouble(peer.member));
+    troubles.any(|why| why.contains(SECRETS_DIFFER)).then(|| quorum(shared).err()).flatten()
+}
+
+fn no_layout(shared: &Shared) -> String {
+    shared.rejoin_advice().or_else(|| shared.joining_advice()).unwrap_or_else(|| {
+        "no layout is installed: run `clockwise init`, or `clockwise rejoin` if this is a member whose data folder is lost"
+            .to_owned()
+    })
+}
+
+/// Whether the clock of this server's machine is right; else why requests are left to the others.
+fn clock_ready(shared: &Shared) -> Result<(), String> {
+    if shared.clock.judgement().standing != Standing::Wrong {
+        return Ok(());
+    }
+    let off_ms = shared.clock.status().off_ms;
+    Err(format!(
+        "the clock of this server's machine is {} ms {} those of most other servers: set it, with a time service such as chrony. \
+         Requests are left to the others meanwhile",
+        off_ms.unsigned_abs(),
+        if off_ms < 0 { "behind" } else { "ahead of" }
+    ))
+}
+
+/// Why this server does not take writes yet: it has just started and has not compared its clock.
+fn clock_waits(shared: &Shared) -> Option<String> {
+    let reserved = shared.start_state().clock_reserved >= Hlc::from_wall_ms(shared.clock.read().now.wall_ms);
+    let known = shared.clock.judgement().standing != Standing::Unknown;
+    (!known || !reserved)
+        .then(|| "its clock has not been compared with those of the other servers yet".to_owned())
+}
+
+/// Names a member that answers, but whose version gossip has not told yet. Until then this server keeps to the rules of the
+/// oldest version. Only a server that has not been ready waits for that: a member that joins later must not make it unready.
+fn unknown_version(shared: &Shared) -> Option<String> {
+    let topology = shared.topology().filter(|_| !shared.lifecycle.was_ready())?;
+    let (own, membership) = (topology.layout.by_node(shared.node)?.number, shared.membership());
+    let member = topology.live.iter().find(|&&member| member != own && !membership.has_heard(member))?;
+    Some(format!("the version of {member} is not known yet"))
+}
+
+/// Why there is no routing map yet.
+fn unmet(shared: &Shared) -> String {
+    let layout = shared.layout();
+    let members = layout.iter().flat_map(|layout| &layout.spec().members).map(|member| member.number);
+    let unreached = unreached(shared, members).map(|why| format!(": {why}")).unwrap_or_default();
+    format!("the other servers have not answered yet{unreached}")
+}
+
+/// Names the members that cannot serve, each with the reason. `None` if all others can.
+fn obstacles(shared: &Shared, owners: &Owners) -> Option<String> {
+    let has_trouble =
+        |member, obstacle| obstacle == Obstacle::Silent && shared.book.trouble(member).is_some();
+    let others = owners.obstacles().filter(|(_, obstacle)| *obstacle != Obstacle::Stopped);
+    let (silent, others): (Vec<_>, Vec<_>) = others.partition(|&(member, it)| has_trouble(member, it));
+    let mut reasons: Vec<String> =
+        others.iter().take(NAMED).map(|(member, obstacle)| format!("{member} {obstacle}")).collect();
+    reasons.extend(unreached(shared, silent.iter().map(|(member, _)| *member)));
+    (!reasons.is_empty()).then(|| reasons.join("; "))
+}
+
+/// Members to which there is no connection, each with the reason, and what helps if they have moved.
+fn unreached(shared: &Shared, members: impl Iterator<Item = MemberNumber>) -> Option<String> {
+    let reasons = members.filter_map(|number| Some(format!("{number} at {}", shared.book.trouble(number)?)));
+    let reasons: Vec<String> = reasons.take(NAMED).collect();
+    (!reasons.is_empty())
+        .then(|| format!("no connection to {}. If servers have moved: `clockwise meet`", reasons.join("; ")))
+}

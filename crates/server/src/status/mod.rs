@@ -1,0 +1,160 @@
+//! The status of a server and its cluster.
+
+mod capacity;
+mod change;
+pub(crate) mod health;
+mod owners;
+
+pub(crate) use change::change;
+
+use crate::{settings::durability_text, shared::Shared};
+use capacity::capacity;
+use clockwise_admin::{
+    hex::hex,
+    view::{HintsView, Identified, LoadView, MemberView, MetricsSnapshot, StatusView, WaitView},
+};
+use clockwise_core::{
+    layout::Layout,
+    scale::{Load, Resource},
+    timekeeper::Standing,
+};
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+
+/// The answer to `CW.IDENTIFY`.
+pub(crate) fn identify(shared: &Shared) -> Identified {
+    let settings = &shared.settings;
+    let layout = shared.layout();
+    Identified {
+        node: shared.node.to_string(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        addresses: settings.advertise.clone().into(),
+        dc: settings.dc.clone(),
+        rack: settings.rack.clone(),
+        weight: settings.weight.unwrap_or(1),
+        weight_is_set: settings.weight.is_some(),
+        capacity: Some(capacity(&settings.data_dir)),
+        epoch: layout.as_ref().map_or(0, |layout| layout.epoch().0),
+        cluster: layout.as_ref().map(|layout| hex(&layout.spec().cluster)),
+        layout: layout.as_ref().map(|layout| hex(&layout.encode())),
+        layout_format: Layout::NEWEST_FORMAT,
+        record: shared.record().map(|record| hex(&record.encode())),
+        joins: shared.joins(),
+        unresolved: shared.unresolved(),
+    }
+}
+
+/// All numbers.
+pub(crate) fn snapshot(shared: &Shared) -> MetricsSnapshot {
+    let membership = shared.membership();
+    let mut counted = shared.metrics.snapshot();
+    let own_clock_skewed = shared.clock.judgement().standing == Standing::Wrong;
+    counted.shards.iter_mut().for_each(|shard| shard.own_clock_skewed = own_clock_skewed);
+    MetricsSnapshot {
+        members: membership.counts().into(),
+        heartbeat_ages: membership.ages(),
+        gossip_stalls: membership.stalls(),
+        oldest_unreplicated_ms: shared.metrics.oldest_unreplicated_ms(shared.clock.read().now.wall_ms),
+        log_backlog_bytes: shared.log.backlog_bytes() as u64,
+        clients: shared.clients.load(Relaxed) as u64,
+        owned_slots: shared.topology().map_or(0, |topology| u64::from(topology.map.owned_slots)),
+        ..counted
+    }
+}
+
+/// The answer to `CW.STATUS`.
+pub(crate) fn status(shared: &Shared) -> StatusView {
+    let layout = shared.layout();
+    let health = health::view(shared);
+    StatusView {
+        identity: identify(shared),
+        incarnation: shared.start_state().incarnation,
+        durability: durability_text(shared.settings.durability).to_owned(),
+        shards: shared.shards,
+        uptime_ms: shared.clock.read().now.mono_ms,
+        replicas: layout.as_ref().map_or(0, |layout| layout.spec().replicas),
+        replicas_by_dc: layout.map(|layout| layout.spec().replicas_by_dc.clone()).unwrap_or_default(),
+        clock_skewed: shared.clock.judgement().standing == Standing::Wrong,
+        clock: shared.clock.status(),
+        quorum: health.no_quorum.is_none(),
+        waits_for: health::waits_for(shared, &health),
+        health: Some(health),
+        members: members(shared),
+        hints: hints(shared),
+        collection_waits: waits(shared),
+        metrics: snapshot(shared),
+    }
+}
+
+fn waits(shared: &Shared) -> Vec<WaitView> {
+    let waits = shared.metrics.collect_waits().into_iter();
+    waits.map(|(member, slots)| WaitView { member: member.to_string(), slots }).collect()
+}
+
+fn hints(shared: &Shared) -> Vec<HintsView> {
+    let wall_ms = shared.clock.read().now.wall_ms;
+    let held = shared.metrics.hints_held().into_values();
+    held.map(|held| HintsView {
+        member: held.target.to_string(),
+        hints: held.hints,
+        bytes: held.bytes,
+        oldest_age_ms: held.oldest.map_or(0, |oldest| wall_ms.saturating_sub(oldest.wall_ms())),
+    })
+    .collect()
+}
+
+fn load(load: &Load) -> LoadView {
+    let [cpu, memory, disk, operations] = Resource::ALL.map(|resource| load.of(resource));
+    LoadView {
+        cpu_permille: cpu.soon,
+        cpu_peak_permille: cpu.peak,
+        memory_permille: memory.soon,
+        disk_permille: disk.soon,
+        operations: operations.soon,
+        operations_peak: operations.peak,
+    }
+}
+
+fn members(shared: &Shared) -> Vec<MemberView> {
+    // Before the first routing map only the layout names the members.
+    let topology = shared.topology();
+    let layout = topology.as_ref().map(|topology| Arc::clone(&topology.layout)).or_else(|| shared.layout());
+    let Some(layout) = layout else { return Vec::new() };
+    let slots = |number| {
+        let rows = topology.iter().flat_map(|topology| &topology.map.rows);
+        let rows = rows.filter(|row| row.master == number);
+        rows.map(|row| u64::from(row.last.number() - row.first.number()) + 1).sum()
+    };
+    let is_live = |number| topology.as_ref().is_some_and(|topology| topology.is_live(number));
+    let members = layout.spec().members.iter();
+    let membership = shared.membership();
+    let clocks = shared.clock.off_ms();
+    members
+        .map(|member| {
+            let own = member.node == shared.node;
+            let said = if own {
+                Some(shared.settings.advertise.clone())
+            } else {
+                shared.book.addresses(member.number)
+            };
+            MemberView {
+                member: member.number.to_string(),
+                node: member.node.to_string(),
+                own,
+                live: own || is_live(member.number),
+                unreached: shared.book.trouble(member.number).filter(|_| !own && !is_live(member.number)),
+                clock_off_ms: match own {
+                    true => Some(shared.clock.status().off_ms),
+                    false => clocks.iter().find(|(of, _)| *of == member.number).map(|(_, off_ms)| *off_ms),
+                },
+                gossip: membership.member(member.number).cloned(),
+                addresses: said.unwrap_or_else(|| member.addresses.clone()).into(),
+                dc: member.dc.clone(),
+                rack: member.rack.clone(),
+                weight: member.weight,
+                slots: slots(member.number),
+                starts: if own { shared.start_state().starts } else { shared.starts_met(member.number) },
+                load: membership.report(member.number).load.as_ref().map(load),
+            }
+        })
+        .collect()
+}
