@@ -3,19 +3,7 @@
 
 use anyhow::{Result, anyhow};
 use bytes::{Buf, Bytes, BytesMut};
-use clockwise_core::{
-    bug::Bug,
-    layout_log::LayoutRecord,
-    hints::HintBudget,
-    hlc::{Hlc, Now},
-    ids::MemberNumber,
-    layout::RoutingMap,
-    outbox::{Outbox, Send},
-    request::{BareKind, Basis, Detail, Level, Op, Outcome, Request, Ticket},
-    shard::{Durability, LinkState, Rmw, Shard, ShardConfig},
-    slot::Slot,
-    version::Value,
-};
+use clockwise_core::{bug::Bug, gossip::{ClusterProtocol, ProtocolLevel}, hints::HintBudget, hlc::{Hlc, Now}, ids::MemberNumber, layout::RoutingMap, layout_log::LayoutRecord, outbox::{Outbox, Send}, request::{BareKind, Basis, Detail, Level, Op, Outcome, Request, Ticket}, shard::{Durability, LinkState, Rmw, Shard, ShardConfig}, slot::Slot, version::Value};
 use clockwise_store::{Engine, Options, SimDisk, open};
 use clockwise_wire::{
     change::{Said, apply, no_scripts},
@@ -92,9 +80,7 @@ impl Server {
         };
         let mut shard = Shard::new(config(at), Arc::clone(record));
         // As `node` sets them when all servers are up and of this version.
-        shard.set_overwrites(true);
-        shard.set_promises_kept(true);
-        shard.set_decides(true);
+        shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::CURRENT));
         shard.set_routing_map(Arc::new(RoutingMap::new(record.layout(), "dc", &|_| true)));
         Ok(Server {
             at,

@@ -18,7 +18,9 @@ mod judge;
 mod known;
 mod view;
 
-pub use crate::message::{Ability, Beat, Contents, Entry, GossipMessage, Mark, Suspicion};
+pub use crate::message::{
+    Beat, ClusterProtocol, Contents, Entry, GossipMessage, Mark, ProtocolLevel, Suspicion,
+};
 pub use judge::Verdict;
 pub use view::{MemberState, MemberView};
 

@@ -50,7 +50,7 @@ pub struct Contents {
     pub epoch: Epoch,
     /// A hash of that layout.
     pub layout: u64,
-    /// Bytes stored, bytes free on the disk, keys, [`Contents::ready`], abilities, [`Contents::report`], hints, and
+    /// Bytes stored, bytes free on the disk, keys, [`Contents::ready`], [`Contents::protocol`], [`Contents::report`], hints, and
     /// [`Contents::condition`]. Servers pass on numbers that they do not know.
     pub load: SmallVec<[u64; GOSSIP_LOADS]>,
     /// Its addresses.
@@ -62,11 +62,11 @@ pub struct Contents {
 /// The place of [`Contents::ready`] in the load.
 pub(crate) const READY: usize = 3;
 
-/// The place of the abilities in the load.
-const ABILITIES: usize = READY + 1;
+/// The place of [`Contents::protocol`] in the load.
+const PROTOCOL: usize = READY + 1;
 
 /// The place of [`Contents::report`] in the load.
-pub(crate) const REPORT: usize = ABILITIES + 1;
+pub(crate) const REPORT: usize = PROTOCOL + 1;
 
 /// The place of the number of hints that the server holds.
 pub(crate) const HINTS: usize = REPORT + 1;
@@ -76,52 +76,72 @@ pub(crate) const CONDITION: usize = HINTS + 1;
 
 const _: () = assert!(CONDITION < GOSSIP_LOADS);
 
-/// What a server must be able to do before others use it: a bit of the abilities in [`Contents::load`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Ability(u64);
+/// Which messages, records and commands a server knows. Each level includes the lower ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ProtocolLevel {
+    /// Quorum reads and writes under one fixed layout. Release 818351a.
+    V1,
+    /// Layout changes, levels and replicas by data centre, relayed writes, key listing, Paxos, overwrites, and frames with
+    /// several messages. Release 5ee39405.
+    V2,
+    /// Drain notices, proposers by routing map, and the messages and records that keep locks, watched keys and retry tokens
+    /// right at every consistency level.
+    V3,
+}
 
-impl Ability {
-    /// To take part in changes of the layout.
-    pub const CHANGE_LAYOUT: Ability = Ability(1);
-    /// To coordinate requests at levels by data centre.
-    pub const LEVELS_BY_DC: Ability = Ability(2);
-    /// To pass writes on to other owners in its data centre.
-    pub const PASS_WRITES: Ability = Ability(4);
-    /// To read layouts with numbers of replicas by data centre.
-    pub const REPLICAS_BY_DC: Ability = Ability(8);
-    /// To list its keys.
-    pub const LIST_KEYS: Ability = Ability(16);
-    /// To vote on changes of keys, and to read what was decided. 32 and 64 stand for earlier forms of the votes.
-    pub const DECIDE: Ability = Ability(128);
-    /// To take writes as whole records.
-    pub const OVERWRITE: Ability = Ability(256);
-    /// To read frames with several messages.
-    pub const BATCHES: Ability = Ability(512);
-    /// To read the messages, changes and records that keep locks, watched keys and retry tokens right at every level.
-    pub const PROMISES_KEPT: Ability = Ability(1024);
-    /// All that this version can do.
-    const ALL: u64 = Ability::CHANGE_LAYOUT.0
-        | Ability::LEVELS_BY_DC.0
-        | Ability::PASS_WRITES.0
-        | Ability::REPLICAS_BY_DC.0
-        | Ability::LIST_KEYS.0
-        | Ability::DECIDE.0
-        | Ability::OVERWRITE.0
-        | Ability::BATCHES.0
-        | Ability::PROMISES_KEPT.0;
+impl ProtocolLevel {
+    /// The level of this build.
+    pub const CURRENT: ProtocolLevel = ProtocolLevel::LEVELS[0].0;
+
+    /// The gossip bits that each level adds, newest first. Older servers test single bits, so all of them are sent.
+    const LEVELS: &[(ProtocolLevel, u64)] =
+        &[(ProtocolLevel::V3, 0b100_0000_0000), (ProtocolLevel::V2, 0b11_1001_1111)];
+
+    fn bits(self) -> u64 {
+        ProtocolLevel::LEVELS.iter().filter(|(level, _)| *level <= self).map(|(_, bits)| bits).sum()
+    }
+
+    /// The highest level of which all bits are set.
+    fn from_bits(bits: u64) -> ProtocolLevel {
+        let mut levels = ProtocolLevel::LEVELS.iter().map(|(level, _)| *level);
+        levels.find(|level| bits & level.bits() == level.bits()).unwrap_or(ProtocolLevel::V1)
+    }
+}
+
+/// The lowest [`ProtocolLevel`] among the members. The bounds differ while gossip has not heard from some member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ClusterProtocol {
+    /// Every member is known to have this level. Optional messages are used up to it.
+    pub at_least: ProtocolLevel,
+    /// No member is known to be below this level. Commands that need a higher one are refused.
+    pub at_most: ProtocolLevel,
+}
+
+impl ClusterProtocol {
+    /// The lowest level is known to be `level`.
+    pub const fn exactly(level: ProtocolLevel) -> ClusterProtocol {
+        ClusterProtocol { at_least: level, at_most: level }
+    }
+}
+
+impl Default for ClusterProtocol {
+    /// Nothing is known of the other members.
+    fn default() -> ClusterProtocol {
+        ClusterProtocol { at_least: ProtocolLevel::V1, at_most: ProtocolLevel::CURRENT }
+    }
 }
 
 /// The load of a server that has just started.
 pub(crate) fn first_load() -> SmallVec<[u64; GOSSIP_LOADS]> {
     let mut load = smallvec![0; HINTS + 1];
-    load[ABILITIES] = Ability::ALL;
+    load[PROTOCOL] = ProtocolLevel::CURRENT.bits();
     load
 }
 
 impl Contents {
-    /// Whether the server's version is able to do this.
-    pub fn can(&self, ability: Ability) -> bool {
-        self.load.get(ABILITIES).is_some_and(|abilities| abilities & ability.0 != 0)
+    /// The server's protocol level.
+    pub fn protocol(&self) -> ProtocolLevel {
+        ProtocolLevel::from_bits(self.load.get(PROTOCOL).copied().unwrap_or(0))
     }
 
     /// The last epoch under which the server has done its part, so that a change of the layout can go on.
@@ -240,5 +260,17 @@ impl GossipMessage {
                 }
                 GossipMessage::Entries { entries } => held(entries),
             }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ProtocolLevel::{self, V1, V2, V3};
+
+    #[test]
+    fn levels_keep_their_released_bits_and_partial_bits_count_as_the_level_below() {
+        assert_eq!([V1, V2, V3].map(ProtocolLevel::bits), [0, 927, 1951]);
+        assert_eq!([0, 415, 927, 1024, 1951].map(ProtocolLevel::from_bits), [V1, V1, V2, V1, V3]);
+        assert_eq!(ProtocolLevel::from_bits(u64::MAX), ProtocolLevel::CURRENT);
     }
 }

@@ -14,7 +14,7 @@ mod vote;
 
 pub use anti_entropy::{Exchange, Lines};
 pub use borrowed::{BodyRef, MessageRef};
-pub use gossip::{Ability, Beat, Contents, Entry, GossipMessage, Mark, Suspicion};
+pub use gossip::{Beat, ClusterProtocol, Contents, Entry, GossipMessage, Mark, ProtocolLevel, Suspicion};
 pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, READY, REPORT, first_load, member_bytes};
 pub use keys::KeyList;
 pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, ChainMessage, ProposalNumber};

@@ -39,7 +39,7 @@ pub(crate) struct Context<'a> {
     pub(crate) passes_writes: bool,
     /// Whether all members are able to take writes as whole records.
     pub(crate) overwrites: bool,
-    /// Whether all members have [`crate::gossip::Ability::PROMISES_KEPT`].
+    /// Whether all members have [`crate::gossip::ProtocolLevel::V3`].
     pub(crate) promises_kept: bool,
     /// Whether all members are able to vote on changes, as far as is known.
     pub(crate) decides: bool,
@@ -67,7 +67,7 @@ pub(crate) struct Server {
     pub(crate) passes_writes: bool,
     /// Whether all members are able to take writes as whole records.
     pub(crate) overwrites: bool,
-    /// Whether all members have [`crate::gossip::Ability::PROMISES_KEPT`].
+    /// Whether all members have [`crate::gossip::ProtocolLevel::V3`].
     pub(crate) promises_kept: bool,
     pub(crate) decides: bool,
     pub(crate) map: Option<Arc<RoutingMap>>,

@@ -29,7 +29,7 @@ use crate::{
     coordinator::Coordinator,
     drain::Drain,
     gc::Collector,
-    gossip::{Gossip, GossipOut, Verdict},
+    gossip::{ClusterProtocol, Gossip, GossipOut, ProtocolLevel, Verdict},
     hints::{Hints, HintsFor},
     hlc::{Hlc, Now},
     ids::{Epoch, MemberNumber},
@@ -279,30 +279,19 @@ impl Shard {
         self.server.reports.insert(member, epoch);
     }
 
-    /// Whether all members are able to pass writes on to other owners in their data centre.
-    pub fn set_passes_writes(&mut self, passes_writes: bool) {
-        self.server.passes_writes = passes_writes;
+    /// What gossip knows of the members' protocol levels. With a member that cannot vote, `DEL` is a plain write.
+    pub fn set_protocol(&mut self, protocol: ClusterProtocol) {
+        let server = &mut self.server;
+        server.passes_writes = protocol.at_least >= ProtocolLevel::V2;
+        server.overwrites = protocol.at_least >= ProtocolLevel::V2;
+        server.promises_kept = protocol.at_least >= ProtocolLevel::V3;
+        server.decides = protocol.at_most >= ProtocolLevel::V2;
     }
 
     /// Whether what the last record has changed here is on disk. Until that is so on all shards, this server must not
     /// note the record as entered.
     pub fn has_entered(&self, store: &dyn Storage) -> bool {
         self.machines.rebuilds.is_marked(store.durable())
-    }
-
-    /// Whether all members are able to take writes as whole records.
-    pub fn set_overwrites(&mut self, overwrites: bool) {
-        self.server.overwrites = overwrites;
-    }
-
-    /// Whether all members have [`crate::gossip::Ability::PROMISES_KEPT`].
-    pub fn set_promises_kept(&mut self, promises_kept: bool) {
-        self.server.promises_kept = promises_kept;
-    }
-
-    /// Whether all members are able to vote on changes, as far as is known. If not, `DEL` is a plain write.
-    pub fn set_decides(&mut self, decides: bool) {
-        self.server.decides = decides;
     }
 
     /// The routing map that cluster clients get from this server. Its masters propose the changes of their slots. Without a

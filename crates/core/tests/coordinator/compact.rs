@@ -3,6 +3,7 @@
 use super::cluster::{Cluster, layout};
 use clockwise_core::{
     bug::Bug,
+    gossip::{ClusterProtocol, ProtocolLevel},
     request::{BareKind, Basis, Detail, Level, Op, Outcome},
     shard::LinkState,
     version::Record,
@@ -14,7 +15,10 @@ fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
     let mut rng = fastrand::Rng::with_seed(seed);
     let members: Vec<u32> = (1..=3 + seed as u32 % 2).collect();
     let mut cluster = Cluster::new(members.len() as u32, 3, Bug::None);
-    cluster.servers.iter_mut().for_each(|server| server.shard.set_overwrites(true));
+    cluster
+        .servers
+        .iter_mut()
+        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V2)));
     cluster.pass(10_000);
     let (mut seen, mut bare, mut epoch) = (Vec::new(), 0, 1);
     for step in 0..1_500 {

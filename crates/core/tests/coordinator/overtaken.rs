@@ -7,6 +7,7 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
+    gossip::{ClusterProtocol, ProtocolLevel},
     ids::MemberNumber,
     outbox::Event,
     request::{Basis, Level, Need, Op, Outcome},
@@ -63,7 +64,7 @@ fn a_beaten_write_that_another_server_overwrote_meanwhile_is_done() {
 fn a_set_does_not_come_back_after_the_delete_behind_it() {
     // A client sends SET and DEL through s3 in one pipeline. The plain delete is created before the second round of the SET.
     let mut cluster = with_fast("k");
-    cluster.servers[2].shard.set_decides(false);
+    cluster.servers[2].shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V1));
     let set = cluster.begin(3, "k", plain("beaten"), Level::DEFAULT);
     let delete = cluster.begin(3, "k", Op::Delete { basis: Basis::Plain }, Level::DEFAULT);
     cluster.settle();

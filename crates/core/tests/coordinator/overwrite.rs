@@ -4,6 +4,7 @@
 use super::cluster::{BLIND, Cluster, level};
 use clockwise_core::{
     bug::Bug,
+    gossip::{ClusterProtocol, ProtocolLevel},
     ids::MemberNumber,
     message::Body,
     request::{Basis, Level, Op},
@@ -16,7 +17,10 @@ const TWO: Level = level(2, false);
 /// Three servers that have run for a while, and take writes as whole records.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.servers.iter_mut().for_each(|server| server.shard.set_overwrites(true));
+    cluster
+        .servers
+        .iter_mut()
+        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V2)));
     cluster.pass(10_000);
     cluster
 }

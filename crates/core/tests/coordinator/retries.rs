@@ -8,6 +8,7 @@ use super::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
+    gossip::{ClusterProtocol, ProtocolLevel},
     limits::{RETRIES, RETRIES_IN_USE, RETRY_MS},
     message::{Body, Vote},
     request::{Basis, Op, Outcome, Ticket},
@@ -141,7 +142,10 @@ fn what_is_forgotten_is_not_done_again() {
 
 fn upgraded() -> Cluster {
     let mut cluster = Cluster::new(5, 3, Bug::None);
-    cluster.servers.iter_mut().for_each(|server| server.shard.set_promises_kept(true));
+    cluster
+        .servers
+        .iter_mut()
+        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V3)));
     cluster.pass(100);
     cluster
 }
@@ -179,7 +183,10 @@ fn many_clients_count_on_one_key_in_any_order() {
 fn a_token_in_use_outlasts_its_first_hour() {
     let mut cluster = upgraded();
     cluster.collect(Bug::None);
-    cluster.servers.iter_mut().for_each(|server| server.shard.set_promises_kept(true));
+    cluster
+        .servers
+        .iter_mut()
+        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V3)));
     cluster.pass_with_disks(300);
     assert_eq!(count(&mut cluster, 1, 1).as_deref(), Some("1"));
     for number in 1..=4 {
@@ -199,7 +206,13 @@ fn the_second_form_waits_for_all_members_and_then_stays() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.pass(100);
     for (number, all_can, by_use) in [(1, false, false), (2, true, true), (3, false, true)] {
-        cluster.servers.iter_mut().for_each(|server| server.shard.set_promises_kept(all_can));
+        cluster.servers.iter_mut().for_each(|server| {
+            server.shard.set_protocol(ClusterProtocol::exactly(if all_can {
+                ProtocolLevel::V3
+            } else {
+                ProtocolLevel::V2
+            }))
+        });
         assert_eq!(count(&mut cluster, 0, number), Some(number.to_string()));
         cluster.run(1, "k", numbered(1, number, "="), level(2, false));
         let (_, retries) = cluster.get(2, "k", level(3, true)).record.retries.expect("it has names");

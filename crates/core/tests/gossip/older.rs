@@ -2,7 +2,7 @@
 
 use super::world::World;
 use clockwise_core::{
-    gossip::{Ability, Beat, Contents, Entry, GossipMessage, Membership},
+    gossip::{Beat, Contents, Entry, GossipMessage, Membership, ProtocolLevel},
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutSpec, Member},
     layout_log::LayoutRecord,
@@ -20,7 +20,7 @@ fn the_others_know_who_cannot_change_the_layout() {
     let entry = Entry { member: MemberNumber(3), written: Beat { generation: 9, heartbeat: 1 }, contents };
     world.deliver(3, 1, GossipMessage::Entries { entries: vec![entry] });
     let gossip = world.gossip(1);
-    let can = |member| gossip.contents(MemberNumber(member)).unwrap().can(Ability::CHANGE_LAYOUT);
+    let can = |member| gossip.contents(MemberNumber(member)).unwrap().protocol() >= ProtocolLevel::V2;
     assert_eq!([can(1), can(2), can(3)], [true, true, false]);
     assert_eq!(gossip.contents(MemberNumber(3)).unwrap().ready(), Epoch(0));
 }

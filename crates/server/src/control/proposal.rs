@@ -34,12 +34,12 @@ impl Proposal {
 }
 
 /// Fails unless the versions of all members but the dead ones know the change.
-fn all_can(shared: &Shared, dead: &[MemberNumber], by_dc: bool) -> Result<(), String> {
+fn all_can(shared: &Shared, dead: &[MemberNumber]) -> Result<(), String> {
     let record = shared.record();
     let counts = |member| {
         !dead.contains(&member) && record.as_ref().is_some_and(|record| record.member(member).is_some())
     };
-    shared.membership().may_change_layout(&counts, by_dc, &|member| runs(shared, member))
+    shared.membership().may_change_layout(&counts, &|member| runs(shared, member))
 }
 
 fn runs(shared: &Shared, member: MemberNumber) -> bool {
@@ -58,7 +58,7 @@ fn read(command: ChangeCommand, shared: &Shared) -> Result<LayoutChange, String>
             if let Some(number) = dead.iter().find(unknown) {
                 return Err(format!("{number} is named as dead, but stays a member"));
             }
-            all_can(shared, &dead, !layout.spec().replicas_by_dc.is_empty())?;
+            all_can(shared, &dead)?;
             Ok(LayoutChange::Begin { on, wanted: layout.spec().clone(), dead })
         }
         ChangeCommand::Abort { on } => Ok(LayoutChange::GiveUp { on }),
@@ -78,7 +78,7 @@ fn read(command: ChangeCommand, shared: &Shared) -> Result<LayoutChange, String>
             if runs(shared, member) {
                 return Err(format!("{member} runs: its disk is not lost"));
             }
-            all_can(shared, &[member], false)?;
+            all_can(shared, &[member])?;
             Ok(LayoutChange::Renew { on, member, node })
         }
         ChangeCommand::Pace { .. } | ChangeCommand::Status => Err("this proposes no change".to_owned()),

@@ -16,7 +16,10 @@ use crate::{
     shared::{ConnectionId, Port, Seq, metrics::is_write},
 };
 use bytes::Bytes;
-use clockwise_core::request::{Basis, Level, Op, Outcome, ReadAnswer, Rejected, Request};
+use clockwise_core::{
+    gossip::ProtocolLevel,
+    request::{Basis, Level, Op, Outcome, ReadAnswer, Rejected, Request},
+};
 use clockwise_wire::{
     change::Change,
     command::{ClientCommand, Command, Expiry, Wish},
@@ -325,9 +328,10 @@ impl ShardState {
 
     /// Refuses a command because some members cannot vote on changes.
     pub(super) fn refuses_change(&mut self, start: Start) -> bool {
-        let membership = self.shared.membership();
-        let Some(member) = membership.unable_to_decide().first() else { return false };
-        let text = format!("ERR {member} runs a version that does not know this command: upgrade it first");
+        let Err(text) = self.shared.membership().require(ProtocolLevel::V2, "does not know this command")
+        else {
+            return false;
+        };
         self.say(start, |writer| writer.error(&text));
         true
     }
@@ -365,11 +369,9 @@ impl ShardState {
         if !level.need.is_by_dc() {
             return false;
         }
-        let membership = self.shared.membership();
-        let Some(member) = membership.without_dcs().first() else { return false };
         let need = super::config::need_text(level.need);
-        let text =
-            format!("ERR {member} runs a version that does not know the level {need}: upgrade it first");
+        let lack = format_args!("does not know the level {need}");
+        let Err(text) = self.shared.membership().require(ProtocolLevel::V2, lack) else { return false };
         self.say(start, |writer| writer.error(&text));
         true
     }

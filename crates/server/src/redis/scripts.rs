@@ -13,6 +13,7 @@ use crate::{
     shared::{ConnectionId, ShardMessage},
 };
 use bytes::Bytes;
+use clockwise_core::gossip::ProtocolLevel;
 use clockwise_wire::{
     change::Change,
     command::{Command, Eval, NO_SCRIPT, ScriptCommand, Source},
@@ -64,7 +65,7 @@ impl ShardState {
         let scripts = &self.shared.admin.scripts;
         // Clients send their scripts again if a server does not know them, so none has to wait.
         let has_room = scripts.sharing.load(Relaxed) + times * text.len() <= SCRIPTS_BYTES;
-        if times > 0 && has_room && self.shared.membership().knows_scripts() {
+        if times > 0 && has_room && self.shared.membership().protocol().at_least >= ProtocolLevel::V2 {
             scripts.sharing.fetch_add(times * text.len(), Relaxed);
             for text in std::iter::repeat_n(Bytes::copy_from_slice(text), times) {
                 self.shared.mailboxes[0].post(ShardMessage::Script(text));

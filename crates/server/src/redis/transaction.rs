@@ -9,6 +9,7 @@
 use super::{counted::counted_as, execute::Start};
 use crate::{limits::TRANSACTION_BYTES, shard::ShardState, shared::ConnectionId};
 use bytes::Bytes;
+use clockwise_core::gossip::ProtocolLevel;
 use clockwise_wire::{
     change::{Change, Guarded, Said},
     command::{ClientCommand, Command, Steps},
@@ -196,7 +197,7 @@ impl ShardState {
                 if let Some((key, watch)) = watched.first_key_value().filter(|_| watched.len() == 1)
                     && let Some((guarded, change)) =
                         Guarded::plan(transaction.commands.make_contiguous(), key, watch.digest())
-                    && self.shared.membership().unable_to_decide().is_empty()
+                    && self.shared.membership().protocol().at_most >= ProtocolLevel::V2
                 {
                     transaction.form = Form::Guarded(key.clone(), guarded, change);
                 }

@@ -22,6 +22,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    gossip::ProtocolLevel,
     limits::{CELLS, LIST_KEYS},
     point::Point,
     request::{KeyPage, ListRequest, Outcome, Rejected},
@@ -246,8 +247,7 @@ impl ShardState {
     }
 
     fn walk(&mut self, start: Start, wanted: Wanted, from: Cursor, pattern: Option<Bytes>) {
-        if let Some(member) = self.shared.membership().unable_to_list().first() {
-            let text = format!("ERR {member} runs a version that cannot list its keys: upgrade it first");
+        if let Err(text) = self.shared.membership().require(ProtocolLevel::V2, "cannot list its keys") {
             return self.say(start, |writer| writer.error(&text));
         }
         let Some(client) = self.connections.get(start.connection) else { return };

@@ -7,6 +7,7 @@ use crate::{
     shared::{Ask, Held, HttpMemory, ShardMessage, Shared, UNIT_BYTES},
 };
 use clockwise_core::{
+    gossip::ProtocolLevel,
     ids::MemberNumber,
     request::{Level, Outcome, Rejected, Request},
 };
@@ -85,7 +86,7 @@ impl ServerHandle {
     /// A member that does not know this level, because it runs an older version.
     pub(crate) fn lacks_level(&self, level: Level) -> Option<MemberNumber> {
         let by_dc = level.need.is_by_dc();
-        self.shared.membership().without_dcs().first().copied().filter(|_| by_dc)
+        self.shared.membership().first_below(ProtocolLevel::V2).filter(|_| by_dc)
     }
 
     /// Counts an HTTP connection as a client until the result is dropped. `None`: there are too many.

@@ -4,7 +4,7 @@
 use super::ShardState;
 use crate::shared::{MembershipView, ShardMessage, health::Peer};
 use clockwise_core::{
-    gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
+    gossip::{Gossip, GossipConfig, GossipOut, Membership, ProtocolLevel, Verdict},
     ids::MemberNumber,
     layout_log::LayoutRecord,
     slot::Slot,
@@ -151,9 +151,9 @@ impl ShardState {
         if let Some(gossip) = &self.gossip {
             self.shared.set_membership(MembershipView::of(gossip, self.reading.now.mono_ms));
         }
-        let membership = self.shared.membership();
-        core.set_promises_kept(membership.promises_kept);
-        self.knows_versions = membership.promises_kept || membership.has_older_member;
+        let protocol = self.shared.membership().protocol();
+        core.set_protocol(protocol);
+        self.knows_versions = protocol.at_least >= ProtocolLevel::V3 || protocol.at_most < ProtocolLevel::V3;
         if self.knows_versions && self.gossip.is_some() {
             self.shared.tell_all(|| ShardMessage::VersionsKnown);
         }

@@ -18,7 +18,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    gossip::Gossip,
+    gossip::{Gossip, ProtocolLevel},
     ids::{Epoch, MemberNumber},
     layout_log::LayoutRecord,
     message::{ChainMessage, Message},
@@ -278,7 +278,10 @@ impl ShardState {
     fn choose_proposers(&mut self) {
         let number = self.shared.map_number();
         if let Some(core) = self.core.as_mut().filter(|_| self.proposers_map != Some(number)) {
-            let topology = self.shared.topology().filter(|_| !self.shared.membership().has_older_member);
+            let topology = self
+                .shared
+                .topology()
+                .filter(|_| self.shared.membership().protocol().at_most >= ProtocolLevel::V3);
             core.set_routing_map(topology.map(|topology| Arc::clone(&topology.map)));
             self.proposers_map = Some(number);
         }
@@ -355,13 +358,10 @@ impl ShardState {
 
     /// Tells the links and the core what all members are able to do.
     fn note_abilities(&mut self) {
-        let membership = self.shared.membership();
-        self.links.note_ability(membership.read_batches);
+        let protocol = self.shared.membership().protocol();
+        self.links.note_ability(protocol.at_least >= ProtocolLevel::V2);
         if let Some(core) = &mut self.core {
-            core.set_passes_writes(membership.passes_writes());
-            core.set_overwrites(membership.overwrites());
-            core.set_promises_kept(membership.promises_kept);
-            core.set_decides(membership.unable_to_decide().is_empty());
+            core.set_protocol(protocol);
         }
         // The versions of the members may have changed.
         self.proposers_map = None;

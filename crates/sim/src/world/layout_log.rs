@@ -6,6 +6,7 @@ use crate::{
 };
 use clockwise_core::{
     bug::Bug,
+    gossip::{ClusterProtocol, ProtocolLevel},
     ids::{Epoch, MemberNumber},
     layout_log::{ChainOut, LayoutChange, LayoutRecord, Stage, Unfit},
     message::ChainMessage,
@@ -91,9 +92,7 @@ impl World {
                 units.iter_mut().for_each(|unit| unit.shard.on_report(member, epoch));
             }
             for unit in units {
-                unit.shard.set_passes_writes(true);
-                unit.shard.set_overwrites(true);
-                unit.shard.set_promises_kept(true);
+                unit.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::CURRENT));
             }
         }
         let out = self.servers[server].on_chain(at_us, |chain, now_ms, _| chain.on_tick(now_ms));

@@ -13,6 +13,7 @@ use super::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
+    gossip::{ClusterProtocol, ProtocolLevel},
     message::Body,
     request::{Basis, Level, Op, Outcome, Ticket},
     shard::LinkState,
@@ -23,7 +24,10 @@ const DELETE: Op = Op::Delete { basis: Basis::Plain };
 /// A cluster of present servers that have met, with the owners of the key `k`, the proposer first, and the other servers.
 fn start(servers: u32, bug: Bug) -> (Cluster, [u32; 3], Vec<u32>) {
     let mut cluster = Cluster::new(servers, 3, bug);
-    cluster.servers.iter_mut().for_each(|server| server.shard.set_promises_kept(true));
+    cluster
+        .servers
+        .iter_mut()
+        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V3)));
     cluster.pass(4_000);
     let owners: [u32; 3] = owners(&cluster, "k").try_into().expect("three owners");
     (cluster, owners, (1..=servers).filter(|server| !owners.contains(server)).collect())
