@@ -47,6 +47,7 @@ mod slow;
 mod strangers;
 mod surroundings;
 mod ttl;
+mod tutorial;
 mod typing;
 mod versions;
 mod wrong_clock;
