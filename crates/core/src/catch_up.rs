@@ -1,9 +1,9 @@
 //! Catching up: before the old owners of a slot give it up, each new owner fetches what differs from them (rule R25).
 //!
-//! That happens in the stage `Joint`, in which writes already need a quorum of the new owners. So only older writes can
-//! lack here. Each of those is at a quorum of the old owners, and [`Context::cover_quorums`] says which of them have one
-//! member of every quorum. If a slot will have fewer owners than before, those that remain catch up as well; rule
-//! R25 says when else they do.
+//! That happens in the stage `Joint`, in which writes already need a quorum of the new owners. So
+//! only older writes can be missing. Each is at a quorum of the old owners, and
+//! [`Context::cover_quorums`] tells whether a set of old owners intersects every quorum. If a slot
+//! loses owners, the remaining owners catch up as well; rule R25 has the other cases.
 //!
 //! The roots of 128 slots are compared with one question. Only slots that differ are fetched.
 
@@ -46,9 +46,9 @@ impl Group {
 /// The slots of a shard that have not caught up.
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
-    /// It is known which slots these are. A process may start in the middle of a change.
+    /// Whether `slots` is computed. A process may start in the middle of a change.
     begun: bool,
-    /// For each of them, the old owners that have nothing which lacks here.
+    /// For each slot that has not caught up: the old owners whose records are all here.
     slots: BTreeMap<Slot, Members>,
     /// Groups that are not compared, and when they may be, in monotonic milliseconds.
     groups: BTreeMap<Group, u64>,
@@ -100,20 +100,20 @@ impl CatchUp {
         });
         let live = |owner: MemberNumber| cx.liveness.is_live(owner);
         let due = self.groups.iter().filter(|(group, due_ms)| **due_ms <= now_ms && live(group.owner));
-        let room = CATCH_UP_FETCHES.saturating_sub(self.asked.len());
-        for group in due.map(|(group, _)| *group).take(room).collect::<Vec<_>>() {
+        let free = CATCH_UP_FETCHES.saturating_sub(self.asked.len());
+        for group in due.map(|(group, _)| *group).take(free).collect::<Vec<_>>() {
             self.groups.remove(&group);
             let session = cx.name();
             self.asked.insert(session, (group, now_ms));
             let ask = Exchange::Slots { session, group: group.group };
             cx.send(group.owner, Slot::new(group.cell), 0, Body::Exchange(ask));
         }
-        let room = CATCH_UP_FETCHES.saturating_sub(self.open.len());
+        let free = CATCH_UP_FETCHES.saturating_sub(self.open.len());
         let due = self.differ.iter().filter(|((slot, owner), due_ms)| {
             // A copy that is damaged is rebuilt first.
             **due_ms <= now_ms && cx.liveness.is_live(*owner) && !cx.withholds(*slot)
         });
-        for (slot, owner) in due.map(|(&with, _)| with).take(room).collect::<Vec<_>>() {
+        for (slot, owner) in due.map(|(&with, _)| with).take(free).collect::<Vec<_>>() {
             self.differ.remove(&(slot, owner));
             self.open.insert((slot, owner));
             collector.catch_up(slot, owner, cx);
@@ -151,13 +151,13 @@ impl CatchUp {
         }
     }
 
-    /// A fetch has ended. `well`: this server now has all that the owner has.
-    pub(crate) fn fetched(&mut self, slot: Slot, from: MemberNumber, well: bool, cx: &Context<'_>) {
+    /// A fetch has ended. `ok`: this server has all of that owner's records.
+    pub(crate) fn fetched(&mut self, slot: Slot, from: MemberNumber, ok: bool, cx: &Context<'_>) {
         if !self.open.remove(&(slot, from)) {
             return;
         }
         match self.slots.get_mut(&slot) {
-            Some(done) if well => done.push(from),
+            Some(done) if ok => done.push(from),
             Some(_) => {
                 self.differ.insert((slot, from), cx.now.mono_ms + CATCH_UP_REST_MS);
             }

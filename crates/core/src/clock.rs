@@ -12,7 +12,7 @@ pub(crate) struct Clock {
     last: Hlc,
     reserved: Hlc,
     asked: Hlc,
-    /// A number that this server was asked to promise, and could not.
+    /// A Paxos number that this server could not promise, because it is above the reservation.
     needed: Hlc,
     /// This process has made a reservation, which it does only when its wall clock has been compared with others. From
     /// then on a leap of the wall clock beyond the reservation is not followed until a new reservation is on disk.

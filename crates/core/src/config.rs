@@ -12,14 +12,14 @@ pub enum Durability {
     Periodic,
 }
 
-/// How changes take effect that compute the new value from the old one. It should be the same at all servers.
+/// How read-modify-writes take effect. The setting should be the same on all servers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Rmw {
-    /// A majority of the owners decides on each, so that all take effect once and in one order.
+    /// Paxos among the owners decides each, so that all take effect once and in one order.
     #[default]
     Linearizable,
-    /// The first owner that is up applies them alone. They go on without a majority, and may get lost or count twice when
-    /// servers do not agree on who is up.
+    /// The first live owner applies them alone. They work without a majority, but may be lost or
+    /// applied twice when servers disagree on who is up.
     Available,
 }
 
@@ -57,9 +57,9 @@ pub struct ShardConfig {
     pub exchange: bool,
     /// Whether the shard collects deleted and expired records and coordinates GC rounds.
     pub collect: bool,
-    /// How changes take effect.
+    /// How read-modify-writes take effect.
     pub rmw: Rmw,
-    /// Applies the changes of clients. All servers must get the same results.
+    /// Computes a read-modify-write. All servers must get the same results.
     pub apply: Apply,
     /// The injected bug, for tests.
     pub bug: Bug,

@@ -6,7 +6,7 @@
 use crate::limits::COPIES_BYTES;
 use bytes::{Bytes, BytesMut};
 
-/// See the module.
+/// A small arena for short-lived copies.
 #[derive(Debug, Default)]
 pub struct Copies {
     rest: BytesMut,
@@ -34,7 +34,8 @@ impl Copies {
     }
 }
 
-/// For bytes that may be part of such a copy and are kept for long: the same bytes, in memory of about their own size.
+/// For bytes that may point into the arena and are kept for long: a copy that does not pin the
+/// buffer.
 pub fn detached(bytes: &Bytes) -> Bytes {
     if bytes.len() > COPIES_BYTES / 4 { bytes.clone() } else { Bytes::copy_from_slice(bytes) }
 }

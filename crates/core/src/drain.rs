@@ -21,19 +21,19 @@ use alloc::{
 
 /// A peer that stops.
 #[derive(Debug)]
-struct Leaving {
+struct StoppingPeer {
     /// The slots that name the cells for which it awaits an answer.
     cells: BTreeSet<Slot>,
-    /// The operations that waited for it when it said so.
+    /// The operations that waited for the peer when it announced its stop.
     operations: Vec<OpId>,
 }
 
-/// See the module.
+/// The progress of this server's own stop, and of the stops of its peers.
 #[derive(Debug, Default)]
 pub(crate) struct Drain {
     /// Once this server stops: the peers that have not answered, for each cell.
     awaited: Option<BTreeSet<(MemberNumber, Slot)>>,
-    leaving: BTreeMap<MemberNumber, Leaving>,
+    leaving: BTreeMap<MemberNumber, StoppingPeer>,
 }
 
 impl Drain {
@@ -66,7 +66,7 @@ impl Drain {
 
     /// A peer stops.
     pub(crate) fn peer_stops(&mut self, peer: MemberNumber, cell: Slot, coordinator: &mut Coordinator) {
-        let leaving = || Leaving { cells: BTreeSet::new(), operations: coordinator.waiting_for(peer) };
+        let leaving = || StoppingPeer { cells: BTreeSet::new(), operations: coordinator.waiting_for(peer) };
         self.leaving.entry(peer).or_insert_with(leaving).cells.insert(cell);
     }
 

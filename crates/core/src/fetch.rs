@@ -1,6 +1,7 @@
-//! Fetches what another owner has of a slot and this one lacks: lists the keys in the sums that differ, compares their
-//! records and joins those that differ. An anti-entropy exchange has a fetch for each slot that differs, a GC round for
-//! each owner whose copy differs. They send its questions and decide when the next one leaves.
+//! Fetches the records of a slot that a peer has and this server lacks: lists the keys in differing
+//! sums, compares their digests, and joins the differing records. An anti-entropy exchange has a
+//! fetch for each differing slot, a GC round for each differing owner. The caller sends the
+//! requests and sets their pace.
 //!
 //! The fetch of a GC round is **strict**: it succeeds only if every record that differs is joined (rule R7). Its lists
 //! also contain every key written after the round's instant, whichever sum the key is in: a write or a repair may have
@@ -23,7 +24,7 @@ use alloc::{
 };
 use bytes::Bytes;
 
-/// How often a strict fetch asks again for records whose stamp is below this server's slot lines.
+/// How often a strict fetch asks again for records whose stamp is below this server's watermarks.
 const RETRIES: u8 = 8;
 
 /// A fetch of one slot from one other owner.
@@ -40,7 +41,7 @@ pub(crate) struct Fetch {
     /// How many tasks have not ended yet.
     tasks: usize,
     /// Keys whose records have to be asked for.
-    wanted: VecDeque<Bytes>,
+    to_request: VecDeque<Bytes>,
     /// Keys whose records were asked for.
     awaited: BTreeSet<Bytes>,
     /// The key after which the next list begins, if there is more.
@@ -59,7 +60,7 @@ pub(crate) enum FetchResult {
     Differs(Bytes),
     /// The record was joined.
     Joined,
-    /// The record of this key was not joined: its stamp is below this server's slot lines.
+    /// The record of this key was not joined: its stamp is below this server's watermarks.
     Outdated(Bytes),
     /// The record could not be compared or joined.
     Failed,
@@ -75,7 +76,7 @@ impl Fetch {
             names: Vec::new(),
             asked: false,
             tasks: 0,
-            wanted: VecDeque::new(),
+            to_request: VecDeque::new(),
             awaited: BTreeSet::new(),
             upto: None,
             retries: if strict.is_some() { RETRIES } else { 0 },
@@ -90,8 +91,8 @@ impl Fetch {
         Exchange::Sums { session: self.session, lines, watch: self.strict.is_some() }
     }
 
-    /// Raises this server's slot lines to those of the other owner, and returns the names of the sums that differ;
-    /// `None` if one owner does not know its sums.
+    /// Raises this server's watermarks to the peer's, and returns the names of the differing sums;
+    /// `None` if either side does not know its sums.
     pub(crate) fn differing(
         &self,
         lines: Lines,
@@ -117,7 +118,7 @@ impl Fetch {
         }
     }
 
-    /// Joins those records that were asked for, and returns their size in bytes.
+    /// Joins the requested records, and returns their size in bytes.
     pub(crate) fn join(&mut self, stamp: Stamp, records: Vec<(Bytes, Bytes)>, cx: &mut Context<'_>) -> usize {
         let mut awaited = core::mem::take(&mut self.awaited);
         let records: Vec<_> = records.into_iter().filter(|(key, _)| awaited.remove(key)).collect();
@@ -128,7 +129,7 @@ impl Fetch {
             return 0;
         }
         // Records that did not fit into the answer are asked for again.
-        self.wanted.extend(awaited);
+        self.to_request.extend(awaited);
         let bytes = records.iter().map(|(key, record)| key.len() + record.len()).sum();
         for (key, record) in records {
             self.look_up(key, FetchTask::Join(StampedRecord { stamp, record }), cx);
@@ -149,11 +150,11 @@ impl Fetch {
         self.tasks = self.tasks.saturating_sub(1);
         match result {
             FetchResult::Same | FetchResult::Joined => {}
-            FetchResult::Differs(key) => self.wanted.push_back(key),
-            // The next question raises the slot lines of the other owner.
+            FetchResult::Differs(key) => self.to_request.push_back(key),
+            // The next request raises the peer's watermarks.
             FetchResult::Outdated(key) if self.retries > 0 => {
                 self.retries -= 1;
-                self.wanted.push_back(key);
+                self.to_request.push_back(key);
             }
             FetchResult::Outdated(_) | FetchResult::Failed => self.incomplete = true,
         }
@@ -166,11 +167,11 @@ impl Fetch {
 
     /// The next question of an idle fetch; `None` at its end.
     pub(crate) fn ask_next(&mut self, cx: &Context<'_>) -> Option<Exchange> {
-        if self.wanted.is_empty() {
+        if self.to_request.is_empty() {
             return self.upto.take().map(|upto| self.ask_keys(Some(upto)));
         }
-        let count = self.wanted.len().min(EXCHANGE_RECORDS);
-        let keys: Vec<Bytes> = self.wanted.drain(..count).collect();
+        let count = self.to_request.len().min(EXCHANGE_RECORDS);
+        let keys: Vec<Bytes> = self.to_request.drain(..count).collect();
         self.awaited = keys.iter().cloned().collect();
         self.asked = true;
         Some(Exchange::Want { session: self.session, lines: cx.shared_lines(self.slot), keys })

@@ -26,11 +26,11 @@
 //! | `drain` | the orderly stop of a server |
 //! | [`gc`] | GC rounds, and the removal of deleted and expired records |
 //! | `task` | what state machines ask of each other, and what waits for the disk |
-//! | `pace` | limits how many bytes are received in a second |
+//! | `pace` | a token bucket for received bytes |
 //! | [`version`] | concurrent versions of a key: dots, records, joins, new writes, tokens |
 //! | [`tree`] | the digest tree of a slot |
 //! | [`layout`] | members, the ring, the owners of each slot, the routing map for clients |
-//! | [`layout_log`] | records of layouts, and the ballot that decides the next one |
+//! | [`layout_log`] | the replicated log of layouts, decided by Paxos |
 //! | [`gossip`] | heartbeats, and the verdict which members are down |
 //! | `liveness` | which peers answer pings |
 //! | [`scale`] | automatic scaling: when the cluster grows or shrinks |

@@ -10,7 +10,8 @@ pub const CELLS: u16 = 16;
 pub const KEY_BYTES: usize = 4 * 1024;
 /// Longest value, in bytes.
 pub const VALUE_BYTES: usize = 1024 * 1024;
-/// Longest encoded change, and longest answer to one, in bytes. One change may write or read several values.
+/// Longest encoded read-modify-write, and longest reply to one, in bytes. A transaction may carry
+/// several values.
 pub const CHANGE_BYTES: usize = 4 * 1024 * 1024;
 /// Smaller messages may overtake a message of this many bytes on a link between servers.
 pub const LARGE_MESSAGE_BYTES: usize = 16 * 1024;
@@ -32,9 +33,9 @@ pub const STAND_INS_PER_REPLICA: usize = 2;
 pub const DELIVERIES: usize = 256;
 /// A delivery of hints takes no more writes once it has this many bytes.
 pub const DELIVERY_BYTES: usize = 32 * 1024;
-/// Bytes of deliveries that an owner's shard writes in a tick of 10 ms, because it delays its answers ...
+/// Backpressure: bytes of hint deliveries that an owner's shard acknowledges per tick of 10 ms.
 pub const DELIVERY_TICK_BYTES: usize = 96 * 1024;
-/// ... or in this many ticks while it serves clients: 1.2 MB/s.
+/// Ticks per [`DELIVERY_TICK_BYTES`] while the shard serves clients: 1.2 MB/s.
 pub const DELIVERY_TICKS: u32 = 8;
 /// An owner with this many unanswered bytes refuses further deliveries: their senders would time out before the answer.
 pub const UNANSWERED_BYTES: usize = 4 * 1024 * 1024;
@@ -46,26 +47,28 @@ pub const HINT_PAGE_BYTES: usize = 256 * 1024;
 pub const HINT_REST_MS: u64 = 500;
 /// After this time without an answer, a read asks other servers too and a sloppy write uses stand-ins, in milliseconds.
 pub const HEDGE_MS: u64 = 250;
-/// An acknowledged write is kept this long until owners in other data centres have got it from each other, in
+/// An acknowledged write is kept this long while a relay in another data centre passes it on, in
 /// milliseconds.
 pub const UNPASSED_MS: u64 = 1_000;
-/// Most such writes of a shard ...
+/// Most writes that a shard keeps for pending relays.
 pub const UNPASSED_WRITES: usize = 8_192;
-/// ... and most bytes of their keys and values.
+/// Most bytes of keys and values that a shard keeps for pending relays.
 pub const UNPASSED_BYTES: usize = 16 * 1024 * 1024;
-/// A read that was forwarded goes to other owners too if nothing is heard from the first one for this long, in milliseconds.
-/// It leaves that owner the time to ask a second one.
+/// A forwarded read is hedged if its first owner is silent for this long, in milliseconds. That
+/// leaves the first owner time to ask a second one.
 pub const FORWARD_SILENT_MS: u64 = 20;
-/// A read that has asked only some owners asks the others after this time if nothing is heard from one of the first, in
-/// milliseconds.
+/// A read that has asked only some owners asks the rest if an asked owner is silent for this long,
+/// in milliseconds.
 pub const SPARED_SILENT_MS: u64 = 5;
-/// It asks the others after this time in any case, in milliseconds.
+/// Such a read asks the remaining owners after this time in any case, in milliseconds.
 pub const SPARED_MS: u64 = 50;
-/// After that, all reads ask all owners at once for this long, in milliseconds.
+/// After a read had to ask the remaining owners, all reads ask all owners for this long, in
+/// milliseconds.
 pub const SPARE_NONE_MS: u64 = 5_000;
 /// An owner from which nothing was heard for this long is asked last, in milliseconds.
 pub const SPARED_LAST_MS: u64 = 20;
-/// A stand-in that had no room for the hints of an owner is not asked again for this long, in milliseconds.
+/// A stand-in that has refused hints for an owner is not asked again for this long, in
+/// milliseconds.
 pub const REFUSAL_MS: u64 = 1_000;
 /// Most hints in one delivery.
 pub const DELIVERED_WRITES: usize = 256;
@@ -115,11 +118,13 @@ pub const SCRUB_AGAIN_MS: u64 = 10_000;
 pub const SCRUB_WAITING: usize = 4_096;
 /// Neighbouring slots of a cell whose roots are compared as one sum.
 pub const EXCHANGE_GROUP: usize = 128;
-/// Slots that an exchange looks into at a time.
+/// Slots that an exchange compares concurrently.
 pub const EXCHANGE_WINDOW: usize = 8;
-/// The same with an owner in another data centre, where most of the time goes into round trips: at most this many.
+/// Most slots that an exchange with another data centre compares concurrently, to hide the round
+/// trips.
 pub const EXCHANGE_FAR_WINDOW: usize = 128;
-/// With more excess bytes than this, fewer slots of such an owner are looked into at a time.
+/// An exchange with another data centre narrows its window when it overdraws its budget by this
+/// many bytes.
 pub const EXCHANGE_FAR_DEBT_BYTES: usize = 256 * 1024;
 /// Lists of keys and of records that a shard prepares for other servers' exchanges at a time.
 pub const EXCHANGE_SERVED: usize = 32;
@@ -144,13 +149,14 @@ pub const EXCHANGE_CHANGES_A_MS: u64 = 32;
 pub const EXCHANGE_BUSY_PAUSE_MS: u64 = 4_000;
 /// An exchange without progress is given up after this, in milliseconds.
 pub const EXCHANGE_TIMEOUT_MS: u64 = 5_000;
-/// Bytes that an exchange of a shard may receive in a tick ...
+/// Bytes that a shard's exchange may receive per tick.
 pub const EXCHANGE_TICK_BYTES: usize = 128 * 1024;
-/// ... or in this many ticks while the shard serves clients ...
+/// Ticks per [`EXCHANGE_TICK_BYTES`] while the shard serves clients.
 pub const EXCHANGE_SERVING_TICKS: u32 = 8;
-/// ... or in this many while it also receives hints, which may contain the same records.
+/// Ticks per [`EXCHANGE_TICK_BYTES`] while the shard also receives hints, which may contain the
+/// same records.
 pub const EXCHANGE_HINTED_TICKS: u32 = 32;
-/// Bytes that may have been saved up.
+/// Most unused budget that an exchange may save up, in bytes.
 pub const EXCHANGE_SAVED_BYTES: usize = 1024 * 1024;
 /// Most excess bytes that are subtracted from the budget of later ticks. With more, a shard that serves clients would
 /// wait so long that its exchange times out.
@@ -159,37 +165,38 @@ pub const EXCHANGE_DEBT_BYTES: usize = 1024 * 1024;
 pub const EXCHANGE_WHOLE_MS: u64 = 60_000;
 /// Slots that a shard salvages or rebuilds at a time.
 pub const REBUILD_WINDOW: usize = 64;
-/// The same while the shard is busy, ...
+/// [`REBUILD_WINDOW`] while the shard is busy.
 pub const REBUILD_WINDOW_BUSY: usize = 8;
-/// ... and for a change of the layout while it serves clients, which wait behind the answers for all of these slots.
+/// [`REBUILD_WINDOW`] for a layout change while the shard serves clients, whose replies queue
+/// behind the pages.
 pub const REBUILD_WINDOW_MOVING: usize = 4;
-/// Questions of other owners for pages that a shard holds, waiting or being read.
+/// Most requests for pages that a shard has queued or in progress.
 pub const REBUILD_SERVED: usize = 128;
-/// While new owners catch up: fetches of a shard that are under way at the same time, and questions.
+/// Most concurrent fetches, and most concurrent comparisons, of a shard that catches up.
 pub const CATCH_UP_FETCHES: usize = 64;
-/// A question without an answer is repeated after this long, in milliseconds, ...
+/// Catch-up repeats an unanswered request after this long, in milliseconds.
 pub const CATCH_UP_TIMEOUT_MS: u64 = 2_000;
-/// ... one that has failed after this long, ...
+/// Catch-up repeats a failed request after this long, in milliseconds.
 pub const CATCH_UP_REST_MS: u64 = 200;
-/// ... and this often the shard looks which slots have caught up.
+/// How often a shard checks which slots have caught up, in milliseconds.
 pub const CATCH_UP_LOOK_MS: u64 = 50;
-/// Slots that a shard has lost by a change of the layout and whose data it removes in one tick.
+/// Slots that a shard has lost by a layout change and whose data it removes in one tick.
 pub const LOST_SLOTS_A_TICK: usize = 64;
 /// Records in one page for an owner that rebuilds a slot.
 pub const REBUILD_RECORDS: usize = 256;
-/// Bytes that a shard may receive for rebuilds between two ticks, and as many that it may send, ...
+/// Bytes that a shard may receive, and bytes that it may send, for rebuilds per tick.
 pub const REBUILD_TICK_BYTES: usize = 512 * 1024;
-/// ... the most for a change of the layout while it serves clients, ...
+/// Most bytes per tick for a layout change while the shard serves clients.
 pub const REBUILD_MOST_BYTES: usize = 32 * 1024;
-/// ... the least, ...
+/// Fewest bytes per tick for a layout change.
 pub const REBUILD_LEAST_BYTES: usize = 16 * 1024;
-/// ... how much the number grows with each tick that comes in time, ...
+/// How much the bytes per tick grow with each tick that is on time.
 pub const REBUILD_MORE_BYTES: usize = 2 * 1024;
-/// ... what a page costs beside its records, ...
+/// What a page is charged beside its records, in bytes.
 pub const REBUILD_PAGE_BYTES: usize = 512;
-/// ... and the time between two ticks, in milliseconds, after which the second one is late.
+/// A tick is late if it follows the previous one by more than this, in milliseconds.
 pub const REBUILD_LATE_MS: u64 = 11;
-/// Bytes that may have been saved up.
+/// Most unused budget that rebuilds may save up, in bytes.
 pub const REBUILD_SAVED_BYTES: usize = 4 * 1024 * 1024;
 /// A rebuild that cannot continue at the moment is tried again after this, in milliseconds.
 pub const REBUILD_REST_MS: u64 = 200;
@@ -208,9 +215,10 @@ pub const ROUNDS: usize = 256;
 pub const ROUND_NOTES: usize = 2_048;
 /// A GC round that has not ended after this is void, in milliseconds.
 pub const ROUND_TIMEOUT_MS: u64 = 10_000;
-/// After a round without a result, the first owner of the preference list waits this long, in milliseconds ...
+/// Back-off of the first owner in the preference list after a failed round, in milliseconds.
 pub const ROUND_REST_MS: u64 = 1_000;
-/// ... and each later owner this much longer than the one before: more than a shard needs to look at all slots once.
+/// Additional back-off of each later owner, in milliseconds: more than a shard needs to scan all
+/// slots once.
 pub const ROUND_TURN_MS: u64 = 4_000;
 /// If a slot has waited for a GC round for this long, any owner may coordinate it, in milliseconds.
 pub const ROUND_SILENCE_MS: u64 = 60_000;
@@ -223,39 +231,39 @@ pub const ROUND_FETCH_MS: u64 = 5_000;
 /// Fetches by other owners for which this one notes whether a repair has changed the slot. Further fetches get all keys
 /// of the slot.
 pub const ROUND_WATCHED: usize = 128;
-/// Slots looked at in a tick for something to collect.
+/// Slots that GC checks for garbage per tick.
 pub const COLLECT_LOOKS: usize = 256;
-/// A slot that was read through and still has something to collect is read again after this, in milliseconds.
+/// Least pause between two sweeps of a slot, in milliseconds.
 pub const COLLECT_REST_MS: u64 = 5_000;
-/// Plus a millisecond for this many records that were read for nothing ...
+/// The pause grows by a millisecond for this many records that a sweep has read in vain.
 pub const COLLECT_RECORDS_A_MS: u64 = 10;
-/// ... which are those beyond this many for each collected record.
+/// Records that a sweep may read per collected record before the rest count as read in vain.
 pub const COLLECT_READS_A_KEY: usize = 32;
-/// Slots that a shard reads through at a time to find records to collect; an eighth of it while the shard is busy.
+/// Slots that a shard sweeps concurrently; an eighth of it while the shard is busy.
 pub const SWEEPS: usize = 64;
-/// Records that a shard reads for this in a tick; an eighth of it while the shard is busy ...
+/// Records that sweeps read per tick; an eighth of it while the shard is busy.
 pub const COLLECT_TICK_RECORDS: usize = 2_000;
-/// ... and the cost of a page, in records.
+/// What a page of a sweep is charged, in records.
 pub const COLLECT_PAGE_RECORDS: usize = 30;
-/// Records with known keys that are collected in a tick; half as many while the shard is busy.
+/// GC candidates that are collected per tick; half as many while the shard is busy.
 pub const COLLECT_TICK_KEYS: usize = 500;
-/// Memory of a server for the keys of records that may soon be collected, in bytes.
+/// A server's memory for GC candidates, in bytes.
 pub const COLLECT_LISTED_BYTES: usize = 16 * 1024 * 1024;
-/// Keys of records that can only be collected later than this are not kept, in milliseconds.
+/// A key becomes a GC candidate only if it is collectable within this time, in milliseconds.
 pub const COLLECT_LISTED_MS: u64 = 300_000;
-/// Keys in one list, ...
+/// Most keys in one list.
 pub const LIST_KEYS: usize = 4_096;
-/// ... and their bytes. The rest is left for the next list.
+/// Most bytes of keys in one list. The rest is left for the next list.
 pub const LIST_BYTES: usize = 128 * 1024;
 /// Slots that are read for one list, so that it is ready long before its deadline on a busy machine too.
 pub const LIST_SLOTS: usize = 128;
 /// Lists that a shard coordinates at a time. Further ones are refused.
 pub const LISTS: usize = 240;
-/// Lists that a shard makes for coordinators at a time, ...
+/// Lists that a shard builds for coordinators concurrently.
 pub const LISTS_SERVED: usize = 32;
-/// ... pages that it reads for them at a time, besides one for each list, ...
+/// Pages that a shard reads for lists concurrently, besides one for each list.
 pub const LIST_PAGES: usize = 64;
-/// ... and questions that wait for that.
+/// Most queued requests for lists.
 pub const LISTS_WAITING: usize = 1_024;
 /// Keys that are read for one list, because its owners do not agree about them. The rest is left for the next list.
 pub const LIST_READS: usize = 64;
@@ -263,25 +271,26 @@ pub const LIST_READS: usize = 64;
 pub const BUSY_OPERATIONS: usize = 4;
 /// A shard without a request for this long does not count as serving clients, in milliseconds.
 pub const SERVING_MS: u64 = 200;
-/// Most requests in flight per shard. Other servers may use half of it for requests that they forward, and offer again
-/// what finds no room.
+/// Admission limit: most requests in flight per shard. Forwarded requests may use half of it; their
+/// senders retry a refusal.
 pub const OPERATIONS: usize = 16_384;
 /// Most operations in flight per shard. This includes reads that writes need, and reads that are answered but not yet
 /// compared with all replicas. Further requests are refused before anything is applied.
 pub const ALL_OPERATIONS: usize = 2 * OPERATIONS;
-/// Most changes of a key that are decided together.
+/// Most read-modify-writes of a key that are batched into one proposal.
 pub const CHANGE_RIDERS: usize = 128;
-/// How often a change is computed again, because others have written the key meanwhile.
+/// How often a read-modify-write is recomputed because others have written the key meanwhile.
 pub const CHANGE_TRIES: u8 = 8;
-/// After two servers have proposed changes of a key at the same time, one tries again after this time and another one after
-/// up to four times as long, in milliseconds.
+/// Back-off of duelling proposers, in milliseconds: one retries after this time, others after up to
+/// four times as long.
 pub const CHANGE_AGAIN_MS: u64 = 10;
-/// After one owner has refused a round of a change, the others are awaited for this long, in milliseconds. The time doubles with
-/// each of the first three rounds that fail.
+/// After one acceptor has refused a Paxos round, the others are awaited for this long, in
+/// milliseconds. The time doubles with each of the first three failed rounds.
 pub const CHANGE_PATIENCE_MS: u64 = 50;
 /// Proposals of other servers that a proposer remembers, to find out whether one of its own has taken effect.
 pub const ATTEMPT_LINKS: usize = 4_096;
-/// If it still cannot tell after this many failed rounds, the outcome is unknown.
+/// If a proposer cannot tell after this many failed rounds whether its proposal took effect, the
+/// outcome is unknown.
 pub const UNCLEAR_TRIES: u8 = 16;
 /// A write is neither forwarded nor proposed in the last third of its time, or in at most this many milliseconds.
 pub const LAST_START_MS: u64 = 500;
@@ -293,45 +302,46 @@ pub const CONTESTED_MS: u64 = 20;
 pub const OBSERVED_WRITES: usize = 32_768;
 /// A full disk takes writes of other servers for this long, in milliseconds: they learn of it with their next ping.
 pub const FULL_GRACE_MS: u64 = 2 * PING_MS;
-/// Names of changes that a key remembers at least, so that none of them takes effect twice, ...
+/// Retry tokens that a key remembers at least.
 pub const RETRIES: usize = 128;
-/// ... and at most, while many clients change it.
+/// Retry tokens that a key remembers at most, while many clients use it.
 pub const RETRIES_IN_USE: usize = 1_024;
-/// Names without a number stay beyond [`RETRIES`] for this long, in milliseconds.
+/// Retry tokens without a sequence number stay beyond [`RETRIES`] for this long, in milliseconds.
 pub const RETRY_SINGLE_MS: u64 = 60_000;
-/// Longest answer to a change that is remembered with its name.
+/// Longest reply that is remembered with its retry token.
 pub const RETRY_ANSWER_BYTES: usize = 64;
-/// For how long a key remembers the name of a change at least, unless it has too many, in milliseconds.
+/// How long a key remembers a retry token, unless it has too many, in milliseconds.
 pub const RETRY_MS: u64 = 3_600_000;
-/// A name may be from a clock that is this far ahead, in milliseconds.
+/// A retry token may come from a clock that is this far ahead, in milliseconds.
 pub const RETRY_AHEAD_MS: u64 = 60_000;
-/// Keys of a shard for which a proposer remembers that it holds the promises.
+/// Keys of a shard for which a proposer keeps its promises, to skip the prepare phase.
 pub const HELD_KEYS: usize = 1_024;
-/// Promises that were not used for this long are asked for again, in milliseconds. Another server may have got them, while this
-/// one could not be reached.
+/// A proposer prepares again if its promises were unused for this long, in milliseconds. Another
+/// proposer may have taken over while this one was unreachable.
 pub const HELD_MS: u64 = 1_000;
 /// Keys of a shard for which promises to proposers are remembered one by one.
 pub const PROMISES: usize = 65_536;
 /// Most proposals that a shard has accepted and that are not decided as far as it knows.
 pub const PROPOSALS: usize = 16_384;
-/// A proposal that was accepted this long ago is decided by another server, in milliseconds.
+/// Another server completes a proposal that was accepted this long ago, in milliseconds.
 pub const SETTLE_MS: u64 = 1_000;
-/// Changes are answered when a majority has accepted them only in slots with this many owners: then a server that has lost
-/// data gets it back from all others, or not at all, and one of these has the change in its record.
+/// A read-modify-write is answered as soon as a majority has accepted it only in slots with this
+/// many owners. Then a server that has lost data rebuilds from all other owners or not at all, and
+/// one of them has the write in its record.
 pub const EARLY_OWNERS: usize = 3;
 /// The same as [`SETTLE_MS`] if a read waits for the decision. Longer than the proposer needs, also in another data centre.
 pub const SETTLE_AWAITED_MS: u64 = 250;
-/// With this many reads of a slot within a tick, reads of the same key are combined.
+/// With this many reads of a slot within a tick, reads of the same key are coalesced.
 pub const HOT_READS: u8 = 32;
 /// Size of a buffer that short-lived copies of records share, in bytes.
 pub const COPIES_BYTES: usize = 4 * 1024;
-/// Keys of a shard whose reads are combined at a time.
+/// Keys of a shard whose reads are coalesced at a time.
 pub const HOT_LINES: usize = 64;
-/// One of this many reads that need not ask all owners asks them all the same, to repair those that are behind.
+/// One of this many reads asks all owners although it need not, to sample for read repair.
 pub const LONE_READS_A_CHECK: u32 = 256;
-/// So many of these reads follow each other, ...
+/// Sampled reads come in bursts of this many.
 pub const CHECKS_TOGETHER: u32 = 16;
-/// ... if they would all be due within this time, in milliseconds.
+/// Sampled reads form a burst only if they would all be due within this time, in milliseconds.
 pub const CHECKS_TOGETHER_MS: u64 = 500;
 /// A strict read starts again at most this often because its read repair has found something newer.
 pub const READS_AGAIN: u8 = 16;
@@ -342,7 +352,8 @@ pub const DEFAULT_TIMEOUT_MS: u64 = 1_500;
 pub const MAX_TIMEOUT_MS: u64 = 60_000;
 /// For this long after its start, a server does not treat members that it has not met as down, in milliseconds.
 pub const STARTING_MS: u64 = 1_000;
-/// For this long after its start, a server holds back the changes of a key until it has met all owners, in milliseconds.
+/// For this long after its start, a server defers read-modify-writes until it has met all owners of
+/// the key, in milliseconds.
 pub const STARTING_PROPOSER_MS: u64 = 300;
 const _: () = assert!(STARTING_PROPOSER_MS <= STARTING_MS);
 /// For this long after its own start or the loss of another server, requests that too few servers can answer wait
@@ -354,10 +365,9 @@ pub const LAYOUT_AGAIN_MS: u64 = 250;
 pub const SILENT_MS: u64 = 1_000;
 /// A quiet link is pinged this often, in milliseconds.
 pub const PING_MS: u64 = 250;
-/// A peer that answers a ping this much later than it has before is slow, in milliseconds. Where there is a choice, another
-/// one is preferred ...
+/// A peer that answers a ping this much later than its fastest answer is slow, in milliseconds.
 pub const SLOW_MS: u64 = 100;
-/// ... for this long.
+/// Other peers are preferred to a slow peer for this long, in milliseconds.
 pub const SLOW_MEMORY_MS: u64 = 5_000;
 /// A peer that leaves a ping unanswered for this long gets no deletes, in milliseconds.
 pub const STALLED_MS: u64 = 500;
@@ -365,7 +375,8 @@ pub const STALLED_MS: u64 = 500;
 pub const GOSSIP_INTERVAL_MS: u64 = 200;
 /// A heartbeat that stands still for this long is stale by default, in milliseconds.
 pub const DOWN_AFTER_MS: u64 = 3_000;
-/// ... or after this many of its usual intervals, if that is longer.
+/// A heartbeat is stale only after this many of its mean intervals, if that is longer than
+/// [`DOWN_AFTER_MS`].
 pub const GOSSIP_INTERVALS: u64 = 8;
 /// A single silence counts as at most this long in the usual interval, in milliseconds.
 pub const GOSSIP_WINDOW_MS: u64 = 3_000;
@@ -383,29 +394,29 @@ pub const GOSSIP_LOADS: usize = 8;
 pub const GOSSIP_LOAD_MS: u64 = 5_000;
 /// Highest heartbeat. A counter above it is forged.
 pub const HEARTBEATS: u64 = 1 << 48;
-/// Most records of layouts in one message.
+/// Most layout records in one message.
 pub const RECORDS: usize = 256;
-/// Most bytes of them, unless a single record is larger.
+/// Most bytes of layout records in one message, unless a single record is larger.
 pub const RECORDS_BYTES: usize = 4 << 20;
 /// When a change can go on, a member proposes its next step within this time, in milliseconds.
 pub const ADVANCE_MS: u64 = 200;
 /// A proposal for the next layout that is not decided is tried again after this long or up to twice as long, in
 /// milliseconds.
 pub const BALLOT_TRY_MS: u64 = 1_000;
-/// A record that was accepted but not decided is proposed again by a voter after this long or up to twice as long, in
-/// milliseconds. Its proposer may have stopped.
+/// An acceptor proposes an accepted but undecided record again after this long or up to twice as
+/// long, in milliseconds. Its proposer may have stopped.
 pub const BALLOT_FINISH_MS: u64 = 5_000;
 /// Time in which the smoothed load of a server follows a change by half, in milliseconds.
 pub const SCALE_SMOOTH_MS: u64 = 20_000;
-/// The same for the trend of the load.
+/// Like [`SCALE_SMOOTH_MS`], for the trend of the load.
 pub const SCALE_TREND_MS: u64 = 30_000;
 /// The load is expected for this long ahead, in milliseconds: about what a new server needs to start and to copy.
 pub const SCALE_LEAD_MS: u64 = 60_000;
 /// The expected load is at most this much of the present one, in permille.
 pub const SCALE_EXPECT_PERMILLE: u32 = 1_250;
-/// A process says nothing of its load before this, in milliseconds.
+/// A process reports no load for this long after its start, in milliseconds.
 pub const SCALE_FIRST_MS: u64 = 20_000;
-/// After a change the load needs this long to show it, in milliseconds.
+/// The load needs this long to reflect a layout change, in milliseconds.
 pub const SCALE_SETTLE_MS: u64 = 60_000;
 /// So many servers are added that the expected load falls to this much of the target, in permille.
 pub const SCALE_AIM_PERMILLE: u32 = 900;
@@ -418,11 +429,11 @@ pub const SCALE_SPARE_LEAST_PERMILLE: u32 = 100;
 pub const SCALE_AT_ONCE: u16 = 32;
 /// After a change, servers are added after the cool-down divided by this.
 pub const SCALE_GROW_PART: u64 = 5;
-/// If the cluster grows within this many cool-downs after it has shrunk, ...
+/// Growth within this many cool-downs after shrinking counts as oscillation.
 pub const SCALE_SOON: u64 = 12;
-/// ... it waits this many times as long before it shrinks again, ...
+/// After an oscillation the wait before shrinking grows by this factor.
 pub const SCALE_LONGER: u64 = 4;
-/// ... but at most this many cool-downs.
+/// The longest wait before shrinking, in cool-downs.
 pub const SCALE_LONGEST: u64 = 64;
 /// A decision must stand for this long before a server acts, in milliseconds.
 pub const SCALE_SURE_MS: u64 = 15_000;
@@ -430,19 +441,19 @@ pub const SCALE_SURE_MS: u64 = 15_000;
 pub const SCALE_TURN_MS: u64 = 30_000;
 /// Servers that may carry out decisions: those with the lowest numbers.
 pub const SCALE_ACTORS: usize = 4;
-/// A change of the layout that was proposed begins within this time, or has failed, in milliseconds.
+/// A layout change that was proposed begins within this time, or has failed, in milliseconds.
 pub const SCALE_PROPOSE_MS: u64 = 30_000;
 /// A server that was started and is not needed any more is given back after this, in milliseconds.
 pub const SCALE_KEEP_MS: u64 = 60_000;
-/// A server of an order that has failed is expected for this long, in milliseconds ...
+/// A server of a failed order is expected for this long, in milliseconds.
 pub const SCALE_LATE_MS: u64 = 3_600_000;
-/// ... and if it is not needed, it is given back after it has waited for this long.
+/// A late server that is not needed is given back after this long, in milliseconds.
 pub const SCALE_LATE_KEEP_MS: u64 = 300_000;
 /// The provider may stop a server this long after it has left, in milliseconds. The server ends by itself before.
 pub const SCALE_LEAVE_MS: u64 = 10_000;
-/// After a failure the next attempt waits this long, in milliseconds, and twice as long after each further one ...
+/// Back-off after the first failure, in milliseconds. It doubles with each further failure.
 pub const SCALE_AGAIN_MS: u64 = 60_000;
-/// ... at most this many times.
+/// How often the back-off doubles at most.
 pub const SCALE_AGAIN_DOUBLINGS: u32 = 6;
 /// The provider is asked this often to stop a server.
 pub const SCALE_STOPS: u32 = 5;

@@ -1,11 +1,11 @@
 //! Lists the live keys of slots for a coordinator: of this shard or of another server.
 //!
-//! An owner reads its records, a stand-in its hints. A list is in the order of [`Point`]s, so a slot is read to its end
-//! before any of its keys is known to be the next. Of the keys that were read, only those are kept that fit into one
-//! answer. Nothing is remembered between two questions.
+//! An owner reads its records, a stand-in its hints. A list is in the order of [`Point`]s, so a
+//! slot must be read to its end before any of its keys is known to come next. Only as many keys are
+//! kept as fit into one answer. No state is kept between two requests.
 //!
-//! The lister does not judge: whether a key exists is for the coordinator to say, which compares the lists of several
-//! owners.
+//! The lister does not decide whether a key exists. The coordinator does, by comparing the lists of
+//! several owners.
 
 use crate::{
     limits::{
@@ -45,7 +45,7 @@ struct Listing {
     lacking: Vec<Slot>,
 }
 
-/// See the module.
+/// Builds lists of keys, a few at a time, and queues further requests.
 #[derive(Debug, Default)]
 pub(crate) struct Lister {
     lists: BTreeMap<u64, Listing>,
@@ -57,7 +57,7 @@ pub(crate) struct Lister {
 }
 
 /// Where the keys of a slot are read from.
-enum Source {
+enum KeySource {
     /// There are none.
     Nothing,
     /// This stored slot.
@@ -97,19 +97,19 @@ impl Lister {
             lacking: Vec::new(),
         };
         self.lists.insert(self.last, list);
-        self.go_on(self.last, cx);
+        self.advance(self.last, cx);
     }
 
     /// Begins to read slots that may have keys. Small databases have a key in every other slot, so many are read at a
     /// time. The list is complete when none is left.
-    fn go_on(&mut self, number: u64, cx: &mut Context<'_>) {
-        let Some(list) = self.lists.get_mut(&number) else { return };
+    fn advance(&mut self, number: u64, cx: &mut Context<'_>) {
+        let list = self.lists.get_mut(&number).expect("only a running list advances");
         while list.reading == 0 || self.pages.len() < LIST_PAGES {
             let Some(slot) = list.next_slot() else { break };
             match source(slot, cx) {
-                Source::Nothing => {}
-                Source::Unknown => list.lacking.push(slot),
-                Source::Stored(stored) => {
+                KeySource::Nothing => {}
+                KeySource::Unknown => list.lacking.push(slot),
+                KeySource::Stored(stored) => {
                     list.reading += 1;
                     list.begun += 1;
                     list.expected += cx.live(stored);
@@ -120,7 +120,8 @@ impl Lister {
         if list.reading > 0 {
             return;
         }
-        let Some(Listing { question, keys, upto, lacking, .. }) = self.lists.remove(&number) else { return };
+        let Listing { question, keys, upto, lacking, .. } =
+            self.lists.remove(&number).expect("only a running list advances");
         let keys = keys.into_iter().map(|((_, key), digest)| (key, digest)).collect();
         answer(&question, Some(KeyList { keys, upto, lacking }), cx);
     }
@@ -135,7 +136,7 @@ impl Lister {
         } else if page.result.is_err() || cx.withholds(slot) {
             list.lacking.push(slot);
             list.reading -= 1;
-            self.go_on(number, cx);
+            self.advance(number, cx);
         } else {
             list.take(page, cx);
             match (page.result, page.records.last()) {
@@ -144,7 +145,7 @@ impl Lister {
                 }
                 _ => {
                     list.reading -= 1;
-                    self.go_on(number, cx);
+                    self.advance(number, cx);
                 }
             }
         }
@@ -162,7 +163,7 @@ impl Lister {
 const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES };
 
 impl Listing {
-    /// The next slot that was asked for, unless there are enough keys or no room for more.
+    /// The next requested slot, unless the list has enough keys or is full.
     fn next_slot(&mut self) -> Option<Slot> {
         loop {
             let slot = self.next.filter(|slot| self.upto.is_none_or(|upto| Point::first(*slot) < upto))?;
@@ -205,7 +206,11 @@ impl Listing {
 
     /// Leaves the last keys for the next list: all that have the same point.
     fn leave_last(&mut self) {
-        let Some(upto) = self.keys.last_key_value().map(|((point, _), _)| *point) else { return };
+        let upto = self
+            .keys
+            .last_key_value()
+            .map(|((point, _), _)| *point)
+            .expect("a list over its limits has keys");
         self.upto = Some(upto);
         while let Some(last) = self.keys.last_entry().filter(|last| last.key().0 == upto) {
             self.bytes -= last.key().1.len();
@@ -219,20 +224,20 @@ pub(crate) fn following(slot: Slot) -> Option<Slot> {
     Slot::new(slot.number() + CELLS)
 }
 
-fn source(slot: Slot, cx: &Context<'_>) -> Source {
+fn source(slot: Slot, cx: &Context<'_>) -> KeySource {
     let has_any = |stored: Slot| cx.live(stored) > 0;
     match () {
-        () if cx.withholds(slot) => Source::Unknown,
+        () if cx.withholds(slot) => KeySource::Unknown,
         // Without sums, the number of live keys may be wrong too.
-        () if cx.holds(slot) && (has_any(slot) || !cx.has_sums(slot)) => Source::Stored(slot),
-        () if cx.holds(slot) => Source::Nothing,
-        () if !cx.stands_in(slot) => Source::Unknown,
-        () if has_any(slot.hints()) => Source::Stored(slot.hints()),
-        () => Source::Nothing,
+        () if cx.holds(slot) && (has_any(slot) || !cx.has_sums(slot)) => KeySource::Stored(slot),
+        () if cx.holds(slot) => KeySource::Nothing,
+        () if !cx.stands_in(slot) => KeySource::Unknown,
+        () if has_any(slot.hints()) => KeySource::Stored(slot.hints()),
+        () => KeySource::Nothing,
     }
 }
 
-/// Answers a coordinator; `None` means that there was no room for the question.
+/// Answers a coordinator. `None` refuses the request because the queue is full.
 fn answer(question: &ListQuestion, list: Option<KeyList>, cx: &mut Context<'_>) {
     let Asker { from, op, .. } = question.asker;
     match from == cx.config.me {

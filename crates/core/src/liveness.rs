@@ -33,13 +33,13 @@ struct Peer {
     answered_ms: u64,
     /// The fastest answer to a ping over this link. Far servers need longer than near ones.
     fastest_ms: Option<u64>,
-    /// It has been late, and is avoided until then.
+    /// The peer was slow, and is avoided until then.
     late_until_ms: u64,
-    /// It has said over this link that it stops.
+    /// The peer has announced over this link that it stops.
     stopping: bool,
-    /// Its disk counts as full until then.
+    /// The peer's disk counts as full until then.
     full_until_ms: u64,
-    /// While its disk is full: it has no room for deletes either.
+    /// While the peer's disk is full: it is too full even for deletes.
     exhausted: bool,
     /// How far this machine's clock is ahead of the peer's, by the last answer to a ping that was not late.
     behind_ms: Option<i64>,
@@ -119,12 +119,12 @@ impl Liveness {
         }
     }
 
-    /// Whether a peer has said that it stops.
+    /// Whether a peer has announced that it stops.
     pub(crate) fn is_stopping(&self, peer: MemberNumber) -> bool {
         self.peers.get(&peer).is_some_and(|peer| peer.stopping)
     }
 
-    /// A peer's disk is full. It says so again with each answer to a ping.
+    /// A peer's disk is full. The peer repeats that with each answer to a ping.
     pub(crate) fn fills(&mut self, number: MemberNumber, exhausted: bool, now: Now) {
         if let Some(peer) = self.peers.get_mut(&number) {
             self.full_until_ms = now.mono_ms + 2 * PING_MS;
@@ -143,7 +143,7 @@ impl Liveness {
         self.has_full_peer(now) && self.peers.get(&peer).is_some_and(|peer| now.mono_ms < peer.full_until_ms)
     }
 
-    /// Whether a peer whose disk is full has no room for deletes either.
+    /// Whether a peer's full disk is too full even for deletes.
     pub(crate) fn is_exhausted(&self, peer: MemberNumber) -> bool {
         self.peers.get(&peer).is_some_and(|peer| peer.exhausted)
     }

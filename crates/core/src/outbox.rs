@@ -43,11 +43,11 @@ pub enum Action {
 /// Why a server may not know all writes that it has created, so that it takes a new incarnation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Forgets {
-    /// Another server knows a write of it that it does not know itself (rule R18).
+    /// Another server has seen a write of this server that this server does not know (rule R18).
     Told,
     /// Data is damaged, lost or outdated (rule R9).
     Damaged,
-    /// A change of the layout gives slots to other servers, and the counters go with the data (rule R23).
+    /// A layout change gives slots to other servers, and the counters go with the data (rule R23).
     Moved,
 }
 
@@ -72,7 +72,8 @@ pub enum Event {
     SecondRound,
     /// A plain write below a majority met a later one. It is not written a second time: the later timestamp wins.
     BeatenBelowMajority,
-    /// A plain write has arrived late, and has replaced changes that were made after it (rule R32).
+    /// A plain write has arrived late, and has replaced read-modify-writes that were applied after
+    /// it (rule R32).
     ChangesUndone,
     /// A record was repaired by a read.
     ReadRepair,

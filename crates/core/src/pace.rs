@@ -1,9 +1,10 @@
-//! Limits how many bytes are received in a second.
+//! A token bucket that limits how many bytes are received in a second.
 
-/// Time beyond this between two ticks earns nothing, in milliseconds.
+/// A longer time between two ticks refills no more than this, in milliseconds.
 const MOST_MS: u64 = 1_000;
 
-/// See the module. Answers may be larger than expected, so the limit holds on average.
+/// A rate limit in bytes per second. Answers may be larger than expected, so it holds only on
+/// average.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
     /// `None`: no limit.

@@ -160,9 +160,10 @@ pub enum Mutation<'a> {
         /// The sums. They must be valid according to [`crate::tree::is_sound`].
         sums: &'a [Sum],
     },
-    /// Replaces the slot lines.
+    /// Replaces the slot metadata.
     Lines(&'a [u8]),
-    /// Removes all records of the slot, with its sums and its number of live keys. The slot lines stay.
+    /// Removes all records of the slot, with its sums and its number of live keys. The slot
+    /// metadata stays.
     DropSlot,
 }
 
@@ -182,7 +183,7 @@ pub enum Refusal {
 pub enum SpaceUse {
     /// New data. The reserve stays free.
     Data,
-    /// Data that this server lacks, and without which a GC round or a change of the layout cannot end.
+    /// Data that this server lacks, and without which a GC round or a layout change cannot end.
     CatchUp,
     /// A delete. Its record is small, but clients can send any number of them.
     Delete,
@@ -191,7 +192,7 @@ pub enum SpaceUse {
 }
 
 impl SpaceUse {
-    /// That of a write with or without a value.
+    /// The use of a write with or without a value.
     pub fn of_write(has_value: bool) -> SpaceUse {
         if has_value { SpaceUse::Data } else { SpaceUse::Delete }
     }
@@ -212,8 +213,8 @@ pub trait Storage {
     /// Looks up the record of a key.
     fn get(&mut self, slot: Slot, key: &[u8]) -> Lookup;
 
-    /// The record of a key if it takes no disk to tell; empty if there is none. `None`: the disk must be read, or the
-    /// engine does not offer this. Then nothing was started.
+    /// The fast path of a lookup: the key's record, or empty bytes if there is none. `None`: the
+    /// disk must be read, or the engine has no fast path. Then no job was started.
     fn get_at_once(&mut self, _slot: Slot, _key: &[u8]) -> Option<Bytes> {
         None
     }
@@ -232,7 +233,7 @@ pub trait Storage {
     /// no refusal.
     fn apply(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn;
 
-    /// The slot lines as they were last applied. They are always in memory.
+    /// The slot metadata as it was last applied. It is always in memory.
     fn lines(&self, slot: Slot) -> Option<Bytes>;
 
     /// How many keys of the slot have a live version, as counted by [`Mutation`]s.
@@ -263,7 +264,7 @@ pub trait Storage {
         Some(from)
     }
 
-    /// The first slot of the same cell, from this one on, that has slot lines or a live key. An engine may return other
+    /// The first slot of the same cell, from this one on, that has slot metadata or a live key. An engine may return other
     /// slots as well, but must not skip such a slot. Every start looks for all of them, so an engine should find them
     /// without checking each slot.
     fn next_kept(&self, from: Slot) -> Option<Slot> {

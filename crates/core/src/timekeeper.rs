@@ -26,7 +26,8 @@ use alloc::{collections::BTreeMap, vec::Vec};
 
 /// Two clocks agree if these margins around them touch.
 const MARGIN_MS: i64 = CLOCK_SKEW_MS as i64 / 2;
-/// The same for a clock that was wrong, so that the verdict on a clock near the limit does not keep changing.
+/// The margin for a clock that was wrong: hysteresis, so that the verdict on a clock near the limit
+/// does not flap.
 const RETURN_MARGIN_MS: i64 = MARGIN_MS / 2;
 
 /// The answer to a ping.
@@ -90,22 +91,22 @@ impl Judgement {
 
 /// The range in which a clock's lead over this server's monotonic clock must be, in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Span {
+struct Interval {
     low: i64,
     high: i64,
 }
 
-impl Span {
-    fn at(ahead_ms: i64) -> Span {
-        Span { low: ahead_ms, high: ahead_ms }
+impl Interval {
+    fn at(ahead_ms: i64) -> Interval {
+        Interval { low: ahead_ms, high: ahead_ms }
     }
 
-    fn widened(self, by_ms: i64) -> Span {
-        Span { low: self.low - by_ms, high: self.high + by_ms }
+    fn widened(self, by_ms: i64) -> Interval {
+        Interval { low: self.low - by_ms, high: self.high + by_ms }
     }
 
-    fn common(self, other: Span) -> Option<Span> {
-        let both = Span { low: self.low.max(other.low), high: self.high.min(other.high) };
+    fn common(self, other: Interval) -> Option<Interval> {
+        let both = Interval { low: self.low.max(other.low), high: self.high.min(other.high) };
         (both.low <= both.high).then_some(both)
     }
 
@@ -116,7 +117,7 @@ impl Span {
 
 #[derive(Clone, Copy, Debug)]
 struct Measured {
-    span: Span,
+    span: Interval,
     heard_ms: u64,
 }
 
@@ -127,7 +128,7 @@ pub struct Timekeeper {
     clocks: BTreeMap<MemberNumber, Measured>,
     /// How far the time that the server goes by is ahead of its monotonic clock, in milliseconds.
     ahead_ms: i64,
-    /// The same for the machine's wall clock.
+    /// How far the machine's wall clock is ahead of the monotonic clock, in milliseconds.
     own_ms: i64,
     /// When the server first had a layout, in monotonic milliseconds.
     began_ms: Option<u64>,
@@ -175,7 +176,8 @@ impl Timekeeper {
         self.own_ms - self.ahead_ms
     }
 
-    /// The same for the other members' clocks, as far as the measurements are recent.
+    /// How far each recently measured clock is ahead of the time that the server goes by, in
+    /// milliseconds.
     pub fn off_ms(&self, mono_ms: u64) -> impl Iterator<Item = (MemberNumber, i64)> + '_ {
         let fresh = self.clocks.iter().filter(move |(_, clock)| is_fresh(clock, mono_ms));
         fresh.map(|(&member, clock)| (member, clock.span.middle() - self.ahead_ms))
@@ -188,7 +190,7 @@ impl Timekeeper {
             return;
         }
         // Widened by 1, because clocks are read in whole milliseconds.
-        let new = Span { low: ahead(wall_ms, heard_ms), high: ahead(wall_ms, sent_ms) }.widened(1);
+        let new = Interval { low: ahead(wall_ms, heard_ms), high: ahead(wall_ms, sent_ms) }.widened(1);
         // The overlap of both measurements is more precise. If there is none, the clock has stepped.
         let before = self.clocks.get(&from).filter(|clock| is_fresh(clock, heard_ms));
         let span = before.and_then(|clock| clock.span.common(new)).unwrap_or(new);
@@ -234,17 +236,17 @@ impl Timekeeper {
     /// Sets the time to go by. Returns the standing of this server's clock, and the members whose clocks are wrong.
     fn judge(&mut self, mono_ms: u64) -> (Standing, Vec<MemberNumber>) {
         let margin = |was_wrong| if was_wrong { RETURN_MARGIN_MS } else { MARGIN_MS };
-        let own = Span::at(self.own_ms).widened(margin(self.judgement.standing == Standing::Wrong));
+        let own = Interval::at(self.own_ms).widened(margin(self.judgement.standing == Standing::Wrong));
         let known_wrong = |member: &MemberNumber| self.judgement.wrong.contains(member);
-        let others: Vec<(MemberNumber, Span)> = self
+        let others: Vec<(MemberNumber, Interval)> = self
             .clocks
             .iter()
             .map(|(&member, clock)| (member, clock.span.widened(margin(known_wrong(&member)))))
             .collect();
-        let mut spans: Vec<Span> = others.iter().map(|(_, span)| *span).collect();
+        let mut spans: Vec<Interval> = others.iter().map(|(_, span)| *span).collect();
         spans.push(own);
         let agreed = shared_by(&spans, self.members / 2 + 1);
-        let agrees = |span: Span| agreed.iter().any(|agreed| agreed.common(span).is_some());
+        let agrees = |span: Interval| agreed.iter().any(|agreed| agreed.common(span).is_some());
         let Some(nearest) = agreed.iter().copied().min_by_key(|span| distance(*span, self.ahead_ms)) else {
             spans.pop();
             return (self.undecided(&spans, mono_ms), Vec::new());
@@ -261,7 +263,7 @@ impl Timekeeper {
     }
 
     /// No majority agrees, because too few servers answer or because their clocks differ.
-    fn undecided(&mut self, others: &[Span], mono_ms: u64) -> Standing {
+    fn undecided(&mut self, others: &[Interval], mono_ms: u64) -> Standing {
         if self.judgement.standing == Standing::Unknown {
             self.ahead_ms = self.own_ms;
             if self.began_ms.is_none_or(|began_ms| mono_ms < began_ms + CLOCK_PATIENCE_MS) {
@@ -298,12 +300,12 @@ fn is_fresh(clock: &Measured, mono_ms: u64) -> bool {
     mono_ms.saturating_sub(clock.heard_ms) < CLOCK_MEMORY_MS
 }
 
-fn distance(span: Span, point: i64) -> i64 {
+fn distance(span: Interval, point: i64) -> i64 {
     (span.low - point).max(point - span.high).max(0)
 }
 
 /// Where at least `count` of the spans overlap, in order.
-fn shared_by(spans: &[Span], count: usize) -> Vec<Span> {
+fn shared_by(spans: &[Interval], count: usize) -> Vec<Interval> {
     let mut edges: Vec<(i64, bool)> = Vec::with_capacity(spans.len() * 2);
     // At the same point, beginnings sort before ends, so that spans that touch overlap.
     spans.iter().for_each(|span| edges.extend([(span.low, false), (span.high, true)]));
@@ -312,7 +314,7 @@ fn shared_by(spans: &[Span], count: usize) -> Vec<Span> {
     for (at, ends) in edges {
         if ends {
             if open == count {
-                shared.push(Span { low, high: at });
+                shared.push(Interval { low, high: at });
             }
             open -= 1;
         } else {

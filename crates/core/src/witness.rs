@@ -129,17 +129,17 @@ pub struct Confirmation {
 }
 
 impl Confirmation {
-    /// A member has met it.
+    /// Notes that a member has met this process.
     pub fn add(&mut self, member: MemberNumber) {
         self.by.insert(member);
     }
 
-    /// Whether this member has met it.
+    /// Whether this member has met this process.
     pub fn is_by(&self, member: MemberNumber) -> bool {
         self.by.contains(&member)
     }
 
-    /// Whether no member has met it.
+    /// Whether no member has met this process.
     pub fn is_empty(&self) -> bool {
         self.by.is_empty()
     }
@@ -174,12 +174,12 @@ impl Doubts {
         self.others.insert(member);
     }
 
-    /// Another member said that this server's folder is outdated.
+    /// Another member reports that this server's folder is outdated.
     pub fn doubted(&mut self) {
         self.own = true;
     }
 
-    /// Whether another member said that of this server's folder.
+    /// Whether another member has reported this server's folder as outdated.
     pub fn is_own(&self) -> bool {
         self.own
     }

@@ -14,7 +14,7 @@ use std::{
 /// The most calls in one batch.
 pub const CALLS_AT_ONCE: usize = 64;
 
-/// See the module.
+/// An io_uring that submits the calls for many sockets with one system call.
 pub struct SocketCalls {
     /// `None` after the kernel has refused a batch. Both its queues are empty between two batches.
     ring: Option<IoUring>,

@@ -22,7 +22,7 @@ pub enum Event {
     /// A client begins its next operation.
     Wake { client: usize },
     /// A client gives up waiting.
-    Impatience { client: usize, operation: u64 },
+    Timeout { client: usize, operation: u64 },
     /// A shard's timer.
     Tick { server: usize, process_number: u64 },
     /// The sync of the commit log is done.
@@ -40,10 +40,10 @@ pub enum Event {
 /// The end of a fault.
 #[derive(Clone, Debug)]
 pub enum FaultEnd {
-    /// These servers, which have just started again, lose their power at the same moment. That is repeated `more`
-    /// times.
+    /// These servers, which have just restarted, lose their power at the same moment. That is
+    /// repeated `more` times.
     Relapse { servers: Vec<usize>, more: u8 },
-    /// A disk has room again.
+    /// A disk has free space again.
     Room { server: usize },
     /// A stopped server starts.
     Start { server: usize, process_number: u64 },

@@ -184,7 +184,7 @@ impl Operation {
 
 /// An owner's copy of a key, as that owner reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Held {
+pub enum OwnerCopy {
     /// The whole record.
     Record(Record),
     /// A text that is the same for equal records and leaves out the bytes of values that expire.
@@ -201,9 +201,9 @@ pub struct Final {
     /// The versions that reads through other servers returned.
     pub others: Vec<Vec<Seen>>,
     /// The copy that each owner reported after these reads; `None` if it is damaged.
-    pub holdings: Vec<(u32, Option<Held>)>,
+    pub holdings: Vec<(u32, Option<OwnerCopy>)>,
     /// The copy that each owner reported before any read; `None` if only reads repair in this run.
-    pub unread: Option<Vec<(u32, Option<Held>)>>,
+    pub unread: Option<Vec<(u32, Option<OwnerCopy>)>>,
     /// The key's owners.
     pub owners: usize,
     /// When the owners had reported their copies, by the servers' clocks. A record that could be collected by then may

@@ -36,25 +36,25 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    let wanted = match parse(std::env::args().skip(1)) {
-        Ok(wanted) => wanted,
+    let arguments = match parse(std::env::args().skip(1)) {
+        Ok(arguments) => arguments,
         Err(why) => {
             eprintln!("{why}\n\n{USAGE}");
             return ExitCode::from(2);
         }
     };
-    if let Some(times) = wanted.catch {
-        return if show_catches(&wanted.bugs, times) { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    if let Some(times) = arguments.catch {
+        return if show_catches(&arguments.bugs, times) { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     let mut clean = true;
-    for bug in &wanted.bugs {
-        clean &= run_seeds(&wanted, *bug);
+    for bug in &arguments.bugs {
+        clean &= run_seeds(&arguments, *bug);
     }
     if clean { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Arguments, String> {
-    let mut wanted = Arguments {
+fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
+    let mut arguments = Arguments {
         seeds: 20,
         first: 1,
         profiles: Profile::ALL.to_vec(),
@@ -63,22 +63,22 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Arguments, Strin
         trace: false,
         catch: None,
     };
-    while let Some(flag) = arguments.next() {
-        let mut value = || arguments.next().ok_or(format!("{flag} needs a value"));
+    while let Some(flag) = words.next() {
+        let mut value = || words.next().ok_or(format!("{flag} needs a value"));
         let number = |text: String| text.parse().map_err(|_| format!("{text} is not a number"));
         match flag.as_str() {
-            "--seeds" => wanted.seeds = number(value()?)?,
-            "--seed" => wanted.first = number(value()?)?,
+            "--seeds" => arguments.seeds = number(value()?)?,
+            "--seed" => arguments.first = number(value()?)?,
             "--profile" | "--mix" => {
                 let name = value()?;
-                wanted.profiles = match name.as_str() {
+                arguments.profiles = match name.as_str() {
                     "apps" => Profile::ALL.into_iter().filter(|profile| profile.has_apps()).collect(),
                     _ => vec![Profile::parse(&name).ok_or(format!("there is no profile {name}"))?],
                 };
             }
             "--bug" | "--canary" => {
                 let name = value()?;
-                wanted.bugs = bugs(&name).ok_or(format!("there is no bug {name}"))?;
+                arguments.bugs = bugs(&name).ok_or(format!("there is no bug {name}"))?;
             }
             // Earlier versions could choose between two stores. Their names are still accepted, but all runs use the
             // engine on a simulated disk.
@@ -86,13 +86,13 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Arguments, Strin
                 "files" | "memory" => {}
                 name => return Err(format!("there is no store {name}")),
             },
-            "--operations" => wanted.operations = number(value()?)?,
-            "--trace" => wanted.trace = true,
-            "--catch" => wanted.catch = Some(number(value()?)?.max(1)),
+            "--operations" => arguments.operations = number(value()?)?,
+            "--trace" => arguments.trace = true,
+            "--catch" => arguments.catch = Some(number(value()?)?.max(1)),
             _ => return Err(format!("{flag} is not known")),
         }
     }
-    Ok(wanted)
+    Ok(arguments)
 }
 
 fn bugs(name: &str) -> Option<Vec<Bug>> {
@@ -166,19 +166,20 @@ struct Totals {
 }
 
 /// Runs the requested seeds. True if the checkers found no broken promise.
-fn run_seeds(wanted: &Arguments, bug: Bug) -> bool {
+fn run_seeds(arguments: &Arguments, bug: Bug) -> bool {
     let began = Instant::now();
     let mut totals = Totals::default();
-    for seed in wanted.first..wanted.first.saturating_add(wanted.seeds) {
-        let profile = wanted.profiles[(seed % wanted.profiles.len() as u64) as usize];
-        let report = run(Options { profile, seed, bug, operations: wanted.operations, trace: wanted.trace });
+    for seed in arguments.first..arguments.first.saturating_add(arguments.seeds) {
+        let profile = arguments.profiles[(seed % arguments.profiles.len() as u64) as usize];
+        let report =
+            run(Options { profile, seed, bug, operations: arguments.operations, trace: arguments.trace });
         totals.add(&report);
         show(&report);
     }
     let seconds = began.elapsed().as_secs_f64();
     let Totals { operations, outcomes: [done, rejected, unknown], faults, frames, .. } = totals;
     println!("bug      {bug:?}");
-    println!("seeds       {}, {} of them with a violation", wanted.seeds, totals.failed);
+    println!("seeds       {}, {} of them with a violation", arguments.seeds, totals.failed);
     let (fewest, most) = totals.servers.unwrap_or_default();
     println!("servers     {fewest} to {most}");
     println!("operations  {operations}: {done} done, {rejected} rejected, {unknown} unknown");

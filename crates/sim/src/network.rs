@@ -38,8 +38,8 @@ pub struct Style {
     pub lingers: bool,
     /// How many frames one direction of a link holds before it is full.
     pub budget: usize,
-    /// How many more it holds if they are answers.
-    pub answer_room: usize,
+    /// How many more frames the link holds if they are answers.
+    pub answer_budget: usize,
 }
 
 /// What a cut does to frames.
@@ -108,7 +108,8 @@ pub struct Network {
     style: Style,
     rng: Rng,
     cuts: u64,
-    /// For each server how long it needs for a frame, and until when it is busy with those before, in microseconds.
+    /// For each server: its processing time per frame, and until when earlier frames keep it busy,
+    /// in microseconds.
     handling: Vec<(u64, u64)>,
 }
 
@@ -137,7 +138,7 @@ impl Network {
             return Sent::Failed;
         }
         if way.in_flight + way.stalled.len()
-            >= style.budget + if frame.is_answer { style.answer_room } else { 0 }
+            >= style.budget + if frame.is_answer { style.answer_budget } else { 0 }
         {
             return Sent::Full;
         }
@@ -251,7 +252,7 @@ impl Network {
         link.lanes[direction].slowness = slowness;
     }
 
-    /// Makes a server need this long for each frame. The others wait meanwhile.
+    /// Sets a server's processing time per frame. Later frames queue meanwhile.
     pub fn busy(&mut self, server: usize, each_us: u64) {
         self.handling[server].0 = each_us;
     }

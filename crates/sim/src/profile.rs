@@ -36,11 +36,11 @@ pub enum Profile {
     /// Two data centres that are cut off from each other again and again, among faults of single servers. Clients use
     /// the servers of one of them.
     DataCentres,
-    /// The faults of the profiles `calm`, `network`, `crash` and `clock` together, and changes of the layout.
+    /// The faults of the profiles `calm`, `network`, `crash` and `clock` together, and layout changes.
     Everything,
     /// All owners of a key are down or cut off at once, again and again, so that stand-ins take the writes.
     StandIn,
-    /// Clients change keys by what is in them, among faults of servers, links and clocks, and changes of the layout.
+    /// Read-modify-writes, among faults of servers, links and clocks, and layout changes.
     Decide,
     /// Many kinds of faults, each for many seconds: gossip declares servers down and takes them back.
     Long,
@@ -52,13 +52,13 @@ pub enum Profile {
     Storm,
     /// Applications at the default level on three servers, among faults of servers and links.
     AppsThree,
-    /// The same with more servers than copies, and changes of the layout.
+    /// Like `AppsThree`, with more servers than replicas, and layout changes.
     AppsFive,
     /// Applications at a strict level on three or five servers, among the same faults.
     AppsStrict,
     /// Applications at the default level, and no fault: no outcome may be unknown.
     AppsHealthy,
-    /// The same during a rolling restart.
+    /// Like `AppsHealthy`, during a rolling restart.
     AppsRestarts,
 }
 
@@ -216,7 +216,7 @@ pub struct Plan {
     pub hints: HintBudget,
     /// The sizes of the tables of each shard.
     pub capacity: Capacity,
-    /// How changes of a value take effect.
+    /// How read-modify-writes take effect.
     pub rmw: Rmw,
     /// The routing maps of the servers.
     pub maps: Maps,
@@ -224,19 +224,19 @@ pub struct Plan {
     pub apps: Option<Workload>,
 }
 
-/// The routing maps of the servers. They say which owner proposes the changes of a slot.
+/// The routing maps of the servers. They name the Paxos proposer of each slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Maps {
-    /// There is none, so the first owner proposes.
+    /// There is no map, so the first owner proposes.
     None,
-    /// All servers have the same.
+    /// All servers have the same map.
     Same,
-    /// Each has another one, as while they disagree on who is up. So proposers compete.
+    /// Each server has another map, as while they disagree on who is up. So proposers compete.
     Different,
 }
 
 /// The speed of the events in a profile.
-struct Pace {
+struct Tempo {
     /// How many times longer than usual clients wait between operations.
     think: u64,
     /// How many times longer than usual the time between faults is.
@@ -245,16 +245,16 @@ struct Pace {
     lasts_us: u64,
 }
 
-impl Pace {
+impl Tempo {
     /// Long faults, and keys that are left alone for a while, need longer runs. So clients wait longer between
     /// operations.
-    fn of(profile: Profile, deletes: bool, cuts_only: bool) -> Pace {
+    fn of(profile: Profile, deletes: bool, cuts_only: bool) -> Tempo {
         match profile {
-            Profile::Storm if !deletes => Pace { think: 1, gaps: 2, lasts_us: LASTS_US },
-            Profile::Long => Pace { think: 8, gaps: 8, lasts_us: LONG_US },
-            _ if deletes => Pace { think: 30, gaps: 10, lasts_us: LASTS_US },
-            _ if cuts_only => Pace { think: 1, gaps: 3, lasts_us: LASTS_US },
-            _ => Pace { think: 1, gaps: 1, lasts_us: LASTS_US },
+            Profile::Storm if !deletes => Tempo { think: 1, gaps: 2, lasts_us: LASTS_US },
+            Profile::Long => Tempo { think: 8, gaps: 8, lasts_us: LONG_US },
+            _ if deletes => Tempo { think: 30, gaps: 10, lasts_us: LASTS_US },
+            _ if cuts_only => Tempo { think: 1, gaps: 3, lasts_us: LASTS_US },
+            _ => Tempo { think: 1, gaps: 1, lasts_us: LASTS_US },
         }
     }
 }
@@ -276,7 +276,7 @@ impl Plan {
         let storm = profile == Profile::Storm;
         // One in eight seeds of `storm` also leaves keys alone for long enough to be collected during the run.
         let deletes = profile == Profile::Deletes || storm && seed.is_multiple_of(8);
-        let pace = Pace::of(profile, deletes, cuts_only);
+        let pace = Tempo::of(profile, deletes, cuts_only);
         let plan = Plan {
             seed,
             profile,
@@ -338,7 +338,7 @@ impl Plan {
             ordered: true,
             lingers: false,
             budget: 4_096,
-            answer_room: 0,
+            answer_budget: 0,
         };
         Plan {
             shards: vec![1; servers],
@@ -419,7 +419,7 @@ fn style(profile: Profile, seed: u64, rng: &mut Rng) -> Style {
         ordered: !wild,
         lingers: profile == Profile::Storm,
         budget: if chance(rng, 200) { 16 } else { 512 },
-        answer_room: 0,
+        answer_budget: 0,
     }
 }
 

@@ -35,7 +35,7 @@ pub struct Report {
     /// The requested bug.
     pub bug: Bug,
     /// The requested number of operations.
-    pub wanted: u64,
+    pub requested_operations: u64,
     /// Servers of the cluster.
     pub servers: usize,
     /// Client operations that a server took.
@@ -54,7 +54,7 @@ pub struct Report {
     pub batches: u64,
     /// How many of them were so large that small ones could overtake them.
     pub large_frames: u64,
-    /// Requests that ended on a fast path, with a bare outcome.
+    /// Requests that ended on the fast path.
     pub bare_replies: u64,
     /// Plain writes that needed a second round.
     pub second_rounds: u64,
@@ -91,7 +91,11 @@ impl Report {
             Bug::None => String::new(),
             bug => format!(" --bug {bug:?}"),
         };
-        let more = if self.wanted > 0 { format!(" --operations {}", self.wanted) } else { String::new() };
+        let more = if self.requested_operations > 0 {
+            format!(" --operations {}", self.requested_operations)
+        } else {
+            String::new()
+        };
         let (profile, seed) = (self.profile.name(), self.seed);
         format!(
             "cargo run --release -p clockwise-sim --example sim -- --seeds 1 --seed {seed} --profile {profile}{bug}{more} --trace"
@@ -156,7 +160,7 @@ pub fn run(options: Options) -> Report {
         profile,
         seed,
         bug,
-        wanted: operations,
+        requested_operations: operations,
         servers: world.servers.len(),
         operations: world.stats.operations,
         outcomes: world.stats.outcomes,

@@ -11,8 +11,8 @@ mod requests;
 pub mod storage;
 
 use self::{
-    gossip::machine,
-    storage::{Disk, ShardStore, Work},
+    gossip::new_gossip,
+    storage::{Disk, DiskWork, ShardStore},
 };
 use crate::{clock::Clock, event::Event};
 use clockwise_core::{
@@ -60,9 +60,9 @@ pub enum ShardInput {
     SendFailed(MemberNumber, Message),
     /// A message could not be sent, because its link is full.
     LinkFull(MemberNumber, Message),
-    /// The next record of a layout is durable.
+    /// The next layout record is durable.
     Record(Arc<LayoutRecord>),
-    /// Messages about records of layouts, for other servers.
+    /// Messages about layout records, for other servers.
     Chain(Vec<(MemberNumber, ChainMessage)>),
     /// An incarnation is durable.
     Incarnation(u32),
@@ -86,10 +86,10 @@ pub struct Process {
     pub record: Arc<LayoutRecord>,
     /// A record that the shards have begun to work under, until that is noted on disk.
     pub entering: Option<Epoch>,
-    /// How many shards have done their part for a change of the layout, for each epoch.
+    /// How many shards have done their part for a layout change, for each epoch.
     pub ready: BTreeMap<Epoch, usize>,
     pub identity: Identity,
-    /// The server's part in the chain of layouts.
+    /// The server's part in the layout log.
     pub chain: Chain,
     /// The server's part in gossip.
     pub gossip: Gossip,
@@ -101,10 +101,10 @@ pub struct Process {
     pub syncing: bool,
     /// Requests that wait for an answer.
     pub open: BTreeSet<u64>,
-    /// If it was asked to stop: when it does so at the latest.
+    /// If the process was asked to stop: its deadline.
     pub stops_by_us: Option<u64>,
     /// Jobs for the disk that were started, each with the shard that wants it.
-    jobs: BTreeMap<u64, (usize, Work)>,
+    jobs: BTreeMap<u64, (usize, DiskWork)>,
     next_job: u64,
 }
 
@@ -150,7 +150,7 @@ pub struct Server {
     rmw: Rmw,
     apply: Apply,
     map: Option<Arc<RoutingMap>>,
-    /// Requests that its processes ended with a bare outcome.
+    /// Requests that its processes ended on the fast path.
     pub bare_replies: u64,
     /// Hints that its earlier processes refused.
     refused: u64,
@@ -170,7 +170,7 @@ pub enum Stop {
 
 /// How a server is set up.
 #[derive(Clone, Debug)]
-pub struct Build {
+pub struct ServerConfig {
     /// Its number in every layout.
     pub number: MemberNumber,
     /// Its node id.
@@ -185,11 +185,11 @@ pub struct Build {
     pub hints: HintBudget,
     /// The sizes of the tables of each shard.
     pub capacity: Capacity,
-    /// How changes take effect.
+    /// How read-modify-writes take effect.
     pub rmw: Rmw,
-    /// Applies the changes of clients.
+    /// Computes a read-modify-write.
     pub apply: Apply,
-    /// Its routing map, whose masters propose changes.
+    /// The routing map, whose masters are the Paxos proposers.
     pub map: Option<Arc<RoutingMap>>,
     /// The injected bug.
     pub bug: Bug,
@@ -197,10 +197,10 @@ pub struct Build {
 
 impl Server {
     /// A server with an empty data folder.
-    pub fn new(build: Build, disk: Disk, clock: Clock) -> Server {
+    pub fn new(config: ServerConfig, disk: Disk, clock: Clock) -> Server {
         Server {
-            number: build.number,
-            node: build.node,
+            number: config.number,
+            node: config.node,
             member_state: MemberState::Waits,
             starts: 0,
             left_hints: 0,
@@ -213,17 +213,17 @@ impl Server {
             disk_slowness: 1,
             sync_fails: false,
             lost: None,
-            shards: build.shards,
-            exchange: build.exchange,
-            collect: build.collect,
-            hints: build.hints,
-            capacity: build.capacity,
-            rmw: build.rmw,
-            apply: build.apply,
-            map: build.map,
+            shards: config.shards,
+            exchange: config.exchange,
+            collect: config.collect,
+            hints: config.hints,
+            capacity: config.capacity,
+            rmw: config.rmw,
+            apply: config.apply,
+            map: config.map,
             bare_replies: 0,
             refused: 0,
-            bug: build.bug,
+            bug: config.bug,
         }
     }
 
@@ -289,7 +289,7 @@ impl Server {
         self.process = Some(Process {
             units,
             timekeeper: Timekeeper::new(now.mono_ms, now.machine_ms),
-            gossip: machine(self.number, identity.starts, &record, now, at_us),
+            gossip: new_gossip(self.number, identity.starts, &record, now, at_us),
             verdicts: Vec::new(),
             chain,
             record: next.unwrap_or(record),
@@ -506,12 +506,12 @@ impl Server {
 /// How far a server is on its way into the cluster and out of it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberState {
-    /// Not yet: its folder is empty.
+    /// The server waits to be added. Its folder is empty.
     Waits,
-    /// It has got its first record, and has not noted it as entered.
+    /// The server has its first layout record, and has not entered it yet.
     Joins,
-    /// It is a member.
+    /// The server is a member.
     Member,
-    /// Not any more. No process starts on its folder again.
+    /// The server has left. No process starts on its folder again.
     Left,
 }

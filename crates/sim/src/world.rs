@@ -84,7 +84,7 @@ pub struct World {
     /// In profiles that have them, they take the place of the clients.
     pub apps: Option<Applications>,
     pub history: History,
-    /// The newest record of a layout that a server has begun to work under.
+    /// The newest layout record that a server has begun to work under.
     pub record: Arc<LayoutRecord>,
     pub trace: Trace,
     pub stats: Stats,
@@ -206,13 +206,13 @@ impl World {
             Event::Answer { operation, answer, .. } if Applications::has(operation) => {
                 self.tell_application(operation, Some(*answer));
             }
-            Event::Impatience { operation, .. } if Applications::has(operation) => {
+            Event::Timeout { operation, .. } if Applications::has(operation) => {
                 self.tell_application(operation, None);
             }
             Event::Wake { client } if self.apps.is_some() => self.wake_application(client),
             Event::Answer { client, operation, answer } => self.answer_arrives(client, operation, *answer),
             Event::Wake { client } => self.wake(client),
-            Event::Impatience { client, operation } => self.lose_patience(client, operation),
+            Event::Timeout { client, operation } => self.time_out(client, operation),
             Event::Tick { server, process_number } => {
                 if self.alive(server, process_number) {
                     self.tick(server, process_number);
@@ -354,14 +354,14 @@ fn addressee(event: &Event) -> Option<usize> {
     }
 }
 
-/// A verdict of gossip, and who came to it when.
+/// A verdict of gossip, with the server that reached it and the time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LoggedVerdict {
     /// When, in microseconds of virtual time.
     pub at_us: u64,
-    /// The index of the server that came to it.
+    /// The index of the server that reached the verdict.
     pub by: usize,
-    /// The member that it is about.
+    /// The member that the verdict is about.
     pub of: MemberNumber,
     /// The verdict.
     pub verdict: Verdict,

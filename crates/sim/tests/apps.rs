@@ -4,9 +4,9 @@
 use clockwise_sim::apps::{
     checkers,
     history::{
-        Call,
+        AppKey, Call,
         Command::{self, *},
-        Handed, Health, History, Key,
+        Handed, Health, History,
         Reply::{self, Done, Flag, Missing, Rejected, Unknown},
         Use, Value,
     },
@@ -47,7 +47,7 @@ fn number(number: i64) -> Reply {
 
 /// The checkers that find a violation.
 fn found_in(health: Health, used_as: Use, calls: Vec<Call>) -> Vec<&'static str> {
-    let history = History { keys: vec![Key { name: "k".into(), used_as }], calls, health };
+    let history = History { keys: vec![AppKey { name: "k".into(), used_as }], calls, health };
     let mut names: Vec<_> = checkers::check(&history).into_iter().map(|it| it.checker).collect();
     names.dedup();
     names
@@ -148,7 +148,7 @@ fn many_unknown_writes_do_not_hide_a_violation() {
     assert_eq!(found(Use::Mixed, in_turn(&calls)), NONE);
     calls.push((Look, list(&[0])));
     let history = History {
-        keys: vec![Key { name: "k".into(), used_as: Use::Mixed }],
+        keys: vec![AppKey { name: "k".into(), used_as: Use::Mixed }],
         calls: in_turn(&calls),
         ..History::default()
     };

@@ -1,11 +1,12 @@
 //! A cache of what was read from tables, within a byte budget: single records and blocks. Each shard has its own, so
 //! there is no lock. Memory is taken as entries come in, and the cache's own lists count towards the budget.
 //!
-//! Records serve keys that are asked for again and again. Blocks serve keys that lie near to those. While there is
-//! room, both stay. After that a block is kept only if it was read a second time soon after the first (`Cache::wants`).
-//! To make room, the cache removes blocks that were not used for some rounds, as long as blocks take more than their
-//! part of the budget. Otherwise it removes records. Each call does a bounded amount of work, however large the cache
-//! is; [`Cache::tend`] does the rest. The cache does not read files and does not know what blocks mean.
+//! Records serve hot keys, and blocks serve their neighbours. While the budget lasts, both stay.
+//! After that a block is admitted only if it was read a second time soon after the first
+//! (`Cache::admits_block`). Eviction removes blocks that were unused for some rounds, as long as
+//! blocks take more than their part of the budget, and otherwise records. Each call does a bounded
+//! amount of work, however large the cache is; [`Cache::tend`] does the rest. The cache does not
+//! read files and does not know what blocks mean.
 
 use crate::table::KeyRef;
 use blocks::{Blocks, Touched};
@@ -29,7 +30,7 @@ const SEGMENTS_AT_ONCE: usize = 8;
 /// Like [`SEGMENTS_AT_ONCE`], after a change of the budget, which is rare.
 const SEGMENTS_OF_A_NEW_BUDGET: usize = 64;
 
-/// A cache.
+/// A shard's cache of records and blocks.
 pub struct Cache {
     budget_bytes: usize,
     blocks: Blocks,
@@ -76,8 +77,9 @@ impl Cache {
         self.blocks.get(table, block)
     }
 
-    /// Whether a block that is about to be read is worth keeping: there is room, or it was read before not long ago.
-    pub fn wants(&mut self, table: u64, block: u32) -> bool {
+    /// Admission: whether a block that is about to be read is worth caching, because the cache has
+    /// space or the block was read recently.
+    pub fn admits_block(&mut self, table: u64, block: u32) -> bool {
         let again = self.touched.touch(blocks::hash(table, block), self.budget_bytes);
         again || self.used_bytes() < self.budget_bytes - self.budget_bytes / 16
     }
@@ -85,12 +87,12 @@ impl Cache {
     /// Adds a block, unless it is larger than an eighth of the budget or there already.
     pub fn insert_block(&mut self, table: u64, block: u32, bytes: Bytes) {
         let cost = bytes.len() + blocks::BLOCK_OVERHEAD_BYTES;
-        if cost > self.budget_bytes / 8 || self.block(table, block).is_some() || !self.make_room(cost) {
+        if cost > self.budget_bytes / 8 || self.block(table, block).is_some() || !self.evict_for(cost) {
             return;
         }
         self.blocks.insert(table, block, bytes);
         // The cache's own lists may have grown.
-        self.make_room(0);
+        self.evict_for(0);
     }
 
     /// The cached record of a key, if it was valid at the stage `from` of its cell or later. It is then marked as valid
@@ -110,9 +112,9 @@ impl Cache {
 
     /// Adds what the tables had for a key at a stage of its cell. Call this only if [`Cache::takes_record`] allows it.
     pub(crate) fn insert_record(&mut self, hash: u64, key: KeyRef<'_>, record: &[u8], stage: u64) {
-        if self.make_room(0) {
+        if self.evict_for(0) {
             self.records.insert(hash, key, record, stage, self.budget_bytes);
-            self.make_room(0);
+            self.evict_for(0);
         }
     }
 
@@ -131,13 +133,13 @@ impl Cache {
     pub fn tend(&mut self) {
         self.blocks.sweep();
         if self.used_bytes() > self.budget_bytes {
-            self.make_room(0);
+            self.evict_for(0);
         }
     }
 
     /// Removes blocks and records until this much is free. False if that would be too much work for one call.
     #[inline]
-    fn make_room(&mut self, cost: usize) -> bool {
+    fn evict_for(&mut self, cost: usize) -> bool {
         self.used_bytes() + cost <= self.budget_bytes || self.evict(cost, SEGMENTS_AT_ONCE)
     }
 

@@ -55,7 +55,7 @@ pub struct Finding {
 /// What can be found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum What {
-    /// A record is damaged.
+    /// A meta record is damaged.
     Record,
     /// A record is missing that must exist.
     RecordMissing,

@@ -60,7 +60,7 @@ pub struct Engine {
     next_lsn: u64,
     batch: LogBatch,
     batch_capacity: usize,
-    /// The empty buffer of a batch that is written, for the next but one.
+    /// The emptied buffer of a written batch, for reuse.
     spare_payload: Vec<u8>,
     durable: Lsn,
     cache: Cache,
@@ -70,7 +70,8 @@ pub struct Engine {
     retained_bytes: usize,
     /// For the records that lookups find in memtables.
     copies: Copies,
-    /// Lookups that were announced: the place of the cell, the hash of the key, and its slot if the record changes.
+    /// Lookups to prefetch: the place of the cell, the hash of the key, and its slot if the record
+    /// changes.
     expected: Vec<(usize, u64, Option<Slot>)>,
     next_job: u64,
     /// Lookups that [`Engine::take_jobs`] will return as jobs.
@@ -289,8 +290,9 @@ impl Engine {
         self.give_checkpoint_up();
     }
 
-    /// How far flushes and merges are behind, from 0 (not at all) to 1,000 (writes are about to be refused). Callers
-    /// slow writers down by it, a little at first, so that writes do not stop all at once.
+    /// Backpressure: how far flushes and merges are behind, from 0 (not at all) to 1,000 (writes
+    /// are about to be refused). Callers slow writers down by it, a little at first, so that writes
+    /// do not stop all at once.
     pub fn pressure(&self) -> u32 {
         let budget = self.settings.memtable_bytes;
         let over = (self.active_bytes + self.frozen_bytes).saturating_sub(budget);

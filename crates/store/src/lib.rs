@@ -18,7 +18,7 @@
 //! | [`cache`] | records and decompressed blocks within a byte budget |
 //! | [`mod@checkpoint`] | a folder of linked tables that can be opened like any other |
 //! | [`mod@open`] | creating and recovering a data folder |
-//! | [`vacant()`] | a new data folder without records, but with slot lines |
+//! | [`vacant()`] | a new data folder without records, but with slot metadata |
 //! | [`check`] | checking a folder that no server uses |
 //! | [`options`], [`limits`], [`error`] | settings, limits, errors |
 //!

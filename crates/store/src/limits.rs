@@ -20,7 +20,7 @@ pub const REUSED_BATCH_BYTES: usize = 256 * 1024;
 pub const FRAME_BYTES: usize = 1024 * 1024 * 1024;
 /// Most tables of one cell that a manifest may list.
 pub const TABLES: usize = 4_096;
-/// Longest slot lines, in bytes.
+/// Longest slot metadata, in bytes.
 pub const LINES_BYTES: usize = 32 * 1024;
 /// Most shards of a server. Each needs a cell.
 pub const SHARDS: usize = CELLS as usize;
@@ -48,9 +48,10 @@ pub const EXPECTED_KEYS: usize = 64;
 pub const COMPACT_RUNS: usize = 4;
 /// Tables with notes of forgotten keys are merged at once if that frees one in this many of their bytes.
 pub const ERASE_PART: u64 = 4;
-/// How many bytes an engine may rewrite beyond that in each tick, which is about a second ...
+/// How many bytes an engine may rewrite beyond [`ERASE_PART`] in each tick, which is about a
+/// second.
 pub const ERASE_TICK_BYTES: u64 = 1024 * 1024;
-/// ... and how many of them it may save up.
+/// Most of that budget that an engine may save up, in bytes.
 pub const ERASE_SAVED_BYTES: u64 = 1024 * 1024 * 1024;
 /// How many tables one step checks for dropped data. That takes about a millisecond.
 pub const RECLAIM_TABLES: usize = 128;
@@ -73,7 +74,7 @@ pub const OPEN_TABLES: usize = CELLS as usize * (STALL_RUNS + 1 + HELD_TABLES);
 /// Most sums of a slot that a manifest stores. If a slot has more, they are computed again after a restart.
 pub const SLOT_SUMS: usize = 3_000;
 
-/// The most bytes of a manifest: slot lines and sums of all slots of a cell, two keys of each table, and what belongs
+/// The most bytes of a manifest: slot metadata and sums of all slots of a cell, two keys of each table, and what belongs
 /// to these.
 const MANIFEST_BYTES: usize = (STORED_SLOTS / CELLS) as usize * (LINES_BYTES + SLOT_SUMS * 26 + 32)
     + TABLES * (2 * KEY_BYTES + 128)

@@ -47,7 +47,7 @@ const SHORT_SEGMENT_BYTES: u64 = 16 * 1024;
 /// With this many bytes the time of a sync depends on the bytes alone. It would not be faster if their blocks existed
 /// already, and preparing the next segment would only take the disk away from it.
 const BULK_BYTES: u64 = 256 * 1024;
-/// So few bytes are left to the sync at the end of a segment.
+/// Fewer unsynced bytes than this are left to the sync at the end of a segment.
 const LAST_SYNC_BYTES: u64 = 64 * 1024;
 /// The size of a block of common file systems, in bytes.
 const BLOCK_BYTES: u64 = 4096;
@@ -147,17 +147,17 @@ pub(crate) struct Start {
     pub(crate) segment_bytes: u64,
     pub(crate) floor: Lsn,
     pub(crate) flushed: [Lsn; CELLS as usize],
-    pub(crate) found: recover::Found,
+    pub(crate) found: recover::Recovered,
 }
 
 /// The result of [`Log::write_at_once`].
 #[derive(Debug)]
 pub enum AtOnce {
-    /// The operating system has it. The batch is for [`Engine::reuse`](crate::Engine::reuse).
+    /// The operating system has the batch. It is for [`Engine::reuse`](crate::Engine::reuse).
     Written(LogBatch),
     /// The disk did not accept it. [`Log::write`] tries again, or returns the error.
     Kept,
-    /// It must be appended, because others wait before it or the segment has no room for it.
+    /// The batch must be appended, because other batches wait before it or the segment is full.
     Refused(LogBatch),
 }
 

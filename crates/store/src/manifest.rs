@@ -1,5 +1,5 @@
 //! The manifest of a cell: its tables, the log position up to which they contain everything, and what is remembered of
-//! each slot at that position, such as slot lines and the number of live keys. It is one meta record per cell, which is
+//! each slot at that position, such as slot metadata and the number of live keys. It is one meta record per cell, which is
 //! replaced as a whole. The format is described in `docs/formats/manifest.md`.
 
 use crate::{
@@ -47,7 +47,7 @@ pub struct SlotInfo {
     pub slot: Slot,
     /// The sum of the live counts of its changes. It is below zero only if damage has lost changes.
     pub live: i64,
-    /// Its slot lines.
+    /// Its slot metadata.
     pub lines: Option<Bytes>,
     /// Entries that were written before this position are dropped; 0 if none are.
     pub dropped: Lsn,

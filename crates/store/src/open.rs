@@ -10,7 +10,7 @@ use crate::{
     log::{
         self, Log,
         batch::Applied,
-        recover::{self, Found, Replay},
+        recover::{self, Recovered, Replay},
     },
     manifest::{self, Manifest},
     options::Options,
@@ -176,7 +176,7 @@ fn deal(cells: Vec<Cell>, options: &Options, nearly_full: bool) -> Vec<Engine> {
     hands.into_iter().enumerate().map(engine).collect()
 }
 
-fn fill_report(report: &mut RecoveryReport, found: &Found, damaged: &[SlotRange], floor: Lsn) {
+fn fill_report(report: &mut RecoveryReport, found: &Recovered, damaged: &[SlotRange], floor: Lsn) {
     report.damaged_slots = damage::slots_of(damaged);
     report.created = found.last.0 == 0;
     report.batches = found.frames;

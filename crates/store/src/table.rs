@@ -61,7 +61,7 @@ pub struct Table {
     owner: u64,
     path: String,
     info: TableInfo,
-    body: Result<Body, Broken>,
+    body: Result<TableBody, Broken>,
 }
 
 /// Why nothing of a table can be read.
@@ -76,7 +76,7 @@ pub enum Broken {
 }
 
 /// The parts of a table that can be read.
-struct Body {
+struct TableBody {
     file: Box<dyn DiskFile>,
     index: Index,
     /// `None` if the filter is damaged or was dropped to save memory. Then no key is excluded.
@@ -196,7 +196,7 @@ impl Table {
         own + rest + self.filter_bytes()
     }
 
-    fn body(&self) -> Result<&Body, LoadError> {
+    fn body(&self) -> Result<&TableBody, LoadError> {
         self.body.as_ref().map_err(|_| LoadError::Damaged)
     }
 

@@ -1,4 +1,4 @@
-//! Creates the engine's part of a new data folder that has slot lines but no records.
+//! Creates the engine's part of a new data folder that has slot metadata but no records.
 
 use crate::{disk::Disk, error::OpenError, open::open, options::Options};
 use clockwise_core::{

@@ -21,15 +21,15 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `ask` | the asker: rounds, pace, sessions |
+//! | `initiator` | starts exchanges: rounds, byte budget, sessions |
+//! | `window` | how many slots are compared concurrently |
+//! | `slot` | the initiator's steps for one slot: sums, keys, records |
+//! | `responder` | answers the requests of peers |
 //! | `shared_slots` | the slots that two servers have in common |
-//! | `slot` | the asker, for one slot: sums, keys, records |
-//! | `serve` | the owner that answers |
 //! | `stats` | progress |
-//! | `window` | how many slots are compared at a time |
 
-mod ask;
-mod serve;
+mod initiator;
+mod responder;
 mod shared_slots;
 mod slot;
 mod stats;
@@ -44,42 +44,42 @@ use crate::{
     storage::{LoadError, SpaceUse},
     task::ExchangeTask,
 };
-use ask::Asking;
 use bytes::Bytes;
-use serve::Serving;
+use initiator::Initiator;
+use responder::Responder;
 
 /// Compares slots with other owners, and answers their questions.
 #[derive(Debug)]
 pub(crate) struct AntiEntropy {
-    asking: Asking,
-    serving: Serving,
+    initiator: Initiator,
+    responder: Responder,
 }
 
 impl AntiEntropy {
     /// The seed decides the order of owners and cells.
     pub(crate) fn new(seed: u64) -> AntiEntropy {
-        AntiEntropy { asking: Asking::new(seed), serving: Serving::default() }
+        AntiEntropy { initiator: Initiator::new(seed), responder: Responder::default() }
     }
 
     /// The layout has changed, so all comparisons start again.
     pub(crate) fn forget(&mut self) {
-        self.asking.forget();
-        self.serving.forget();
+        self.initiator.forget();
+        self.responder.forget();
     }
 
     /// Whether a comparison needs ticks, or an urgent one is due.
     pub(crate) fn is_asking(&self) -> bool {
-        self.asking.is_asking()
+        self.initiator.is_asking()
     }
 
     /// Copies may differ from now on, so the next comparison begins soon.
     pub(crate) fn stir(&mut self) {
-        self.asking.stir();
+        self.initiator.stir();
     }
 
     /// A record of the slot was joined with that of another owner.
     pub(crate) fn note_join(&mut self, slot: Slot) {
-        self.serving.joined(slot);
+        self.responder.joined(slot);
     }
 
     /// Runs a task with the record of its key.
@@ -96,7 +96,7 @@ impl AntiEntropy {
                 let result = task.run(slot, &key, current, SpaceUse::Data, cx);
                 self.task_ended(session, slot, result, cx);
             }
-            ExchangeTask::Give { list } => self.given(list, Some((key, current.encoded)), cx),
+            ExchangeTask::Give { list } => self.add_to_batch(list, Some((key, current.encoded)), cx),
         }
     }
 
@@ -104,7 +104,7 @@ impl AntiEntropy {
     pub(crate) fn refused(&mut self, slot: Slot, task: ExchangeTask, error: LoadError, cx: &mut Context<'_>) {
         match task {
             ExchangeTask::Fetch(session, task) => self.task_ended(session, slot, task.refused(error), cx),
-            ExchangeTask::Give { list } => self.given(list, None, cx),
+            ExchangeTask::Give { list } => self.add_to_batch(list, None, cx),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The slots of a cell that both this server and another one own. Only these are compared.
+//! The slots of a cell that this server shares with a peer. Only shared slots are compared.
 
 use super::{AntiEntropy, GROUPS};
 use crate::{
@@ -19,15 +19,15 @@ const _: () = assert!(GROUPS * GROUP_WORDS * WORD == (SLOTS / CELLS) as usize);
 
 /// A set of slots of one cell, with a bit for each slot.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Common([u64; GROUPS * GROUP_WORDS]);
+pub(super) struct SlotSet([u64; GROUPS * GROUP_WORDS]);
 
 /// The slots of a cell that two servers have in common.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Shared {
-    /// Those about which this server asks the other one.
-    pub(super) asked: Common,
-    /// Those about which the other one asks this server.
-    pub(super) served: Common,
+pub(super) struct SharedSlots {
+    /// Slots that this server compares against the peer.
+    pub(super) asked: SlotSet,
+    /// Slots that the peer compares against this server.
+    pub(super) served: SlotSet,
 }
 
 /// The position of a slot in its cell.
@@ -40,14 +40,14 @@ pub(super) fn group(slot: Slot) -> u8 {
     (place(slot) / EXCHANGE_GROUP) as u8
 }
 
-impl Common {
+impl SlotSet {
     /// Whether no slot is in the set.
     pub(super) fn is_empty(&self) -> bool {
         self.0.iter().all(|word| *word == 0)
     }
 
-    fn and(self, other: Common) -> Common {
-        Common(core::array::from_fn(|at| self.0[at] & other.0[at]))
+    fn and(self, other: SlotSet) -> SlotSet {
+        SlotSet(core::array::from_fn(|at| self.0[at] & other.0[at]))
     }
 
     fn insert(&mut self, slot: Slot) {
@@ -74,24 +74,25 @@ impl Common {
 }
 
 impl AntiEntropy {
-    /// The slots of a cell that this server has in common with another one.
-    pub(super) fn common(&self, cell: u16, peer: MemberNumber) -> Shared {
-        self.asking.common.get(&(peer, cell)).copied().unwrap_or_default()
+    /// The slots of a cell that this server shares with a peer.
+    pub(super) fn shared_with(&self, cell: u16, peer: MemberNumber) -> SharedSlots {
+        self.initiator.shared_slots.get(&(peer, cell)).copied().unwrap_or_default()
     }
 
-    /// Finds out which slots this server has in common with each other one, once for each record of the layout. Only
-    /// owners in the present layout are asked: a server that is about to own a slot has nothing that they lack.
-    pub(super) fn note_common(&mut self, cx: &Context<'_>) {
+    /// Computes the shared slots once per epoch. Only owners in the present layout are asked: a
+    /// future owner has nothing that they lack.
+    pub(super) fn update_shared_slots(&mut self, cx: &Context<'_>) {
         let epoch = cx.layout.epoch();
-        if self.asking.common_of == epoch {
+        if self.initiator.shared_epoch == epoch {
             return;
         }
-        self.asking.common.clear();
+        self.initiator.shared_slots.clear();
         let members: Vec<MemberNumber> = cx.record.everyone().iter().map(|member| member.number).collect();
         for cell in (cx.config.shard..CELLS).step_by(usize::from(cx.config.shards)) {
             let Ok(me) = members.binary_search(&cx.config.me) else { break };
-            // For each member the slots that it keeps, and those that it owns.
-            let mut slots = alloc::vec![(Common::default(), Common::default()); members.len()];
+            // For each member: the slots that it holds, and the slots that it owns in the present
+            // layout.
+            let mut slots = alloc::vec![(SlotSet::default(), SlotSet::default()); members.len()];
             for slot in Slot::of_cell(cell) {
                 for (rank, holder) in cx.record.holders(slot).iter().enumerate() {
                     let (kept, owned) = &mut slots[members.partition_point(|member| member < holder)];
@@ -105,11 +106,11 @@ impl AntiEntropy {
             let (kept_here, owned_here) = slots[me];
             for (&member, (kept, owned)) in members.iter().zip(slots) {
                 if member != cx.config.me && !kept.and(kept_here).is_empty() {
-                    let shared = Shared { asked: owned.and(kept_here), served: kept.and(owned_here) };
-                    self.asking.common.insert((member, cell), shared);
+                    let shared = SharedSlots { asked: owned.and(kept_here), served: kept.and(owned_here) };
+                    self.initiator.shared_slots.insert((member, cell), shared);
                 }
             }
         }
-        self.asking.common_of = epoch;
+        self.initiator.shared_epoch = epoch;
     }
 }

@@ -1,4 +1,4 @@
-//! Figures on anti-entropy.
+//! Statistics of anti-entropy.
 
 use super::AntiEntropy;
 use crate::{ids::MemberNumber, replica::Replica};
@@ -21,7 +21,7 @@ pub struct ExchangeStats {
     pub sent_bytes: u64,
     /// Bytes received in answers, values included.
     pub bytes: u64,
-    /// Of these, bytes of records.
+    /// The part of `bytes` that was records.
     pub record_bytes: u64,
     /// Slots that are currently known to differ from another owner's.
     pub slots_in_doubt: u64,
@@ -44,36 +44,37 @@ pub struct ExchangeStats {
 impl AntiEntropy {
     /// The current figures.
     pub(crate) fn stats(&self, replica: &Replica) -> ExchangeStats {
-        let asking = &self.asking;
-        let now_ms = asking.now_ms;
+        let initiator = &self.initiator;
+        let now_ms = initiator.now_ms;
         let (slots_counted, trees_repaired, to_count) = replica.counts();
-        let oldest = asking.doubts.values().min();
+        let oldest = initiator.known_diffs.values().min();
         ExchangeStats {
-            slots_in_doubt: asking.doubts.len() as u64,
+            slots_in_doubt: initiator.known_diffs.len() as u64,
             oldest_doubt_ms: oldest.map_or(0, |since| now_ms.saturating_sub(*since)),
             round_age_ms: self.rounds().values().copied().max().unwrap_or(0),
             oldest_lack_ms: self.oldest_lack_ms(),
             slots_counted,
             trees_repaired,
-            slots_waiting: asking.urgent.len() as u64 + to_count,
-            ..asking.stats
+            slots_waiting: initiator.urgent.len() as u64 + to_count,
+            ..initiator.stats
         }
     }
 
     fn oldest_lack_ms(&self) -> u64 {
-        let asking = &self.asking;
-        let compared = asking.common.keys().map(|pair| asking.compared.get(pair).copied().unwrap_or(0));
-        let oldest = compared.chain(asking.lacking.values().copied()).min();
-        oldest.map_or(0, |since_ms| asking.now_ms.saturating_sub(since_ms))
+        let initiator = &self.initiator;
+        let compared =
+            initiator.shared_slots.keys().map(|pair| initiator.compared.get(pair).copied().unwrap_or(0));
+        let oldest = compared.chain(initiator.lacking.values().copied()).min();
+        oldest.map_or(0, |since_ms| initiator.now_ms.saturating_sub(since_ms))
     }
 
     /// For each other owner: all cells were last compared with it at most this long ago, in milliseconds. `u64::MAX` if
     /// one of these comparisons was never finished.
     pub(crate) fn rounds(&self) -> BTreeMap<MemberNumber, u64> {
         let mut ages = BTreeMap::new();
-        for &(peer, cell) in self.asking.common.keys() {
-            let ended = self.asking.ended.get(&(peer, cell));
-            let age_ms = ended.map_or(u64::MAX, |ended| self.asking.now_ms.saturating_sub(*ended));
+        for &(peer, cell) in self.initiator.shared_slots.keys() {
+            let ended = self.initiator.ended.get(&(peer, cell));
+            let age_ms = ended.map_or(u64::MAX, |ended| self.initiator.now_ms.saturating_sub(*ended));
             let oldest = ages.entry(peer).or_default();
             *oldest = age_ms.max(*oldest);
         }

@@ -1,33 +1,33 @@
-//! How many slots a session looks into at a time.
+//! How many slots a session compares concurrently.
 //!
-//! With a near owner it is a fixed, small number. With one in another data centre each question takes a long round trip, so
-//! more are under way: the more, the better the other owner keeps up. If it is busy, or more data arrives than the budget
-//! allows, they become fewer.
+//! With a near peer the number is small and fixed. With a peer in another data centre it follows
+//! additive increase, multiplicative decrease: it grows with each compared slot, and halves when
+//! the peer is busy or replies exceed the budget.
 
 use crate::limits::{EXCHANGE_FAR_WINDOW, EXCHANGE_WINDOW};
 
-/// See the module.
+/// The present and the largest number of concurrent slots.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Window {
     pub(super) slots: usize,
-    most: usize,
+    max: usize,
 }
 
 impl Window {
     /// At the beginning of a session.
     pub(super) fn new(is_near: bool) -> Window {
         match is_near {
-            true => Window { slots: EXCHANGE_WINDOW, most: EXCHANGE_WINDOW },
-            false => Window { slots: 4 * EXCHANGE_WINDOW, most: EXCHANGE_FAR_WINDOW },
+            true => Window { slots: EXCHANGE_WINDOW, max: EXCHANGE_WINDOW },
+            false => Window { slots: 4 * EXCHANGE_WINDOW, max: EXCHANGE_FAR_WINDOW },
         }
     }
 
     /// A slot was compared.
     pub(super) fn widen(&mut self) {
-        self.slots = (self.slots + 1).min(self.most);
+        self.slots = (self.slots + 1).min(self.max);
     }
 
-    /// Questions or answers wait.
+    /// Backpressure: halves the window.
     pub(super) fn narrow(&mut self) {
         self.slots = (self.slots / 2).max(EXCHANGE_WINDOW);
     }

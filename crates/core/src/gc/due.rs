@@ -14,23 +14,24 @@ use crate::{
 use alloc::vec::Vec;
 
 impl Collector {
-    /// Looks at the next slots: begins GC rounds, and starts to collect where the GC watermark allows it.
-    pub(super) fn look_for_work(&mut self, hints: &mut Hints, cx: &mut Context<'_>) {
-        let end = self.looked + COLLECT_LOOKS;
+    /// Scans the next slots: begins GC rounds, and starts to collect where the GC watermark allows
+    /// it.
+    pub(super) fn scan_slots(&mut self, hints: &mut Hints, cx: &mut Context<'_>) {
+        let end = self.scan_from + COLLECT_LOOKS;
         // Most slots have no deleted or expiring records, and are skipped.
-        let special = cx.special_slots(self.looked);
+        let special = cx.special_slots(self.scan_from);
         let slots: Vec<Slot> = special.take_while(|(place, _)| *place < end).map(|(_, slot)| slot).collect();
-        slots.into_iter().for_each(|slot| self.look_at(slot, hints, cx));
-        self.looked = end;
+        slots.into_iter().for_each(|slot| self.check_slot(slot, hints, cx));
+        self.scan_from = end;
         if end >= cx.places() {
-            self.looked = 0;
+            self.scan_from = 0;
             self.swept.retain(|_, until_ms| cx.now.mono_ms < *until_ms);
             self.waits.retain(|slot, _| cx.leaves_total(*slot).is_none());
-            self.tally.look_done();
+            self.counters.end_pass();
         }
     }
 
-    fn look_at(&mut self, slot: Slot, hints: &mut Hints, cx: &mut Context<'_>) {
+    fn check_slot(&mut self, slot: Slot, hints: &mut Hints, cx: &mut Context<'_>) {
         if cx.leaves_total(slot).is_some() {
             return;
         }
@@ -46,40 +47,40 @@ impl Collector {
         if !cx.holds(slot) {
             return;
         }
-        self.tally.gone(gone);
+        self.counters.gone(gone);
         if !cx.is_complete(slot) {
             return;
         }
         let past = Hlc::from_wall_ms(now.wall_ms().saturating_sub(ROUND_MARGIN_MS));
-        let collect = match cx.config.bug.is(Bug::CollectEarly) {
+        let watermark = match cx.config.bug.is(Bug::CollectEarly) {
             true => past,
             false => cx.lines(slot).watermark,
         };
-        if first <= collect {
-            self.collect_slot(slot, collect, cx);
+        if first <= watermark {
+            self.collect_slot(slot, watermark, cx);
         }
-        let ends_later = |sums: &[tree::Sum]| tree::bucket_ends(sums).filter(|end| *end > collect).min();
-        let wanted = cx.sums(slot).and_then(|sums| ends_later(&sums));
-        self.tally.look(wanted.filter(|end| *end <= past), now);
-        match wanted.filter(|end| *end <= past) {
-            Some(wanted) => self.want_round(slot, wanted, past, hints, cx),
+        let ends_later = |sums: &[tree::Sum]| tree::bucket_ends(sums).filter(|end| *end > watermark).min();
+        let target = cx.sums(slot).and_then(|sums| ends_later(&sums));
+        self.counters.look(target.filter(|end| *end <= past), now);
+        match target.filter(|end| *end <= past) {
+            Some(target) => self.request_round(slot, target, past, hints, cx),
             None => {
                 self.waits.remove(&slot);
             }
         }
     }
 
-    fn want_round(&mut self, slot: Slot, wanted: Hlc, past: Hlc, hints: &mut Hints, cx: &mut Context<'_>) {
+    fn request_round(&mut self, slot: Slot, target: Hlc, past: Hlc, hints: &mut Hints, cx: &mut Context<'_>) {
         let most = if cx.load.busy { ROUNDS / 4 } else { ROUNDS };
-        let rests = self.rests.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
-        let taken = self.has_round(slot) || self.notes.contains_key(&slot);
-        let well = !cx.incarnations.is_changing() && cx.clocks.may_collect() && cx.config.confirmed;
-        if rests || taken || !well || self.rounds.len() >= most {
+        let backs_off = self.backoffs.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
+        let taken = self.has_round(slot) || self.participations.contains_key(&slot);
+        let is_ready = !cx.incarnations.is_changing() && cx.clocks.may_collect() && cx.config.confirmed;
+        if backs_off || taken || !is_ready || self.rounds.len() >= most {
             return;
         }
-        let silent = past.wall_ms().saturating_sub(wanted.wall_ms()) > ROUND_SILENCE_MS;
-        if silent || is_hub(slot, cx) {
-            self.begin_round(slot, wanted, hints, cx);
+        let silent = past.wall_ms().saturating_sub(target.wall_ms()) > ROUND_SILENCE_MS;
+        if silent || is_first_live_owner(slot, cx) {
+            self.begin_round(slot, target, hints, cx);
         } else {
             self.waits.remove(&slot);
         }
@@ -87,6 +88,6 @@ impl Collector {
 }
 
 /// Whether this server is the first healthy owner in the preference list.
-fn is_hub(slot: Slot, cx: &Context<'_>) -> bool {
+fn is_first_live_owner(slot: Slot, cx: &Context<'_>) -> bool {
     cx.record.holders(slot).iter().copied().find(|&owner| cx.is_live(owner)) == Some(cx.config.me)
 }

@@ -1,4 +1,4 @@
-//! Fetches for GC rounds and for changes of the layout, a few at a time. If one fails, its round is void.
+//! Fetches for GC rounds and for layout changes, a few at a time. A failed fetch voids its round.
 
 use super::Collector;
 use crate::{
@@ -17,18 +17,18 @@ use bytes::Bytes;
 
 /// Which side of a GC round fetches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Purpose {
+pub(super) enum FetchPurpose {
     /// The coordinator fetches what an owner has.
     Pull,
     /// An owner fetches what the coordinator has.
     Push,
-    /// A new owner fetches what an old one has, for a change of the layout and not for a round.
+    /// A new owner fetches what an old one has, for a layout change and not for a round.
     CatchUp,
 }
 
 /// What a GC round has to fetch, and from which peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Fetching {
+pub(super) struct FetchSpec {
     pub(super) slot: Slot,
     pub(super) peer: MemberNumber,
     /// The incarnation in which the peer takes part in the round; `None` if there is no round.
@@ -36,50 +36,51 @@ pub(super) struct Fetching {
     /// The time to which the round raises the GC watermark.
     pub(super) upto: Hlc,
     pub(super) round: u64,
-    pub(super) purpose: Purpose,
+    pub(super) purpose: FetchPurpose,
 }
 
 /// A fetch under way.
 #[derive(Debug)]
 pub(super) struct RoundFetch {
-    what: Fetching,
-    moved_ms: u64,
+    spec: FetchSpec,
+    progress_ms: u64,
     fetch: Fetch,
 }
 
 impl Collector {
     /// Begins a fetch, or queues it while too many others are under way.
-    pub(super) fn fetch(&mut self, what: Fetching, cx: &mut Context<'_>) {
+    pub(super) fn fetch(&mut self, spec: FetchSpec, cx: &mut Context<'_>) {
         if self.fetches.len() >= ROUND_FETCHES {
-            return self.queue.push_back(what);
+            return self.queue.push_back(spec);
         }
         let session = cx.name();
-        let mut fetch = Fetch::new(session, what.slot, Some(what.upto));
+        let mut fetch = Fetch::new(session, spec.slot, Some(spec.upto));
         let ask = fetch.ask_sums(cx);
-        self.fetches.insert(session, RoundFetch { what, moved_ms: cx.now.mono_ms, fetch });
-        self.tally.fetches += 1;
-        self.ask(what.peer, what.slot, ask, cx);
+        self.fetches.insert(session, RoundFetch { spec, progress_ms: cx.now.mono_ms, fetch });
+        self.counters.fetches += 1;
+        self.ask(spec.peer, spec.slot, ask, cx);
     }
 
-    /// Fetches all that an old owner of a slot has and this server lacks. The result is [`Step::CaughtUp`].
+    /// Fetches the records of a slot that an old owner has and this server lacks. The result is
+    /// [`Step::CaughtUp`].
     pub(crate) fn catch_up(&mut self, slot: Slot, peer: MemberNumber, cx: &mut Context<'_>) {
-        // All keys are compared, not only those in sums that differ: no write fence keeps late writes from moving a key
-        // from one sum to another meanwhile.
-        let (purpose, upto) = (Purpose::CatchUp, Hlc::ZERO);
-        self.fetch(Fetching { slot, peer, incarnation: None, upto, round: 0, purpose }, cx);
+        // All keys are compared, not only the keys in differing sums: without a write fence, a late
+        // write can move a key to another sum meanwhile.
+        let (purpose, upto) = (FetchPurpose::CatchUp, Hlc::ZERO);
+        self.fetch(FetchSpec { slot, peer, incarnation: None, upto, round: 0, purpose }, cx);
     }
 
-    /// Time passed: fails the fetches that make no progress, and begins queued ones.
+    /// Time passed: fails stalled fetches and starts queued ones.
     pub(super) fn fetches_tick(&mut self, cx: &mut Context<'_>) {
-        let late = |fetch: &RoundFetch| fetch.moved_ms + ROUND_FETCH_MS < cx.now.mono_ms;
+        let late = |fetch: &RoundFetch| fetch.progress_ms + ROUND_FETCH_MS < cx.now.mono_ms;
         let open = self.fetches.iter();
         let late: Vec<u64> = open.filter(|(_, fetch)| late(fetch)).map(|(&session, _)| session).collect();
-        late.into_iter().for_each(|session| self.fetch_ends(session, false, cx));
+        late.into_iter().for_each(|session| self.end_fetch(session, false, cx));
         while self.fetches.len() < ROUND_FETCHES
-            && let Some(what) = self.queue.pop_front()
+            && let Some(spec) = self.queue.pop_front()
         {
-            if self.still_wanted(&what) {
-                self.fetch(what, cx);
+            if self.is_needed(&spec) {
+                self.fetch(spec, cx);
             }
         }
     }
@@ -87,31 +88,31 @@ impl Collector {
     pub(super) fn fail_fetches_from(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
         let open = self.fetches.iter();
         let lost: Vec<u64> =
-            open.filter(|(_, fetch)| fetch.what.peer == peer).map(|(&session, _)| session).collect();
-        lost.into_iter().for_each(|session| self.fetch_ends(session, false, cx));
+            open.filter(|(_, fetch)| fetch.spec.peer == peer).map(|(&session, _)| session).collect();
+        lost.into_iter().for_each(|session| self.end_fetch(session, false, cx));
     }
 
-    fn still_wanted(&self, what: &Fetching) -> bool {
-        match what.purpose {
-            Purpose::Pull => self.pulls(what.slot, what.round),
-            Purpose::Push => self.is_pushed(what.slot, what.peer, what.round),
-            Purpose::CatchUp => true,
+    fn is_needed(&self, spec: &FetchSpec) -> bool {
+        match spec.purpose {
+            FetchPurpose::Pull => self.pulls(spec.slot, spec.round),
+            FetchPurpose::Push => self.is_pushed(spec.slot, spec.peer, spec.round),
+            FetchPurpose::CatchUp => true,
         }
     }
 
-    fn is_fetch_wanted(&self, session: u64) -> bool {
-        self.fetches.get(&session).is_some_and(|fetch| self.still_wanted(&fetch.what))
+    fn is_fetch_needed(&self, session: u64) -> bool {
+        self.fetches.get(&session).is_some_and(|fetch| self.is_needed(&fetch.spec))
     }
 
     /// Ends a fetch. If it has failed, its round is void.
-    fn fetch_ends(&mut self, session: u64, well: bool, cx: &mut Context<'_>) {
-        let Some(fetch) = self.fetches.remove(&session) else { return };
-        self.tally.failed_fetches += u64::from(!well);
-        let Fetching { slot, peer, round, purpose, .. } = fetch.what;
+    fn end_fetch(&mut self, session: u64, ok: bool, cx: &mut Context<'_>) {
+        let fetch = self.fetches.remove(&session).expect("only a running fetch ends");
+        self.counters.failed_fetches += u64::from(!ok);
+        let FetchSpec { slot, peer, round, purpose, .. } = fetch.spec;
         match purpose {
-            Purpose::Pull => self.pulled(slot, peer, round, well, cx),
-            Purpose::Push => self.pushed(slot, peer, round, well, cx),
-            Purpose::CatchUp => cx.leave(Step::CaughtUp(slot, peer, well)),
+            FetchPurpose::Pull => self.pulled(slot, peer, round, ok, cx),
+            FetchPurpose::Push => self.pushed(slot, peer, round, ok, cx),
+            FetchPurpose::CatchUp => cx.leave(Step::CaughtUp(slot, peer, ok)),
         }
     }
 
@@ -129,37 +130,37 @@ impl Collector {
         cx: &mut Context<'_>,
     ) {
         let session = answer.session();
-        let wanted = self.is_fetch_wanted(session);
-        let Some(RoundFetch { what, moved_ms, fetch }) = self.fetches.get_mut(&session) else { return };
-        let what = *what;
-        if what.peer != from || slot != Some(what.slot) || !fetch.asked {
+        let is_needed = self.is_fetch_needed(session);
+        let Some(RoundFetch { spec, progress_ms, fetch }) = self.fetches.get_mut(&session) else { return };
+        let spec = *spec;
+        if spec.peer != from || slot != Some(spec.slot) || !fetch.asked {
             return;
         }
-        *moved_ms = cx.now.mono_ms;
-        self.tally.bytes += answer.bytes() as u64;
-        if !wanted {
-            return self.fetch_ends(session, false, cx);
+        *progress_ms = cx.now.mono_ms;
+        self.counters.bytes += answer.bytes() as u64;
+        if !is_needed {
+            return self.end_fetch(session, false, cx);
         }
         match answer {
             Exchange::SlotSums { lines, sums, .. } => {
                 let names = fetch.differing(lines, sums, cx);
                 if names.as_ref().is_some_and(Vec::is_empty) {
-                    return self.fetch_ends(session, true, cx);
+                    return self.end_fetch(session, true, cx);
                 }
                 fetch.names = names.filter(|names| names.len() <= EXCHANGE_SUMS).unwrap_or_default();
                 let ask = fetch.ask_keys(None);
-                return self.ask(what.peer, what.slot, ask, cx);
+                return self.ask(spec.peer, spec.slot, ask, cx);
             }
             Exchange::KeyList { keys, upto, .. } => fetch.compare(keys, upto, cx),
             Exchange::Records { stamp, records, .. }
-                if stamp.sender == what.peer && what.incarnation.is_none_or(|it| it == stamp.incarnation) =>
+                if stamp.sender == spec.peer && spec.incarnation.is_none_or(|it| it == stamp.incarnation) =>
             {
                 fetch.join(stamp, records, cx);
             }
             // The peer is too busy, cannot read something, or answers in another incarnation.
             _ => fetch.incomplete = true,
         }
-        self.fetch_on(session, cx);
+        self.advance_fetch(session, cx);
     }
 
     /// Compares or joins this server's record of a key.
@@ -172,7 +173,7 @@ impl Collector {
         cx: &mut Context<'_>,
     ) {
         // Nothing is joined for a round that has ended.
-        if self.is_fetch_wanted(session) || matches!(task, FetchTask::Compare { .. }) {
+        if self.is_fetch_needed(session) || matches!(task, FetchTask::Compare { .. }) {
             let result = task.run(slot, key, current, SpaceUse::CatchUp, cx);
             self.fetch_task_ended(session, result, cx);
         }
@@ -186,25 +187,26 @@ impl Collector {
     }
 
     fn fetch_task_ended(&mut self, session: u64, result: FetchResult, cx: &mut Context<'_>) {
-        let Some(RoundFetch { moved_ms, fetch, .. }) = self.fetches.get_mut(&session) else { return };
-        *moved_ms = cx.now.mono_ms;
+        let Some(RoundFetch { progress_ms, fetch, .. }) = self.fetches.get_mut(&session) else { return };
+        *progress_ms = cx.now.mono_ms;
         fetch.task_ended(result);
-        self.fetch_on(session, cx);
+        self.advance_fetch(session, cx);
     }
 
     /// Asks for what is needed next, or ends the fetch. Does nothing while an answer is awaited.
-    fn fetch_on(&mut self, session: u64, cx: &mut Context<'_>) {
-        let Some(RoundFetch { what, fetch, .. }) = self.fetches.get_mut(&session) else { return };
+    fn advance_fetch(&mut self, session: u64, cx: &mut Context<'_>) {
+        let RoundFetch { spec, fetch, .. } =
+            self.fetches.get_mut(&session).expect("only a running fetch advances");
         if fetch.incomplete {
-            return self.fetch_ends(session, false, cx);
+            return self.end_fetch(session, false, cx);
         }
         if !fetch.is_idle() {
             return;
         }
-        let (peer, slot) = (what.peer, what.slot);
+        let (peer, slot) = (spec.peer, spec.slot);
         match fetch.ask_next(cx) {
             Some(ask) => self.ask(peer, slot, ask, cx),
-            None => self.fetch_ends(session, true, cx),
+            None => self.end_fetch(session, true, cx),
         }
     }
 }

@@ -1,6 +1,6 @@
-//! Collects records (rule R8) in slots whose digest tree has a bucket at or below the GC watermark. Most keys of such
-//! records are [`listed`](super::listed). If the tree shows that there are others, the slot is read through for them, a
-//! page at a time.
+//! Collects records (rule R8) in slots whose digest tree has a bucket at or below the GC watermark.
+//! Most of their keys are [`candidates`](super::candidates). If the tree shows more garbage, the
+//! slot is *swept*: scanned page by page.
 //!
 //! Each record is checked again just before it is removed. The same batch stores in the slot how far this server's own
 //! counters went. A record with a version that does not expire is never removed.
@@ -23,59 +23,59 @@ use crate::{
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 
-/// A slot that is being read through.
+/// The progress of a scan for garbage in one slot.
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
     /// The page that is awaited.
     job: Option<JobId>,
     after: Option<Bytes>,
-    /// No key of the slot was listed when the sweep began, so the sweep lists the keys that may go soon.
+    /// The slot had no candidates when the sweep began, so the sweep adds the keys that become
+    /// collectable soon.
     lists: bool,
-    /// How many records were read, and how many of them may go.
+    /// How many records were read, and how many of them were collectable.
     read: usize,
-    went: usize,
+    collectable: usize,
 }
 
 impl Collector {
-    /// Starts to collect in a slot: removes the listed keys or, if none is listed, reads the slot through.
-    pub(super) fn collect_slot(&mut self, slot: Slot, collect: Hlc, cx: &Context<'_>) {
+    /// Starts to collect in a slot: removes its candidates, or sweeps it if none is due.
+    pub(super) fn collect_slot(&mut self, slot: Slot, watermark: Hlc, cx: &Context<'_>) {
         let busy = cx.load.busy;
-        let collecting = &mut *self;
-        if collecting.leaving.contains(&slot) {
+        if self.collecting.contains(&slot) {
             return;
         }
-        if collecting.listed.has_before(slot, collect) {
-            return self.collect_listed(slot, collect);
+        if self.candidates.has_before(slot, watermark) {
+            return self.collect_listed(slot, watermark);
         }
         let most = if busy { SWEEPS / 8 } else { SWEEPS };
-        let rests = collecting.swept.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
-        if !rests && collecting.sweeps.len() < most && !collecting.sweeps.contains_key(&slot) {
-            let sweep = Sweep { lists: !collecting.listed.has(slot), ..Sweep::default() };
-            collecting.sweeps.insert(slot, sweep);
+        let backs_off = self.swept.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
+        if !backs_off && self.sweeps.len() < most && !self.sweeps.contains_key(&slot) {
+            let sweep = Sweep { lists: !self.candidates.has(slot), ..Sweep::default() };
+            self.sweeps.insert(slot, sweep);
         }
     }
 
-    /// Lists a key whose record may go when the GC watermark reaches `end`.
+    /// Adds a candidate that becomes collectable when the GC watermark reaches `end`.
     pub(crate) fn note_expiry(&mut self, slot: Slot, key: Box<[u8]>, end: Hlc, cx: &Context<'_>) {
-        self.listed.note(slot, key, end, listed_bytes(cx));
+        self.candidates.add(slot, key, end, candidate_bytes(cx));
     }
 
-    /// The GC watermark of a slot has risen: the listed keys that it has reached go soon.
-    pub(crate) fn collect_listed(&mut self, slot: Slot, collect: Hlc) {
-        if self.listed.has_before(slot, collect) {
-            self.leaving.insert(slot);
+    /// The GC watermark of a slot has risen: schedules the candidates that it has reached.
+    pub(crate) fn collect_listed(&mut self, slot: Slot, watermark: Hlc) {
+        if self.candidates.has_before(slot, watermark) {
+            self.collecting.insert(slot);
         }
     }
 
     /// Time passed: removes some records and asks for some pages, fewer while the server is busy.
-    pub(super) fn collect_on(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn advance_sweeps(&mut self, cx: &mut Context<'_>) {
         let busy = cx.load.busy;
         let grant = (if busy { COLLECT_TICK_RECORDS / 8 } else { COLLECT_TICK_RECORDS }) as i64;
         self.budget = (self.budget + grant).min(grant);
-        if self.leaving.is_empty() && self.sweeps.is_empty() || !cx.admits_cleanup() {
+        if self.collecting.is_empty() && self.sweeps.is_empty() || !cx.admits_cleanup() {
             return;
         }
-        self.forget_listed(if busy { COLLECT_TICK_KEYS / 2 } else { COLLECT_TICK_KEYS }, cx);
+        self.forget_candidates(if busy { COLLECT_TICK_KEYS / 2 } else { COLLECT_TICK_KEYS }, cx);
         let waiting = self.sweeps.iter().filter(|(_, sweep)| sweep.job.is_none());
         for slot in waiting.map(|(&slot, _)| slot).collect::<Vec<_>>() {
             if self.budget <= 0 {
@@ -89,56 +89,56 @@ impl Collector {
         }
     }
 
-    fn forget_listed(&mut self, most: usize, cx: &mut Context<'_>) {
+    fn forget_candidates(&mut self, most: usize, cx: &mut Context<'_>) {
         let mut left = most;
         while left > 0
-            && let Some(&slot) = self.leaving.first()
+            && let Some(&slot) = self.collecting.first()
         {
-            let collect = gc_watermark(slot, cx);
+            let watermark = gc_watermark(slot, cx);
             while left > 0
-                && let Some(key) = self.listed.take(slot, collect)
+                && let Some(key) = self.candidates.take(slot, watermark)
             {
                 left -= 1;
                 cx.look_up(slot, key, Task::Collect(Box::new(CollectTask::Forget)));
             }
-            if !self.listed.has_before(slot, collect) {
-                self.leaving.remove(&slot);
+            if !self.candidates.has_before(slot, watermark) {
+                self.collecting.remove(&slot);
             }
         }
     }
 
-    /// Takes a page of a slot that is read through. Returns false if the page was not read for that.
+    /// Handles a page of a sweep. Returns false if no sweep awaits the page.
     pub(crate) fn swept_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
         let slot = page.slot;
         let Some(sweep) = self.sweeps.get(&slot).filter(|sweep| sweep.job == Some(page.job)) else {
             return false;
         };
-        let (lists, collect) = (sweep.lists, gc_watermark(slot, cx));
-        let mut went = 0;
+        let (lists, watermark) = (sweep.lists, gc_watermark(slot, cx));
+        let mut collectable = 0;
         for (key, record) in &page.records {
             let Ok(record) = Record::decode(record.clone()) else { continue };
             let Some(from) = tree::collectable_from(&record) else { continue };
-            if from <= collect {
-                went += 1;
+            if from <= watermark {
+                collectable += 1;
                 cx.look_up(slot, key.clone(), Task::Collect(Box::new(CollectTask::Forget)));
             } else if lists && cx.expires_soon(from) {
-                self.listed.note(slot, key[..].into(), from, listed_bytes(cx));
+                self.candidates.add(slot, key[..].into(), from, candidate_bytes(cx));
             }
         }
         self.budget -= page.records.len() as i64;
-        let Some(sweep) = self.sweeps.get_mut(&slot) else { return true };
+        let sweep = self.sweeps.get_mut(&slot).expect("it was found above");
         sweep.job = None;
         sweep.read += page.records.len();
-        sweep.went += went;
+        sweep.collectable += collectable;
         match (page.result, page.records.last()) {
             (Ok(PageEnd::More), Some((last, _))) => sweep.after = Some(last.clone()),
             _ => {
                 // A large slot with little to collect is read less often.
-                let in_vain = sweep.read.saturating_sub(sweep.went * COLLECT_READS_A_KEY) as u64;
-                let rest_ms = COLLECT_REST_MS + in_vain / COLLECT_RECORDS_A_MS;
+                let in_vain = sweep.read.saturating_sub(sweep.collectable * COLLECT_READS_A_KEY) as u64;
+                let backoff_ms = COLLECT_REST_MS + in_vain / COLLECT_RECORDS_A_MS;
                 self.sweeps.remove(&slot);
-                self.tally.sweeps += 1;
-                self.swept.insert(slot, cx.now.mono_ms + rest_ms);
+                self.counters.sweeps += 1;
+                self.swept.insert(slot, cx.now.mono_ms + backoff_ms);
             }
         }
         true
@@ -162,10 +162,10 @@ impl Collector {
     fn forget_record(&mut self, slot: Slot, key: &Bytes, current: &Current, cx: &mut Context<'_>) {
         // A proposal may have been computed from the value that the record has deleted.
         let is_needed = cx.may_hold_proposal(slot, key) && !cx.config.bug.is(Bug::CollectedUnderProposal);
-        if may_go(slot, &current.record, cx) && !is_needed && cx.admits_cleanup() {
+        if is_collectable(slot, &current.record, cx) && !is_needed && cx.admits_cleanup() {
             cx.forget(slot, key, current);
-            self.tally.collected += 1;
-            self.tally.expired += u64::from(!current.record.versions.is_empty());
+            self.counters.collected += 1;
+            self.counters.expired += u64::from(!current.record.versions.is_empty());
         }
     }
 }
@@ -178,14 +178,14 @@ fn gc_watermark(slot: Slot, cx: &Context<'_>) -> Hlc {
     }
 }
 
-/// How many bytes the list of keys may take in each shard.
-fn listed_bytes(cx: &Context<'_>) -> usize {
+/// Each shard's memory for candidates, in bytes.
+fn candidate_bytes(cx: &Context<'_>) -> usize {
     COLLECT_LISTED_BYTES / usize::from(cx.config.shards)
 }
 
 /// Whether a record may be removed: all its versions have expired, no write can arrive any more that the record would
 /// have to delete, and the trees of other owners do not count the record either.
-fn may_go(slot: Slot, record: &Record, cx: &Context<'_>) -> bool {
+fn is_collectable(slot: Slot, record: &Record, cx: &Context<'_>) -> bool {
     let from = tree::collectable_from(record).filter(|_| !record.is_empty());
     cx.holds(slot) && cx.is_complete(slot) && from.is_some_and(|from| from <= gc_watermark(slot, cx))
 }

@@ -1,33 +1,35 @@
 //! Garbage collection (rules R7 and R8): removes deleted and expired records from the disk without letting deleted
 //! values come back.
 //!
-//! A **GC round** raises the GC watermark W of a slot to an instant f. One of the owners coordinates it. It asks every
-//! server that may hold hints how old they are, has all owners refuse unknown writes up to f, fetches what each owner
-//! has, and has each owner fetch the union. When all owners have that on disk, W rises to f. A record **may go** when
-//! all its versions expire and its bucket of the digest tree ends at or below W: no older write can then arrive that
+//! A **GC round** raises the GC watermark W of a slot to an instant f. One of the owners
+//! coordinates it. It asks every server that may hold hints how old they are, has all owners refuse
+//! unknown writes up to f, fetches what each owner has, and has each owner fetch the union. When
+//! all owners have that on disk, W rises to f. A record is **collectable** when all its versions
+//! expire and its bucket of the digest tree ends at or below W: no older write can then arrive that
 //! the record would have to delete.
 //!
 //! | file | owns |
 //! |---|---|
 //! | `due` | which slots need a round, and which owner coordinates it |
 //! | `round` | the coordinator of a round |
-//! | `note` | the other owners of a round |
-//! | `fetch` | fetching all that another owner has and this one lacks |
+//! | `participant` | the other owners of a round |
+//! | `fetch` | fetching the records that a peer has and this server lacks |
 //! | `forget` | collecting records |
-//! | `listed` | keys whose records may soon be collected |
+//! | `candidates` | keys whose records become collectable soon |
 //! | `stats` | counters, and the members for which the collection waits |
 //!
 //! W never exceeds the write fence g. Any doubt makes a round void as a whole: a restart, a new incarnation, a new
 //! layout, a missing answer. Nothing is lost by that but the round. Clocks decide how soon something is collected,
 //! never whether that is safe. Slots with nothing to collect cause no messages, so an idle cluster is silent.
 //!
-//! Rounds are in memory only, and a restart voids them. Write fences and GC watermarks are durable, in the slot lines.
+//! Rounds are in memory only, and a restart voids them. Write fences and GC watermarks are durable,
+//! in the slot metadata.
 
+mod candidates;
 mod due;
 mod fetch;
 mod forget;
-mod listed;
-mod note;
+mod participant;
 mod round;
 mod stats;
 
@@ -45,10 +47,10 @@ use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,
 };
-use fetch::{Fetching, RoundFetch};
+use candidates::Candidates;
+use fetch::{FetchSpec, RoundFetch};
 use forget::Sweep;
-use listed::Listed;
-use note::Note;
+use participant::Participation;
 use round::Round;
 use stats::Wait;
 
@@ -58,62 +60,60 @@ pub(crate) struct Collector {
     /// Rounds that this server coordinates.
     rounds: BTreeMap<Slot, Round>,
     /// Rounds of other coordinators in which this server takes part.
-    notes: BTreeMap<Slot, Note>,
+    participations: BTreeMap<Slot, Participation>,
     /// Fetches under way, by session.
     fetches: BTreeMap<u64, RoundFetch>,
-    /// Fetches that begin when others have ended. Bounded by the number of rounds and notes.
-    queue: VecDeque<Fetching>,
+    /// Fetches that wait for a free place. Bounded by the number of rounds and participations.
+    queue: VecDeque<FetchSpec>,
     /// Steps to send with the next tick. Steps for slots of one cell share a message.
     outgoing: BTreeMap<(MemberNumber, u16), Vec<(Slot, RoundStep)>>,
-    /// Slots that rest after a round without a result, and until when, in monotonic milliseconds.
-    rests: BTreeMap<Slot, u64>,
-    /// For which members a slot waits, if this server coordinates its rounds.
+    /// Until when a slot backs off after a failed round, in monotonic milliseconds.
+    backoffs: BTreeMap<Slot, u64>,
+    /// The members that block each slot whose rounds this server coordinates.
     waits: BTreeMap<Slot, Wait>,
-    /// Keys that may go soon.
-    listed: Listed,
-    /// Slots whose listed keys are being removed.
-    leaving: BTreeSet<Slot>,
-    /// Slots that are being read through.
+    candidates: Candidates,
+    /// Slots whose candidates are being removed.
+    collecting: BTreeSet<Slot>,
     sweeps: BTreeMap<Slot, Sweep>,
-    /// How many records of these slots may be read before the next tick.
+    /// How many records sweeps may read before the next tick.
     budget: i64,
-    /// Slots that were read through, and when they may be read again, in monotonic milliseconds.
+    /// When each swept slot may be swept again, in monotonic milliseconds.
     swept: BTreeMap<Slot, u64>,
-    /// The place at which the next tick goes on looking at slots.
-    looked: usize,
-    tally: stats::Tally,
+    /// Where the next tick continues its scan over the slots.
+    scan_from: usize,
+    counters: stats::Counters,
 }
 
 impl Collector {
     /// Whether something is being collected.
     pub(crate) fn has_work(&self) -> bool {
-        let rounds = !self.rounds.is_empty() || !self.notes.is_empty() || !self.outgoing.is_empty();
+        let rounds = !self.rounds.is_empty() || !self.participations.is_empty() || !self.outgoing.is_empty();
         let reads = !self.fetches.is_empty() || !self.queue.is_empty() || !self.sweeps.is_empty();
-        rounds || reads || !self.leaving.is_empty()
+        rounds || reads || !self.collecting.is_empty()
     }
 
     /// A new layout is valid: drops the rounds and lists of the old one.
     pub(crate) fn forget(&mut self) {
-        self.tally.void += self.rounds.len() as u64;
+        self.counters.void += self.rounds.len() as u64;
         self.rounds.clear();
-        self.notes.clear();
+        self.participations.clear();
         self.fetches.clear();
         self.queue.clear();
         self.outgoing.clear();
-        self.rests.clear();
+        self.backoffs.clear();
         self.waits.clear();
-        self.listed.clear();
-        self.leaving.clear();
+        self.candidates.clear();
+        self.collecting.clear();
     }
 
     /// Time passed.
     pub(crate) fn tick(&mut self, hints: &mut Hints, cx: &mut Context<'_>) {
         if cx.config.collect {
-            self.look_for_work(hints, cx);
-            self.collect_on(cx);
+            self.scan_slots(hints, cx);
+            self.advance_sweeps(cx);
         }
         self.rounds_tick(cx);
-        self.notes_tick(cx);
+        self.expire_participations(cx);
         self.fetches_tick(cx);
         for ((to, _), steps) in core::mem::take(&mut self.outgoing) {
             self.send_steps(to, steps, cx);
@@ -121,13 +121,14 @@ impl Collector {
     }
 
     fn send_steps(&mut self, to: MemberNumber, steps: Vec<(Slot, RoundStep)>, cx: &mut Context<'_>) {
+        // A full message leaves an empty queue behind.
         let Some(&(slot, _)) = steps.first() else { return };
-        self.tally.frames += 1;
+        self.counters.frames += 1;
         cx.send(to, Some(slot), 0, Body::Rounds(steps));
     }
 
-    /// Sends a step with the next tick, or at once if a message is full.
-    fn say(&mut self, to: MemberNumber, slot: Slot, step: RoundStep, cx: &mut Context<'_>) {
+    /// Queues a step for the next tick. A full message is sent immediately.
+    fn queue_step(&mut self, to: MemberNumber, slot: Slot, step: RoundStep, cx: &mut Context<'_>) {
         let steps = self.outgoing.entry((to, slot.cell())).or_default();
         steps.push((slot, step));
         if steps.len() >= ROUND_STEPS {
@@ -165,7 +166,7 @@ impl Collector {
             RoundStep::Ask { round } => {
                 if cx.record.holders(slot).contains(&from) {
                     let (incarnation, floor) = (cx.actor().incarnation, hints.floor(slot, cx));
-                    self.say(from, slot, RoundStep::Floor { round, incarnation, floor }, cx);
+                    self.queue_step(from, slot, RoundStep::Floor { round, incarnation, floor }, cx);
                 }
             }
             RoundStep::Floor { round, incarnation, floor } => {
@@ -196,12 +197,12 @@ impl Collector {
 
     /// Sends a question of a fetch.
     fn ask(&mut self, peer: MemberNumber, slot: Slot, ask: Exchange, cx: &mut Context<'_>) {
-        self.tally.sent_bytes += ask.bytes() as u64;
+        self.counters.sent_bytes += ask.bytes() as u64;
         cx.send(peer, Some(slot), 0, Body::Exchange(ask));
     }
 
     /// Bytes sent as questions of fetches.
     pub(crate) fn sent_bytes(&self) -> u64 {
-        self.tally.sent_bytes
+        self.counters.sent_bytes
     }
 }

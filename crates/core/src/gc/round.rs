@@ -7,7 +7,7 @@
 
 use super::{
     Collector,
-    fetch::{Fetching, Purpose},
+    fetch::{FetchPurpose, FetchSpec},
     stats::Wait,
 };
 use crate::{
@@ -25,7 +25,7 @@ use alloc::vec::Vec;
 
 /// The stage of a round.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
+enum RoundPhase {
     /// The coordinator has asked for floors and incarnations.
     Asking,
     /// Owners answer, and the coordinator fetches what they have.
@@ -39,10 +39,10 @@ enum Stage {
 pub(super) struct Round {
     round: u64,
     began_ms: u64,
-    stage: Stage,
+    phase: RoundPhase,
     /// The end of the first bucket to collect. A round is useless unless it raises the GC watermark this far.
-    wanted: Hlc,
-    /// The lowest floor so far, and the members whose floor is not above `wanted`.
+    target: Hlc,
+    /// The lowest floor so far, and the members whose floor is not above `target`.
     floor: Hlc,
     low: Members,
     /// The time to which the round raises the GC watermark.
@@ -63,12 +63,12 @@ impl Collector {
         self.rounds.contains_key(&slot)
     }
 
-    fn round(&mut self, slot: Slot, round: u64, stage: Stage) -> Option<&mut Round> {
-        self.rounds.get_mut(&slot).filter(|it| it.round == round && it.stage == stage)
+    fn round(&mut self, slot: Slot, round: u64, phase: RoundPhase) -> Option<&mut Round> {
+        self.rounds.get_mut(&slot).filter(|it| it.round == round && it.phase == phase)
     }
 
-    /// Begins a round that is to raise the GC watermark of the slot to `wanted` at least.
-    pub(super) fn begin_round(&mut self, slot: Slot, wanted: Hlc, hints: &mut Hints, cx: &mut Context<'_>) {
+    /// Begins a round that must raise the GC watermark of the slot to at least `target`.
+    pub(super) fn begin_round(&mut self, slot: Slot, target: Hlc, hints: &mut Hints, cx: &mut Context<'_>) {
         let asked = asked_for_floors(slot, cx);
         let away: Members = asked.iter().copied().filter(|&member| !cx.liveness.is_live(member)).collect();
         if !away.is_empty() {
@@ -81,10 +81,10 @@ impl Collector {
         let round = Round {
             round: cx.name(),
             began_ms: cx.now.mono_ms,
-            stage: Stage::Asking,
-            wanted,
+            phase: RoundPhase::Asking,
+            target,
             floor,
-            low: if floor <= wanted { Members::from_slice(&[me]) } else { Members::new() },
+            low: if floor <= target { Members::from_slice(&[me]) } else { Members::new() },
             upto: Hlc::ZERO,
             incarnations: alloc::vec![(me, cx.actor().incarnation)],
             left: asked.clone(),
@@ -93,11 +93,11 @@ impl Collector {
         };
         let name = round.round;
         self.rounds.insert(slot, round);
-        self.tally.begun += 1;
+        self.counters.begun += 1;
         for member in asked {
-            self.say(member, slot, RoundStep::Ask { round: name }, cx);
+            self.queue_step(member, slot, RoundStep::Ask { round: name }, cx);
         }
-        self.round_on(slot, cx);
+        self.advance_round(slot, cx);
     }
 
     pub(super) fn floor_answered(
@@ -110,25 +110,18 @@ impl Collector {
         cx: &mut Context<'_>,
     ) {
         let owner = cx.record.holders(slot).contains(&from);
-        let Some(it) = self.round(slot, round, Stage::Asking) else { return };
+        let Some(it) = self.round(slot, round, RoundPhase::Asking) else { return };
         let Some(at) = it.left.iter().position(|&member| member == from) else { return };
         it.left.swap_remove(at);
-        match floor {
-            Some(floor) => {
-                it.floor = it.floor.min(floor);
-                if floor <= it.wanted {
-                    it.low.push(from);
-                }
-            }
-            None => {
-                it.floor = Hlc::ZERO;
-                it.low.push(from);
-            }
+        let floor = floor.unwrap_or(Hlc::ZERO);
+        it.floor = it.floor.min(floor);
+        if floor <= it.target {
+            it.low.push(from);
         }
         if owner {
             it.incarnations.push((from, incarnation));
         }
-        self.round_on(slot, cx);
+        self.advance_round(slot, cx);
     }
 
     pub(super) fn pull_answered(
@@ -141,7 +134,7 @@ impl Collector {
         root: Option<u128>,
         cx: &mut Context<'_>,
     ) {
-        let Some(it) = self.round(slot, round, Stage::Pulling) else { return };
+        let Some(it) = self.round(slot, round, RoundPhase::Pulling) else { return };
         if it.answered.contains(&from) || !it.left.contains(&from) {
             return;
         }
@@ -154,28 +147,28 @@ impl Collector {
         if root.is_some() && root == cx.known_root(slot) {
             return self.pulled(slot, from, round, true, cx);
         }
-        let purpose = Purpose::Pull;
-        self.fetch(Fetching { slot, peer: from, incarnation: Some(incarnation), upto, round, purpose }, cx);
+        let purpose = FetchPurpose::Pull;
+        self.fetch(FetchSpec { slot, peer: from, incarnation: Some(incarnation), upto, round, purpose }, cx);
     }
 
     /// Whether the round still needs what is fetched from owners.
     pub(super) fn pulls(&self, slot: Slot, round: u64) -> bool {
         let it = self.rounds.get(&slot);
-        it.is_some_and(|it| it.round == round && it.stage == Stage::Pulling)
+        it.is_some_and(|it| it.round == round && it.phase == RoundPhase::Pulling)
     }
 
-    /// The fetch from an owner has ended. `well`: this server now has all that the owner has.
+    /// The fetch from an owner has ended. `ok`: this server has all of that owner's records.
     pub(super) fn pulled(
         &mut self,
         slot: Slot,
         from: MemberNumber,
         round: u64,
-        well: bool,
+        ok: bool,
         cx: &mut Context<'_>,
     ) {
-        let Some(it) = self.round(slot, round, Stage::Pulling) else { return };
+        let Some(it) = self.round(slot, round, RoundPhase::Pulling) else { return };
         it.left.retain(|member| *member != from);
-        if well { self.round_on(slot, cx) } else { self.void_round(slot, cx) }
+        if ok { self.advance_round(slot, cx) } else { self.void_round(slot, cx) }
     }
 
     pub(super) fn confirmed(
@@ -186,12 +179,12 @@ impl Collector {
         incarnation: u32,
         cx: &mut Context<'_>,
     ) {
-        let Some(it) = self.round(slot, round, Stage::Pushing) else { return };
+        let Some(it) = self.round(slot, round, RoundPhase::Pushing) else { return };
         if !it.incarnations.contains(&(from, incarnation)) {
             return self.void_round(slot, cx);
         }
         it.left.retain(|member| *member != from);
-        self.round_on(slot, cx);
+        self.advance_round(slot, cx);
     }
 
     /// An owner refuses to take part, so the round is void.
@@ -210,32 +203,33 @@ impl Collector {
         let slots: Vec<Slot> = self.rounds.keys().copied().collect();
         let incarnation = (cx.config.me, cx.actor().incarnation);
         for slot in slots {
-            let Some(it) = self.rounds.get(&slot) else { continue };
+            let it = self.rounds.get(&slot).expect("each round ends only itself");
             let late = now_ms >= it.began_ms + ROUND_TIMEOUT_MS;
             if late || !it.incarnations.contains(&incarnation) || cx.incarnations.is_changing() {
                 let left = it.left.clone();
                 self.void_round(slot, cx);
                 self.round_waits(slot, left, cx);
-            } else if it.stage == Stage::Pushing {
-                self.round_on(slot, cx);
+            } else if it.phase == RoundPhase::Pushing {
+                self.advance_round(slot, cx);
             }
         }
     }
 
-    /// Ends a round without a result. The next one begins after a rest.
+    /// Ends a round without a result, and backs off.
     pub(super) fn void_round(&mut self, slot: Slot, cx: &Context<'_>) {
         if self.rounds.remove(&slot).is_some() {
-            self.tally.void += 1;
-            self.rest(slot, cx);
+            self.counters.void += 1;
+            self.back_off(slot, cx);
         }
     }
 
-    /// Begins no round of a slot for a while. Later owners of the preference list rest longer: otherwise two owners
-    /// that both step in for a neglected slot would void each other's rounds for ever.
-    fn rest(&mut self, slot: Slot, cx: &Context<'_>) {
+    /// Begins no round of the slot for a while. Later owners in the preference list back off
+    /// longer: otherwise two owners that both step in for a neglected slot would void each other's
+    /// rounds for ever.
+    fn back_off(&mut self, slot: Slot, cx: &Context<'_>) {
         let place = cx.record.holders(slot).iter().position(|owner| *owner == cx.config.me);
-        let rest_ms = ROUND_REST_MS + ROUND_TURN_MS * place.unwrap_or(0) as u64;
-        self.rests.insert(slot, cx.now.mono_ms + rest_ms);
+        let backoff_ms = ROUND_REST_MS + ROUND_TURN_MS * place.unwrap_or(0) as u64;
+        self.backoffs.insert(slot, cx.now.mono_ms + backoff_ms);
     }
 
     pub(super) fn void_rounds_with(&mut self, peer: MemberNumber, cx: &Context<'_>) {
@@ -248,7 +242,7 @@ impl Collector {
 
     /// Notes which members stop the rounds of a slot: they do not answer, refuse, or hold older writes.
     fn round_waits(&mut self, slot: Slot, on: Members, cx: &Context<'_>) {
-        self.rest(slot, cx);
+        self.back_off(slot, cx);
         let wait = self.waits.entry(slot).or_insert(Wait { on: Members::new() });
         if !on.is_empty() {
             wait.on = on;
@@ -256,32 +250,32 @@ impl Collector {
     }
 
     /// Begins the next stage if all members have answered.
-    fn round_on(&mut self, slot: Slot, cx: &mut Context<'_>) {
+    fn advance_round(&mut self, slot: Slot, cx: &mut Context<'_>) {
         let few = usize::from(cx.config.bug.is(Bug::RoundWithoutAll));
-        let Some(it) = self.rounds.get(&slot) else { return };
-        let lacking = it.left.len().saturating_sub(if it.stage == Stage::Pushing { few } else { 0 });
+        let it = self.rounds.get(&slot).expect("only a running round advances");
+        let lacking = it.left.len().saturating_sub(if it.phase == RoundPhase::Pushing { few } else { 0 });
         if lacking > 0 {
             return;
         }
-        match it.stage {
-            Stage::Asking => self.begin_pull(slot, cx),
-            Stage::Pulling => self.begin_push(slot, cx),
-            Stage::Pushing if it.lsn <= cx.durable() => self.round_done(slot, cx),
-            Stage::Pushing => {}
+        match it.phase {
+            RoundPhase::Asking => self.begin_pull(slot, cx),
+            RoundPhase::Pulling => self.begin_push(slot, cx),
+            RoundPhase::Pushing if it.lsn <= cx.durable() => self.round_done(slot, cx),
+            RoundPhase::Pushing => {}
         }
     }
 
     fn begin_pull(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        let Some(it) = self.rounds.get_mut(&slot) else { return };
+        let it = self.rounds.get_mut(&slot).expect("only a running round advances");
         let past = Hlc::from_wall_ms(cx.now.wall_ms.saturating_sub(ROUND_MARGIN_MS));
         let upto = past.min(Hlc(it.floor.0.saturating_sub(1)));
-        if upto < it.wanted {
+        if upto < it.target {
             let low = it.low.clone();
             self.void_round(slot, cx);
             return self.round_waits(slot, low, cx);
         }
         let me = cx.config.me;
-        (it.upto, it.stage) = (upto, Stage::Pulling);
+        (it.upto, it.phase) = (upto, RoundPhase::Pulling);
         it.left = it.incarnations.iter().map(|(member, _)| *member).filter(|&member| member != me).collect();
         let (round, incarnations, left) = (it.round, it.incarnations.clone(), it.left.clone());
         let all_take_part = cx.record.holders(slot).len() == incarnations.len();
@@ -292,45 +286,45 @@ impl Collector {
         let watermark = cx.lines(slot).watermark;
         cx.raise_lines(slot, Lines { fence: upto.max(watermark), watermark });
         for member in left {
-            self.say(
+            self.queue_step(
                 member,
                 slot,
                 RoundStep::Pull { round, upto, watermark, incarnations: incarnations.clone() },
                 cx,
             );
         }
-        self.round_on(slot, cx);
+        self.advance_round(slot, cx);
     }
 
     fn begin_push(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        // This position covers g and all records that are here now, fetched or not.
+        // This position covers the write fence and all local records, fetched or not.
         let lsn = cx.mark_slot(slot, &cx.lines(slot), false);
         let (lines, root) = (cx.shared_lines(slot), cx.known_root(slot));
         let me = cx.config.me;
-        let Some(it) = self.rounds.get_mut(&slot) else { return };
-        (it.lsn, it.stage) = (lsn, Stage::Pushing);
+        let it = self.rounds.get_mut(&slot).expect("only a running round advances");
+        (it.lsn, it.phase) = (lsn, RoundPhase::Pushing);
         it.left = it.incarnations.iter().map(|(member, _)| *member).filter(|&member| member != me).collect();
         let (round, left) = (it.round, it.left.clone());
         for member in left {
-            self.say(member, slot, RoundStep::Push { round, lines, root }, cx);
+            self.queue_step(member, slot, RoundStep::Push { round, lines, root }, cx);
         }
-        self.round_on(slot, cx);
+        self.advance_round(slot, cx);
     }
 
     fn round_done(&mut self, slot: Slot, cx: &mut Context<'_>) {
         let incarnation = (cx.config.me, cx.actor().incarnation);
-        let Some(it) = self.rounds.get(&slot) else { return };
+        let it = self.rounds.get(&slot).expect("only a running round advances");
         if !it.incarnations.contains(&incarnation) || cx.incarnations.is_changing() || !cx.admits_cleanup() {
             return self.void_round(slot, cx);
         }
-        let Some(it) = self.rounds.remove(&slot) else { return };
+        let it = self.rounds.remove(&slot).expect("only a running round advances");
         let lines = Lines { fence: it.upto, watermark: it.upto };
         cx.raise_lines(slot, lines);
-        self.tally.done += 1;
+        self.counters.done += 1;
         self.waits.remove(&slot);
-        self.rests.remove(&slot);
+        self.backoffs.remove(&slot);
         for (member, _) in it.incarnations.into_iter().filter(|(member, _)| *member != incarnation.0) {
-            self.say(member, slot, RoundStep::Fact { lines }, cx);
+            self.queue_step(member, slot, RoundStep::Fact { lines }, cx);
         }
     }
 }

@@ -9,29 +9,29 @@ use alloc::collections::BTreeMap;
 pub struct CollectStats {
     /// Rounds begun as the coordinator.
     pub rounds_begun: u64,
-    /// Of these, rounds that raised the GC watermark.
+    /// Begun rounds that raised the GC watermark.
     pub rounds_done: u64,
-    /// Of these, rounds that were void.
+    /// Begun rounds that were void.
     pub rounds_void: u64,
     /// Messages sent for rounds, each with steps for many slots. Fetches are not included.
     pub frames: u64,
     /// Fetches that this server began, as the coordinator or as another owner.
     pub fetches: u64,
-    /// Of these, those that failed.
+    /// Fetches that failed.
     pub fetches_failed: u64,
     /// Bytes received by fetches.
     pub fetched_bytes: u64,
     /// Records collected since the start.
     pub collected: u64,
-    /// Of these, records that had expired. The others were deleted.
+    /// Collected records that had expired. The rest were deleted.
     pub expired: u64,
     /// Deleted and expired records that are still kept, as of the last complete pass over this server's slots.
     pub uncollected: u64,
-    /// Slots that were read through for records to collect.
+    /// Slots that were swept.
     pub slots_swept: u64,
     /// Slots with something to collect that wait for a higher GC watermark, as of the last complete pass.
     pub slots_waiting: u64,
-    /// How long the first of these has waited, in milliseconds.
+    /// The longest wait of such a slot, in milliseconds.
     pub oldest_wait_ms: u64,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Wait {
 
 /// Counters since the start.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct Counters {
     pub(super) begun: u64,
     pub(super) done: u64,
     pub(super) void: u64,
@@ -57,60 +57,60 @@ pub(super) struct Tally {
     pub(super) expired: u64,
     pub(super) sweeps: u64,
     /// The pass over the slots that is under way, and the last complete one.
-    looking: Look,
-    looked: Look,
+    pass: Pass,
+    last_pass: Pass,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Look {
+struct Pass {
     gone: u64,
     slots: u64,
     oldest_ms: u64,
 }
 
-impl Tally {
+impl Counters {
     /// Counts a slot. `since`: when the first of its records could have been collected, if its GC watermark is too low.
     pub(super) fn look(&mut self, since: Option<Hlc>, now: Hlc) {
         let Some(since) = since else { return };
-        self.looking.slots += 1;
-        self.looking.oldest_ms = self.looking.oldest_ms.max(now.wall_ms().saturating_sub(since.wall_ms()));
+        self.pass.slots += 1;
+        self.pass.oldest_ms = self.pass.oldest_ms.max(now.wall_ms().saturating_sub(since.wall_ms()));
     }
 
     /// Counts the deleted and expired records of a slot.
     pub(super) fn gone(&mut self, records: u64) {
-        self.looking.gone += records;
+        self.pass.gone += records;
     }
 
     /// The pass over the slots is complete.
-    pub(super) fn look_done(&mut self) {
-        self.looked = core::mem::take(&mut self.looking);
+    pub(super) fn end_pass(&mut self) {
+        self.last_pass = core::mem::take(&mut self.pass);
     }
 }
 
 impl Collector {
     /// Numbers of rounds and collections.
     pub(crate) fn stats(&self) -> CollectStats {
-        let tally = &self.tally;
+        let counters = &self.counters;
         CollectStats {
-            rounds_begun: tally.begun,
-            rounds_done: tally.done,
-            rounds_void: tally.void,
-            frames: tally.frames,
-            fetches: tally.fetches,
-            fetches_failed: tally.failed_fetches,
-            fetched_bytes: tally.bytes,
-            collected: tally.collected,
-            expired: tally.expired,
-            uncollected: tally.looked.gone,
-            slots_swept: tally.sweeps,
-            slots_waiting: tally.looked.slots,
-            oldest_wait_ms: tally.looked.oldest_ms,
+            rounds_begun: counters.begun,
+            rounds_done: counters.done,
+            rounds_void: counters.void,
+            frames: counters.frames,
+            fetches: counters.fetches,
+            fetches_failed: counters.failed_fetches,
+            fetched_bytes: counters.bytes,
+            collected: counters.collected,
+            expired: counters.expired,
+            uncollected: counters.last_pass.gone,
+            slots_swept: counters.sweeps,
+            slots_waiting: counters.last_pass.slots,
+            oldest_wait_ms: counters.last_pass.oldest_ms,
         }
     }
 
     /// Whether this shard is in the middle of a round, as the coordinator or as another owner.
     pub(crate) fn is_in_round(&self) -> bool {
-        !self.rounds.is_empty() || !self.notes.is_empty()
+        !self.rounds.is_empty() || !self.participations.is_empty()
     }
 
     /// The members that hold up the rounds that this shard coordinates, each with the number of slots.

@@ -63,7 +63,7 @@ impl Gossip {
         to
     }
 
-    /// The marks of a digest: this server's, and the next part of the others.
+    /// The progress list of a digest: this server, and the next window of the other members.
     fn window(&mut self) -> Vec<Mark> {
         let mut marks = Vec::new();
         let mut left = GOSSIP_BYTES - FRAME_BYTES;
@@ -88,7 +88,7 @@ impl Gossip {
         marks
     }
 
-    /// Takes over what a message says, and answers it.
+    /// Merges a message into the local state, and answers it.
     pub(super) fn take(
         &mut self,
         from: MemberNumber,
@@ -106,13 +106,13 @@ impl Gossip {
                 self.take_marks(from, &marks, now_ms, out);
                 self.take_entries(entries, now_ms, out);
                 let mut hint = 0;
-                let mut wanted = Vec::new();
+                let mut requested = Vec::new();
                 for member in wants {
                     let Some(at) = self.place(member, hint) else { continue };
                     hint = at + 1;
-                    wanted.push(at);
+                    requested.push(at);
                 }
-                let entries = self.gather(&wanted, GOSSIP_BYTES - FRAME_BYTES);
+                let entries = self.gather(&requested, GOSSIP_BYTES - FRAME_BYTES);
                 if !entries.is_empty() {
                     out.sends.push((smallvec![from], GossipMessage::Entries { entries }));
                 }
@@ -121,7 +121,8 @@ impl Gossip {
         }
     }
 
-    /// The answer to a digest: what the digest lacks, and which entries are wanted. `None` if there is nothing to say.
+    /// The answer to a digest: what its sender lacks, and which entries this server needs. `None`
+    /// if both agree.
     fn compare(
         &mut self,
         from: MemberNumber,
@@ -150,19 +151,19 @@ impl Gossip {
         // all of it, epochs and suspicions would not get through.
         let quarter = GOSSIP_BYTES / 4;
         let wants = self.some_of(&wants, quarter, |&member| member_bytes(member));
-        let room =
+        let free_bytes =
             GOSSIP_BYTES - FRAME_BYTES - wants.iter().map(|&member| member_bytes(member)).sum::<usize>();
         let kept = if lacks.is_empty() { 0 } else { quarter };
-        let marks = self.some_of(&ahead, room - kept, Mark::bytes);
-        let entries = self.gather(&lacks, room - marks.iter().map(Mark::bytes).sum::<usize>());
+        let marks = self.some_of(&ahead, free_bytes - kept, Mark::bytes);
+        let entries = self.gather(&lacks, free_bytes - marks.iter().map(Mark::bytes).sum::<usize>());
         let empty = marks.is_empty() && entries.is_empty() && wants.is_empty();
         (!empty).then_some(GossipMessage::News { marks, entries, wants })
     }
 
-    /// As many as fit, beginning with a random one, so that others get their turn next time.
-    fn some_of<T: Clone>(&mut self, all: &[T], room_bytes: usize, bytes: impl Fn(&T) -> usize) -> Vec<T> {
+    /// As many items as fit, from a random start, so that no item starves.
+    fn some_of<T: Clone>(&mut self, all: &[T], free_bytes: usize, bytes: impl Fn(&T) -> usize) -> Vec<T> {
         let (behind, before) = all.split_at(if all.is_empty() { 0 } else { self.random.below(all.len()) });
-        let mut left = room_bytes;
+        let mut left = free_bytes;
         let fits = |item: &&T| {
             let bytes = bytes(item);
             let fits = bytes <= left;
@@ -173,10 +174,10 @@ impl Gossip {
     }
 
     /// The entries of these members, as many as fit, beginning with a random one.
-    fn gather(&mut self, places: &[usize], room_bytes: usize) -> Vec<Entry> {
+    fn gather(&mut self, places: &[usize], free_bytes: usize) -> Vec<Entry> {
         let start = if places.is_empty() { 0 } else { self.random.below(places.len()) };
         let (behind, before) = places.split_at(start);
-        let (mut left, mut entries) = (room_bytes, Vec::new());
+        let (mut left, mut entries) = (free_bytes, Vec::new());
         for &at in before.iter().chain(behind) {
             let known = &self.members[at];
             if known.written.generation == 0 {
@@ -225,10 +226,10 @@ impl Gossip {
             }
             known.advance(entry.written, now_ms);
             known.written = entry.written;
-            let said = |contents: &Contents| (contents.epoch, contents.layout);
-            let before = said(&known.contents);
+            let layout_of = |contents: &Contents| (contents.epoch, contents.layout);
+            let before = layout_of(&known.contents);
             *known.contents = entry.contents;
-            let (epoch, digest) = said(&known.contents);
+            let (epoch, digest) = layout_of(&known.contents);
             // A conflict is reported only once for each layout of a member.
             if epoch == self.epoch && digest != self.digest && before != (epoch, digest) {
                 out.conflicts.push(entry.member);
@@ -265,7 +266,7 @@ impl Gossip {
     }
 }
 
-/// Whether a mark is valid.
+/// Whether a member's reported progress is valid.
 fn is_sane(mark: &Mark) -> bool {
     mark.beat.heartbeat <= HEARTBEATS && mark.held <= mark.beat.heartbeat
 }

@@ -33,7 +33,7 @@ pub(super) struct KnownMember {
     pub(super) increased_ms: u64,
     /// Mean milliseconds between two increases, times 16.
     mean_16ms: u64,
-    /// A server that has seen no more either, and when it said so.
+    /// A server that has confirmed the stale heartbeat, and when.
     pub(super) agreed: Option<(MemberNumber, u64)>,
     pub(super) down: Option<Down>,
 }
@@ -86,14 +86,15 @@ impl KnownMember {
         now_ms.saturating_sub(self.increased_ms) >= self.window_ms(down_after_ms)
     }
 
-    /// Another server has seen no more either. This counts only after the time limit of this server has run out.
+    /// Another server confirms the stale heartbeat. This counts only after the local time limit has
+    /// run out.
     pub(super) fn agree(&mut self, witness: MemberNumber, down_after_ms: u64, now_ms: u64) {
         if self.is_stale(down_after_ms, now_ms) {
             self.agreed = Some((witness, now_ms));
         }
     }
 
-    /// This server itself stood still, so what it has not seen meanwhile does not count.
+    /// This server itself was stalled, so the silence meanwhile does not count.
     pub(super) fn restart_window(&mut self, now_ms: u64) {
         self.increased_ms = now_ms;
         self.agreed = None;

@@ -62,7 +62,7 @@ pub struct GossipConfig {
     pub seed: u64,
 }
 
-/// What gossip needs to know of the record of a layout.
+/// What gossip needs to know of the layout record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Membership {
     /// The layout's number.
@@ -74,7 +74,7 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Takes this from the record of a layout. While a change is under way, its new members take part as well.
+    /// Takes this from the layout record. While a change is under way, its new members take part as well.
     pub fn of(record: &LayoutRecord) -> Membership {
         Membership {
             epoch: record.epoch(),
@@ -113,7 +113,7 @@ pub struct Gossip {
     digest: u64,
     /// All members including this server, by number.
     members: Vec<KnownMember>,
-    /// This server's load, as it will be told to the others: see [`Contents::load`].
+    /// This server's load, as it will be gossiped: see [`GossipState::load`].
     load: SmallVec<[u64; GOSSIP_LOADS]>,
     load_due_ms: u64,
     pull_due_ms: u64,
@@ -165,12 +165,12 @@ impl Gossip {
         self.cursor = self.cursor.min(self.members.len().saturating_sub(1));
     }
 
-    /// This server has done its part for a change of the layout, under the record of this epoch.
+    /// This server has done its part for a layout change, under the record of this epoch.
     pub fn set_ready(&mut self, epoch: Epoch) {
         self.load[READY] = epoch.0;
     }
 
-    /// The members that say that they are ready, each with the epoch for which it says so.
+    /// Each member with the last epoch for which it has reported ready.
     pub fn reports(&self) -> impl Iterator<Item = (MemberNumber, Epoch)> + '_ {
         self.members.iter().map(|known| (known.member, known.contents.ready()))
     }
@@ -185,7 +185,7 @@ impl Gossip {
         self.load[HINTS] = hints;
     }
 
-    /// Sets what this server says for automatic scaling.
+    /// Sets this server's report for automatic scaling.
     pub fn set_report(&mut self, report: Report) {
         self.load[REPORT] = report.encode();
     }

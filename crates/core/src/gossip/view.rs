@@ -30,9 +30,9 @@ pub struct MemberView {
     pub window_ms: u64,
     /// Since when it is down, in monotonic milliseconds.
     pub down_since_ms: Option<u64>,
-    /// Other live servers that have seen no higher beat either.
+    /// Other live servers that confirm the stale heartbeat.
     pub said_by: Vec<MemberNumber>,
-    /// What it says of itself; `None` if that has not arrived.
+    /// The state that the member gossips; `None` if it has not arrived.
     pub contents: Option<Contents>,
 }
 
@@ -74,7 +74,7 @@ impl Gossip {
         }
     }
 
-    /// What a member says of itself; `None` if that has not arrived.
+    /// The state that a member gossips; `None` if it has not arrived.
     pub fn contents(&self, member: MemberNumber) -> Option<&Contents> {
         let known = &self.members[self.place(member, 0)?];
         (known.written.generation > 0).then_some(&known.contents)

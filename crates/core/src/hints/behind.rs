@@ -19,7 +19,7 @@ impl Behind {
         self.slots.extend(missed.map(|&target| (target, slot)));
     }
 
-    /// Forgets members that no longer own the slot, after a change of the layout.
+    /// Forgets members that no longer own the slot, after a layout change.
     pub(super) fn retain(&mut self, owns: impl Fn(MemberNumber, Slot) -> bool) {
         self.slots.retain(|&(target, slot)| owns(target, slot));
     }

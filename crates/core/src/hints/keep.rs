@@ -2,7 +2,7 @@
 
 use super::{
     Hints, Targets,
-    held::{Held, Hint},
+    key_hints::{Hint, KeyHints},
 };
 use crate::{
     bug::Bug,
@@ -25,7 +25,7 @@ pub(crate) struct HeldKey {
     /// The slot of the key, not the slot under which the hints are stored.
     pub(crate) slot: Slot,
     pub(crate) key: Bytes,
-    pub(crate) held: Held,
+    pub(crate) held: KeyHints,
     /// The log position of the stored hints.
     pub(crate) lsn: Lsn,
 }
@@ -34,22 +34,22 @@ impl HeldKey {
     /// Decodes the result of a lookup.
     pub(crate) fn new(slot: Slot, key: Bytes, looked: Lookedup) -> Result<HeldKey, LoadError> {
         let (held, lsn) = match looked? {
-            Some(found) => (Held::decode(found.record).map_err(|_| LoadError::Damaged)?, found.lsn),
-            None => (Held::default(), Lsn(0)),
+            Some(found) => (KeyHints::decode(found.record).map_err(|_| LoadError::Damaged)?, found.lsn),
+            None => (KeyHints::default(), Lsn(0)),
         };
         Ok(HeldKey { slot, key, held, lsn })
     }
 
-    /// A copy of the hints to change.
-    fn change(&self, cx: &Context<'_>) -> Held {
+    /// A copy of the hints, to be modified.
+    fn change(&self, cx: &Context<'_>) -> KeyHints {
         match cx.config.bug.is(Bug::HintsReplaceEachOther) {
-            true => Held::default(),
+            true => KeyHints::default(),
             false => self.held.clone(),
         }
     }
 }
 
-/// Tells a server, if an operation there waits for it, that its write is not held.
+/// Tells the coordinator, if an operation awaits the answer, that its write is refused.
 fn refuse(to: MemberNumber, op: Option<OpId>, slot: Slot, verdict: WriteVerdict, cx: &mut Context<'_>) {
     if let Some(op) = op {
         cx.send(to, Some(slot), 0, Body::WriteAck { op, verdict });
@@ -75,11 +75,11 @@ impl Hints {
             let hint = Hint { write: write.clone(), targets: targets.clone() };
             let fits = self.ledger.admits(cx.config.hints, targets, &hint);
             // A GC round may already rely on the promise that this server sends no write as old as this one.
-            let room = fits && self.ledger.knows(at.slot) && write.time >= self.promised(at.slot, cx);
-            if !room {
+            let admitted = fits && self.ledger.knows(at.slot) && write.time >= self.promised(at.slot, cx);
+            if !admitted {
                 self.ledger.refused += 1;
             }
-            let kept = room && cx.admits().is_ok() && after.add(write, targets);
+            let kept = admitted && cx.admits().is_ok() && after.add(write, targets);
             let Some(kept) = kept.then(|| self.hold(at, &after, cx)).flatten() else {
                 self.note_missed(op, at.slot, targets, cx);
                 let verdict = if fits { WriteVerdict::Refused } else { WriteVerdict::NoRoom };
@@ -124,8 +124,9 @@ impl Hints {
         cx.answer(asker.from, at.slot, at.lsn, body);
     }
 
-    /// The slot lines above which this server creates a write as a stand-in. They include `past`, the lines of the slot
-    /// from its time as an owner. `None`: the hints of the slot are not all counted yet.
+    /// The slot metadata with which this server mints a write as a stand-in. It includes `past`,
+    /// the metadata from this server's time as an owner. `None`: the hints of the slot are not all
+    /// counted yet.
     pub(crate) fn lines_to_mint(&self, slot: Slot, past: &SlotMeta, cx: &Context<'_>) -> Option<SlotMeta> {
         if !self.ledger.knows(slot) {
             return None;
@@ -138,7 +139,8 @@ impl Hints {
         Some(lines)
     }
 
-    /// Holds a write that this server has created as a stand-in. `None`: there is no room.
+    /// Stores a write that this server has minted as a stand-in. `None`: the hint budget is used
+    /// up.
     pub(crate) fn keep_own(&mut self, at: &HeldKey, write: &Write, cx: &mut Context<'_>) -> Option<Lsn> {
         let owners = cx.counted_owners(at.slot);
         let mut targets: Targets = owners.iter().copied().filter(|&owner| !cx.is_live(owner)).collect();
@@ -154,8 +156,8 @@ impl Hints {
         self.hold(at, &after, cx)
     }
 
-    /// Holds a write for this server itself, while its slot is rebuilt. Returns the log position of the hint, or `None`
-    /// if there is no room.
+    /// Buffers a write for this server itself, while its slot is rebuilt. Returns the log position
+    /// of the hint, or `None` if admission fails.
     pub(crate) fn buffer(&mut self, at: &HeldKey, write: &Write, cx: &mut Context<'_>) -> Option<Lsn> {
         let targets: Targets = smallvec![cx.config.me];
         let known = |hint: &Hint| hint.write.dot == write.dot && hint.targets.contains(&cx.config.me);
@@ -163,9 +165,9 @@ impl Hints {
             return Some(at.lsn);
         }
         let hint = Hint { write: write.clone(), targets: targets.clone() };
-        let room = self.ledger.knows(at.slot) && self.ledger.admits(cx.config.hints, &targets, &hint);
+        let admitted = self.ledger.knows(at.slot) && self.ledger.admits(cx.config.hints, &targets, &hint);
         let mut after = at.held.clone();
-        if !room || cx.admits().is_err() || !after.add(write, &targets) {
+        if !admitted || cx.admits().is_err() || !after.add(write, &targets) {
             self.ledger.refused += 1;
             return None;
         }
@@ -181,8 +183,9 @@ impl Hints {
         let mut after = at.held.clone();
         if after.delivered(dot, target) {
             if cx.record.leaves(cx.config.me) && !self.moving.holds_back(at.slot) {
-                // The others are enough: a quorum of the owners has the write on disk.
-                after.drop_wanted_by((cx.layout.owners(at.slot).len() - 1) / 2);
+                // A quorum of the owners has the write on disk, so the remaining targets can do
+                // without the hint.
+                after.drop_missed_by((cx.layout.owners(at.slot).len() - 1) / 2);
             }
             if let Some(lsn) = self.hold(at, &after, cx) {
                 (self.handed_over, self.ledger.delivered) = (lsn, self.ledger.delivered + 1);
@@ -200,9 +203,9 @@ impl Hints {
         }
     }
 
-    /// Stores the hints for a key. `None`: they are too large. The same batch raises the slot lines above all hints
-    /// that are dropped.
-    fn hold(&mut self, at: &HeldKey, after: &Held, cx: &mut Context<'_>) -> Option<Lsn> {
+    /// Stores the hints for a key. `None`: they are too large. The same batch raises the slot
+    /// metadata above all dropped hints.
+    fn hold(&mut self, at: &HeldKey, after: &KeyHints, cx: &mut Context<'_>) -> Option<Lsn> {
         let (place, before) = (at.slot.hints(), &at.held);
         let mut encoded = Vec::new();
         after.encode(&mut encoded);

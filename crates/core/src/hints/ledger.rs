@@ -2,7 +2,7 @@
 //! hints are read once, and take no new hints until they are counted.
 
 use super::{
-    held::{Held, Hint},
+    key_hints::{Hint, KeyHints},
     moving::Moving,
 };
 use crate::{config::HintBudget, hlc::Hlc, ids::MemberNumber, slot::Slot};
@@ -22,7 +22,7 @@ pub struct HintStats {
     pub oldest: Option<Hlc>,
     /// Delivered since the start.
     pub delivered: u64,
-    /// Refused because there was no room.
+    /// Refused by admission.
     pub refused: u64,
     /// Received as an owner since the start.
     pub taken: u64,
@@ -39,7 +39,7 @@ pub struct HintsFor {
     pub target: MemberNumber,
     /// Hints held for it.
     pub hints: u64,
-    /// Bytes held for it.
+    /// The size of these hints, in bytes.
     pub bytes: u64,
     /// The time of the oldest write among them.
     pub oldest: Option<Hlc>,
@@ -114,7 +114,7 @@ impl Ledger {
         self.uncounted.as_ref().is_some_and(|slots| !slots.contains(&slot))
     }
 
-    /// Whether there is room for this hint for these owners.
+    /// Admission: whether the budget allows this hint for these owners.
     pub(crate) fn admits(&self, budget: HintBudget, targets: &[MemberNumber], hint: &Hint) -> bool {
         let bytes = bytes(hint);
         let held = |target| self.targets.get(target).map_or(0, |held| held.bytes);
@@ -123,7 +123,7 @@ impl Ledger {
     }
 
     /// The hints for a key have changed.
-    pub(super) fn change(&mut self, slot: Slot, before: &Held, after: &Held) {
+    pub(super) fn change(&mut self, slot: Slot, before: &KeyHints, after: &KeyHints) {
         before.hints.iter().for_each(|hint| self.remove(slot, hint));
         after.hints.iter().for_each(|hint| self.add(slot, hint));
     }
@@ -258,7 +258,7 @@ fn take(times: &mut BTreeMap<Hlc, u32>, time: Hlc) {
     }
 }
 
-/// The room that a hint takes, for each owner that it is for.
+/// The size that a hint is charged with, for each of its targets.
 fn bytes(hint: &Hint) -> u64 {
     HINT_OVERHEAD_BYTES + (hint.write.key.len() + hint.write.value_bytes()) as u64
 }

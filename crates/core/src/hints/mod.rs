@@ -2,8 +2,8 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `held` | the hints for one key, each with the owners that it is for |
-//! | `ledger` | how many hints are held for each owner, and whether there is room for more |
+//! | `key_hints` | the hints for one key, each with the owners that it is for |
+//! | `ledger` | how many hints are held for each owner, and admission of more |
 //! | `keep` | every change of stored hints |
 //! | `moving` | new targets for hints when the layout changes |
 //! | `promise` | the time below which this server creates and accepts no hints |
@@ -12,14 +12,14 @@
 //! | `receive` | how an owner takes the hints that are delivered to it |
 //!
 //! What always holds: a hint is the unchanged write. It is dropped for an owner when the owner has it on disk or has
-//! settled it (rule R6), or when a later hint includes it. The same batch raises the slot lines above all hints that
+//! settled it (rule R6), or when a later hint includes it. The same batch raises the slot metadata above all hints that
 //! are dropped, so that this server never uses their counters again.
 //!
 //! This module does not choose stand-ins and counts no acknowledgements: the coordinator does.
 
 mod behind;
-mod held;
 mod keep;
+mod key_hints;
 mod ledger;
 mod moving;
 mod promise;
@@ -27,8 +27,8 @@ mod receive;
 mod replay;
 
 pub use crate::config::HintBudget;
-pub(crate) use held::Held;
 pub(crate) use keep::HeldKey;
+pub(crate) use key_hints::KeyHints;
 pub use ledger::{HintStats, HintsFor};
 
 use crate::{
@@ -52,8 +52,8 @@ pub(crate) struct Hints {
     behind: Behind,
     replays: Replays,
     receiving: Receiving,
-    /// Pages that are being read, and what for.
-    pages: BTreeMap<JobId, replay::Reader>,
+    /// Pages that are being read, with their purpose.
+    pages: BTreeMap<JobId, replay::PagePurpose>,
     /// The floors that this server has promised as a stand-in since it started.
     promised: BTreeMap<Slot, Hlc>,
     moving: Moving,
@@ -67,7 +67,7 @@ impl Hints {
         HintStats { behind: self.behind.len() as u64, ..self.ledger.stats() }
     }
 
-    /// Whether what is stored beside a slot was read since the start.
+    /// Whether the hints of a slot were counted since the start.
     pub(crate) fn knows(&self, slot: Slot) -> bool {
         self.ledger.knows(slot)
     }

@@ -1,11 +1,11 @@
-//! What a change of the layout means for hints (rule R26).
+//! What a layout change means for hints (rule R26).
 //!
 //! In the stage `Joint` the new owners of a slot become targets of each hint that is held for it, so that a hinted write
 //! is on as many disks after the change as before it. A member that leaves gives its hints away: all owners become
 //! targets, and a hint is done when a quorum of them has it on disk. While the targets of a slot's hints change, none of
 //! its hints is delivered.
 
-use super::{Hints, held::Held, replay::Reader};
+use super::{Hints, key_hints::KeyHints, replay::PagePurpose};
 use crate::{
     bug::Bug,
     hlc::Hlc,
@@ -75,17 +75,17 @@ impl Hints {
     }
 
     /// Time passed: reads the next slot whose hints get more targets.
-    pub(super) fn move_on(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn advance_retargeting(&mut self, cx: &mut Context<'_>) {
         let Some(&slot) = self.moving.slots.first() else { return };
         if !self.moving.reading && self.ledger.knows(slot) && cx.admits_cleanup() {
             self.moving.reading = true;
             let (after, limit) = self.moving.cursor.next();
             let job = cx.page(slot.hints(), after, limit);
-            self.pages.insert(job, Reader::Move);
+            self.pages.insert(job, PagePurpose::Move);
         }
     }
 
-    /// A page of such a slot was read.
+    /// Handles a page of hints that may need more targets.
     pub(super) fn moved_page(&mut self, page: &Page, cx: &mut Context<'_>) {
         let slot = page.slot.of_keys();
         self.moving.reading = false;
@@ -95,7 +95,7 @@ impl Hints {
         let (added, until) = (self.added_targets(slot, cx), self.moving.until);
         let (records, progress) = self.moving.cursor.read(page);
         for (key, record) in records {
-            let held = Held::decode(record.clone()).unwrap_or_default();
+            let held = KeyHints::decode(record.clone()).unwrap_or_default();
             if held.lacks_targets(&added, until) {
                 self.moving.changed = true;
                 cx.look_up_hints(slot, key.clone(), HintTask::Retarget);
@@ -107,7 +107,7 @@ impl Hints {
                 self.moving.slots.remove(&slot);
             }
         }
-        self.move_on(cx);
+        self.advance_retargeting(cx);
     }
 
     /// The time up to which hints get more targets.

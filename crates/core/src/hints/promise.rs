@@ -1,9 +1,9 @@
 //! The promise of a stand-in (rule R6): when it has told a GC round a floor, it neither takes nor creates anything
 //! below that floor for the slot.
 //!
-//! A promise must hold over a restart, although it is not stored. So it is never later than the time at which the clock
-//! reservation on disk was made, as far as the reservation shows. A new process takes everything up to that time for
-//! promised.
+//! A promise must survive a restart, although it is not stored. So no promise is later than the
+//! time at which the durable clock reservation was made, and a new process treats everything up to
+//! that time as promised.
 
 use super::Hints;
 use crate::{bug::Bug, hlc::Hlc, replica::Context, slot::Slot};

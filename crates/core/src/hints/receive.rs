@@ -1,7 +1,7 @@
-//! How an owner takes the hints that a stand-in delivers. It judges each write like one that comes from its coordinator
-//! (rule R4). It answers a delivery when all writes that it took are on disk, and it limits how many bytes it answers
-//! in a span of time. Otherwise the hints for an owner that was away for long would saturate its disk and slow clients
-//! down.
+//! How an owner takes the hints that a stand-in delivers. It judges each write like one from a
+//! coordinator (rule R4), and acknowledges a delivery when all accepted writes are on disk. It
+//! applies backpressure by rate-limiting the acknowledgements. Otherwise the hints for an owner
+//! that was away for long would saturate its disk and slow clients down.
 
 use super::Hints;
 use crate::{
@@ -24,17 +24,17 @@ use alloc::{
 
 /// How many bytes a stand-in may have unanswered while this owner is not busy.
 const IDLE_CREDIT_BYTES: u32 = 128 * 1024;
-/// The same while this owner is busy.
+/// How many bytes a stand-in may have unanswered while this owner is busy.
 const BUSY_CREDIT_BYTES: u32 = 32 * 1024;
 
 /// Deliveries that are not answered yet.
 #[derive(Debug, Default)]
 pub(super) struct Receiving {
     open: BTreeMap<(MemberNumber, OpId), Receipt>,
-    /// Answers that wait for their turn. All writes of these deliveries are on disk.
-    held_back: VecDeque<Receipt>,
-    /// How many bytes were written for them.
-    held_bytes: usize,
+    /// Acknowledgements that wait for the budget. All their writes are on disk.
+    throttled: VecDeque<Receipt>,
+    /// The bytes written for the deliveries in `throttled`.
+    throttled_bytes: usize,
     /// How many bytes may be answered before the next grant. Negative if the last answer was for more.
     budget: i64,
     /// Ticks since the last grant.
@@ -45,15 +45,15 @@ impl Receiving {
     /// Forgets all deliveries. The stand-ins will repeat them.
     pub(super) fn clear(&mut self) {
         self.open.clear();
-        self.held_back.clear();
-        self.held_bytes = 0;
+        self.throttled.clear();
+        self.throttled_bytes = 0;
     }
 }
 
 impl Hints {
-    /// Whether stand-ins deliver more than this owner may answer now.
+    /// Whether this owner applies backpressure to deliveries.
     pub(crate) fn takes_many(&self) -> bool {
-        !self.receiving.held_back.is_empty()
+        !self.receiving.throttled.is_empty()
     }
 
     /// Whether hints are being delivered, to this owner or by this server.
@@ -72,7 +72,7 @@ impl Hints {
     ) {
         let owner = cx.holds(slot);
         let receiving = &self.receiving;
-        let full = receiving.open.len() >= DELIVERIES || receiving.held_bytes >= UNANSWERED_BYTES;
+        let full = receiving.open.len() >= DELIVERIES || receiving.throttled_bytes >= UNANSWERED_BYTES;
         let receipt = Receipt {
             to: from,
             op,
@@ -102,8 +102,8 @@ impl Hints {
         cx: &mut Context<'_>,
     ) {
         let known = current.record.seen.contains(write.dot);
-        let has_room = cx.admits_for(SpaceUse::of_write(write.has_value())).is_ok();
-        let (verdict, lsn) = match cx.take(slot, write, current, has_room) {
+        let admitted = cx.admits_for(SpaceUse::of_write(write.has_value())).is_ok();
+        let (verdict, lsn) = match cx.take(slot, write, current, admitted) {
             Ok((lsn, _)) => (Delivered::Done, lsn),
             // Every owner refuses a write that is so old: the GC round that raised the write fence has settled it.
             Err(WriteVerdict::TooOld) => (Delivered::Done, Lsn(0)),
@@ -130,6 +130,7 @@ impl Hints {
         lsn: Lsn,
         cx: &mut Context<'_>,
     ) {
+        // A layout change forgets open deliveries.
         let Some(receipt) = self.receiving.open.get_mut(&(from, op)) else { return };
         if let Some(place) = receipt.verdicts.get_mut(at) {
             *place = verdict;
@@ -153,8 +154,8 @@ impl Hints {
 
     /// All writes of a delivery that this owner took are on disk.
     pub(crate) fn delivery_durable(&mut self, receipt: Receipt, cx: &mut Context<'_>) {
-        self.receiving.held_bytes += receipt.bytes;
-        self.receiving.held_back.push_back(receipt);
+        self.receiving.throttled_bytes += receipt.bytes;
+        self.receiving.throttled.push_back(receipt);
         self.send_receipts(cx);
     }
 
@@ -175,15 +176,16 @@ impl Hints {
 
     /// Sends answers while the budget lasts.
     fn send_receipts(&mut self, cx: &mut Context<'_>) {
-        // What another data centre sends waits while its limit is used up, and holds up nobody else.
+        // An acknowledgement to another data centre waits for its own rate limit, without blocking
+        // other senders.
         let may_answer = |cx: &Context<'_>, receipt: &Receipt| cx.may_fetch_from(receipt.to);
         while self.receiving.budget > 0
-            && let Some(next) = self.receiving.held_back.iter().position(|it| may_answer(cx, it))
-            && let Some(receipt) = self.receiving.held_back.remove(next)
+            && let Some(next) = self.receiving.throttled.iter().position(|it| may_answer(cx, it))
+            && let Some(receipt) = self.receiving.throttled.remove(next)
         {
             cx.fetched(receipt.to, receipt.bytes);
             self.receiving.budget -= receipt.bytes as i64;
-            self.receiving.held_bytes -= receipt.bytes;
+            self.receiving.throttled_bytes -= receipt.bytes;
             self.send_receipt(receipt, cx);
         }
     }

@@ -3,7 +3,7 @@
 //! The position of a walk is not stored: hints are deleted as they are delivered, so a new walk over the remaining ones
 //! continues where the last one stopped, also after a restart. A lost answer only causes a delay.
 
-use super::{Hints, held::Held};
+use super::{Hints, key_hints::KeyHints};
 use crate::{
     bug::Bug,
     ids::{Dot, MemberNumber},
@@ -22,13 +22,13 @@ use alloc::{
 use bytes::Bytes;
 
 /// In how many slots owners are told that they are behind, in one tick.
-const BEHIND_AT_ONCE: usize = 64;
+const BEHIND_PER_TICK: usize = 64;
 /// The credit of an owner that has not granted any yet.
 const FIRST_CREDIT_BYTES: usize = 64 * 1024;
 
 /// Why a page of hints is read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Reader {
+pub(super) enum PagePurpose {
     /// To count the hints at the start.
     Ledger,
     /// To deliver the hints for an owner.
@@ -46,8 +46,8 @@ pub(super) struct Replays {
     counting: bool,
     /// How far the slot that is being counted was read.
     counted: Cursor,
-    /// Until when counting rests after a read error, in monotonic milliseconds.
-    count_rests_until_ms: u64,
+    /// Until when counting backs off after a read error, in monotonic milliseconds.
+    count_paused_until_ms: u64,
 }
 
 /// The walk over the hints for one owner.
@@ -57,8 +57,8 @@ struct Walk {
     slot: Option<Slot>,
     /// How far the slot was read.
     cursor: Cursor,
-    /// A hint was read in the slot that is for the owner, or that must be given to other owners.
-    fruitful: bool,
+    /// The slot had a hint for this owner, or a hint that needs new targets.
+    found_hints: bool,
     /// All of the slot was read.
     done: bool,
     reading: bool,
@@ -66,7 +66,7 @@ struct Walk {
     queue: VecDeque<Write>,
     unanswered_bytes: usize,
     credit_bytes: usize,
-    rests_until_ms: u64,
+    paused_until_ms: u64,
 }
 
 impl Default for Walk {
@@ -74,20 +74,20 @@ impl Default for Walk {
         Walk {
             slot: None,
             cursor: Cursor::default(),
-            fruitful: false,
+            found_hints: false,
             done: false,
             reading: false,
             queue: VecDeque::new(),
             unanswered_bytes: 0,
             credit_bytes: FIRST_CREDIT_BYTES,
-            rests_until_ms: 0,
+            paused_until_ms: 0,
         }
     }
 }
 
 impl Walk {
     /// Whether more hints can be read: all that were read are sent, there is credit left, and the slot is known.
-    fn has_room(&self) -> bool {
+    fn can_read_ahead(&self) -> bool {
         self.queue.is_empty() && self.slot.is_some() && self.unanswered_bytes < self.credit_bytes
     }
 }
@@ -114,7 +114,7 @@ impl Hints {
             self.begin_moving(cx);
         }
         self.count_hints(cx);
-        self.move_on(cx);
+        self.advance_retargeting(cx);
         self.grant_deliveries(cx);
         self.give_up_deliveries(cx);
         self.tell_behind(cx);
@@ -129,7 +129,7 @@ impl Hints {
     /// message is lost, anti-entropy finds the same differences later.
     fn tell_behind(&mut self, cx: &mut Context<'_>) {
         let live = self.behind.iter().filter(|(owner, _)| cx.liveness.is_live(*owner));
-        let told: Vec<(MemberNumber, Slot)> = live.take(BEHIND_AT_ONCE).collect();
+        let told: Vec<(MemberNumber, Slot)> = live.take(BEHIND_PER_TICK).collect();
         for (owner, slot) in told {
             self.behind.told(owner, slot);
             cx.send(owner, Some(slot), 0, Body::Behind);
@@ -140,24 +140,24 @@ impl Hints {
     fn count_hints(&mut self, cx: &mut Context<'_>) {
         let Some(slot) = self.ledger.next_uncounted() else { return };
         let replays = &mut self.replays;
-        if !replays.counting && replays.count_rests_until_ms <= cx.now.mono_ms {
+        if !replays.counting && replays.count_paused_until_ms <= cx.now.mono_ms {
             replays.counting = true;
             let (after, limit) = replays.counted.next();
             let job = cx.page(slot.hints(), after, limit);
-            self.pages.insert(job, Reader::Ledger);
+            self.pages.insert(job, PagePurpose::Ledger);
         }
     }
 
     /// A page was read. Returns false if it was not read for this module.
     pub(crate) fn hints_read(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
-        let Some(reader) = self.pages.remove(&page.job) else { return false };
-        match reader {
-            Reader::Ledger => {
+        let Some(purpose) = self.pages.remove(&page.job) else { return false };
+        match purpose {
+            PagePurpose::Ledger => {
                 self.hints_counted(page, cx);
                 self.count_hints(cx);
             }
-            Reader::Walk(target) => self.walked(target, page, cx),
-            Reader::Move => self.moved_page(page, cx),
+            PagePurpose::Walk(target) => self.walked(target, page, cx),
+            PagePurpose::Move => self.moved_page(page, cx),
         }
         true
     }
@@ -168,11 +168,11 @@ impl Hints {
         replays.counting = false;
         let (records, progress) = replays.counted.read(page);
         // Damaged hints are not counted. The owners get these writes by anti-entropy.
-        let held = records.iter().filter_map(|(_, record)| Held::decode(record.clone()).ok());
+        let held = records.iter().filter_map(|(_, record)| KeyHints::decode(record.clone()).ok());
         held.for_each(|held| held.hints.iter().for_each(|hint| self.ledger.add(slot, hint)));
         match progress {
             Progress::More => {}
-            Progress::Retry => replays.count_rests_until_ms = cx.now.mono_ms + HINT_REST_MS,
+            Progress::Retry => replays.count_paused_until_ms = cx.now.mono_ms + HINT_REST_MS,
             Progress::Done => {
                 replays.counted = Cursor::default();
                 self.ledger.counted(slot);
@@ -185,7 +185,7 @@ impl Hints {
     pub(crate) fn walk(&mut self, target: MemberNumber, cx: &mut Context<'_>) {
         let (me, now_ms) = (cx.config.me, cx.now.mono_ms);
         let walk = self.replays.walks.entry(target).or_default();
-        if walk.reading || walk.rests_until_ms > now_ms {
+        if walk.reading || walk.paused_until_ms > now_ms {
             return;
         }
         let next = walk.slot.or_else(|| self.ledger.slot_for(target, None, &self.moving));
@@ -199,7 +199,7 @@ impl Hints {
         if !walk.queue.is_empty() {
             self.deliver(target, slot, cx);
             // Slots may hold few hints each, so the next slot is read while these hints are under way.
-            if self.replays.walks.get(&target).is_some_and(Walk::has_room) {
+            if self.replays.walks.get(&target).is_some_and(Walk::can_read_ahead) {
                 self.walk(target, cx);
             }
             return;
@@ -212,13 +212,13 @@ impl Hints {
         walk.reading = true;
         let (after, limit) = walk.cursor.next();
         let job = cx.page(slot.hints(), after, limit);
-        self.pages.insert(job, Reader::Walk(target));
+        self.pages.insert(job, PagePurpose::Walk(target));
     }
 
     /// A page of the walk for an owner was read.
     fn walked(&mut self, target: MemberNumber, page: &Page, cx: &mut Context<'_>) {
         let slot = page.slot.of_keys();
-        let Some(walk) = self.replays.walks.get_mut(&target) else { return };
+        let walk = self.replays.walks.get_mut(&target).expect("a walk stays while it reads");
         walk.reading = false;
         if walk.slot != Some(slot) {
             // The walk has started again under a new layout.
@@ -228,22 +228,22 @@ impl Hints {
         let owners = cx.counted_owners(slot);
         let mut strays = Vec::new();
         for (key, record) in records {
-            let Ok(held) = Held::decode(record.clone()) else { continue };
+            let Ok(held) = KeyHints::decode(record.clone()) else { continue };
             if held.hints.iter().any(|hint| hint.targets.iter().any(|target| !owners.contains(target))) {
-                walk.fruitful = true;
+                walk.found_hints = true;
                 strays.push(key.clone());
             } else {
                 let ours = held.hints.into_iter().filter(|hint| hint.targets.contains(&target));
                 walk.queue.extend(ours.map(|hint| hint.write));
             }
         }
-        walk.fruitful |= !walk.queue.is_empty();
+        walk.found_hints |= !walk.queue.is_empty();
         match progress {
             Progress::More => {}
-            Progress::Retry => walk.rests_until_ms = cx.now.mono_ms + HINT_REST_MS,
+            Progress::Retry => walk.paused_until_ms = cx.now.mono_ms + HINT_REST_MS,
             Progress::Done => {
                 walk.done = true;
-                let lost = walk.cursor.damaged && !walk.fruitful;
+                let lost = walk.cursor.damaged && !walk.found_hints;
                 if lost {
                     self.ledger.give_up(target, slot);
                     self.behind.note(slot, &[target], cx.counted_owners(slot));
@@ -257,18 +257,18 @@ impl Hints {
         self.walk(target, cx);
     }
 
-    /// Goes to the next slot if all of this one was read and sent. After the last slot the walk rests: the hints that
-    /// are left were refused or are not answered yet.
+    /// Goes to the next slot if this one was read and sent completely. After the last slot the walk
+    /// pauses: the remaining hints were refused or are not acknowledged yet.
     fn leave_slot(&mut self, target: MemberNumber, slot: Slot, now_ms: u64) {
         let next = Slot::new(slot.number() + 1);
         let next = next.and_then(|next| self.ledger.slot_for(target, Some(next), &self.moving));
-        let Some(walk) = self.replays.walks.get_mut(&target) else { return };
+        let walk = self.replays.walks.get_mut(&target).expect("the caller works on this walk");
         if !walk.done || !walk.queue.is_empty() {
             return;
         }
-        (walk.slot, walk.cursor, walk.fruitful, walk.done) = (next, Cursor::default(), false, false);
+        (walk.slot, walk.cursor, walk.found_hints, walk.done) = (next, Cursor::default(), false, false);
         if next.is_none() {
-            walk.rests_until_ms = now_ms + HINT_REST_MS;
+            walk.paused_until_ms = now_ms + HINT_REST_MS;
         }
     }
 
@@ -317,7 +317,7 @@ impl Hints {
             // With a credit of 0 nothing would be sent, so the owner could never answer with a higher one.
             walk.credit_bytes = (credit_bytes as usize).max(1);
             if verdicts.contains(&Delivered::Refused) {
-                walk.rests_until_ms = cx.now.mono_ms + HINT_REST_MS;
+                walk.paused_until_ms = cx.now.mono_ms + HINT_REST_MS;
             }
         }
         for ((key, dot), verdict) in delivery.writes.into_iter().zip(verdicts) {
@@ -353,12 +353,12 @@ impl Hints {
         }
     }
 
-    /// A delivery was lost. The owner gets its hints with the next walk, after a rest.
+    /// A delivery was lost. The next walk repeats it, after a pause.
     pub(crate) fn delivery_failed(&mut self, op: OpId, target: MemberNumber, now_ms: u64) {
         if self.take_unanswered(op, target).is_some()
             && let Some(walk) = self.replays.walks.get_mut(&target)
         {
-            walk.rests_until_ms = now_ms + HINT_REST_MS;
+            walk.paused_until_ms = now_ms + HINT_REST_MS;
         }
     }
 

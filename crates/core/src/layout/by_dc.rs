@@ -24,8 +24,8 @@ pub(super) fn check(spec: &LayoutSpec) -> Result<(), LayoutError> {
 }
 
 impl LayoutSpec {
-    /// The same without some members. If nobody is left where the copies should be, the others keep N copies between
-    /// them.
+    /// This layout without some members. If no data centre with replicas has a member left, the N
+    /// replicas are spread evenly.
     pub fn without(&self, lost: &[MemberNumber]) -> LayoutSpec {
         let mut spec = self.clone();
         spec.members.retain(|member| !lost.contains(&member.number));
@@ -44,9 +44,10 @@ impl LayoutSpec {
 }
 
 impl Layout {
-    /// Whether a slot has fewer owners in the next layout: in all or, if either layout has numbers by data centre, in
-    /// any data centre. In that case also whether the first owner is in another data centre than before: its owners are
-    /// the local ones for servers that have no owner near them. Members that know no such numbers must come to the same result for layouts without them.
+    /// Whether a slot has fewer owners in the next layout. If either layout has numbers by data
+    /// centre, this also holds if any data centre has fewer owners, or if the first owner moves to
+    /// another data centre: the owners there count as local for servers without a near owner. For
+    /// layouts without such numbers, the result must equal that of older versions.
     pub(crate) fn loses_owners(&self, next: &Layout, slot: Slot) -> bool {
         let (before, after) = (self.owners(slot), next.owners(slot));
         if after.len() < before.len() {

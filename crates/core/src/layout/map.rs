@@ -35,7 +35,7 @@ pub struct MapRow {
 pub struct RoutingMap {
     /// In slot order, without a gap.
     pub rows: Vec<MapRow>,
-    /// How many slots have a master that may serve as theirs: all, unless slots had to be grouped.
+    /// How many slots have an eligible master: all, unless slots had to be grouped.
     pub owned_slots: u16,
 }
 

@@ -171,7 +171,7 @@ impl Layout {
         Arc::ptr_eq(&self.placement, &other.placement) || self.spec.places_keys_like(&other.spec)
     }
 
-    /// Whether it differs from these contents at most in its number.
+    /// Whether this layout differs from `other` at most in its epoch.
     pub fn has_contents_of(&self, other: &LayoutSpec) -> bool {
         let LayoutSpec { cluster, epoch: _, replicas, replicas_by_dc, token_key, digest_key, members } =
             &self.spec;
@@ -198,7 +198,8 @@ impl Layout {
 
     /// The owners of a slot in any order.
     pub(crate) fn owner_set(&self, slot: Slot) -> &[MemberNumber] {
-        // If all slots have the same owners, one that is in the processor's cache stands for all.
+        // If all slots have the same owners, the first slot's list serves for all, and stays in the
+        // processor's cache.
         let slot = if self.replicas() == self.spec.members.len() { Slot::FIRST } else { slot };
         self.owners(slot)
     }

@@ -56,13 +56,13 @@ type List = SmallVec<[u16; REPLICAS]>;
 
 /// Builds a [`Table`].
 #[derive(Default)]
-struct Collector {
+struct TableBuilder {
     known: BTreeMap<List, u16>,
     sets: Vec<MemberNumber>,
     index: Vec<u16>,
 }
 
-impl Collector {
+impl TableBuilder {
     /// Adds the next slot's list.
     fn push(&mut self, list: List, members: &[Member]) {
         let next = self.known.len() as u16;
@@ -94,7 +94,7 @@ pub(super) fn tables(spec: &LayoutSpec) -> (Table, Table) {
     let members = &spec.members;
     let spread = Spread::new(spec);
     let ring = runs(members);
-    let (mut owners, mut stand_ins) = (Collector::default(), Collector::default());
+    let (mut owners, mut stand_ins) = (TableBuilder::default(), TableBuilder::default());
     let (mut start, mut chosen_at) = (0, None);
     for slot in 0..u64::from(SLOTS) {
         while ring.get(start).is_some_and(|node| node.position < slot * SLOT_STEP) {

@@ -1,9 +1,10 @@
-//! The ballot that decides the next record of the chain: single-decree Paxos among the members of the newest layout
-//! (rule R20).
+//! Single-decree Paxos among the members of the newest layout. One ballot decides the next record
+//! of the layout log (rule R20).
 //!
-//! A proposer first collects promises from a majority, then asks the same voters to accept a record. If a promise names
-//! a record that was accepted before, that record may be decided already, so the proposer continues with it and not
-//! with its own. Records are bytes here: whether one may follow the newest record is judged by the caller.
+//! In the prepare phase a proposer collects promises from a majority of the acceptors. In the
+//! accept phase it asks them to accept a record. If a promise reports an accepted record, that
+//! record may be decided already, so the proposer continues with it instead of its own. Records are
+//! opaque bytes here: the caller validates them.
 
 use crate::{
     bug::Bug,
@@ -16,8 +17,8 @@ use crate::{
 use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
 
-/// What a member has promised and accepted for the epoch after the newest record. It must be on disk before any message
-/// that follows from it leaves.
+/// The acceptor's state: what a member has promised and accepted for the next epoch. It must be on
+/// disk before any message that depends on it is sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Vote {
     /// The epoch that is voted on.
@@ -79,7 +80,7 @@ fn read_number(reader: &mut Reader) -> Result<ProposalNumber, Malformed> {
 /// The effects of an input.
 #[derive(Debug, Default)]
 pub struct BallotOut {
-    /// The vote has changed. It must be on disk before anything else here takes effect.
+    /// The vote has changed. It must be on disk before the other effects are carried out.
     pub vote_changed: bool,
     /// Messages.
     pub sends: Vec<(MemberNumber, BallotMessage)>,
@@ -91,26 +92,26 @@ pub struct BallotOut {
 #[derive(Debug)]
 struct Proposal {
     number: ProposalNumber,
-    /// The record to propose unless another one was accepted before.
-    wish: Bytes,
-    voters: Vec<MemberNumber>,
-    /// The highest accepted record that the promises name.
-    found: Option<AcceptedRecord>,
-    /// Who has promised, and after that who has accepted.
+    /// The record to propose unless a promise reports an accepted one.
+    own_record: Bytes,
+    acceptors: Vec<MemberNumber>,
+    /// The highest accepted record that the promises report.
+    highest_accepted: Option<AcceptedRecord>,
+    /// The acceptors that have agreed in the present phase.
     agreed: BTreeSet<MemberNumber>,
-    /// What was proposed when a majority had promised.
+    /// The record of the accept phase; `None` in the prepare phase.
     proposed: Option<Bytes>,
     /// When to try again with a higher number, in monotonic milliseconds.
-    again_ms: u64,
+    retry_ms: u64,
 }
 
 impl Proposal {
     fn has_majority(&self) -> bool {
-        2 * self.agreed.len() > self.voters.len()
+        2 * self.agreed.len() > self.acceptors.len()
     }
 }
 
-/// One member's part in the ballot for the next record, as a voter and as a proposer.
+/// One member's two roles in Paxos: acceptor and proposer.
 #[derive(Debug)]
 pub struct Ballot {
     me: MemberNumber,
@@ -123,8 +124,9 @@ pub struct Ballot {
     highest_round: u64,
     /// The vote on disk is damaged: this member does not know what it has promised, so it does not vote on this epoch.
     abstains: bool,
-    /// When to finish a proposal that this member has accepted and nobody has finished.
-    finish_ms: Option<u64>,
+    /// When to take over a proposal that this member has accepted and whose proposer may have
+    /// stopped.
+    take_over_ms: Option<u64>,
     random: Random,
 }
 
@@ -150,7 +152,7 @@ impl Ballot {
             proposal: None,
             highest_round,
             abstains: false,
-            finish_ms: None,
+            take_over_ms: None,
             random: Random::new(seed),
         }
     }
@@ -159,7 +161,7 @@ impl Ballot {
     pub fn entered(&mut self, newest: Epoch, members: Vec<MemberNumber>) {
         self.members = members;
         self.vote = Vote::none(Epoch(newest.0 + 1));
-        (self.proposal, self.finish_ms, self.highest_round) = (None, None, 0);
+        (self.proposal, self.take_over_ms, self.highest_round) = (None, None, 0);
         self.abstains = false;
     }
 
@@ -168,12 +170,12 @@ impl Ballot {
         self.abstains = !self.bug.is(Bug::LostDiskVotes);
     }
 
-    /// Whether it neither votes nor proposes.
+    /// Whether this member neither votes nor proposes.
     pub fn abstains(&self) -> bool {
         self.abstains
     }
 
-    /// What must be on disk.
+    /// The acceptor's state, which must be on disk.
     pub fn vote(&self) -> &Vote {
         &self.vote
     }
@@ -191,49 +193,50 @@ impl Ballot {
         record: Bytes,
         without: Option<MemberNumber>,
         now_ms: u64,
-        fits: &dyn Fn(&Bytes) -> bool,
+        is_valid: &dyn Fn(&Bytes) -> bool,
     ) -> BallotOut {
         let mut out = BallotOut::default();
-        let voters = self.members.iter().copied().filter(|member| Some(*member) != without).collect();
-        self.begin(record, voters, now_ms, fits, &mut out);
+        let acceptors = self.members.iter().copied().filter(|member| Some(*member) != without).collect();
+        self.prepare(record, acceptors, now_ms, is_valid, &mut out);
         out
     }
 
-    /// A message of another member. `fits` tells whether a record may follow the newest one.
+    /// Handles a message of another member. `is_valid` tells whether a record may follow the newest
+    /// one.
     pub fn on_message(
         &mut self,
         from: MemberNumber,
         message: BallotMessage,
         now_ms: u64,
-        fits: &dyn Fn(&Bytes) -> bool,
+        is_valid: &dyn Fn(&Bytes) -> bool,
     ) -> BallotOut {
         let mut out = BallotOut::default();
-        self.take(from, message, now_ms, fits, &mut out);
+        self.handle(from, message, now_ms, is_valid, &mut out);
         out
     }
 
-    /// Time passed. Tries proposals again, and finishes those of others that have stopped.
-    pub fn on_tick(&mut self, now_ms: u64, fits: &dyn Fn(&Bytes) -> bool) -> BallotOut {
+    /// Time passed: retries this member's proposal, or takes over an abandoned one.
+    pub fn on_tick(&mut self, now_ms: u64, is_valid: &dyn Fn(&Bytes) -> bool) -> BallotOut {
         let mut out = BallotOut::default();
-        if let Some(proposal) = self.proposal.take_if(|proposal| now_ms >= proposal.again_ms) {
-            self.begin(proposal.wish, proposal.voters, now_ms, fits, &mut out);
+        if let Some(proposal) = self.proposal.take_if(|proposal| now_ms >= proposal.retry_ms) {
+            self.prepare(proposal.own_record, proposal.acceptors, now_ms, is_valid, &mut out);
         }
         if self.proposal.is_none()
-            && self.finish_ms.is_some_and(|at_ms| now_ms >= at_ms)
+            && self.take_over_ms.is_some_and(|at_ms| now_ms >= at_ms)
             && let Some(accepted) = &self.vote.accepted
         {
             let record = accepted.record.clone();
-            self.begin(record, self.members.clone(), now_ms, fits, &mut out);
+            self.prepare(record, self.members.clone(), now_ms, is_valid, &mut out);
         }
         out
     }
 
-    fn begin(
+    fn prepare(
         &mut self,
-        wish: Bytes,
-        mut voters: Vec<MemberNumber>,
+        own_record: Bytes,
+        mut acceptors: Vec<MemberNumber>,
         now_ms: u64,
-        fits: &dyn Fn(&Bytes) -> bool,
+        is_valid: &dyn Fn(&Bytes) -> bool,
         out: &mut BallotOut,
     ) {
         if self.abstains {
@@ -242,47 +245,48 @@ impl Ballot {
         self.highest_round += 1;
         let number = ProposalNumber { round: self.highest_round, proposer: self.me };
         if self.bug.is(Bug::VotersOfTheWish) {
-            let named =
-                |voter: &MemberNumber| wish.last().is_some_and(|last| voter.0 % 2 == u32::from(last % 2));
-            voters.retain(named);
+            let named = |acceptor: &MemberNumber| {
+                own_record.last().is_some_and(|last| acceptor.0 % 2 == u32::from(last % 2))
+            };
+            acceptors.retain(named);
         }
         self.proposal = Some(Proposal {
             number,
-            wish,
-            voters: voters.clone(),
-            found: None,
+            own_record,
+            acceptors: acceptors.clone(),
+            highest_accepted: None,
             agreed: BTreeSet::new(),
             proposed: None,
-            // A random part, so that two proposers do not defeat each other again and again.
-            again_ms: now_ms + BALLOT_TRY_MS + self.random.below(BALLOT_TRY_MS as usize) as u64,
+            // Jitter, so that duelling proposers do not preempt each other for ever.
+            retry_ms: now_ms + BALLOT_TRY_MS + self.random.below(BALLOT_TRY_MS as usize) as u64,
         });
-        self.ask(&voters, number, &BallotStep::Prepare, now_ms, fits, out);
+        self.broadcast(&acceptors, number, &BallotStep::Prepare, now_ms, is_valid, out);
     }
 
-    /// Sends a step to all voters. This member votes at once.
-    fn ask(
+    /// Sends a step to all acceptors. This member's own acceptor handles it directly.
+    fn broadcast(
         &mut self,
-        voters: &[MemberNumber],
+        acceptors: &[MemberNumber],
         number: ProposalNumber,
         step: &BallotStep,
         now_ms: u64,
-        fits: &dyn Fn(&Bytes) -> bool,
+        is_valid: &dyn Fn(&Bytes) -> bool,
         out: &mut BallotOut,
     ) {
         let message = BallotMessage { epoch: self.vote.epoch, number, step: step.clone() };
-        let others = voters.iter().filter(|voter| **voter != self.me);
-        out.sends.extend(others.map(|voter| (*voter, message.clone())));
-        if voters.contains(&self.me) {
-            self.take(self.me, message, now_ms, fits, out);
+        let others = acceptors.iter().filter(|acceptor| **acceptor != self.me);
+        out.sends.extend(others.map(|acceptor| (*acceptor, message.clone())));
+        if acceptors.contains(&self.me) {
+            self.handle(self.me, message, now_ms, is_valid, out);
         }
     }
 
-    fn take(
+    fn handle(
         &mut self,
         from: MemberNumber,
         message: BallotMessage,
         now_ms: u64,
-        fits: &dyn Fn(&Bytes) -> bool,
+        is_valid: &dyn Fn(&Bytes) -> bool,
         out: &mut BallotOut,
     ) {
         let BallotMessage { epoch, number, step } = message;
@@ -296,14 +300,14 @@ impl Ballot {
         let answer = match step {
             BallotStep::Prepare | BallotStep::Accept(_) if self.abstains => return,
             BallotStep::Prepare => self.promise(number, out),
-            BallotStep::Accept(record) => match self.accept(number, record, now_ms, fits, out) {
+            BallotStep::Accept(record) => match self.accept(number, record, now_ms, is_valid, out) {
                 Some(answer) => answer,
                 None => return,
             },
-            answer => return self.count(from, number, answer, now_ms, fits, out),
+            answer => return self.count_reply(from, number, answer, now_ms, is_valid, out),
         };
         match from == self.me {
-            true => self.count(from, number, answer, now_ms, fits, out),
+            true => self.count_reply(from, number, answer, now_ms, is_valid, out),
             false => out.sends.push((from, BallotMessage { epoch, number, step: answer })),
         }
     }
@@ -326,54 +330,60 @@ impl Ballot {
         number: ProposalNumber,
         record: Bytes,
         now_ms: u64,
-        fits: &dyn Fn(&Bytes) -> bool,
+        is_valid: &dyn Fn(&Bytes) -> bool,
         out: &mut BallotOut,
     ) -> Option<BallotStep> {
         if number < self.vote.promised && !self.bug.is(Bug::VoteBelowPromise) {
             return Some(BallotStep::Denied(self.vote.promised));
         }
-        if !fits(&record) {
+        if !is_valid(&record) {
             return None;
         }
         self.vote.promised = number;
         self.vote.accepted = Some(AcceptedRecord { number, record });
         out.vote_changed = true;
-        // Members do not all begin to finish it at the same time.
+        // Jitter, so that the acceptors do not all take over at the same time.
         let wait_ms = BALLOT_FINISH_MS + self.random.below(BALLOT_FINISH_MS as usize) as u64;
-        self.finish_ms = Some(now_ms + wait_ms);
+        self.take_over_ms = Some(now_ms + wait_ms);
         Some(BallotStep::Accepted)
     }
 
-    /// An answer to this member's proposal.
-    fn count(
+    /// Counts an acceptor's reply to this member's proposal.
+    fn count_reply(
         &mut self,
         from: MemberNumber,
         number: ProposalNumber,
         answer: BallotStep,
         now_ms: u64,
-        fits: &dyn Fn(&Bytes) -> bool,
+        is_valid: &dyn Fn(&Bytes) -> bool,
         out: &mut BallotOut,
     ) {
         let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.number == number) else {
             return;
         };
-        if !proposal.voters.contains(&from) {
+        if !proposal.acceptors.contains(&from) {
             return;
         }
         match (answer, &proposal.proposed) {
             (BallotStep::Promise(accepted), None) => {
                 proposal.agreed.insert(from);
-                let known = proposal.found.as_ref().map_or(ProposalNumber::NONE, |found| found.number);
-                proposal.found = accepted.filter(|it| it.number > known).or(proposal.found.take());
+                let known = proposal
+                    .highest_accepted
+                    .as_ref()
+                    .map_or(ProposalNumber::NONE, |highest_accepted| highest_accepted.number);
+                proposal.highest_accepted =
+                    accepted.filter(|it| it.number > known).or(proposal.highest_accepted.take());
                 if !proposal.has_majority() {
                     return;
                 }
-                let found = proposal.found.take().filter(|_| !self.bug.is(Bug::FoundVoteIgnored));
-                let record = found.map_or_else(|| proposal.wish.clone(), |found| found.record);
+                let highest_accepted =
+                    proposal.highest_accepted.take().filter(|_| !self.bug.is(Bug::FoundVoteIgnored));
+                let record = highest_accepted
+                    .map_or_else(|| proposal.own_record.clone(), |highest_accepted| highest_accepted.record);
                 proposal.proposed = Some(record.clone());
                 proposal.agreed.clear();
-                let voters = proposal.voters.clone();
-                self.ask(&voters, number, &BallotStep::Accept(record), now_ms, fits, out);
+                let acceptors = proposal.acceptors.clone();
+                self.broadcast(&acceptors, number, &BallotStep::Accept(record), now_ms, is_valid, out);
             }
             (BallotStep::Accepted, Some(_)) => {
                 proposal.agreed.insert(from);
@@ -384,7 +394,7 @@ impl Ballot {
             (BallotStep::Denied(promised), _) => {
                 self.highest_round = self.highest_round.max(promised.round);
                 let soon_ms = now_ms + 1 + self.random.below(BALLOT_TRY_MS as usize) as u64;
-                proposal.again_ms = proposal.again_ms.min(soon_ms);
+                proposal.retry_ms = proposal.retry_ms.min(soon_ms);
             }
             _ => {}
         }

@@ -1,7 +1,8 @@
-//! One server's part in the chain: it fetches records that it lacks, enters them one after another, and takes part in
-//! the ballot for the next one.
+//! One server's replica of the layout log. It fetches missing records, *enters* them in order
+//! (stores each, and has all shards work under it), and takes part in the ballot for the next
+//! record.
 
-use super::{Ballot, BallotOut, LayoutRecord, Unfit, Vote, leave::Leaving};
+use super::{Ballot, BallotOut, LayoutRecord, Unfit, Vote, leave::Removal};
 use crate::{
     bug::Bug,
     ids::{Epoch, MemberNumber, NodeId},
@@ -19,15 +20,15 @@ use alloc::{
 use bytes::Bytes;
 use core::cell::RefCell;
 
-/// What an operator wants of the layout. Each names the epoch that the operator has seen: if another record was decided
-/// in the meantime, the change is refused and must be planned again.
+/// An operator's request to change the layout. Each names the epoch that the operator has seen: if
+/// another record was decided in the meantime, the request is refused and must be planned again.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LayoutChange {
     /// Begin a change to these members, weights and number of replicas.
     Begin {
         /// The epoch on which the change was planned.
         on: Epoch,
-        /// The wanted layout. Its epoch does not matter.
+        /// The target layout. Its epoch is ignored.
         wanted: LayoutSpec,
         /// Members that leave and will not come back.
         dead: Vec<MemberNumber>,
@@ -41,7 +42,8 @@ pub enum LayoutChange {
         /// Its new node id.
         node: NodeId,
     },
-    /// Go on without members that are gone for good, when the others are no majority. Nobody votes on that.
+    /// Go on without members that are gone for good, when the survivors are no majority. This
+    /// bypasses Paxos.
     Recover {
         /// The newest epoch.
         on: Epoch,
@@ -74,7 +76,7 @@ pub struct ChainOut {
     pub conflict: Option<MemberNumber>,
 }
 
-/// See the module.
+/// One server's replica of the layout log.
 #[derive(Debug)]
 pub struct Chain {
     pub(super) me: MemberNumber,
@@ -82,11 +84,12 @@ pub struct Chain {
     pub(super) newest: Arc<LayoutRecord>,
     /// The record after it, while the shards change to it.
     entering: Option<Arc<LayoutRecord>>,
-    /// Records after that one.
+    /// Received records that follow `entering`.
     waiting: VecDeque<Bytes>,
     ballot: Ballot,
     reports: Reports,
-    /// The last record that was decoded, by its stored form: a voter, the ballot and the chain look at the same one.
+    /// Caches the last decoded record by its bytes: the acceptor, the proposer and the log all
+    /// decode the same record.
     decoded: Decoded,
     /// When this server proposes the next step of the change that is under way, in monotonic milliseconds; `None` while
     /// a member is awaited.
@@ -94,7 +97,7 @@ pub struct Chain {
     random: Random,
     /// Until when records are not asked for again, in monotonic milliseconds.
     asked_until_ms: u64,
-    pub(super) leaving: Leaving,
+    pub(super) leaving: Removal,
 }
 
 impl Chain {
@@ -118,7 +121,7 @@ impl Chain {
             advance_ms: None,
             random: Random::new(seed ^ 1),
             asked_until_ms: 0,
-            leaving: Leaving::default(),
+            leaving: Removal::default(),
         }
     }
 
@@ -132,8 +135,8 @@ impl Chain {
         &self.newest
     }
 
-    /// Proposes the record that an operator wants. It replaces an earlier proposal of this server that is not decided
-    /// yet. Another server's record may be decided instead.
+    /// Proposes the record for an operator's request. It replaces an undecided proposal of this
+    /// server. Another server's record may be decided instead.
     pub fn change(&mut self, change: LayoutChange, now_ms: u64) -> Result<ChainOut, Unfit> {
         let (LayoutChange::Begin { on, .. }
         | LayoutChange::Renew { on, .. }
@@ -172,8 +175,8 @@ impl Chain {
     ) -> Result<ChainOut, Unfit> {
         self.newest
             .may_be_followed_by(record, &|member| self.reports.is_ready(member, self.newest.epoch()))?;
-        let fits = |record: &Bytes| fits(&self.newest, &self.decoded, record);
-        let out = self.ballot.propose(record.encode().into(), without, now_ms, &fits);
+        let is_valid = |record: &Bytes| is_valid(&self.newest, &self.decoded, record);
+        let out = self.ballot.propose(record.encode().into(), without, now_ms, &is_valid);
         Ok(self.voted(out))
     }
 
@@ -210,8 +213,8 @@ impl Chain {
     ) -> ChainOut {
         match message {
             ChainMessage::Ballot(message) => {
-                let fits = |record: &Bytes| fits(&self.newest, &self.decoded, record);
-                let out = self.ballot.on_message(from, message, now_ms, &fits);
+                let is_valid = |record: &Bytes| is_valid(&self.newest, &self.decoded, record);
+                let out = self.ballot.on_message(from, message, now_ms, &is_valid);
                 self.voted(out)
             }
             ChainMessage::Fetch { after } => {
@@ -222,7 +225,8 @@ impl Chain {
                 }
                 out
             }
-            // The answer to a question of a server that has left.
+            // After leaving, this server fetches records only to learn which members know of its
+            // removal.
             ChainMessage::Records(_) if self.has_left() => {
                 self.informed(from);
                 ChainOut::default()
@@ -239,10 +243,10 @@ impl Chain {
     /// goes on.
     pub fn on_tick(&mut self, now_ms: u64) -> ChainOut {
         if self.has_left() {
-            return ChainOut { sends: self.ask_who_knows(now_ms), ..ChainOut::default() };
+            return ChainOut { sends: self.poll_members(now_ms), ..ChainOut::default() };
         }
-        let fits = |record: &Bytes| fits(&self.newest, &self.decoded, record);
-        let out = self.ballot.on_tick(now_ms, &fits);
+        let is_valid = |record: &Bytes| is_valid(&self.newest, &self.decoded, record);
+        let out = self.ballot.on_tick(now_ms, &is_valid);
         let out = self.voted(out);
         let may_advance = self.newest.next().is_some()
             && self.entering.is_none()
@@ -253,7 +257,8 @@ impl Chain {
             self.advance_ms = None;
             return out;
         }
-        // One of the members is first. The others notice its proposal, or propose the same record.
+        // After a random delay one member proposes first. The others see its proposal, or propose
+        // the same record.
         let delay_ms = self.random.below(ADVANCE_MS as usize) as u64;
         if now_ms < *self.advance_ms.get_or_insert(now_ms + delay_ms) || out.vote.is_some() {
             return out;
@@ -364,8 +369,9 @@ fn decode(bytes: Bytes, newest: &LayoutRecord, last: &Decoded) -> Result<Arc<Lay
     Ok(record)
 }
 
-/// Whether a record may follow the newest one, for voters. Its proposer has checked who is ready (rule R21).
-fn fits(newest: &LayoutRecord, last: &Decoded, record: &Bytes) -> bool {
+/// The acceptors' check that a record may follow the newest one. The proposer has checked who is
+/// ready (rule R21).
+fn is_valid(newest: &LayoutRecord, last: &Decoded, record: &Bytes) -> bool {
     let record = decode(record.clone(), newest, last);
     record.is_ok_and(|record| newest.may_be_followed_by(&record, &|_| true).is_ok())
 }

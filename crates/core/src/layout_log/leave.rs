@@ -1,6 +1,6 @@
-//! A server that has left stays until a majority of the members knows the record without it (rule R27): a member that was
-//! restarting meanwhile may need this server to learn of that record, because the members of the record before decide what
-//! comes next.
+//! A removed server stays until a majority of the members knows the record that removes it (rule
+//! R27). A member that was restarting may need this server to learn that record, because the
+//! members of the previous record decide it.
 
 use super::Chain;
 use crate::{
@@ -10,9 +10,9 @@ use crate::{
 };
 use alloc::{collections::BTreeSet, vec::Vec};
 
-/// See the module.
+/// Tracks which members know that this server was removed.
 #[derive(Debug, Default)]
-pub(super) struct Leaving {
+pub(super) struct Removal {
     /// The members that have the record.
     informed: BTreeSet<MemberNumber>,
     asked_ms: Option<u64>,
@@ -24,7 +24,7 @@ impl Chain {
         self.newest.member(self.me).is_none()
     }
 
-    /// For a server that has left: whether the others need it no more.
+    /// Whether this server was removed and a majority of the members knows that.
     pub fn may_stop(&self) -> bool {
         let members = self.newest.members();
         let informed = members.iter().filter(|member| self.leaving.informed.contains(member));
@@ -36,8 +36,8 @@ impl Chain {
         self.leaving.informed.insert(member);
     }
 
-    /// Asks the members for the newest record: who has it answers with it.
-    pub(super) fn ask_who_knows(&mut self, now_ms: u64) -> Vec<(MemberNumber, ChainMessage)> {
+    /// Asks the uninformed members for the newest record. A reply proves that the member has it.
+    pub(super) fn poll_members(&mut self, now_ms: u64) -> Vec<(MemberNumber, ChainMessage)> {
         if self.leaving.asked_ms.is_some_and(|asked_ms| now_ms < asked_ms + LAYOUT_AGAIN_MS) {
             return Vec::new();
         }

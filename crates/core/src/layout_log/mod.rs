@@ -1,4 +1,4 @@
-//! The chain of layouts: how the members of a cluster agree on every change of it.
+//! The layout log: a replicated log of layouts, with one Paxos instance for each record.
 //!
 //! A change has three steps: new owners copy their slots, then operations need the old and the new owners for a short
 //! time, then the old owners let go. Each step is a record with an epoch of its own, decided once by a majority of the
@@ -7,9 +7,9 @@
 //! | file | contents |
 //! |---|---|
 //! | `record` | the records, which may follow which, and whom each step waits for |
-//! | `ballot` | the vote on the next record |
-//! | `follow` | one server's part: fetches, enters and decides records |
-//! | `leave` | until when a server that has left must stay |
+//! | `ballot` | single-decree Paxos for the next record |
+//! | `follow` | one server's replica of the log: fetches, enters and proposes records |
+//! | `leave` | how long a removed server must stay |
 
 mod ballot;
 mod follow;

@@ -1,4 +1,5 @@
-//! One record of the chain: a step of a change of the layout, and which records may follow it (rule R19).
+//! One record of the layout log: a step of a layout change, and which records may follow it (rule
+//! R19).
 
 use crate::{
     ids::{Epoch, MemberNumber, NodeId},
@@ -12,19 +13,19 @@ use bytes::Bytes;
 use core::{fmt, hash::Hasher, iter};
 use siphasher::sip128::{Hasher128, SipHasher24};
 
-/// How far a change of the layout has come.
+/// How far a layout change has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stage {
     /// No change is under way.
     Stable,
-    /// New owners copy their slots. Operations need a level of the current owners.
+    /// New owners copy their slots. Requests need their level among the current owners.
     Copy,
-    /// Operations need their level of the current and of the next owners.
+    /// Joint consensus: requests need their level among both the current and the next owners.
     Joint,
 }
 
 impl Stage {
-    /// Its name in answers for programs.
+    /// The name in machine-readable output.
     pub fn name(self) -> &'static str {
         match self {
             Stage::Stable => "stable",
@@ -43,7 +44,7 @@ pub struct NextLayout {
     pub dead: Vec<MemberNumber>,
 }
 
-/// A record of the chain. It never changes.
+/// An immutable record of the layout log.
 #[derive(Clone, Debug)]
 pub struct LayoutRecord {
     /// The digest of the record before it; 0 for the first.
@@ -70,7 +71,7 @@ pub enum Unfit {
     NumberUsed,
     /// This member has not reported that it is ready.
     Awaits(MemberNumber),
-    /// The wanted layout is not valid.
+    /// The target layout is not valid.
     Layout(LayoutError),
     /// This server cannot read its vote, so another one must propose the change.
     NoVote,
@@ -145,7 +146,7 @@ impl LayoutRecord {
         self.next.as_ref()
     }
 
-    /// The servers that keep a slot: its owners, and while a change is under way also those that it adds.
+    /// The servers that keep a slot: its owners and, during a change, its future owners.
     pub fn holders(&self, slot: Slot) -> &[MemberNumber] {
         match &self.holders {
             None => self.layout.owners(slot),
@@ -153,7 +154,7 @@ impl LayoutRecord {
         }
     }
 
-    /// The stand-ins of a slot. A member that leaves is none.
+    /// The stand-ins of a slot, without members that are leaving.
     pub fn stand_ins(&self, slot: Slot) -> &[MemberNumber] {
         match &self.holders {
             None => self.layout.stand_ins(slot),
@@ -161,7 +162,7 @@ impl LayoutRecord {
         }
     }
 
-    /// The next owners of a slot, if operations need their level of these as well.
+    /// The next owners of a slot, if requests need their level among them as well.
     pub fn joint_owners(&self, slot: Slot) -> Option<&[MemberNumber]> {
         let next = self.next.as_ref().filter(|_| self.stage == Stage::Joint)?;
         Some(next.layout.owners(slot))
@@ -233,10 +234,11 @@ impl LayoutRecord {
         hasher.finish128().as_u128()
     }
 
-    /// The record that begins a change to `members` and `replicas`. `dead` are members that leave and will not return.
-    pub fn begin(&self, wanted: LayoutSpec, dead: Vec<MemberNumber>) -> Result<LayoutRecord, LayoutError> {
+    /// The record that begins a change to the `target` layout. `dead` are members that leave and
+    /// will not return.
+    pub fn begin(&self, target: LayoutSpec, dead: Vec<MemberNumber>) -> Result<LayoutRecord, LayoutError> {
         let epoch = self.next_epoch();
-        let layout = Arc::new(Layout::like(LayoutSpec { epoch, ..wanted }, &[&*self.layout])?);
+        let layout = Arc::new(Layout::like(LayoutSpec { epoch, ..target }, &[&*self.layout])?);
         let highest_number = self.highest_number.max(highest(&layout));
         let next = Some(NextLayout { layout, dead });
         Ok(self.following(Stage::Copy, &self.layout, highest_number, next))
@@ -259,15 +261,15 @@ impl LayoutRecord {
         self.next.is_some().then(|| self.following(Stage::Stable, &self.layout, self.highest_number, None))
     }
 
-    /// The layout that stays valid, without the lost ones, when half of the members are gone for good (rule R28): the
-    /// present one. Only if nobody of it is left, the next one.
+    /// The layout from which a cluster recovers after losing half of its members (rule R28): the
+    /// present layout, or the next layout if no present member survives.
     pub fn recovered_from(&self, lost: &[MemberNumber]) -> &Arc<Layout> {
         let is_left = self.layout.spec().members.iter().any(|member| !lost.contains(&member.number));
         let next = self.next.as_ref().filter(|_| !is_left).map(|next| &next.layout);
         next.unwrap_or(&self.layout)
     }
 
-    /// The record under which the rest goes on without the lost members.
+    /// The record under which the survivors go on without the lost members.
     pub fn recover(&self, lost: &[MemberNumber]) -> Result<LayoutRecord, LayoutError> {
         let spec = self.recovered_from(lost).spec().without(lost);
         Ok(self.following(Stage::Stable, &Layout::new(spec)?, self.highest_number, None))
@@ -369,7 +371,7 @@ impl LayoutRecord {
         match (changed.next(), changed.next()) {
             (Some((member, node)), None) => {
                 let is_new = layouts(self).iter().all(|old| old.by_node(node).is_none());
-                is_new && self.with_node(member, node).is_ok_and(|wanted| wanted.is_same(record))
+                is_new && self.with_node(member, node).is_ok_and(|target| target.is_same(record))
             }
             _ => false,
         }
@@ -404,7 +406,8 @@ impl LayoutRecord {
         LayoutRecord::decode_after(bytes, None)
     }
 
-    /// Like [`LayoutRecord::decode`]. Tables that the record before has as well are not computed again.
+    /// Like [`LayoutRecord::decode`], but reuses the placement tables of `newest` where they are
+    /// equal.
     pub fn decode_after(bytes: Bytes, newest: Option<&LayoutRecord>) -> Result<LayoutRecord, Malformed> {
         let known = newest.map(|newest| {
             let next = newest.next.as_ref().map(|next| &next.layout);
@@ -467,7 +470,8 @@ fn fetchers<'a>(
     next: &'a Layout,
     slot: Slot,
 ) -> impl Iterator<Item = MemberNumber> + 'a {
-    // With fewer owners than before, also those that remain may lack a write that the others have.
+    // If the slot loses owners, a remaining owner may lack a write that only the removed owners
+    // have.
     let all_catch_up = stage == Stage::Joint && present.loses_owners(next, slot);
     let before = present.owners(slot);
     next.owners(slot).iter().copied().filter(move |owner| all_catch_up || !before.contains(owner))

@@ -1,7 +1,7 @@
 //! Messages with which one owner finds out what it lacks and fetches it from another: for anti-entropy, GC rounds and
 //! rebuilds.
 //!
-//! Every question has a session of the asker, which the answer returns. The slot is in the message around it.
+//! Every question has a session of the requester, which the answer returns. The slot is in the message around it.
 
 use super::Stamp;
 use crate::{hlc::Hlc, tree::Sum, version::Write};
@@ -55,9 +55,9 @@ pub enum Exchange {
     Sums {
         /// The session.
         session: u64,
-        /// The asker's write fence and GC watermark.
+        /// The requester's write fence and GC watermark.
         lines: Lines,
-        /// The asker wants to fetch everything that differs. So the answering owner notes whether a repair changes the
+        /// The requester wants to fetch everything that differs. So the answering owner notes whether a repair changes the
         /// slot meanwhile.
         watch: bool,
     },
@@ -95,7 +95,7 @@ pub enum Exchange {
     Want {
         /// The session.
         session: u64,
-        /// The asker's write fence and GC watermark.
+        /// The requester's write fence and GC watermark.
         lines: Lines,
         /// The keys.
         keys: Vec<Bytes>,
@@ -113,7 +113,7 @@ pub enum Exchange {
     Rebuild {
         /// Identifies the question.
         session: u64,
-        /// The asker's write fence and GC watermark.
+        /// The requester's write fence and GC watermark.
         lines: Lines,
         /// Only keys above this one.
         after: Option<Bytes>,
@@ -178,7 +178,7 @@ impl Exchange {
         }
     }
 
-    /// The asker's session.
+    /// The requester's session.
     pub fn session(&self) -> u64 {
         match self {
             Exchange::Roots { session, .. }
@@ -200,7 +200,7 @@ impl Exchange {
         }
     }
 
-    /// About how many bytes it has when encoded.
+    /// The approximate encoded size, in bytes.
     pub fn bytes(&self) -> usize {
         48 + match self {
             Exchange::Groups { groups: roots, .. } | Exchange::SlotRoots { roots, .. } => 16 * roots.len(),

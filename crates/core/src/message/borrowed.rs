@@ -1,11 +1,12 @@
-//! The four messages of most `GET`s and `SET`s, in a form that borrows its bytes. A receiver handles them where they
-//! arrived, without reference counts. They mean the same as the [`Message`] that they convert to.
+//! The four messages of the fast path of `GET` and `SET`, in a form that borrows its bytes. A
+//! receiver handles them in its input buffer, without reference counts. They mean the same as the
+//! [`Message`] that they convert to.
 
 use super::{Body, Message, OpId, ReadVerdict, Stamp, WriteVerdict};
 use crate::{hlc::Hlc, ids::Epoch, slot::Slot};
 use bytes::Bytes;
 
-/// See the module.
+/// A [`Message`] of the fast path that borrows its bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MessageRef<'a> {
     /// The epoch of the sender's layout.

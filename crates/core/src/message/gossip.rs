@@ -14,7 +14,7 @@ use crate::{
 use alloc::vec::Vec;
 use smallvec::{SmallVec, smallvec};
 
-/// How far a member has come: first its processes are compared, then the heartbeats of the same process.
+/// A member's logical clock. Ordered by process first, then by heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Beat {
     /// How many processes have started on its data folder; 0: nothing is known of it.
@@ -30,7 +30,8 @@ pub struct Mark {
     pub member: MemberNumber,
     /// The highest beat that the sender knows.
     pub beat: Beat,
-    /// The heartbeat at which the contents that the sender has were written, if by the same process; 0: it has none.
+    /// The heartbeat at which the sender's copy of the member's state was written; 0 if it has none from
+    /// this process.
     pub held: u64,
 }
 
@@ -43,7 +44,7 @@ pub struct Suspicion {
     pub beat: Beat,
 }
 
-/// What a server says of itself, besides its heartbeat.
+/// The state that a server gossips about itself, besides its heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Contents {
     /// The epoch of its layout.
@@ -149,12 +150,12 @@ impl Contents {
         Epoch(self.load.get(READY).copied().unwrap_or(0))
     }
 
-    /// What keeps the server from serving as an owner, for health checks. Servers of older versions say nothing.
+    /// What keeps the server from serving as an owner, for health checks. Older versions do not report it.
     pub fn condition(&self) -> Option<u64> {
         self.load.get(CONDITION).copied()
     }
 
-    /// What the server says for automatic scaling. Servers of older versions say nothing.
+    /// The report for automatic scaling. Older versions do not report it.
     pub fn report(&self) -> Report {
         Report::decode(self.load.get(REPORT).copied().unwrap_or(0))
     }

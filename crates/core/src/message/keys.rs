@@ -7,7 +7,8 @@ use bytes::Bytes;
 /// The live keys of some slots at one server, in the order of their [`Point`]s.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KeyList {
-    /// Each key with the upper half of its record's digest. 0: the server is a stand-in and has hints of the key.
+    /// Each key with the upper half of its record's digest. The digest is 0 if the server is a
+    /// stand-in with hints for the key.
     pub keys: Vec<(Bytes, u64)>,
     /// The list ends before this point. `None`: nothing follows in the slots that were asked for.
     pub upto: Option<Point>,

@@ -1,13 +1,13 @@
-//! Messages about the records of layouts, as values.
+//! Messages about the layout records, as values.
 
 use crate::ids::{Epoch, MemberNumber};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// A message between servers about the chain. It is valid under any layout.
+/// A message about the layout log. It is valid under any layout.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ChainMessage {
-    /// A step of the ballot for the next record.
+    /// A Paxos message for the next record.
     Ballot(BallotMessage),
     /// Asks for the records after this epoch.
     Fetch {
@@ -32,7 +32,7 @@ impl ProposalNumber {
     pub const NONE: ProposalNumber = ProposalNumber { round: 0, proposer: MemberNumber(0) };
 }
 
-/// A record that a voter has accepted, and the proposal with which it came.
+/// A record that an acceptor has accepted, with the number of its proposal.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AcceptedRecord {
     /// The proposal.
@@ -41,7 +41,7 @@ pub struct AcceptedRecord {
     pub record: Bytes,
 }
 
-/// A message between a proposer and a voter.
+/// A Paxos message between a proposer and an acceptor.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BallotMessage {
     /// The epoch that is voted on.
@@ -55,14 +55,14 @@ pub struct BallotMessage {
 /// The content of a [`BallotMessage`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BallotStep {
-    /// Asks a voter to accept no lower proposal.
+    /// Phase 1a: asks an acceptor to accept no lower proposal.
     Prepare,
-    /// The voter will not, and has accepted this record before.
+    /// Phase 1b: the acceptor promises that, and reports the last record that it has accepted.
     Promise(Option<AcceptedRecord>),
-    /// Asks a voter to accept this record.
+    /// Phase 2a: asks an acceptor to accept this record.
     Accept(Bytes),
-    /// The voter has accepted it.
+    /// Phase 2b: the acceptor has accepted the record.
     Accepted,
-    /// The voter has promised this higher proposal.
+    /// A refusal: the acceptor has promised this higher number.
     Denied(ProposalNumber),
 }

@@ -146,11 +146,11 @@ pub struct StampedRecord {
 /// The answer of a replica or stand-in to a write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WriteVerdict {
-    /// It has the write, perhaps already since an earlier attempt.
+    /// The receiver has the write, perhaps since an earlier attempt.
     Taken {
-        /// Whether the write is on its disk.
+        /// Whether the write is on the receiver's disk.
         durable: bool,
-        /// If its mark is above this plain write: what it knows of the key.
+        /// If the receiver's mark is above this plain write: its context of the key.
         beaten_by: Option<Box<Token>>,
     },
     /// Nothing was applied: the time of the write is at or below the write fence, or too many tasks wait at the
@@ -158,43 +158,43 @@ pub enum WriteVerdict {
     TooOld,
     /// Nothing was applied: the disk is full, the replica overloaded or its copy damaged.
     Refused,
-    /// Nothing was applied: the stand-in has no room for more.
+    /// Nothing was applied: the stand-in's hint budget is used up.
     NoRoom,
 }
 
 /// The answer of a replica or stand-in to a read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReadVerdict {
-    /// Its record has the digest that the coordinator sent.
+    /// The replica's record has the digest that the coordinator sent.
     Same {
-        /// The state of its slot.
+        /// The state of the replica's slot.
         stamp: Stamp,
     },
-    /// Its record.
+    /// The replica's record.
     Record(StampedRecord),
     /// What a stand-in knows from its hints, encoded as a record. It must not be used for read repair.
     Hints(Bytes),
-    /// Its copy is damaged, or it is overloaded.
+    /// The replica's copy is damaged, or the replica is overloaded.
     Refused,
 }
 
 /// The answer of an owner to a read repair.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RepairVerdict {
-    /// It has at least what was sent.
+    /// The owner has at least the records that were sent.
     Joined {
-        /// On its disk.
+        /// Whether they are on its disk.
         durable: bool,
     },
-    /// Nothing was applied: a stamp has a lower write fence or GC watermark than the owner. The coordinator must raise
-    /// the lower ones to these and read again.
+    /// Nothing was applied: a stamp has lower watermarks than the owner. The coordinator must raise
+    /// them to these values and read again.
     Again {
-        /// Its write fence.
+        /// The owner's write fence.
         fence: Hlc,
-        /// Its GC watermark.
+        /// The owner's GC watermark.
         watermark: Hlc,
     },
-    /// It has what was sent and also a later plain write, so what was read is no longer the latest.
+    /// The owner has the records and also a later plain write, so the read's result is outdated.
     Newer,
     /// Nothing was applied.
     Refused,
@@ -219,17 +219,17 @@ pub enum Body {
         /// The write; holds the key.
         write: Arc<Write>,
     },
-    /// A write from its coordinator, for an owner that passes it on to others in its data centre. So one copy crosses
-    /// between the data centres.
+    /// A write from its coordinator, for an owner that relays it to the other owners in its data
+    /// centre. So only one copy crosses between data centres.
     SharedWrite {
         /// The operation.
         op: OpId,
-        /// The other owners.
+        /// The owners to relay the write to.
         pass_to: SmallVec<[MemberNumber; 2]>,
         /// The write; holds the key.
         write: Arc<Write>,
     },
-    /// A write that another owner passes on. The answer goes to the coordinator.
+    /// A write that another owner relays. The answer goes to the coordinator.
     PassedWrite {
         /// The operation.
         op: OpId,
@@ -238,25 +238,26 @@ pub enum Body {
         /// The write; holds the key.
         write: Arc<Write>,
     },
-    /// A plain write from its coordinator, for an owner that probably has the same record as the coordinator had. Then the
-    /// owner stores the new record as it is. Any other owner joins the write, which the new record contains.
+    /// The fast path of a plain write. An owner whose record equals the coordinator's old record
+    /// stores the new record as it is. Any other owner joins the write that the new record
+    /// contains.
     Overwrite {
         /// The operation.
         op: OpId,
         /// The key.
         key: Bytes,
-        /// The beginning of the old record, up to its value: whoever has the same beginning has the same record.
+        /// The old record up to its value. Equal prefixes imply equal records.
         over: Bytes,
         /// What the change adds to the sum of the key's leaf.
         change: u128,
         /// The new record.
         record: Bytes,
     },
-    /// The answer.
+    /// The answer to a write or a hint.
     WriteAck {
         /// The operation.
         op: OpId,
-        /// What became of it.
+        /// Whether the write was taken.
         verdict: WriteVerdict,
     },
     /// Asks for the record of a key.
@@ -270,7 +271,7 @@ pub enum Body {
         /// Whether the answer must be on disk.
         durable: bool,
     },
-    /// The answer.
+    /// The answer to [`Body::Read`].
     ReadAck {
         /// The operation.
         op: OpId,
@@ -286,11 +287,11 @@ pub enum Body {
         /// The answers that were read, at most one per replica.
         records: Vec<StampedRecord>,
     },
-    /// The answer.
+    /// The answer to [`Body::Repair`].
     RepairAck {
         /// The operation.
         op: OpId,
-        /// What became of it.
+        /// Whether the records were joined.
         verdict: RepairVerdict,
     },
     /// A client's request, for a server that can coordinate it. The receiver may forward it again only if it is a write
@@ -301,11 +302,11 @@ pub enum Body {
         /// The request.
         request: Box<Request>,
     },
-    /// The answer.
+    /// The answer to [`Body::Forward`].
     ForwardAck {
         /// The operation.
         op: OpId,
-        /// How it ended.
+        /// How the request ended.
         outcome: Box<Outcome>,
     },
     /// Asks what a replica holds of a key, for `explain`.
@@ -315,7 +316,7 @@ pub enum Body {
         /// The key.
         key: Bytes,
     },
-    /// The answer.
+    /// The answer to [`Body::Probe`].
     ProbeAck {
         /// The operation.
         op: OpId,
@@ -368,7 +369,7 @@ pub enum Body {
         /// First and last slot of each range.
         ranges: Vec<(Slot, Slot)>,
     },
-    /// The answer.
+    /// The answer to [`Body::Count`].
     CountAck {
         /// The operation.
         op: OpId,
@@ -381,51 +382,52 @@ pub enum Body {
         op: OpId,
         /// Only keys from here on.
         from: Point,
-        /// No further slot is begun once there are as many keys.
+        /// The receiver begins no further slot once it has this many keys.
         wanted: u32,
         /// First and last slot of each range.
         ranges: Vec<(Slot, Slot)>,
     },
-    /// The answer.
+    /// The answer to [`Body::List`].
     ListAck {
         /// The operation.
         op: OpId,
-        /// The keys; `None` if there was no room for the question.
+        /// The keys; `None` if the receiver is overloaded.
         list: Option<KeyList>,
     },
-    /// Asks for the promise to accept no proposal for the key with a lower number.
+    /// Paxos prepare: asks for the promise to accept no lower proposal for the key.
     Promise {
         /// The operation.
         op: OpId,
         /// The number of the first proposal under the promise, less 1.
         number: u64,
-        /// The asker's write fence and GC watermark for the slot.
+        /// The proposer's watermarks for the slot.
         lines: Lines,
         /// The key.
         key: Bytes,
     },
-    /// A write that takes effect once a majority has accepted it.
+    /// Paxos accept: a write that takes effect once a majority has accepted it.
     Propose {
         /// The operation.
         op: OpId,
         /// The GC watermark under which the write was computed.
         watermark: Hlc,
-        /// The write repeats the plain value that was there. Causal versions stay as they are, also those that it does not
-        /// know.
+        /// The write only repeats the present plain value. All causal versions stay, also those
+        /// outside its context.
         repeats: bool,
-        /// The write was computed from what a majority had after its changes were requested. So a plain write that it does not
-        /// know, and that wins over it, is concurrent with them (rule R37).
+        /// The write was computed from a majority's state that was read after its
+        /// read-modify-writes arrived. So an unknown plain write that wins over it is concurrent
+        /// with them (rule R37).
         current: bool,
         /// The write; holds the key and the number of the proposal.
         write: Arc<Write>,
     },
-    /// The answer to either.
+    /// An acceptor's answer to prepare or accept.
     Vote {
         /// The operation.
         op: OpId,
         /// The number in the question.
         number: u64,
-        /// What the owner says.
+        /// The promise, acceptance or refusal.
         vote: Vote,
     },
     /// Anti-entropy, and fetching records for GC rounds and rebuilds.
@@ -438,7 +440,7 @@ pub enum Body {
         /// The sender's monotonic milliseconds, which the answer returns.
         sent_ms: u64,
     },
-    /// The answer.
+    /// The answer to [`Body::Ping`].
     Pong {
         /// As in the ping.
         sent_ms: u64,
@@ -447,7 +449,7 @@ pub enum Body {
     },
     /// Goes before the answer to a ping while the sender's disk is full. Valid under any layout.
     DiskFull,
-    /// The same, if the disk has no room for deletes either.
+    /// Like [`Body::DiskFull`], if the disk is too full even for deletes.
     DiskExhausted,
     /// The sender stops, and takes no new work in the cell of the message's slot. Valid under any layout.
     Stopping,
@@ -455,7 +457,7 @@ pub enum Body {
     Drained,
     /// Heartbeats and entries of members. Valid under any layout.
     Gossip(GossipMessage),
-    /// Records of layouts, and the ballot for the next one. Valid under any layout.
+    /// Layout records, and the ballot for the next one. Valid under any layout.
     Chain(ChainMessage),
     /// A script that a client has sent, so that it can be named by its digest everywhere. Valid under any layout.
     Script(Bytes),

@@ -74,19 +74,3 @@ pub enum RoundStep {
         lines: Lines,
     },
 }
-
-impl RoundStep {
-    /// The round; `None` for a fact, which belongs to no round.
-    pub fn round(&self) -> Option<u64> {
-        match self {
-            RoundStep::Ask { round }
-            | RoundStep::Floor { round, .. }
-            | RoundStep::Pull { round, .. }
-            | RoundStep::Pulled { round, .. }
-            | RoundStep::Push { round, .. }
-            | RoundStep::Confirm { round, .. }
-            | RoundStep::Void { round } => Some(*round),
-            RoundStep::Fact { .. } => None,
-        }
-    }
-}

@@ -1,28 +1,28 @@
-//! The answers of owners to a server that proposes a change of a key (rules R30 to R33).
+//! The answers of Paxos acceptors in a read-modify-write of a key (rules R30 to R33).
 
 use super::StampedRecord;
 use crate::version::Write;
 use alloc::sync::Arc;
 
-/// What an owner says about a proposal, or about the promise that it was asked for.
+/// An acceptor's answer to prepare or accept.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Vote {
-    /// It accepts no proposal with a lower number from now on.
+    /// The acceptor promises to accept no lower proposal.
     Promised {
-        /// Its record of the key.
+        /// The acceptor's record of the key.
         record: StampedRecord,
-        /// The proposal that it has accepted last, unless it knows that the proposal is in its record or void.
+        /// The last accepted proposal, unless it is known to be in the record or void.
         accepted: Option<Arc<Write>>,
     },
-    /// It has accepted the proposal, and that is on its disk.
+    /// The proposal is accepted, and on the acceptor's disk.
     Accepted,
-    /// It has promised a higher number to another server.
+    /// The acceptor has promised a higher number to another proposer.
     Behind {
-        /// That number.
+        /// The promised number.
         number: u64,
     },
-    /// The proposal does not know all that is in its record, or was made under a lower GC watermark.
+    /// The proposal's context does not cover the acceptor's record, or its GC watermark is lower.
     Uncovered(StampedRecord),
-    /// It cannot take part at the moment.
+    /// The acceptor cannot take part at the moment.
     Refused,
 }

@@ -8,7 +8,7 @@
 //! When all records are fetched, the buffer is read through, and its writes above the GC watermark are joined. The
 //! write fence does not matter then, because the writes were acknowledged before it rose. Writes that arrive at this
 //! stage are buffered and joined at once. When the slot is complete, the buffer is delivered to this server like any
-//! hints. It knows the writes by then, so the hints are removed.
+//! hints. The slot knows the writes by then, so the hints are removed.
 
 use super::{
     Rebuilds,
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     bug::Bug,
-    hints::{Held, HeldKey, Hints},
+    hints::{HeldKey, Hints, KeyHints},
     ids::{Lsn, MemberNumber},
     message::{Body, OpId, WriteVerdict},
     replica::{Context, Current, Cursor, Progress},
@@ -117,7 +117,7 @@ impl Rebuilds {
                 let closed = write.time <= cx.stored_lines(slot).watermark;
                 if self.rebuilding(slot).is_some_and(|rebuilding| rebuilding.round == round) {
                     let held = at.is_some_and(|at| closed || self.hold(at, &write, hints, cx).is_some());
-                    self.given_taken(slot, round, from, held, cx);
+                    self.source_item_stored(slot, round, from, held, cx);
                 }
             }
         }
@@ -133,7 +133,7 @@ impl Rebuilds {
 
     /// All records are fetched. The buffer is joined next.
     pub(super) fn begin_absorbing(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
-        let Some(rebuilding) = self.rebuilding(slot) else { return Next::Ended };
+        let rebuilding = self.rebuilding(slot).expect("the caller has matched the phase");
         let absorbing = Absorbing {
             round: rebuilding.round,
             lined: rebuilding.lined,
@@ -153,13 +153,13 @@ impl Rebuilds {
         }
     }
 
-    pub(super) fn absorb_on(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
+    pub(super) fn advance_absorbing(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
         let empty = cx.live(slot.hints()) == 0;
-        let Some(absorbing) = self.absorbing(slot) else { return Next::Ended };
+        let absorbing = self.absorbing(slot).expect("the caller has matched the phase");
         if core::mem::take(&mut absorbing.failed) {
             absorbing.give_up();
             absorbing.failed = false;
-            return Next::Rests;
+            return Next::BacksOff;
         }
         absorbing.read |= empty;
         if absorbing.read && absorbing.left == 0 {
@@ -175,7 +175,7 @@ impl Rebuilds {
 
     /// Joins the writes in a page of the buffer.
     pub(super) fn buffer_page(&mut self, slot: Slot, page: &Page, cx: &mut Context<'_>) {
-        let Some(absorbing) = self.absorbing(slot) else { return };
+        let absorbing = self.absorbing(slot).expect("the caller has matched the phase");
         absorbing.reading = false;
         let (_, progress) = absorbing.cursor.read(page);
         match progress {
@@ -220,26 +220,26 @@ impl Rebuilds {
         }
         let before = cx.before(slot, &write.key, &current);
         current.record.join_write(write);
-        let well = cx.admits().is_ok() && cx.keep(slot, &write.key, &before, &current.record).is_ok();
-        self.absorbed(slot, round, well, cx);
+        let ok = cx.admits().is_ok() && cx.keep(slot, &write.key, &before, &current.record).is_ok();
+        self.absorbed(slot, round, ok, cx);
     }
 
-    /// Joining a buffered write has ended. `well` is false if it has failed.
-    pub(super) fn absorbed(&mut self, slot: Slot, round: u64, well: bool, cx: &mut Context<'_>) {
+    /// Joining a buffered write has ended.
+    pub(super) fn absorbed(&mut self, slot: Slot, round: u64, ok: bool, cx: &mut Context<'_>) {
         let Some(absorbing) = self.absorbing(slot).filter(|absorbing| absorbing.round == round) else {
             return;
         };
         absorbing.left = absorbing.left.saturating_sub(1);
-        absorbing.failed |= !well;
+        absorbing.failed |= !ok;
         if absorbing.left == 0 && !absorbing.reading {
-            self.rebuild_moved(slot, cx);
+            self.on_progress(slot, cx);
         }
     }
 }
 
-/// The buffered writes in a page of hints: those that this server keeps for itself.
+/// The buffered writes in a page of hints: the hints whose target is this server.
 pub(super) fn buffered_writes(page: &Page, me: MemberNumber) -> Vec<Write> {
-    let held = page.records.iter().filter_map(|(_, record)| Held::decode(record.clone()).ok());
+    let held = page.records.iter().filter_map(|(_, record)| KeyHints::decode(record.clone()).ok());
     let ours = held.flat_map(|held| held.hints).filter(|hint| hint.targets.contains(&me));
     ours.map(|hint| hint.write).collect()
 }

@@ -14,9 +14,10 @@ use crate::{
 use alloc::vec::Vec;
 
 impl Rebuilds {
-    /// The storage engine has found damage that may affect these slots. This server may have forgotten writes of its
-    /// own there, so it takes a new incarnation. Slots with other owners are rebuilt from those. Of the others, what
-    /// can still be read is served, and other reads end with an error.
+    /// The storage engine has found damage that may affect these slots. This server may have
+    /// forgotten its own writes there, so it takes a new incarnation. A slot with other owners is
+    /// rebuilt from them. A slot with no other owner serves what can still be read; other reads
+    /// fail.
     pub(crate) fn slots_damaged(&mut self, slots: impl Iterator<Item = Slot>, cx: &mut Context<'_>) {
         self.load_states(cx);
         let begins = |slot: &Slot| !slot.keeps_hints() && cx.holds(*slot) && self.is_trusted(*slot);
@@ -24,13 +25,13 @@ impl Rebuilds {
         if slots.is_empty() {
             return;
         }
-        become_another(cx);
+        renew_incarnation(cx);
         for slot in slots {
             if cx.holds_with_others(slot) {
                 self.slot_damaged(slot, cx);
             }
         }
-        self.rebuild_on(cx);
+        self.advance_due(cx);
     }
 
     /// A piece of the log is lost that may have held changes of these slots. Reads would not notice that. So slots
@@ -44,11 +45,11 @@ impl Rebuilds {
         }
     }
 
-    /// Whether this server still relies on data that new damage may affect: the records of the slot, or those that were
-    /// fetched for it.
+    /// Whether this server still relies on data that new damage may affect: the slot's own or
+    /// fetched records.
     fn is_trusted(&self, slot: Slot) -> bool {
         let phase = self.slots.get(&slot).map(|work| &work.phase);
-        !matches!(phase, Some(Phase::Noting | Phase::Salvaging(_) | Phase::Dropping { .. }))
+        !matches!(phase, Some(Phase::Marking | Phase::Salvaging(_) | Phase::Dropping { .. }))
     }
 
     /// A lookup in this slot has met damage. The storage engine will report all slots that are affected, but this one
@@ -59,29 +60,29 @@ impl Rebuilds {
         }
         if !cx.is_partial(slot) {
             // In a slot that is being rebuilt, this server has created no writes that it could forget.
-            become_another(cx);
+            renew_incarnation(cx);
         }
         self.slot_damaged(slot, cx);
     }
 
     fn slot_damaged(&mut self, slot: Slot, cx: &mut Context<'_>) {
         let phase = match self.work(slot).map(|work| &work.phase) {
-            None | Some(Phase::Keeping(_)) => Phase::Noting,
-            Some(Phase::Noting | Phase::Salvaging(_) | Phase::Dropping { .. }) => return,
-            // Fetched records may be lost, and the slot lines may be outdated.
+            None | Some(Phase::Keeping(_)) => Phase::Marking,
+            Some(Phase::Marking | Phase::Salvaging(_) | Phase::Dropping { .. }) => return,
+            // Fetched records may be lost, and the slot metadata may be outdated.
             Some(Phase::Rebuilding(_) | Phase::Absorbing(_)) => Phase::Dropping { lined: false },
         };
         self.counts.slots_damaged += 1;
         cx.drop_count(slot);
         self.begin(slot, phase, cx);
         // The damage is noted on disk at once, because the slot may wait long for its turn.
-        if matches!(self.work(slot).map(|work| &work.phase), Some(Phase::Noting)) {
-            self.note_damage(slot, cx);
+        if matches!(self.work(slot).map(|work| &work.phase), Some(Phase::Marking)) {
+            self.mark_damage(slot, cx);
         }
     }
 
-    /// Reads the lines of all slots once after a start, and continues with the slots that were not complete when the
-    /// last process ended.
+    /// Reads the metadata of all slots once after a start, and resumes the slots that the last
+    /// process left incomplete.
     pub(super) fn load_states(&mut self, cx: &mut Context<'_>) {
         if self.known {
             return;
@@ -98,7 +99,7 @@ impl Rebuilds {
                 SlotState::Complete => {}
                 SlotState::Salvaging => {
                     damaged = true;
-                    self.begin(slot, Phase::Noting, cx);
+                    self.begin(slot, Phase::Marking, cx);
                 }
                 SlotState::SetBack => self.begin(slot, Phase::Keeping(Keeping::default()), cx),
                 // It is not known which owners had sent what, so fetching starts again.
@@ -107,14 +108,14 @@ impl Rebuilds {
         }
         if damaged {
             // The last process may have ended before its new incarnation was on disk.
-            become_another(cx);
+            renew_incarnation(cx);
         }
     }
 
-    /// Notes in the slot lines that a slot is damaged, and starts salvage.
-    pub(super) fn note_damage(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
+    /// Notes in the slot metadata that a slot is damaged, and starts salvage.
+    pub(super) fn mark_damage(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
         if !cx.admits_cleanup() {
-            return Next::Rests;
+            return Next::BacksOff;
         }
         let mut lines = cx.stored_lines(slot);
         if lines.state != SlotState::Salvaging {
@@ -130,7 +131,7 @@ impl Rebuilds {
         // a dot could be used twice.
         let ready = !cx.incarnations.is_changing() && cx.admits_cleanup();
         if !ready || !cx.holds_with_others(slot) {
-            return Next::Rests;
+            return Next::BacksOff;
         }
         let mut lines = cx.stored_lines(slot);
         lines.state = SlotState::Rebuilding { lined };
@@ -147,7 +148,7 @@ impl Rebuilds {
 
     /// The layout has changed for a slot that is being rebuilt. If its owners are the same, it continues; its open
     /// questions are asked again. Otherwise it starts again with its present owners.
-    pub(super) fn go_on_under(&mut self, slot: Slot, before: &LayoutRecord, cx: &mut Context<'_>) {
+    pub(super) fn resume_under(&mut self, slot: Slot, before: &LayoutRecord, cx: &mut Context<'_>) {
         if before.layout().owners(slot) == cx.layout.owners(slot)
             && before.holders(slot) == cx.record.holders(slot)
         {
@@ -155,7 +156,7 @@ impl Rebuilds {
             return self.give_up_open(slot);
         }
         let phase = match self.work(slot).map(|work| &work.phase) {
-            Some(Phase::Noting | Phase::Salvaging(_)) => Phase::Noting,
+            Some(Phase::Marking | Phase::Salvaging(_)) => Phase::Marking,
             Some(Phase::Keeping(_)) => Phase::Keeping(Keeping::default()),
             Some(Phase::Dropping { lined }) => Phase::Dropping { lined: *lined },
             Some(Phase::Rebuilding(rebuilding)) => Phase::Dropping { lined: rebuilding.lined },
@@ -168,7 +169,7 @@ impl Rebuilds {
 
 /// This server may have forgotten writes of its own. It takes a new incarnation, unless it has created no write under
 /// the present one.
-fn become_another(cx: &mut Context<'_>) {
+fn renew_incarnation(cx: &mut Context<'_>) {
     if !cx.incarnations.is_unused() {
         cx.take_incarnation(Forgets::Damaged);
     }

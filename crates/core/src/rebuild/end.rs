@@ -13,10 +13,10 @@ use crate::{replica::Context, slot::Slot, version::SlotState};
 use alloc::vec::Vec;
 
 impl Rebuilds {
-    /// Notes in the slot lines that the slot is complete. From then on it is served.
+    /// Notes in the slot metadata that the slot is complete. From then on it is served.
     pub(super) fn slot_complete(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
         if !cx.admits_cleanup() {
-            return Next::Rests;
+            return Next::BacksOff;
         }
         let mut lines = cx.stored_lines(slot);
         lines.state = SlotState::Complete;
@@ -47,7 +47,7 @@ impl Rebuilds {
                     self.begin_absorbing(slot, cx);
                     self.rebuild_step(slot, cx);
                 }
-                Some(Phase::Noting | Phase::Salvaging(_) | Phase::Keeping(_) | Phase::Dropping { .. }) => {
+                Some(Phase::Marking | Phase::Salvaging(_) | Phase::Keeping(_) | Phase::Dropping { .. }) => {
                     self.slot_complete(slot, cx);
                 }
                 Some(Phase::Absorbing(_)) | None => {}

@@ -1,9 +1,10 @@
 //! Slots whose copy is *set back*: older than what this owner has confirmed, because its data folder was replaced by a
 //! backup.
 //!
-//! The slot lines reveal it. An owner has a write fence on disk before any GC watermark may rise to it. So if the GC
-//! watermark of another owner is above the write fence here, this copy is too old. Values in it may have been deleted
-//! since, and the deletes collected. If the copy counted as complete, it would bring deleted values back.
+//! The watermarks reveal it. An owner has a write fence on disk before any GC watermark may rise to
+//! it. So if another owner's GC watermark is above the write fence here, this copy is too old.
+//! Values in it may have been deleted since, and the tombstones collected. If the copy counted as
+//! complete, it would resurrect deleted values.
 //!
 //! Unlike damaged data, this data is correct, only old. All writes in it up to the other owner's GC watermark were at
 //! every owner when the watermark rose. So the others still have them, or have collected them. Later writes, deletes
@@ -45,7 +46,8 @@ impl Keeping {
 }
 
 impl Rebuilds {
-    /// The slot lines of another owner show that this copy of the slot is set back. The next tick deals with it.
+    /// Another owner's watermarks show that this copy of the slot is set back. The next tick
+    /// handles it.
     pub(crate) fn note_set_back(&mut self, slot: Slot, theirs: Lines) {
         let known = self.set_back.entry(slot).or_insert(theirs);
         known.fence = known.fence.max(theirs.fence);
@@ -53,7 +55,7 @@ impl Rebuilds {
     }
 
     /// Marks the slots that were found to be set back, and starts to move their later writes to the buffer.
-    pub(super) fn see_to_set_back(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn handle_set_back(&mut self, cx: &mut Context<'_>) {
         if self.set_back.is_empty() || cx.admits().is_err() {
             return;
         }
@@ -84,11 +86,11 @@ impl Rebuilds {
         }
     }
 
-    pub(super) fn keep_on(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
-        let Some(keeping) = self.keeping(slot) else { return Next::Ended };
+    pub(super) fn advance_keeping(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
+        let keeping = self.keeping(slot).expect("the caller has matched the phase");
         if core::mem::take(&mut keeping.failed) {
             *keeping = Keeping::default();
-            return Next::Rests;
+            return Next::BacksOff;
         }
         if keeping.read && keeping.left == 0 {
             return self.set_phase(slot, Phase::Dropping { lined: false }, cx);
@@ -104,7 +106,7 @@ impl Rebuilds {
     /// Moves writes from a page of the old copy to the buffer.
     pub(super) fn kept_page(&mut self, slot: Slot, page: &Page, cx: &mut Context<'_>) {
         let (epoch, closed) = (cx.layout.epoch(), cx.stored_lines(slot).watermark);
-        let Some(keeping) = self.keeping(slot) else { return };
+        let keeping = self.keeping(slot).expect("the caller has matched the phase");
         keeping.reading = false;
         let (records, progress) = keeping.cursor.read(page);
         match progress {
@@ -127,13 +129,13 @@ impl Rebuilds {
         }
     }
 
-    /// Buffering a write of the old copy has ended. `well` is false if it has failed.
-    pub(super) fn kept(&mut self, slot: Slot, well: bool, cx: &mut Context<'_>) {
+    /// Buffering a write of the old copy has ended.
+    pub(super) fn kept(&mut self, slot: Slot, ok: bool, cx: &mut Context<'_>) {
         let Some(keeping) = self.keeping(slot) else { return };
         keeping.left = keeping.left.saturating_sub(1);
-        keeping.failed |= !well;
+        keeping.failed |= !ok;
         if keeping.left == 0 && !keeping.reading {
-            self.rebuild_moved(slot, cx);
+            self.on_progress(slot, cx);
         }
     }
 }

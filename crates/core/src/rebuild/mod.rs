@@ -16,7 +16,7 @@
 //! |---|---|
 //! | `work` | the phase of each slot that is not complete, and the order of work |
 //! | `damage` | damaged slots; rebuilds that start again after a restart or under a new layout |
-//! | `moved` | slots that a change of the layout gives to this server or takes from it |
+//! | `moved` | slots that a layout change gives to this server or takes from it |
 //! | `keep` | copies that are older than what this server had confirmed |
 //! | `vacant` | the slots of a server whose data folder is lost |
 //! | `salvage` | offering readable versions to the other owners |
@@ -30,7 +30,7 @@
 //!
 //! What always holds:
 //!
-//! - The slot lines say which state the slot is in. They change in the same batch as its data.
+//! - The slot metadata has the state of the slot. It changes in the same batch as the slot's data.
 //! - Fetched records may be dropped and fetched again at any time. The buffer is never dropped.
 //! - No write is created in a slot that is being rebuilt. Before the old copy is removed, this server takes a new
 //!   incarnation, unless it has created no write under the present one.

@@ -1,9 +1,9 @@
-//! Slots that a change of the layout gives to this server or takes from it (rule R23).
+//! Slots that a layout change gives to this server or takes from it (rule R23).
 //!
-//! A slot that this server gains begins empty: it may still have data from the time when it owned the slot, and values
-//! in that data may have been deleted since. The slot lines say so before this server tells anybody that it works under
-//! the new record. While data is copied, one complete owner is enough as a source, because nobody relies on the copy
-//! yet (rule R24).
+//! A gained slot begins empty: this server may still have data from an earlier ownership, with
+//! values that were deleted since. The slot metadata marks the slot as rebuilding before this
+//! server announces that it works under the new record. While data is copied, one complete owner is
+//! enough as a source, because nobody relies on the copy yet (rule R24).
 //!
 //! The data of a slot that this server has lost is removed piece by piece.
 
@@ -39,7 +39,7 @@ impl Rebuilds {
                 (true, true) if forgets_early(slot, cx) => self.lose(slot, cx),
                 (true, true) if self.holds(slot) => {
                     served = true;
-                    self.go_on_under(slot, before, cx);
+                    self.resume_under(slot, before, cx);
                 }
                 _ => {}
             }
@@ -49,7 +49,7 @@ impl Rebuilds {
             cx.take_incarnation(Forgets::Moved);
         }
         if served {
-            self.rebuild_on(cx);
+            self.advance_due(cx);
         }
         self.served.forget();
     }
@@ -72,7 +72,7 @@ impl Rebuilds {
         self.begin(slot, Phase::Dropping { lined: false }, cx);
     }
 
-    /// Notes a slot that this server does not keep, if it has anything of it.
+    /// Schedules the removal of a lost slot, unless nothing of it is stored.
     pub(super) fn lose(&mut self, slot: Slot, cx: &Context<'_>) {
         let is_empty = cx.sums(slot).is_some_and(|sums| sums.is_empty());
         if !is_empty || cx.stored_lines(slot).state != SlotState::Complete {
@@ -97,7 +97,7 @@ impl Rebuilds {
         }
     }
 
-    /// Limits how many bytes a second this shard copies for changes of the layout. 0 pauses the copying.
+    /// Limits how many bytes a second this shard copies for layout changes. 0 pauses the copying.
     pub(crate) fn limit_copies(&mut self, bytes_per_s: Option<u64>) {
         self.copies = Pace::new(bytes_per_s);
     }
@@ -121,9 +121,9 @@ impl Rebuilds {
     }
 }
 
-/// Whether this server has become an owner with a copy that was made for a change of the layout and has not caught up.
-/// That happens when owners were lost in the middle of the change (rule R28). If none of them is left, the copy is the
-/// best that there is.
+/// Whether this server has become an owner with a copy that has not caught up. That happens when
+/// owners were lost in the middle of a layout change (rule R28). If no old owner is left, the copy
+/// is the best there is.
 fn has_missed_writes(slot: Slot, before: &LayoutRecord, cx: &Context<'_>) -> bool {
     if before.stage() != Stage::Copy {
         return false;
@@ -139,7 +139,7 @@ fn forgets_early(slot: Slot, cx: &Context<'_>) -> bool {
         && cx.record.joint_owners(slot).is_some_and(|next| !next.contains(&cx.config.me))
 }
 
-/// Whether new owners copy slots for a change of the layout.
+/// Whether new owners copy slots for a layout change.
 pub(super) fn is_copying(cx: &Context<'_>) -> bool {
     cx.record.stage() == Stage::Copy
 }

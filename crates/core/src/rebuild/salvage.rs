@@ -62,7 +62,7 @@ impl Salvage {
     }
 
     /// Takes the next batch from the queue.
-    fn rebuild_batch(&mut self, now_ms: u64) {
+    fn next_batch(&mut self, now_ms: u64) {
         let mut bytes = 0;
         while self.batch.len() < DELIVERED_WRITES && bytes < DELIVERY_BYTES {
             let Some(write) = self.queue.pop_front() else { break };
@@ -75,16 +75,16 @@ impl Salvage {
 }
 
 impl Rebuilds {
-    pub(super) fn salvage_on(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
+    pub(super) fn advance_salvage(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
         if !cx.holds_with_others(slot) {
             // There is no other owner to offer writes to. The slot waits for an operator.
-            return Next::Rests;
+            return Next::BacksOff;
         }
         let now_ms = cx.now.mono_ms;
         let skips = cx.config.bug.is(Bug::SalvageSkipped);
-        let Some(salvage) = self.salvage(slot) else { return Next::Ended };
+        let salvage = self.salvage(slot).expect("the caller has matched the phase");
         if salvage.batch.is_empty() && !salvage.queue.is_empty() {
-            salvage.rebuild_batch(now_ms);
+            salvage.next_batch(now_ms);
         }
         if !salvage.batch.is_empty() {
             return self.offer_batch(slot, cx);
@@ -93,7 +93,7 @@ impl Rebuilds {
             return self.set_phase(slot, Phase::Dropping { lined: false }, cx);
         }
         if core::mem::take(&mut salvage.retry) {
-            return Next::Rests;
+            return Next::BacksOff;
         }
         if !salvage.reading {
             salvage.reading = true;
@@ -114,7 +114,7 @@ impl Rebuilds {
     pub(super) fn salvaged_page(&mut self, slot: Slot, page: &Page, cx: &Context<'_>) {
         let epoch = cx.layout.epoch();
         let mut lost = 0;
-        let Some(salvage) = self.salvage(slot) else { return };
+        let salvage = self.salvage(slot).expect("the caller has matched the phase");
         salvage.reading = false;
         let (records, progress) = salvage.cursor.read(page);
         for (key, record) in records {
@@ -144,7 +144,7 @@ impl Rebuilds {
         let live: Vec<MemberNumber> =
             owners.iter().copied().filter(|&owner| cx.liveness.is_live(owner)).collect();
         let now_ms = cx.now.mono_ms;
-        let Some(salvage) = self.salvage(slot) else { return Next::Ended };
+        let salvage = self.salvage(slot).expect("the caller has matched the phase");
         let of = |owner: &MemberNumber| salvage.offers.get(owner).copied();
         let open = live.iter().any(|owner| of(owner) == Some(Offer::Open));
         let settled = owners.iter().filter(|owner| of(owner) == Some(Offer::Settled)).count();
@@ -178,7 +178,7 @@ impl Rebuilds {
         if let Some(work) = self.work(slot) {
             work.lacks = lacks;
         }
-        if waits { Next::Waits } else { Next::Rests }
+        if waits { Next::Waits } else { Next::BacksOff }
     }
 
     /// An owner has answered a delivery. Returns false if that delivery was not an offer of salvage.
@@ -199,7 +199,7 @@ impl Rebuilds {
                 && verdicts.iter().all(|verdict| *verdict == Delivered::Done);
             salvage.offers.insert(from, if all { Offer::Settled } else { Offer::Refused });
         }
-        self.rebuild_moved(slot, cx);
+        self.on_progress(slot, cx);
         true
     }
 
@@ -209,7 +209,7 @@ impl Rebuilds {
         if let Some(salvage) = self.salvage(slot) {
             salvage.offers.insert(owner, Offer::Refused);
         }
-        self.rebuild_moved(slot, cx);
+        self.on_progress(slot, cx);
         true
     }
 }

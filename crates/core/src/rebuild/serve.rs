@@ -1,6 +1,6 @@
-//! Sends a slot to another owner that rebuilds it. If the copy here is complete, its records are sent, stamped with the
-//! slot lines from before they were read. If the slot is being rebuilt here too, its buffer is sent. Between two pages
-//! nothing is remembered of the owner that asks.
+//! Sends a slot to an owner that rebuilds it. A complete copy sends its records, stamped with the
+//! watermarks from before the read. A copy that is being rebuilt itself sends its buffer. No state
+//! is kept between two pages.
 
 use super::{Rebuilds, buffer::buffered_writes, moved::is_copying, work::Phase};
 use crate::{
@@ -19,7 +19,7 @@ use bytes::Bytes;
 
 /// A page that is being read for another owner.
 #[derive(Debug)]
-struct Serving {
+struct PageRead {
     to: MemberNumber,
     session: u64,
     slot: Slot,
@@ -33,7 +33,7 @@ pub(crate) struct PageQuestion {
     pub(crate) from: MemberNumber,
     pub(crate) slot: Slot,
     pub(crate) session: u64,
-    /// The slot lines of the owner that asks.
+    /// The requester's watermarks.
     pub(crate) lines: Lines,
     pub(crate) after: Option<Bytes>,
 }
@@ -41,7 +41,7 @@ pub(crate) struct PageQuestion {
 /// The pages that are being read for other owners, and questions that wait until more may be sent.
 #[derive(Debug, Default)]
 pub(crate) struct Served {
-    pages: BTreeMap<JobId, Serving>,
+    pages: BTreeMap<JobId, PageRead>,
     waiting: VecDeque<PageQuestion>,
     /// Bytes that may be sent before the next tick.
     budget: i64,
@@ -61,8 +61,8 @@ impl Served {
         !self.waiting.is_empty()
     }
 
-    /// A tick: so many more bytes may be sent. Nothing is saved up for later: clients would wait for all of it at once.
-    pub(super) fn earn(&mut self, bytes: usize) {
+    /// Refills the budget on a tick. Nothing is saved up: a burst would delay clients.
+    pub(super) fn refill(&mut self, bytes: usize) {
         self.budget = (self.budget + bytes as i64).min(bytes as i64);
     }
 
@@ -93,11 +93,11 @@ impl Rebuilds {
             }
             None => self.served.waiting.push_back(question),
         }
-        self.serve_on(cx);
+        self.serve_waiting(cx);
     }
 
     /// Answers the next questions that wait, if more may be sent.
-    pub(super) fn serve_on(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn serve_waiting(&mut self, cx: &mut Context<'_>) {
         while self.served.may_read()
             && let Some(question) = self.served.waiting.pop_front()
         {
@@ -114,7 +114,7 @@ impl Rebuilds {
             return self.answer_rebuild(from, slot, Exchange::Busy { session }, cx);
         }
         let (place, stamp) = if cx.is_complete(slot) {
-            // Rule R5: raise the slot lines first, then read.
+            // Rule R5: raise the watermarks first, then read.
             cx.raise_lines(slot, lines);
             (slot, Some(cx.stamp(slot)))
         } else {
@@ -125,7 +125,7 @@ impl Rebuilds {
             (slot.hints(), None)
         };
         let job = cx.page(place, after, limit);
-        self.served.pages.insert(job, Serving { to: from, session, slot, stamp });
+        self.served.pages.insert(job, PageRead { to: from, session, slot, stamp });
     }
 
     fn answer_rebuild(&mut self, to: MemberNumber, slot: Slot, answer: Exchange, cx: &mut Context<'_>) {
@@ -135,7 +135,7 @@ impl Rebuilds {
     /// Sends a page to the owner that has asked for it. Returns false if the page was read for something else.
     pub(crate) fn page_to_give(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
         let Some(serving) = self.served.pages.remove(&page.job) else { return false };
-        let Serving { to, session, slot, stamp } = serving;
+        let PageRead { to, session, slot, stamp } = serving;
         self.served.spend(page.records.iter().map(|(key, record)| key.len() + record.len()).sum());
         let last = page.records.last().map(|(key, _)| key.clone());
         // After damage there may be more.

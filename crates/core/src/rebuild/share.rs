@@ -1,8 +1,9 @@
 //! How much a shard may copy between two ticks, as the source of slots or as their new owner.
 //!
-//! For a change of the layout nobody waits for the copies. So while clients are served, copying begins slowly, becomes
-//! faster as long as ticks come in time, and halves its speed when one is late: then the processor, or the shard itself,
-//! has too much to do, and clients wait too. A rebuild restores lost copies, and is slowed down only by many clients.
+//! Nobody waits for the copies of a layout change. So while clients are served, the rate starts
+//! low, grows while ticks are on time, and halves when a tick is late: a late tick means that the
+//! processor or the shard is overloaded. A rebuild restores lost copies, and is slowed down only by
+//! many clients.
 
 use crate::{
     limits::{
@@ -11,14 +12,14 @@ use crate::{
     replica::Load,
 };
 
-/// See the module.
+/// The adaptive copy rate of a shard, in bytes per tick.
 #[derive(Debug, Default)]
-pub(super) struct Share {
+pub(super) struct CopyRate {
     bytes: usize,
     ticked_ms: u64,
 }
 
-impl Share {
+impl CopyRate {
     /// A tick: returns how many more bytes may be copied until the next one.
     pub(super) fn tick(&mut self, now_ms: u64, load: Load, moves: bool) -> usize {
         let passed_ms = now_ms.saturating_sub(core::mem::replace(&mut self.ticked_ms, now_ms));
@@ -42,7 +43,7 @@ mod tests {
     #[test]
     fn copying_for_a_change_yields_to_clients() {
         let (idle, serving) = (Load { busy: false, serving: false }, Load { busy: false, serving: true });
-        let mut share = Share::default();
+        let mut share = CopyRate::default();
         assert_eq!(share.tick(10, idle, true), REBUILD_TICK_BYTES);
         assert_eq!(share.tick(20, serving, true), REBUILD_MOST_BYTES);
         assert_eq!(share.tick(40, serving, true), REBUILD_MOST_BYTES / 2, "a late tick");

@@ -5,7 +5,7 @@
 //! owners before.
 //!
 //! The slot is fetched when all owners that can be reached have sent everything under the same GC watermark, if these
-//! are at least N − ⌊N/2⌋ (two of three, three of five) and one of them is complete. While a change of the layout copies
+//! are at least N − ⌊N/2⌋ (two of three, three of five) and one of them is complete. While a layout change copies
 //! slots, a single complete owner is enough for a new one.
 
 use super::{
@@ -25,7 +25,7 @@ use bytes::Bytes;
 
 /// Progress in fetching from one source.
 #[derive(Debug, Default)]
-pub(super) struct Source {
+pub(super) struct SourceProgress {
     /// The incarnation in which the source began to send records; `None` if it has sent none.
     pub(super) incarnation: Option<u32>,
     /// Everything up to this key is stored here.
@@ -36,7 +36,7 @@ pub(super) struct Source {
     pub(super) open: Option<u64>,
     /// How many records or writes of the last answer are not stored yet.
     pub(super) left: usize,
-    /// One of them could not be stored. The page is asked for again.
+    /// A record or write of the last answer could not be stored. The page is requested again.
     pub(super) failed: bool,
     /// The source could not answer. It is asked again after a pause.
     pub(super) refused: bool,
@@ -53,7 +53,7 @@ pub(super) struct Rebuilding {
     pub(super) round: u64,
     /// Whether the slot has the write fence and GC watermark of a complete owner.
     pub(super) lined: bool,
-    pub(super) sources: BTreeMap<MemberNumber, Source>,
+    pub(super) sources: BTreeMap<MemberNumber, SourceProgress>,
     /// When sources that were not complete are asked again, in monotonic milliseconds; 0 if that is not planned.
     again_ms: u64,
 }
@@ -71,8 +71,9 @@ impl Rebuilding {
         }
     }
 
-    /// The one source of a slot that is only copied: the one that has begun to send, or else another one for each slot,
-    /// so that all owners share the work. Owners in the same data centre come first.
+    /// The single source of a slot that a layout change copies. A source that has begun to send
+    /// stays. Otherwise the choice rotates by slot, to spread the work. Owners in the same data
+    /// centre come first.
     fn only_source(&self, slot: Slot, mut live: Vec<MemberNumber>, cx: &Context<'_>) -> Option<MemberNumber> {
         if !live.is_empty() {
             let first = usize::from(slot.number() / CELLS) % live.len();
@@ -89,7 +90,8 @@ impl Rebuilding {
         begun.or_else(|| live.iter().find(usable)).copied()
     }
 
-    /// No source is complete. One of them may become so later: an operator declares it complete, or it is restored.
+    /// No source is complete: asks again later, because an operator may declare one complete or
+    /// restore it.
     fn ask_again(&mut self, now_ms: u64) {
         if self.again_ms != 0 && now_ms >= self.again_ms {
             self.sources.retain(|_, source| !source.done);
@@ -120,7 +122,7 @@ impl Rebuilds {
         let mut live: Vec<MemberNumber> =
             owners.iter().copied().filter(|&owner| cx.liveness.is_live(owner)).collect();
         let copies = copies(slot, cx);
-        let Some(rebuilding) = self.rebuilding(slot) else { return Next::Ended };
+        let rebuilding = self.rebuilding(slot).expect("the caller has matched the phase");
         if copies {
             live = rebuilding.only_source(slot, live, cx).into_iter().collect();
         }
@@ -140,7 +142,7 @@ impl Rebuilds {
                 paced = true;
             }
         }
-        let Some(rebuilding) = self.rebuilding(slot) else { return Next::Ended };
+        let rebuilding = self.rebuilding(slot).expect("the caller has matched the phase");
         let done = |owner: &MemberNumber| rebuilding.sources.get(owner).is_some_and(|source| source.done);
         let complete = rebuilding.sources.values().any(|source| source.done && source.complete);
         let busy = rebuilding.sources.values().any(|source| source.open.is_some() || source.left > 0);
@@ -165,7 +167,7 @@ impl Rebuilds {
             () if busy => Next::Waits,
             () if paced && self.may_ask() => Next::Slowed,
             () if paced => Next::Paced,
-            () => Next::Rests,
+            () => Next::BacksOff,
         }
     }
 
@@ -210,6 +212,6 @@ impl Rebuilds {
         {
             (source.open, source.refused) = (None, true);
         }
-        self.rebuild_moved(slot, cx);
+        self.on_progress(slot, cx);
     }
 }

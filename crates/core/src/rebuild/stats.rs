@@ -1,4 +1,4 @@
-//! Figures on slots that are not complete, and the owners that they wait for.
+//! Statistics of incomplete slots, and the owners that they wait for.
 
 use super::{Rebuilds, work::Phase};
 use crate::{ids::MemberNumber, slot::Slot};

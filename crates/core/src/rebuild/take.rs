@@ -5,7 +5,7 @@
 use super::{
     Rebuilds,
     moved::copies,
-    source::{Rebuilding, Source},
+    source::{Rebuilding, SourceProgress},
     work::{Next, Phase},
 };
 use crate::{
@@ -65,9 +65,9 @@ impl Rebuilds {
         }
         self.asked.remove(&session);
         self.counts.records_fetched += records.len() as u64;
-        let Some(rebuilding) = self.rebuilding(slot) else { return };
+        let rebuilding = self.rebuilding(slot).expect("`may_take` has found it");
         let round = rebuilding.round;
-        let Some(source) = rebuilding.sources.get_mut(&from) else { return };
+        let source = rebuilding.sources.get_mut(&from).expect("`may_take` has found it");
         (source.open, source.upto, source.failed) = (None, upto, false);
         (source.incarnation, source.complete) = (Some(stamp.incarnation), true);
         // One more than there are records, so that the page does not end before all of them are looked up.
@@ -77,7 +77,7 @@ impl Rebuilds {
             let task = RebuildTask::Join { round, from, record };
             cx.look_up(slot, key, Task::Rebuild(Box::new(task)));
         }
-        self.given_taken(slot, round, from, true, cx);
+        self.source_item_stored(slot, round, from, true, cx);
     }
 
     /// A source that is rebuilding the slot itself has sent a page of its buffer.
@@ -91,18 +91,18 @@ impl Rebuilds {
     ) {
         self.asked.remove(&session);
         let strays = writes.iter().any(|write| Slot::of(&write.key) != slot);
-        let gave = |source: &Source| source.incarnation.is_some();
+        let gave = |source: &SourceProgress| source.incarnation.is_some();
         let Some(rebuilding) = self.rebuilding(slot) else { return };
         if rebuilding.sources.get(&from).is_some_and(gave) {
             // The source has sent records before, but its copy is no longer complete. Those records may be wrong.
             self.discard_fetched(slot, None, cx);
-            return self.rebuild_moved(slot, cx);
+            return self.on_progress(slot, cx);
         }
         let round = rebuilding.round;
         let Some(source) = rebuilding.sources.get_mut(&from) else { return };
         if strays {
             (source.open, source.refused) = (None, true);
-            return self.rebuild_moved(slot, cx);
+            return self.on_progress(slot, cx);
         }
         (source.open, source.upto, source.failed) = (None, upto, false);
         source.left = writes.len() + 1;
@@ -110,10 +110,11 @@ impl Rebuilds {
             let key = write.key.clone();
             cx.look_up_buffer(slot, key, BufferTask::Adopt(round, from, Arc::new(write)));
         }
-        self.given_taken(slot, round, from, true, cx);
+        self.source_item_stored(slot, round, from, true, cx);
     }
 
-    /// Whether records with this stamp may be joined now. If so, the slot lines here are raised to the stamp first.
+    /// Whether records with this stamp may be joined now. If so, the local watermarks are raised to
+    /// the stamp first.
     fn may_take(&mut self, slot: Slot, from: MemberNumber, stamp: Stamp, cx: &mut Context<'_>) -> bool {
         let alive = stamp.sender == from && cx.incarnations.accept(stamp.sender, stamp.incarnation);
         if !alive || stamp.epoch != cx.layout.epoch() || cx.admits().is_err() {
@@ -148,8 +149,8 @@ impl Rebuilds {
         true
     }
 
-    /// Drops all fetched records and starts to fetch again. The buffer stays. If there is a stamp, the slot lines are
-    /// raised to it.
+    /// Drops all fetched records and starts to fetch again. The buffer stays. A stamp raises the
+    /// watermarks.
     pub(super) fn discard_fetched(&mut self, slot: Slot, stamp: Option<Stamp>, cx: &mut Context<'_>) -> Next {
         let mut lines = cx.stored_lines(slot);
         let mut lined = matches!(lines.state, SlotState::Rebuilding { lined: true });
@@ -181,7 +182,7 @@ impl Rebuilds {
                     return;
                 }
                 let joined = cx.join_records(slot, key, &[record], current, SpaceUse::Data).is_ok();
-                self.given_taken(slot, round, from, joined, cx);
+                self.source_item_stored(slot, round, from, joined, cx);
             }
             RebuildTask::Absorb { round, write } => self.absorb(slot, round, &write, current, cx),
         }
@@ -190,18 +191,18 @@ impl Rebuilds {
     /// The record cannot or must not be read, so the task fails.
     pub(crate) fn refused(&mut self, slot: Slot, task: RebuildTask, cx: &mut Context<'_>) {
         match task {
-            RebuildTask::Join { round, from, .. } => self.given_taken(slot, round, from, false, cx),
+            RebuildTask::Join { round, from, .. } => self.source_item_stored(slot, round, from, false, cx),
             RebuildTask::Absorb { round, .. } => self.absorbed(slot, round, false, cx),
         }
     }
 
-    /// Storing a record or write from a source has ended. `well` is false if it has failed.
-    pub(super) fn given_taken(
+    /// Storing a record or write from a source has ended.
+    pub(super) fn source_item_stored(
         &mut self,
         slot: Slot,
         round: u64,
         from: MemberNumber,
-        well: bool,
+        ok: bool,
         cx: &mut Context<'_>,
     ) {
         let Some(rebuilding) = self.rebuilding(slot).filter(|rebuilding| rebuilding.round == round) else {
@@ -209,7 +210,7 @@ impl Rebuilds {
         };
         let Some(source) = rebuilding.sources.get_mut(&from) else { return };
         source.left = source.left.saturating_sub(1);
-        source.failed |= !well;
+        source.failed |= !ok;
         if source.left > 0 {
             return;
         }
@@ -219,6 +220,6 @@ impl Rebuilds {
             (false, Some(upto)) => source.after = Some(upto),
             (false, None) => source.done = true,
         }
-        self.rebuild_moved(slot, cx);
+        self.on_progress(slot, cx);
     }
 }

@@ -2,7 +2,7 @@
 //! fast as other owners answer. A slot that cannot continue pauses, and another one takes its turn.
 
 use super::{
-    buffer::Absorbing, keep::Keeping, moved::is_copying, salvage::Salvage, serve::Served, share::Share,
+    buffer::Absorbing, keep::Keeping, moved::is_copying, salvage::Salvage, serve::Served, share::CopyRate,
     source::Rebuilding, stats::RebuildStats,
 };
 use crate::{
@@ -26,8 +26,8 @@ use bytes::Bytes;
 /// What is being done for a slot.
 #[derive(Debug)]
 pub(super) enum Phase {
-    /// The slot is damaged, and its slot lines do not say so yet.
-    Noting,
+    /// The slot is damaged, and not yet marked so in its metadata.
+    Marking,
     /// Readable versions are being offered to the other owners.
     Salvaging(Salvage),
     /// The copy is set back. Its writes above the GC watermark are being moved to the buffer.
@@ -43,23 +43,23 @@ pub(super) enum Phase {
 
 /// A slot that is not complete.
 #[derive(Debug)]
-pub(super) struct Work {
+pub(super) struct SlotRebuild {
     pub(super) phase: Phase,
-    /// When its pause ends, in monotonic milliseconds.
-    rests_until_ms: u64,
-    /// When it last made progress, in monotonic milliseconds.
-    pub(super) moved_ms: u64,
+    /// When the slot's back-off ends, in monotonic milliseconds.
+    paused_until_ms: u64,
+    /// When the slot last made progress, in monotonic milliseconds.
+    pub(super) progress_ms: u64,
     /// The log position at which the old copy was removed.
     pub(super) dropped: Lsn,
-    /// The owners that it waits for.
+    /// The owners that the slot waits for.
     pub(super) lacks: Vec<MemberNumber>,
 }
 
-impl Work {
+impl SlotRebuild {
     /// What the replica must know of the slot.
     fn partial(&self) -> Partial {
         match &self.phase {
-            Phase::Noting | Phase::Salvaging(_) | Phase::Keeping(_) => {
+            Phase::Marking | Phase::Salvaging(_) | Phase::Keeping(_) => {
                 Partial { rebuilding: false, void_below: Lsn(u64::MAX) }
             }
             Phase::Dropping { lined } => Partial { rebuilding: *lined, void_below: Lsn(u64::MAX) },
@@ -73,21 +73,21 @@ impl Work {
 /// The slots of a shard that are not complete.
 #[derive(Debug, Default)]
 pub(crate) struct Rebuilds {
-    /// Whether the lines of all slots were read since the start.
+    /// Whether the metadata of all slots was read since the start.
     pub(super) known: bool,
-    pub(super) slots: BTreeMap<Slot, Work>,
-    /// Slots that were found to be set back since the last tick, with the lines of the owners that showed it.
+    pub(super) slots: BTreeMap<Slot, SlotRebuild>,
+    /// Slots found to be set back since the last tick, with the peers' watermarks that showed it.
     pub(super) set_back: BTreeMap<Slot, Lines>,
     /// Whether a slot was found to be set back since the start, so that a new incarnation was taken.
     pub(super) was_set_back: bool,
     /// Slots that this server does not keep any more, and whose data is still here.
     pub(super) lost: BTreeSet<Slot>,
-    /// The pace at which slots are copied for changes of the layout.
+    /// The pace at which slots are copied for layout changes.
     pub(super) copies: Pace,
     /// The log position of the last change of a slot's state.
     pub(super) changed: Lsn,
     due: VecDeque<Slot>,
-    resting: BTreeSet<(u64, Slot)>,
+    backing_off: BTreeSet<(u64, Slot)>,
     /// Slots that wait for an answer.
     active: BTreeSet<Slot>,
     /// Questions to sources that have no answer yet, by session.
@@ -105,7 +105,7 @@ pub(crate) struct Rebuilds {
     /// Figures since the start.
     pub(super) counts: RebuildStats,
     pub(super) served: Served,
-    share: Share,
+    share: CopyRate,
 }
 
 /// How a slot continues.
@@ -117,10 +117,10 @@ pub(super) enum Next {
     Waits,
     /// When the budget allows more questions. It waits for no answer.
     Paced,
-    /// When the pace of changes of the layout allows more copying. Other slots go first.
+    /// When the pace of layout changes allows more copying. Other slots go first.
     Slowed,
     /// After a pause.
-    Rests,
+    BacksOff,
     /// Not at all: no work is left.
     Ended,
 }
@@ -140,7 +140,8 @@ impl Rebuilds {
     /// Starts work on a slot, or starts it again, in this phase.
     pub(super) fn begin(&mut self, slot: Slot, phase: Phase, cx: &mut Context<'_>) {
         self.leave(slot, cx);
-        let work = Work { phase, rests_until_ms: 0, moved_ms: 0, dropped: Lsn(0), lacks: Vec::new() };
+        let work =
+            SlotRebuild { phase, paused_until_ms: 0, progress_ms: 0, dropped: Lsn(0), lacks: Vec::new() };
         cx.set_partial(slot, Some(work.partial()));
         self.slots.insert(slot, work);
         self.due.push_back(slot);
@@ -149,7 +150,7 @@ impl Rebuilds {
     /// Moves a slot to another phase. Answers to its open questions will be ignored.
     pub(super) fn set_phase(&mut self, slot: Slot, phase: Phase, cx: &mut Context<'_>) -> Next {
         self.forget_open(slot);
-        let Some(work) = self.slots.get_mut(&slot) else { return Next::Ended };
+        let work = self.slots.get_mut(&slot).expect("only a slot in work has a phase");
         work.phase = phase;
         cx.set_partial(slot, Some(work.partial()));
         Next::On
@@ -157,7 +158,7 @@ impl Rebuilds {
 
     /// Ends the work on a slot. Answers to its open questions will be ignored.
     pub(super) fn leave(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        // Its entries in `due` and `resting` stay, and are skipped when their turn comes.
+        // Its entries in `due` and `backing_off` stay, and are skipped when their turn comes.
         self.slots.remove(&slot);
         self.active.remove(&slot);
         self.forget_open(slot);
@@ -171,7 +172,7 @@ impl Rebuilds {
         self.pages.retain(|_, other| *other != slot);
     }
 
-    pub(super) fn work(&mut self, slot: Slot) -> Option<&mut Work> {
+    pub(super) fn work(&mut self, slot: Slot) -> Option<&mut SlotRebuild> {
         self.slots.get_mut(&slot)
     }
 
@@ -207,21 +208,21 @@ impl Rebuilds {
                 self.active.remove(&slot);
                 self.due.push_back(slot);
             }
-            Next::Rests => {
+            Next::BacksOff => {
                 self.active.remove(&slot);
-                work.rests_until_ms = now_ms + REBUILD_REST_MS;
-                self.resting.insert((work.rests_until_ms, slot));
+                work.paused_until_ms = now_ms + REBUILD_REST_MS;
+                self.backing_off.insert((work.paused_until_ms, slot));
             }
         }
     }
 
     /// Queues slots whose pause is over.
     fn wake(&mut self, now_ms: u64) {
-        while let Some(&(until_ms, slot)) = self.resting.first()
+        while let Some(&(until_ms, slot)) = self.backing_off.first()
             && until_ms <= now_ms
         {
-            self.resting.pop_first();
-            if self.slots.get(&slot).is_some_and(|work| work.rests_until_ms == until_ms) {
+            self.backing_off.pop_first();
+            if self.slots.get(&slot).is_some_and(|work| work.paused_until_ms == until_ms) {
                 self.due.push_back(slot);
             }
         }
@@ -230,7 +231,7 @@ impl Rebuilds {
     /// Slots that have waited too long for an answer.
     fn late(&self, now_ms: u64) -> Vec<Slot> {
         let late = |slot: &&Slot| {
-            self.slots.get(*slot).is_some_and(|work| work.moved_ms + REBUILD_TIMEOUT_MS <= now_ms)
+            self.slots.get(*slot).is_some_and(|work| work.progress_ms + REBUILD_TIMEOUT_MS <= now_ms)
         };
         self.active.iter().filter(late).copied().collect()
     }
@@ -238,17 +239,17 @@ impl Rebuilds {
     /// Time passed: finds slots that are not complete, and continues with those that can.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.load_states(cx);
-        self.see_to_set_back(cx);
+        self.handle_set_back(cx);
         self.drop_lost(cx);
         let now_ms = cx.now.mono_ms;
         let moves = is_copying(cx);
         let share = self.share.tick(now_ms, cx.load, moves);
-        self.served.earn(share);
-        self.serve_on(cx);
+        self.served.refill(share);
+        self.serve_waiting(cx);
         if self.slots.is_empty() {
             return;
         }
-        // While clients are served, nothing is saved up: they would wait for all of it at once.
+        // While clients are served, nothing is saved up: a burst would delay them.
         let saved = if moves && cx.load.serving { share } else { REBUILD_SAVED_BYTES };
         self.budget = (self.budget + share as i64).min(saved as i64);
         self.copies.earn(now_ms);
@@ -257,7 +258,7 @@ impl Rebuilds {
             self.give_up_open(slot);
             self.rebuild_step(slot, cx);
         }
-        self.rebuild_on(cx);
+        self.advance_due(cx);
     }
 
     /// Answers for a slot did not arrive in time. Its questions will be repeated.
@@ -273,7 +274,7 @@ impl Rebuilds {
     }
 
     /// Continues with slots that are due, as many at a time as the window and the budget allow.
-    pub(super) fn rebuild_on(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn advance_due(&mut self, cx: &mut Context<'_>) {
         let window = match () {
             () if is_copying(cx) && cx.load.serving => REBUILD_WINDOW_MOVING,
             () if cx.load.busy => REBUILD_WINDOW_BUSY,
@@ -295,17 +296,17 @@ impl Rebuilds {
     pub(super) fn rebuild_step(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
         let next = loop {
             let Some(work) = self.work(slot) else { return Next::Ended };
-            work.moved_ms = cx.now.mono_ms;
+            work.progress_ms = cx.now.mono_ms;
             let next = match &work.phase {
-                Phase::Noting => self.note_damage(slot, cx),
-                Phase::Salvaging(_) => self.salvage_on(slot, cx),
-                Phase::Keeping(_) => self.keep_on(slot, cx),
+                Phase::Marking => self.mark_damage(slot, cx),
+                Phase::Salvaging(_) => self.advance_salvage(slot, cx),
+                Phase::Keeping(_) => self.advance_keeping(slot, cx),
                 Phase::Dropping { lined } => {
                     let lined = *lined;
                     self.begin_rebuilding(slot, lined, cx)
                 }
                 Phase::Rebuilding(_) => self.ask_sources(slot, cx),
-                Phase::Absorbing(_) => self.absorb_on(slot, cx),
+                Phase::Absorbing(_) => self.advance_absorbing(slot, cx),
             };
             if next != Next::On {
                 break next;
@@ -316,9 +317,9 @@ impl Rebuilds {
     }
 
     /// Something that a slot has waited for has arrived.
-    pub(super) fn rebuild_moved(&mut self, slot: Slot, cx: &mut Context<'_>) {
+    pub(super) fn on_progress(&mut self, slot: Slot, cx: &mut Context<'_>) {
         self.rebuild_step(slot, cx);
-        self.rebuild_on(cx);
+        self.advance_due(cx);
     }
 
     /// Takes a page that was read for a slot here. Returns false if the page was read for something else.
@@ -330,7 +331,7 @@ impl Rebuilds {
             Some(Phase::Absorbing(_)) => self.buffer_page(slot, page, cx),
             _ => return true,
         }
-        self.rebuild_moved(slot, cx);
+        self.on_progress(slot, cx);
         true
     }
 

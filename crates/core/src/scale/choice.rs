@@ -1,7 +1,7 @@
 //! Which member leaves: the provider is asked about one candidate after the other, before any of them leaves.
 //!
-//! A provider need not know the question. Such a one fails for every candidate, and then the first candidate leaves. Once
-//! a provider has answered, its failures never count as consent.
+//! A provider need not support the question. If it fails for every candidate, the first candidate
+//! leaves. Once a provider has answered, its failures never count as consent.
 
 use crate::ids::MemberNumber;
 use alloc::{collections::VecDeque, string::String, vec::Vec};
@@ -9,14 +9,14 @@ use alloc::{collections::VecDeque, string::String, vec::Vec};
 /// A member and its name.
 pub(super) type Candidate = (MemberNumber, String);
 
-/// What the provider says when it is asked whether it could stop a server.
+/// The provider's answer to whether it could stop a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Consent {
-    /// It could.
+    /// The provider can stop the server.
     Yes,
     /// The server must stay.
     No,
-    /// It has failed, or does not know the question.
+    /// The provider has failed, or does not support the question.
     Unknown,
 }
 
@@ -31,7 +31,7 @@ pub(super) enum Next {
     Nobody,
 }
 
-/// See the module.
+/// The progress of asking the provider about the candidates.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Choice {
     /// The provider has answered the question at some time.

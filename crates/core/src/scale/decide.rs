@@ -1,4 +1,4 @@
-//! The decision.
+//! The scaling decision, as a pure function of policy and situation.
 
 use super::{
     decision::{Decision, Direction, More, Need, Pressure, Stay},
@@ -38,7 +38,7 @@ pub fn decide(policy: &Policy, situation: &Situation) -> Decision {
     }
 }
 
-/// While the decision is to shrink: all members of which any one could leave, the decided one first.
+/// While the decision is to shrink: the members that could each be removed, the chosen one first.
 pub(super) fn spare(policy: &Policy, situation: &Situation) -> Vec<MemberNumber> {
     let dcs = situation.dcs().unwrap_or_default();
     let leavers = leavers(policy, situation, &dcs, least(policy, situation)).into_iter();
@@ -61,8 +61,8 @@ fn by_load(policy: &Policy, situation: &Situation, dcs: &[DataCentre<'_>], least
 }
 
 fn grow(policy: &Policy, situation: &Situation, expected: &[(Pressure, u64)], now: Pressure) -> Decision {
-    let room = policy.most().saturating_sub(situation.servers.len() as u16).min(SCALE_AT_ONCE);
-    if room == 0 {
+    let headroom = policy.most().saturating_sub(situation.servers.len() as u16).min(SCALE_AT_ONCE);
+    if headroom == 0 {
         return Decision::Stay(Stay::AtMost(now));
     }
     // Old owners remove data some time after a change, and until then the disk says nothing new.
@@ -75,8 +75,9 @@ fn grow(policy: &Policy, situation: &Situation, expected: &[(Pressure, u64)], no
         return Decision::Stay(Stay::Resting { then: Direction::Grow, left_ms, now });
     }
     let mut more: BTreeMap<u16, u64> = BTreeMap::new();
-    for _ in 0..room {
-        // The next server goes where the load is the highest with those that come already.
+    for _ in 0..headroom {
+        // The next server goes to the data centre with the highest load, counting the servers
+        // assigned so far.
         let with = |(pressure, servers): &(Pressure, u64)| {
             let coming = more.get(&pressure.dc).copied().unwrap_or(0);
             (u64::from(pressure.permille) * servers / (servers + coming), pressure.dc)

@@ -27,7 +27,7 @@ pub enum Decision {
     },
     /// This server is not needed.
     Shrink {
-        /// The server.
+        /// The server to remove.
         server: MemberNumber,
         /// The load of its data centre without it.
         then: Pressure,
@@ -50,7 +50,7 @@ pub struct More {
 pub enum Need {
     /// The expected load is above the target.
     Load(Pressure),
-    /// There are fewer than the policy or the replicas want.
+    /// There are fewer servers than the policy or the replicas need.
     TooFew {
         /// The least number.
         least: u16,
@@ -71,7 +71,7 @@ pub enum Direction {
 pub enum Stay {
     /// An operator has paused scaling at this server.
     Paused(MemberNumber),
-    /// A change of the layout is under way.
+    /// A layout change is under way.
     Changing,
     /// This server is down. What looks like a high load may be its absence.
     Down(MemberNumber),

@@ -6,14 +6,14 @@
 
 use crate::limits::{SCALE_LONGER, SCALE_LONGEST, SCALE_SOON};
 
-/// See the module.
+/// The times of the last layout changes, and the resulting wait before the cluster shrinks.
 #[derive(Clone, Debug)]
 pub struct History {
     cool_down_ms: u64,
     /// When the last change was under way.
     changed_ms: u64,
     servers: Option<usize>,
-    /// When it shrank last, if it has not grown since.
+    /// When the cluster shrank last, if it has not grown since.
     shrunk_ms: Option<u64>,
     shrink_after_ms: u64,
 }
@@ -30,7 +30,7 @@ impl History {
         }
     }
 
-    /// Whether a change of the layout is under way now, and how many members there are.
+    /// Observes whether a layout change is under way, and how many members there are.
     pub fn see(&mut self, changing: bool, servers: usize, now_ms: u64) {
         let before = self.servers.replace(servers).unwrap_or(servers);
         if changing || servers != before {

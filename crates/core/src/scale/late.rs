@@ -10,12 +10,12 @@ use super::decision::Direction;
 use crate::limits::{SCALE_HELD, SCALE_LATE_KEEP_MS, SCALE_LATE_MS, SCALE_TURN_MS};
 use alloc::{string::String, vec::Vec};
 
-/// See the module.
+/// Tracks the servers that failed orders may still produce.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Late {
     /// Servers of failed orders that have not been added or given back.
     owed: usize,
-    /// When those that have not come are not expected any more.
+    /// When missing servers are not expected any more.
     until_ms: u64,
     /// Servers that waited before the first of these orders, and so are not late.
     earlier: Vec<String>,
@@ -26,20 +26,20 @@ pub(super) struct Late {
 }
 
 impl Late {
-    /// Servers are ordered while these wait.
+    /// Notes an order, with the servers that were waiting before it.
     pub(super) fn ordered(&mut self, waiting: &[String]) {
         if !self.is_expected() {
             self.earlier = waiting.to_vec();
         }
     }
 
-    /// So many ordered servers were not named, or did not come in time.
+    /// Notes that this many ordered servers were not named, or did not arrive in time.
     pub(super) fn missed(&mut self, servers: usize, now_ms: u64) {
         self.owed = (self.owed + servers).min(SCALE_HELD);
         self.until_ms = now_ms + SCALE_LATE_MS;
     }
 
-    /// These servers wait, and no order accounts for them.
+    /// Observes the waiting servers that no order accounts for.
     pub(super) fn see(&mut self, waiting: &[&String], now_ms: u64) {
         self.came.retain(|(name, _)| waiting.contains(&name));
         if now_ms >= self.until_ms {
@@ -61,8 +61,9 @@ impl Late {
         self.came.iter().map(|(name, _)| name)
     }
 
-    /// Takes up to so many servers to add them, when the members before `place` have had their turn. The first waits
-    /// too: gossip may yet tell that another member has ordered these servers.
+    /// Takes up to `servers` late servers to add them, after the members before `place` have had
+    /// their turn. The first member waits too: gossip may yet show that another member has ordered
+    /// these servers.
     pub(super) fn take_needed(&mut self, servers: usize, place: u64, now_ms: u64) -> Vec<String> {
         self.take(servers.min(self.came.len()), Direction::Grow, (place + 1) * SCALE_TURN_MS / 2, now_ms)
     }

@@ -20,7 +20,8 @@ impl Resource {
     /// All of them.
     pub const ALL: [Resource; 4] = [Resource::Cpu, Resource::Memory, Resource::Disk, Resource::Operations];
 
-    /// Whether data takes it, so that it changes slowly, and the fullest server counts instead of the average.
+    /// Whether stored data uses the resource. Then it changes slowly, and the fullest server counts
+    /// instead of the average.
     pub fn holds_data(self) -> bool {
         matches!(self, Resource::Memory | Resource::Disk)
     }
@@ -51,16 +52,16 @@ impl Load {
     }
 }
 
-/// What a server says about itself for the sake of scaling.
+/// What a server gossips for automatic scaling.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Report {
-    /// Its load. `None`: it has just started, or its version does not measure it.
+    /// The server's load. `None`: it has just started, or its version does not measure load.
     pub load: Option<Load>,
-    /// Its settings let it order and remove servers.
+    /// The server's settings let it order and remove servers.
     pub scales: bool,
     /// An operator has paused scaling here, which counts for the whole cluster.
     pub paused: bool,
-    /// It is carrying out a decision.
+    /// The server is carrying out a decision.
     pub acts: bool,
 }
 

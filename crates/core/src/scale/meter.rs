@@ -1,4 +1,5 @@
-//! A server's own measurements: smoothed, with what their trend leads to, and the highest of the last cool-down.
+//! Smooths a server's own measurements, extrapolates their trend, and keeps the peaks of the last
+//! cool-down.
 
 use super::load::{Load, Usage};
 use crate::limits::{
@@ -20,7 +21,7 @@ pub struct Sample {
 
 /// Parts of the cool-down of which the highest values are kept, and the part that has begun.
 const PARTS: usize = 8 + 1;
-/// Bits behind the point of smoothed values.
+/// Fractional bits of smoothed values.
 const FRACTION: u32 = 10;
 
 /// The measurements of this server.
@@ -33,15 +34,15 @@ pub struct Meter {
     begun_ms: Option<u64>,
     last_ms: u64,
     /// In the order of `Resource::ALL`.
-    courses: [Course; 4],
+    trends: [Trend; 4],
 }
 
 /// How the use of one resource changes.
 #[derive(Clone, Copy, Debug, Default)]
-struct Course {
-    /// Smoothed, with [`FRACTION`] bits behind the point.
+struct Trend {
+    /// Smoothed, with [`FRACTION`] fractional bits.
     level: i64,
-    /// Its smoothed change in a second.
+    /// The smoothed change of the level per second.
     slope: i64,
     /// The highest level in each part.
     peaks: [u32; PARTS],
@@ -51,7 +52,7 @@ impl Meter {
     /// Nothing is measured yet. The highest values are kept for a whole cool-down.
     pub fn new(cool_down_ms: u64) -> Meter {
         let part_ms = (cool_down_ms / (PARTS as u64 - 1)).max(1);
-        Meter { part_ms, part: 0, begun_ms: None, last_ms: 0, courses: [Course::default(); 4] }
+        Meter { part_ms, part: 0, begun_ms: None, last_ms: 0, trends: [Trend::default(); 4] }
     }
 
     /// Takes a measurement. `now_ms` is monotonic.
@@ -65,13 +66,13 @@ impl Meter {
         self.last_ms = now_ms;
         let over = part.saturating_sub(self.part).min(PARTS as u64);
         self.part = part;
-        for (course, value) in self.courses.iter_mut().zip(values) {
+        for (trend, value) in self.trends.iter_mut().zip(values) {
             for back in 0..over {
-                course.peaks[((part - back) % PARTS as u64) as usize] = 0;
+                trend.peaks[((part - back) % PARTS as u64) as usize] = 0;
             }
-            course.take(value, passed_ms);
-            let level = course.level();
-            let peak = &mut course.peaks[(part % PARTS as u64) as usize];
+            trend.take(value, passed_ms);
+            let level = trend.level();
+            let peak = &mut trend.peaks[(part % PARTS as u64) as usize];
             *peak = (*peak).max(level);
         }
     }
@@ -81,17 +82,17 @@ impl Meter {
         let begun_ms = self.begun_ms?;
         (self.last_ms.saturating_sub(begun_ms) >= SCALE_FIRST_MS).then(|| {
             Load::new(|resource| {
-                let course = &self.courses[resource as usize];
+                let trend = &self.trends[resource as usize];
                 match resource.holds_data() {
-                    true => Usage { soon: course.level(), peak: course.level() },
-                    false => Usage { soon: course.soon(), peak: course.peaks.into_iter().max().unwrap_or(0) },
+                    true => Usage { soon: trend.level(), peak: trend.level() },
+                    false => Usage { soon: trend.soon(), peak: trend.peaks.into_iter().max().unwrap_or(0) },
                 }
             })
         })
     }
 }
 
-impl Course {
+impl Trend {
     fn take(&mut self, value: u32, passed_ms: Option<u64>) {
         let value = i64::from(value) << FRACTION;
         let Some(passed_ms) = passed_ms else {

@@ -24,13 +24,12 @@
 //! | `decide` | the decision |
 //! | `turn` | which server carries it out |
 //! | `order` | what the scaler sees and orders, and what can go wrong |
-//! | `scaler` | carries it out, with time limits |
+//! | `scaler` | carries decisions out, with time limits |
 //! | `choice` | asks the provider which member may leave |
 //! | `late` | servers that come although their order has failed |
-//! | `attempts` | when something that has failed is tried again |
-//! | `tally` | counts what was done |
+//! | `backoff` | exponential back-off after failures |
 
-mod attempts;
+mod backoff;
 mod choice;
 mod decide;
 mod decision;
@@ -42,7 +41,6 @@ mod order;
 mod policy;
 mod scaler;
 mod situation;
-mod tally;
 mod turn;
 
 pub use choice::Consent;
@@ -51,8 +49,7 @@ pub use decision::{Decision, Direction, More, Need, Pressure, Stay};
 pub use history::History;
 pub use load::{Load, Report, Resource, Usage};
 pub use meter::{Meter, Sample};
-pub use order::{Order, Trouble, View};
+pub use order::{Order, Tally, Trouble, View};
 pub use policy::{BadPolicy, Policy, Targets};
 pub use scaler::{Scaler, Task};
 pub use situation::{Server, Situation};
-pub use tally::Tally;

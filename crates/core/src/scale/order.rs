@@ -9,13 +9,13 @@ use alloc::{string::String, vec::Vec};
 pub struct View {
     /// The members of the layout, by number.
     pub servers: Vec<Server>,
-    /// Their names, in the same order.
+    /// The members' names, in the same order.
     pub names: Vec<String>,
     /// N.
     pub replicas: u8,
-    /// How many of them each data centre keeps, if the layout says so.
+    /// The replicas in each data centre, if the layout has such numbers.
     pub replicas_by_dc: Vec<(u16, u8)>,
-    /// A change of the layout is under way.
+    /// A layout change is under way.
     pub changing: bool,
     /// New servers that wait to be added.
     pub waiting: Vec<String>,
@@ -84,4 +84,15 @@ pub enum Trouble {
     NotRemoved(MemberNumber),
     /// The provider did not stop these servers, which are not members any more. They may still cost something.
     NotStopped(Vec<String>),
+}
+
+/// What a server has done for automatic scaling since it started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Tally {
+    /// Servers that it has made members.
+    pub added: u64,
+    /// Members that it has removed.
+    pub removed: u64,
+    /// Attempts that it has given up, of changes and of stopping servers that were not needed any more.
+    pub failures: u64,
 }

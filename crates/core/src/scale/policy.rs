@@ -115,7 +115,8 @@ impl Policy {
         Ok(Policy { least, most, targets, cool_down_ms, spare_permille: SCALE_SPARE_PERMILLE })
     }
 
-    /// The same with another load, in percent of the target, below which the others must stay when a server leaves.
+    /// This policy with another threshold for shrinking: the load after a removal, in percent of
+    /// the target.
     pub fn with_spare(self, percent: u32) -> Result<Policy, BadPolicy> {
         let spare_permille = percent.saturating_mul(10);
         match (SCALE_SPARE_LEAST_PERMILLE..=SCALE_SPARE_PERMILLE).contains(&spare_permille) {

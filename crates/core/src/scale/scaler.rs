@@ -6,17 +6,17 @@
 //! member leaves before the provider has been asked about it.
 
 use super::{
-    attempts::Attempts,
+    backoff::Backoff,
     choice::{Candidate, Choice, Consent, Next},
     decide::{decide, spare},
     decision::{Decision, Direction, More, Pressure, Stay},
     history::History,
     late::Late,
+    order::Tally,
     order::{Order, Trouble, View},
     policy::Policy,
     situation::Situation,
-    tally::Tally,
-    turn::{Turn, actors, another_acts},
+    turn::{ActingTurn, actors, another_acts},
 };
 use crate::{
     ids::MemberNumber,
@@ -29,30 +29,30 @@ use alloc::{string::String, vec::Vec};
 pub enum Task {
     /// Nothing.
     None,
-    /// It waits for the provider, which starts servers.
+    /// Waiting for the provider to start servers.
     Starting {
         /// The number of the order.
         order: u64,
     },
-    /// It waits for servers to announce themselves to the cluster.
+    /// Waiting for servers to announce themselves to the cluster.
     Arriving,
-    /// It makes these servers members.
+    /// Making these servers members.
     Adding(Vec<String>),
-    /// It finds out which member the provider could stop.
+    /// Finding a member that the provider can stop.
     Asking {
         /// The number of the order. `None`: the provider has answered it.
         order: Option<u64>,
     },
-    /// It removes a member.
+    /// Removing a member.
     Removing(MemberNumber, String),
-    /// It waits for the provider, which stops servers.
+    /// Waiting for the provider to stop servers.
     Stopping {
         /// The number of the order.
         order: u64,
     },
 }
 
-/// See the module.
+/// The state machine that carries out scaling decisions on one server.
 #[derive(Clone, Debug)]
 pub struct Scaler {
     me: MemberNumber,
@@ -63,17 +63,17 @@ pub struct Scaler {
     history: History,
     decision: Decision,
     pressures: Vec<Pressure>,
-    turn: Turn,
+    turn: ActingTurn,
     task: Task,
     /// When the task is given up.
     until_ms: u64,
-    /// The change of the layout that the task wants, or another one, has begun.
+    /// A layout change has begun since the task proposed one. It may be another server's change.
     began: bool,
-    /// When a change that was given up is given up again, if it is still under way.
+    /// When to repeat an abort, if the change is still under way.
     abort_ms: Option<u64>,
     /// Servers that were started here and are not members yet.
     held: Vec<String>,
-    /// Since when nobody needs them.
+    /// Since when the cluster does not need these servers.
     unneeded_ms: Option<u64>,
     /// Servers that the provider is to stop.
     unwanted: Vec<String>,
@@ -84,10 +84,10 @@ pub struct Scaler {
     candidates: Vec<Candidate>,
     choice: Choice,
     orders: u64,
-    changes: Attempts,
+    changes: Backoff,
     /// Apart from `changes`: a provider that keeps its servers must not delay growth.
-    asks: Attempts,
-    stops: Attempts,
+    asks: Backoff,
+    stops: Backoff,
     trouble: Option<Trouble>,
     tally: Tally,
 }
@@ -102,7 +102,7 @@ impl Scaler {
             history: History::new(policy.cool_down_ms(), now_ms),
             decision: Decision::Stay(Stay::Changing),
             pressures: Vec::new(),
-            turn: Turn::default(),
+            turn: ActingTurn::default(),
             task: Task::None,
             until_ms: 0,
             began: false,
@@ -114,10 +114,10 @@ impl Scaler {
             late: Late::default(),
             candidates: Vec::new(),
             choice: Choice::default(),
-            asks: Attempts::default(),
+            asks: Backoff::default(),
             orders: 0,
-            changes: Attempts::default(),
-            stops: Attempts::default(),
+            changes: Backoff::default(),
+            stops: Backoff::default(),
             trouble: None,
             tally: Tally::default(),
         }
@@ -128,7 +128,7 @@ impl Scaler {
         &self.decision
     }
 
-    /// The load that it was decided from, as [`Situation::pressures`] tells it.
+    /// The load behind the last decision, from [`Situation::pressures`].
     pub fn pressures(&self) -> &[Pressure] {
         &self.pressures
     }
@@ -138,7 +138,7 @@ impl Scaler {
         self.tally
     }
 
-    /// What this server is doing about it.
+    /// What this server is doing to carry the decision out.
     pub fn task(&self) -> &Task {
         &self.task
     }
@@ -192,7 +192,7 @@ impl Scaler {
         self.list_candidates(&situation, view);
         let is_settled = matches!(self.decision, Decision::Stay(Stay::Fits { .. } | Stay::AtLeast(_)));
         if is_settled && !matches!(self.trouble, Some(Trouble::NotStopped(_))) {
-            // Another server has done it, or it is not needed any more.
+            // Another server has carried the decision out, or the need is gone.
             self.trouble = None;
         }
         let timeout_ms = self.timeout_ms?;
@@ -426,7 +426,7 @@ impl Scaler {
             self.held = came.into_iter().chain(missing).collect();
             self.task = Task::Arriving;
         } else {
-            // Those that came are not lost: they are added.
+            // The servers that did arrive are still added.
             self.discard(missing.clone());
             self.late.missed(missing.len(), now_ms);
             if came.is_empty() {
@@ -481,7 +481,7 @@ impl Scaler {
             self.tally.removed += 1;
             self.changes.succeeded();
             self.trouble = None;
-            // It still tells others that it has left, and ends by itself.
+            // The removed server still announces its removal, and stops by itself.
             self.stops.put_off(now_ms + SCALE_LEAVE_MS);
             self.discard([name].into());
         } else if self.began || now_ms >= self.until_ms {
@@ -526,8 +526,8 @@ impl Scaler {
     }
 
     fn discard(&mut self, names: Vec<String>) {
-        let room = SCALE_HELD.saturating_sub(self.unwanted.len());
-        self.unwanted.extend(names.into_iter().take(room));
+        let headroom = SCALE_HELD.saturating_sub(self.unwanted.len());
+        self.unwanted.extend(names.into_iter().take(headroom));
     }
 
     fn fail(&mut self, trouble: Trouble, now_ms: u64) {

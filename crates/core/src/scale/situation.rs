@@ -22,9 +22,9 @@ pub struct Server {
     pub rack: u16,
     /// Its weight.
     pub weight: u16,
-    /// It answers, and its heartbeat goes on.
+    /// The member answers, and its heartbeat increases.
     pub up: bool,
-    /// What it said last.
+    /// The member's last report.
     pub report: Report,
 }
 
@@ -35,9 +35,9 @@ pub struct Situation {
     pub servers: Vec<Server>,
     /// N.
     pub replicas: u8,
-    /// How many of them each data centre keeps, if the layout says so.
+    /// The replicas in each data centre, if the layout has such numbers.
     pub replicas_by_dc: Vec<(u16, u8)>,
-    /// A change of the layout is under way.
+    /// A layout change is under way.
     pub changing: bool,
     /// The time since the last change, from [`History`](super::History).
     pub calm_ms: u64,

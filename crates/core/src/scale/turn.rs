@@ -1,10 +1,10 @@
 //! Whose turn it is: every server decides, and one acts.
 //!
-//! A decision must stand for a while. Then the member with the lowest number acts, of those whose settings allow it. If
-//! it does nothing, the next one does a while later. One that has failed lets the others go first, because its provider
-//! may be the only broken one. Only the first few servers act at all, so that a provider that is broken everywhere is not
-//! asked by each of them. Two may act at the same time all the same. Then the ballot for the
-//! next layout lets one win, and the other gives its servers back.
+//! A decision must stand for a while. Then the lowest-numbered member whose settings allow it acts.
+//! If it does nothing, the next member acts a while later. A member that has failed lets the others
+//! go first, because its provider may be the only broken one. Only the first few members act at
+//! all, so that a provider that is broken everywhere is not called by every server. If two members
+//! act concurrently, Paxos for the next layout picks one, and the loser gives its servers back.
 
 use super::{
     decision::{Decision, Direction},
@@ -29,9 +29,9 @@ pub(super) fn actors(servers: &[Server], leaves: Option<MemberNumber>) -> Vec<Me
 
 /// Since when the decision stands.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Turn(Option<(Direction, u64)>);
+pub(super) struct ActingTurn(Option<(Direction, u64)>);
 
-impl Turn {
+impl ActingTurn {
     /// Whether this server carries out the decision now.
     pub(super) fn is_mine(
         &mut self,

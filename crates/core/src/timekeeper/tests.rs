@@ -172,7 +172,7 @@ fn long_round_trips_still_reveal_a_wrong_clock() {
 
 #[test]
 fn spans_that_touch_overlap() {
-    let span = |low, high| Span { low, high };
+    let span = |low, high| Interval { low, high };
     let spans = [span(0, 10), span(5, 20), span(20, 30), span(40, 50), span(8, 9)];
     assert_eq!(shared_by(&spans, 2), [span(5, 10), span(20, 20)]);
     assert_eq!(shared_by(&spans, 3), [span(8, 9)]);

@@ -82,7 +82,7 @@ pub fn collectable_from(record: &Record) -> Option<Hlc> {
     end(bucket(die(record)?, record.hi.wall_ms()))
 }
 
-/// The GC watermark below which no record goes that has a write of this time or a later one.
+/// The lowest GC watermark at which a record written at or after this time can be collected.
 pub fn kept_until(written_ms: u64) -> Hlc {
     end(bucket(written_ms, written_ms)).expect("it is a bucket")
 }
@@ -113,9 +113,9 @@ impl Item {
         }
     }
 
-    /// The item of a key's summary.
-    pub(crate) fn of_summary(digest_key: &DigestKey, slot: Slot, key: &[u8], summary: &RecordHeader) -> Item {
-        let RecordHeader { seen, mark, hi, has_version, expires_ms, .. } = summary;
+    /// The item of a record, from its header.
+    pub(crate) fn of_summary(digest_key: &DigestKey, slot: Slot, key: &[u8], header: &RecordHeader) -> Item {
+        let RecordHeader { seen, mark, hi, has_version, expires_ms, .. } = header;
         if seen.is_empty() {
             return Item::default();
         }

@@ -118,23 +118,23 @@ pub fn delta(old: Item, new: Item, hash: u64, depth: u8) -> Deltas {
     deltas
 }
 
-/// The sums that count at the GC watermark `theta`.
-fn counting(sums: &[Sum], theta: Hlc) -> impl Iterator<Item = &Sum> {
-    sums.iter().filter(move |sum| end(sum.name).is_none_or(|end| end > theta))
+/// The sums that count at the GC watermark `watermark`.
+fn counting(sums: &[Sum], watermark: Hlc) -> impl Iterator<Item = &Sum> {
+    sums.iter().filter(move |sum| end(sum.name).is_none_or(|end| end > watermark))
 }
 
-/// The root of a slot: the total of all sums that count at the GC watermark `theta`. The roots of several slots can be
+/// The root of a slot: the total of all sums that count at the GC watermark `watermark`. The roots of several slots can be
 /// added up.
-pub fn total(sums: &[Sum], theta: Hlc) -> u128 {
-    counting(sums, theta).fold(0, |total, sum| total.wrapping_add(sum.value))
+pub fn total(sums: &[Sum], watermark: Hlc) -> u128 {
+    counting(sums, watermark).fold(0, |total, sum| total.wrapping_add(sum.value))
 }
 
-/// The names of the sums that differ at the GC watermark `theta`, at the lower of the two depths. Empty if the copies
+/// The names of the sums that differ at the GC watermark `watermark`, at the lower of the two depths. Empty if the copies
 /// are equal.
-pub fn differing(own: &[Sum], theirs: &[Sum], theta: Hlc) -> Vec<u64> {
+pub fn differing(own: &[Sum], theirs: &[Sum], watermark: Hlc) -> Vec<u64> {
     let depths = [own, theirs].into_iter().filter_map(depth_of_any);
     let depth = depths.min().unwrap_or(TREE_DEPTH_LEAST);
-    let (own, theirs) = (coarse(own, theta, depth), coarse(theirs, theta, depth));
+    let (own, theirs) = (coarse(own, watermark, depth), coarse(theirs, watermark, depth));
     let mut names = Vec::new();
     let (mut left, mut right) = (own.iter().peekable(), theirs.iter().peekable());
     loop {
@@ -156,9 +156,9 @@ fn depth_of_any(sums: &[Sum]) -> Option<u8> {
 }
 
 /// The sums that count, with leaves combined to this depth.
-fn coarse(sums: &[Sum], theta: Hlc, depth: u8) -> Vec<Sum> {
+fn coarse(sums: &[Sum], watermark: Hlc, depth: u8) -> Vec<Sum> {
     let mut coarse: Vec<Sum> = Vec::new();
-    for sum in counting(sums, theta) {
+    for sum in counting(sums, watermark) {
         let name = match depth_of(sum.name) {
             Some(own) => sum.name >> own.saturating_sub(depth),
             None => sum.name,

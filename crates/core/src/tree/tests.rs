@@ -114,15 +114,15 @@ proptest! {
     #[test]
     fn replicas_compare_equal_whether_or_not_they_have_collected(writes in writes(), theta_s in 0u64..110_000) {
         let held = play(&writes, 4).0;
-        let theta = Hlc::from_wall_ms(theta_s * 1_000);
+        let watermark = Hlc::from_wall_ms(theta_s * 1_000);
         let mut collected = held.clone();
         collected.retain(|key, record| {
             let ends = Item::new(&KEY, slot(), key.as_bytes(), record).ends();
-            ends.is_none_or(|end| end > theta)
+            ends.is_none_or(|end| end > watermark)
         });
         let (all, less) = (rebuilt(&held, 4), rebuilt(&collected, 4));
-        prop_assert_eq!(differing(&all, &less, theta), vec![]);
-        prop_assert_eq!(total(&all, theta), total(&less, theta));
+        prop_assert_eq!(differing(&all, &less, watermark), vec![]);
+        prop_assert_eq!(total(&all, watermark), total(&less, watermark));
         if held.len() > collected.len() {
             prop_assert!(!differing(&all, &less, Hlc::ZERO).is_empty(), "they count above the GC watermark");
         }

@@ -1,8 +1,8 @@
 //! The digest of a record. Two replicas with the same digest have the same versions.
 //!
-//! It depends only on slot, key, `seen`, mark and the write that has brought the retries, because `hi` and the versions follow
-//! from these. So it stays the same
-//! when the bytes of an expired value are freed. It does not detect damaged bytes: block checksums and the scrub do.
+//! It depends only on slot, key, `seen`, mark and the write that carried the retry tokens, because
+//! `hi` and the versions follow from these. So it stays the same when the bytes of an expired value
+//! are freed. It does not detect damaged bytes: block checksums and the scrub do.
 
 use super::{DotSet, Mark, Record};
 use crate::{
@@ -23,7 +23,7 @@ impl core::fmt::Debug for DigestKey {
 }
 
 impl DigestKey {
-    /// A name for a key, with 128 bits.
+    /// A 128-bit hash that identifies a key.
     pub(crate) fn name(&self, key: &[u8]) -> u128 {
         let mut sip = Sip::new_128(&self.0);
         sip.bytes(key);
@@ -36,7 +36,8 @@ impl DigestKey {
         self.digest_of(slot, key, &record.seen, record.mark, record.retries.as_ref().map(|(by, _)| *by))
     }
 
-    /// The same for a record of which only this is known. `by`: the write that has brought the retries.
+    /// Like [`DigestKey::digest`], from the parts of a record. `by`: the write that carried the
+    /// retry tokens.
     pub(crate) fn digest_of(
         &self,
         slot: Slot,

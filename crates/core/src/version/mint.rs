@@ -33,7 +33,7 @@ pub struct MintInput<'a> {
     pub key: &'a Bytes,
     /// The actor of this server.
     pub me: Actor,
-    /// The slot lines.
+    /// The metadata of the key's slot.
     pub lines: &'a SlotMeta,
     /// A new time of this server's clock, above all that the clock has given out before.
     pub clock: Hlc,

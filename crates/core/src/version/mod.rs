@@ -11,12 +11,12 @@
 //! | `dots` | exact sets of dots |
 //! | `record` | what a replica keeps of a key, its invariants, and joining a record or a write into it |
 //! | `write` | a single write, as it is sent |
-//! | `summary` | writes that replace a whole record, which nearly all plain writes do |
-//! | `retries` | the names of changes that a client may send again |
+//! | `header` | the fast path: plain writes that replace a whole record |
+//! | `retries` | retry tokens, which make read-modify-writes idempotent |
 //! | `revision` | whether a key was written between two reads |
 //! | `token` | a context, as clients have it |
 //! | `mint` | creating a write at its coordinator |
-//! | `lines` | slot lines: what a replica remembers of a slot beside its records |
+//! | `slot_meta` | what a replica remembers of a slot beside its records |
 //! | `digest` | the digest of a record, to compare replicas |
 //! | `clock` | the clock of a version, as clients see it |
 //! | `codec` | the stored and sent forms (`docs/formats/record.md`, `docs/formats/token.md`) |
@@ -32,25 +32,25 @@ mod clock;
 mod codec;
 mod digest;
 mod dots;
-mod lines;
+mod header;
 mod mint;
 mod record;
 mod retries;
 mod revision;
-mod summary;
+mod slot_meta;
 mod token;
 mod trim;
 mod write;
 
 pub use clock::{PrintedClock, print_clock};
-pub use codec::Glance;
+pub use codec::ValueView;
 pub use digest::DigestKey;
 pub use dots::{COUNTER_MAX, DotRange, DotSet};
-pub use lines::{SlotMeta, SlotState};
+pub(crate) use header::RecordHeader;
 pub use mint::{Intent, MintError, MintInput, amnesia, mint};
 pub use record::{Kind, Mark, Record, Value, Version};
 pub use retries::{Ended, Known, Retries, Retry, RetryToken};
 pub use revision::{Repeated, Revision};
-pub(crate) use summary::RecordHeader;
+pub use slot_meta::{SlotMeta, SlotState};
 pub use token::{Token, TokenError, TokenKey};
 pub use write::{Payload, Write};

@@ -58,7 +58,7 @@ impl Version {
         self.expires_ms.is_some_and(|at| at <= wall_ms) || self.value == Value::Freed
     }
 
-    /// Its place among plain writes: see [`Write::rank`].
+    /// The version's order among plain writes: see [`Write::rank`].
     pub(super) fn rank(&self) -> (Hlc, Dot) {
         rank(self.dot, self.time, self.cmark.flatten())
     }
@@ -75,8 +75,8 @@ pub struct Record {
     pub hi: Hlc,
     /// The concurrent versions, sorted by dot.
     pub versions: Vec<Version>,
-    /// The names of changes that clients may send again, and the decided write that has brought them: the highest one of
-    /// those that the record has joined.
+    /// The retry tokens of the highest decided write that the record has joined, with that write's
+    /// dot. A *decided* write is one that Paxos has chosen.
     pub retries: Option<(Dot, Arc<Retries>)>,
 }
 
@@ -137,7 +137,7 @@ impl Record {
         self.keep_winners();
     }
 
-    /// Of two decided writes the higher one has all that the other one had.
+    /// Keeps the retry tokens of the higher ballot, which include those of the lower.
     pub(crate) fn join_retries(&mut self, other: Option<&(Dot, Arc<Retries>)>) {
         let by = |retries: Option<&(Dot, Arc<Retries>)>| retries.map(|(by, _)| *by);
         if by(other) > by(self.retries.as_ref()) {
@@ -145,14 +145,14 @@ impl Record {
         }
     }
 
-    /// Whether another record has all that this one has.
+    /// Whether `other` includes everything in this record.
     pub(crate) fn is_known_to(&self, other: &Record) -> bool {
         let by = |record: &Record| record.retries.as_ref().map(|(by, _)| *by);
         self.seen.is_subset(&other.seen) && self.mark <= other.mark && by(self) <= by(other)
     }
 
-    /// Whether a decided write has names of changes that this record does not know, although it may have learned from another
-    /// write that this one was replaced.
+    /// Whether a decided write has retry tokens that this record lacks. That is possible even if
+    /// the record has seen the write's dot, in the context of another write.
     pub(crate) fn lacks_retries(&self, write: &Write) -> bool {
         write.retries.is_some() && self.retries.as_ref().is_none_or(|(by, _)| *by < write.dot)
     }
@@ -227,7 +227,7 @@ impl Record {
     }
 }
 
-/// The place of a plain write among the others.
+/// The order of a plain write among plain writes.
 pub(super) fn rank(dot: Dot, time: Hlc, known: Mark) -> (Hlc, Dot) {
     match dot.actor.decides() {
         true => (known.map_or(Hlc::ZERO, |(time, _)| time), dot),

@@ -1,8 +1,9 @@
-//! What a record remembers of changes that clients have named with a retry token, so that a repeated one takes effect once
+//! The retry tokens that a record remembers, so that a repeated read-modify-write takes effect once
 //! (rule R34).
 //!
-//! Only decided writes change it, and each of them carries all of it. So of two records the one with the later decision
-//! has what both know. It outlives plain writes and deletes of the key.
+//! Only decided writes change the list, and each carries all of it. So of two records, the one with
+//! the later decision has the tokens of both. The list outlives plain writes and deletes of the
+//! key.
 //!
 //! A name that is not in the list is either new or at most the floor. Older versions know only the first form, which has no
 //! times of use and so forgets names in the order in which they were made.
@@ -12,12 +13,13 @@ use crate::limits::{RETRIES, RETRIES_IN_USE, RETRY_ANSWER_BYTES, RETRY_MS, RETRY
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// How a client names a change, to be able to send it again.
+/// A client's idempotency key for a read-modify-write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RetryToken {
     /// A UUID of version 7: its upper 48 bits say when it was made, in wall-clock milliseconds.
     pub name: u128,
-    /// Which change under this name it is. A client that counts on needs one name for many changes.
+    /// The sequence number of the request. With rising numbers, a client needs one name for many
+    /// requests.
     pub number: u64,
 }
 
@@ -28,40 +30,41 @@ impl RetryToken {
     }
 }
 
-/// What became of the last change under a name.
+/// The outcome of the last request under a name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Ended {
-    /// It is done, and this was the answer.
+    /// Applied, with this reply.
     Said(Bytes),
-    /// It is done. The answer was longer than [`RETRY_ANSWER_BYTES`].
+    /// Applied. The reply was longer than [`RETRY_ANSWER_BYTES`].
     Done,
-    /// It is not known whether it came before or after a plain write, so its answer may be wrong.
+    /// The order relative to a plain write is unknown, so the reply may be wrong.
     Unclear,
 }
 
-/// A name with its last change.
+/// A name with its last request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Retry {
     /// The name.
     pub name: u128,
-    /// The number of the change.
+    /// The sequence number of the request.
     pub number: u64,
-    /// What became of it.
+    /// The outcome of the request.
     pub ended: Ended,
-    /// It entered with the very write that carries it.
+    /// This write added the token; it is not inherited from an earlier write.
     pub is_new: bool,
-    /// When the change took effect, in wall-clock milliseconds. Never before the name was made; in the first form just that.
+    /// When the request took effect, in wall-clock milliseconds. Never before the name was made; in
+    /// the first form, exactly then.
     pub used_ms: u64,
 }
 
 impl Retry {
-    /// Whether the client has given no number, and so will hardly use the name for another change.
+    /// Whether the token has no sequence number, so that its name is unlikely to be used again.
     fn is_single(&self) -> bool {
         self.number == 0
     }
 }
 
-/// See the module.
+/// The retry tokens of a key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Retries {
     /// Names up to this one that are not in the list may have been forgotten.
@@ -70,42 +73,44 @@ pub struct Retries {
     pub list: Vec<Retry>,
     /// The second form: names are forgotten by their last use. Only if all members can read it.
     pub by_use: bool,
-    /// Set if the write that carries this has only decided the same value again. Only in the second form.
+    /// Set if the write that carries this list only repeats the present value. Only in the second
+    /// form.
     pub repeated: Option<Repeated>,
 }
 
-/// What is known of a change.
+/// Whether the request with a retry token was applied before.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Known {
-    /// It has not taken effect.
+    /// The request has not taken effect.
     New,
-    /// It has taken effect once.
+    /// The request has taken effect once.
     Before(Ended),
-    /// Nobody can tell any more.
+    /// The token is too old to tell.
     Forgotten,
 }
 
 impl Retries {
-    /// What is known of a change.
+    /// Looks a retry token up.
     pub fn look(&self, token: RetryToken) -> Known {
         match self.list.binary_search_by_key(&token.name, |retry| retry.name) {
             Ok(at) if self.list[at].number == token.number => Known::Before(self.list[at].ended.clone()),
             Ok(at) if self.list[at].number < token.number => Known::New,
-            // The client has gone on to a later change.
+            // The client has gone on to a later request.
             Ok(_) => Known::Forgotten,
             Err(_) if token.name <= self.floor => Known::Forgotten,
             Err(_) => Known::New,
         }
     }
 
-    /// Remembers a change that takes effect now. If there are too many names, another one is forgotten.
+    /// Remembers a request that takes effect now. If the list is full, another name is evicted.
     pub fn note(&mut self, token: RetryToken, answer: &Bytes, wall_ms: u64) {
         let ended = match answer.len() <= RETRY_ANSWER_BYTES {
             // A copy, because the bytes may be part of a large buffer.
             true => Ended::Said(Bytes::copy_from_slice(answer)),
             false => Ended::Done,
         };
-        // A name from a clock that is ahead goes last: the floor would rise above the names that others make now.
+        // A name from a clock that is ahead is evicted last: the floor would rise above the names
+        // that other clients make now.
         let used_ms = RetryToken::made_ms(token.name).max(if self.by_use { wall_ms } else { 0 });
         let retry = Retry { name: token.name, number: token.number, ended, is_new: true, used_ms };
         match self.list.binary_search_by_key(&token.name, |retry| retry.name) {
@@ -118,7 +123,8 @@ impl Retries {
         if !self.by_use {
             return self.forget(0);
         }
-        // However many single changes come, they leave half of the room to the clients that count.
+        // Tokens without a number take at most half of a full list. The rest is for clients with
+        // sequence numbers.
         let only_singles = self.singles() > RETRIES_IN_USE / 2;
         let may_go = |retry: &Retry| retry.name != token.name && (retry.is_single() || !only_singles);
         if let Some(at) = self.least_recently_used(may_go) {
@@ -149,8 +155,8 @@ impl Retries {
         self.floor = self.floor.max(self.list.remove(at).name);
     }
 
-    /// Another write is to carry this on. `adopted`: whether the last one may have been decided without a plain write that is
-    /// known now.
+    /// Prepares the list for the next decided write, and expires old names. `adopted`: whether the
+    /// previous write may have been decided without a plain write that is known now.
     pub fn carry_on(&mut self, adopted: bool, wall_ms: u64) {
         for retry in self.list.iter_mut().filter(|retry| retry.is_new) {
             retry.is_new = false;

@@ -17,7 +17,7 @@ pub struct Revision {
 }
 
 impl Revision {
-    /// Whether this includes a write that the other one lacks.
+    /// Whether this revision includes a write that `other` lacks.
     pub fn is_after(&self, other: &Revision) -> bool {
         self.hi > other.hi || self.mark > other.mark
     }

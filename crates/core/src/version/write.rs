@@ -46,7 +46,7 @@ pub struct Write {
     pub payload: Payload,
     /// The epoch of the layout under which it was created.
     pub epoch: Epoch,
-    /// For a decided write: the names of changes that clients may send again. `None`: there were none.
+    /// For a decided write: the key's retry tokens, if it has any.
     pub retries: Option<Arc<Retries>>,
 }
 
@@ -77,9 +77,9 @@ impl Write {
         Token { seen, mark: self.mark(), hi: self.time }.trimmed(self.dot)
     }
 
-    /// For a plain write: its place among the others, of which the last one wins. That is its time and its dot. A decided
-    /// write was computed from an earlier plain write, and comes directly behind that one: so no clock can place it
-    /// behind a plain write that it does not know.
+    /// The order of a plain write among plain writes; the last one wins. That is its time and its
+    /// dot. A decided write ranks directly behind the plain write from which it was computed, so
+    /// that no clock can place it behind a plain write that it does not know.
     pub fn rank(&self) -> (Hlc, Dot) {
         rank(self.dot, self.time, self.cmark)
     }

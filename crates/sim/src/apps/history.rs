@@ -21,7 +21,7 @@ pub enum Use {
 }
 
 impl Use {
-    /// Whether its keys are written by `SET`, and not only by changes and `DEL`.
+    /// Whether the keys are written by `SET`, and not only by read-modify-writes and `DEL`.
     pub fn has_sets(self) -> bool {
         matches!(self, Use::Token | Use::Pipeline | Use::Mixed)
     }
@@ -29,7 +29,7 @@ impl Use {
 
 /// A key of an application.
 #[derive(Clone, Debug)]
-pub struct Key {
+pub struct AppKey {
     /// Its name.
     pub name: Bytes,
     /// What it is used for.
@@ -164,7 +164,7 @@ pub enum Health {
 #[derive(Clone, Debug, Default)]
 pub struct History {
     /// All keys.
-    pub keys: Vec<Key>,
+    pub keys: Vec<AppKey>,
     /// All calls, in the order in which they began. The index is the number of the call.
     pub calls: Vec<Call>,
     /// What went wrong in the cluster.

@@ -1,13 +1,14 @@
 //! The keys that applications use now. A key is given up after a while, so that its history stays short enough to be
 //! searched for an order.
 
-use super::history::{Key, Reply, Use};
+use super::history::{AppKey, Reply, Use};
 use bytes::Bytes;
 use fastrand::Rng;
 
 /// After this many calls that were not rejected, a key gets no new work.
 const CALLS: usize = 80;
-/// The same for calls that may take effect at any time. Each of them multiplies the orders that are possible.
+/// The limit for calls that may take effect at any time. Each of them multiplies the possible
+/// orders.
 const UNCLEAR: usize = 8;
 /// Most calls of a key that were not rejected, without the last read.
 pub const MOST_CALLS: usize = 120;
@@ -40,7 +41,7 @@ impl Pool {
     }
 }
 
-/// How many calls a key has had.
+/// How many calls a key has had, and how many of them have an unknown outcome.
 #[derive(Clone, Copy, Debug, Default)]
 struct Wear {
     calls: usize,
@@ -49,18 +50,18 @@ struct Wear {
 
 /// All keys of a run.
 #[derive(Debug, Default)]
-pub struct Keys {
+pub struct KeyPools {
     /// In the order of their first use.
-    pub all: Vec<Key>,
+    pub all: Vec<AppKey>,
     wear: Vec<Wear>,
     pools: [Vec<usize>; 5],
 }
 
-impl Keys {
+impl KeyPools {
     /// A key that nobody has used.
     pub fn fresh(&mut self, used_as: Use, rng: &mut Rng) -> usize {
         let name = format!("{used_as:?}-{}-{:x}", self.all.len(), rng.u32(..)).to_lowercase();
-        self.all.push(Key { name: Bytes::from(name), used_as });
+        self.all.push(AppKey { name: Bytes::from(name), used_as });
         self.wear.push(Wear::default());
         self.all.len() - 1
     }

@@ -31,17 +31,17 @@ use clockwise_core::{
 };
 use fastrand::Rng;
 use history::{Call, Command, Handed, Health, History, Reply};
-use keys::Keys;
-use program::{Naming, Program, Step};
+use keys::KeyPools;
+use program::{Naming, PlannedCall, Program};
 
-/// The ticket of the first request. Those below it belong to the operations of other clients.
+/// The ticket of the first request. Lower tickets belong to the operations of other clients.
 const FIRST_TICKET: u64 = 1 << 32;
-/// How often a client sends a named change.
+/// How often a client sends a read-modify-write with a retry token.
 const TRIES: u8 = 6;
 /// How long a client waits after the deadline of its request, in milliseconds.
-const PATIENCE_MS: u64 = 500;
+const GRACE_MS: u64 = 500;
 /// Longest time that a request takes to its server, in microseconds.
-const DOORSTEP_US: u64 = 400;
+const CLIENT_LATENCY_US: u64 = 400;
 
 /// What the applications of a run do, and what they may expect.
 #[derive(Clone, Copy, Debug)]
@@ -65,8 +65,8 @@ struct Client {
     /// The last call that it has sent.
     last: Option<u64>,
     /// Commands of its pipeline that wait for replies to earlier ones.
-    held: Vec<Step>,
-    /// How many of its calls have not ended.
+    held: Vec<PlannedCall>,
+    /// How many of the client's calls have not ended.
     open: usize,
 }
 
@@ -74,9 +74,9 @@ struct Client {
 #[derive(Debug)]
 struct Try {
     call: u64,
-    /// Kept if the call may be sent again.
+    /// The request, if the call may be sent again.
     again: Option<Request>,
-    /// Which try it is, from 1.
+    /// The number of the try, from 1.
     count: u8,
     is_over: bool,
 }
@@ -88,7 +88,7 @@ pub struct Applications {
     servers: usize,
     think_us: u64,
     clients: Vec<Client>,
-    keys: Keys,
+    keys: KeyPools,
     calls: Vec<Call>,
     /// By ticket.
     tries: Vec<Try>,
@@ -116,7 +116,7 @@ impl Applications {
             servers,
             think_us,
             clients: (0..clients).map(client).collect(),
-            keys: Keys::default(),
+            keys: KeyPools::default(),
             calls: Vec::new(),
             tries: Vec::new(),
             handed: 0,
@@ -139,7 +139,8 @@ impl Applications {
         let Some(who) = self.clients.get_mut(client).filter(|who| who.open == 0) else { return };
         let steps = match &mut self.unread {
             Some(unread) => {
-                let read = |key| Step { key, command: Command::Get, padding: 0, once: None, apart: true };
+                let read =
+                    |key| PlannedCall { key, command: Command::Get, padding: 0, once: None, apart: true };
                 unread.pop().map(read).into_iter().collect()
             }
             None if !who.held.is_empty() => std::mem::take(&mut who.held),
@@ -167,8 +168,8 @@ impl Applications {
         }
     }
 
-    fn begin(&mut self, client: usize, step: Step, is_alone: bool, late_us: u64, queue: &mut Queue) {
-        let Step { key, command, padding, once, apart } = step;
+    fn begin(&mut self, client: usize, step: PlannedCall, is_alone: bool, late_us: u64, queue: &mut Queue) {
+        let PlannedCall { key, command, padding, once, apart } = step;
         let (number, now_us) = (self.calls.len() as u64, queue.now_us());
         let who = &mut self.clients[client];
         (who.last, who.open) = (Some(number), who.open + 1);
@@ -209,11 +210,8 @@ impl Applications {
         let (operation, client) =
             (FIRST_TICKET + self.tries.len() as u64, self.calls[attempt.call as usize].client);
         self.tries.push(attempt);
-        let late_us = late_us + DOORSTEP_US;
-        queue.after(
-            late_us + (request.timeout_ms + PATIENCE_MS) * 1_000,
-            Event::Impatience { client, operation },
-        );
+        let late_us = late_us + CLIENT_LATENCY_US;
+        queue.after(late_us + (request.timeout_ms + GRACE_MS) * 1_000, Event::Timeout { client, operation });
         queue.after(late_us, Event::Request { server, operation, request: Box::new(request), context: None });
     }
 
@@ -309,11 +307,13 @@ impl Applications {
     }
 }
 
-/// Divides a pipeline as `node` does, into the commands that the shards get now and those that wait for the replies.
-fn hold_back(steps: Vec<Step>) -> (Vec<Step>, Vec<Step>) {
-    let (mut now, mut held) = (Vec::<Step>::new(), Vec::<Step>::new());
+/// Divides a pipeline as a real server does: into the commands that the shards get now, and the
+/// commands that wait for replies.
+fn hold_back(steps: Vec<PlannedCall>) -> (Vec<PlannedCall>, Vec<PlannedCall>) {
+    let (mut now, mut held) = (Vec::<PlannedCall>::new(), Vec::<PlannedCall>::new());
     for step in steps {
-        let overlaps = |other: &Step| [other, &step].iter().all(|it| protocol::may_overlap(&it.command));
+        let overlaps =
+            |other: &PlannedCall| [other, &step].iter().all(|it| protocol::may_overlap(&it.command));
         let waits = held.iter().any(|other| other.key == step.key)
             || now.iter().any(|other| other.key == step.key && !overlaps(other));
         if waits && !step.apart { held.push(step) } else { now.push(step) }

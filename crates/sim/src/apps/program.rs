@@ -2,7 +2,7 @@
 
 use super::{
     history::{Call, Command, Reply, Use, Value},
-    keys::{Keys, Pool},
+    keys::{KeyPools, Pool},
 };
 use crate::random::{chance, weighted};
 use fastrand::Rng;
@@ -12,30 +12,30 @@ pub const WORKS: usize = 7;
 
 /// A command to send.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub struct PlannedCall {
     /// Its key.
     pub key: usize,
     /// The command.
     pub command: Command,
     /// Bytes in its value after the number of the call.
     pub padding: usize,
-    /// Whether and how it is named with `CW.ONCE`.
+    /// Whether and how the command gets a retry token with `CW.ONCE`.
     pub once: Option<Naming>,
     /// Whether it goes over a connection of its own, to any server.
     pub apart: bool,
 }
 
-/// How a client names changes.
+/// How a client chooses retry tokens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Naming {
-    /// Each has a new name.
+    /// Each request has a new name.
     Fresh,
-    /// All have the client's one name, with a rising number.
+    /// All requests have the client's one name, with a rising number.
     Counted,
 }
 
-fn step(key: usize, command: Command) -> Step {
-    Step { key, command, padding: 0, once: None, apart: false }
+fn step(key: usize, command: Command) -> PlannedCall {
+    PlannedCall { key, command, padding: 0, once: None, apart: false }
 }
 
 /// The state of one application.
@@ -53,9 +53,9 @@ impl Program {
         &mut self,
         last: Option<(u64, &Call)>,
         weights: &[u32; WORKS],
-        keys: &mut Keys,
+        keys: &mut KeyPools,
         rng: &mut Rng,
-    ) -> Vec<Step> {
+    ) -> Vec<PlannedCall> {
         if let Some(steps) = last.and_then(|(number, call)| self.go_on(number, call, keys, rng)) {
             return steps;
         }
@@ -73,14 +73,20 @@ impl Program {
     }
 
     /// The commands that follow from a reply, if any do.
-    fn go_on(&mut self, number: u64, call: &Call, keys: &Keys, rng: &mut Rng) -> Option<Vec<Step>> {
+    fn go_on(
+        &mut self,
+        number: u64,
+        call: &Call,
+        keys: &KeyPools,
+        rng: &mut Rng,
+    ) -> Option<Vec<PlannedCall>> {
         let one = |command| Some(vec![step(call.key, command)]);
         match (keys.all[call.key].used_as, &call.command, &call.reply) {
             (Use::Lock, ..) => one(self.release(number, call, rng)?),
             (Use::Token, Command::Set, Reply::Done) => {
                 let takes = [Command::Del, Command::Del, Command::GetDel];
                 let racers = rng.usize(2..=4);
-                let race = |_| Step { apart: true, ..step(call.key, takes[rng.usize(0..3)].clone()) };
+                let race = |_| PlannedCall { apart: true, ..step(call.key, takes[rng.usize(0..3)].clone()) };
                 Some((0..racers).map(race).collect())
             }
             (Use::Watch, Command::Get, Reply::Value(read)) => one(match rng.u32(0..12) {
@@ -111,7 +117,7 @@ impl Program {
     }
 
     /// Writes and changes of the client's own key.
-    fn pipeline(&mut self, keys: &mut Keys, rng: &mut Rng) -> Vec<Step> {
+    fn pipeline(&mut self, keys: &mut KeyPools, rng: &mut Rng) -> Vec<PlannedCall> {
         use Command::{Append, Del, Expire, GetDel, GetSet, Set, SetNx};
         let own = self.own.filter(|(key, _)| !keys.is_worn(*key));
         let (key, is_plain) = own.unwrap_or_else(|| (keys.fresh(Use::Pipeline, rng), chance(rng, 400)));
@@ -124,7 +130,7 @@ impl Program {
             let once = (at >= 2 && chance(rng, 150)).then_some(Naming::Fresh);
             // What is appended stays, so it is small.
             let padding = if commands[at] == Append { rng.usize(0..100) } else { any_size(rng) };
-            Step { padding, once, ..step(key, commands[at].clone()) }
+            PlannedCall { padding, once, ..step(key, commands[at].clone()) }
         };
         (0..length).map(next).collect()
     }
@@ -140,17 +146,17 @@ fn any_size(rng: &mut Rng) -> usize {
     }
 }
 
-fn count(key: usize, rng: &mut Rng) -> Vec<Step> {
+fn count(key: usize, rng: &mut Rng) -> Vec<PlannedCall> {
     let incr = step(key, Command::Incr);
     match rng.u32(0..6) {
-        0 => vec![Step { once: Some(Naming::Fresh), ..incr }],
-        1 => vec![Step { once: Some(Naming::Counted), ..incr }],
-        2 => vec![Step { apart: rng.bool(), ..incr }; rng.usize(2..=6)],
+        0 => vec![PlannedCall { once: Some(Naming::Fresh), ..incr }],
+        1 => vec![PlannedCall { once: Some(Naming::Counted), ..incr }],
+        2 => vec![PlannedCall { apart: rng.bool(), ..incr }; rng.usize(2..=6)],
         _ => vec![incr],
     }
 }
 
-fn mixed(key: usize, rng: &mut Rng) -> Vec<Step> {
+fn mixed(key: usize, rng: &mut Rng) -> Vec<PlannedCall> {
     use Command::{Append, Del, Expire, Get, GetDel, GetSet, Look, Set, SetNx};
     let commands = [Set, Del, Append, GetSet, SetNx, GetDel, Expire, Look, Get];
     vec![step(key, commands[weighted(rng, &[8, 4, 6, 1, 3, 1, 2, 3, 2])].clone())]

@@ -2,7 +2,7 @@
 //! gives the same through every server.
 
 use super::Case;
-use crate::history::{Held, Seen};
+use crate::history::{OwnerCopy, Seen};
 use clockwise_core::{
     hlc::Hlc,
     tree,
@@ -22,7 +22,7 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     if last.holdings.len() != last.owners {
         found.push(format!("{} of {} owners say what they hold", last.holdings.len(), last.owners));
     }
-    let mut first: Option<(u32, Held)> = None;
+    let mut first: Option<(u32, OwnerCopy)> = None;
     for (member, record) in &last.holdings {
         let Some(record) = record else {
             found.push(format!("the copy of s{member} is damaged"));
@@ -41,9 +41,9 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
 
 /// A copy in canonical form: without the bytes of values that expire, which each replica frees at its own pace, and
 /// empty if the record can be collected at this instant.
-pub fn canonical(held: &Held, until: Hlc) -> Held {
+pub fn canonical(held: &OwnerCopy, until: Hlc) -> OwnerCopy {
     let mut held = held.clone();
-    if let Held::Record(record) = &mut held {
+    if let OwnerCopy::Record(record) = &mut held {
         if tree::collectable_from(record).is_some_and(|from| from <= until) {
             *record = Record::default();
         }

@@ -1,7 +1,7 @@
 //! Checks that no dot ever names two values.
 
 use super::Case;
-use crate::history::Held;
+use crate::history::OwnerCopy;
 use clockwise_core::{hlc::Hlc, ids::Dot, version::Value};
 use std::collections::BTreeMap;
 
@@ -19,8 +19,8 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     }
     let holdings = case.last.iter().flat_map(|last| &last.holdings).filter_map(|(_, held)| held.as_ref());
     let records = holdings.filter_map(|held| match held {
-        Held::Record(record) => Some(record),
-        Held::Described(_) => None,
+        OwnerCopy::Record(record) => Some(record),
+        OwnerCopy::Described(_) => None,
     });
     for version in records.flat_map(|record| &record.versions) {
         let Some((time, _)) = known.get(&version.dot) else { continue };

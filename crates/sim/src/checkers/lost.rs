@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     let Some(survivors) = case.survivors() else { return };
-    let wanted: BTreeSet<u64> = case
+    let required: BTreeSet<u64> = case
         .writes
         .iter()
         .filter(|(_, (write, _))| write.acknowledged())
         .map(|(number, _)| *number)
         .collect();
-    for number in missing(case, &wanted, survivors, u64::MAX) {
+    for number in missing(case, &required, survivors, u64::MAX) {
         found.push(format!("acknowledged write {number} is neither there nor replaced"));
     }
 }

@@ -200,10 +200,10 @@ fn time_of(operation: &Operation) -> Option<Hlc> {
     }
 }
 
-/// Returns the `wanted` writes that are missing without an excuse. A write is excused if its value is `present`, or if
+/// Returns the `required` writes that are missing without an excuse. A write is excused if its value is `present`, or if
 /// a write that began before `until_us` replaced it: a write whose context included it, or a plain write that covered
 /// or beat it.
-fn missing(case: &Case<'_>, wanted: &BTreeSet<u64>, present: &[Seen], until_us: u64) -> BTreeSet<u64> {
+fn missing(case: &Case<'_>, required: &BTreeSet<u64>, present: &[Seen], until_us: u64) -> BTreeSet<u64> {
     let began = |number: &u64| case.writes.get(number).filter(|(write, _)| write.invoked_us < until_us);
     let mut excused: BTreeSet<u64> = present.iter().filter_map(|seen| seen.value).collect();
     let gone =
@@ -222,7 +222,7 @@ fn missing(case: &Case<'_>, wanted: &BTreeSet<u64>, present: &[Seen], until_us: 
             }
         }
     }
-    wanted.difference(&excused).copied().collect()
+    required.difference(&excused).copied().collect()
 }
 
 /// Whether a plain write may have covered or beaten another write.

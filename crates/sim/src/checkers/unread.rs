@@ -2,7 +2,7 @@
 //! of the key.
 
 use super::{Case, converged::canonical};
-use crate::history::Held;
+use crate::history::OwnerCopy;
 
 pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     let Some(last) = case.last else { return };
@@ -10,7 +10,7 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     let Some((first, Some(record))) = held.first() else {
         return found.push("no owner says what it holds".to_owned());
     };
-    let canonical = |held: &Held| canonical(held, last.until);
+    let canonical = |held: &OwnerCopy| canonical(held, last.until);
     let record = canonical(record);
     for (member, other) in &held[1..] {
         match other.as_ref().map(canonical) {

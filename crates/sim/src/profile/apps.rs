@@ -33,7 +33,7 @@ pub fn plan(base: Plan) -> Plan {
     // A server takes no fast path for three seconds after it has lost a link. So in some seeds no link is lost.
     let links_stay = health == Health::Faults && seed.is_multiple_of(3);
     // Without a fault no frame takes long, and a peer takes the answers that it has asked for.
-    let (stragglers, answer_room) = match health {
+    let (stragglers, answer_budget) = match health {
         Health::Faults => (base.style.straggle_per_mille, base.style.budget / 2),
         _ => (0, OPERATIONS),
     };
@@ -43,7 +43,7 @@ pub fn plan(base: Plan) -> Plan {
         replicas: 3,
         style: Style {
             straggle_per_mille: stragglers,
-            answer_room,
+            answer_budget,
             lingers: health == Health::Restarts || rng.bool(),
             ..base.style
         },

@@ -45,7 +45,7 @@ pub enum FaultKind {
     Lost,
     /// The next sync of a log fails, and its process ends.
     Unsynced,
-    /// One operator or two at the same time propose the next record of a layout.
+    /// One operator or two at the same time propose the next layout record.
     Operators,
     /// The cluster splits into two parts, and one server still reaches both.
     Bridge,

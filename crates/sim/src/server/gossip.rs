@@ -11,7 +11,7 @@ use clockwise_core::{
 };
 
 /// The gossip of a process that starts now.
-pub fn machine(me: MemberNumber, starts: u32, record: &LayoutRecord, now: Now, at_us: u64) -> Gossip {
+pub fn new_gossip(me: MemberNumber, starts: u32, record: &LayoutRecord, now: Now, at_us: u64) -> Gossip {
     let addresses = record.member(me).map(|member| member.addresses.clone()).unwrap_or_default();
     let config = GossipConfig {
         me,

@@ -12,7 +12,7 @@ use clockwise_core::{
 use std::sync::Arc;
 
 impl Server {
-    /// Gives its chain an input.
+    /// Gives an input to the server's layout log.
     pub(crate) fn on_chain(
         &mut self,
         at_us: u64,
@@ -37,7 +37,7 @@ impl Server {
         Ok(())
     }
 
-    /// Notes a record as entered once what it has changed is on disk. Returns whether that has just happened.
+    /// Marks a record as entered once all shards have applied it durably. Returns whether that has just happened.
     pub(crate) fn end_to_enter(&mut self, at_us: u64) -> Result<bool, String> {
         let now = self.clock.now(at_us);
         let Some(process) = &mut self.process else { return Ok(false) };

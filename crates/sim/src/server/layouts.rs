@@ -1,4 +1,4 @@
-//! A cache of decoded records of layouts, by their stored bytes. Decoding one takes as long as many steps of a
+//! A cache of decoded layout records, by their stored bytes. Decoding one takes as long as many steps of a
 //! simulation, and all servers of a cluster use the same.
 
 use crate::server::storage::Disk;

@@ -1,4 +1,5 @@
-//! Gives requests to a shard on the ways that `node` takes, and checks that the short ways return what the records say.
+//! Gives requests to a shard on the same paths as a real server, and checks the fast path against
+//! the records.
 
 use clockwise_core::{
     hlc::Now,
@@ -10,10 +11,10 @@ use clockwise_core::{
     version::{Record, Value},
 };
 
-/// One of this many requests wants its whole outcome, as those over HTTP do.
+/// One of this many requests asks for its full outcome, as requests over HTTP do.
 const WHOLE_EVERY: u64 = 4;
 
-/// Answers a request at once, or begins it.
+/// Answers a request from memory, or begins it.
 pub fn begin(
     shard: &mut Shard,
     ticket: Ticket,
@@ -34,7 +35,7 @@ pub fn begin(
     shard.on_routed((ticket, detail), slot, request, now, store, out);
 }
 
-/// Turns bare outcomes into whole ones, so that the checkers judge both alike.
+/// Turns outcomes of the fast path into full outcomes, so that the checkers judge both alike.
 pub fn complete_replies(epoch: Epoch, now: Now, out: &mut Outbox) {
     for (ticket, bare) in out.bare_replies.drain(..) {
         assert_ne!(bare.acks[0].member, bare.acks[1].member, "an owner counts once");

@@ -41,7 +41,7 @@ pub struct ShardStore {
 }
 
 /// Work for the disk.
-pub enum Work {
+pub enum DiskWork {
     /// A lookup that was made to wait.
     Loaded(Loaded),
     /// A job of the engine.
@@ -115,10 +115,10 @@ impl Disk {
     }
 
     /// Does a piece of work. Returns the lookups that it answers.
-    pub fn run(&mut self, work: Work, store: &mut ShardStore) -> Vec<Loaded> {
+    pub fn run(&mut self, work: DiskWork, store: &mut ShardStore) -> Vec<Loaded> {
         match work {
-            Work::Loaded(loaded) => vec![loaded],
-            Work::Job(job) => self.files.run(job, &mut store.engine),
+            DiskWork::Loaded(loaded) => vec![loaded],
+            DiskWork::Job(job) => self.files.run(job, &mut store.engine),
         }
     }
 
@@ -136,12 +136,12 @@ impl Disk {
         Identity::decode(self.load(IDENTITY)?).map_err(|_| "malformed identity".to_owned())
     }
 
-    /// Makes the record of a layout durable.
+    /// Makes the layout record durable.
     pub fn save_layout_record(&mut self, record: &LayoutRecord) -> Result<(), String> {
         self.files.save(&layout_record(record.epoch()), &record.encode())
     }
 
-    /// The record of a layout, as it is stored.
+    /// The layout record, as it is stored.
     pub fn layout_record(&self, epoch: Epoch) -> Option<Bytes> {
         self.files.load(&layout_record(epoch)).ok().flatten()
     }
@@ -171,11 +171,11 @@ impl ShardStore {
     }
 
     /// New work for the disk since the last call.
-    pub fn take_work(&mut self) -> Vec<Work> {
+    pub fn take_work(&mut self) -> Vec<DiskWork> {
         let mut jobs = Vec::new();
         self.engine.take_jobs(&mut jobs);
-        let waiting = std::mem::take(&mut self.waiting).into_iter().map(Work::Loaded);
-        waiting.chain(jobs.into_iter().map(Work::Job)).collect()
+        let waiting = std::mem::take(&mut self.waiting).into_iter().map(DiskWork::Loaded);
+        waiting.chain(jobs.into_iter().map(DiskWork::Job)).collect()
     }
 }
 

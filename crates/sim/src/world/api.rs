@@ -18,14 +18,14 @@ use clockwise_core::{
 use std::sync::Arc;
 
 /// Longest time that a message takes between a client and a server, in microseconds.
-const DOORSTEP_US: u64 = 400;
+const CLIENT_LATENCY_US: u64 = 400;
 /// When a client that has sent a change again to the same server gives that try up, in microseconds.
 const TRY_ELSEWHERE_US: u64 = 50_000;
 
 impl World {
     /// Sends a request to a server.
     pub fn send_request(&mut self, server: usize, operation: u64, request: Request, context: Option<Bytes>) {
-        let late = self.work_rng.u64(50..DOORSTEP_US);
+        let late = self.work_rng.u64(50..CLIENT_LATENCY_US);
         self.queue.after(late, Event::Request { server, operation, request: Box::new(request), context });
     }
 
@@ -75,7 +75,7 @@ impl World {
 
     /// Notes that a server forwards a client's write. Another server then creates the write, from what that server
     /// knows of the key.
-    pub fn note_handed_on(&mut self, server: usize, request: &Request) {
+    pub fn note_forwarded(&mut self, server: usize, request: &Request) {
         let Some(process) = &self.servers[server].process else { return };
         let value = match &request.op {
             Op::Set { value, .. } | Op::Rmw { change: value } | Op::Once { change: value, .. } => {
@@ -125,7 +125,7 @@ impl World {
             Outcome::Unknown { .. } | Outcome::Counted(_) | Outcome::Listed(_) => Answer::Unknown,
         };
         self.trace.line(at_us, || format!("s{} answers {}: {answer:?}", server + 1, ticket.0));
-        let late = self.work_rng.u64(50..DOORSTEP_US);
+        let late = self.work_rng.u64(50..CLIENT_LATENCY_US);
         self.answer(late, ticket.0, answer);
     }
 

@@ -46,7 +46,7 @@ impl World {
         for send in out.sends {
             let message = &send.message;
             if let Body::Forward { request, .. } = &message.body {
-                self.note_handed_on(server, request);
+                self.note_forwarded(server, request);
             }
             let frame = Frame {
                 // A message that is too large for a frame never arrives.

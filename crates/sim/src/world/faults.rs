@@ -34,15 +34,15 @@ const IN_CHANGES: [FaultKind; 6] = [
     FaultKind::Kill,
     FaultKind::Power,
 ];
-/// How many of a thousand servers that enter such a record bring a fault.
+/// The chance per mille of a fault when a server enters a joint record.
 const CHANGE_STRIKES_PER_MILLE: u32 = 300;
-/// How many of a thousand ticks in the middle of a GC round bring a fault.
+/// The chance per mille of a fault at a tick in the middle of a GC round.
 const STRIKES_PER_MILLE: u32 = 15;
 /// Longest time for which servers have their power back before they lose it again.
 const BACK_US: u64 = 250_000;
-/// How long they are without power then.
+/// How long servers are without power in a repeated power cut.
 const RELAPSE_US: u64 = 20_000;
-/// How often they lose their power again.
+/// How often such a power cut is repeated.
 const RELAPSES: u8 = 3;
 /// Longest time that a frame of a server that lags usually travels.
 const LAG_US: u64 = 500_000;

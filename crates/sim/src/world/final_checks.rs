@@ -3,7 +3,7 @@
 use crate::{
     client::Answer,
     clock::WALL_BASE_MS,
-    history::{End, Final, Held, Operation, What},
+    history::{End, Final, Operation, OwnerCopy, What},
     profile::faults::FaultKind,
     server::ProcessState,
     world::World,
@@ -30,7 +30,7 @@ const EXCHANGE_US: u64 = 120_000_000;
 /// How long to wait until all that is deleted or expired can be collected, in microseconds: longer than the safety
 /// margin of GC rounds and a bucket.
 const AGEING_US: u64 = 24_000_000;
-/// How long its collection may take after that, in microseconds.
+/// How long the collection may take after `AGEING_US`, in microseconds.
 const COLLECT_US: u64 = 30_000_000;
 /// How long the last reads may take, in microseconds.
 const LAST_US: u64 = 4_000_000;
@@ -66,7 +66,7 @@ impl World {
         }
     }
 
-    /// Asks a server on behalf of the run.
+    /// Sends a request of the run itself, not of a client.
     pub fn ask(&mut self, server: usize, key: usize, op: Op, level: Level) -> u64 {
         let name = self.history.keys[key].name.clone();
         let number = self.begin(Operation {
@@ -132,8 +132,9 @@ impl World {
             }
         }
         if !self.plan.exchange {
-            // An owner may have joined what it got by the first reads with a delete that the others have collected. Without
-            // anti-entropy only a further read gives them the dots that they lack.
+            // An owner may have joined the repairs of the first reads with a tombstone that the
+            // other owners have collected. Without anti-entropy only a further read gives them the
+            // missing dots.
             let deletes = self
                 .history
                 .operations
@@ -329,7 +330,7 @@ impl World {
     }
 
     /// Asks each owner of each key what it holds. No key is read, because reading would repair it.
-    fn look_everywhere(&mut self, keys: &[usize]) -> BTreeMap<usize, Vec<(u32, Option<Held>)>> {
+    fn look_everywhere(&mut self, keys: &[usize]) -> BTreeMap<usize, Vec<(u32, Option<OwnerCopy>)>> {
         let mut holdings = BTreeMap::new();
         for _ in 0..TRIES {
             self.drain_hints();
@@ -377,6 +378,6 @@ impl World {
 }
 
 /// Turns the owners' answers into what the history keeps.
-fn held(copies: Vec<(u32, Option<Record>)>) -> Vec<(u32, Option<Held>)> {
-    copies.into_iter().map(|(member, record)| (member, record.map(Held::Record))).collect()
+fn held(copies: Vec<(u32, Option<Record>)>) -> Vec<(u32, Option<OwnerCopy>)> {
+    copies.into_iter().map(|(member, record)| (member, record.map(OwnerCopy::Record))).collect()
 }

@@ -8,7 +8,7 @@ use crate::{
 use fastrand::Rng;
 use std::sync::Arc;
 
-/// In how many of a thousand ticks a member reaches a new server that it looks for.
+/// The chance per mille, at each tick, that a member reaches a new server.
 const REACHED_PER_MILLE: u32 = 100;
 
 impl World {
@@ -33,7 +33,8 @@ impl World {
         }
     }
 
-    /// Whether two servers accept a connection with each other. If one of them has left and does not know it, it is told.
+    /// Whether two servers accept a connection with each other. A removed server learns of its
+    /// removal here.
     pub fn accept_each_other(&mut self, a: usize, b: usize) -> bool {
         for (by, other) in [(a, b), (b, a)] {
             let records =
@@ -57,7 +58,7 @@ impl World {
         }
     }
 
-    /// Ends a server that has left, when the others need it no more.
+    /// Stops a removed server once a majority knows of its removal.
     pub fn end_if_left(&mut self, server: usize) {
         let process = self.servers[server].process.as_ref();
         if process.is_some_and(|process| process.entering.is_none() && process.chain.may_stop()) {

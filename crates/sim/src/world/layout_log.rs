@@ -1,4 +1,4 @@
-//! The chain of layouts on simulated servers: what the control thread does in production.
+//! The layout log on simulated servers: what the control thread does in production.
 
 use crate::{
     server::{Process, Server, ShardInput},
@@ -15,13 +15,13 @@ use std::{collections::BTreeSet, sync::Arc};
 
 /// The weight of each member in the first layout.
 pub const WEIGHT: u16 = 8;
-/// How long a change of the layout may take after the healing, in microseconds.
+/// How long a layout change may take after the healing, in microseconds.
 const AGREE_US: u64 = 120_000_000;
 /// How often that is checked, in microseconds.
 const STEP_US: u64 = 100_000;
 
 impl World {
-    /// A peer has sent a message about records of layouts.
+    /// A peer has sent a message about layout records.
     pub fn chain_message(&mut self, server: usize, from: MemberNumber, message: ChainMessage) {
         let at_us = self.queue.now_us();
         let out = self.servers[server]
@@ -40,7 +40,7 @@ impl World {
     pub fn shard_ready(&mut self, server: usize, epoch: Epoch) {
         let (shards, number) = (self.servers[server].shards(), self.servers[server].number);
         let Some(process) = &mut self.servers[server].process else { return };
-        // A shard may still report the record before, after others have gone on.
+        // A shard may still report the previous record, after other shards have gone on.
         let reported = process.ready.entry(epoch).or_default();
         *reported += 1;
         if *reported == shards {
@@ -49,7 +49,7 @@ impl World {
         }
     }
 
-    /// A process has started: it goes on with a record that an earlier one has begun to enter.
+    /// A process has started: resumes a record that an earlier process had begun to enter.
     pub fn resume_chain(&mut self, server: usize) {
         let Some(process) = &self.servers[server].process else { return };
         if process.record.epoch() > process.chain.newest().epoch() {
@@ -103,7 +103,7 @@ impl World {
         }
     }
 
-    /// An operator of a server begins a change of the layout, or sometimes gives up the one that is under way. Usually a
+    /// An operator of a server begins a layout change, or sometimes gives up the one that is under way. Usually a
     /// member gets a little more or less weight, so that a few slots move. Sometimes it gets other places on the ring,
     /// and nearly all its slots move. Or data centres get other numbers of owners.
     pub fn operate(&mut self, server: usize) {
@@ -119,8 +119,8 @@ impl World {
             Some(_) => return,
             None => {
                 let (wanted, dead) = match self.plan.spares {
-                    0 => (self.wanted_layout(newest.layout()), Vec::new()),
-                    _ => self.wanted_members(&newest),
+                    0 => (self.target_layout(newest.layout()), Vec::new()),
+                    _ => self.target_members(&newest),
                 };
                 LayoutChange::Begin { on, wanted, dead }
             }
@@ -129,7 +129,7 @@ impl World {
         let _ = self.change_layout(server, change);
     }
 
-    /// An operator of a server proposes a change of the layout.
+    /// An operator of a server proposes a layout change.
     pub fn change_layout(&mut self, server: usize, change: LayoutChange) -> Result<(), Unfit> {
         let at_us = self.queue.now_us();
         let mut told = Ok(());

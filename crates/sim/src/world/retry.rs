@@ -1,4 +1,5 @@
-//! Clients that give a change a name, and send it again until they know that it is done.
+//! Clients that send a read-modify-write with a retry token, and repeat it until they know that it
+//! is done.
 
 use crate::{
     client::Answer,
@@ -12,12 +13,13 @@ use clockwise_core::{
     version::RetryToken,
 };
 
-/// How often a client sends a change again.
+/// How often a client repeats a request.
 const REPEATS: u8 = 8;
 /// How long each try may take, in milliseconds.
 const TRY_MS: u64 = 400;
 
-/// The name of an operation. Some clients use one name for many changes, which they count, and some changes have none.
+/// The retry token of an operation. Some clients use one name with rising numbers, and some
+/// operations have no token.
 fn token(operation: &Operation, number: u64) -> Option<RetryToken> {
     let name = |made_us: u64, rest: u64| {
         u128::from(WALL_BASE_MS + made_us / 1_000) << 80 | 7 << 76 | u128::from(rest)
@@ -29,7 +31,7 @@ fn token(operation: &Operation, number: u64) -> Option<RetryToken> {
     }
 }
 
-/// The request for a change.
+/// The request for a read-modify-write.
 pub fn change(operation: &Operation, number: u64) -> Op {
     let change = value_of(number, 0);
     match token(operation, number) {
@@ -39,7 +41,7 @@ pub fn change(operation: &Operation, number: u64) -> Op {
 }
 
 impl World {
-    /// Sends a change again if the client cannot tell from the answer whether it was done. False if it is not sent again.
+    /// Repeats a read-modify-write whose outcome is unknown. False if it is not repeated.
     pub fn repeats(&mut self, client: usize, number: u64, answer: &mut Option<Answer>) -> bool {
         let operation = &self.history.operations[number as usize];
         let who = &mut self.clients[client];
@@ -60,7 +62,7 @@ impl World {
         let (op, level) = (change(operation, number), operation.level);
         let key = self.history.keys[operation.key].name.clone();
         self.stats.repeats += 1;
-        self.queue.after((TRY_MS + 100) * 1_000, Event::Impatience { client, operation: number });
+        self.queue.after((TRY_MS + 100) * 1_000, Event::Timeout { client, operation: number });
         self.send_request(server, number, Request { key, op, level, timeout_ms: TRY_MS }, None);
         true
     }

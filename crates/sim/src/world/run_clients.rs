@@ -144,7 +144,7 @@ impl World {
         let now_us = self.queue.now_us();
         let who = &mut self.clients[client];
         let timeout_ms = who.rng.u64(200..1_500);
-        let patience_us = (timeout_ms + who.rng.u64(100..500)) * 1_000;
+        let timeout_us = (timeout_ms + who.rng.u64(100..500)) * 1_000;
         let server = who.server(self.servers.len());
         let padding = [10, 10, 100, 1_000][who.rng.usize(0..4)];
         let ttl_ms = who.rng.u64(1..3_000);
@@ -188,7 +188,7 @@ impl World {
             ended_us: u64::MAX,
             end: End::Open,
         });
-        self.queue.after(patience_us, Event::Impatience { client, operation: number });
+        self.queue.after(timeout_us, Event::Timeout { client, operation: number });
         let op = match call.append {
             true => retry::change(&self.history.operations[number as usize], number),
             false => op,
@@ -206,7 +206,7 @@ impl World {
     }
 
     /// A client gives up waiting.
-    pub fn lose_patience(&mut self, client: usize, operation: u64) {
+    pub fn time_out(&mut self, client: usize, operation: u64) {
         if self.clients[client].open == Some(operation) {
             self.finish(client, operation, None);
         }

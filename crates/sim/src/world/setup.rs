@@ -6,7 +6,7 @@ use crate::{
     history::append,
     profile::{Maps, Plan},
     random::stream,
-    server::{Build, Server, storage::Disk},
+    server::{Server, ServerConfig, storage::Disk},
     world::layout_log::WEIGHT,
 };
 use clockwise_core::{
@@ -50,7 +50,7 @@ pub fn first_layout(servers: usize, dcs: usize, replicas: u8, rng: &mut Rng) -> 
 /// One of the servers: a member with that layout, or one that waits to be added.
 pub fn new_server(plan: &Plan, index: usize, record: &LayoutRecord, rng: &mut Rng) -> Server {
     let member = record.layout().spec().members.get(index);
-    let build = Build {
+    let config = ServerConfig {
         number: MemberNumber(index as u32 + 1),
         node: member.map_or_else(|| NodeId(std::array::from_fn(|_| rng.u8(..))), |member| member.node),
         shards: plan.shards[index],
@@ -71,7 +71,7 @@ pub fn new_server(plan: &Plan, index: usize, record: &LayoutRecord, rng: &mut Rn
     let bound = plan.skew_us as i64;
     clock.jump(rng.i64(-bound..=bound), 0);
     let disk = Disk::new(plan.cold, stream(plan.seed, "disk", index as u64));
-    let mut server = Server::new(build, disk, clock);
+    let mut server = Server::new(config, disk, clock);
     if member.is_some() {
         server.init(record).expect("an empty disk takes an identity and a layout");
     }

@@ -1,4 +1,4 @@
-//! The layouts that operators want.
+//! Chooses the target layouts that operators ask for.
 
 use crate::{
     server::{MemberState, ProcessState},
@@ -19,25 +19,25 @@ const CANDIDATES: usize = 6;
 const MEMBERS: usize = 7;
 
 impl World {
-    /// A layout in which one member has changed, or the numbers of owners by data centre: of a few random ones the one
-    /// that moves the most keys which clients use now. N stays the same.
-    pub fn wanted_layout(&mut self, present: &Layout) -> LayoutSpec {
+    /// A layout that changes one member, or the numbers of owners by data centre. Of a few random
+    /// candidates, the one that moves the most keys in use wins. N stays the same.
+    pub fn target_layout(&mut self, present: &Layout) -> LayoutSpec {
         let slots: BTreeSet<Slot> = self.slots_in_use().into_iter().collect();
         let slots = Vec::from_iter(slots);
         let mut best = (0, present.spec().clone());
         for _ in 0..CANDIDATES {
-            let mut wanted = present.spec().clone();
-            let member = self.fault_rng.usize(0..wanted.members.len());
+            let mut target = present.spec().clone();
+            let member = self.fault_rng.usize(0..target.members.len());
             match self.fault_rng.u8(0..16) {
-                0 => wanted.members[member].token_seed = self.fault_rng.u64(..),
-                1 | 2 if !present.has_one_dc() => wanted.replicas_by_dc = by_dc(&wanted, &mut self.fault_rng),
-                _ => wanted.members[member].weight = self.fault_rng.u16(WEIGHT - 2..=WEIGHT + 2),
+                0 => target.members[member].token_seed = self.fault_rng.u64(..),
+                1 | 2 if !present.has_one_dc() => target.replicas_by_dc = by_dc(&target, &mut self.fault_rng),
+                _ => target.members[member].weight = self.fault_rng.u16(WEIGHT - 2..=WEIGHT + 2),
             }
-            let Ok(owners) = wanted.clone().owners_of(&slots) else { continue };
+            let Ok(owners) = target.clone().owners_of(&slots) else { continue };
             let moves =
                 slots.iter().zip(owners).filter(|(slot, owners)| owners != present.owners(**slot)).count();
             if moves > best.0 {
-                best = (moves, wanted);
+                best = (moves, target);
             }
         }
         best.1
@@ -45,22 +45,22 @@ impl World {
 
     /// A layout in which a server joins, leaves or is replaced, or a member has another weight. Also returns who leaves as
     /// dead: a server that is down and holds no hints, because those would be lost with it.
-    pub fn wanted_members(&mut self, record: &LayoutRecord) -> (LayoutSpec, Vec<MemberNumber>) {
-        let mut wanted = record.layout().spec().clone();
+    pub fn target_members(&mut self, record: &LayoutRecord) -> (LayoutSpec, Vec<MemberNumber>) {
+        let mut target = record.layout().spec().clone();
         // Numbers of members are never used again.
         let next = record.highest_number().0 as usize;
         let waits = self.servers.get(next).is_some_and(|server| server.member_state == MemberState::Waits);
-        let members = wanted.members.len();
+        let members = target.members.len();
         let least = usize::from(self.plan.replicas).max(3);
         let leaver = self.fault_rng.usize(0..members);
         let (joins, leaves) = match self.fault_rng.u8(0..8) {
             0..=2 if waits && members < MEMBERS => (true, false),
             3..=5 if members > least => (false, true),
             6 if waits => (true, true),
-            _ => return (self.wanted_layout(record.layout()), Vec::new()),
+            _ => return (self.target_layout(record.layout()), Vec::new()),
         };
         if joins {
-            let (number, replaced) = (next as u32 + 1, &wanted.members[leaver]);
+            let (number, replaced) = (next as u32 + 1, &target.members[leaver]);
             let token_seed = if leaves { replaced.token_seed } else { self.fault_rng.u64(..) };
             let member = Member {
                 number: MemberNumber(number),
@@ -71,15 +71,15 @@ impl World {
                 rack: format!("r{number}"),
                 addresses: Addresses::default(),
             };
-            wanted.members.push(member);
+            target.members.push(member);
         }
         let mut dead = Vec::new();
         if leaves {
-            let number = wanted.members.remove(leaver).number;
+            let number = target.members.remove(leaver).number;
             let server = &self.servers[number.0 as usize - 1];
             dead.extend((server.state == ProcessState::Down && server.left_hints == 0).then_some(number));
         }
-        (wanted, dead)
+        (target, dead)
     }
 }
 

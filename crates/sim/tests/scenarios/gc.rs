@@ -172,7 +172,7 @@ fn deleted_collected_and_written_again_through_a_stand_in_that_never_saw_the_key
     owners.iter().for_each(|&owner| lab.start(owner));
     lab.wait_ms(COLLECTED_MS);
     assert_eq!(lab.values(owners[2], ALL), [last], "neither the old one nor the one deleted");
-    // Now no server knows the key. Only the slot lines still have information about it.
+    // Now no server knows the key. Only the slot metadata still has information about it.
     lab.delete(owners[2], ALL);
     lab.wait_ms(COLLECTED_MS);
     assert_eq!(lab.collected(), 3);

@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 
 /// Most bytes of keys and records in a segment.
 const SEGMENT_BYTES: usize = 16 * 1024;
-/// The same with a very small budget.
+/// The smallest segment, for a very small budget, in bytes.
 const LEAST_SEGMENT_BYTES: usize = 1_024;
 /// Into how many segments a budget is divided, at least.
 const SEGMENTS: usize = 32;
@@ -49,7 +49,7 @@ pub(super) struct Records {
 }
 
 struct Segment {
-    bytes: Body,
+    bytes: SegmentBytes,
     entries: Vec<CachedRecord>,
     /// How many entries are dead.
     dead: usize,
@@ -57,18 +57,18 @@ struct Segment {
     cost: usize,
 }
 
-enum Body {
+enum SegmentBytes {
     /// Never grows beyond its capacity.
     Filling(Vec<u8>),
     /// Shared with the answers of lookups.
     Full(Bytes),
 }
 
-impl Body {
+impl SegmentBytes {
     fn bytes(&self) -> &[u8] {
         match self {
-            Body::Filling(bytes) => bytes,
-            Body::Full(bytes) => bytes,
+            SegmentBytes::Filling(bytes) => bytes,
+            SegmentBytes::Full(bytes) => bytes,
         }
     }
 }
@@ -94,7 +94,7 @@ enum SegmentKind {
 
 impl Segment {
     fn empty() -> Segment {
-        Segment { bytes: Body::Full(Bytes::new()), entries: Vec::new(), dead: 0, cost: 0 }
+        Segment { bytes: SegmentBytes::Full(Bytes::new()), entries: Vec::new(), dead: 0, cost: 0 }
     }
 
     fn range(&self, at: usize) -> (usize, usize) {
@@ -117,8 +117,8 @@ impl Segment {
 
     fn cost_now(&self) -> usize {
         let bytes = match &self.bytes {
-            Body::Filling(bytes) => bytes.capacity(),
-            Body::Full(bytes) => bytes.len(),
+            SegmentBytes::Filling(bytes) => bytes.capacity(),
+            SegmentBytes::Full(bytes) => bytes.len(),
         };
         bytes + self.entries.capacity() * size_of::<CachedRecord>() + SEGMENT_OVERHEAD_BYTES
     }
@@ -194,8 +194,8 @@ impl Records {
         let (start, end) = segment.range(at);
         let start = start + key.key.len();
         Some(match &segment.bytes {
-            Body::Filling(bytes) => Bytes::copy_from_slice(&bytes[start..end]),
-            Body::Full(bytes) => bytes.slice(start..end),
+            SegmentBytes::Filling(bytes) => Bytes::copy_from_slice(&bytes[start..end]),
+            SegmentBytes::Full(bytes) => bytes.slice(start..end),
         })
     }
 
@@ -253,7 +253,7 @@ impl Records {
         let segment = self.segments.get_mut(number);
         segment.entries[at].uses = DEAD;
         segment.dead += 1;
-        if segment.dead == segment.entries.len() && matches!(segment.bytes, Body::Full(_)) {
+        if segment.dead == segment.entries.len() && matches!(segment.bytes, SegmentBytes::Full(_)) {
             // The segment's number stays in the queue until its turn comes.
             self.segment_bytes -= segment.cost;
             *segment = Segment::empty();
@@ -277,7 +277,7 @@ impl Records {
         let length = key.len() + record.len();
         let number = self.with_room(kind, length, budget_bytes);
         let segment = self.segments.get_mut(number as usize);
-        if let Body::Filling(bytes) = &mut segment.bytes {
+        if let SegmentBytes::Filling(bytes) = &mut segment.bytes {
             entry.start = bytes.len() as u16;
             bytes.extend_from_slice(key);
             bytes.extend_from_slice(record);
@@ -301,7 +301,7 @@ impl Records {
     fn with_room(&mut self, kind: SegmentKind, length: usize, budget_bytes: usize) -> u32 {
         if let Some(number) = *self.filling(kind).0 {
             let segment = self.segments.get(number as usize);
-            if let Body::Filling(bytes) = &segment.bytes
+            if let SegmentBytes::Filling(bytes) = &segment.bytes
                 && bytes.len() + length <= bytes.capacity()
                 && segment.entries.len() < SEGMENT_ENTRIES
             {
@@ -310,7 +310,7 @@ impl Records {
             self.seal(kind);
         }
         let bytes = Vec::with_capacity(fitting_bytes(budget_bytes).max(length));
-        let mut segment = Segment { bytes: Body::Filling(bytes), ..Segment::empty() };
+        let mut segment = Segment { bytes: SegmentBytes::Filling(bytes), ..Segment::empty() };
         segment.cost = segment.cost_now();
         self.segment_bytes += segment.cost;
         let number = match self.free.pop() {
@@ -333,10 +333,10 @@ impl Records {
         let Some(number) = filling.take() else { return };
         full.push_back(number);
         let segment = self.segments.get_mut(number as usize);
-        if let Body::Filling(bytes) = &mut segment.bytes {
+        if let SegmentBytes::Filling(bytes) = &mut segment.bytes {
             // Copied to a block of the exact length, because answers may keep it in memory.
             let full = std::mem::take(bytes).into_boxed_slice();
-            segment.bytes = Body::Full(full.into());
+            segment.bytes = SegmentBytes::Full(full.into());
         }
         segment.entries.shrink_to_fit();
         self.segment_bytes -= segment.cost;

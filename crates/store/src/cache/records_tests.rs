@@ -107,6 +107,9 @@ fn blocks_keep_their_part_beside_records() {
     }
     let of_blocks = cache.used_bytes() - cache.record_bytes();
     assert!((100_000..200_000).contains(&of_blocks), "{of_blocks}");
-    assert!(cache.wants(1, 4) || cache.wants(1, 4), "the second time at the latest");
-    assert!((0..100).filter(|&block| cache.wants(2, block)).count() < 10, "full: not at the first time");
+    assert!(cache.admits_block(1, 4) || cache.admits_block(1, 4), "the second time at the latest");
+    assert!(
+        (0..100).filter(|&block| cache.admits_block(2, block)).count() < 10,
+        "full: not at the first time"
+    );
 }

@@ -44,7 +44,7 @@ pub struct SimDisk {
 
 #[derive(Clone)]
 struct DiskState {
-    random: Random,
+    random: SplitMix64,
     files: BTreeMap<u64, FileContents>,
     names: BTreeMap<String, u64>,
     durable: BTreeMap<String, u64>,
@@ -82,7 +82,7 @@ impl SimDisk {
     pub fn new(seed: u64) -> SimDisk {
         let root = BTreeSet::from([String::new()]);
         let state = DiskState {
-            random: Random(seed),
+            random: SplitMix64(seed),
             files: BTreeMap::new(),
             names: BTreeMap::new(),
             durable: BTreeMap::new(),
@@ -220,7 +220,7 @@ impl SimDisk {
     /// from one moment of a run.
     pub fn snapshot(&self, seed: u64) -> SimDisk {
         let mut state = self.state().clone();
-        state.random = Random(seed);
+        state.random = SplitMix64(seed);
         state.reboot();
         (state.ops, state.mutations, state.syncs) = (0, 0, 0);
         SimDisk { state: Arc::new(Mutex::new(state)) }
@@ -469,9 +469,9 @@ fn parent(path: &str) -> &str {
 
 /// SplitMix64: small, and its numbers never change.
 #[derive(Clone)]
-struct Random(u64);
+struct SplitMix64(u64);
 
-impl Random {
+impl SplitMix64 {
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;

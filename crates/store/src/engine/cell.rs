@@ -2,7 +2,7 @@
 //! the newest data first: the active memtable, closed ones, a retained one, then tables. A cell starts no work itself.
 
 use super::{
-    memtable::{self, Entry, Memtable},
+    memtable::{self, Memtable, MemtableEntry},
     remembered::{Draft, Remembered},
     trees::Trees,
 };
@@ -28,7 +28,7 @@ use std::{
     sync::Arc,
 };
 
-/// So many places are passed at once in a search for slots with live keys.
+/// The search for slots with live keys skips blocks of this many places.
 const LIVE_BLOCK: usize = 32;
 
 /// A cell.
@@ -53,8 +53,8 @@ pub(crate) struct Cell {
     live: Vec<i64>,
     /// The sums, by place of the slot.
     trees: Trees,
-    /// Slot lines, by place of the slot. Every write looks them up and there are usually none, so they have their own
-    /// map.
+    /// Slot metadata, by place of the slot. Every write looks it up and most slots have none, so it
+    /// has its own map.
     lines: BTreeMap<usize, Bytes>,
     /// Dropped slots whose older entries may still exist, with the position of the drop. Usually empty.
     dropped: BTreeMap<usize, Lsn>,
@@ -74,12 +74,12 @@ pub(crate) struct Cell {
     pub(crate) next_number: u64,
     /// How many bytes the engine had logged when the active memtable got its first change.
     pub(crate) oldest_mark: u64,
-    pub(crate) work: Work,
+    pub(crate) work: CellWork,
 }
 
 /// The work that is under way for a cell.
 #[derive(Default)]
-pub(crate) struct Work {
+pub(crate) struct CellWork {
     /// A memtable is being flushed, or its table is not in the manifest yet.
     pub(crate) flushing: bool,
     /// Results that the manifest does not contain yet.
@@ -165,7 +165,7 @@ impl Cell {
             merged: Lsn(0),
             next_number: manifest.next_number,
             oldest_mark: 0,
-            work: Work { reclaim_due: true, ..Work::default() },
+            work: CellWork { reclaim_due: true, ..CellWork::default() },
         }
     }
 
@@ -289,7 +289,7 @@ impl Cell {
     /// manifest, so no drop that is left out here lies between two tables of a merge.
     pub(crate) fn durable_drops(&self, durable: Lsn) -> Drops {
         let durable = durable.max(self.flushed);
-        // The last of a slot comes last, and stays.
+        // The last drop of a slot comes last, and wins.
         let earlier: BTreeMap<usize, Lsn> =
             self.earlier.iter().copied().filter(|&(_, dropped)| dropped <= durable).collect();
         let newest = |(at, dropped)| {
@@ -309,7 +309,7 @@ impl Cell {
         Drops::new(self.dropped_slots().collect())
     }
 
-    /// Those between two slots.
+    /// The dropped slots from `first` to `last`.
     pub(crate) fn drops_between(&self, first: Slot, last: Slot) -> Drops {
         let between = self.dropped.range(place(first)..=place(last));
         Drops::new(between.filter_map(|(&at, &dropped)| Some((self.slot_at(at)?, dropped))).collect())
@@ -398,7 +398,7 @@ impl Cell {
 
     /// The newest entry of a key in the memtables.
     #[inline]
-    pub(crate) fn in_memory(&self, seed: u64, key: KeyRef<'_>) -> Option<Entry<'_>> {
+    pub(crate) fn in_memory(&self, seed: u64, key: KeyRef<'_>) -> Option<MemtableEntry<'_>> {
         let hash = memtable::hash(seed, key);
         let shown = |older: &&Memtable| !self.hides(key.slot, older.last());
         self.active

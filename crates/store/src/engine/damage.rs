@@ -20,7 +20,7 @@ use std::{collections::BTreeMap, sync::Arc};
 #[derive(Default)]
 pub(super) struct Damages {
     /// What is known of damaged tables, by [`Table::owner`].
-    known: BTreeMap<u64, Known>,
+    known: BTreeMap<u64, TableDamage>,
     /// Tables that need a survey.
     due: Vec<Arc<Table>>,
     /// Damaged slots that [`Engine::take_damaged`] has not returned yet.
@@ -31,7 +31,7 @@ pub(super) struct Damages {
 
 /// What is known of a table in which damage was met.
 #[derive(Default)]
-struct Known {
+struct TableDamage {
     /// The slots of its damaged blocks, as of the last survey.
     ranges: Vec<SlotRange>,
     /// A survey is due or under way.
@@ -55,14 +55,14 @@ impl Damages {
 
     /// Whether a table is known to be damaged: it is broken, has damaged blocks, or makes merges fail.
     pub(super) fn is_damaged(&self, table: &Table) -> bool {
-        let damaged = |known: &Known| known.given_up || !known.ranges.is_empty();
+        let damaged = |known: &TableDamage| known.given_up || !known.ranges.is_empty();
         table.is_broken() || self.known.get(&table.owner()).is_some_and(damaged)
     }
 
     /// Whether a merge that applies these drops can read all that it needs of a table, as far as is known.
     pub(super) fn is_mergeable(&self, table: &Table, drops: &Drops) -> bool {
         let newest = table.info().newest;
-        let sound = |known: &Known| {
+        let sound = |known: &TableDamage| {
             let dropped = |range: &SlotRange| drops.hide_all(*range, newest);
             !known.looking && !known.given_up && known.ranges.iter().all(dropped)
         };
@@ -106,7 +106,8 @@ impl Engine {
     /// Notes that a lookup or a page in this slot has met damage in a table.
     pub(super) fn note_damaged(&mut self, place: usize, owner: u64, slot: Slot) {
         let known = self.damages.known.get(&owner);
-        let reported = |known: &Known| known.looking || known.ranges.iter().any(|range| range.contains(slot));
+        let reported =
+            |known: &TableDamage| known.looking || known.ranges.iter().any(|range| range.contains(slot));
         if !known.is_some_and(reported) {
             self.look_through(place, owner, false);
         }

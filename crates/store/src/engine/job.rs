@@ -216,14 +216,15 @@ impl Job {
         self.run_with_pauses(disk, &mut || {})
     }
 
-    /// The same, but a [patient](Job::is_patient) job calls `pause` after each [`PAUSE_BYTES`] of its work.
+    /// Like [`Job::run`], but a [patient](Job::is_patient) job calls `pause` after each
+    /// [`PAUSE_BYTES`] of its work.
     pub fn run_with_pauses(self, disk: &dyn Disk, pause: &mut dyn FnMut()) -> JobDone {
-        let progress = &mut Progress { pause: self.is_patient().then_some(pause), bytes: 0 };
+        let pacer = &mut Pacer { pause: self.is_patient().then_some(pause), bytes: 0 };
         let done = match self.work {
             Work::Read(job) => Done::Read(job.run()),
             Work::Scan(job) => job.run(),
-            Work::Flush(job) => job.run(disk, progress),
-            Work::Compact(job) => job.run(disk, progress),
+            Work::Flush(job) => job.run(disk, pacer),
+            Work::Compact(job) => job.run(disk, pacer),
             Work::Checkpoint(job) => Done::Checkpoint(job.run(disk)),
             Work::Install(manifests) => {
                 let cells = manifests.iter().map(|(cell, _)| *cell).collect();
@@ -239,14 +240,14 @@ impl Job {
 }
 
 /// Counts the work of a flush or a merge, and pauses in between.
-struct Progress<'a> {
+struct Pacer<'a> {
     /// `None`: the job is urgent.
     pause: Option<&'a mut dyn FnMut()>,
     /// Since the last pause.
     bytes: usize,
 }
 
-impl Progress<'_> {
+impl Pacer<'_> {
     fn add(&mut self, bytes: usize) {
         self.bytes += bytes;
         if self.bytes >= PAUSE_BYTES {

@@ -235,7 +235,7 @@ impl Engine {
         for (at, (owner, block, bytes)) in blocks.into_iter().enumerate() {
             let is_asked_for = block & Place::PARTITION != 0 || at == last && large;
             // Blocks of a table that a merge has replaced meanwhile are not needed.
-            if (is_asked_for || self.cache.wants(owner, block))
+            if (is_asked_for || self.cache.admits_block(owner, block))
                 && self.cells[place].tables.iter().any(|table| table.owner() == owner)
             {
                 self.cache.insert_block(owner, block, bytes);

@@ -42,16 +42,16 @@ pub(crate) struct Memtable {
 
 /// What comes before the key of an entry.
 #[derive(Clone, Copy)]
-struct Header {
+struct EntryHeader {
     lsn: Lsn,
     slot: u16,
     key_bytes: u16,
-    contents: Contents,
+    contents: RecordPlace,
 }
 
 /// Where the record of an entry is.
 #[derive(Clone, Copy)]
-enum Contents {
+enum RecordPlace {
     /// After the key, with this length.
     Inline(u32),
     /// Among the large records, with this number.
@@ -59,24 +59,29 @@ enum Contents {
     Forgotten,
 }
 
-impl Header {
+impl EntryHeader {
     #[inline]
-    fn read(entry: &[u8]) -> Header {
+    fn read(entry: &[u8]) -> EntryHeader {
         let bits = u128::from_le_bytes(*entry.first_chunk().expect("an entry begins with its header"));
         let contents = match (bits >> 96) as u32 {
-            length @ ..=INLINE_BYTES => Contents::Inline(length),
-            u32::MAX => Contents::Forgotten,
-            above => Contents::Large(above - INLINE_BYTES - 1),
+            length @ ..=INLINE_BYTES => RecordPlace::Inline(length),
+            u32::MAX => RecordPlace::Forgotten,
+            above => RecordPlace::Large(above - INLINE_BYTES - 1),
         };
-        Header { lsn: Lsn(bits as u64), slot: (bits >> 64) as u16, key_bytes: (bits >> 80) as u16, contents }
+        EntryHeader {
+            lsn: Lsn(bits as u64),
+            slot: (bits >> 64) as u16,
+            key_bytes: (bits >> 80) as u16,
+            contents,
+        }
     }
 
     #[inline]
     fn to_bytes(self) -> [u8; HEADER_BYTES] {
         let contents = match self.contents {
-            Contents::Inline(length) => length,
-            Contents::Forgotten => u32::MAX,
-            Contents::Large(number) => INLINE_BYTES + 1 + number,
+            RecordPlace::Inline(length) => length,
+            RecordPlace::Forgotten => u32::MAX,
+            RecordPlace::Large(number) => INLINE_BYTES + 1 + number,
         };
         let high = u64::from(contents) << 32 | u64::from(self.key_bytes) << 16 | u64::from(self.slot);
         (u128::from(high) << 64 | u128::from(self.lsn.0)).to_le_bytes()
@@ -89,19 +94,19 @@ impl Header {
 
     #[inline]
     fn end(self) -> usize {
-        self.key_end() + if let Contents::Inline(length) = self.contents { length as usize } else { 0 }
+        self.key_end() + if let RecordPlace::Inline(length) = self.contents { length as usize } else { 0 }
     }
 }
 
 /// The newest change of a key.
 #[derive(Clone, Copy)]
-pub(crate) struct Entry<'a> {
-    header: Header,
+pub(crate) struct MemtableEntry<'a> {
+    header: EntryHeader,
     bytes: &'a [u8],
     large: &'a LargeRecords,
 }
 
-impl<'a> Entry<'a> {
+impl<'a> MemtableEntry<'a> {
     #[inline]
     pub(crate) fn key(&self) -> KeyRef<'a> {
         let slot = Slot::stored(self.header.slot).expect("it was put with a slot");
@@ -118,17 +123,17 @@ impl<'a> Entry<'a> {
     #[inline]
     pub(crate) fn record(&self) -> Option<&'a [u8]> {
         match self.header.contents {
-            Contents::Inline(_) => Some(&self.bytes[self.header.key_end()..self.header.end()]),
-            Contents::Large(number) => Some(self.large.get(number)),
-            Contents::Forgotten => None,
+            RecordPlace::Inline(_) => Some(&self.bytes[self.header.key_end()..self.header.end()]),
+            RecordPlace::Large(number) => Some(self.large.get(number)),
+            RecordPlace::Forgotten => None,
         }
     }
 
-    /// Like [`Entry::record`], but later changes of the memtable leave it as it is.
+    /// Like [`MemtableEntry::record`], but later changes of the memtable leave it as it is.
     #[inline]
     pub(crate) fn owned_record(&self, copies: &mut Copies) -> Option<Bytes> {
         match self.header.contents {
-            Contents::Large(number) => Some(self.large.get(number).clone()),
+            RecordPlace::Large(number) => Some(self.large.get(number).clone()),
             _ => self.record().map(|record| copies.of(record)),
         }
     }
@@ -170,15 +175,15 @@ impl Memtable {
         self.last.0 == 0
     }
 
-    /// Notes the position of a change that leaves no entry, such as a change of slot lines.
+    /// Notes the position of a change that leaves no entry, such as a change of slot metadata.
     pub(crate) fn touch(&mut self, lsn: Lsn) {
         self.last = lsn;
     }
 
     #[inline]
-    fn entry(&self, place: Place) -> Entry<'_> {
+    fn entry(&self, place: Place) -> MemtableEntry<'_> {
         let bytes = self.arena.at(place);
-        Entry { header: Header::read(bytes), bytes, large: &self.large }
+        MemtableEntry { header: EntryHeader::read(bytes), bytes, large: &self.large }
     }
 
     #[inline]
@@ -188,7 +193,7 @@ impl Memtable {
 
     /// The newest change of a key.
     #[inline]
-    pub(crate) fn get(&self, hash: u64, key: KeyRef<'_>) -> Option<Entry<'_>> {
+    pub(crate) fn get(&self, hash: u64, key: KeyRef<'_>) -> Option<MemtableEntry<'_>> {
         self.find(hash, key).map(|place| self.entry(place))
     }
 
@@ -198,7 +203,7 @@ impl Memtable {
         self.index.prefetch(hash);
     }
 
-    /// Prefetches the second one. False: the key is not here.
+    /// Prefetches the entry, which a lookup visits second. False: the key is not here.
     #[inline]
     pub(crate) fn prefetch_entry(&self, hash: u64) -> bool {
         self.index.places(hash).next().inspect(|place| self.arena.prefetch(*place)).is_some()
@@ -210,13 +215,13 @@ impl Memtable {
         self.last = lsn;
         let old = self.find(hash, key).map(|place| (place, self.remove_record(place)));
         let (contents, inline) = match record {
-            None => (Contents::Forgotten, &[][..]),
+            None => (RecordPlace::Forgotten, &[][..]),
             Some(record) if record.len() <= INLINE_BYTES as usize => {
-                (Contents::Inline(record.len() as u32), record)
+                (RecordPlace::Inline(record.len() as u32), record)
             }
-            Some(record) => (Contents::Large(self.large.add(record, old.is_none())), &[][..]),
+            Some(record) => (RecordPlace::Large(self.large.add(record, old.is_none())), &[][..]),
         };
-        let header = Header { lsn, slot: key.slot.number(), key_bytes: key.key.len() as u16, contents };
+        let header = EntryHeader { lsn, slot: key.slot.number(), key_bytes: key.key.len() as u16, contents };
         let size = size_for(header.end());
         let place = match old {
             Some((place, old_size)) if old_size == size => place,
@@ -252,7 +257,7 @@ impl Memtable {
     #[inline]
     fn remove_record(&mut self, place: Place) -> usize {
         let header = self.entry(place).header;
-        if let Contents::Large(number) = header.contents {
+        if let RecordPlace::Large(number) = header.contents {
             self.large.remove(number);
         }
         size_for(header.end())
@@ -284,7 +289,7 @@ impl Memtable {
     }
 
     /// All entries, in no particular order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = MemtableEntry<'_>> {
         self.index.iter().map(|place| self.entry(place))
     }
 
@@ -294,7 +299,7 @@ impl Memtable {
     }
 
     /// All entries of a slot, in no particular order.
-    pub(crate) fn of_slot(&self, slot: Slot) -> impl Iterator<Item = Entry<'_>> {
+    pub(crate) fn of_slot(&self, slot: Slot) -> impl Iterator<Item = MemtableEntry<'_>> {
         let mut places: Vec<Place> =
             self.slots.of(slot).into_iter().flat_map(|hash| self.places_in(slot, hash)).collect();
         // The index keeps half of each hash, so two hashes may lead to the same entries.
@@ -304,7 +309,7 @@ impl Memtable {
     }
 
     /// All entries, in the order (slot, key).
-    pub(crate) fn sorted(&self) -> impl Iterator<Item = Entry<'_>> {
+    pub(crate) fn sorted(&self) -> impl Iterator<Item = MemtableEntry<'_>> {
         let mut places: Vec<_> =
             self.index.iter().map(|place| (self.entry(place).header.slot, place)).collect();
         let key = |place| self.entry(place).key().key;

@@ -7,7 +7,7 @@
 use super::{
     Engine,
     cell::Frozen,
-    memtable::{Entry, Memtable},
+    memtable::{Memtable, MemtableEntry},
 };
 use crate::{
     damage::SlotRange,
@@ -49,7 +49,7 @@ pub struct Scanned {
 type Head = (Vec<u8>, Value);
 
 /// Where entries come from.
-enum Source {
+enum ScanSource {
     /// Entries that were copied from the active memtable. The thread that runs the scan sorts them.
     Copied(Vec<Head>),
     /// A closed memtable. The thread that runs the scan copies and sorts its entries.
@@ -67,7 +67,7 @@ struct Bounds {
 
 /// A source, limited to the range and without dropped slots.
 struct Input {
-    source: Source,
+    source: ScanSource,
     /// The position of the last change in the source. A slot that was dropped later is hidden.
     newest: Lsn,
     bounds: Arc<Bounds>,
@@ -107,15 +107,16 @@ impl Engine {
         let mut inputs = Vec::with_capacity(1 + cell.frozen.len() + cell.tables.len());
         if cell.active.len() > 0 {
             let heads = copied(&cell.active, &bounds.range);
-            inputs.push(input(Source::Copied(heads), cell.active.last()));
+            inputs.push(input(ScanSource::Copied(heads), cell.active.last()));
         }
-        let closed = |frozen: &Arc<Frozen>| input(Source::Closed(Arc::clone(frozen)), frozen.memtable.last());
+        let closed =
+            |frozen: &Arc<Frozen>| input(ScanSource::Closed(Arc::clone(frozen)), frozen.memtable.last());
         inputs.extend(cell.frozen.iter().map(closed));
         let tables = cell.tables.iter().filter(|table| bounds.meets(table));
         let stream = |table: &Arc<Table>| {
             let ScanRange { last, .. } = bounds.range;
             let stream = table.stream_past(&bounds.drops, Some(bounds.range.from()), Some(last));
-            input(Source::Table(Box::new(stream)), table.info().newest)
+            input(ScanSource::Table(Box::new(stream)), table.info().newest)
         };
         let memtables = inputs.len();
         inputs.extend(tables.clone().map(stream));
@@ -154,9 +155,9 @@ fn stored(slot: Slot, key: &[u8]) -> Vec<u8> {
 
 /// The entries of a memtable that are in the range, in no particular order.
 fn copied(memtable: &Memtable, range: &ScanRange) -> Vec<Head> {
-    let in_range = |entry: &Entry<'_>| range.holds_key(entry.key());
+    let in_range = |entry: &MemtableEntry<'_>| range.holds_key(entry.key());
     let mut copies = Copies::default();
-    let head = |entry: Entry<'_>| {
+    let head = |entry: MemtableEntry<'_>| {
         let key = entry.key();
         (stored(key.slot, key.key), entry.owned_record(&mut copies).map_or(Value::Forgotten, Value::Record))
     };
@@ -184,23 +185,23 @@ impl Bounds {
     }
 }
 
-impl Source {
+impl ScanSource {
     /// Sorts the entries of a memtable, unless that is done.
     fn sort(&mut self, range: &ScanRange) {
         let mut heads = match self {
-            Source::Copied(heads) => std::mem::take(heads),
-            Source::Closed(frozen) => copied(&frozen.memtable, range),
-            Source::Sorted(_) | Source::Table(_) => return,
+            ScanSource::Copied(heads) => std::mem::take(heads),
+            ScanSource::Closed(frozen) => copied(&frozen.memtable, range),
+            ScanSource::Sorted(_) | ScanSource::Table(_) => return,
         };
         heads.sort_unstable_by(|left, right| left.0.cmp(&right.0));
-        *self = Source::Sorted(heads.into_iter());
+        *self = ScanSource::Sorted(heads.into_iter());
     }
 
     fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<Value>, LoadError> {
         Ok(match self {
-            Source::Copied(_) | Source::Closed(_) => None,
-            Source::Table(stream) => stream.next(key)?,
-            Source::Sorted(heads) => heads.next().map(|(next, value)| {
+            ScanSource::Copied(_) | ScanSource::Closed(_) => None,
+            ScanSource::Table(stream) => stream.next(key)?,
+            ScanSource::Sorted(heads) => heads.next().map(|(next, value)| {
                 *key = next;
                 value
             }),
@@ -224,9 +225,9 @@ impl Entries for Input {
 
     fn skip_damage(&mut self) -> Result<Vec<u8>, LoadError> {
         match &mut self.source {
-            Source::Table(stream) => stream.skip_damage(),
+            ScanSource::Table(stream) => stream.skip_damage(),
             // Memtables have no damaged blocks to skip.
-            Source::Copied(_) | Source::Closed(_) | Source::Sorted(_) => Err(LoadError::Damaged),
+            ScanSource::Copied(_) | ScanSource::Closed(_) | ScanSource::Sorted(_) => Err(LoadError::Damaged),
         }
     }
 }

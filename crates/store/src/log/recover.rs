@@ -31,7 +31,7 @@ pub(crate) struct Kept {
 
 /// What recovery found in the log.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct Recovered {
     pub(crate) kept: Vec<Kept>,
     /// The last segment and where it ends; 0 if there is none.
     pub(crate) last: (u64, u64),
@@ -90,10 +90,10 @@ pub(crate) fn recover(
     disk: &dyn Disk,
     replay: &mut dyn Replay,
     accept_torn: bool,
-) -> Result<Found, OpenError> {
+) -> Result<Recovered, OpenError> {
     let headers = headers(disk)?;
     let next_number = headers.keys().last().map_or(1, |last| last + 1);
-    let mut found = Found { next_number, ..Found::default() };
+    let mut found = Recovered { next_number, ..Recovered::default() };
     let mut needs_all_flushed = false;
     let mut previous: Option<u64> = None;
     for (&number, header) in &headers {
@@ -173,7 +173,7 @@ fn headers(disk: &dyn Disk) -> Result<BTreeMap<u64, Option<Header>>, OpenError> 
     Ok(headers)
 }
 
-impl Found {
+impl Recovered {
     fn damage(&mut self, segment: u64, offset: u64, cells: u16, kind: PlaceKind) {
         self.damage.push(DamagedPlace { segment, offset, cells, kind });
     }

@@ -2,7 +2,7 @@
 //! name is not: the caller must sync the folder. After an error the file is useless.
 
 use super::{
-    Body, FOOTER_BYTES, KeyRef, Properties, Span, Table, TableInfo, VERSION,
+    FOOTER_BYTES, KeyRef, Properties, Span, Table, TableBody, TableInfo, VERSION,
     block::BlockBuilder,
     bloom::BloomBuilder,
     compress::Compressor,
@@ -239,7 +239,7 @@ impl Builder {
         out.write()?;
         out.file.sync()?;
         let path = path(cell, info.number);
-        let body = Body { file: out.file, index, filter: Some(filter), properties };
+        let body = TableBody { file: out.file, index, filter: Some(filter), properties };
         Ok(Table { owner, path, info, body: Ok(body) })
     }
 }

@@ -2,8 +2,8 @@
 //! Damage makes the table unusable, or only its filter, but never the whole folder.
 
 use super::{
-    Body, Broken, FOOTER_BYTES, HEADER_BYTES, Properties, Table, TableInfo, VERSION, bloom::Bloom, compress,
-    envelope, index::Index, owner, path,
+    Broken, FOOTER_BYTES, HEADER_BYTES, Properties, Table, TableBody, TableInfo, VERSION, bloom::Bloom,
+    compress, envelope, index::Index, owner, path,
 };
 use crate::{
     checksum,
@@ -74,7 +74,7 @@ pub fn open(disk: &dyn Disk, cell: u16, listed: TableInfo) -> Result<Table, Open
     let owner = owner(cell, listed.number);
     let why = match open_parts(disk, &path, owner, &listed) {
         Ok(Some((file, Parts { index, filter, properties }))) => {
-            let body = Body { file, index, filter, properties };
+            let body = TableBody { file, index, filter, properties };
             return Ok(Table { owner, path, info: listed, body: Ok(body) });
         }
         Ok(None) => Broken::Damaged,

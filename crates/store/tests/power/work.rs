@@ -7,7 +7,7 @@ use fastrand::Rng;
 /// How many keys each cell has.
 pub const KEYS: u32 = 120;
 
-/// One `apply`: it writes or forgets a key, and puts the number of the operation into the slot lines.
+/// One `apply`: it writes or forgets a key, and puts the number of the operation into the slot metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Work {
     pub slot: Slot,

@@ -1,4 +1,4 @@
-//! Millions of random operations, compared with an ordered map: puts, forgets, slot lines, drops of slots, lookups and
+//! Millions of random operations, compared with an ordered map: puts, forgets, slot metadata, drops of slots, lookups and
 //! scans. There are flushes, merges and restarts in between, and jobs run in an order that depends on the seed.
 //!
 //! `CLOCKWISE_OPERATIONS=100000000 cargo test --release -p clockwise-store endurance -- --ignored --nocapture` runs longer.

@@ -265,7 +265,7 @@ pub fn random_op(rng: &mut Rng, serial: u64) -> Op {
     let (slot, first) = key(rng.u32(..KEYS));
     let mut changes = Vec::new();
     if rng.u32(..60) == 0 {
-        // The slot lines make this state different from all earlier ones.
+        // The slot metadata make this state different from all earlier ones.
         changes.push(Change::DropSlot);
         changes.push(Change::Lines(format!("dropped {serial}").into_bytes()));
         if rng.bool() {

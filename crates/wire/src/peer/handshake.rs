@@ -79,19 +79,19 @@ pub enum Side {
     Dialer,
     /// The server that accepted the connection.
     Acceptor,
-    /// The server that says that a later process of the other exists.
+    /// The server that reports a later process of its peer.
     Witness,
-    /// The server that says that the other's data may be old.
+    /// The server that reports that its peer's data may be outdated.
     Doubter,
     /// A dialer that expected this member at the address of a server without a cluster.
     Awaiting(MemberNumber),
     /// A dialer that makes a server without a cluster a member.
     Inviting(Invitation),
-    /// The server that says that the other has left the cluster.
+    /// The server that reports that its peer has left the cluster.
     Remaining,
 }
 
-/// The record of a layout that follows a step of the handshake.
+/// The layout record that follows a step of the handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Invitation {
     /// Its length in bytes.

@@ -1,4 +1,4 @@
-//! Records of layouts, and the ballot for the next one.
+//! Layout records, and the ballot for the next one.
 
 use super::{
     field::{Field, Variants, fields, variants},

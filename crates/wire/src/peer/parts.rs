@@ -211,7 +211,7 @@ impl<F: Field> Field for Option<F> {
 /// A large field that is kept on the heap, behind a pointer `P`.
 pub(super) struct Boxed<F: Field, P = Box<<F as Field>::Value>>(PhantomData<(F, P)>);
 
-/// The same with a pointer that may be cloned.
+/// A field in an `Arc`.
 pub(super) type Shared<F> = Boxed<F, Arc<<F as Field>::Value>>;
 
 impl<F: Field, P: Deref<Target = F::Value> + From<F::Value>> Field for Boxed<F, P> {

@@ -64,7 +64,8 @@ impl<'a> Choices<'a> {
     }
 
     /// How many slots each member should have in proportion to its weight, as a fraction, if the members have `load`.
-    /// The members in the data centre of the clients share theirs, and the others the few that are left.
+    /// The members in the clients' data centre share the slots that are served there; the other
+    /// members share the rest.
     pub(super) fn parts(&self, load: &[i64]) -> Vec<(i64, i64)> {
         let sum = |near: bool, of: &dyn Fn(usize) -> i64| -> i64 {
             (0..load.len()).filter(|&member| self.near[member] == near).map(of).sum()

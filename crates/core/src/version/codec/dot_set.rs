@@ -21,7 +21,8 @@ use alloc::vec::Vec;
 impl DotSet {
     /// Appends the encoded set.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        // Then they are of different actors, because ranges of one actor never touch.
+        // Ranges that all start at 1 belong to different actors, because ranges of one actor never
+        // touch.
         let are_plain = self.ranges().iter().all(|range| range.lo == 1);
         let groups = || self.ranges().chunk_by(|a, b| !are_plain && a.actor == b.actor);
         put_u64(out, if are_plain { self.ranges().len() } else { groups().count() } as u64);

@@ -6,13 +6,13 @@
 //! Decoding only checks the form. [`super::Record::check`] checks the invariants.
 
 mod dot_set;
-mod glance;
+mod header;
 mod record;
 mod retries;
 mod token;
 mod write;
 
-pub use glance::Glance;
+pub use header::ValueView;
 
 use super::{COUNTER_MAX, Mark};
 use crate::{

@@ -124,7 +124,9 @@ impl Write {
     /// Appends the stored form of a record that holds only this plain write of a value, and has seen `seen`: the context of
     /// the write and its own dot.
     pub(crate) fn encode_alone(&self, seen: &DotSet, out: &mut Vec<u8>) {
-        let Payload::Value { bytes, expires_ms } = &self.payload else { return };
+        let Payload::Value { bytes, expires_ms } = &self.payload else {
+            unreachable!("a delete takes the slow path")
+        };
         out.reserve(2 * VERSION_BYTES + bytes.len());
         out.push(FORMAT);
         put_time(out, self.time);

@@ -1,5 +1,5 @@
-//! The names of changes in a record or a write: `floor · number of names · name …`, or in the second form
-//! `floor · 129 · number of names · name … · repeated`.
+//! The retry tokens in a record or a write: `floor · number of names · name …`, or in the second
+//! form `floor · 129 · number of names · name … · repeated`.
 
 use super::{get_bytes, get_mark, get_time, minimal_u64, put_mark, put_time};
 use crate::{

@@ -7,7 +7,7 @@ use clockwise_core::{
     request::{Level, Need},
     version::DotSet,
 };
-use clockwise_sim::history::{Held, Seen, writer_of};
+use clockwise_sim::history::{OwnerCopy, Seen, writer_of};
 use clockwise_wire::resp::Reply;
 use std::io;
 
@@ -119,11 +119,11 @@ fn time(text: &str) -> Option<Hlc> {
 /// The copies that the owners report to `CW.EXPLAIN`. `None` unless all of them answered.
 ///
 /// Tombstones and expired versions are left out, because each replica removes them at its own time.
-pub fn copies(reply: &Reply) -> Option<Vec<(u32, Option<Held>)>> {
+pub fn copies(reply: &Reply) -> Option<Vec<(u32, Option<OwnerCopy>)>> {
     reply.field(b"owners")?.as_elements()?.iter().map(copy).collect()
 }
 
-fn copy(owner: &Reply) -> Option<(u32, Option<Held>)> {
+fn copy(owner: &Reply) -> Option<(u32, Option<OwnerCopy>)> {
     let member = text(owner.field(b"member"))?.strip_prefix('s')?.parse().ok()?;
     let yes = |reply: &Reply, name: &[u8]| {
         matches!(reply.field(name), Some(Reply::Integer(1) | Reply::Boolean(true)))
@@ -145,7 +145,7 @@ fn copy(owner: &Reply) -> Option<(u32, Option<Held>)> {
             format!("{digest}: {}", live.iter().map(shown).collect::<Vec<_>>().join(", "))
         }
     };
-    Some((member, Some(Held::Described(described))))
+    Some((member, Some(OwnerCopy::Described(described))))
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::{
 };
 use clockwise_admin::client::Client;
 use clockwise_core::hlc::Hlc;
-use clockwise_sim::history::{Final, Held, Seen};
+use clockwise_sim::history::{Final, OwnerCopy, Seen};
 use clockwise_wire::resp::Reply;
 use serde_json::Value;
 use std::{
@@ -27,7 +27,7 @@ const READERS: usize = 8;
 const TRIES: usize = 50;
 
 /// The copy that each owner reports.
-type Copies = Vec<(u32, Option<Held>)>;
+type Copies = Vec<(u32, Option<OwnerCopy>)>;
 
 /// The sum of a number over the shards of a server.
 pub fn sum(status: &Value, name: &str) -> u64 {

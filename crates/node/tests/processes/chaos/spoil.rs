@@ -3,7 +3,7 @@
 
 use clockwise_sim::{
     checkers,
-    history::{Class, End, Held, History, What},
+    history::{Class, End, History, OwnerCopy, What},
 };
 use std::collections::BTreeSet;
 
@@ -74,7 +74,7 @@ fn miss(history: &mut History) -> bool {
 /// Changes the copy of one owner.
 fn differ(history: &mut History) -> bool {
     let copy = history.finals.iter_mut().find_map(|last| last.holdings.first_mut());
-    copy.is_some_and(|(_, held)| held.replace(Held::Described("something else".to_owned())).is_some())
+    copy.is_some_and(|(_, held)| held.replace(OwnerCopy::Described("something else".to_owned())).is_some())
 }
 
 /// Marks a write as rejected although its value was read.

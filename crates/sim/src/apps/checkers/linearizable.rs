@@ -8,7 +8,7 @@
 
 use super::{
     Case,
-    search::{Entry, search},
+    search::{Constraint, search},
 };
 use crate::apps::history::{Call, Command, Health, Reply};
 
@@ -61,7 +61,7 @@ fn is_queued_before(first: &Call, second: &Call) -> bool {
         && [first, second].iter().all(|call| is_certain(call) && call.command == Command::Set)
 }
 
-fn entries<'a>(case: &Case<'a>, keeps_queues: bool) -> Vec<Entry<'a>> {
+fn entries<'a>(case: &Case<'a>, keeps_queues: bool) -> Vec<Constraint<'a>> {
     let calls: Vec<(u64, &Call)> =
         case.calls.iter().copied().filter(|(_, call)| counts(call, case)).collect();
     let entry = |&(number, call): &(u64, &'a Call)| {
@@ -73,7 +73,7 @@ fn entries<'a>(case: &Case<'a>, keeps_queues: bool) -> Vec<Entry<'a>> {
         let is_compared = is_certain(call)
             && call.reply != Reply::Done
             && (call.command != Command::Del || case.counts_exactly(call));
-        Entry {
+        Constraint {
             number,
             call,
             after: after.fold(0, |set, (at, _)| set | 1 << at),

@@ -46,8 +46,11 @@ impl Case<'_> {
 
 /// Runs every checker over every key.
 pub fn check(history: &History) -> Vec<Violation> {
-    let case =
-        |key: &super::history::Key| Case { used_as: key.used_as, health: history.health, calls: Vec::new() };
+    let case = |key: &super::history::AppKey| Case {
+        used_as: key.used_as,
+        health: history.health,
+        calls: Vec::new(),
+    };
     let mut cases: Vec<Case<'_>> = history.keys.iter().map(case).collect();
     for (number, call) in (0u64..).zip(&history.calls).filter(|(_, call)| call.reply != Reply::Rejected) {
         cases[call.key].calls.push((number, call));

@@ -20,7 +20,7 @@ const _: () = assert!(MOST_CALLS < Set::BITS as usize);
 const MOST_STATES: usize = 2_000_000;
 
 /// A call, and what is promised of it.
-pub struct Entry<'a> {
+pub struct Constraint<'a> {
     pub number: u64,
     pub call: &'a Call,
     /// The entries that take effect before it.
@@ -32,7 +32,7 @@ pub struct Entry<'a> {
 }
 
 struct Search<'a> {
-    entries: &'a [Entry<'a>],
+    entries: &'a [Constraint<'a>],
     certain: Set,
     /// All beginnings of the lists that a client has seen.
     seen: BTreeSet<&'a [u64]>,
@@ -45,8 +45,8 @@ struct Search<'a> {
     furthest: (Set, Value),
 }
 
-/// An error says how far the best order gets.
-pub fn search(entries: &[Entry<'_>]) -> Result<(), String> {
+/// Searches for a valid order. The error describes how far the best order gets.
+pub fn search(entries: &[Constraint<'_>]) -> Result<(), String> {
     let lists = entries.iter().flat_map(|entry| {
         let watched = match &entry.call.command {
             Command::SetIf(Value::List(list)) | Command::DelIf(Value::List(list)) => Some(list),
@@ -60,11 +60,11 @@ pub fn search(entries: &[Entry<'_>]) -> Result<(), String> {
     });
     let seen: BTreeSet<&[u64]> = lists.flat_map(|list| (1..=list.len()).map(|end| &list[..end])).collect();
     let was_seen: BTreeSet<u64> = seen.iter().filter_map(|list| list.last().copied()).collect();
-    let is_nameless = |entry: &Entry<'_>| !entry.is_certain && !was_seen.contains(&entry.number);
-    let set_of = |has: &dyn Fn(&Entry<'_>) -> bool, end: usize| {
+    let is_nameless = |entry: &Constraint<'_>| !entry.is_certain && !was_seen.contains(&entry.number);
+    let set_of = |has: &dyn Fn(&Constraint<'_>) -> bool, end: usize| {
         (0..end).filter(|at| has(&entries[*at])).fold(0, |set: Set, at| set | 1 << at)
     };
-    let alike = |(at, entry): (usize, &Entry<'_>)| {
+    let alike = |(at, entry): (usize, &Constraint<'_>)| {
         set_of(
             &|other| is_nameless(entry) && is_nameless(other) && other.call.command == entry.call.command,
             at,
@@ -114,7 +114,7 @@ impl Search<'_> {
     }
 
     /// What Redis replies, and the value afterwards.
-    fn apply(&self, entry: &Entry<'_>, old: &Value) -> (Reply, Value) {
+    fn apply(&self, entry: &Constraint<'_>, old: &Value) -> (Reply, Value) {
         // The empty list stands for every list that nobody saw.
         let list =
             |list: Vec<u64>| Value::List(if self.seen.contains(&list[..]) { list } else { Vec::new() });

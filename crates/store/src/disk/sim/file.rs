@@ -1,6 +1,6 @@
 //! The bytes of one simulated file, and what each unsynced sector contained before.
 
-use super::{Loss, Random};
+use super::{Loss, SplitMix64};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// A disk writes this many bytes as a whole, or tears them.
@@ -87,7 +87,7 @@ impl FileContents {
     }
 
     /// The power fails. Unsynced data survives or not, as `loss` says.
-    pub(super) fn lose(&mut self, loss: Loss, random: &mut Random) {
+    pub(super) fn lose(&mut self, loss: Loss, random: &mut SplitMix64) {
         let length = self.bytes.len() as u64;
         let unsynced = std::mem::take(&mut self.unsynced);
         let surviving = if loss == Loss::Prefix { random.below(unsynced.len() as u64 + 1) } else { 0 };

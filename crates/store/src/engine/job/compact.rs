@@ -5,7 +5,7 @@
 //! A merge runs in slices, each of which is a job of a few milliseconds. So whoever runs the jobs decides how much CPU
 //! time merges get, and what runs in between.
 
-use super::{Done, Progress};
+use super::{Done, Pacer};
 use crate::{
     disk::{Disk, remove_if_there},
     drops::Drops,
@@ -74,8 +74,8 @@ impl CompactJob {
         CompactJob { plan, begun: None, urgent: false }
     }
 
-    pub(super) fn run(mut self, disk: &dyn Disk, progress: &mut Progress<'_>) -> Done {
-        let result: CompactResult = match self.slice(disk, progress) {
+    pub(super) fn run(mut self, disk: &dyn Disk, pacer: &mut Pacer<'_>) -> Done {
+        let result: CompactResult = match self.slice(disk, pacer) {
             Ok(false) => return Done::Compacting(Box::new(self)),
             Ok(true) => self.finish(disk),
             Err(stopped) => Err(stopped),
@@ -93,7 +93,7 @@ impl CompactJob {
     }
 
     /// Runs one slice. True if the merge is complete.
-    fn slice(&mut self, disk: &dyn Disk, progress: &mut Progress<'_>) -> Result<bool, Stopped> {
+    fn slice(&mut self, disk: &dyn Disk, pacer: &mut Pacer<'_>) -> Result<bool, Stopped> {
         if self.plan.nothing_left {
             return Ok(true);
         }
@@ -112,7 +112,7 @@ impl CompactJob {
             // A drop that hides the newest entry of a key hides the older ones too.
             if plan.drops.hides(key.slot, plan.inputs[input].info().newest) {
                 done += stored.len();
-                progress.add(stored.len());
+                pacer.add(stored.len());
                 continue;
             }
             let record = match &value {
@@ -121,7 +121,7 @@ impl CompactJob {
             };
             let bytes = stored.len() + record.map_or(0, |record| record.len());
             done += bytes;
-            progress.add(bytes);
+            pacer.add(bytes);
             if record.is_some() || !plan.bottom {
                 builder.add(stored, record.map(|record| &record[..]))?;
             }

@@ -2,7 +2,7 @@
 //! durable, but no manifest lists them yet. A job takes the memtables that were closed while the job before it ran. So
 //! the busier an engine is, the fewer syncs its flushes cost.
 
-use super::{Done, Progress};
+use super::{Done, Pacer};
 use crate::{
     disk::{Disk, remove_if_there},
     engine::cell::Frozen,
@@ -32,10 +32,10 @@ pub(crate) struct FlushDone {
 }
 
 impl FlushJob {
-    pub(super) fn run(self, disk: &dyn Disk, progress: &mut Progress<'_>) -> Done {
+    pub(super) fn run(self, disk: &dyn Disk, pacer: &mut Pacer<'_>) -> Done {
         let mut done: Vec<FlushDone> = Vec::with_capacity(self.memtables.len());
         for Flushing { cell, number, frozen } in self.memtables {
-            let result = build(disk, cell, number, &frozen, self.builder, progress);
+            let result = build(disk, cell, number, &frozen, self.builder, pacer);
             if result.is_err() {
                 // If this fails, recovery removes the file, because no manifest lists it.
                 let _garbage_until_recovery = remove_if_there(disk, &table::path(cell, number));
@@ -58,7 +58,7 @@ fn build(
     number: u64,
     frozen: &Frozen,
     options: BuilderOptions,
-    progress: &mut Progress<'_>,
+    pacer: &mut Pacer<'_>,
 ) -> io::Result<Option<Arc<Table>>> {
     let memtable = &frozen.memtable;
     if memtable.len() == 0 {
@@ -71,7 +71,7 @@ fn build(
         key.clear();
         entry.key().store(&mut key);
         builder.add(&key, entry.record())?;
-        progress.add(key.len() + entry.record().map_or(0, <[u8]>::len));
+        pacer.add(key.len() + entry.record().map_or(0, <[u8]>::len));
         oldest = oldest.min(entry.lsn());
     }
     let table = builder.finish(Span { oldest, newest: memtable.last() })?;

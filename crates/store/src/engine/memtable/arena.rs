@@ -34,7 +34,7 @@ pub(super) fn size_for(length: usize) -> usize {
     length.next_multiple_of(UNIT)
 }
 
-/// See the module.
+/// A slab allocator for the entries of one memtable.
 #[derive(Default)]
 pub(super) struct Arena {
     blocks: Vec<Vec<u8>>,
@@ -83,7 +83,7 @@ impl Arena {
         &self.blocks[block][offset..]
     }
 
-    /// The same, to be changed.
+    /// Like [`Arena::at`], but mutable.
     #[inline]
     pub(super) fn at_mut(&mut self, place: Place) -> &mut [u8] {
         let (block, offset) = place.block_and_offset();

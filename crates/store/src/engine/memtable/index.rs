@@ -11,10 +11,10 @@ use crate::prefetch::prefetch;
 const MEAN: usize = 1_024;
 const EMPTY: u64 = 0;
 
-/// See the module.
+/// A hash table from the hash of a key to the place of its entry.
 pub(super) struct Index {
     /// At least one part.
-    parts: Vec<Part>,
+    parts: Vec<Partition>,
     /// The next power of two from the number of parts, minus one.
     mask: usize,
     len: usize,
@@ -22,7 +22,7 @@ pub(super) struct Index {
 
 /// At most two thirds of the buckets are used, so every search ends.
 #[derive(Default)]
-struct Part {
+struct Partition {
     buckets: Box<[u64]>,
     len: usize,
 }
@@ -40,7 +40,7 @@ fn bucket(hash: u64, place: Place) -> u64 {
 
 impl Index {
     pub(super) fn new() -> Index {
-        Index { parts: vec![Part::default()], mask: 0, len: 0 }
+        Index { parts: vec![Partition::default()], mask: 0, len: 0 }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -69,7 +69,7 @@ impl Index {
 
     /// All places, in no particular order.
     pub(super) fn iter(&self) -> impl Iterator<Item = Place> {
-        self.parts.iter().flat_map(Part::used).map(|used| Place(used as u32))
+        self.parts.iter().flat_map(Partition::used).map(|used| Place(used as u32))
     }
 
     /// Adds an entry that is not there yet.
@@ -95,8 +95,8 @@ impl Index {
         let added = self.parts.len();
         self.mask = (added + 1).next_power_of_two() - 1;
         let origin = &mut self.parts[added & (self.mask >> 1)];
-        let old = std::mem::replace(origin, Part::with_room(origin.len / 2));
-        self.parts.push(Part::with_room(old.len / 2));
+        let old = std::mem::replace(origin, Partition::with_room(origin.len / 2));
+        self.parts.push(Partition::with_room(old.len / 2));
         for used in old.used() {
             let at = self.part_of(used);
             self.parts[at].insert(used);
@@ -104,10 +104,10 @@ impl Index {
     }
 }
 
-impl Part {
+impl Partition {
     /// A part with room for twice as many entries.
-    fn with_room(entries: usize) -> Part {
-        Part { buckets: vec![EMPTY; 3 * entries.max(4)].into(), len: 0 }
+    fn with_room(entries: usize) -> Partition {
+        Partition { buckets: vec![EMPTY; 3 * entries.max(4)].into(), len: 0 }
     }
 
     /// Where the search for a hash, or for a used bucket, begins.
@@ -138,7 +138,7 @@ impl Part {
 
     fn insert(&mut self, new: u64) {
         if 3 * (self.len + 1) > 2 * self.buckets.len() {
-            let old = std::mem::replace(self, Part::with_room(self.len));
+            let old = std::mem::replace(self, Partition::with_room(self.len));
             old.used().for_each(|used| self.insert(used));
         }
         let at = self.probe(new).last().map_or(self.home(new), |(at, _)| self.after(at));

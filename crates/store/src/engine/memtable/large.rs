@@ -21,7 +21,7 @@ const PIECE: usize = 512;
 #[derive(Default)]
 struct Large {
     record: Bytes,
-    /// Then its memory is not freed when it is removed.
+    /// The record shares a chunk, so its memory is not freed when it is removed.
     in_chunk: bool,
 }
 

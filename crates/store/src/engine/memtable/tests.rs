@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 type Change = ((Slot, Vec<u8>), (Option<Vec<u8>>, Lsn));
 
-fn change(entry: Entry<'_>) -> Change {
+fn change(entry: MemtableEntry<'_>) -> Change {
     ((entry.key().slot, entry.key().key.to_vec()), (entry.record().map(<[u8]>::to_vec), entry.lsn()))
 }
 

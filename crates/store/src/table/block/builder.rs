@@ -14,12 +14,12 @@ const ENTRY_BYTES: usize = 9;
 pub(in super::super) struct BlockBuilder {
     keys: Vec<u8>,
     records: Vec<u8>,
-    entries: Vec<Entry>,
+    entries: Vec<BlockEntry>,
     sharing: Sharing,
     raw: Vec<u8>,
 }
 
-struct Entry {
+struct BlockEntry {
     key_end: u32,
     record_end: u32,
     slot: u16,
@@ -35,7 +35,7 @@ impl BlockBuilder {
         let group = self.sharing.place(&self.keys, key.key);
         self.keys.extend_from_slice(key.key);
         self.records.extend_from_slice(value.unwrap_or_default());
-        self.entries.push(Entry {
+        self.entries.push(BlockEntry {
             key_end: self.keys.len() as u32,
             record_end: self.records.len() as u32,
             slot: key.slot.number(),

@@ -1,14 +1,16 @@
-//! The asker. It has one session at a time, with one other owner. A round covers all owners and cells, and then the next
-//! one begins. Slots that are known to be behind go first, with each of their owners.
+//! The initiator of exchanges. It has one session at a time, with one peer. A round covers all
+//! peers and cells, and then the next round begins. Slots that are known to be behind go first,
+//! with each of their owners.
 //!
-//! An owner in another data centre is far away, so a session with it asks about many groups and slots at a time: its time
-//! goes into round trips (`window`). What it receives in a second has the same limits as with near owners.
+//! With an owner in another data centre, round trips take most of the time, so a session compares
+//! many groups and slots concurrently (`window`). The limit on received bytes is the same as with
+//! near owners.
 
 use super::{
     AntiEntropy, GROUPS,
-    serve::groups,
-    shared_slots::{Shared, group},
-    slot::SlotWork,
+    responder::groups,
+    shared_slots::{SharedSlots, group},
+    slot::SlotComparison,
     stats::ExchangeStats,
     window::Window,
 };
@@ -36,30 +38,30 @@ pub(super) struct Session {
     pub(super) peer: MemberNumber,
     /// `None`: the session is about urgent slots, of any cell.
     cell: Option<u16>,
-    /// When it began. It finds all differences that existed then.
+    /// When the session began. It finds all differences that existed then.
     began_ms: u64,
-    /// When it last made progress.
-    pub(super) moved_ms: u64,
-    /// It waits for the answer about the sum of all roots.
+    /// When the session last made progress.
+    pub(super) progress_ms: u64,
+    /// The reply to [`Exchange::Roots`] is outstanding.
     awaits_groups: bool,
-    /// Groups that differ and were not asked about yet.
+    /// Groups that differ and whose roots are not requested yet.
     groups: Vec<u8>,
-    /// Groups whose roots it waits for.
+    /// Groups whose roots are requested and outstanding.
     asked: Vec<u8>,
     pub(super) window: Window,
     pub(super) slots: VecDeque<Slot>,
-    pub(super) active: BTreeMap<Slot, SlotWork>,
+    pub(super) active: BTreeMap<Slot, SlotComparison>,
 }
 
-/// See the module.
+/// The side of anti-entropy that starts exchanges: schedule, byte budget and known differences.
 #[derive(Debug, Default)]
-pub(crate) struct Asking {
+pub(crate) struct Initiator {
     pub(super) session: Option<Session>,
     /// For each other owner and each cell of this shard, the slots that both servers own.
-    pub(super) common: BTreeMap<(MemberNumber, u16), Shared>,
-    /// The epoch of the layout from which `common` was computed.
-    pub(super) common_of: Epoch,
-    /// What is still to be compared in this round, the last one first.
+    pub(super) shared_slots: BTreeMap<(MemberNumber, u16), SharedSlots>,
+    /// The epoch of the layout from which `shared_slots` was computed.
+    pub(super) shared_epoch: Epoch,
+    /// The peers and cells still to compare in this round, used as a stack.
     round: Vec<(MemberNumber, u16)>,
     next_ms: u64,
     /// How many comparisons in a row have found no difference, while no record changed.
@@ -74,27 +76,28 @@ pub(crate) struct Asking {
     pub(super) now_ms: u64,
     /// Slots that are compared first.
     pub(super) urgent: BTreeSet<(MemberNumber, Slot)>,
-    /// Slots that are known to differ from another owner's, and since when.
-    pub(super) doubts: BTreeMap<(MemberNumber, Slot), u64>,
+    /// Slots that are known to differ from a peer's copy, and since when.
+    pub(super) known_diffs: BTreeMap<(MemberNumber, Slot), u64>,
     /// When the last comparison of a cell with an owner ended.
     pub(super) ended: BTreeMap<(MemberNumber, u16), u64>,
-    /// When that comparison began.
+    /// When the last finished comparison of a cell with a peer began.
     pub(super) compared: BTreeMap<(MemberNumber, u16), u64>,
-    /// Slots of which the other owner may have something that this one lacks, and when that was last known not to be
-    /// the case.
+    /// Slots in which a peer may have records that this server lacks, and when the copies were last
+    /// known to be in sync.
     pub(super) lacking: BTreeMap<(MemberNumber, Slot), u64>,
     /// When slots without known sums were last compared key by key.
-    pub(super) whole: BTreeMap<(MemberNumber, Slot), u64>,
+    pub(super) full_scans: BTreeMap<(MemberNumber, Slot), u64>,
     pub(super) stats: ExchangeStats,
 }
 
-impl Asking {
+impl Initiator {
     /// The seed decides the order of owners and cells.
-    pub(crate) fn new(seed: u64) -> Asking {
-        Asking { random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1, ..Asking::default() }
+    pub(crate) fn new(seed: u64) -> Initiator {
+        Initiator { random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1, ..Initiator::default() }
     }
 
-    /// Whether a comparison needs ticks, or an urgent one is due. One that only waits for roots goes on when they arrive.
+    /// Whether a session needs ticks, or an urgent one is due. A session that only awaits roots
+    /// needs none.
     pub(crate) fn is_asking(&self) -> bool {
         let only_waits = |session: &Session| {
             let waits = session.awaits_groups || !session.asked.is_empty();
@@ -111,7 +114,7 @@ impl Asking {
 
     /// The pause before the next comparison in milliseconds, if nothing else makes it longer.
     fn pause_ms(&self) -> u64 {
-        let rounds = self.quiet / (self.common.len() as u64).max(1);
+        let rounds = self.quiet / (self.shared_slots.len() as u64).max(1);
         EXCHANGE_PAUSE_MS * (1 + rounds).min(EXCHANGE_QUIET)
     }
 
@@ -121,11 +124,11 @@ impl Asking {
         self.session = None;
         self.round.clear();
         self.urgent.clear();
-        self.doubts.clear();
+        self.known_diffs.clear();
         self.ended.clear();
         self.compared.clear();
         self.lacking.clear();
-        self.whole.clear();
+        self.full_scans.clear();
     }
 
     /// Xorshift (Marsaglia 2003).
@@ -136,11 +139,11 @@ impl Asking {
         (self.random % below.max(1) as u64) as usize
     }
 
-    /// Decides in which order all owners and cells are compared. First come the near owners, so that nothing crosses from
-    /// another data centre that one of them has. Of these, and then of the far ones, each cell is compared with one before
-    /// any is with the next, so that a server that was away soon has everything from somebody.
+    /// Orders all pairs of peer and cell for a round. Near peers come first, so that no record
+    /// crosses data centres if a near peer has it. Within near and far, every cell is compared once
+    /// before any is compared twice, so that a server that was away catches up soon.
     fn begin_round(&mut self, is_near: impl Fn(MemberNumber) -> bool) {
-        let asked = self.common.iter().filter(|(_, shared)| !shared.asked.is_empty());
+        let asked = self.shared_slots.iter().filter(|(_, shared)| !shared.asked.is_empty());
         let mut left: Vec<(MemberNumber, u16)> = asked.map(|(&with, _)| with).collect();
         let mut times = BTreeMap::<(bool, u16), usize>::new();
         let mut order = Vec::with_capacity(left.len());
@@ -155,9 +158,9 @@ impl Asking {
         self.round = order.into_iter().rev().map(|(.., with)| with).collect();
     }
 
-    /// Called with each tick. Raises the budget after this many ticks: rarely, but by much, so that clients wait for
-    /// few syncs.
-    fn earn(&mut self, ticks: u32) {
+    /// Called on each tick. Refills the budget every `ticks` ticks. Rare, large refills make
+    /// clients wait for fewer syncs.
+    fn refill(&mut self, ticks: u32) {
         self.ticks += 1;
         if self.ticks < ticks {
             return;
@@ -165,8 +168,8 @@ impl Asking {
         self.ticks = 0;
         let owed = self.debt.min(EXCHANGE_TICK_BYTES);
         self.debt -= owed;
-        let most = (EXCHANGE_SAVED_BYTES / ticks as usize).max(EXCHANGE_TICK_BYTES);
-        self.budget = (self.budget + EXCHANGE_TICK_BYTES - owed).min(most);
+        let max = (EXCHANGE_SAVED_BYTES / ticks as usize).max(EXCHANGE_TICK_BYTES);
+        self.budget = (self.budget + EXCHANGE_TICK_BYTES - owed).min(max);
     }
 
     fn spend(&mut self, bytes: usize) {
@@ -179,7 +182,7 @@ impl Asking {
     pub(super) fn session(&mut self, id: u64) -> Option<&mut Session> {
         let now_ms = self.now_ms;
         let session = self.session.as_mut().filter(|session| session.id == id)?;
-        session.moved_ms = now_ms;
+        session.progress_ms = now_ms;
         Some(session)
     }
 }
@@ -188,72 +191,73 @@ impl AntiEntropy {
     /// The copy of a slot is known to be behind. It is compared with each other owner before all other slots.
     pub(crate) fn slot_behind(&mut self, slot: Slot, cx: &Context<'_>) {
         let own = slot.cell() % cx.config.shards == cx.config.shard;
-        // A slot that is being rebuilt gets the missed writes that way.
+        // A rebuild fetches the missed writes anyway.
         if slot.keeps_hints() || !cx.holds(slot) || !own || cx.is_partial(slot) {
             return;
         }
-        self.asking.stir();
-        self.asking.urgent.extend(cx.other_owners(slot).into_iter().map(|owner| (owner, slot)));
+        self.initiator.stir();
+        self.initiator.urgent.extend(cx.other_owners(slot).into_iter().map(|owner| (owner, slot)));
     }
 
     /// Time passed: continues the session, or begins the next one if it is due.
     pub(crate) fn tick(&mut self, hints: &Hints, cx: &mut Context<'_>) {
-        self.asking.now_ms = cx.now.mono_ms;
-        self.note_common(cx);
+        self.initiator.now_ms = cx.now.mono_ms;
+        self.update_shared_slots(cx);
         let now_ms = cx.now.mono_ms;
         let ticks = match (cx.load.serving, hints.takes_many()) {
             (false, _) => 1,
             (true, false) => EXCHANGE_SERVING_TICKS,
             (true, true) => EXCHANGE_HINTED_TICKS,
         };
-        let asking = &mut self.asking;
-        asking.earn(ticks);
-        if let Some(session) = &asking.session {
-            let is_late = now_ms > session.moved_ms + EXCHANGE_TIMEOUT_MS && cx.may_fetch_from(session.peer);
+        let initiator = &mut self.initiator;
+        initiator.refill(ticks);
+        if let Some(session) = &initiator.session {
+            let is_late =
+                now_ms > session.progress_ms + EXCHANGE_TIMEOUT_MS && cx.may_fetch_from(session.peer);
             if is_late || !cx.liveness.is_live(session.peer) {
-                self.give_up(cx);
+                self.abort_session(cx);
             } else {
-                self.exchange_on(cx);
+                self.advance_session(cx);
             }
-        } else if cx.config.exchange && now_ms >= asking.next_ms {
+        } else if cx.config.exchange && now_ms >= initiator.next_ms {
             // While many records are written or hints are delivered, slots differ because writes are under way.
             // Comparing them all would be useless work.
             let changes = cx.take_changes();
             if changes > 0 {
-                asking.quiet = 0;
+                initiator.quiet = 0;
             }
-            let more_ms = match asking.urgent.is_empty() && hints.are_moving(cx.liveness) {
+            let more_ms = match initiator.urgent.is_empty() && hints.are_moving(cx.liveness) {
                 true => EXCHANGE_BUSY_PAUSE_MS,
                 false => changes / EXCHANGE_CHANGES_A_MS,
             };
-            asking.next_ms = now_ms + (asking.pause_ms() + more_ms).min(EXCHANGE_BUSY_PAUSE_MS);
+            initiator.next_ms = now_ms + (initiator.pause_ms() + more_ms).min(EXCHANGE_BUSY_PAUSE_MS);
             self.begin_exchange(cx);
         }
     }
 
     fn begin_exchange(&mut self, cx: &mut Context<'_>) {
         let live = |&&(peer, _): &&(MemberNumber, Slot)| cx.liveness.is_live(peer);
-        if let Some(&(peer, _)) = self.asking.urgent.iter().find(live) {
+        if let Some(&(peer, _)) = self.initiator.urgent.iter().find(live) {
             let of = |&&(other, _): &&(MemberNumber, Slot)| other == peer;
-            let slots = self.asking.urgent.iter().filter(of).take(EXCHANGE_GROUP);
+            let slots = self.initiator.urgent.iter().filter(of).take(EXCHANGE_GROUP);
             let slots: VecDeque<Slot> = slots.map(|&(_, slot)| slot).collect();
             slots.iter().for_each(|&slot| {
-                self.asking.urgent.remove(&(peer, slot));
+                self.initiator.urgent.remove(&(peer, slot));
             });
             self.new_session(peer, None, slots, cx);
-            return self.exchange_on(cx);
+            return self.advance_session(cx);
         }
-        if self.asking.round.is_empty() {
-            self.asking.begin_round(|peer| cx.is_near(peer));
+        if self.initiator.round.is_empty() {
+            self.initiator.begin_round(|peer| cx.is_near(peer));
         }
-        while let Some((peer, cell)) = self.asking.round.pop() {
+        while let Some((peer, cell)) = self.initiator.round.pop() {
             if !cx.liveness.is_live(peer) {
                 continue;
             }
             let id = self.new_session(peer, Some(cell), VecDeque::new(), cx);
-            let asked = self.common(cell, peer).asked;
+            let asked = self.shared_with(cell, peer).asked;
             let root = groups(asked, cell, cx).into_iter().fold(0u128, u128::wrapping_add);
-            return self.say(peer, Slot::new(cell), Exchange::Roots { session: id, root }, cx);
+            return self.send_request(peer, Slot::new(cell), Exchange::Roots { session: id, root }, cx);
         }
     }
 
@@ -265,12 +269,12 @@ impl AntiEntropy {
         cx: &mut Context<'_>,
     ) -> u64 {
         let id = cx.name();
-        self.asking.session = Some(Session {
+        self.initiator.session = Some(Session {
             id,
             peer,
             cell,
             began_ms: cx.now.mono_ms,
-            moved_ms: cx.now.mono_ms,
+            progress_ms: cx.now.mono_ms,
             awaits_groups: cell.is_some(),
             groups: Vec::new(),
             asked: Vec::new(),
@@ -281,43 +285,44 @@ impl AntiEntropy {
         id
     }
 
-    /// Sends a question.
-    pub(super) fn say(
+    /// Sends a request of the session.
+    pub(super) fn send_request(
         &mut self,
         peer: MemberNumber,
         slot: Option<Slot>,
         ask: Exchange,
         cx: &mut Context<'_>,
     ) {
-        self.asking.stats.sent_bytes += ask.bytes() as u64;
+        self.initiator.stats.sent_bytes += ask.bytes() as u64;
         cx.send(peer, slot, 0, Body::Exchange(ask));
     }
 
-    /// With more in debt than near owners leave, the session has too many questions under way for the size of the answers.
-    fn narrow_if_late(&mut self) {
+    /// Narrows the window if replies overdraw the budget: too many requests are in flight for their
+    /// size.
+    fn narrow_if_overdrawn(&mut self) {
         if let Some(session) =
-            self.asking.session.as_mut().filter(|_| self.asking.debt > EXCHANGE_FAR_DEBT_BYTES)
+            self.initiator.session.as_mut().filter(|_| self.initiator.debt > EXCHANGE_FAR_DEBT_BYTES)
         {
             session.window.narrow();
         }
     }
 
     /// Ends a session that is not finished. A later round asks again.
-    fn give_up(&mut self, cx: &mut Context<'_>) {
-        if self.asking.session.take().is_some() {
-            self.asking.stats.given_up += 1;
-            self.asking.next_ms = cx.now.mono_ms + EXCHANGE_PAUSE_MS;
+    fn abort_session(&mut self, cx: &mut Context<'_>) {
+        if self.initiator.session.take().is_some() {
+            self.initiator.stats.given_up += 1;
+            self.initiator.next_ms = cx.now.mono_ms + EXCHANGE_PAUSE_MS;
         }
     }
 
     /// A peer cannot be reached.
     pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
-        if self.asking.session.as_ref().is_some_and(|session| session.peer == peer) {
-            self.give_up(cx);
+        if self.initiator.session.as_ref().is_some_and(|session| session.peer == peer) {
+            self.abort_session(cx);
         }
     }
 
-    /// A peer has answered a question.
+    /// Handles a peer's reply.
     pub(crate) fn answered(
         &mut self,
         from: MemberNumber,
@@ -325,23 +330,23 @@ impl AntiEntropy {
         answer: Exchange,
         cx: &mut Context<'_>,
     ) {
-        self.asking.now_ms = cx.now.mono_ms;
-        let Some(session) = self.asking.session(answer.session()) else { return };
+        self.initiator.now_ms = cx.now.mono_ms;
+        let Some(session) = self.initiator.session(answer.session()) else { return };
         if session.peer != from {
             return;
         }
         let cell = session.cell;
         let bytes = answer.bytes();
-        self.asking.stats.bytes += bytes as u64;
-        self.asking.spend(bytes);
-        self.narrow_if_late();
+        self.initiator.stats.bytes += bytes as u64;
+        self.initiator.spend(bytes);
+        self.narrow_if_overdrawn();
         cx.fetched(from, bytes);
         let of_slot =
             matches!(answer, Exchange::SlotSums { .. } | Exchange::KeyList { .. } | Exchange::Records { .. });
         if let Some(slot) = slot.filter(|&slot| of_slot && cx.withholds(slot)) {
             // The slot was damaged here after the question was asked.
-            self.slot_ended(slot);
-            return self.exchange_on(cx);
+            self.end_slot(slot);
+            return self.advance_session(cx);
         }
         match (answer, slot, cell) {
             (Exchange::Groups { groups, .. }, _, Some(cell)) => self.groups_differ(from, cell, &groups, cx),
@@ -355,23 +360,23 @@ impl AntiEntropy {
                 self.fetch_answered(slot, answer, cx);
             }
             (Exchange::Incomplete { .. }, Some(slot), _) => {
-                self.asking.doubts.remove(&(from, slot));
-                self.slot_ended(slot);
+                self.initiator.known_diffs.remove(&(from, slot));
+                self.end_slot(slot);
             }
-            (Exchange::Busy { .. }, Some(slot), _) if !cx.is_near(from) => self.slot_put_off(slot),
-            _ => return self.give_up(cx),
+            (Exchange::Busy { .. }, Some(slot), _) if !cx.is_near(from) => self.requeue_slot(slot),
+            _ => return self.abort_session(cx),
         }
-        self.exchange_on(cx);
+        self.advance_session(cx);
     }
 
     fn groups_differ(&mut self, peer: MemberNumber, cell: u16, theirs: &[u128], cx: &Context<'_>) {
         let mut differ = [false; GROUPS];
         if !theirs.is_empty() {
-            let own = groups(self.common(cell, peer).asked, cell, cx);
+            let own = groups(self.shared_with(cell, peer).asked, cell, cx);
             differ = core::array::from_fn(|at| theirs.get(at) != Some(&own[at]));
         }
-        let common = self.common(cell, peer).asked;
-        let unknown = |slot: &Slot| common.contains(*slot) && !cx.has_sums(*slot);
+        let shared_slots = self.shared_with(cell, peer).asked;
+        let unknown = |slot: &Slot| shared_slots.contains(*slot) && !cx.has_sums(*slot);
         for slot in cx.special_slots_of(cell).filter(unknown) {
             differ[usize::from(group(slot))] = true;
         }
@@ -379,47 +384,47 @@ impl AntiEntropy {
         let may_differ = |&(owner, slot): &(MemberNumber, Slot), _: &mut u64| {
             owner != peer || slot.cell() != cell || differ.contains(&group(slot))
         };
-        self.asking.doubts.retain(may_differ);
-        self.asking.lacking.retain(may_differ);
-        self.asking.quiet = if differ.is_empty() { self.asking.quiet + 1 } else { 0 };
-        if let Some(session) = &mut self.asking.session {
+        self.initiator.known_diffs.retain(may_differ);
+        self.initiator.lacking.retain(may_differ);
+        self.initiator.quiet = if differ.is_empty() { self.initiator.quiet + 1 } else { 0 };
+        if let Some(session) = &mut self.initiator.session {
             session.awaits_groups = false;
             session.groups = differ;
         }
     }
 
     fn slots_differ(&mut self, peer: MemberNumber, cell: u16, of: u8, theirs: &[u128], cx: &Context<'_>) {
-        let slots = self.common(cell, peer).asked.of_group(cell, of);
-        if let Some(session) = &mut self.asking.session {
+        let slots = self.shared_with(cell, peer).asked.of_group(cell, of);
+        if let Some(session) = &mut self.initiator.session {
             session.asked.retain(|group| *group != of);
         }
         let mut differ = VecDeque::new();
-        let compared_ms = self.asking.compared.get(&(peer, cell)).copied().unwrap_or(0);
+        let compared_ms = self.initiator.compared.get(&(peer, cell)).copied().unwrap_or(0);
         for (at, slot) in slots.enumerate() {
             if cx.withholds(slot) {
-                self.asking.lacking.entry((peer, slot)).or_insert(compared_ms);
+                self.initiator.lacking.entry((peer, slot)).or_insert(compared_ms);
                 continue;
             }
             let same = theirs.get(at) == Some(&cx.root(slot)) && cx.sums(slot).is_some();
             if same {
-                self.asking.doubts.remove(&(peer, slot));
-                self.asking.lacking.remove(&(peer, slot));
+                self.initiator.known_diffs.remove(&(peer, slot));
+                self.initiator.lacking.remove(&(peer, slot));
             } else {
-                self.asking.lacking.entry((peer, slot)).or_insert(compared_ms);
-                self.asking.doubts.entry((peer, slot)).or_insert(cx.now.mono_ms);
+                self.initiator.lacking.entry((peer, slot)).or_insert(compared_ms);
+                self.initiator.known_diffs.entry((peer, slot)).or_insert(cx.now.mono_ms);
                 differ.push_back(slot);
             }
         }
-        self.asking.stats.slots_differed += differ.len() as u64;
-        if let Some(session) = &mut self.asking.session {
+        self.initiator.stats.slots_differed += differ.len() as u64;
+        if let Some(session) = &mut self.initiator.session {
             session.slots.append(&mut differ);
         }
     }
 
-    /// Asks the next questions, as far as the budget allows.
-    pub(super) fn exchange_on(&mut self, cx: &mut Context<'_>) {
-        while self.asking.budget > 0
-            && let Some(session) = &mut self.asking.session
+    /// Sends the next requests, as far as the budget allows.
+    pub(super) fn advance_session(&mut self, cx: &mut Context<'_>) {
+        while self.initiator.budget > 0
+            && let Some(session) = &mut self.initiator.session
             && cx.may_fetch_from(session.peer)
         {
             let waits = !session.active.is_empty() || !session.asked.is_empty() || session.awaits_groups;
@@ -432,22 +437,22 @@ impl AntiEntropy {
             {
                 session.asked.push(group);
                 let (id, peer) = (session.id, session.peer);
-                self.say(peer, Slot::new(cell), Exchange::Slots { session: id, group }, cx);
+                self.send_request(peer, Slot::new(cell), Exchange::Slots { session: id, group }, cx);
             } else if waits {
-                return self.slots_go_on(cx);
+                return self.advance_slots(cx);
             } else {
-                return self.exchange_ended(cx);
+                return self.end_session(cx);
             }
         }
     }
 
-    fn exchange_ended(&mut self, cx: &Context<'_>) {
-        let Some(session) = self.asking.session.take() else { return };
-        self.asking.stats.sessions += 1;
-        self.asking.next_ms = cx.now.mono_ms + self.asking.pause_ms();
+    fn end_session(&mut self, cx: &Context<'_>) {
+        let session = self.initiator.session.take().expect("only a running session ends");
+        self.initiator.stats.sessions += 1;
+        self.initiator.next_ms = cx.now.mono_ms + self.initiator.pause_ms();
         if let Some(cell) = session.cell {
-            self.asking.ended.insert((session.peer, cell), cx.now.mono_ms);
-            self.asking.compared.insert((session.peer, cell), session.began_ms);
+            self.initiator.ended.insert((session.peer, cell), cx.now.mono_ms);
+            self.initiator.compared.insert((session.peer, cell), session.began_ms);
         }
     }
 }

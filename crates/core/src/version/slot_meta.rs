@@ -1,11 +1,11 @@
-//! The slot lines: what a replica remembers of a slot beside its records, even after records have been removed (rule
+//! The slot metadata: what a replica remembers of a slot beside its records, even after records have been removed (rule
 //! R16).
 //!
 //! Write fence, GC watermark and time floor only rise, and so do `used` and `gone` of one actor; `gone` is never above
 //! `used`. Only this server's own counters are remembered. A record that claimed to have seen counters of another actor
 //! would hide writes of that actor that are still on their way.
 //!
-//! Other modules decide when a record may be removed, and write the slot lines to disk in the same batch.
+//! Other modules decide when a record may be removed, and write the slot metadata to disk in the same batch.
 
 use super::{
     COUNTER_MAX, Record,
@@ -117,8 +117,9 @@ impl SlotMeta {
         self.used = self.used.max(counter);
     }
 
-    /// These slot lines, raised by what the same server remembers of the slot in its other role, as owner or as
-    /// stand-in. Writes that it has created in that role may exist on other servers without being visible in this one.
+    /// This metadata, raised by the same server's metadata of the slot in its other role, as owner
+    /// or as stand-in. Writes that it minted in that role may exist on other servers without being
+    /// visible in this role.
     pub fn beside(mut self, me: Actor, other: &SlotMeta) -> SlotMeta {
         self.time_floor = self.time_floor.max(other.time_floor).max(other.fence).max(other.watermark);
         if other.used(me) > 0 {

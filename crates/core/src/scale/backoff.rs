@@ -1,16 +1,16 @@
-//! When something that has failed is tried again: each time later.
+//! Exponential back-off after failures.
 
 use crate::limits::{SCALE_AGAIN_DOUBLINGS, SCALE_AGAIN_MS};
 
-/// Attempts at one thing.
+/// The consecutive failures of one kind of action.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Attempts {
+pub(super) struct Backoff {
     failures: u32,
     not_before_ms: u64,
 }
 
-impl Attempts {
-    /// It has failed again. Returns how often in a row.
+impl Backoff {
+    /// Counts a failure. Returns the number of consecutive failures.
     pub(super) fn failed(&mut self, now_ms: u64) -> u32 {
         self.not_before_ms = now_ms + (SCALE_AGAIN_MS << self.failures.min(SCALE_AGAIN_DOUBLINGS));
         self.failures += 1;
@@ -18,10 +18,10 @@ impl Attempts {
     }
 
     pub(super) fn succeeded(&mut self) {
-        *self = Attempts::default();
+        *self = Backoff::default();
     }
 
-    /// How often it has failed in a row.
+    /// The number of consecutive failures.
     pub(super) fn failures(&self) -> u32 {
         self.failures
     }

@@ -19,7 +19,7 @@ use bytes::Bytes;
 /// First byte of the stored form.
 const FORMAT: u8 = 1;
 /// The highest number of hints for one key. Another one is refused.
-pub(crate) const HELD_WRITES: usize = SIBLINGS;
+pub(crate) const HINTS_PER_KEY: usize = SIBLINGS;
 
 /// A write that a stand-in holds for owners.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,12 +32,12 @@ pub(crate) struct Hint {
 
 /// All hints for a key, in the order in which they came.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Held {
+pub(crate) struct KeyHints {
     pub(crate) hints: Vec<Hint>,
 }
 
-impl Held {
-    /// Holds a write for more owners. Returns false if there is no room for another hint.
+impl KeyHints {
+    /// Adds a hint for `targets`. Returns false if the key has too many hints.
     pub(crate) fn add(&mut self, write: &Write, targets: &[MemberNumber]) -> bool {
         if let Some(hint) = self.hints.iter_mut().find(|hint| hint.write.dot == write.dot) {
             targets.iter().for_each(|&target| insert(&mut hint.targets, target));
@@ -49,11 +49,11 @@ impl Held {
             return true;
         }
         // Owners that get this write need no earlier hint that it includes.
-        for hint in self.hints.iter_mut().filter(|hint| carries(write, &hint.write)) {
+        for hint in self.hints.iter_mut().filter(|hint| supersedes(write, &hint.write)) {
             hint.targets.retain(|target| !ours.contains(target));
         }
         self.hints.retain(|hint| !hint.targets.is_empty());
-        if self.hints.len() >= HELD_WRITES {
+        if self.hints.len() >= HINTS_PER_KEY {
             return false;
         }
         self.hints.push(Hint { write: write.clone(), targets: ours });
@@ -93,14 +93,14 @@ impl Held {
         before != self.shape()
     }
 
-    /// Whether [`Held::widen`] would change anything.
+    /// Whether [`KeyHints::widen`] would change anything.
     pub(crate) fn lacks_targets(&self, targets: &[MemberNumber], until: Hlc) -> bool {
         let lacks = |hint: &Hint| targets.iter().any(|target| !hint.targets.contains(target));
         self.hints.iter().any(|hint| hint.write.time <= until && lacks(hint))
     }
 
     /// Drops the hints that at most this many owners lack. Returns whether that changes anything.
-    pub(crate) fn drop_wanted_by(&mut self, most: usize) -> bool {
+    pub(crate) fn drop_missed_by(&mut self, most: usize) -> bool {
         let before = self.hints.len();
         self.hints.retain(|hint| hint.targets.len() > most);
         before != self.hints.len()
@@ -132,16 +132,16 @@ impl Held {
     }
 
     /// Reads the stored form. Keys and values share its buffer.
-    pub(crate) fn decode(bytes: Bytes) -> Result<Held, Malformed> {
+    pub(crate) fn decode(bytes: Bytes) -> Result<KeyHints, Malformed> {
         if bytes.is_empty() {
-            return Ok(Held::default());
+            return Ok(KeyHints::default());
         }
         let mut reader = Reader::new(bytes);
         if reader.u8()? != FORMAT {
             return Err(Malformed);
         }
         let count = reader.u64()?;
-        if count == 0 || count > HELD_WRITES as u64 {
+        if count == 0 || count > HINTS_PER_KEY as u64 {
             return Err(Malformed);
         }
         let mut hints = Vec::new();
@@ -150,7 +150,7 @@ impl Held {
             hints.push(Hint { write: Write::decode(&mut reader)?, targets });
         }
         reader.end()?;
-        Ok(Held { hints })
+        Ok(KeyHints { hints })
     }
 }
 
@@ -177,12 +177,12 @@ fn insert(targets: &mut Targets, target: MemberNumber) {
     }
 }
 
-/// Whether `later` includes all that `earlier` says. An owner that gets `later` then judges both by the later time.
-fn carries(later: &Write, earlier: &Write) -> bool {
+/// Whether `later` supersedes `earlier`. An owner that gets `later` judges both writes by the later
+/// time.
+fn supersedes(later: &Write, earlier: &Write) -> bool {
     let (later_delta, delta) = (later.delta(), earlier.delta());
     delta.seen.is_subset(&later_delta.seen) && delta.mark <= later_delta.mark && earlier.time < later.time
 }
 
 #[cfg(test)]
-#[path = "held/tests.rs"]
 mod tests;

@@ -1,10 +1,11 @@
-//! Writes that replace a whole record. Nearly all plain writes do: their coordinator has seen what the replicas hold. Then the
-//! new record follows from the write alone, and the old one need not be decoded, joined and checked.
+//! The fast path of minting: a plain write that replaces a whole record. Nearly all plain writes
+//! do, because their coordinator has seen what the replicas hold. Then the new record follows from
+//! the write alone, and the old record need not be decoded, joined and checked.
 
 use super::{COUNTER_MAX, DotSet, Kind, Mark, MintInput, Write, mint::time_above};
 use crate::{hlc::Hlc, ids::Dot};
 
-/// What a record with one version or none says besides its value.
+/// A record with at most one version, without its value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct RecordHeader {
     /// As in [`super::Record`].
@@ -17,22 +18,23 @@ pub(crate) struct RecordHeader {
     pub(crate) has_version: bool,
     /// The instant from which the version is hidden, in wall-clock milliseconds.
     pub(crate) expires_ms: Option<u64>,
-    /// How many bytes of the stored form come before the dot of the version, if that is a plain one that does not expire and
-    /// has seen all others. Everything else in the record but the value follows from them. Otherwise 0.
+    /// The length of the stored form before the version's dot, if the version is plain, does not
+    /// expire and has seen all other dots; otherwise 0. This prefix determines the whole record
+    /// except its value.
     pub(crate) head: usize,
 }
 
 impl RecordHeader {
-    /// The summary of the record after a write, if the write replaces everything that this one holds.
+    /// The header after a write, if the write replaces everything in this record.
     pub(crate) fn after(&self, write: &Write) -> Option<RecordHeader> {
         let Write { dot, ctx, time, .. } = write;
         let super::Payload::Value { expires_ms, .. } = &write.payload else { return None };
-        let is_usual = write.kind == Kind::Register
+        let is_plain = write.kind == Kind::Register
             && !dot.actor.decides()
             && write.retries.is_none()
             && write.lo == dot.counter
             && *time > self.hi;
-        if !is_usual || write.cmark != self.mark || *ctx != self.seen || ctx.contains(*dot) {
+        if !is_plain || write.cmark != self.mark || *ctx != self.seen || ctx.contains(*dot) {
             return None;
         }
         let mut seen = ctx.clone();
@@ -46,8 +48,9 @@ impl RecordHeader {
         self.has_version && self.expires_ms.is_none_or(|at| at > wall_ms)
     }
 
-    /// Creates the plain write that [`super::mint()`] would create over the record, without `learned`. `None`: that one must
-    /// decide, because the write would claim unused counters or have none left.
+    /// Creates the plain write that [`super::mint()`] would create over the record, without
+    /// `learned`. `None`: the slow path is needed, because the write would claim unused counters or
+    /// have none left.
     pub(crate) fn mint(&self, input: MintInput<'_>) -> Option<Write> {
         let MintInput { key, me, lines, clock, intent: _, payload, epoch } = input;
         let top = self.seen.top(me);

@@ -1,6 +1,6 @@
 //! Tests of the hints for one key.
 
-use super::{HELD_WRITES, Held};
+use super::{HINTS_PER_KEY, KeyHints};
 use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber},
@@ -34,7 +34,7 @@ fn a_plain_write_carries_those_before_it_along_for_the_owners_that_get_it() {
     let (mut record, nothing) = (Record::default(), Token::EMPTY);
     let first = minted(&mut record, Intent::Plain { learned: &nothing }, 1);
     let second = minted(&mut record, Intent::Plain { learned: &nothing }, 2);
-    let mut held = Held::default();
+    let mut held = KeyHints::default();
     assert!(held.add(&first, &[member(3), member(2)]) && held.add(&second, &[member(2)]));
     assert_eq!(held.hints.len(), 2, "owner 3 does not get the second one from here");
     assert_eq!(&held.hints[0].targets[..], [member(3)]);
@@ -46,13 +46,13 @@ fn a_plain_write_carries_those_before_it_along_for_the_owners_that_get_it() {
 
 #[test]
 fn blind_writes_are_held_beside_each_other_up_to_a_limit() {
-    let (mut record, mut held) = (Record::default(), Held::default());
-    for time in 0..HELD_WRITES as u64 {
+    let (mut record, mut held) = (Record::default(), KeyHints::default());
+    for time in 0..HINTS_PER_KEY as u64 {
         let write = minted(&mut record, Intent::Causal(&Token::EMPTY), time + 1);
         assert!(held.add(&write, &[member(2)]));
     }
     let view = held.view();
-    assert_eq!(view.versions.len(), HELD_WRITES);
+    assert_eq!(view.versions.len(), HINTS_PER_KEY);
     let seen = view.token();
     let over = minted(&mut view.clone(), Intent::Causal(&seen), 1_000);
     assert!(held.add(&over, &[member(2)]), "it replaces all that is held");
@@ -63,7 +63,7 @@ proptest! {
     /// Hints that are dropped because a later one includes them: the remaining hints still say the same.
     #[test]
     fn what_is_dropped_is_carried(plain in prop::collection::vec(any::<bool>(), 1..20), cuts in any::<u64>()) {
-        let (mut record, mut held, mut all) = (Record::default(), Held::default(), Record::default());
+        let (mut record, mut held, mut all) = (Record::default(), KeyHints::default(), Record::default());
         let nothing = Token::EMPTY;
         for (at, plain) in plain.into_iter().enumerate() {
             let seen = record.token();
@@ -78,23 +78,23 @@ proptest! {
             prop_assert_eq!(&held.view(), &all);
             let mut bytes = Vec::new();
             held.encode(&mut bytes);
-            prop_assert_eq!(&Held::decode(bytes.into()).expect("it was encoded"), &held);
+            prop_assert_eq!(&KeyHints::decode(bytes.into()).expect("it was encoded"), &held);
         }
     }
 
     #[test]
     fn garbage_is_refused(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        if let Ok(held) = Held::decode(Bytes::from(bytes.clone())) {
+        if let Ok(held) = KeyHints::decode(Bytes::from(bytes.clone())) {
             let mut again = Vec::new();
             held.encode(&mut again);
-            prop_assert_eq!(Held::decode(again.into()).expect("it was encoded"), held);
+            prop_assert_eq!(KeyHints::decode(again.into()).expect("it was encoded"), held);
         }
     }
 }
 
 #[test]
 fn bytes_are_golden() {
-    let mut held = Held::default();
+    let mut held = KeyHints::default();
     let dot = Dot { actor: ME, counter: 7 };
     let payload = Payload::Value { bytes: Bytes::from_static(b"v"), expires_ms: None };
     let write = Write {

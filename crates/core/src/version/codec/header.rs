@@ -1,4 +1,5 @@
-//! Reads what is needed most often from a stored record that has one version or none, without decoding the rest.
+//! The fast path of decoding: reads the header and the value of a stored record with at most one
+//! version.
 
 use super::{
     FIRST_INCARNATION,
@@ -94,9 +95,9 @@ impl Rest<'_> {
     }
 }
 
-/// What a record with one version or none says at a glance.
+/// The value of a record with at most one version, found without decoding the record.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Glance {
+pub struct ValueView {
     /// Where the value is in the stored form.
     pub value: Option<Range<usize>>,
     /// The instant from which the value is hidden, in wall-clock milliseconds.
@@ -104,7 +105,7 @@ pub struct Glance {
 }
 
 impl RecordHeader {
-    /// The summary of a stored record. `None`: the record must be decoded.
+    /// The header of a stored record. `None`: the record must be decoded.
     pub(crate) fn of(stored: &[u8]) -> Option<RecordHeader> {
         if stored.is_empty() {
             return Some(RecordHeader::default());
@@ -140,7 +141,7 @@ impl Record {
         wall_ms: u64,
         watermark: impl FnOnce() -> Hlc,
     ) -> Option<Option<Range<usize>>> {
-        let Glance { value, expires_ms } = Record::glance(stored)?;
+        let ValueView { value, expires_ms } = Record::glance(stored)?;
         if let Some(expires_ms) = expires_ms {
             if expires_ms <= wall_ms {
                 return Some(None);
@@ -153,18 +154,18 @@ impl Record {
         Some(value)
     }
 
-    /// The value in the stored form of a record. `None`: there are several versions, clients have named
-    /// changes of the key, or the bytes are not a record.
-    pub fn glance(stored: &[u8]) -> Option<Glance> {
+    /// Locates the value in a stored record. `None`: the record has several versions or retry
+    /// tokens, or is malformed.
+    pub fn glance(stored: &[u8]) -> Option<ValueView> {
         if stored.is_empty() {
-            return Some(Glance::default());
+            return Some(ValueView::default());
         }
         // The latest time comes first.
         let mut rest = Rest(stored.strip_prefix(&[FORMAT])?.get(size_of::<u64>()..)?);
         rest.skip_dots()?;
         rest.skip_mark()?;
         match rest.u64()? {
-            0 => return rest.0.is_empty().then(Glance::default),
+            0 => return rest.0.is_empty().then(ValueView::default),
             1 => {}
             _ => return None,
         }
@@ -179,11 +180,11 @@ impl Record {
             rest.skip_mark()?;
         }
         if flags & FREED != 0 {
-            return rest.0.is_empty().then(Glance::default);
+            return rest.0.is_empty().then(ValueView::default);
         }
         let length = usize::try_from(rest.u64()?).ok()?;
         let value = Some(stored.len().checked_sub(length)?..stored.len());
-        (rest.0.len() == length).then_some(Glance { value, expires_ms })
+        (rest.0.len() == length).then_some(ValueView { value, expires_ms })
     }
 }
 

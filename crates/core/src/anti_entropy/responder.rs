@@ -1,0 +1,288 @@
+//! The responder of exchanges. Roots and sums are answered from memory. A list of keys needs a scan
+//! of the slot, and records need lookups. Only a few such replies are prepared at a time; further
+//! requests get [`Exchange::Busy`]. No state is kept between requests, except for GC rounds
+//! (`watched`).
+
+use super::{
+    AntiEntropy, GROUPS,
+    shared_slots::{SlotSet, group},
+};
+use crate::{
+    bug::Bug,
+    hlc::Hlc,
+    ids::MemberNumber,
+    limits::{
+        EXCHANGE_BYTES, EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_SERVED, EXCHANGE_SUMS, ROUND_WATCHED,
+        SCRUB_BYTES, SCRUB_RECORDS,
+    },
+    message::{Body, Exchange, Lines, Stamp},
+    replica::Context,
+    slot::Slot,
+    storage::{JobId, Page, PageEnd, PageLimit},
+    task::{ExchangeTask, Task},
+    tree,
+    version::Record,
+};
+use alloc::{borrow::Cow, boxed::Box, collections::BTreeMap, vec::Vec};
+use bytes::Bytes;
+
+/// The root of a slot that is not complete or whose sums are not known.
+const UNKNOWN_ROOT: u128 = u128::MAX;
+
+/// The peer, session and slot of a request.
+#[derive(Clone, Copy, Debug)]
+struct Requester {
+    from: MemberNumber,
+    session: u64,
+    slot: Slot,
+}
+
+/// A list of keys that is being prepared.
+#[derive(Debug)]
+struct KeyListing {
+    requester: Requester,
+    names: Vec<u64>,
+    /// Set if the list must be complete, as in [`Exchange::Keys`].
+    above: Option<Hlc>,
+    keys: Vec<(Bytes, u64)>,
+    bytes: usize,
+    pages: usize,
+}
+
+/// A list of records that is being prepared.
+#[derive(Debug)]
+struct RecordBatch {
+    requester: Requester,
+    /// The state of the slot before any record was read.
+    stamp: Stamp,
+    left: usize,
+    records: Vec<(Bytes, Bytes)>,
+    bytes: usize,
+}
+
+/// The side of anti-entropy that answers: replies that wait for the disk.
+#[derive(Debug, Default)]
+pub(crate) struct Responder {
+    listings: BTreeMap<JobId, KeyListing>,
+    batches: BTreeMap<u64, RecordBatch>,
+    lists: u64,
+    /// For each peer and session with a strict fetch: the slot, and whether a repair has changed it
+    /// since the sums were sent. If an entry was evicted, all keys are listed.
+    watched: BTreeMap<(MemberNumber, u64), (Slot, bool)>,
+}
+
+/// Pages after which a list ends, however few keys it has.
+const LIST_PAGES: usize = 16;
+
+impl Responder {
+    /// The layout has changed. Questions that were asked under the old one get no answer.
+    pub(crate) fn forget(&mut self) {
+        self.listings.clear();
+        self.batches.clear();
+        self.watched.clear();
+    }
+
+    fn watch(&mut self, requester: Requester) {
+        if self.watched.len() >= ROUND_WATCHED {
+            self.watched.pop_first();
+        }
+        self.watched.insert((requester.from, requester.session), (requester.slot, false));
+    }
+
+    /// A record of the slot was joined with that of another owner.
+    pub(crate) fn joined(&mut self, slot: Slot) {
+        for (watched, joined) in self.watched.values_mut() {
+            *joined |= *watched == slot;
+        }
+    }
+
+    /// Whether each record is still in the same sum as when the sums were sent, apart from records
+    /// written since.
+    fn is_unmoved(&self, requester: Requester) -> bool {
+        self.watched.get(&(requester.from, requester.session)) == Some(&(requester.slot, false))
+    }
+
+    fn is_full(&self) -> bool {
+        self.listings.len() + self.batches.len() >= EXCHANGE_SERVED
+    }
+}
+
+impl AntiEntropy {
+    /// Handles a peer's request.
+    pub(crate) fn asked(&mut self, from: MemberNumber, slot: Slot, ask: Exchange, cx: &mut Context<'_>) {
+        self.update_shared_slots(cx);
+        let requester = Requester { from, session: ask.session(), slot };
+        let both = cx.holds(slot) && cx.record.holders(slot).contains(&from);
+        let session = requester.session;
+        match ask {
+            Exchange::Roots { root, .. } => {
+                let groups = groups(self.shared_with(slot.cell(), from).served, slot.cell(), cx);
+                let own = groups.iter().fold(0u128, |sum, root| sum.wrapping_add(*root));
+                if own != root {
+                    self.initiator.stir();
+                }
+                let groups = if own == root { Vec::new() } else { groups.to_vec() };
+                self.reply(requester, Exchange::Groups { session, groups }, cx);
+            }
+            Exchange::Slots { group: of, .. } => {
+                let slots = self.shared_with(slot.cell(), from).served.of_group(slot.cell(), of);
+                // A new owner that catches up must not take an incomplete copy for an empty one.
+                let known = |slot: Slot| !cx.withholds(slot) && cx.has_sums(slot) && !cx.has_unsettled(slot);
+                let roots =
+                    slots.map(|slot| if known(slot) { cx.root(slot) } else { UNKNOWN_ROOT }).collect();
+                self.reply(requester, Exchange::SlotRoots { session, group: of, roots }, cx);
+            }
+            // Under the same layout, peers send all other requests only for shared slots.
+            _ if !both => {}
+            _ if cx.withholds(slot) || cx.has_unsettled(slot) => {
+                self.reply(requester, Exchange::Incomplete { session }, cx);
+            }
+            Exchange::Sums { lines, watch, .. } => {
+                if watch {
+                    self.responder.watch(requester);
+                }
+                cx.raise_lines(slot, lines);
+                let lines = cx.shared_lines(slot);
+                let sums = cx.sums(slot).filter(|sums| sums.len() <= EXCHANGE_SUMS).map(Cow::into_owned);
+                self.reply(requester, Exchange::SlotSums { session, lines, sums }, cx);
+            }
+            _ if self.responder.is_full() => self.reply(requester, Exchange::Busy { session }, cx),
+            Exchange::Keys { names, after, above, .. } => {
+                let listing = KeyListing { requester, names, above, keys: Vec::new(), bytes: 0, pages: 0 };
+                self.read_next_page(listing, after, cx);
+            }
+            Exchange::Want { lines, keys, .. } => self.look_up_records(requester, lines, keys, cx),
+            _ => {}
+        }
+    }
+
+    fn reply(&mut self, requester: Requester, answer: Exchange, cx: &mut Context<'_>) {
+        self.initiator.stats.sent_bytes += answer.bytes() as u64;
+        cx.send(requester.from, Some(requester.slot), 0, Body::Exchange(answer));
+    }
+
+    fn read_next_page(&mut self, listing: KeyListing, after: Option<Bytes>, cx: &mut Context<'_>) {
+        let limit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES };
+        let job = cx.page(listing.requester.slot, after, limit);
+        self.responder.listings.insert(job, listing);
+    }
+
+    /// Adds a page to a list of keys. Returns false if the page was read for something else.
+    pub(crate) fn listed_page(&mut self, page: Page, cx: &mut Context<'_>) -> bool {
+        let Some(mut listing) = self.responder.listings.remove(&page.job) else { return false };
+        listing.pages += 1;
+        if cx.withholds(listing.requester.slot) {
+            let requester = listing.requester;
+            self.reply(requester, Exchange::Incomplete { session: requester.session }, cx);
+            return true;
+        }
+        if listing.above.is_some() {
+            if page.result.is_err() {
+                let requester = listing.requester;
+                self.reply(requester, Exchange::Unreadable { session: requester.session }, cx);
+                return true;
+            }
+            if !self.responder.is_unmoved(listing.requester) {
+                listing.names.clear();
+            }
+        }
+        let mut upto = None;
+        let more = page.result == Ok(PageEnd::More);
+        // The last writes are those that are not on disk yet.
+        let hides = cx.config.bug.is(Bug::AnsweredFromDisk) && cx.answerable() > cx.durable();
+        for (key, record) in page.records.into_iter().filter(|_| !hides) {
+            if listing.keys.len() >= EXCHANGE_KEYS || listing.bytes >= EXCHANGE_BYTES {
+                let requester = listing.requester;
+                let answer = Exchange::KeyList { session: requester.session, keys: listing.keys, upto };
+                self.reply(requester, answer, cx);
+                return true;
+            }
+            list_key(&mut listing, &key, record, cx);
+            upto = Some(key);
+        }
+        if more && upto.is_some() && listing.pages < LIST_PAGES {
+            self.read_next_page(listing, upto, cx);
+            return true;
+        }
+        // A page that could not be read as a whole ends the list.
+        let upto = upto.filter(|_| more);
+        let requester = listing.requester;
+        let answer = Exchange::KeyList { session: requester.session, keys: listing.keys, upto };
+        self.reply(requester, answer, cx);
+        true
+    }
+
+    fn look_up_records(
+        &mut self,
+        requester: Requester,
+        lines: Lines,
+        keys: Vec<Bytes>,
+        cx: &mut Context<'_>,
+    ) {
+        // Rule R5: raise the watermarks first, then read.
+        cx.raise_lines(requester.slot, lines);
+        let stamp = cx.stamp(requester.slot);
+        self.responder.lists += 1;
+        let list = self.responder.lists;
+        let keys: Vec<Bytes> = keys.into_iter().take(EXCHANGE_RECORDS).collect();
+        // One more than there are keys, so that the list does not end before all of them are looked up.
+        let batch = RecordBatch { requester, stamp, left: keys.len() + 1, records: Vec::new(), bytes: 0 };
+        self.responder.batches.insert(list, batch);
+        for key in keys {
+            cx.look_up(requester.slot, key, Task::Exchange(Box::new(ExchangeTask::Give { list })));
+        }
+        self.add_to_batch(list, None, cx);
+    }
+
+    /// Adds a looked-up record to its batch, and replies after the last one. `None` adds nothing.
+    pub(super) fn add_to_batch(&mut self, list: u64, record: Option<(Bytes, Bytes)>, cx: &mut Context<'_>) {
+        // A layout change forgets open batches.
+        let Some(batch) = self.responder.batches.get_mut(&list) else { return };
+        batch.left -= 1;
+        if let Some((key, record)) = record
+            && !record.is_empty()
+            && batch.bytes < EXCHANGE_BYTES
+        {
+            batch.bytes += key.len() + record.len();
+            batch.records.push((key, record));
+        }
+        if batch.left > 0 {
+            return;
+        }
+        let RecordBatch { requester, stamp, records, .. } =
+            self.responder.batches.remove(&list).expect("it was found above");
+        let answer = match cx.withholds(requester.slot) {
+            true => Exchange::Incomplete { session: requester.session },
+            false => Exchange::Records { session: requester.session, stamp, records },
+        };
+        self.reply(requester, answer, cx);
+    }
+}
+
+/// For each group of a cell, the sum of the roots of its slots that are in the set.
+pub(super) fn groups(shared_slots: SlotSet, cell: u16, cx: &Context<'_>) -> [u128; GROUPS] {
+    let mut groups = [0u128; GROUPS];
+    // All other slots have root 0.
+    let summed = cx.summed_slots_of(cell);
+    for slot in summed.filter(|&slot| shared_slots.contains(slot)) {
+        let sum = &mut groups[usize::from(group(slot))];
+        *sum = sum.wrapping_add(cx.root(slot));
+    }
+    groups
+}
+
+/// Adds a key to the list, if it is asked for. Records that cannot be decoded are left out: finding damage is the job
+/// of the storage engine.
+fn list_key(listing: &mut KeyListing, key: &Bytes, record: Bytes, cx: &Context<'_>) {
+    let Ok(record) = Record::decode(record) else { return };
+    if record.versions.is_empty() && cx.config.bug.is(Bug::ExchangeIgnoresTombstones) {
+        return;
+    }
+    let item = cx.item(listing.requester.slot, key, &record);
+    let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
+    let later = listing.above.is_some_and(|above| record.hi > above);
+    if listing.names.is_empty() || later || tree::holds(&listing.names, item, hash) {
+        listing.bytes += key.len() + 9;
+        listing.keys.push((key.clone(), (item.digest >> 64) as u64));
+    }
+}
