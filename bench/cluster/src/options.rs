@@ -1,13 +1,11 @@
 //! The command line, and the programs that a run needs: found, built or installed.
 
-use crate::machine::first_line;
 use clap::{Parser, ValueEnum};
-use std::{
-    env,
-    path::{Path, PathBuf},
-    process::Command,
-    time::Duration,
+use harness::{
+    launcher::clockwise_binary,
+    machine::{self, find_program},
 };
+use std::{path::PathBuf, time::Duration};
 
 /// A part of the run that can be chosen alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -100,18 +98,10 @@ impl Options {
         self.keys.unwrap_or(if self.quick { 50_000 } else { 200_000 }).max(1)
     }
 
-    /// True if the part is to be run.
-    pub fn wants(&self, scenario: Scenario) -> bool {
+    /// Whether the run includes this part.
+    pub fn includes(&self, scenario: Scenario) -> bool {
         let long = matches!(scenario, Scenario::Pairs | Scenario::Tools | Scenario::Levels);
         if self.scenario.is_empty() { !(self.quick && long) } else { self.scenario.contains(&scenario) }
-    }
-
-    /// The folder for the servers' data. It belongs to this program, which removes it at the end.
-    pub fn data_folder(&self) -> PathBuf {
-        let parent = self.data.clone();
-        parent
-            .unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("target"))
-            .join("cluster-bench-data")
     }
 }
 
@@ -138,9 +128,9 @@ impl Programs {
     /// Finds all programs. Builds Clockwise and installs Redis if necessary and possible.
     pub fn find(options: &Options) -> Self {
         let mut programs = Self { clockwise_arguments: options.clockwise_arg.clone(), ..Self::default() };
-        match find_clockwise(options) {
+        match clockwise_binary(options.clockwise.as_deref(), "dist") {
             Ok(path) => programs.clockwise = Some(path),
-            Err(reason) => programs.absent.push(format!("everything about Clockwise: {reason}")),
+            Err(reason) => programs.absent.push(format!("everything about Clockwise: {reason:#}")),
         }
         if let Some(path) = &options.baseline {
             match path.canonicalize() {
@@ -148,12 +138,12 @@ impl Programs {
                 Err(error) => programs.absent.push(format!("the baseline: {}: {error}", path.display())),
             }
         }
-        if in_path("redis-server").is_none() {
-            install_redis();
+        if find_program("redis-server").is_none() {
+            machine::install("redis-server");
         }
-        programs.redis_server = in_path("redis-server");
-        programs.valkey_server = in_path("valkey-server");
-        programs.redis_benchmark = in_path("redis-benchmark");
+        programs.redis_server = find_program("redis-server");
+        programs.valkey_server = find_program("valkey-server");
+        programs.redis_benchmark = find_program("redis-benchmark");
         if programs.redis_server.is_none() {
             programs.absent.push("the comparison: redis-server is absent and could not be installed".into());
         }
@@ -165,42 +155,12 @@ impl Programs {
 
     /// The versions that the programs report.
     pub fn versions(&self) -> serde_json::Value {
-        let version = |path: &Option<PathBuf>| path.as_deref().map(|path| first_line(path, "--version"));
+        let version = |path: &Option<PathBuf>| {
+            path.as_deref().map(|path| machine::version(path).unwrap_or_else(|| "unknown".to_owned()))
+        };
         serde_json::json!({
             "clockwise": version(&self.clockwise), "redis": version(&self.redis_server),
             "valkey": version(&self.valkey_server),
         })
-    }
-}
-
-fn find_clockwise(options: &Options) -> Result<PathBuf, String> {
-    if let Some(path) = &options.clockwise {
-        return path.canonicalize().map_err(|error| format!("{}: {error}", path.display()));
-    }
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let binary = root.join("target/dist/clockwise");
-    // A binary that is there may be older than the code.
-    eprintln!("building clockwise ...");
-    let mut build = Command::new("cargo");
-    build.args(["build", "--profile", "dist", "--target-dir", "target"]).current_dir(&root);
-    if !build.status().is_ok_and(|status| status.success()) {
-        return Err("it could not be built".to_owned());
-    }
-    binary.canonicalize().map_err(|error| format!("{}: {error}", binary.display()))
-}
-
-fn in_path(name: &str) -> Option<PathBuf> {
-    env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join(name)).find(|path| path.is_file())
-}
-
-/// Tries to install Debian's package. To see whether that worked, the caller looks for the programs again.
-fn install_redis() {
-    eprintln!("installing redis-server ...");
-    for arguments in [&["update"][..], &["install", "-y", "--no-install-recommends", "redis-server"]] {
-        let status =
-            Command::new("apt-get").args(arguments).env("DEBIAN_FRONTEND", "noninteractive").status();
-        if !status.is_ok_and(|status| status.success()) {
-            eprintln!("apt-get {} failed", arguments.join(" "));
-        }
     }
 }

@@ -1,6 +1,7 @@
 //! All results of a run: medians, ratios and goals, as tables and as JSON.
 
-use crate::{load::Stretch, process::Usage};
+use crate::load::Stretch;
+use harness::{process::Usage, stats::median};
 use serde_json::{Value, json};
 
 /// One measured stretch of one system.
@@ -76,8 +77,7 @@ impl Report {
         }
         let of = |figure: &dyn Fn(&Run) -> f64| median(runs.iter().map(|run| figure(run)).collect());
         let wall = |run: &Run| run.stretch.wall.as_secs_f64();
-        let us =
-            |quantile: f64| of(&|run: &Run| run.stretch.latency_ns.value_at_quantile(quantile) as f64 / 1e3);
+        let us = |quantile: f64| of(&|run: &Run| run.stretch.latency.quantile_us(quantile));
         Some(Medians {
             per_s: of(&|run| run.stretch.operations as f64 / wall(run)),
             per_cpu_s: of(&|run| run.stretch.operations as f64 / run.usage.total_s()),
@@ -86,20 +86,6 @@ impl Report {
             generator_cores: of(&|run| run.stretch.generator_cpu_s / wall(run)),
             latency_us: [us(0.5), us(0.99), us(0.999)],
         })
-    }
-
-    /// Adds a goal for the ratio of two figures, if both were measured.
-    pub fn compare(
-        &mut self,
-        name: &str,
-        ours: Option<f64>,
-        theirs: Option<f64>,
-        bound: f64,
-        at_least: bool,
-    ) {
-        if let (Some(ours), Some(theirs)) = (ours, theirs) {
-            self.goals.push(Goal { name: name.to_owned(), value: ours / theirs, bound, at_least });
-        }
     }
 
     /// The results as tables.
@@ -172,7 +158,7 @@ impl Report {
 }
 
 fn run_json(run: &Run) -> Value {
-    let us = |quantile: f64| run.stretch.latency_ns.value_at_quantile(quantile) as f64 / 1e3;
+    let us = |quantile: f64| run.stretch.latency.quantile_us(quantile);
     json!({
         "case": run.case, "system": run.system, "round": run.round,
         "operations": run.stretch.operations, "wall_s": run.stretch.wall.as_secs_f64(),
@@ -180,30 +166,13 @@ fn run_json(run: &Run) -> Value {
         "server_threads_s": run.usage.threads, "generator_cpu_s": run.stretch.generator_cpu_s,
         "errors": run.stretch.faults.errors, "missing": run.stretch.faults.missing,
         "p50_us": us(0.5), "p99_us": us(0.99), "p999_us": us(0.999),
-        "max_us": run.stretch.latency_ns.max() as f64 / 1e3,
+        "max_us": us(1.0),
     })
-}
-
-/// The median. For an even number of values, it is the mean of the two in the middle.
-pub fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    let middle = values.len() / 2;
-    match values.len() {
-        0 => f64::NAN,
-        odd if odd % 2 == 1 => values[middle],
-        _ => f64::midpoint(values[middle - 1], values[middle]),
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Goal, median};
-
-    #[test]
-    fn the_median_ignores_outliers() {
-        assert_eq!(median(vec![9.0, 1.0, 2.0]), 2.0);
-        assert_eq!(median(vec![4.0, 2.0]), 3.0);
-    }
+    use super::Goal;
 
     #[test]
     fn a_goal_that_was_not_measured_is_not_met() {

@@ -1,11 +1,6 @@
 //! Installs RocksDB and compiles the program with it, if possible.
 
-use std::{
-    env,
-    os::unix::process::CommandExt,
-    path::Path,
-    process::{Command, Stdio},
-};
+use std::{env, os::unix::process::CommandExt, path::Path, process::Command};
 
 /// Tells the new program that it was compiled for RocksDB.
 const TRIED: &str = "ENGINE_BENCH_BUILT_FOR_ROCKSDB";
@@ -20,15 +15,7 @@ pub fn try_with_rocksdb() -> String {
         return format!("the program was compiled without it although {PACKAGE} is there");
     }
     if !Path::new(HEADER).exists() {
-        eprintln!("installing {PACKAGE} ...");
-        for arguments in [&["update"][..], &["install", "-y", "--no-install-recommends", PACKAGE]] {
-            let mut command = Command::new("apt-get");
-            let status =
-                command.args(arguments).env("DEBIAN_FRONTEND", "noninteractive").stdout(Stdio::null());
-            if !status.status().is_ok_and(|status| status.success()) {
-                eprintln!("apt-get {} failed", arguments.join(" "));
-            }
-        }
+        harness::machine::install(PACKAGE);
     }
     if !Path::new(HEADER).exists() {
         return format!("{PACKAGE} is absent and could not be installed");
@@ -36,8 +23,18 @@ pub fn try_with_rocksdb() -> String {
     let Ok(program) = env::current_exe() else { return "the program cannot find itself".to_owned() };
     eprintln!("compiling with RocksDB ...");
     let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
-    let build = ["build", "--release", "--manifest-path", manifest];
-    if !Command::new("cargo").args(build).status().is_ok_and(|status| status.success()) {
+    // The program is TARGET/PROFILE/examples/engine-bench, and the new one must replace it.
+    let Some((target, profile)) =
+        program.ancestors().nth(2).and_then(|folder| folder.parent().zip(folder.file_name()))
+    else {
+        return "the program is in no target folder of cargo".to_owned();
+    };
+    let mut build = Command::new("cargo");
+    build
+        .args(["build", "--example", "engine-bench", "--manifest-path", manifest, "--target-dir"])
+        .arg(target);
+    build.arg("--profile").arg(if profile == "debug" { "dev".as_ref() } else { profile });
+    if !build.status().is_ok_and(|status| status.success()) {
         return "the program could not be compiled with it".to_owned();
     }
     let error = Command::new(program).args(env::args_os().skip(1)).env(TRIED, "1").exec();

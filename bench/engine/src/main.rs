@@ -7,7 +7,6 @@
 mod endurance;
 mod install;
 mod load;
-mod machine;
 mod measure;
 mod metric;
 mod options;
@@ -17,21 +16,21 @@ mod schedule;
 mod setup;
 mod store;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::Parser;
-use measure::Figures;
+use harness::{machine, output};
 use options::{Command, Options, RunOptions};
 use report::Report;
 use row::Task;
 use serde_json::json;
 use std::{
-    env, fs,
+    env,
     os::unix::process::CommandExt,
     process::{self, ExitCode},
 };
 use store::{Clockwise, Engine};
 
-/// Restarts the program with two malloc arenas, as servers do (`node/src/arenas.rs`). For the other engines, the number
+/// Restarts the program with two malloc arenas, as servers do. For the other engines, the number
 /// of arenas is not limited.
 fn limit_arenas() {
     let name = "MALLOC_ARENA_MAX";
@@ -54,31 +53,25 @@ fn main() -> ExitCode {
         limit_arenas();
     }
     let result = match &options.command {
-        None => all(&options.run),
+        None => compare(&options.run),
         Some(Command::Stalls(given)) => given.run(),
         Some(Command::HitRate(given)) => given.run(),
         Some(Command::Soak(given)) => given.run(),
-        Some(Command::Row(given)) => row_of(given.engine(), &given.task()),
-        Some(Command::Fill(given)) => fill_of(given.engine(), &given.task()).map(drop),
+        Some(Command::Row(given)) => run_row(given.engine(), &given.task(), false),
+        Some(Command::Fill(given)) => run_row(given.engine(), &given.task(), true),
     };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("engine-bench: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    output::exit_code("engine-bench", result)
 }
 
-fn row_of(engine: Engine, task: &Task) -> Result<()> {
+fn run_row(engine: Engine, task: &Task, fill: bool) -> Result<()> {
     let figures = match engine {
-        Engine::Clockwise => row::run::<Clockwise>(task),
+        Engine::Clockwise => row::run::<Clockwise>(task, fill),
         #[cfg(feature = "fjall")]
-        Engine::Fjall => row::run::<store::Fjall>(task),
+        Engine::Fjall => row::run::<store::Fjall>(task, fill),
         #[cfg(not(feature = "fjall"))]
         Engine::Fjall => bail!("compiled without fjall"),
         #[cfg(rocksdb)]
-        Engine::Rocksdb => row::run::<store::Rocksdb>(task),
+        Engine::Rocksdb => row::run::<store::Rocksdb>(task, fill),
         #[cfg(not(rocksdb))]
         Engine::Rocksdb => bail!("compiled without RocksDB"),
     }?;
@@ -86,24 +79,10 @@ fn row_of(engine: Engine, task: &Task) -> Result<()> {
     Ok(())
 }
 
-fn fill_of(engine: Engine, task: &Task) -> Result<Figures> {
-    match engine {
-        Engine::Clockwise => row::fill_and_wait::<Clockwise>(task),
-        #[cfg(feature = "fjall")]
-        Engine::Fjall => row::fill_and_wait::<store::Fjall>(task),
-        #[cfg(not(feature = "fjall"))]
-        Engine::Fjall => bail!("compiled without fjall"),
-        #[cfg(rocksdb)]
-        Engine::Rocksdb => row::fill_and_wait::<store::Rocksdb>(task),
-        #[cfg(not(rocksdb))]
-        Engine::Rocksdb => bail!("compiled without RocksDB"),
-    }
-}
-
-fn all(options: &RunOptions) -> Result<()> {
+fn compare(options: &RunOptions) -> Result<()> {
     let mut skipped = Vec::new();
-    let wanted = |engine: &Engine| options.engines.is_empty() || options.engines.contains(engine);
-    let mut engines: Vec<Engine> = Engine::ALL.into_iter().filter(wanted).collect();
+    let is_chosen = |engine: &Engine| options.engines.is_empty() || options.engines.contains(engine);
+    let mut engines: Vec<Engine> = Engine::ALL.into_iter().filter(is_chosen).collect();
     if engines.contains(&Engine::Rocksdb) && !Engine::Rocksdb.is_linked() {
         skipped.push(format!("the comparison with RocksDB: {}", install::try_with_rocksdb()));
         engines.retain(|engine| *engine != Engine::Rocksdb);
@@ -118,8 +97,7 @@ fn all(options: &RunOptions) -> Result<()> {
     for reason in &skipped {
         eprintln!("SKIPPED: {reason}");
     }
-    let folder = options.data_folder();
-    fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
+    let folder = output::fresh_folder(options.data.as_deref(), "engine-bench-data")?;
     let mut report = Report::default();
     report.more.insert("machine".into(), machine::description());
     report.more.insert("skipped".into(), json!(skipped));
@@ -129,17 +107,9 @@ fn all(options: &RunOptions) -> Result<()> {
     report.more.insert("load_average_at_end".into(), json!(machine::load_average()));
     // Report what was measured, even if something failed.
     println!("{}", report.to_markdown());
-    if let Some(path) = &options.json {
-        let text = serde_json::to_string_pretty(&report.to_json())?;
-        fs::write(path, text).with_context(|| format!("write {}", path.display()))?;
-    }
-    for reason in &skipped {
-        println!("SKIPPED: {reason}");
-    }
-    for failure in &report.failures {
-        println!("FAILED: {failure}");
-    }
+    output::write_json(options.json.as_deref(), &report.to_json())?;
+    output::print_gaps(&skipped, &report.failures);
     outcome?;
-    fs::remove_dir_all(&folder).with_context(|| format!("remove {}", folder.display()))?;
+    output::remove_folder(&folder)?;
     if report.failures.is_empty() { Ok(()) } else { bail!("{} rows failed", report.failures.len()) }
 }

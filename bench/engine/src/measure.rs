@@ -1,16 +1,14 @@
 //! Measures what a phase costs this process.
 
 use anyhow::{Context, Result};
-use rustix::{
-    fs::{Advice, fadvise},
-    time::{ClockId, clock_gettime},
-};
+use harness::process::{field, own_cpu, status_bytes};
+use rustix::fs::{Advice, fadvise};
 use serde::{Deserialize, Serialize};
 use std::{
     fs::{self, File},
     os::unix::fs::MetadataExt,
     path::Path,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 /// The measurements of one row of one engine.
@@ -37,14 +35,14 @@ pub struct Figures {
 /// A running measurement.
 pub struct Meter {
     began: Instant,
-    cpu_ns: u64,
+    cpu: Duration,
     written_bytes: u64,
 }
 
 impl Meter {
     /// Starts a measurement.
     pub fn start() -> Result<Self> {
-        Ok(Self { written_bytes: written_bytes()?, cpu_ns: cpu_ns(), began: Instant::now() })
+        Ok(Self { written_bytes: written_bytes()?, cpu: own_cpu(), began: Instant::now() })
     }
 
     /// Time since the start, in nanoseconds.
@@ -57,39 +55,22 @@ impl Meter {
         Ok(Figures {
             operations,
             wall_ns,
-            cpu_ns: cpu_ns() - self.cpu_ns,
+            cpu_ns: (own_cpu() - self.cpu).as_nanos() as u64,
             written_bytes: written_bytes()? - self.written_bytes,
-            peak_rss_bytes: status_bytes("VmHWM:")?,
+            peak_rss_bytes: status_bytes("self", "VmHWM")?,
             ..Figures::default()
         })
     }
 }
 
-/// CPU time of all threads of this process, ended ones included, in nanoseconds.
-fn cpu_ns() -> u64 {
-    let now = clock_gettime(ClockId::ProcessCPUTime);
-    now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
-}
-
 /// Bytes that this process has passed to write calls.
 pub fn written_bytes() -> Result<u64> {
-    field("/proc/self/io", "wchar:")
+    field("/proc/self/io", "wchar")
 }
 
 /// Resident memory of this process now, in bytes.
 pub fn resident_bytes() -> Result<u64> {
-    status_bytes("VmRSS:")
-}
-
-fn status_bytes(name: &str) -> Result<u64> {
-    Ok(field("/proc/self/status", name)? * 1024)
-}
-
-fn field(path: &str, name: &str) -> Result<u64> {
-    let text = fs::read_to_string(path).with_context(|| format!("read {path}"))?;
-    let line = text.lines().find_map(|line| line.strip_prefix(name));
-    let number = line.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
-    number.with_context(|| format!("{path} has no {name}"))
+    status_bytes("self", "VmRSS")
 }
 
 /// Disk space that a folder takes, in bytes.

@@ -7,14 +7,14 @@ use crate::{
     store::Engine,
 };
 use clap::{Args, Parser, Subcommand};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Runs the storage engine of Clockwise, RocksDB and fjall in turn, each row in a process of its own, and prints
 /// costs, ratios and goals as Markdown.
 #[derive(Parser)]
 #[command(name = "engine-bench", version)]
 pub struct Options {
-    /// Something else than the comparison.
+    /// A run other than the comparison.
     #[command(subcommand)]
     pub command: Option<Command>,
     /// How to run.
@@ -31,7 +31,7 @@ pub enum Command {
     /// Runs one row of one engine and prints its figures
     #[command(hide = true)]
     Row(TaskOptions),
-    /// Puts until all is there, says so and waits to be killed
+    /// Puts all keys, prints `ready` and waits to be killed
     #[command(hide = true)]
     Fill(TaskOptions),
 }
@@ -65,7 +65,7 @@ pub struct RunOptions {
     pub data: Option<PathBuf>,
 }
 
-/// A task in words.
+/// A task as arguments of a child process.
 #[derive(Args)]
 pub struct TaskOptions {
     #[arg(long)]
@@ -137,16 +137,8 @@ impl RunOptions {
 
     /// The rows to run, in order. If a row needs data, `put-random`, which puts the data, is included.
     pub fn rows(&self) -> Vec<Row> {
-        let wanted = |row: &Row| self.rows.is_empty() || self.rows.contains(row);
+        let is_chosen = |row: &Row| self.rows.is_empty() || self.rows.contains(row);
         let data = self.rows.iter().any(|row| row.needs_data());
-        Row::ALL.into_iter().filter(|row| wanted(row) || (data && *row == Row::PutRandom)).collect()
-    }
-
-    /// The folder for the engines' data. It belongs to this program, which removes it at the end.
-    pub fn data_folder(&self) -> PathBuf {
-        let parent = self.data.clone();
-        parent
-            .unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("target"))
-            .join("engine-bench-data")
+        Row::ALL.into_iter().filter(|row| is_chosen(row) || (data && *row == Row::PutRandom)).collect()
     }
 }

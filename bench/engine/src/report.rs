@@ -8,6 +8,7 @@ use crate::{
     store::Engine,
 };
 use clap::ValueEnum;
+use harness::stats::median;
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeMap, fmt::Write};
 
@@ -81,22 +82,14 @@ impl Line {
     }
 
     fn verdict(&self) -> Option<Verdict> {
-        let (value, bound, met): (f64, String, fn(f64, f64) -> bool) = match self.metric.goal {
+        let (value, bound, range) = match self.metric.goal {
             Goal::Shown => return None,
-            Goal::AtMost(bound) => (self.ratio()?, format!("<= {bound} x"), |value, bound| value <= bound),
-            Goal::AtLeast(bound) => (self.ratio()?, format!(">= {bound} x"), |value, bound| value >= bound),
-            Goal::Cell => {
-                (self.factor()?, format!(">= {WORST_CELL} x as good"), |value, bound| value >= bound)
-            }
-            Goal::Within(bound) => {
-                (self.median(Engine::Clockwise)?, format!("<= {bound}"), |value, bound| value <= bound)
-            }
+            Goal::AtMost(bound) => (self.ratio()?, format!("<= {bound} x"), 0.0..=bound),
+            Goal::AtLeast(bound) => (self.ratio()?, format!(">= {bound} x"), bound..=f64::INFINITY),
+            Goal::Cell => (self.factor()?, format!(">= {WORST_CELL} x as good"), WORST_CELL..=f64::INFINITY),
+            Goal::Within(bound) => (self.median(Engine::Clockwise)?, format!("<= {bound}"), 0.0..=bound),
         };
-        let limit = match self.metric.goal {
-            Goal::AtMost(bound) | Goal::AtLeast(bound) | Goal::Within(bound) => bound,
-            Goal::Cell | Goal::Shown => WORST_CELL,
-        };
-        Some(Verdict { name: self.name(), bound, value, met: met(value, limit) })
+        Some(Verdict { name: self.name(), bound, value, met: range.contains(&value) })
     }
 }
 
@@ -226,17 +219,6 @@ fn digits(value: f64) -> String {
         size if size >= 10.0 => format!("{value:.1}"),
         size if size >= 0.1 || size == 0.0 => format!("{value:.2}"),
         _ => format!("{value:.4}"),
-    }
-}
-
-/// The median. For an even number of values, it is the mean of the two in the middle.
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    let middle = values.len() / 2;
-    match values.len() {
-        0 => f64::NAN,
-        odd if odd % 2 == 1 => values[middle],
-        _ => f64::midpoint(values[middle - 1], values[middle]),
     }
 }
 

@@ -8,8 +8,8 @@ use crate::{
     store::Engine,
 };
 use anyhow::{Context, Result, ensure};
+use harness::output::remove_folder;
 use std::{
-    fs,
     io::{BufRead, BufReader},
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -30,7 +30,7 @@ pub fn run(options: &RunOptions, engines: &[Engine], folder: &Path, report: &mut
                     let task = Task {
                         row,
                         case,
-                        folder: place(folder, engine, row.needs_data() || row == Row::PutRandom),
+                        folder: engine_folder(folder, engine, row.needs_data() || row == Row::PutRandom),
                         round,
                         quick: options.quick,
                     };
@@ -45,7 +45,7 @@ pub fn run(options: &RunOptions, engines: &[Engine], folder: &Path, report: &mut
 
 fn measure(engine: Engine, task: &Task, report: &mut Report) {
     let Task { row, case, round, .. } = *task;
-    match one(engine, task) {
+    match run_in_child(engine, task) {
         Ok(figures) => {
             let cpu_us = figures.cpu_ns as f64 / 1e3 / figures.operations as f64;
             eprintln!(
@@ -63,13 +63,13 @@ fn measure(engine: Engine, task: &Task, report: &mut Report) {
 }
 
 /// The folder of an engine: one that several rows share, or one for a single row.
-fn place(folder: &Path, engine: Engine, shared: bool) -> PathBuf {
+fn engine_folder(folder: &Path, engine: Engine, shared: bool) -> PathBuf {
     folder.join(format!("{}-{}", engine.name(), if shared { "data" } else { "row" }))
 }
 
-fn one(engine: Engine, task: &Task) -> Result<Figures> {
+fn run_in_child(engine: Engine, task: &Task) -> Result<Figures> {
     if !task.row.needs_data() {
-        remove(&task.folder)?;
+        remove_folder(&task.folder)?;
     }
     if task.row == Row::Reopen {
         fill_and_kill(engine, task)?;
@@ -78,14 +78,14 @@ fn one(engine: Engine, task: &Task) -> Result<Figures> {
     ensure!(output.status.success(), "the process ended with {}", output.status);
     let figures = serde_json::from_slice(&output.stdout).context("read the figures")?;
     if !task.row.needs_data() && task.row != Row::PutRandom {
-        remove(&task.folder)?;
+        remove_folder(&task.folder)?;
     }
     Ok(figures)
 }
 
-fn command(what: &str, engine: Engine, task: &Task) -> Result<Command> {
+fn command(subcommand: &str, engine: Engine, task: &Task) -> Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.arg(what).args(TaskOptions::arguments(engine, task)).stdin(Stdio::null());
+    command.arg(subcommand).args(TaskOptions::arguments(engine, task)).stdin(Stdio::null());
     Ok(command)
 }
 
@@ -102,20 +102,11 @@ fn fill_and_kill(engine: Engine, task: &Task) -> Result<()> {
     Ok(())
 }
 
-fn remove(folder: &Path) -> Result<()> {
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("remove {}", folder.display()))
-        }
-        _ => Ok(()),
-    }
-}
-
 /// Removes the folders of a round.
 fn clear(folder: &Path) -> Result<()> {
     for engine in Engine::ALL {
         for shared in [true, false] {
-            remove(&place(folder, engine, shared))?;
+            remove_folder(&engine_folder(folder, engine, shared))?;
         }
     }
     Ok(())

@@ -5,12 +5,13 @@ use anyhow::{Context, Result, bail, ensure};
 use std::{
     collections::BTreeMap,
     env, fs,
-    process::{Child, Command, Stdio},
+    path::Path,
+    process::{Child, Command},
 };
 
 /// glibc chooses its memory functions by what the processor can do. Without these, all processors with AVX2 use the same
 /// ones.
-const USUAL_PROCESSOR: &str = "glibc.cpu.hwcaps=-ERMS,-FSRM,-AVX512F,-AVX512VL,-AVX512BW";
+const GLIBC_TUNABLES: &str = "glibc.cpu.hwcaps=-ERMS,-FSRM,-AVX512F,-AVX512VL,-AVX512BW";
 
 /// What was counted.
 #[derive(Default)]
@@ -21,24 +22,17 @@ pub struct Counts {
     pub with_calls: BTreeMap<String, u64>,
 }
 
-/// Whether there is a valgrind.
-pub fn is_installed() -> bool {
-    Command::new("valgrind")
-        .arg("--version")
-        .stdout(Stdio::null())
-        .status()
-        .is_ok_and(|status| status.success())
-}
-
 /// Counts the instructions of each case. All cases run at the same time, each with a processor of its own if there are
 /// enough.
 pub fn count(cases: &[Case]) -> Result<Vec<Counts>> {
-    let started: Vec<(Child, String)> = cases.iter().map(|case| start(*case)).collect::<Result<_>>()?;
-    started.into_iter().map(finish).collect()
+    let folder = tempfile::tempdir()?;
+    let file = |case: &Case| folder.path().join(case.name());
+    let running: Vec<Child> = cases.iter().map(|case| start(*case, &file(case))).collect::<Result<_>>()?;
+    running.into_iter().zip(cases).map(|(child, case)| finish(child, &file(case))).collect()
 }
 
 /// The flags that tell callgrind what to count. It switches when a named function begins and ends.
-fn what_counts(case: Case) -> &'static [&'static str] {
+fn collection_flags(case: Case) -> &'static [&'static str] {
     match case {
         // All tasks of the shard, without its ticks: their number depends on how long the run takes.
         Case::Node => &[
@@ -50,30 +44,24 @@ fn what_counts(case: Case) -> &'static [&'static str] {
     }
 }
 
-fn start(case: Case) -> Result<(Child, String)> {
+fn start(case: Case, file: &Path) -> Result<Child> {
     let program = env::current_exe().context("find this program")?;
-    let file = env::temp_dir().join(format!("clockwise-instructions-{}-{}", std::process::id(), case.name()));
-    let file = file.to_string_lossy().into_owned();
-    let child = Command::new("valgrind")
+    Command::new("valgrind")
         .args(["-q", "--tool=callgrind", "--collect-atstart=no"])
-        .args(what_counts(case))
+        .args(collection_flags(case))
         .args(["--compress-strings=no", "--compress-pos=no"])
-        .arg(format!("--callgrind-out-file={file}"))
+        .arg(format!("--callgrind-out-file={}", file.display()))
         .arg(program)
         .args(["--serve", &case.name()])
-        .env("GLIBC_TUNABLES", USUAL_PROCESSOR)
+        .env("GLIBC_TUNABLES", GLIBC_TUNABLES)
         .spawn()
-        .context("start valgrind")?;
-    Ok((child, file))
+        .context("start valgrind")
 }
 
-fn finish((mut child, file): (Child, String)) -> Result<Counts> {
+fn finish(mut child: Child, file: &Path) -> Result<Counts> {
     let status = child.wait().context("wait for valgrind")?;
-    let text = fs::read_to_string(&file);
-    // It may not exist.
-    let _ = fs::remove_file(&file);
     ensure!(status.success(), "valgrind ended with {status}");
-    let counts = read(&text.with_context(|| format!("read {file}"))?)?;
+    let counts = read(&fs::read_to_string(file).context("read the output of callgrind")?)?;
     ensure!(!counts.own.is_empty(), "callgrind has counted nothing");
     Ok(counts)
 }

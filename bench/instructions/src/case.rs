@@ -1,11 +1,11 @@
 //! The kinds of request that are measured, and the work that callgrind counts.
 
-use crate::{client::Client, cluster::Cluster};
+use crate::{cluster::Cluster, workload::Workload};
 use anyhow::Result;
 use clap::ValueEnum;
 use clockwise_core::request::{Level, Need};
 
-/// Commands that a client sends at once.
+/// Commands that a client sends together.
 pub const DEPTH: u64 = 16;
 /// Requests that are counted.
 pub const REQUESTS: u64 = 512 * DEPTH;
@@ -68,13 +68,13 @@ impl Case {
             #[cfg(not(feature = "node"))]
             anyhow::bail!("this case needs the feature `node`");
         }
-        let (mut cluster, mut client) = (Cluster::new()?, Client::new(self));
+        let (mut cluster, mut workload) = (Cluster::new()?, Workload::new(self));
         for first in (0..KEYS).step_by(DEPTH as usize) {
-            let pipeline = client.preparing(first);
+            let pipeline = workload.preparing(first);
             pipeline.check(&cluster.serve(0, &pipeline.input, Level::DEFAULT))?;
         }
         for batch in 0..REQUESTS / DEPTH {
-            let pipeline = client.counted(batch * DEPTH);
+            let pipeline = workload.counted(batch * DEPTH);
             pipeline.check(&cluster.measured_requests(batch as usize % 3, &pipeline.input, self.level()))?;
         }
         Ok(())

@@ -3,10 +3,10 @@
 use crate::server::Server;
 use anyhow::{Result, anyhow};
 use clockwise_core::{
-    layout_log::LayoutRecord,
     hlc::Now,
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutSpec, Member},
+    layout_log::LayoutRecord,
     request::Level,
     version::{DigestKey, TokenKey},
 };
@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// Time between two ticks of a shard, in milliseconds.
 const TICK_MS: u64 = 10;
-/// How long the servers run before the first request, in milliseconds. After a start, requests take longer ways.
+/// How long the servers run before the first request, in milliseconds. After a start, requests take the slow path.
 const STARTING_MS: u64 = 5_000;
 
 /// The servers and their time.
@@ -23,8 +23,9 @@ pub struct Cluster {
     now_ms: u64,
 }
 
-fn layout() -> Result<Layout> {
-    let member = |number: u32| Member {
+/// The member with this number, from 1 on.
+pub fn member(number: u32) -> Member {
+    Member {
         number: MemberNumber(number),
         node: NodeId([number as u8; 20]),
         token_seed: u64::from(number),
@@ -32,23 +33,27 @@ fn layout() -> Result<Layout> {
         dc: "dc".into(),
         rack: "rack".into(),
         addresses: Addresses::default(),
-    };
+    }
+}
+
+/// A first layout in which every member owns all keys.
+pub fn layout(members: Vec<Member>) -> Result<Layout> {
     let spec = LayoutSpec {
         cluster: [7; 16],
         epoch: Epoch(1),
-        replicas: 3,
+        replicas: members.len() as u8,
         replicas_by_dc: BTreeMap::new(),
         token_key: TokenKey([1; 16]),
         digest_key: DigestKey([2; 16]),
-        members: (1..=3).map(member).collect(),
+        members,
     };
     Layout::new(spec).map_err(|error| anyhow!("{error:?}"))
 }
 
 impl Cluster {
-    /// Starts the servers and waits until they serve as usual.
+    /// Starts the servers and waits until they take the fast path.
     pub fn new() -> Result<Cluster> {
-        let record = Arc::new(LayoutRecord::first(Arc::new(layout()?)));
+        let record = Arc::new(LayoutRecord::first(Arc::new(layout((1..=3).map(member).collect())?)));
         let servers = (0..3).map(|at| Server::new(at, &record)).collect::<Result<_>>()?;
         let mut cluster = Cluster { servers, now_ms: 0 };
         let now = cluster.now();
@@ -79,7 +84,7 @@ impl Cluster {
         self.servers[at].take_replies()
     }
 
-    /// The same, and what callgrind counts. Ticks do not count: how many there are for a request depends on the load.
+    /// Like [`Cluster::serve`], while callgrind counts. Ticks do not count: how many there are for a request depends on the load.
     pub fn measured_requests(&mut self, at: usize, input: &[u8], level: Level) -> Vec<u8> {
         self.tick();
         let now = self.now();

@@ -6,8 +6,9 @@ use crate::{
 };
 use anyhow::{Context, Result};
 use clap::ValueEnum;
+use harness::machine::version;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fs, path::Path, process::Command};
+use std::{collections::BTreeMap, fs, path::Path};
 
 /// With this many percent more instructions than the last time, a case is worse.
 const WORSE_PERCENT: f64 = 3.0;
@@ -80,7 +81,10 @@ impl Figures {
         let counts = callgrind::count(cases)?;
         let cases = cases.iter().zip(&counts);
         let cases = cases.map(|(case, counts)| (case.name(), Figure::new(counts))).collect();
-        Ok(Figures { compiler: compiler(), cases })
+        Ok(Figures {
+            compiler: version(Path::new("rustc")).unwrap_or_else(|| "an unknown compiler".to_owned()),
+            cases,
+        })
     }
 
     /// Reads the last figures.
@@ -131,14 +135,6 @@ impl Figures {
             };
         self.cases.iter().map(judge).max().unwrap_or(Verdict::Worse)
     }
-}
-
-fn compiler() -> String {
-    let output = Command::new("rustc").arg("--version").output();
-    output.map_or_else(
-        |_| "an unknown compiler".to_owned(),
-        |output| String::from_utf8_lossy(&output.stdout).trim().to_owned(),
-    )
 }
 
 #[cfg(test)]

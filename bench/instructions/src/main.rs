@@ -7,17 +7,18 @@
 
 mod callgrind;
 mod case;
-mod client;
 mod cluster;
 mod figures;
 #[cfg(feature = "node")]
 mod node;
 mod server;
+mod workload;
 
 use anyhow::{Result, bail, ensure};
 use case::Case;
 use clap::{Parser, ValueEnum};
 use figures::{Figures, Verdict};
+use harness::{machine::find_program, output::exit_code};
 use std::{path::PathBuf, process::ExitCode};
 
 /// As in the product: freed memory is overwritten.
@@ -48,17 +49,11 @@ fn main() -> ExitCode {
         Some(case) => case.serve(),
         None => measure(&options),
     };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("instructions: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    exit_code("instructions", result)
 }
 
 fn measure(options: &Options) -> Result<()> {
-    ensure!(callgrind::is_installed(), "valgrind is not installed");
+    ensure!(find_program("valgrind").is_some(), "valgrind is not installed");
     let mut last = Figures::load(&options.figures)?;
     let now = Figures::measure(if options.only.is_empty() { Case::value_variants() } else { &options.only })?;
     now.print(&last);

@@ -5,16 +5,17 @@
 
 use crate::{
     case::{Case, DEPTH, KEYS, REQUESTS},
-    client::{Client, Pipeline},
+    cluster::{layout, member},
+    workload::{Pipeline, Workload},
 };
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use clockwise::{
-    cli::initialise,
     folder::Folder,
     server::{Exit, Server},
     settings::{Listen, Settings},
 };
-use clockwise_core::shard::Durability;
+use clockwise_core::{layout::Member, shard::Durability};
+use harness::client::Client;
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
@@ -23,39 +24,32 @@ use std::{
     time::Duration,
 };
 
-/// How long the server runs before the first request. After a start, requests take longer ways.
+/// How long the server runs before the first request. After a start, requests take the slow path.
 const STARTING: Duration = Duration::from_secs(5);
 /// The longest wait for replies.
-const PATIENCE: Duration = Duration::from_secs(120);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Starts the server, writes all keys, then sends the requests that callgrind counts.
 pub fn serve() -> Result<()> {
-    let data = std::env::temp_dir().join(format!("clockwise-instructions-{}", std::process::id()));
-    let served = serve_from(&data);
-    // It may not exist.
-    let _ = std::fs::remove_dir_all(&data);
-    served
-}
-
-fn serve_from(data: &Path) -> Result<()> {
-    let settings = settings(data)?;
+    let data = tempfile::tempdir()?;
+    let settings = settings(&data.path().join("data"))?;
     let listen = settings.listen;
     let folder = Folder::open(&settings)?;
+    let Settings { dc, rack, advertise: addresses, .. } = settings.clone();
+    let layout = layout(vec![Member { node: folder.identity.node, dc, rack, addresses, ..member(1) }])?;
     let server = Server::start(settings, folder)?;
-    initialise(&[listen.cluster.to_string()], 1, None)?;
+    server.install_layout(layout.encode().into()).map_err(|error| anyhow!("install: {error:?}"))?;
     sleep(STARTING);
-    let (mut socket, mut client) = (TcpStream::connect(listen.plain)?, Client::new(Case::Node));
-    socket.set_nodelay(true)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    let mut client = Client::connect(listen.plain.port(), REPLY_TIMEOUT)?;
     // Under callgrind some commands are slow enough for the slow log, by chance.
-    let input = b"CONFIG SET slowlog-log-slower-than 1000000000\r\n".to_vec();
-    exchange(&mut socket, &Pipeline { input, replies: b"+OK\r\n".to_vec() })?;
+    client.must(&["CONFIG", "SET", "slowlog-log-slower-than", "1000000000"])?;
+    let (mut socket, mut workload) = (client.into_stream(), Workload::new(Case::Node));
     for first in (0..KEYS).step_by(DEPTH as usize) {
-        exchange(&mut socket, &client.preparing(first))?;
+        exchange(&mut socket, &workload.preparing(first))?;
     }
     counting_begins();
     for first in (0..REQUESTS).step_by(DEPTH as usize) {
-        exchange(&mut socket, &client.counted(first))?;
+        exchange(&mut socket, &workload.counted(first))?;
     }
     server.shutdown();
     ensure!(server.wait() == Exit::Clean, "the server has not stopped cleanly");

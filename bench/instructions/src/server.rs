@@ -3,7 +3,20 @@
 
 use anyhow::{Result, anyhow};
 use bytes::{Buf, Bytes, BytesMut};
-use clockwise_core::{bug::Bug, gossip::{ClusterProtocol, ProtocolLevel}, hints::HintBudget, hlc::{Hlc, Now}, ids::MemberNumber, layout::RoutingMap, layout_log::LayoutRecord, outbox::{Outbox, Send}, request::{BareKind, Basis, Detail, Level, Op, Outcome, Request, Ticket}, shard::{Durability, LinkState, Rmw, Shard, ShardConfig}, slot::Slot, version::Value};
+use clockwise_core::{
+    bug::Bug,
+    gossip::{ClusterProtocol, ProtocolLevel},
+    hints::HintBudget,
+    hlc::{Hlc, Now},
+    ids::MemberNumber,
+    layout::RoutingMap,
+    layout_log::LayoutRecord,
+    outbox::{Outbox, Send},
+    request::{BareKind, Basis, Detail, Level, Op, Outcome, Request, Ticket},
+    shard::{Durability, LinkState, Rmw, Shard, ShardConfig},
+    slot::Slot,
+    version::Value,
+};
 use clockwise_store::{Engine, Options, SimDisk, open};
 use clockwise_wire::{
     change::{Said, apply, no_scripts},
@@ -16,7 +29,7 @@ use std::sync::Arc;
 /// So large that nothing is flushed.
 const MEMTABLE_BYTES: usize = 256 << 20;
 
-/// See the module.
+/// A shard with its storage engine, its links to the other servers and one client connection.
 pub struct Server {
     at: usize,
     shard: Shard,

@@ -1,101 +1,62 @@
 //! The cluster: `clockwise dev --autoscale`.
 
-use crate::{SERVERS, client::Client};
-use anyhow::{Context, Result, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::{SERVERS, load::TIMEOUT};
+use anyhow::{Context, Result};
+use harness::{
+    client::Client,
+    launcher::{Servers, clockwise_binary},
+};
 use serde_json::Value;
 use std::{
-    fs::{self, File},
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    thread::sleep,
-    time::{Duration, Instant},
+    process::Command,
 };
+use tempfile::TempDir;
 
-/// Longest wait until the cluster takes requests.
-const READY: Duration = Duration::from_secs(60);
-
-/// A running cluster. It stops, and its data goes, when this is dropped.
+/// A running cluster. Dropping it stops the servers, then removes their data.
 pub struct Dev {
     program: PathBuf,
-    folder: PathBuf,
     port: u16,
-    process: Child,
+    _servers: Servers,
+    _folder: TempDir,
 }
 
 impl Dev {
-    /// Starts the cluster. Each server is meant to take so many operations a second.
+    /// Starts the cluster. `operations` is the target load of one server, per second.
     pub fn start(program: Option<&Path>, port: u16, operations: u32) -> Result<Dev> {
-        let program = find(program)?;
-        let folder = std::env::temp_dir().join(format!("scale-bench-{}", std::process::id()));
-        fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
-        let log = File::create(folder.join("dev.log"))?;
-        let (least, most) = SERVERS;
-        let mut command = Command::new(&program);
-        command.args(["dev", "--autoscale", "--min", &least.to_string(), "--max", &most.to_string()]);
-        command.args(["--port", &port.to_string(), "--data"]).arg(folder.join("data"));
-        // All servers share one machine, so that its CPU says nothing about how many there should be.
-        command.args(["--", "--autoscale-operations", &operations.to_string(), "--autoscale-cpu", "95"]);
-        command.args(["--autoscale-cool-down-ms", "60000"]);
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let process = command.spawn().with_context(|| format!("start {}", program.display()))?;
-        let mut dev = Dev { program, folder, port, process };
-        let began = Instant::now();
-        while Client::connect(port).and_then(|mut client| client.call(&[b"SET", b"ready", b"1"])).is_err() {
-            if began.elapsed() > READY || dev.process.try_wait()?.is_some() {
-                let said = fs::read_to_string(dev.folder.join("dev.log")).unwrap_or_default();
-                bail!("the cluster does not start:\n{}", said.trim_end());
-            }
-            sleep(Duration::from_millis(100));
-        }
-        Ok(dev)
+        let program = clockwise_binary(program, "release").context("clockwise")?;
+        let folder = TempDir::with_prefix("scale-bench-")?;
+        let mut servers = Servers::new(folder.path());
+        let (min, max) = SERVERS;
+        // All servers share one machine, so its CPU load cannot tell how many there should be.
+        let line = format!(
+            "--autoscale --min {min} --max {max} -- \
+             --autoscale-operations {operations} --autoscale-cpu 95 --autoscale-cool-down-ms 60000"
+        );
+        servers.start_dev(&program, port, &line.split(' ').collect::<Vec<_>>())?;
+        servers.wait_until_ready(port, |_| Ok(())).context("the cluster does not start")?;
+        Ok(Dev { program, port, _servers: servers, _folder: folder })
     }
 
-    /// The cluster ports of the members.
+    /// The cluster ports of the members, from any server that runs.
     pub fn members(&self) -> Result<Vec<u16>> {
-        let (_, most) = SERVERS;
-        let ports = self.port..self.port + most as u16;
-        // Any server that runs knows them.
-        let answers = ports.filter_map(|port| Client::connect(port).ok()?.call(&[b"CW.STATUS"]).ok()?);
-        let known = answers.filter_map(|text| {
-            let status: Value = serde_json::from_slice(&text).ok()?;
+        let ask = |port: u16| {
+            let status = Client::connect(port, TIMEOUT).ok()?.must(&["CW.STATUS"]).ok()?;
+            let status: Value = serde_json::from_str(&status).ok()?;
             let port =
                 |member: &Value| member["addresses"]["cluster"].as_str()?.rsplit(':').next()?.parse().ok();
             status["members"].as_array()?.iter().map(port).collect::<Option<Vec<u16>>>()
-        });
-        known.into_iter().find(|members| !members.is_empty()).context("no server answers")
+        };
+        let mut answers = (self.port..self.port + SERVERS.1 as u16).filter_map(ask);
+        answers.find(|members| !members.is_empty()).context("no server answers")
     }
 
     /// What automatic scaling has decided, and why.
     pub fn explain(&self) -> String {
         let server = format!("127.0.0.1:{}", self.port);
-        let said = Command::new(&self.program).args(["autoscale", "explain", "--server", &server]).output();
-        said.map_or_else(|error| error.to_string(), |said| String::from_utf8_lossy(&said.stdout).into_owned())
-    }
-}
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        if let Some(pid) = i32::try_from(self.process.id()).ok().and_then(Pid::from_raw) {
-            // It may have ended already.
-            let _gone = kill_process(pid, Signal::TERM);
-        }
-        let _ended = self.process.wait();
-        if let Err(error) = fs::remove_dir_all(&self.folder) {
-            eprintln!("{} cannot be removed: {error}", self.folder.display());
+        match Command::new(&self.program).args(["autoscale", "explain", "--server", &server]).output() {
+            Ok(output) => String::from_utf8_lossy(&output.stdout).into_owned(),
+            Err(error) => error.to_string(),
         }
     }
-}
-
-fn find(given: Option<&Path>) -> Result<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let program = given.map_or_else(|| root.join("target/release/clockwise"), Path::to_path_buf);
-    if given.is_none() && !program.exists() {
-        eprintln!("building clockwise ...");
-        let built = Command::new("cargo").args(["build", "--release"]).current_dir(&root).status()?;
-        if !built.success() {
-            bail!("clockwise cannot be built");
-        }
-    }
-    program.canonicalize().with_context(|| format!("find {}", program.display()))
 }

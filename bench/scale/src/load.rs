@@ -3,8 +3,11 @@
 //! A request is due at its time whether or not the one before it has ended, and its latency counts from then. So a stall
 //! cannot hide the requests that it delayed. Each client has keys of its own, so that it knows their last value.
 
-use crate::client::{Client, PATIENCE};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
+use harness::{
+    client::{Client, Reply},
+    launcher::PLAIN_PORT_OFFSET,
+};
 use std::{
     collections::BTreeMap,
     sync::{
@@ -22,16 +25,16 @@ const KEYS: u32 = 500;
 /// Tries after which a request counts as failed.
 const TRIES: u32 = 3;
 /// Pause before a request is repeated.
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// One of so many requests goes through a new connection, as new clients do, so that added servers get their part.
 const NEW_CONNECTION: u32 = 100;
-/// Plain ports are this far below cluster ports.
-const PLAIN: u16 = 1_000;
+/// A request that takes longer counts as failed.
+pub const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The clients.
+/// The threads of the clients.
 pub struct Load {
     shared: Arc<Shared>,
-    clients: Vec<JoinHandle<Done>>,
+    clients: Vec<JoinHandle<History>>,
 }
 
 struct Shared {
@@ -45,7 +48,7 @@ struct Shared {
 
 /// What clients did and saw.
 #[derive(Default)]
-pub struct Done {
+pub struct History {
     /// All requests.
     pub requests: Vec<Request>,
     /// The last acknowledged value of each key.
@@ -56,11 +59,11 @@ pub struct Done {
 
 /// A request that has ended.
 pub struct Request {
-    /// When it was due, in seconds since the start.
+    /// When the request was due, in seconds since the start.
     pub due_s: f64,
-    /// How long it took from then.
+    /// The latency, counted from then.
     pub took: Duration,
-    /// It took too long, or too many tries.
+    /// Whether the request took too long, or too many tries.
     pub failed: bool,
 }
 
@@ -75,7 +78,9 @@ impl Load {
         });
         let client = |number| {
             let shared = Arc::clone(&shared);
-            thread::spawn(move || Worker { number, shared, connection: None, done: Done::default() }.run())
+            thread::spawn(move || {
+                Worker { number, shared, connection: None, history: History::default() }.run()
+            })
         };
         Load { clients: (0..CLIENTS).map(client).collect(), shared }
     }
@@ -91,14 +96,14 @@ impl Load {
     }
 
     /// Stops the clients.
-    pub fn finish(self) -> Done {
+    pub fn finish(self) -> History {
         self.shared.stops.store(true, Relaxed);
-        let mut all = Done::default();
+        let mut all = History::default();
         for client in self.clients {
-            let done = client.join().expect("a client does not panic");
-            all.requests.extend(done.requests);
-            all.acknowledged.extend(done.acknowledged);
-            for (error, times) in done.errors {
+            let history = client.join().expect("a client does not panic");
+            all.requests.extend(history.requests);
+            all.acknowledged.extend(history.acknowledged);
+            for (error, times) in history.errors {
                 *all.errors.entry(error).or_default() += times;
             }
         }
@@ -106,17 +111,16 @@ impl Load {
     }
 }
 
-impl Done {
+impl History {
     /// How many acknowledged writes are gone.
     pub fn lost(&self, servers: &[u16]) -> Result<usize> {
         let server = servers.first().context("there is no server")?;
-        let mut client = Client::connect(*server)?;
+        let mut client = Client::connect(*server, TIMEOUT)?;
         let mut lost = 0;
         for (key, acknowledged) in &self.acknowledged {
-            let value = client.call(&[b"GET", key.as_bytes()]).with_context(|| format!("read {key}"))?;
+            let value = client.must(&["GET", key]).with_context(|| format!("read {key}"))?;
             // A write that was not acknowledged may have been applied too.
-            let there = value.and_then(|value| String::from_utf8(value).ok()?.parse::<u64>().ok());
-            lost += usize::from(there.is_none_or(|there| there < *acknowledged));
+            lost += usize::from(value.parse::<u64>().ok().is_none_or(|stored| stored < *acknowledged));
         }
         Ok(lost)
     }
@@ -126,11 +130,11 @@ struct Worker {
     number: u32,
     shared: Arc<Shared>,
     connection: Option<Client>,
-    done: Done,
+    history: History,
 }
 
 impl Worker {
-    fn run(mut self) -> Done {
+    fn run(mut self) -> History {
         let mut due = Instant::now();
         let mut written = 0;
         while !self.shared.stops.load(Relaxed) {
@@ -143,7 +147,7 @@ impl Worker {
             });
             self.request(&key, value, due);
         }
-        self.done
+        self.history
     }
 
     /// Writes or reads a key, as often as it takes.
@@ -154,32 +158,37 @@ impl Worker {
         let mut tries = 1;
         while let Err(error) = self.attempt(key, value) {
             self.connection = None;
-            *self.done.errors.entry(error.to_string()).or_default() += 1;
+            *self.history.errors.entry(error.to_string()).or_default() += 1;
             if self.shared.stops.load(Relaxed) {
                 return;
             }
             tries += 1;
-            sleep(AGAIN);
+            sleep(RETRY_PAUSE);
         }
         if let Some(value) = value {
-            self.done.acknowledged.insert(key.to_owned(), value);
+            self.history.acknowledged.insert(key.to_owned(), value);
         }
         let took = due.elapsed();
         let due_s = due.saturating_duration_since(self.shared.began).as_secs_f64();
-        self.done.requests.push(Request { due_s, took, failed: tries > TRIES || took > PATIENCE });
+        self.history.requests.push(Request { due_s, took, failed: tries > TRIES || took > TIMEOUT });
     }
 
     fn attempt(&mut self, key: &str, value: Option<u64>) -> Result<()> {
         if self.connection.is_none() {
             let servers = self.shared.servers.lock().unwrap_or_else(PoisonError::into_inner).clone();
             let server = fastrand::choice(servers).context("there is no server")?;
-            self.connection = Some(Client::connect(server - PLAIN)?);
+            self.connection =
+                Some(Client::connect(server.saturating_add_signed(PLAIN_PORT_OFFSET), TIMEOUT)?);
         }
-        let client = self.connection.as_mut().context("it was just made")?;
-        match value {
-            Some(value) => client.call(&[b"SET", key.as_bytes(), format!("{value:0100}").as_bytes()])?,
-            None => client.call(&[b"GET", key.as_bytes()])?,
+        let client = self.connection.as_mut().expect("connected above");
+        let reply = match value {
+            Some(value) => client.call(&["SET", key, &format!("{value:0100}")])?,
+            None => client.call(&["GET", key])?,
         };
+        if let Reply::Error(error) = reply {
+            // The first word is enough to tell errors apart.
+            bail!("{}", error.split(' ').next().unwrap_or_default());
+        }
         Ok(())
     }
 }

@@ -3,16 +3,15 @@
 //! It follows the members, and checks that no acknowledged write is lost, that no request fails and that the number of
 //! servers changes its direction at most once. The plot shows load, servers and latency over the same time.
 
-mod client;
-mod course;
 mod dev;
 mod load;
 mod plot;
+mod timeline;
 
 use anyhow::{Context, Result, bail};
 use clap::Parser;
-use course::Course;
 use dev::Dev;
+use harness::output::exit_code;
 use load::Load;
 use std::{
     fs,
@@ -21,6 +20,7 @@ use std::{
     thread::sleep,
     time::{Duration, Instant},
 };
+use timeline::Timeline;
 
 /// Least and highest number of servers.
 pub const SERVERS: (usize, usize) = (3, 6);
@@ -49,71 +49,65 @@ struct Options {
     /// Cluster port of the first server
     #[arg(long, value_name = "PORT", default_value_t = 7101)]
     port: u16,
-    /// The clockwise binary [default: ../../target/release/clockwise, built when absent]
+    /// The clockwise binary [default: ../../target/release/clockwise, built first]
     #[arg(long, value_name = "PATH")]
     clockwise: Option<PathBuf>,
 }
 
 fn main() -> ExitCode {
-    match run(&Options::parse()) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("scale-bench: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    exit_code("scale-bench", run(&Options::parse()))
 }
 
 fn run(options: &Options) -> Result<()> {
     let dev = Dev::start(options.clockwise.as_deref(), options.port, options.rate)?;
     let load = Load::start(options.rate, dev.members()?);
-    let mut course = Course::new(options.rate);
-    follow(&dev, &load, &mut course, BEFORE_S, |_| false)?;
+    let mut timeline = Timeline::new(options.rate);
+    follow(&dev, &load, &mut timeline, BEFORE_S, |_| false)?;
     load.set_rate(options.rate * TIMES);
-    course.rises();
-    follow(&dev, &load, &mut course, options.high, |_| false)?;
+    timeline.record_rise();
+    follow(&dev, &load, &mut timeline, options.high, |_| false)?;
     load.set_rate(options.rate);
-    course.falls();
-    follow(&dev, &load, &mut course, SHRINK_S, |servers| servers == SERVERS.0)?;
-    follow(&dev, &load, &mut course, AFTER_S, |_| false)?;
-    let done = load.finish();
-    let lost = done.lost(&dev.members()?)?;
-    course.add(&done);
+    timeline.record_fall();
+    follow(&dev, &load, &mut timeline, SHRINK_S, |servers| servers == SERVERS.0)?;
+    follow(&dev, &load, &mut timeline, AFTER_S, |_| false)?;
+    let history = load.finish();
+    let lost = history.lost(&dev.members()?)?;
+    timeline.add(&history);
     if let Some(path) = &options.plot {
-        fs::write(path, plot::svg(&course)).with_context(|| format!("write {}", path.display()))?;
+        fs::write(path, plot::svg(&timeline)).with_context(|| format!("write {}", path.display()))?;
     }
-    println!("{}", course.summary());
-    println!("{} keys were written, and {lost} acknowledged writes are lost", done.acknowledged.len());
-    for (error, times) in &done.errors {
+    println!("{}", timeline.summary());
+    println!("{} keys were written, and {lost} acknowledged writes are lost", history.acknowledged.len());
+    for (error, times) in &history.errors {
         println!("{times} tries failed and were repeated: {error}");
     }
-    let mut broken = course.broken();
+    let mut violations = timeline.violations();
     if lost > 0 {
-        broken.push(format!("{lost} acknowledged writes are lost"));
+        violations.push(format!("{lost} acknowledged writes are lost"));
     }
-    if broken.is_empty() {
+    if violations.is_empty() {
         return Ok(());
     }
     println!("\n{}", dev.explain());
-    bail!("{}", broken.join("; "))
+    bail!("{}", violations.join("; "))
 }
 
 /// Notes the number of servers every second, and sends requests to those that are members, until the time is up or the
-/// number is the wanted one.
+/// number is the target.
 fn follow(
     dev: &Dev,
     load: &Load,
-    course: &mut Course,
+    timeline: &mut Timeline,
     seconds: u64,
-    is_wanted: impl Fn(usize) -> bool,
+    is_target: impl Fn(usize) -> bool,
 ) -> Result<()> {
     let end = Instant::now() + Duration::from_secs(seconds);
     while Instant::now() < end {
         let members = dev.members()?;
-        if course.see(members.len()) {
-            eprintln!("{:4.0} s: {} servers", course.now_s(), members.len());
+        if timeline.record_servers(members.len()) {
+            eprintln!("{:4.0} s: {} servers", timeline.now_s(), members.len());
         }
-        let enough = is_wanted(members.len());
+        let enough = is_target(members.len());
         load.set_servers(members);
         if enough {
             return Ok(());

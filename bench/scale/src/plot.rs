@@ -1,6 +1,6 @@
 //! The plot: three panels over the same time, as an SVG that follows the light or dark mode of its reader.
 
-use crate::{TIMES, course::Course};
+use crate::{TIMES, timeline::Timeline};
 use std::fmt::Write;
 
 /// Width and height of the picture.
@@ -62,23 +62,23 @@ impl Scale {
 }
 
 /// The plot of a whole run.
-pub fn svg(course: &Course) -> String {
+pub fn svg(timeline: &Timeline) -> String {
     let (width, height) = SIZE;
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" role=\"img\">\n\
          <title>Requests a second, servers and p99 latency of a cluster that grows and shrinks with its load</title>\n\
          <style>{STYLE}</style>\n<rect class=\"page\" width=\"{width}\" height=\"{height}\" rx=\"8\"/>\n"
     );
-    let x = |at_s: f64| LEFT + (RIGHT - LEFT) * at_s / course.end_s.max(1.0);
-    let (rises_s, falls_s) = course.high_s;
-    let target = f64::from(course.target);
+    let x = |at_s: f64| LEFT + (RIGHT - LEFT) * at_s / timeline.end_s.max(1.0);
+    let (rises_s, falls_s) = timeline.high_s;
+    let target = f64::from(timeline.target);
     let capacity: Vec<(f64, f64)> =
-        course.servers.iter().map(|(at_s, servers)| (*at_s, *servers as f64 * target)).collect();
+        timeline.servers.iter().map(|(at_s, servers)| (*at_s, *servers as f64 * target)).collect();
     let servers: Vec<(f64, f64)> =
-        course.servers.iter().map(|(at_s, servers)| (*at_s, *servers as f64)).collect();
+        timeline.servers.iter().map(|(at_s, servers)| (*at_s, *servers as f64)).collect();
     let highest = |steps: &[(f64, f64)]| steps.iter().map(|(_, value)| *value).fold(1.0, f64::max);
-    let rates = course.points.iter().map(|point| point.rate);
-    let latencies = course.points.iter().map(|point| point.p99_ms);
+    let rates = timeline.points.iter().map(|point| point.rate);
+    let latencies = timeline.points.iter().map(|point| point.p99_ms);
     let panels = [
         ("Requests a second", Scale::linear(TOP, rates.clone().fold(highest(&capacity), f64::max))),
         ("Servers", Scale::linear(TOP + NEXT, highest(&servers))),
@@ -89,19 +89,19 @@ pub fn svg(course: &Course) -> String {
     ];
     for (title, (scale, ticks)) in &panels {
         panel(&mut svg, title, scale, ticks, (x(rises_s), x(falls_s)));
-        minutes(&mut svg, scale.top + HEIGHT, course.end_s, &x);
+        minutes(&mut svg, scale.top + HEIGHT, timeline.end_s, &x);
     }
     let [(_, (rate, _)), (_, (count, _)), (_, (latency, _))] = &panels;
-    let times: Vec<f64> = course.points.iter().map(|point| x(point.at_s)).collect();
+    let times: Vec<f64> = timeline.points.iter().map(|point| x(point.at_s)).collect();
     let curve = |values: &mut dyn Iterator<Item = f64>, scale: &Scale| {
         let points = times.iter().zip(values).map(|(x, value)| format!("{x:.1},{:.1}", scale.y(value)));
         points.collect::<Vec<_>>().join(" ")
     };
     let steps = |steps: &[(f64, f64)], scale: &Scale| {
-        let ends = steps.iter().skip(1).map(|(at_s, _)| *at_s).chain([course.end_s]);
+        let ends = steps.iter().skip(1).map(|(at_s, _)| *at_s).chain([timeline.end_s]);
         let points = steps.iter().zip(ends).map(|((from_s, value), to_s)| {
             let y = scale.y(*value);
-            format!("{:.1},{y:.1} {:.1},{y:.1}", x(*from_s), x(to_s.min(course.end_s)))
+            format!("{:.1},{y:.1} {:.1},{y:.1}", x(*from_s), x(to_s.min(timeline.end_s)))
         });
         points.collect::<Vec<_>>().join(" ")
     };

@@ -3,11 +3,9 @@
 //! A connection sends a new batch only after the last reply to the previous one. It does not measure: the caller knows
 //! when a batch was due and when it was done.
 
-use super::{
-    replies::{Found, first_reply},
-    request::{Batch, Source},
-};
+use super::request::{Batch, Source};
 use anyhow::{Result, bail};
+use harness::replies::{Found, first_reply};
 use std::{
     io::{ErrorKind, Read, Write},
     net::TcpStream,
@@ -123,7 +121,7 @@ impl Connection {
             let rest = &self.received[at..self.filled];
             let length = match first_reply(rest) {
                 Found::Incomplete => break,
-                Found::Status(length) | Found::Value(length) => length,
+                Found::Status(length) | Found::Value { end: length, .. } => length,
                 Found::Integer(replicas, length) => {
                     if replicas < 1 {
                         faults.note(b"WAIT: no replica answered");

@@ -6,7 +6,6 @@
 //! being sent.
 
 mod connection;
-mod replies;
 mod request;
 
 pub use connection::Faults;
@@ -14,12 +13,12 @@ pub use request::Kind;
 
 use anyhow::{Context, Result, bail};
 use connection::Connection;
-use hdrhistogram::Histogram;
+use harness::{process::thread_cpu, stats::Histogram};
 use request::{Batch, Source};
 use rustix::{
     event::epoll::{self, EventData, EventFlags},
     fd::OwnedFd,
-    time::{ClockId, Timespec, clock_gettime},
+    time::Timespec,
 };
 use std::{
     collections::VecDeque,
@@ -28,9 +27,7 @@ use std::{
 };
 
 /// A run fails after this long without any reply.
-const SILENCE_S: u64 = 10;
-/// The longest latency that the histogram records.
-const LONGEST_NS: u64 = 60_000_000_000;
+const REPLY_TIMEOUT_S: u64 = 10;
 /// The most events that one wait returns.
 const EVENTS: usize = 512;
 /// SETs in a batch while the keys are written for the first time.
@@ -44,8 +41,8 @@ pub struct Stretch {
     pub operations: u64,
     /// The length of the stretch.
     pub wall: Duration,
-    /// Latency of batches in nanoseconds.
-    pub latency_ns: Histogram<u64>,
+    /// Latency of batches.
+    pub latency: Histogram,
     /// The wrong replies.
     pub faults: Faults,
     /// CPU seconds that the generator used.
@@ -61,7 +58,7 @@ pub struct Load {
     keys: u64,
     events: Vec<epoll::Event>,
     operations: u64,
-    latency_ns: Histogram<u64>,
+    latency: Histogram,
     faults: Faults,
     last_reply: Instant,
 }
@@ -88,7 +85,7 @@ impl Load {
             keys,
             events: Vec::with_capacity(EVENTS),
             operations: 0,
-            latency_ns: new_histogram(),
+            latency: Histogram::default(),
             faults: Faults::default(),
             last_reply: Instant::now(),
         })
@@ -120,7 +117,7 @@ impl Load {
     /// Runs a closed loop for `length`. Replies may be missing at the end (see [`Load::drain`]).
     pub fn closed(&mut self, length: Duration) -> Result<Stretch> {
         self.reset();
-        let (began, cpu) = (Instant::now(), own_cpu_s());
+        let (began, cpu) = (Instant::now(), thread_cpu());
         let end = began + length;
         self.start_idle()?;
         let mut finished = Vec::with_capacity(EVENTS);
@@ -138,7 +135,7 @@ impl Load {
     pub fn open(&mut self, batches_per_s: f64, length: Duration) -> Result<Stretch> {
         self.drain()?;
         self.reset();
-        let (began, cpu) = (Instant::now(), own_cpu_s());
+        let (began, cpu) = (Instant::now(), thread_cpu());
         let total = (batches_per_s * length.as_secs_f64()) as u64;
         let due = |index: u64| began + Duration::from_secs_f64(index as f64 / batches_per_s);
         let mut idle: VecDeque<usize> = (0..self.connections.len()).collect();
@@ -175,18 +172,18 @@ impl Load {
 
     fn reset(&mut self) {
         self.operations = 0;
-        self.latency_ns.reset();
+        self.latency.reset();
         self.faults = Faults::default();
         self.last_reply = Instant::now();
     }
 
-    fn stretch(&self, began: Instant, cpu_before_s: f64) -> Stretch {
+    fn stretch(&self, began: Instant, cpu_before: Duration) -> Stretch {
         Stretch {
             operations: self.operations,
             wall: began.elapsed(),
-            latency_ns: self.latency_ns.clone(),
+            latency: self.latency.clone(),
             faults: self.faults.clone(),
-            generator_cpu_s: own_cpu_s() - cpu_before_s,
+            generator_cpu_s: (thread_cpu() - cpu_before).as_secs_f64(),
         }
     }
 
@@ -241,24 +238,13 @@ impl Load {
                 let now = Instant::now();
                 self.last_reply = now;
                 self.operations += u64::from(connection.operations());
-                let took = now.saturating_duration_since(connection.due);
-                self.latency_ns.saturating_record(took.as_nanos().min(u128::from(LONGEST_NS)) as u64);
+                self.latency.record(now.saturating_duration_since(connection.due));
                 finished.push(index);
             }
         }
-        if self.events.is_empty() && self.last_reply.elapsed() > Duration::from_secs(SILENCE_S) {
-            bail!("no reply for {SILENCE_S} s");
+        if self.events.is_empty() && self.last_reply.elapsed() > Duration::from_secs(REPLY_TIMEOUT_S) {
+            bail!("no reply for {REPLY_TIMEOUT_S} s");
         }
         Ok(())
     }
-}
-
-/// A histogram with three significant digits, from 100 ns to a minute.
-pub fn new_histogram() -> Histogram<u64> {
-    Histogram::new_with_bounds(100, LONGEST_NS, 3).expect("the bounds are constants that fit")
-}
-
-fn own_cpu_s() -> f64 {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }

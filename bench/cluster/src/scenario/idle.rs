@@ -2,11 +2,11 @@
 
 use super::Bench;
 use crate::{
-    process,
     report::Goal,
-    system::{Durability, Form},
+    system::{Durability, Setup},
 };
 use anyhow::Result;
+use harness::process;
 use serde_json::json;
 use std::{thread, time::Duration};
 
@@ -21,18 +21,18 @@ const STARTED: Duration = Duration::from_secs(5);
 
 /// Starts three servers, waits and reads their memory.
 pub fn idle(bench: &mut Bench) -> Result<()> {
-    let form = Form::Clockwise(Durability::Sync);
-    if !bench.has(form) {
+    let setup = Setup::Clockwise(Durability::Sync);
+    if !bench.has(setup) {
         return Ok(());
     }
-    let system = bench.start(form)?;
+    let system = bench.start(setup)?;
     thread::sleep(STARTED);
-    let before = process::usage(&system.servers());
+    let before = process::usage(&system.server_pids());
     thread::sleep(IDLE);
     // The times of threads are exact. Those of processes are in ticks, which are too coarse here.
-    let threads = process::usage(&system.servers()).since(&before).threads;
+    let threads = process::usage(&system.server_pids()).since(&before).threads;
     let cpu = threads.values().sum::<f64>() / IDLE.as_secs_f64();
-    let resident = Bench::resident_mib(&system)?;
+    let resident = system.resident_mib()?;
     let most = resident.iter().copied().fold(0.0, f64::max);
     eprintln!("  idle servers: {resident:.1?} MiB resident, {:.2} % of a core together", cpu * 100.0);
     bench

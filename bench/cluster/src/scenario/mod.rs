@@ -10,25 +10,17 @@ mod speed;
 mod sync;
 mod tools;
 
-pub use idle::idle;
-pub use levels::levels;
-pub use pairs::pairs;
-pub use speed::speed;
-pub use sync::sync;
-pub use tools::tools;
-
 use crate::{
     load::{Kind, Load},
-    options::{Options, Programs},
-    process,
+    options::{Options, Programs, Scenario},
     report::{Report, Run},
-    system::{Client, Form, System},
+    system::{Setup, System},
 };
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use std::{path::PathBuf, thread, time::Duration};
 
 /// Pause between filling and measuring.
-const SETTLE: Duration = Duration::from_millis(500);
+const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 /// A whole run of the program.
 pub struct Bench {
@@ -52,6 +44,7 @@ pub enum Pace {
 }
 
 /// One stretch to measure.
+#[derive(Clone, Copy)]
 pub struct Measurement<'a> {
     /// Its name in tables.
     pub case: &'a str,
@@ -67,31 +60,52 @@ pub struct Measurement<'a> {
     pub may_miss: bool,
 }
 
+impl Measurement<'_> {
+    /// A closed loop without pipelines, in which every GET must find its key.
+    pub fn closed(case: &str, kind: Kind, round: u32) -> Measurement<'_> {
+        Measurement { case, kind, depth: 1, pace: Pace::Closed, round, may_miss: false }
+    }
+}
+
 impl Bench {
-    /// Whether the system can run here.
-    pub fn has(&self, form: Form) -> bool {
-        match form {
-            Form::Clockwise(_) => self.programs.clockwise.is_some(),
-            Form::Baseline(_) => self.programs.baseline.is_some(),
-            Form::RedisReplicated | Form::RedisAlone => self.programs.redis_server.is_some(),
-            Form::ValkeyReplicated | Form::ValkeyAlone => self.programs.valkey_server.is_some(),
+    /// Runs the scenarios that the options include.
+    pub fn run_scenarios(&mut self) -> Result<()> {
+        type Function = fn(&mut Bench) -> Result<()>;
+        let all: [(&[Scenario], Function); 6] = [
+            (&[Scenario::Set, Scenario::Get, Scenario::Tail], speed::speed),
+            (&[Scenario::Pairs], pairs::pairs),
+            (&[Scenario::Sync], sync::sync),
+            (&[Scenario::Idle], idle::idle),
+            (&[Scenario::Tools], tools::tools),
+            (&[Scenario::Levels], levels::levels),
+        ];
+        for (scenarios, run) in all {
+            if scenarios.iter().any(|scenario| self.options.includes(*scenario)) {
+                run(self)?;
+            }
         }
+        Ok(())
+    }
+
+    /// Whether the system can run here.
+    pub fn has(&self, setup: Setup) -> bool {
+        setup.program(&self.programs).is_some()
     }
 
     /// Starts a system.
-    pub fn start(&self, form: Form) -> Result<System> {
-        System::start(form, &self.programs, &self.data)
+    pub fn start(&self, setup: Setup) -> Result<System> {
+        System::start(setup, &self.programs, &self.data)
     }
 
     /// Starts a system and writes each key once.
-    pub fn start_filled(&self, form: Form) -> Result<System> {
-        let system = self.start(form)?;
+    pub fn start_filled(&self, setup: Setup) -> Result<System> {
+        let system = self.start(setup)?;
         let mut load = self.load(&system, self.options.connections, &[])?;
         let faults = load.fill()?;
         if faults.errors > 0 {
-            bail!("{}: {} errors while filling: {:?}", form.name(), faults.errors, faults.first);
+            bail!("{}: {} errors while filling: {:?}", setup.name(), faults.errors, faults.first);
         }
-        thread::sleep(SETTLE);
+        thread::sleep(SETTLE_TIME);
         Ok(system)
     }
 
@@ -99,31 +113,31 @@ impl Bench {
     pub fn load(&self, system: &System, connections: usize, session: &[&str]) -> Result<Load> {
         let mut streams = Vec::with_capacity(connections);
         for index in 0..connections {
-            let mut client = Client::connect(system.targets[index % system.targets.len()])?;
+            let mut client = system.connect(index)?;
             if !session.is_empty() {
                 client.must(session)?;
             }
-            streams.push(client.into_stream()?);
+            streams.push(client.into_stream());
         }
         Load::new(streams, fastrand::u64(..), self.options.key_count(), self.options.value)
     }
 
     /// Warms up, measures and records the figures. Returns operations per second.
-    pub fn measure(&mut self, system: &System, load: &mut Load, what: &Measurement) -> Result<f64> {
+    pub fn measure(&mut self, system: &System, load: &mut Load, spec: &Measurement) -> Result<f64> {
         let (length, warm_up) = (self.options.stretch(), self.options.warm_up());
         load.drain()?;
-        load.prepare(what.kind, what.depth);
-        let warm = drive(load, what.pace, warm_up)?;
-        let before = process::usage(&system.roots());
-        let stretch = drive(load, what.pace, length)?;
-        let usage = process::usage(&system.roots()).since(&before);
+        load.prepare(spec.kind, spec.depth);
+        let warm = drive(load, spec.pace, warm_up)?;
+        let before = system.usage();
+        let stretch = drive(load, spec.pace, length)?;
+        let usage = system.usage().since(&before);
         load.drain()?;
         for faults in [&warm.faults, &stretch.faults] {
-            let count = faults.errors + if what.may_miss { 0 } else { faults.missing };
+            let count = faults.errors + if spec.may_miss { 0 } else { faults.missing };
             if count > 0 {
                 // Continue, because the other figures are still useful. The run as a whole fails at its end.
                 let first = faults.first.as_deref().unwrap_or("keys were missing");
-                let failure = format!("{} {}: {count} failed: {first}", system.form.name(), what.case);
+                let failure = format!("{} {}: {count} failed: {first}", system.setup.name(), spec.case);
                 eprintln!("  FAILED: {failure}");
                 self.report.failures.push(failure);
             }
@@ -131,30 +145,21 @@ impl Bench {
         let per_s = stretch.operations as f64 / stretch.wall.as_secs_f64();
         eprintln!(
             "  {:<16} {:<26} round {} {:>9.0} op/s {:>9.0} op/CPU-s  p99 {:>7.0} us",
-            system.form.name(),
-            what.case,
-            what.round,
+            system.setup.name(),
+            spec.case,
+            spec.round,
             per_s,
             stretch.operations as f64 / usage.total_s(),
-            stretch.latency_ns.value_at_quantile(0.99) as f64 / 1e3
+            stretch.latency.quantile_us(0.99)
         );
-        let (case, system) = (what.case.to_owned(), system.form.name());
-        self.report.runs.push(Run { case, system, round: what.round, stretch, usage });
+        let (case, system) = (spec.case.to_owned(), system.setup.name());
+        self.report.runs.push(Run { case, system, round: spec.round, stretch, usage });
         Ok(per_s)
     }
 
     /// Records a result that is not a measured stretch.
     pub fn note(&mut self, name: &str, value: serde_json::Value) {
         self.report.more.insert(name.to_owned(), value);
-    }
-
-    /// Resident memory of each server in MiB.
-    pub fn resident_mib(system: &System) -> Result<Vec<f64>> {
-        let servers = system.servers();
-        servers
-            .into_iter()
-            .map(|pid| Ok(process::resident_kib(pid).context("a server is gone")? as f64 / 1024.0))
-            .collect()
     }
 }
 

@@ -1,14 +1,14 @@
 //! Compares systems second by second: all run and have all keys, and two of them get the same load in turn. On a busy machine
-//! the ratio of two neighbouring seconds says more than that of two long runs.
+//! the ratio of two neighbouring seconds is more stable than that of two long runs.
 
 use super::Bench;
 use crate::{
     load::{Kind, Load, Stretch},
-    process,
-    report::{Goal, median},
-    system::{Durability, Form, System},
+    report::Goal,
+    system::{Durability, Setup, System},
 };
 use anyhow::{Result, bail};
+use harness::stats::median;
 use serde_json::json;
 use std::time::Duration;
 
@@ -17,16 +17,16 @@ const TURN: Duration = Duration::from_secs(1);
 /// Load before that, which does not count.
 const WARM_UP: Duration = Duration::from_millis(100);
 
-const PERIODIC: Form = Form::Clockwise(Durability::Periodic);
-const SYNC: Form = Form::Clockwise(Durability::Sync);
+const PERIODIC: Setup = Setup::Clockwise(Durability::Periodic);
+const SYNC: Setup = Setup::Clockwise(Durability::Sync);
 
 /// The requests of one side.
 #[derive(Clone, Copy)]
 struct Side {
-    form: Form,
+    setup: Setup,
     kind: Kind,
-    /// Whether one answer is enough for a read.
-    at_one: bool,
+    /// Whether reads are at R = 1.
+    reads_one: bool,
 }
 
 /// What is measured in a turn.
@@ -49,13 +49,13 @@ struct Comparison {
 }
 
 fn comparisons() -> Vec<Comparison> {
-    let set = Side { form: PERIODIC, kind: Kind::Set, at_one: false };
-    let synced = Side { form: SYNC, ..set };
-    let quorum = Side { form: PERIODIC, kind: Kind::Get, at_one: false };
-    let one = Side { at_one: true, ..quorum };
-    let replicated = |form| Side { form, kind: Kind::SetThenWait, at_one: false };
-    let alone = |form| Side { form, kind: Kind::Get, at_one: false };
-    let baseline = |side, durability| [side, Side { form: Form::Baseline(durability), ..side }];
+    let set = Side { setup: PERIODIC, kind: Kind::Set, reads_one: false };
+    let synced = Side { setup: SYNC, ..set };
+    let quorum = Side { setup: PERIODIC, kind: Kind::Get, reads_one: false };
+    let one = Side { reads_one: true, ..quorum };
+    let replicated = |setup| Side { setup, kind: Kind::SetThenWait, reads_one: false };
+    let alone = |setup| Side { setup, kind: Kind::Get, reads_one: false };
+    let baseline = |side, durability| [side, Side { setup: Setup::Baseline(durability), ..side }];
     let mut all = Vec::new();
     // There is one comparison for each target: without a pipeline, with one, and of latency.
     let mut add = |name: &str, sides, targets: &[Option<f64>]| {
@@ -71,12 +71,12 @@ fn comparisons() -> Vec<Comparison> {
     };
     add(
         "quorum SET / Redis SET + WAIT 1",
-        [set, replicated(Form::RedisReplicated)],
+        [set, replicated(Setup::RedisReplicated)],
         &[1.5, 1.6, 1.0].map(Some),
     );
-    add("quorum SET / Valkey SET + WAIT 1", [set, replicated(Form::ValkeyReplicated)], &[None; 2]);
-    add("GET at R=1 / Redis GET", [one, alone(Form::RedisAlone)], &[1.1, 1.2, 1.0].map(Some));
-    add("GET at R=1 / Valkey GET", [one, alone(Form::ValkeyAlone)], &[None; 2]);
+    add("quorum SET / Valkey SET + WAIT 1", [set, replicated(Setup::ValkeyReplicated)], &[None; 2]);
+    add("GET at R=1 / Redis GET", [one, alone(Setup::RedisAlone)], &[1.1, 1.2, 1.0].map(Some));
+    add("GET at R=1 / Valkey GET", [one, alone(Setup::ValkeyAlone)], &[None; 2]);
     add("cost of a quorum GET / GET at R=1", [quorum, one], &[2.2, 3.0].map(Some));
     add("durability sync / periodic", [synced, set], &[Some(0.7)]);
     add("quorum SET / baseline", baseline(set, Durability::Periodic), &[Some(0.97); 2]);
@@ -89,21 +89,22 @@ fn comparisons() -> Vec<Comparison> {
 /// Runs all comparisons and adds them to the goals.
 pub fn pairs(bench: &mut Bench) -> Result<()> {
     let (mut comparisons, only) = (comparisons(), &bench.options.only);
-    comparisons.retain(|it| only.is_empty() || only.iter().any(|text| it.name.contains(text)));
+    comparisons
+        .retain(|comparison| only.is_empty() || only.iter().any(|text| comparison.name.contains(text)));
     if comparisons.is_empty() {
         bail!("--only: no comparison has {only:?} in its name");
     }
-    comparisons.retain(|it| it.sides.iter().all(|side| bench.has(side.form)));
+    comparisons.retain(|comparison| comparison.sides.iter().all(|side| bench.has(side.setup)));
     let mut systems: Vec<System> = Vec::new();
-    for form in comparisons.iter().flat_map(|comparison| comparison.sides).map(|side| side.form) {
-        if systems.iter().all(|system| system.form != form) {
-            systems.push(bench.start_filled(form)?);
+    for setup in comparisons.iter().flat_map(|comparison| comparison.sides).map(|side| side.setup) {
+        if systems.iter().all(|system| system.setup != setup) {
+            systems.push(bench.start_filled(setup)?);
         }
     }
     let mut all = Vec::new();
     for Comparison { name, sides, figure, target } in comparisons {
-        let found = sides.map(|side| systems.iter().find(|system| system.form == side.form));
-        let [Some(ours), Some(theirs)] = found else { continue };
+        let running = |side: Side| systems.iter().find(|system| system.setup == side.setup);
+        let [ours, theirs] = sides.map(|side| running(side).expect("all setups were started"));
         let mut loads = [load(bench, ours, sides[0])?, load(bench, theirs, sides[1])?];
         let mut figures = [Vec::new(), Vec::new()];
         for pair in 0..bench.options.pairs {
@@ -118,7 +119,7 @@ pub fn pairs(bench: &mut Bench) -> Result<()> {
         let (low, high) = (ratios[ratios.len() / 4], ratios[ratios.len() - 1 - ratios.len() / 4]);
         let value = median(ratios);
         let at_least = matches!(figure, Figure::PerCpu(_));
-        let us = figures.map(median).map(|it| if at_least { 1e6 / it } else { it });
+        let us = figures.map(median).map(|figure| if at_least { 1e6 / figure } else { figure });
         eprintln!("  {name:<52} {value:>5.2} ({low:.2} to {high:.2}), {:.2} and {:.2} us", us[0], us[1]);
         all.push(json!({ "name": name, "median": value, "quartiles": [low, high], "sides_us": us }));
         if let Some(bound) = target {
@@ -130,7 +131,7 @@ pub fn pairs(bench: &mut Bench) -> Result<()> {
 }
 
 fn load(bench: &Bench, system: &System, side: Side) -> Result<Load> {
-    let session: &[&str] = if side.at_one { &["CW.SESSION", "R", "1"] } else { &[] };
+    let session: &[&str] = if side.reads_one { &["CW.SESSION", "R", "1"] } else { &[] };
     bench.load(system, bench.options.connections, session)
 }
 
@@ -141,13 +142,13 @@ fn turn(system: &System, load: &mut Load, side: Side, figure: Figure) -> Result<
         let top = load.closed(TURN / 2)?;
         let stretch = load.open(top.operations as f64 / top.wall.as_secs_f64() / 2.0, TURN)?;
         check(&stretch, side)?;
-        return Ok(stretch.latency_ns.value_at_quantile(0.99) as f64 / 1e3);
+        return Ok(stretch.latency.quantile_us(0.99));
     };
     load.prepare(side.kind, depth);
     load.closed(WARM_UP)?;
-    let before = process::usage(&system.roots());
+    let before = system.usage();
     let stretch = load.closed(TURN)?;
-    let usage = process::usage(&system.roots()).since(&before);
+    let usage = system.usage().since(&before);
     load.drain()?;
     check(&stretch, side)?;
     let per_cpu = stretch.operations as f64 / usage.total_s();
@@ -155,9 +156,9 @@ fn turn(system: &System, load: &mut Load, side: Side, figure: Figure) -> Result<
 }
 
 fn check(stretch: &Stretch, side: Side) -> Result<()> {
-    let missing = if side.at_one { 0 } else { stretch.faults.missing };
+    let missing = if side.reads_one { 0 } else { stretch.faults.missing };
     if stretch.faults.errors + missing > 0 {
-        bail!("{}: operations failed: {:?}", side.form.name(), stretch.faults.first);
+        bail!("{}: operations failed: {:?}", side.setup.name(), stretch.faults.first);
     }
     Ok(())
 }

@@ -4,12 +4,12 @@ use super::{Bench, Measurement, Pace};
 use crate::{
     load::{Kind, Load},
     options::Scenario,
-    system::{Durability, Form, System},
+    system::{Durability, Setup, System},
 };
 use anyhow::Result;
 use serde_json::json;
 
-const CLOCKWISE: Form = Form::Clockwise(Durability::Periodic);
+const CLOCKWISE: Setup = Setup::Clockwise(Durability::Periodic);
 
 /// Runs all rounds. The targets are those of `pairs`, whose ratios depend less on the machine.
 pub fn speed(bench: &mut Bench) -> Result<()> {
@@ -17,7 +17,7 @@ pub fn speed(bench: &mut Bench) -> Result<()> {
         if bench.has(CLOCKWISE) {
             clockwise(bench, round)?;
         }
-        if bench.has(Form::RedisReplicated) {
+        if bench.has(Setup::RedisReplicated) {
             redis(bench, round)?;
         }
     }
@@ -28,74 +28,54 @@ fn clockwise(bench: &mut Bench, round: u32) -> Result<()> {
     let system = bench.start_filled(CLOCKWISE)?;
     let connections = bench.options.connections;
     let mut quorum = bench.load(&system, connections, &[])?;
-    sets(bench, &system, &mut quorum, Kind::Set, round)?;
+    each_depth(bench, &system, &mut quorum, Measurement::closed("SET", Kind::Set, round))?;
     let mut one = bench.load(&system, connections, &["CW.SESSION", "R", "1"])?;
-    gets(bench, &system, &mut one, true, round)?;
-    if bench.options.wants(Scenario::Get) {
+    each_depth(
+        bench,
+        &system,
+        &mut one,
+        Measurement { may_miss: true, ..Measurement::closed("GET", Kind::Get, round) },
+    )?;
+    if bench.options.includes(Scenario::Get) {
         for depth in bench.options.depths.clone() {
             let case = format!("GET quorum depth {depth}");
-            let what = Measurement {
-                case: &case,
-                kind: Kind::Get,
-                depth,
-                pace: Pace::Closed,
-                round,
-                may_miss: false,
-            };
-            bench.measure(&system, &mut quorum, &what)?;
+            bench.measure(
+                &system,
+                &mut quorum,
+                &Measurement { depth, ..Measurement::closed(&case, Kind::Get, round) },
+            )?;
         }
     }
-    let resident = Bench::resident_mib(&system)?;
-    bench.note("clockwise_resident_mib_after_load", json!(resident));
+    bench.note("clockwise_resident_mib_after_load", json!(system.resident_mib()?));
     Ok(())
 }
 
 fn redis(bench: &mut Bench, round: u32) -> Result<()> {
     let connections = bench.options.connections;
     {
-        let system = bench.start_filled(Form::RedisReplicated)?;
+        let system = bench.start_filled(Setup::RedisReplicated)?;
         let mut load = bench.load(&system, connections, &[])?;
-        sets(bench, &system, &mut load, Kind::SetThenWait, round)?;
-        let resident = Bench::resident_mib(&system)?;
-        bench.note("redis_resident_mib_after_load", json!(resident));
+        each_depth(bench, &system, &mut load, Measurement::closed("SET", Kind::SetThenWait, round))?;
+        bench.note("redis_resident_mib_after_load", json!(system.resident_mib()?));
     }
-    let system = bench.start_filled(Form::RedisAlone)?;
+    let system = bench.start_filled(Setup::RedisAlone)?;
     let mut load = bench.load(&system, connections, &[])?;
-    gets(bench, &system, &mut load, false, round)
+    each_depth(bench, &system, &mut load, Measurement::closed("GET", Kind::Get, round))
 }
 
-fn sets(bench: &mut Bench, system: &System, load: &mut Load, kind: Kind, round: u32) -> Result<()> {
-    let (set, tail) = (bench.options.wants(Scenario::Set), bench.options.wants(Scenario::Tail));
+/// Measures the top rate of a command at each depth, and at depth 1 its latency at half of that rate.
+fn each_depth(bench: &mut Bench, system: &System, load: &mut Load, base: Measurement) -> Result<()> {
+    let scenario = if base.kind == Kind::Get { Scenario::Get } else { Scenario::Set };
     for depth in bench.options.depths.clone() {
-        let case = format!("SET depth {depth}");
-        if set || (tail && depth == 1) {
-            let what = Measurement { case: &case, kind, depth, pace: Pace::Closed, round, may_miss: false };
-            let top = bench.measure(system, load, &what)?;
-            if tail && depth == 1 {
-                let (case, pace) = ("SET at half of the top rate", Pace::Open(top / 2.0));
-                bench.measure(
-                    system,
-                    load,
-                    &Measurement { case, kind, depth, pace, round, may_miss: false },
-                )?;
-            }
+        let tail = depth == 1 && bench.options.includes(Scenario::Tail);
+        if !tail && !bench.options.includes(scenario) {
+            continue;
         }
-    }
-    Ok(())
-}
-
-fn gets(bench: &mut Bench, system: &System, load: &mut Load, may_miss: bool, round: u32) -> Result<()> {
-    let (get, tail) = (bench.options.wants(Scenario::Get), bench.options.wants(Scenario::Tail));
-    let kind = Kind::Get;
-    for depth in bench.options.depths.clone() {
-        let case = format!("GET depth {depth}");
-        if get || (tail && depth == 1) {
-            let what = Measurement { case: &case, kind, depth, pace: Pace::Closed, round, may_miss };
-            let top = bench.measure(system, load, &what)?;
-            if tail && depth == 1 {
-                let (case, pace) = ("GET at half of the top rate", Pace::Open(top / 2.0));
-                bench.measure(system, load, &Measurement { case, kind, depth, pace, round, may_miss })?;
-            }
+        let case = &format!("{} depth {depth}", base.case);
+        let top = bench.measure(system, load, &Measurement { case, depth, ..base })?;
+        if tail {
+            let case = &format!("{} at half of the top rate", base.case);
+            bench.measure(system, load, &Measurement { case, pace: Pace::Open(top / 2.0), ..base })?;
         }
     }
     Ok(())

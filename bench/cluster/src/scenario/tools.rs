@@ -1,10 +1,7 @@
 //! Runs `redis-benchmark` as users do, and records its figures.
 
 use super::Bench;
-use crate::{
-    process,
-    system::{Durability, Form},
-};
+use crate::system::{Durability, Setup};
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 use std::process::Command;
@@ -16,29 +13,29 @@ const COMMON: &str = "-n 200000 -r 100000 -d 100 -c 50 --csv -e";
 pub fn tools(bench: &mut Bench) -> Result<()> {
     let Some(program) = bench.programs.redis_benchmark.clone() else { return Ok(()) };
     let mut rows = Vec::new();
-    for form in [Form::Clockwise(Durability::Periodic), Form::RedisAlone] {
-        if !bench.has(form) {
+    for setup in [Setup::Clockwise(Durability::Periodic), Setup::RedisAlone] {
+        if !bench.has(setup) {
             continue;
         }
-        let system = bench.start(form)?;
-        let ways: &[&[&str]] = if form == Form::RedisAlone { &[&[]] } else { &[&[], &["--cluster"]] };
+        let system = bench.start(setup)?;
+        let ways: &[&[&str]] = if setup == Setup::RedisAlone { &[&[]] } else { &[&[], &["--cluster"]] };
         for way in ways {
             for (command, depth) in [("set", "1"), ("get", "1"), ("set", "16"), ("get", "16")] {
-                let port = system.targets[0].port().to_string();
-                let before = process::usage(&system.roots());
+                let port = system.ports[0].to_string();
+                let before = system.usage();
                 let output = Command::new(&program)
                     .args(["-p", &port, "-t", command, "-P", depth])
                     .args(COMMON.split(' '))
                     .args(*way)
                     .output()?;
-                let cpu_s = process::usage(&system.roots()).since(&before).total_s();
+                let cpu_s = system.usage().since(&before).total_s();
                 let text = String::from_utf8_lossy(&output.stdout);
                 let errors = String::from_utf8_lossy(&output.stderr);
                 if !output.status.success() || text.contains("Error") || errors.contains("Error") {
-                    bail!("redis-benchmark {command} -P {depth} {way:?} on {}: {text}{errors}", form.name());
+                    bail!("redis-benchmark {command} -P {depth} {way:?} on {}: {text}{errors}", setup.name());
                 }
                 let mut row = parse(&text).with_context(|| format!("redis-benchmark printed {text}"))?;
-                row["system"] = json!(form.name());
+                row["system"] = json!(setup.name());
                 row["command"] = json!(command);
                 row["pipeline"] = json!(depth);
                 row["cluster"] = json!(!way.is_empty());

@@ -2,13 +2,14 @@
 //! the others.
 
 use super::{
-    Place, mib, remove,
-    shard::{Answer, Shard},
+    EngineOptions, mib,
+    shard::{GetResult, Shard},
 };
 use crate::load::{KEY_BYTES, Shuffle, Values, mixed};
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 use clockwise_core::storage::{JobId, Loaded};
+use harness::output::remove_folder;
 use serde_json::json;
 use std::{collections::BTreeSet, time::Duration};
 
@@ -33,7 +34,7 @@ const WAIT: Duration = Duration::from_millis(5);
 #[derive(Args)]
 pub struct HitRate {
     #[command(flatten)]
-    place: Place,
+    engine: EngineOptions,
     /// Bytes of a value
     #[arg(long, default_value_t = 1_000)]
     value_bytes: usize,
@@ -63,7 +64,7 @@ impl HitRate {
     pub fn run(&self) -> Result<()> {
         ensure!(self.value_bytes > 0, "values have bytes");
         let entry_bytes = (self.value_bytes + KEY_BYTES) as u64;
-        let given = self.place.options();
+        let given = self.engine.options();
         let memory = match self.keys {
             None => given.memtable_bytes + given.cache_bytes,
             Some(keys) => (keys * entry_bytes / DATA_PER_MEMORY) as usize,
@@ -76,7 +77,7 @@ impl HitRate {
         // this.
         options.memtable_bytes = (memory / MEMTABLE_PART / 2).max(64 << 10);
         options.cache_bytes = memory - 2 * options.memtable_bytes;
-        let folder = self.place.fresh_folder("hit-rate")?;
+        let folder = self.engine.fresh_folder("hit-rate")?;
         let mut shard = Shard::open(&folder, options.clone())?;
         self.fill(&mut shard, keys)?;
         // Filters and indexes take a part of the memory that the engine got for its cache.
@@ -97,12 +98,12 @@ impl HitRate {
             cold.percent(),
             all.percent(),
         );
-        self.place.write_json(&json!({
+        self.engine.write_json(&json!({
             "keys": keys, "entry_bytes": entry_bytes, "memory_bytes": memory, "index_bytes": index_bytes,
             "hot_percent": hot.percent(), "cold_percent": cold.percent(), "all_percent": all.percent(),
         }))?;
         shard.close()?;
-        remove(&folder)?;
+        remove_folder(&folder)?;
         let word = if hot.percent() >= GOAL_PERCENT { "met" } else { "missed" };
         println!("{GOAL_PERCENT} % of the reads of hot keys are answered from memory: {word}");
         ensure!(hot.percent() >= GOAL_PERCENT, "memory answers {:.2} % of the hot reads", hot.percent());
@@ -132,7 +133,7 @@ impl HitRate {
         reads: std::ops::Range<u64>,
     ) -> Result<(Reads, Reads)> {
         let (mut hot, mut cold) = (Reads::default(), Reads::default());
-        let mut asked: BTreeSet<JobId> = BTreeSet::new();
+        let mut pending: BTreeSet<JobId> = BTreeSet::new();
         let keys = shuffle.size();
         let hot_keys = keys * HOT_KEYS_PERCENT / 100;
         for read in reads {
@@ -142,18 +143,18 @@ impl HitRate {
             let place = if is_hot { among % hot_keys } else { hot_keys + among % (keys - hot_keys) };
             let count = if is_hot { &mut hot } else { &mut cold };
             match shard.get(shuffle.at(place)) {
-                Answer::Hit => count.memory += 1,
-                Answer::Miss => bail!("a key is gone"),
-                Answer::Asked(job) => {
+                GetResult::Hit => count.memory += 1,
+                GetResult::Miss => bail!("a key is gone"),
+                GetResult::Pending(job) => {
                     count.disk += 1;
-                    asked.insert(job);
+                    pending.insert(job);
                 }
             }
-            while asked.len() >= BURST as usize || read.is_multiple_of(BURST) && !asked.is_empty() {
+            while pending.len() >= BURST as usize || read.is_multiple_of(BURST) && !pending.is_empty() {
                 shard.turn(WAIT)?;
                 for loaded in shard.loaded.drain(..).filter_map(Loaded::into_record) {
                     ensure!(matches!(loaded.result, Ok(Some(_))), "a key is gone: {:?}", loaded.result);
-                    asked.remove(&loaded.job);
+                    pending.remove(&loaded.job);
                 }
             }
         }

@@ -1,13 +1,11 @@
 //! Longer tests of our engine alone: pauses of the shard's thread under a steady load (`stalls`), how much of a skewed
 //! load memory answers (`hit-rate`), and whether memory stays flat while much is written (`soak`).
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
 use clockwise_store::Options;
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use harness::output;
+use std::path::PathBuf;
 
 mod hit_rate;
 mod shard;
@@ -21,7 +19,7 @@ pub use stalls::Stalls;
 
 /// Where the data goes and how much memory the engine has.
 #[derive(Args)]
-pub struct Place {
+pub struct EngineOptions {
     /// Folder for the engine's data; its disk is what is measured [default: target]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -36,15 +34,10 @@ pub struct Place {
     cache_mib: usize,
 }
 
-impl Place {
+impl EngineOptions {
     /// Creates an empty folder that belongs to this program.
     fn fresh_folder(&self, name: &str) -> Result<PathBuf> {
-        let parent = self.data.clone();
-        let parent = parent.unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("target"));
-        let folder = parent.join(format!("engine-bench-{name}"));
-        remove(&folder)?;
-        fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
-        Ok(folder)
+        output::fresh_folder(self.data.as_deref(), &format!("engine-bench-{name}"))
     }
 
     /// The server's settings, with this much memory.
@@ -59,18 +52,7 @@ impl Place {
     }
 
     fn write_json(&self, figures: &serde_json::Value) -> Result<()> {
-        let Some(path) = &self.json else { return Ok(()) };
-        fs::write(path, serde_json::to_string_pretty(figures)?)
-            .with_context(|| format!("write {}", path.display()))
-    }
-}
-
-fn remove(folder: &Path) -> Result<()> {
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("remove {}", folder.display()))
-        }
-        _ => Ok(()),
+        output::write_json(self.json.as_deref(), figures)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::steps::{Step, Steps};
 use crate::{
     load::{Key, key},
-    store::clockwise::threads::{Letter, Merging, Threads},
+    store::clockwise::threads::{Event, Merging, Threads},
 };
 use anyhow::{Context, Result, anyhow, bail};
 use clockwise_core::{
@@ -27,18 +27,18 @@ const SLOW_WRITES_MS: u64 = 50;
 /// The size of a scan's page, in bytes.
 const PAGE_BYTES: usize = 64 << 10;
 /// How long to wait for a message when there is nothing else to do.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Folder of the checkpoints, inside the data folder.
 const CHECKPOINT: &str = "checkpoint";
 
 /// The result of a lookup.
-pub enum Answer {
+pub enum GetResult {
     /// The key exists, and memory answered.
     Hit,
     /// The key does not exist, and memory answered.
     Miss,
     /// This job reads the answer from disk.
-    Asked(JobId),
+    Pending(JobId),
 }
 
 /// One shard with its engine and its threads.
@@ -48,7 +48,7 @@ pub struct Shard {
     pub steps: Steps,
     /// Lookups that came back from the disk.
     pub loaded: Vec<Loaded>,
-    inbox: Receiver<Letter>,
+    inbox: Receiver<Event>,
     threads: Threads,
     folder: PathBuf,
     running: usize,
@@ -64,7 +64,7 @@ impl Shard {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(folder)?);
         let opened = open(Arc::clone(&disk), Options { shards: 1, ..options })?;
         let (sender, inbox) = mpsc::channel();
-        let threads = Threads::start(opened.log, false, Merging::AsInTheServer, &disk, &[sender])?;
+        let threads = Threads::start(opened.log, false, Merging::Throttled, &disk, &[sender])?;
         let engine = opened.engines.into_iter().next().context("there is one shard")?;
         let steps = Steps::new(Arc::clone(&threads.shared));
         let (loaded, jobs, ticked) = (Vec::new(), Vec::new(), Instant::now());
@@ -96,16 +96,16 @@ impl Shard {
     }
 
     /// Looks a key up.
-    pub fn get(&mut self, number: u64) -> Answer {
+    pub fn get(&mut self, number: u64) -> GetResult {
         let key = key(number);
         let engine = &mut self.engine;
         match self.steps.measure(Step::Get, || engine.get(Slot::of(&key), &key)) {
             Lookup::Hit(found) => {
                 std::hint::black_box(found);
-                Answer::Hit
+                GetResult::Hit
             }
-            Lookup::Miss(_) => Answer::Miss,
-            Lookup::Job(job) => Answer::Asked(job),
+            Lookup::Miss(_) => GetResult::Miss,
+            Lookup::Job(job) => GetResult::Pending(job),
         }
     }
 
@@ -165,18 +165,18 @@ impl Shard {
         }
         self.steps.begin_turn();
         let first = if wait.is_zero() { None } else { self.inbox.recv_timeout(wait).ok() };
-        first.into_iter().for_each(|letter| self.take(letter));
-        while let Ok(letter) = self.inbox.try_recv() {
-            self.take(letter);
+        first.into_iter().for_each(|event| self.take(event));
+        while let Ok(event) = self.inbox.try_recv() {
+            self.take(event);
         }
         Ok(())
     }
 
-    fn take(&mut self, letter: Letter) {
+    fn take(&mut self, event: Event) {
         let engine = &mut self.engine;
-        match letter {
-            Letter::Durable(lsn) => self.steps.measure(Step::Durable, || engine.on_durable(lsn)),
-            Letter::Done(done) => {
+        match event {
+            Event::Durable(lsn) => self.steps.measure(Step::Durable, || engine.on_durable(lsn)),
+            Event::Done(done) => {
                 self.running -= done.len();
                 let loaded = &mut self.loaded;
                 for done in done {
@@ -194,7 +194,7 @@ impl Shard {
     /// Waits until no work is left.
     pub fn settle(&mut self) -> Result<()> {
         loop {
-            self.turn(LOOK_EVERY)?;
+            self.turn(POLL_INTERVAL)?;
             if self.running == 0 && self.jobs.is_empty() && self.threads.shared.log_backlog_bytes() == 0 {
                 // The last results may have created new jobs.
                 self.turn(Duration::ZERO)?;

@@ -1,8 +1,8 @@
 //! Writes much data and checks that memory does not grow with it.
 
 use super::{
-    Place, mib, remove,
-    shard::{Answer, Shard},
+    EngineOptions, mib,
+    shard::{GetResult, Shard},
     steps::LONGEST_CPU,
 };
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
 use anyhow::{Result, ensure};
 use clap::Args;
 use clockwise_core::storage::Loaded;
+use harness::output::remove_folder;
 use rustix::fs::statvfs;
 use serde_json::{Value, json};
 use std::{
@@ -38,9 +39,9 @@ const GROWTH_PERCENT: u64 = 10;
 /// See [`GROWTH_PERCENT`].
 const GROWTH_BYTES: u64 = 32 << 20;
 /// Time between two measurements of the memory.
-const LOOK: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Measurements of the memory for each printed line.
-const LOOKS_PER_LINE: u64 = 10;
+const SAMPLES_PER_LINE: u64 = 10;
 /// How long a writer waits after a refusal.
 const WAIT: Duration = Duration::from_millis(2);
 
@@ -49,7 +50,7 @@ const WAIT: Duration = Duration::from_millis(2);
 #[derive(Args)]
 pub struct Soak {
     #[command(flatten)]
-    place: Place,
+    engine: EngineOptions,
     /// Keys and values to put, in 10^9 bytes [default: 50, or half of what the disk has free]
     #[arg(long)]
     gigabytes: Option<f64>,
@@ -59,13 +60,13 @@ pub struct Soak {
 }
 
 /// The measurements so far.
-struct Watch {
+struct MemorySamples {
     began: Instant,
-    looked: Instant,
-    looks: u64,
+    sampled_at: Instant,
+    count: u64,
     rows: Vec<Value>,
     /// How many bytes had been put when the last line was printed, and when that was.
-    lined: (u64, Instant),
+    last_line: (u64, Instant),
     /// Memory may grow until this many bytes are put.
     growing: u64,
     /// The highest resident memory until then, in bytes.
@@ -78,12 +79,12 @@ impl Soak {
     /// Runs the measurement.
     pub fn run(&self) -> Result<()> {
         ensure!(self.value_bytes > 0, "values have bytes");
-        let folder = self.place.fresh_folder("soak")?;
+        let folder = self.engine.fresh_folder("soak")?;
         let goal = match self.gigabytes {
             Some(gigabytes) => (gigabytes * 1e9) as u64,
             None => MOST_BYTES.min(free_bytes(&folder)? / 2),
         };
-        let mut shard = Shard::open(&folder, self.place.options())?;
+        let mut shard = Shard::open(&folder, self.engine.options())?;
         println!(
             "{} MB of {} B with their keys\n\n\
              | s | GB | MB/s | RSS MiB | memtables | cache | indexes | tables | MiB of them | written / put |\n\
@@ -91,28 +92,28 @@ impl Soak {
             goal / 1_000_000,
             self.value_bytes
         );
-        let options = self.place.options();
+        let options = self.engine.options();
         let memory = (options.memtable_bytes + options.cache_bytes) as u64;
-        let mut watch = Watch::new((goal / 10).max(memory * GROWN_AFTER).min(goal / 2));
-        let keys = self.write(&mut shard, goal, &mut watch)?;
+        let mut samples = MemorySamples::new((goal / 10).max(memory * GROWN_AFTER).min(goal / 2));
+        let keys = self.write(&mut shard, goal, &mut samples)?;
         shard.settle()?;
-        watch.look(&mut shard, goal, true)?;
-        let limit = watch.first + watch.first * GROWTH_PERCENT / 100 + GROWTH_BYTES;
-        let (first, later) = (watch.first, watch.later);
-        let seconds = watch.began.elapsed().as_secs_f64();
+        samples.sample(&mut shard, goal, true)?;
+        let limit = samples.first + samples.first * GROWTH_PERCENT / 100 + GROWTH_BYTES;
+        let (first, later) = (samples.first, samples.later);
+        let seconds = samples.began.elapsed().as_secs_f64();
         let steps = shard.close()?;
         println!("\n{} keys, {:.1} MB/s\n\n{}", keys, goal as f64 / 1e6 / seconds, steps.to_markdown());
-        self.place.write_json(&json!({
-            "bytes": goal, "seconds": seconds, "keys": keys, "rows": watch.rows, "first_peak_bytes": first,
+        self.engine.write_json(&json!({
+            "bytes": goal, "seconds": seconds, "keys": keys, "rows": samples.rows, "first_peak_bytes": first,
             "later_peak_bytes": later, "limit_bytes": limit, "steps": steps.to_json(),
         }))?;
-        remove(&folder)?;
+        remove_folder(&folder)?;
         println!("{} steps took over {LONGEST_CPU:?} of CPU on the shard's thread", steps.too_long());
         let word = if later <= limit { "met" } else { "missed" };
         println!(
             "memory stays flat: {word}; {} MiB in the first {:.1} GB, {} MiB later, {} allowed",
             mib(first),
-            watch.growing as f64 / 1e9,
+            samples.growing as f64 / 1e9,
             mib(later),
             mib(limit)
         );
@@ -121,10 +122,10 @@ impl Soak {
     }
 
     /// Writes until this many bytes are put. Returns the number of keys.
-    fn write(&self, shard: &mut Shard, goal: u64, watch: &mut Watch) -> Result<u64> {
+    fn write(&self, shard: &mut Shard, goal: u64, samples: &mut MemorySamples) -> Result<u64> {
         let entry_bytes = (self.value_bytes + KEY_BYTES) as u64;
         let mut values = Values::new(self.value_bytes);
-        let (mut puts, mut keys, mut reads, mut asked) = (0, 0, 0, 0);
+        let (mut puts, mut keys, mut reads, mut pending) = (0, 0, 0, 0);
         while puts * entry_bytes < goal {
             for _ in 0..BURST {
                 let random = mixed(puts);
@@ -136,37 +137,37 @@ impl Soak {
                 }
                 puts += 1;
                 keys = keys.max(number + 1);
-                if puts.is_multiple_of(READ_EVERY) && asked < IN_FLIGHT {
+                if puts.is_multiple_of(READ_EVERY) && pending < IN_FLIGHT {
                     reads += 1;
-                    asked += usize::from(matches!(shard.get(mixed(reads) % keys), Answer::Asked(_)));
+                    pending += usize::from(matches!(shard.get(mixed(reads) % keys), GetResult::Pending(_)));
                 }
             }
             shard.turn(Duration::ZERO)?;
             for loaded in shard.loaded.drain(..).filter_map(Loaded::into_record) {
-                asked -= 1;
+                pending -= 1;
                 ensure!(matches!(loaded.result, Ok(Some(_))), "a key is gone: {:?}", loaded.result);
             }
             let pause = shard.pause();
             if !pause.is_zero() {
                 thread::sleep(pause);
             }
-            if watch.looked.elapsed() >= LOOK {
-                watch.look(shard, puts * entry_bytes, false)?;
+            if samples.sampled_at.elapsed() >= SAMPLE_INTERVAL {
+                samples.sample(shard, puts * entry_bytes, false)?;
             }
         }
         Ok(keys)
     }
 }
 
-impl Watch {
-    fn new(growing: u64) -> Watch {
+impl MemorySamples {
+    fn new(growing: u64) -> MemorySamples {
         let now = Instant::now();
-        Watch {
+        MemorySamples {
             began: now,
-            looked: now,
-            looks: 0,
+            sampled_at: now,
+            count: 0,
             rows: Vec::new(),
-            lined: (0, now),
+            last_line: (0, now),
             growing,
             first: 0,
             later: 0,
@@ -174,18 +175,18 @@ impl Watch {
     }
 
     /// Measures the memory. Prints a line now and then, or if `line` is set.
-    fn look(&mut self, shard: &mut Shard, put: u64, line: bool) -> Result<()> {
+    fn sample(&mut self, shard: &mut Shard, put: u64, line: bool) -> Result<()> {
         let resident = resident_bytes()?;
         let peak = if put <= self.growing { &mut self.first } else { &mut self.later };
         *peak = resident.max(*peak);
-        self.looked = Instant::now();
-        self.looks += 1;
-        if !line && !self.looks.is_multiple_of(LOOKS_PER_LINE) {
+        self.sampled_at = Instant::now();
+        self.count += 1;
+        if !line && !self.count.is_multiple_of(SAMPLES_PER_LINE) {
             return Ok(());
         }
         let stats = shard.stats();
-        let rate = (put - self.lined.0) as f64 / 1e6 / self.lined.1.elapsed().as_secs_f64();
-        self.lined = (put, self.looked);
+        let rate = (put - self.last_line.0) as f64 / 1e6 / self.last_line.1.elapsed().as_secs_f64();
+        self.last_line = (put, self.sampled_at);
         let amplification = written_bytes()? as f64 / put.max(1) as f64;
         let seconds = self.began.elapsed().as_secs_f64();
         println!(

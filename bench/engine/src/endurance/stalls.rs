@@ -1,17 +1,15 @@
 //! Puts at a steady rate, beside hot reads and the other work that a server gives its engine. No step may take long.
 
 use super::{
-    Place, mib, remove,
-    shard::{Answer, Shard},
-    steps::{Histogram, LONGEST_CPU, Steps},
+    EngineOptions, mib,
+    shard::{GetResult, Shard},
+    steps::{LONGEST_CPU, Steps, histogram_json},
 };
-use crate::{
-    load::{KEY_BYTES, Values, mixed},
-    machine,
-};
+use crate::load::{KEY_BYTES, Values, mixed};
 use anyhow::{Result, ensure};
 use clap::Args;
 use clockwise_core::storage::Loaded;
+use harness::{machine, output::remove_folder, stats::Histogram};
 use serde_json::{Value, json};
 use std::{
     path::Path,
@@ -37,7 +35,7 @@ const LATE: Duration = Duration::from_millis(20);
 #[derive(Args)]
 pub struct Stalls {
     #[command(flatten)]
-    place: Place,
+    engine: EngineOptions,
     /// Rounds; later ones go on with the data of the earlier
     #[arg(long, default_value_t = 3)]
     rounds: u64,
@@ -132,8 +130,8 @@ impl Stalls {
     /// Runs the measurement.
     pub fn run(&self) -> Result<()> {
         ensure!(self.value_bytes > 0 && self.megabytes_per_second > 0.0, "there is nothing to put");
-        let folder = self.place.fresh_folder("stalls")?;
-        let hot = (self.place.options().cache_bytes as u64 / HOT_PART / BLOCK_COST_BYTES).max(1);
+        let folder = self.engine.fresh_folder("stalls")?;
+        let hot = (self.engine.options().cache_bytes as u64 / HOT_PART / BLOCK_COST_BYTES).max(1);
         let mut keys = Keys { hot, next: 0, seed: 0 };
         let (mut rounds, mut met, mut too_long, mut longest) = (Vec::new(), 0, 0, Duration::ZERO);
         let machine = machine::description();
@@ -146,11 +144,11 @@ impl Stalls {
             rounds.push(figures);
         }
         let all = met == self.rounds.max(1);
-        self.place.write_json(&json!({
+        self.engine.write_json(&json!({
             "machine": machine, "rounds": rounds, "met": met, "too_long": too_long,
             "load_average_at_end": machine::load_average(),
         }))?;
-        remove(&folder)?;
+        remove_folder(&folder)?;
         let word = if all { "met" } else { "missed" };
         println!(
             "no step over {LONGEST_CPU:?} of CPU on the shard's thread: {word}, in {met} of {} rounds; the longest took {longest:.2?}",
@@ -161,7 +159,7 @@ impl Stalls {
     }
 
     fn round(&self, folder: &Path, round: u64, keys: &mut Keys) -> Result<(Steps, Value)> {
-        let mut shard = Shard::open(folder, self.place.options())?;
+        let mut shard = Shard::open(folder, self.engine.options())?;
         let mut values = Values::new(self.value_bytes);
         // All hot keys must exist before the load starts.
         while keys.next < keys.hot {
@@ -198,7 +196,7 @@ impl Stalls {
             counts.delay.quantile(0.5),
             counts.delay.quantile(0.99),
             counts.delay.quantile(0.9999),
-            counts.delay.most(),
+            counts.delay.max(),
             counts.late,
             counts.paused,
             counts.refused,
@@ -207,7 +205,7 @@ impl Stalls {
             "seconds": seconds, "megabytes_per_second": rate, "reads_from_memory": counts.hits + counts.misses,
             "absent": counts.misses, "reads_from_disk": counts.cold, "flushes": stats.flushes,
             "merges": stats.compactions, "table_bytes": stats.table_bytes, "tables": stats.tables,
-            "put_delay": counts.delay.to_json(), "late_puts": counts.late,
+            "put_delay": histogram_json(&counts.delay), "late_puts": counts.late,
             "slowed_down_s": counts.paused.as_secs_f64(), "refused_turns": counts.refused, "steps": steps.to_json(),
         });
         Ok((steps, figures))
@@ -223,7 +221,7 @@ impl Stalls {
         let per_put = (self.value_bytes + KEY_BYTES) as f64 / (self.megabytes_per_second * 1e6);
         let (mut scans, mut drops) = (Every::new(self.scan_every), Every::new(self.drop_every));
         let mut checkpoints = Every::new(self.checkpoint_every);
-        let (began, mut resume, mut asked) = (Instant::now(), Duration::ZERO, 0);
+        let (began, mut resume, mut pending) = (Instant::now(), Duration::ZERO, 0);
         loop {
             let now = began.elapsed();
             if now.as_secs_f64() >= self.seconds {
@@ -242,7 +240,7 @@ impl Stalls {
                     let delay =
                         began.elapsed().saturating_sub(Duration::from_secs_f64(counts.puts as f64 * per_put));
                     counts.late += u64::from(delay > LATE);
-                    counts.delay.add(delay);
+                    counts.delay.record(delay);
                 }
                 let pause = shard.pause();
                 resume = now + pause;
@@ -251,13 +249,13 @@ impl Stalls {
             let reads = counts.hits + counts.misses + counts.cold;
             let due = ((now.as_secs_f64() / per_put) as u64).saturating_sub(reads);
             for read in 0..due.min(BURST) {
-                let cold = (reads + read).is_multiple_of(COLD_EVERY) && asked < COLD_IN_FLIGHT;
+                let cold = (reads + read).is_multiple_of(COLD_EVERY) && pending < COLD_IN_FLIGHT;
                 match shard.get(keys.next_get(cold)) {
-                    Answer::Hit => counts.hits += 1,
-                    Answer::Miss => counts.misses += 1,
-                    Answer::Asked(_) => {
+                    GetResult::Hit => counts.hits += 1,
+                    GetResult::Miss => counts.misses += 1,
+                    GetResult::Pending(_) => {
                         counts.cold += 1;
-                        asked += 1;
+                        pending += 1;
                     }
                 }
             }
@@ -274,7 +272,7 @@ impl Stalls {
             let behind = (began.elapsed().as_secs_f64() / per_put) as u64 > counts.puts + BURST;
             shard.turn(if behind && resume <= now { Duration::ZERO } else { TURN })?;
             for loaded in shard.loaded.drain(..).filter_map(Loaded::into_record) {
-                asked -= 1;
+                pending -= 1;
                 ensure!(loaded.result.is_ok(), "a lookup failed: {:?}", loaded.result);
             }
         }

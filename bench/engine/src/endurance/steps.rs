@@ -4,9 +4,9 @@
 //! If a hypervisor takes a processor away from a virtual machine, that time counts as CPU time of the running thread.
 //! Steps that are too long only because of this are counted separately.
 
-use crate::store::clockwise::{Seen, threads::Shared};
+use crate::store::clockwise::{Snapshot, threads::Shared};
 use anyhow::{Context, Result, anyhow};
-use rustix::time::{ClockId, clock_gettime};
+use harness::{process::thread_cpu, stats::Histogram};
 use serde_json::{Value, json};
 use std::{
     fmt::Write as _,
@@ -22,7 +22,7 @@ pub const LISTED_WALL: Duration = Duration::from_millis(20);
 /// How many steps are listed. All steps are counted.
 const LISTED: usize = 12;
 /// Time between two readings of the processor time that interrupts and the hypervisor took.
-const TAKEN_EVERY: Duration = Duration::from_millis(100);
+const LOST_CPU_INTERVAL: Duration = Duration::from_millis(100);
 /// The unit of `/proc/stat`.
 const CLOCK_TICK: Duration = Duration::from_millis(10);
 
@@ -68,7 +68,7 @@ const ALL: [Step; 11] = [
 ];
 
 /// A step that is listed.
-struct Noted {
+struct SlowStep {
     step: Step,
     at: Duration,
     cpu: Duration,
@@ -83,23 +83,23 @@ pub struct Steps {
     cpu: Vec<Histogram>,
     wall: Vec<Histogram>,
     /// The steps with the most CPU time.
-    worst: Vec<Noted>,
+    worst: Vec<SlowStep>,
     /// The steps with the most wall time, if it is above [`LISTED_WALL`].
-    pauses: Vec<Noted>,
+    pauses: Vec<SlowStep>,
     too_long: u64,
     /// Steps that were too long only because the hypervisor took processors away.
     stolen: u64,
     paused: u64,
-    before: Seen,
+    before: Snapshot,
     /// How long the thread had waited for a processor when the turn began.
     delayed: Duration,
-    taken: Taken,
-    taken_at: Instant,
+    lost: LostCpu,
+    lost_at: Instant,
 }
 
 /// Processor time that went to no thread, as `/proc/stat` counts it.
 #[derive(Clone, Copy, Default)]
-struct Taken {
+struct LostCpu {
     by_interrupts: Duration,
     by_hypervisor: Duration,
 }
@@ -110,27 +110,27 @@ impl Steps {
         Steps {
             shared,
             began: Instant::now(),
-            cpu: ALL.iter().map(|_| Histogram::default()).collect(),
-            wall: ALL.iter().map(|_| Histogram::default()).collect(),
+            cpu: vec![Histogram::default(); ALL.len()],
+            wall: vec![Histogram::default(); ALL.len()],
             worst: Vec::new(),
             pauses: Vec::new(),
             too_long: 0,
             stolen: 0,
             paused: 0,
-            before: Seen::default(),
+            before: Snapshot::default(),
             delayed: Duration::ZERO,
-            taken: taken().unwrap_or_default(),
-            taken_at: Instant::now(),
+            lost: lost().unwrap_or_default(),
+            lost_at: Instant::now(),
         }
     }
 
     /// Called when a turn of the shard's loop begins. The report of a step lists the work that other threads have done
     /// since then.
     pub fn begin_turn(&mut self) {
-        self.before = self.shared.activity().seen();
+        self.before = self.shared.activity().snapshot();
         self.delayed = run_delay().unwrap_or_default();
-        if self.taken_at.elapsed() > TAKEN_EVERY {
-            (self.taken, self.taken_at) = (taken().unwrap_or_default(), Instant::now());
+        if self.lost_at.elapsed() > LOST_CPU_INTERVAL {
+            (self.lost, self.lost_at) = (lost().unwrap_or_default(), Instant::now());
         }
     }
 
@@ -139,10 +139,10 @@ impl Steps {
         let (began, cpu_began) = (Instant::now(), thread_cpu());
         let result = work();
         let (cpu, wall) = (thread_cpu().saturating_sub(cpu_began), began.elapsed());
-        self.cpu[step as usize].add(cpu);
-        self.wall[step as usize].add(wall);
+        self.cpu[step as usize].record(cpu);
+        self.wall[step as usize].record(wall);
         if cpu > LONGEST_CPU {
-            let stolen = self.taken_since().by_hypervisor;
+            let stolen = self.lost_since().by_hypervisor;
             *(if cpu.saturating_sub(stolen) > LONGEST_CPU {
                 &mut self.too_long
             } else {
@@ -150,42 +150,43 @@ impl Steps {
             }) += 1;
         }
         self.paused += u64::from(wall > LISTED_WALL);
-        let at_least = |list: &[Noted], of: fn(&Noted) -> Duration| list.last().map(of).unwrap_or_default();
-        if self.worst.len() < LISTED || cpu > at_least(&self.worst, |noted| noted.cpu) {
-            let noted = self.noted(step, began, cpu, wall);
-            insert(&mut self.worst, noted, |noted| noted.cpu);
+        let at_least =
+            |list: &[SlowStep], of: fn(&SlowStep) -> Duration| list.last().map(of).unwrap_or_default();
+        if self.worst.len() < LISTED || cpu > at_least(&self.worst, |slow| slow.cpu) {
+            let slow = self.slow(step, began, cpu, wall);
+            insert(&mut self.worst, slow, |slow| slow.cpu);
         }
         if wall > LISTED_WALL
-            && (self.pauses.len() < LISTED || wall > at_least(&self.pauses, |noted| noted.wall))
+            && (self.pauses.len() < LISTED || wall > at_least(&self.pauses, |slow| slow.wall))
         {
-            let noted = self.noted(step, began, cpu, wall);
-            insert(&mut self.pauses, noted, |noted| noted.wall);
+            let slow = self.slow(step, began, cpu, wall);
+            insert(&mut self.pauses, slow, |slow| slow.wall);
         }
         result
     }
 
-    fn noted(&self, step: Step, began: Instant, cpu: Duration, wall: Duration) -> Noted {
-        let mut ran = self.before.until(&self.shared.activity().seen());
+    fn slow(&self, step: Step, began: Instant, cpu: Duration, wall: Duration) -> SlowStep {
+        let mut ran = self.before.until(&self.shared.activity().snapshot());
         if wall > LISTED_WALL {
             let waited = run_delay().unwrap_or_default().saturating_sub(self.delayed);
             write!(ran, "; waited {} ms for a processor in this turn", waited.as_millis())
                 .expect("a string grows");
         }
         if cpu > LONGEST_CPU {
-            let Taken { by_interrupts, by_hypervisor } = self.taken_since();
+            let LostCpu { by_interrupts, by_hypervisor } = self.lost_since();
             let (interrupts, hypervisor) = (by_interrupts.as_millis(), by_hypervisor.as_millis());
-            let since = self.taken_at.elapsed().as_millis();
+            let since = self.lost_at.elapsed().as_millis();
             write!(ran, "; in {since} ms interrupts took {interrupts} ms, the hypervisor {hypervisor} ms")
                 .expect("a string grows");
         }
-        Noted { step, at: began - self.began, cpu, wall, ran }
+        SlowStep { step, at: began - self.began, cpu, wall, ran }
     }
 
-    fn taken_since(&self) -> Taken {
-        let now = taken().unwrap_or_default();
-        Taken {
-            by_interrupts: now.by_interrupts.saturating_sub(self.taken.by_interrupts),
-            by_hypervisor: now.by_hypervisor.saturating_sub(self.taken.by_hypervisor),
+    fn lost_since(&self) -> LostCpu {
+        let now = lost().unwrap_or_default();
+        LostCpu {
+            by_interrupts: now.by_interrupts.saturating_sub(self.lost.by_interrupts),
+            by_hypervisor: now.by_hypervisor.saturating_sub(self.lost.by_hypervisor),
         }
     }
 
@@ -196,7 +197,7 @@ impl Steps {
 
     /// The CPU time of the longest step.
     pub fn longest_cpu(&self) -> Duration {
-        self.cpu.iter().map(|histogram| histogram.most).max().unwrap_or_default()
+        self.cpu.iter().map(Histogram::max).max().unwrap_or_default()
     }
 
     /// All measurements as tables.
@@ -206,19 +207,18 @@ impl Steps {
             .to_owned();
         for step in ALL {
             let (cpu, wall) = (&self.cpu[step as usize], &self.wall[step as usize]);
-            if cpu.count > 0 {
-                let us = |histogram: &Histogram, part| histogram.quantile(part).as_secs_f64() * 1e6;
+            if cpu.count() > 0 {
                 writeln!(
                     text,
                     "| {step:?} | {} | {:.1} | {:.1} | {:.0} | {:.2} | {:.1} | {:.0} | {:.2} |",
-                    cpu.count,
-                    us(cpu, 0.5),
-                    us(cpu, 0.99),
-                    us(cpu, 0.9999),
-                    ms(cpu.most),
-                    us(wall, 0.99),
-                    us(wall, 0.9999),
-                    ms(wall.most),
+                    cpu.count(),
+                    cpu.quantile_us(0.5),
+                    cpu.quantile_us(0.99),
+                    cpu.quantile_us(0.9999),
+                    ms(cpu.max()),
+                    wall.quantile_us(0.99),
+                    wall.quantile_us(0.9999),
+                    ms(wall.max()),
                 )
                 .expect("a string grows");
             }
@@ -239,33 +239,33 @@ impl Steps {
 
     /// All measurements as JSON.
     pub fn to_json(&self) -> Value {
-        let noted = |noted: &Noted| {
+        let slow = |slow: &SlowStep| {
             json!({
-                "step": format!("{:?}", noted.step), "at_s": noted.at.as_secs_f64(), "cpu_ms": ms(noted.cpu),
-                "wall_ms": ms(noted.wall), "ran": noted.ran,
+                "step": format!("{:?}", slow.step), "at_s": slow.at.as_secs_f64(), "cpu_ms": ms(slow.cpu),
+                "wall_ms": ms(slow.wall), "ran": slow.ran,
             })
         };
-        let steps = ALL.iter().filter(|&&step| self.cpu[step as usize].count > 0).map(|&step| {
+        let steps = ALL.iter().filter(|&&step| self.cpu[step as usize].count() > 0).map(|&step| {
             let (cpu, wall) = (&self.cpu[step as usize], &self.wall[step as usize]);
-            json!({ "step": format!("{step:?}"), "cpu": cpu.to_json(), "wall": wall.to_json() })
+            json!({ "step": format!("{step:?}"), "cpu": histogram_json(cpu), "wall": histogram_json(wall) })
         });
         json!({
             "steps": steps.collect::<Vec<_>>(), "too_long": self.too_long, "stolen": self.stolen,
             "paused": self.paused,
-            "worst": self.worst.iter().map(noted).collect::<Vec<_>>(),
-            "pauses": self.pauses.iter().map(noted).collect::<Vec<_>>(),
+            "worst": self.worst.iter().map(slow).collect::<Vec<_>>(),
+            "pauses": self.pauses.iter().map(slow).collect::<Vec<_>>(),
         })
     }
 }
 
-fn insert(list: &mut Vec<Noted>, noted: Noted, by: fn(&Noted) -> Duration) {
-    let place = list.partition_point(|other| by(other) >= by(&noted));
-    list.insert(place, noted);
+fn insert(list: &mut Vec<SlowStep>, slow: SlowStep, by: fn(&SlowStep) -> Duration) {
+    let place = list.partition_point(|other| by(other) >= by(&slow));
+    list.insert(place, slow);
     list.truncate(LISTED);
 }
 
-fn list(text: &mut String, noted: &[Noted]) {
-    for Noted { step, at, cpu, wall, ran } in noted {
+fn list(text: &mut String, slow: &[SlowStep]) {
+    for SlowStep { step, at, cpu, wall, ran } in slow {
         let (cpu, wall, at) = (ms(*cpu), ms(*wall), at.as_secs_f64());
         writeln!(text, "- {step:?} at {at:.1} s: {cpu:.2} ms of CPU, {wall:.2} ms; ran: {ran}")
             .expect("a string grows");
@@ -276,12 +276,6 @@ fn ms(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e3
 }
 
-/// CPU time of this thread.
-fn thread_cpu() -> Duration {
-    let now = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::new(now.tv_sec as u64, now.tv_nsec as u32)
-}
-
 /// How long this thread has been ready to run without getting a processor.
 fn run_delay() -> Result<Duration> {
     let text = fs::read_to_string("/proc/thread-self/schedstat")?;
@@ -289,84 +283,20 @@ fn run_delay() -> Result<Duration> {
     Ok(Duration::from_nanos(nanoseconds.parse()?))
 }
 
-fn taken() -> Result<Taken> {
+fn lost() -> Result<LostCpu> {
     let text = fs::read_to_string("/proc/stat")?;
     let fields: Vec<u32> =
         text.lines().next().unwrap_or_default().split_whitespace().skip(1).flat_map(str::parse).collect();
     match fields[..] {
         [_, _, _, _, _, hard, soft, steal, ..] => {
-            Ok(Taken { by_interrupts: CLOCK_TICK * (hard + soft), by_hypervisor: CLOCK_TICK * steal })
+            Ok(LostCpu { by_interrupts: CLOCK_TICK * (hard + soft), by_hypervisor: CLOCK_TICK * steal })
         }
         _ => Err(anyhow!("/proc/stat is not as expected")),
     }
 }
 
-/// A histogram of durations. It is exact to one eighth.
-#[derive(Clone)]
-pub struct Histogram {
-    counts: Vec<u64>,
-    count: u64,
-    most: Duration,
-}
-
-impl Default for Histogram {
-    fn default() -> Histogram {
-        Histogram { counts: vec![0; 64 * 8], count: 0, most: Duration::ZERO }
-    }
-}
-
-impl Histogram {
-    /// Counts a duration.
-    pub fn add(&mut self, duration: Duration) {
-        // The position of the highest bit and the three bits below it give the index.
-        let ns = (duration.as_nanos() as u64).max(8);
-        let shift = ns.ilog2() - 3;
-        self.counts[(shift as usize) * 8 + (ns >> shift) as usize - 8] += 1;
-        self.count += 1;
-        self.most = self.most.max(duration);
-    }
-
-    /// The duration that this part of all durations does not exceed.
-    pub fn quantile(&self, part: f64) -> Duration {
-        let mut left = (self.count as f64 * part).ceil() as u64;
-        for (at, &count) in self.counts.iter().enumerate() {
-            if count >= left {
-                let end = ((at as u64 % 8) + 9) << (at / 8);
-                return Duration::from_nanos(end).min(self.most);
-            }
-            left -= count;
-        }
-        self.most
-    }
-
-    /// The longest duration.
-    pub fn most(&self) -> Duration {
-        self.most
-    }
-
-    /// The figures as JSON.
-    pub fn to_json(&self) -> Value {
-        let us = |part| self.quantile(part).as_secs_f64() * 1e6;
-        json!({
-            "count": self.count, "p50_us": us(0.5), "p99_us": us(0.99), "p9999_us": us(0.9999),
-            "most_us": self.most.as_secs_f64() * 1e6,
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Histogram;
-    use std::time::Duration;
-
-    #[test]
-    fn quantiles_are_exact_to_an_eighth() {
-        let mut histogram = Histogram::default();
-        (1..=100_000).for_each(|ns| histogram.add(Duration::from_nanos(ns)));
-        for (part, exact) in [(0.5, 50_000.0), (0.99, 99_000.0), (0.0005, 50.0)] {
-            let ratio = histogram.quantile(part).as_nanos() as f64 / exact;
-            assert!((1.0..1.13).contains(&ratio), "{part}: {ratio}");
-        }
-        assert_eq!(histogram.quantile(1.0), histogram.most());
-    }
+/// The figures of a histogram as JSON.
+pub fn histogram_json(histogram: &Histogram) -> Value {
+    let [p50, p99, p9999, most] = [0.5, 0.99, 0.9999, 1.0].map(|share| histogram.quantile_us(share));
+    json!({ "count": histogram.count(), "p50_us": p50, "p99_us": p99, "p9999_us": p9999, "most_us": most })
 }

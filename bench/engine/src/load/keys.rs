@@ -78,9 +78,9 @@ mod tests {
     fn a_shuffle_gives_each_number_once() {
         for size in [1, 2, 3, 1000, 1024, 1025] {
             let shuffle = Shuffle::new(size, 7);
-            let mut seen: Vec<u64> = (0..size).map(|place| shuffle.at(place)).collect();
-            seen.sort_unstable();
-            assert_eq!(seen, (0..size).collect::<Vec<_>>());
+            let mut numbers: Vec<u64> = (0..size).map(|place| shuffle.at(place)).collect();
+            numbers.sort_unstable();
+            assert_eq!(numbers, (0..size).collect::<Vec<_>>());
         }
     }
 

@@ -16,8 +16,6 @@ mod read;
 mod reopen;
 mod write;
 
-pub use reopen::fill as fill_and_wait;
-
 /// A row.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -104,8 +102,11 @@ impl Task {
     }
 }
 
-/// Runs a row.
-pub fn run<S: Store>(task: &Task) -> Result<Figures> {
+/// Runs a row. With `fill`, puts the keys for [`Row::Reopen`] instead, and waits to be killed.
+pub fn run<S: Store>(task: &Task, fill: bool) -> Result<Figures> {
+    if fill {
+        return reopen::fill::<S>(task);
+    }
     let base = resident_bytes()?;
     let figures = match task.row {
         Row::PutRandom | Row::PutTogether | Row::PutSequential | Row::Uncompressed => put::run::<S>(task),

@@ -29,7 +29,7 @@ pub struct Fjall {
 /// a row find it idle.
 const IDLE_LOOKS: u32 = 5;
 /// Time between two such checks.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 fn options(setup: &Setup) -> KeyspaceCreateOptions {
     // Besides the active memtable, four can wait for their flush before fjall stops writers.
@@ -100,7 +100,7 @@ impl Store for Fjall {
         let mut idle_looks = 0;
         let mut completed = 0;
         while idle_looks < IDLE_LOOKS {
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
             let idle = self.database.outstanding_flushes() == 0
                 && self.database.active_compactions() == 0
                 && self.keyspace.sealed_memtable_count() == 0

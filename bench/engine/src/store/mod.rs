@@ -28,16 +28,16 @@ pub use rocksdb::Rocksdb;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Engine {
-    /// Ours.
+    /// The engine of Clockwise.
     Clockwise,
-    /// The one to beat.
+    /// The reference for ratios and goals.
     Rocksdb,
-    /// In the same table for orientation.
+    /// Shown without ratios.
     Fjall,
 }
 
 impl Engine {
-    /// All.
+    /// All engines, in the order of the columns.
     pub const ALL: [Engine; 3] = [Engine::Clockwise, Engine::Rocksdb, Engine::Fjall];
 
     /// Its name in tables and on the command line.

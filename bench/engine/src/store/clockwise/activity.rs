@@ -71,7 +71,7 @@ pub struct Activity {
 
 /// The counts at an instant.
 #[derive(Clone, Copy, Default)]
-pub struct Seen {
+pub struct Snapshot {
     begun: [u64; ALL.len()],
     ended: [u64; ALL.len()],
 }
@@ -86,18 +86,18 @@ impl Activity {
     }
 
     /// The counts now.
-    pub fn seen(&self) -> Seen {
+    pub fn snapshot(&self) -> Snapshot {
         let counts = |of: &[AtomicU64; ALL.len()]| std::array::from_fn(|at| of[at].load(Relaxed));
         // `ended` is read first. So work that ends between the two readings counts as running, which is better than the
         // opposite error.
         let ended = counts(&self.ended);
-        Seen { begun: counts(&self.begun), ended }
+        Snapshot { begun: counts(&self.begun), ended }
     }
 }
 
-impl Seen {
+impl Snapshot {
     /// Lists the work that ran at this instant or began between it and `later`, with a count if it is above one.
-    pub fn until(&self, later: &Seen) -> String {
+    pub fn until(&self, later: &Snapshot) -> String {
         let ran = ALL.iter().filter_map(|&what| {
             let count = later.begun[what as usize].saturating_sub(self.ended[what as usize]);
             match count {

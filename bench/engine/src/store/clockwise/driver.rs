@@ -3,7 +3,7 @@
 
 use super::{
     super::{Cold, Durable},
-    threads::{Letter, Shared},
+    threads::{Event, Shared},
 };
 use crate::load::{Key, Values, key, mixed};
 use anyhow::{Context, Result, anyhow, bail};
@@ -27,13 +27,13 @@ pub const STEP: usize = 64;
 const LOG_BACKLOG_BYTES: usize = 1 << 20;
 /// The size of a scan's page, in bytes. After each page, the driver checks whether it has enough entries.
 const PAGE_BYTES: usize = 4096;
-/// How long a driver without work waits for a message before it looks again.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// How long a driver without work waits for a message before it polls again.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Drives one engine.
 pub struct Driver {
     engine: Engine,
-    inbox: Receiver<Letter>,
+    inbox: Receiver<Event>,
     shared: Arc<Shared>,
     /// Jobs whose results are missing.
     running: usize,
@@ -45,7 +45,7 @@ pub struct Driver {
 
 impl Driver {
     /// A driver for an engine.
-    pub fn new(engine: Engine, inbox: Receiver<Letter>, shared: Arc<Shared>) -> Driver {
+    pub fn new(engine: Engine, inbox: Receiver<Event>, shared: Arc<Shared>) -> Driver {
         Driver { engine, inbox, shared, running: 0, operations: 0, jobs: Vec::new(), loaded: Vec::new() }
     }
 
@@ -90,30 +90,30 @@ impl Driver {
     /// See [`super::super::Store::cold`].
     pub fn cold(&mut self, work: &Cold<'_>) -> Result<u64> {
         let mut values = work.then_put.map(Values::new);
-        let mut asked: BTreeMap<JobId, u64> = BTreeMap::new();
+        let mut pending: BTreeMap<JobId, u64> = BTreeMap::new();
         let mut answered: Vec<(u64, bool)> = Vec::new();
         let mut next = work.numbers.iter();
         let mut found = 0;
         loop {
-            while asked.len() < work.in_flight
+            while pending.len() < work.in_flight
                 && let Some(&number) = next.next()
             {
                 let key = key(number);
                 match self.engine.get(Slot::of(&key), &key) {
                     Lookup::Hit(_) => answered.push((number, true)),
                     Lookup::Miss(_) => answered.push((number, false)),
-                    Lookup::Job(job) => drop(asked.insert(job, number)),
+                    Lookup::Job(job) => drop(pending.insert(job, number)),
                 }
             }
             self.step();
             if answered.is_empty() && self.loaded.is_empty() {
-                if asked.is_empty() {
+                if pending.is_empty() {
                     return Ok(found);
                 }
                 self.wait()?;
             }
             for loaded in std::mem::take(&mut self.loaded) {
-                let number = asked.remove(&loaded.job()).context("an answer without a question")?;
+                let number = pending.remove(&loaded.job()).context("an answer without a question")?;
                 answered.push((number, result(loaded)?.is_some()));
             }
             for (number, was_there) in answered.drain(..) {
@@ -131,14 +131,14 @@ impl Driver {
         let mut values = Values::new(work.value_bytes);
         let (mut done, mut seed) = (0, mixed(shard as u64));
         while Instant::now() < work.until {
-            let (mut under_way, mut last) = (0, Lsn(0));
-            while under_way < work.in_flight {
+            let (mut in_flight, mut last) = (0, Lsn(0));
+            while in_flight < work.in_flight {
                 seed = seed.wrapping_add(1);
                 let number = mixed(seed) % work.keys;
                 let key = key(number);
                 if usize::from(Slot::of(&key).cell()) % work.drivers == shard {
                     last = self.put(&key, values.of(number))?;
-                    under_way += 1;
+                    in_flight += 1;
                 }
             }
             self.step();
@@ -146,7 +146,7 @@ impl Driver {
                 self.wait()?;
                 self.step();
             }
-            done += under_way as u64;
+            done += in_flight as u64;
         }
         Ok(done)
     }
@@ -191,8 +191,8 @@ impl Driver {
     /// Passes changes to the log and jobs to their threads, and processes the messages that came back.
     pub fn step(&mut self) {
         self.operations = 0;
-        while let Ok(letter) = self.inbox.try_recv() {
-            self.take(letter);
+        while let Ok(event) = self.inbox.try_recv() {
+            self.take(event);
         }
         if let Some(batch) = self.engine.take_batch() {
             self.shared.log_batch(batch);
@@ -219,18 +219,18 @@ impl Driver {
 
     /// Waits a moment for a message.
     fn wait(&mut self) -> Result<()> {
-        match self.inbox.recv_timeout(LOOK_EVERY) {
-            Ok(letter) => self.take(letter),
+        match self.inbox.recv_timeout(POLL_INTERVAL) {
+            Ok(event) => self.take(event),
             Err(std::sync::mpsc::RecvTimeoutError::Timeout) => {}
             Err(error) => bail!("the threads are gone: {error}"),
         }
         Ok(())
     }
 
-    fn take(&mut self, letter: Letter) {
-        match letter {
-            Letter::Durable(lsn) => self.engine.on_durable(lsn),
-            Letter::Done(done) => {
+    fn take(&mut self, event: Event) {
+        match event {
+            Event::Durable(lsn) => self.engine.on_durable(lsn),
+            Event::Done(done) => {
                 self.running -= done.len();
                 done.into_iter().for_each(|done| self.engine.on_job_done(done, &mut self.loaded));
             }

@@ -20,7 +20,7 @@ mod driver;
 mod queue;
 pub mod threads;
 
-pub use activity::Seen;
+pub use activity::Snapshot;
 
 /// Our engine.
 pub struct Clockwise {
@@ -52,7 +52,7 @@ impl Store for Clockwise {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(folder)?);
         let opened = open(Arc::clone(&disk), options(setup))?;
         let (senders, inboxes): (Vec<_>, Vec<_>) = (0..setup.drivers).map(|_| mpsc::channel()).unzip();
-        let threads = Threads::start(opened.log, setup.durable, Merging::Hurried, &disk, &senders)?;
+        let threads = Threads::start(opened.log, setup.durable, Merging::Unthrottled, &disk, &senders)?;
         let driver = |(engine, inbox)| Driver::new(engine, inbox, Arc::clone(&threads.shared));
         let drivers = opened.engines.into_iter().zip(inboxes).map(driver).collect();
         Ok(Self { drivers, threads })

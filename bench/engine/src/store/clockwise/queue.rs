@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-struct Waiting<T> {
+struct State<T> {
     items: VecDeque<T>,
     /// Threads that sleep until an item comes. The one that came last is woken first, because its memory is still in
     /// the processor's caches.
@@ -18,16 +18,16 @@ struct Waiting<T> {
 
 /// A queue between threads.
 pub struct Queue<T> {
-    waiting: Mutex<Waiting<T>>,
+    waiting: Mutex<State<T>>,
 }
 
 impl<T> Queue<T> {
     /// An empty, open queue.
     pub const fn new() -> Queue<T> {
-        Queue { waiting: Mutex::new(Waiting { items: VecDeque::new(), idle: Vec::new(), closed: false }) }
+        Queue { waiting: Mutex::new(State { items: VecDeque::new(), idle: Vec::new(), closed: false }) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting<T>> {
+    fn lock(&self) -> MutexGuard<'_, State<T>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -41,8 +41,8 @@ impl<T> Queue<T> {
         let mut waiting = self.lock();
         let before = waiting.items.len();
         waiting.items.extend(items);
-        let wanted = (waiting.items.len() - before).div_ceil(each).min(waiting.idle.len());
-        let from = waiting.idle.len() - wanted;
+        let needed = (waiting.items.len() - before).div_ceil(each).min(waiting.idle.len());
+        let from = waiting.idle.len() - needed;
         let woken: Vec<Thread> = waiting.idle.drain(from..).collect();
         drop(waiting);
         woken.iter().for_each(Thread::unpark);
@@ -51,9 +51,9 @@ impl<T> Queue<T> {
     /// Sleeps until an item comes or the time is over.
     fn wait<'a>(
         &'a self,
-        mut waiting: MutexGuard<'a, Waiting<T>>,
+        mut waiting: MutexGuard<'a, State<T>>,
         most: Option<Duration>,
-    ) -> MutexGuard<'a, Waiting<T>> {
+    ) -> MutexGuard<'a, State<T>> {
         let me = thread::current();
         waiting.idle.push(me.clone());
         drop(waiting);
@@ -67,14 +67,14 @@ impl<T> Queue<T> {
         waiting
     }
 
-    /// Waits for the first item and moves it to `into`, with the items after it that `goes_along` accepts. `goes_along`
+    /// Waits for the first item and moves it to `into`, with the items after it that `joins_batch` accepts. `joins_batch`
     /// gets the first item, the next one and the number of items so far. False if the queue is closed and empty.
-    pub fn pop_some(&self, into: &mut Vec<T>, goes_along: impl Fn(&T, &T, usize) -> bool) -> bool {
+    pub fn pop_some(&self, into: &mut Vec<T>, joins_batch: impl Fn(&T, &T, usize) -> bool) -> bool {
         let mut waiting = self.lock();
         loop {
             if let Some(first) = waiting.items.front() {
                 let behind = waiting.items.iter().skip(1).enumerate();
-                let count = 1 + behind.take_while(|(at, item)| goes_along(first, item, at + 1)).count();
+                let count = 1 + behind.take_while(|(at, item)| joins_batch(first, item, at + 1)).count();
                 into.extend(waiting.items.drain(..count));
                 return true;
             }

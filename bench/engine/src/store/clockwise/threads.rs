@@ -36,17 +36,17 @@ const fn threads_of(lane: Lane) -> (&'static str, usize) {
 /// As in the server, a flush or merge that can wait pauses when it has run for this long, ...
 const TURN: Duration = Duration::from_micros(200);
 /// ... for as long as it has run, but no longer than this.
-const PATIENCE: Duration = Duration::from_millis(2);
+const LONGEST_PAUSE: Duration = Duration::from_millis(2);
 const _: () = assert!(threads_of(Lane::Flush).1 + threads_of(Lane::Merge).1 == BACKGROUND_THREADS);
 
 /// A message for the log thread.
-enum LogLetter {
+enum LogInput {
     Batch(LogBatch),
     Flushed(Flushed),
 }
 
 /// A message for a driver.
-pub enum Letter {
+pub enum Event {
     /// The driver's changes up to this position are durable.
     Durable(Lsn),
     /// These jobs are done.
@@ -57,14 +57,14 @@ pub enum Letter {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Merging {
     /// Without pauses, so that the cost of merges is part of their row.
-    Hurried,
+    Unthrottled,
     /// With the same pauses as in the server.
-    AsInTheServer,
+    Throttled,
 }
 
 /// The state that drivers and threads share.
 pub struct Shared {
-    log: Queue<LogLetter>,
+    log: Queue<LogInput>,
     /// Bytes that wait for the log thread.
     log_backlog_bytes: AtomicUsize,
     /// In the order of [`Lane::ALL`].
@@ -84,12 +84,12 @@ impl Shared {
     /// Passes changes to the log thread.
     pub fn log_batch(&self, batch: LogBatch) {
         self.log_backlog_bytes.fetch_add(batch.bytes(), Relaxed);
-        self.log.push(LogLetter::Batch(batch));
+        self.log.push(LogInput::Batch(batch));
     }
 
     /// Tells the log thread that it can free segments.
     pub fn log_flushed(&self, flushed: Flushed) {
-        self.log.push(LogLetter::Flushed(flushed));
+        self.log.push(LogInput::Flushed(flushed));
     }
 
     /// Bytes that are not in the log's file yet.
@@ -120,7 +120,7 @@ impl Threads {
         durable: bool,
         merging: Merging,
         disk: &Arc<dyn Disk>,
-        inboxes: &[Sender<Letter>],
+        inboxes: &[Sender<Event>],
     ) -> Result<Threads> {
         let shared = Arc::new(Shared {
             log: Queue::new(),
@@ -133,7 +133,7 @@ impl Threads {
             log,
             sync_every: if durable { Duration::ZERO } else { SYNC_EVERY },
             inboxes: inboxes.to_vec(),
-            told: vec![Lsn(0); inboxes.len()],
+            reported: vec![Lsn(0); inboxes.len()],
             unsynced: false,
             synced_at: Instant::now(),
         };
@@ -172,23 +172,23 @@ struct LaneThread {
     shared: Arc<Shared>,
     lane: Lane,
     disk: Arc<dyn Disk>,
-    inboxes: Vec<Sender<Letter>>,
+    inboxes: Vec<Sender<Event>>,
     merging: Merging,
 }
 
 impl LaneThread {
     fn run(&self) {
-        let goes_along =
+        let joins_batch =
             |first: &Job, job: &Job, count: usize| job.kind() == first.kind() && count < job.kind().at_once();
         let mut jobs = Vec::new();
         let mut done: Vec<Vec<JobDone>> = self.inboxes.iter().map(|_| Vec::new()).collect();
-        while self.shared.lanes[self.lane as usize].pop_some(&mut jobs, goes_along) {
+        while self.shared.lanes[self.lane as usize].pop_some(&mut jobs, joins_batch) {
             // The first job reads at once, so only the others announce their reads.
             jobs.iter().skip(1).for_each(Job::announce);
             let mut since = Instant::now();
             let mut pause = || {
-                if self.merging == Merging::AsInTheServer && since.elapsed() >= TURN {
-                    thread::sleep(since.elapsed().min(PATIENCE));
+                if self.merging == Merging::Throttled && since.elapsed() >= TURN {
+                    thread::sleep(since.elapsed().min(LONGEST_PAUSE));
                     since = Instant::now();
                 }
             };
@@ -200,7 +200,7 @@ impl LaneThread {
             }
             for (inbox, done) in self.inboxes.iter().zip(&mut done).filter(|(_, done)| !done.is_empty()) {
                 // A driver that has ended needs no results.
-                let _not_wanted = inbox.send(Letter::Done(std::mem::take(done)));
+                let _ended = inbox.send(Event::Done(std::mem::take(done)));
             }
         }
     }
@@ -210,24 +210,24 @@ struct LogWriter {
     shared: Arc<Shared>,
     log: Log,
     sync_every: Duration,
-    inboxes: Vec<Sender<Letter>>,
-    told: Vec<Lsn>,
+    inboxes: Vec<Sender<Event>>,
+    reported: Vec<Lsn>,
     unsynced: bool,
     synced_at: Instant,
 }
 
 impl LogWriter {
     fn run(mut self) -> Result<(), LogError> {
-        let mut letters = VecDeque::new();
-        while self.shared.log.take_all(&mut letters, self.next_sync()) {
+        let mut events = VecDeque::new();
+        while self.shared.log.take_all(&mut events, self.next_sync()) {
             let mut bytes = 0;
-            for letter in letters.drain(..) {
-                match letter {
-                    LogLetter::Batch(batch) => {
+            for event in events.drain(..) {
+                match event {
+                    LogInput::Batch(batch) => {
                         bytes += batch.bytes();
                         self.log.append(batch);
                     }
-                    LogLetter::Flushed(flushed) => self.log.on_flushed(flushed),
+                    LogInput::Flushed(flushed) => self.log.on_flushed(flushed),
                 }
             }
             if bytes > 0 {
@@ -250,12 +250,12 @@ impl LogWriter {
         self.shared.activity.during(Work::LogSync, || self.log.sync())?;
         self.synced_at = Instant::now();
         self.unsynced = false;
-        for (shard, told) in self.told.iter_mut().enumerate() {
+        for (shard, reported) in self.reported.iter_mut().enumerate() {
             let synced = self.log.synced(shard);
-            if synced > *told {
-                *told = synced;
+            if synced > *reported {
+                *reported = synced;
                 // A driver that has ended needs no message.
-                let _not_wanted = self.inboxes[shard].send(Letter::Durable(synced));
+                let _ended = self.inboxes[shard].send(Event::Durable(synced));
             }
         }
         Ok(())

@@ -9,14 +9,14 @@ const VALUE: [u8; 100] = [b'v'; 100];
 /// What `SET` writes to a counter.
 const START: u64 = 1_000;
 
-/// See the module.
-pub struct Client {
+/// Generates the pipelines of one case.
+pub struct Workload {
     case: Case,
     /// What each key holds, if it is a counter.
     counters: Vec<u64>,
 }
 
-/// Commands that are sent at once.
+/// Commands that are sent together.
 #[derive(Default)]
 pub struct Pipeline {
     /// What the client sends.
@@ -25,10 +25,10 @@ pub struct Pipeline {
     pub replies: Vec<u8>,
 }
 
-impl Client {
-    /// A client that has sent nothing yet.
-    pub fn new(case: Case) -> Client {
-        Client { case, counters: vec![0; KEYS as usize] }
+impl Workload {
+    /// The workload before its first command.
+    pub fn new(case: Case) -> Workload {
+        Workload { case, counters: vec![0; KEYS as usize] }
     }
 
     /// Writes the keys from this one on, as the counted requests leave them.
@@ -101,11 +101,11 @@ impl Pipeline {
 
 #[cfg(test)]
 mod tests {
-    use super::{Case, Client};
+    use super::{Case, Workload};
 
     #[test]
     fn a_wrong_count_or_an_error_is_seen() {
-        let pipeline = Client::new(Case::SetIncr).counted(0);
+        let pipeline = Workload::new(Case::SetIncr).counted(0);
         let right = "+OK\r\n".repeat(8) + &":1\r\n".repeat(8);
         assert!(pipeline.check(right.as_bytes()).is_ok());
         for wrong in [":2", "-UNKNOWN"] {

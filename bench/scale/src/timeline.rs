@@ -1,6 +1,7 @@
-//! What happened over time: requests, latency and servers; and whether that was as it must be.
+//! What happened over time: requests, latency and servers, and the rules that a run must keep.
 
-use crate::{SERVERS, TIMES, load::Done};
+use crate::{SERVERS, TIMES, load::History};
+use harness::stats::{Histogram, median};
 use std::time::Instant;
 
 /// Seconds that a point of the plot covers.
@@ -8,8 +9,8 @@ const STEP_S: f64 = 5.0;
 /// A server must be added so many seconds after the load has risen.
 const ARRIVAL_S: f64 = 60.0;
 
-/// See the module. Times are in seconds since the start.
-pub struct Course {
+/// Load, latency and number of servers during a run. Times are in seconds since the start.
+pub struct Timeline {
     began: Instant,
     /// Operations a second that a server is meant to take.
     pub target: u32,
@@ -25,9 +26,9 @@ pub struct Course {
     failed: usize,
 }
 
-/// A few seconds.
+/// The load during one step of the plot.
 pub struct Point {
-    /// The middle.
+    /// The middle of the step.
     pub at_s: f64,
     /// Requests a second.
     pub rate: f64,
@@ -35,10 +36,10 @@ pub struct Point {
     pub p99_ms: f64,
 }
 
-impl Course {
+impl Timeline {
     /// Begins now.
-    pub fn new(target: u32) -> Course {
-        Course {
+    pub fn new(target: u32) -> Timeline {
+        Timeline {
             began: Instant::now(),
             target,
             high_s: (0.0, 0.0),
@@ -56,17 +57,17 @@ impl Course {
     }
 
     /// The load has risen.
-    pub fn rises(&mut self) {
+    pub fn record_rise(&mut self) {
         self.high_s.0 = self.now_s();
     }
 
     /// The load has fallen.
-    pub fn falls(&mut self) {
+    pub fn record_fall(&mut self) {
         self.high_s.1 = self.now_s();
     }
 
-    /// So many servers are members now. Returns whether that is new.
-    pub fn see(&mut self, servers: usize) -> bool {
+    /// Records the number of members. Returns whether it has changed.
+    pub fn record_servers(&mut self, servers: usize) -> bool {
         let is_new = self.servers.last().is_none_or(|(_, before)| *before != servers);
         if is_new {
             self.servers.push((self.now_s(), servers));
@@ -75,23 +76,23 @@ impl Course {
     }
 
     /// Adds what the clients saw.
-    pub fn add(&mut self, done: &Done) {
-        self.requests = done.requests.len();
-        self.failed = done.requests.iter().filter(|request| request.failed).count();
-        self.end_s = done.requests.iter().map(|request| request.due_s).fold(0.0, f64::max);
+    pub fn add(&mut self, history: &History) {
+        self.requests = history.requests.len();
+        self.failed = history.requests.iter().filter(|request| request.failed).count();
+        self.end_s = history.requests.iter().map(|request| request.due_s).fold(0.0, f64::max);
         // A last part that is not complete would look like a lower load.
-        let mut parts: Vec<Vec<f64>> = vec![Vec::new(); (self.end_s / STEP_S) as usize];
-        for request in &done.requests {
+        let mut parts = vec![Histogram::default(); (self.end_s / STEP_S) as usize];
+        for request in &history.requests {
             if let Some(part) = parts.get_mut((request.due_s / STEP_S) as usize) {
-                part.push(request.took.as_secs_f64() * 1e3);
+                part.record(request.took);
             }
         }
-        let point = |(number, took): (usize, &mut Vec<f64>)| Point {
+        let point = |(number, latency): (usize, &Histogram)| Point {
             at_s: (number as f64 + 0.5) * STEP_S,
-            rate: took.len() as f64 / STEP_S,
-            p99_ms: quantile(took, 0.99),
+            rate: latency.count() as f64 / STEP_S,
+            p99_ms: latency.quantile_us(0.99) / 1e3,
         };
-        self.points = parts.iter_mut().enumerate().map(point).collect();
+        self.points = parts.iter().enumerate().map(point).collect();
     }
 
     /// How long after the rise of the load the first server was added.
@@ -114,7 +115,7 @@ impl Course {
         let arrival = self.arrival_s().map_or("never".to_owned(), |after_s| format!("{after_s:.0} s later"));
         let p99 = |from_s: f64, to_s: f64| {
             let within = self.points.iter().filter(|point| (from_s..to_s).contains(&point.at_s));
-            quantile(&mut within.map(|point| point.p99_ms).collect::<Vec<_>>(), 0.5)
+            median(within.map(|point| point.p99_ms).collect())
         };
         let (rises_s, falls_s) = self.high_s;
         format!(
@@ -132,8 +133,8 @@ impl Course {
         )
     }
 
-    /// What is not as it must be.
-    pub fn broken(&self) -> Vec<String> {
+    /// The rules that the run has broken.
+    pub fn violations(&self) -> Vec<String> {
         let last = self.servers.last().map_or(0, |(_, servers)| *servers);
         let rules = [
             (self.failed > 0, format!("{} requests failed", self.failed)),
@@ -144,13 +145,6 @@ impl Course {
             ),
             (last != SERVERS.0, format!("{last} servers are left, and not {}", SERVERS.0)),
         ];
-        rules.into_iter().filter(|(is_broken, _)| *is_broken).map(|(_, rule)| rule).collect()
+        rules.into_iter().filter(|(is_violated, _)| *is_violated).map(|(_, rule)| rule).collect()
     }
-}
-
-/// The value below which this part of all values lies; 0 if there are none.
-fn quantile(values: &mut [f64], part: f64) -> f64 {
-    values.sort_unstable_by(f64::total_cmp);
-    let at = (values.len() as f64 * part) as usize;
-    values.get(at.min(values.len().saturating_sub(1))).copied().unwrap_or(0.0)
 }

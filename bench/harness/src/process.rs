@@ -1,12 +1,16 @@
-//! What processes cost, read from `/proc`: CPU of a whole process tree, memory and threads.
+//! Processes: their CPU time and memory, read from `/proc`, and signals to them.
 //!
 //! The CPU time of a child that has ended stays in the sum, because the kernel adds it to the parent that waited for
 //! the child. The load generator does not count, because it is not a child of a server.
 
 use anyhow::{Context, Result};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::{
+    process::{Pid, Signal, kill_process},
+    time::{ClockId, clock_gettime},
+};
 use std::{
     collections::BTreeMap,
+    fmt::Display,
     fs,
     process::Child,
     thread,
@@ -110,14 +114,37 @@ pub fn usage(roots: &[i32]) -> Usage {
     usage
 }
 
-/// Resident memory of a process in KiB.
-pub fn resident_kib(pid: i32) -> Option<u64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    text.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?.parse().ok()
+/// CPU time of this thread.
+#[inline]
+pub fn thread_cpu() -> Duration {
+    cpu(ClockId::ThreadCPUTime)
+}
+
+/// CPU time of all threads of this process, ended ones included.
+pub fn own_cpu() -> Duration {
+    cpu(ClockId::ProcessCPUTime)
+}
+
+fn cpu(clock: ClockId) -> Duration {
+    let time = clock_gettime(clock);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+/// A size from the `status` file of a process, such as `VmRSS`, in bytes.
+pub fn status_bytes(pid: impl Display, name: &str) -> Result<u64> {
+    Ok(field(&format!("/proc/{pid}/status"), name)? * 1024)
+}
+
+/// The number after `name:` in a file of `/proc`.
+pub fn field(path: &str, name: &str) -> Result<u64> {
+    let text = fs::read_to_string(path).with_context(|| format!("read {path}"))?;
+    let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    let number = line.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
+    number.with_context(|| format!("{path} has no {name}"))
 }
 
 /// The name that the kernel has for a process.
-pub fn name(pid: i32) -> Option<String> {
+fn name(pid: i32) -> Option<String> {
     stat(&format!("/proc/{pid}/stat")).map(|stat| stat.name)
 }
 
@@ -128,13 +155,13 @@ pub fn signal(pid: i32, signal: Signal) {
     }
 }
 
-/// Stops a child and its descendants with SIGTERM. Kills those that still run after `patience`.
-pub fn end(child: &mut Child, patience: Duration) -> Result<()> {
+/// Stops a child and its descendants with SIGTERM. Kills those that still run after `timeout`.
+pub(crate) fn stop(child: &mut Child, timeout: Duration) -> Result<()> {
     let all = tree(child.id() as i32);
     if child.try_wait()?.is_none() {
         signal(child.id() as i32, Signal::TERM);
     }
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     while child.try_wait()?.is_none() {
         if Instant::now() > deadline {
             child.kill().context("kill a server")?;
@@ -157,22 +184,17 @@ pub fn end(child: &mut Child, patience: Duration) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::{resident_kib, tree, usage};
-    use rustix::time::{ClockId, clock_gettime};
+    use super::{status_bytes, thread_cpu, tree, usage};
 
     #[test]
     fn this_process_is_seen() {
         let pid = std::process::id() as i32;
         assert_eq!(tree(pid)[0], pid);
-        assert!(resident_kib(pid).unwrap() > 0);
+        assert!(status_bytes(pid, "VmRSS").unwrap() > 0);
         let before = usage(&[pid]);
         // By the processor's time, because on a busy machine this thread gets little of the real time.
-        let used_ms = || {
-            let time = clock_gettime(ClockId::ThreadCPUTime);
-            time.tv_sec * 1_000 + time.tv_nsec / 1_000_000
-        };
-        let began_ms = used_ms();
-        while used_ms() < began_ms + 60 {
+        let began = thread_cpu();
+        while (thread_cpu() - began).as_millis() < 60 {
             std::hint::black_box(0);
         }
         let used = usage(&[pid]).since(&before);

@@ -1,6 +1,6 @@
 //! Finds the end of each reply in received bytes, with as little work as possible.
 //!
-//! It knows only the types of replies to SET, GET and WAIT. Any other type is [`Found::Broken`] and fails the run.
+//! It knows no nested replies: they are [`Found::Broken`].
 
 /// One reply at the start of a buffer.
 #[derive(Debug, PartialEq, Eq)]
@@ -11,8 +11,13 @@ pub enum Found {
     Status(usize),
     /// A number and the reply's length in bytes.
     Integer(i64, usize),
-    /// A value; the reply's length in bytes.
-    Value(usize),
+    /// A value.
+    Value {
+        /// Where its bytes begin.
+        from: usize,
+        /// The reply's length in bytes.
+        end: usize,
+    },
     /// The key is absent; the reply's length in bytes.
     Missing(usize),
     /// An error; the reply's length in bytes.
@@ -22,6 +27,7 @@ pub enum Found {
 }
 
 /// Finds the first reply in `bytes`.
+#[inline]
 pub fn first_reply(bytes: &[u8]) -> Found {
     if bytes.starts_with(b"+OK\r\n") {
         return Found::Status(5);
@@ -41,9 +47,9 @@ pub fn first_reply(bytes: &[u8]) -> Found {
         b':' => number(line).map_or(Found::Broken, |value| Found::Integer(value, end)),
         b'$' => match number(line) {
             Some(-1) => Found::Missing(end),
-            Some(length @ 0..=1_048_576) => {
+            Some(length @ 0..=16_777_216) => {
                 let whole = end + length as usize + 2;
-                if bytes.len() < whole { Found::Incomplete } else { Found::Value(whole) }
+                if bytes.len() < whole { Found::Incomplete } else { Found::Value { from: end, end: whole } }
             }
             _ => Found::Broken,
         },
@@ -80,8 +86,8 @@ mod tests {
             (b"+OK\r\n", Found::Status(5)),
             (b"+PONG\r\n", Found::Status(7)),
             (b":12\r\n", Found::Integer(12, 5)),
-            (b"$3\r\nabc\r\n", Found::Value(9)),
-            (b"$0\r\n\r\n", Found::Value(6)),
+            (b"$3\r\nabc\r\n", Found::Value { from: 4, end: 9 }),
+            (b"$0\r\n\r\n", Found::Value { from: 4, end: 6 }),
             (b"$-1\r\n", Found::Missing(5)),
             (b"_\r\n", Found::Missing(3)),
             (b"-ERR no\r\n", Found::Error(9)),

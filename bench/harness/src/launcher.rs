@@ -1,0 +1,144 @@
+//! Builds Clockwise, starts servers of Clockwise or Redis, waits until they serve, and stops them.
+
+use crate::{client::Client, process};
+use anyhow::{Context, Result, bail, ensure};
+use rustix::process::Signal;
+use std::{
+    fs,
+    net::TcpListener,
+    panic,
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    sync::Once,
+    thread,
+    time::{Duration, Instant},
+};
+
+/// How far the plain, HTTP and peer ports of `clockwise dev` are from its cluster ports.
+pub const PORT_OFFSETS: [i16; 3] = [PLAIN_PORT_OFFSET, 1_000, 2_000];
+/// How far a plain port of `clockwise dev` is from its cluster port.
+pub const PLAIN_PORT_OFFSET: i16 = -1_000;
+/// Servers must be ready within this time after their start.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// A server is killed if it has not ended this long after SIGTERM.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The given `clockwise` binary. Without one, builds this repository with the profile: an existing binary may be older
+/// than the code.
+pub fn clockwise_binary(given: Option<&Path>, profile: &str) -> Result<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    if given.is_none() {
+        eprintln!("building clockwise ...");
+        let build = ["build", "--profile", profile, "--target-dir", "target"];
+        let status = Command::new("cargo").args(build).current_dir(&root).status().context("run cargo")?;
+        ensure!(status.success(), "it could not be built");
+    }
+    let binary = given.map_or_else(|| root.join("target").join(profile).join("clockwise"), Path::to_owned);
+    binary.canonicalize().with_context(|| binary.display().to_string())
+}
+
+/// Finds a port from `first` on such that `count` ports are free there, and at each of the offsets from there.
+pub fn free_ports(first: u16, count: u16, offsets: &[i16]) -> Result<u16> {
+    let are_free =
+        |from: u16| (from..from + count).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
+    (0..50)
+        .map(|step| first + step * 10)
+        .find(|&port| are_free(port) && offsets.iter().all(|&by| are_free(port.saturating_add_signed(by))))
+        .with_context(|| format!("no free ports above {first}"))
+}
+
+/// Server processes with one folder for their data and logs. They stop when this is dropped; the folder stays.
+pub struct Servers {
+    folder: PathBuf,
+    children: Vec<Child>,
+}
+
+impl Servers {
+    /// No server yet. The folder must exist, and its path must be absolute.
+    pub fn new(folder: &Path) -> Servers {
+        // A panic aborts without `drop`, which would leave the servers running.
+        static HOOK: Once = Once::new();
+        HOOK.call_once(|| {
+            let print = panic::take_hook();
+            panic::set_hook(Box::new(move |panic| {
+                print(panic);
+                let descendants = process::tree(std::process::id() as i32).into_iter().skip(1);
+                descendants.for_each(|pid| process::signal(pid, Signal::TERM));
+            }));
+        });
+        Servers { folder: folder.to_owned(), children: Vec::new() }
+    }
+
+    /// Starts `clockwise dev` with this first cluster port.
+    pub fn start_dev(&mut self, program: &Path, port: u16, arguments: &[&str]) -> Result<()> {
+        let mut command = Command::new(program);
+        command.args(["dev", "--port", &port.to_string(), "--data"]).arg(self.folder.join("data"));
+        self.spawn(command.args(arguments), "dev.log")
+    }
+
+    /// Starts Redis or Valkey. It writes an append-only file and syncs it every second, and takes no snapshots.
+    pub fn start_redis(&mut self, program: &Path, port: u16, replica_of: Option<u16>) -> Result<()> {
+        let folder = self.folder.join(port.to_string());
+        fs::create_dir(&folder)?;
+        let mut command = Command::new(program);
+        command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir"]).arg(folder);
+        command.args(["--save", "", "--appendonly", "yes", "--appendfsync", "everysec"]);
+        command.args(["--daemonize", "no", "--repl-diskless-sync-delay", "0"]);
+        if let Some(primary) = replica_of {
+            command.args(["--replicaof", &format!("127.0.0.1 {primary}")]);
+        }
+        self.spawn(&mut command, &format!("redis-{port}.log"))
+    }
+
+    fn spawn(&mut self, command: &mut Command, log: &str) -> Result<()> {
+        let log = fs::File::create(self.folder.join(log))?;
+        command.current_dir(&self.folder).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        self.children
+            .push(command.spawn().with_context(|| format!("run {}", command.get_program().display()))?);
+        Ok(())
+    }
+
+    /// Waits until the server on this port passes `check` and takes a `SET`. An error has the last lines of the logs.
+    pub fn wait_until_ready(&mut self, port: u16, check: impl Fn(&mut Client) -> Result<()>) -> Result<()> {
+        let deadline = Instant::now() + START_TIMEOUT;
+        let probe = || {
+            let mut client = Client::connect(port, Duration::from_secs(10))?;
+            check(&mut client)?;
+            client.must(&["SET", "bench:ready", "1"])
+        };
+        while let Err(error) = probe() {
+            if let Some(status) = self.children.iter_mut().find_map(|child| child.try_wait().ok()?) {
+                bail!("a server has ended with {status}\n{}", self.log_tails());
+            }
+            ensure!(Instant::now() < deadline, "port {port} is not ready: {error:#}\n{}", self.log_tails());
+            thread::sleep(Duration::from_millis(20));
+        }
+        Ok(())
+    }
+
+    /// The processes that were started here, without their children.
+    pub fn pids(&self) -> Vec<i32> {
+        self.children.iter().map(|child| child.id() as i32).collect()
+    }
+
+    fn log_tails(&self) -> String {
+        let paths = fs::read_dir(&self.folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        let tails =
+            paths.filter(|path| path.extension().is_some_and(|extension| extension == "log")).map(|path| {
+                let text = fs::read_to_string(path).unwrap_or_default();
+                let lines: Vec<&str> = text.lines().collect();
+                lines[lines.len().saturating_sub(15)..].join("\n")
+            });
+        tails.collect::<Vec<_>>().join("\n")
+    }
+}
+
+impl Drop for Servers {
+    fn drop(&mut self) {
+        for child in &mut self.children {
+            if let Err(error) = process::stop(child, STOP_TIMEOUT) {
+                eprintln!("a server in {} could not be stopped: {error:#}", self.folder.display());
+            }
+        }
+    }
+}
