@@ -27,6 +27,7 @@ pub mod arenas;
 pub mod autoscale;
 mod control;
 mod disk;
+mod driver;
 pub mod folder;
 pub mod http;
 mod limits;
@@ -44,5 +45,6 @@ pub mod signals;
 mod sockets;
 mod status;
 pub mod stderr;
+mod transport;
 
 pub use limits::{BACKUP_MS, DELAY_MS};

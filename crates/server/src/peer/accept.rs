@@ -6,7 +6,6 @@ use super::{
 };
 use crate::{
     limits::{ACCEPT_PAUSE_MS, HANDSHAKE_MS, HANDSHAKES},
-    shard::ShardRef,
     shared::{Control, Handover, Refused, ShardMessage, Shared},
 };
 use std::{cell::Cell, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
@@ -17,8 +16,7 @@ use tokio::{
 };
 
 /// Accepts until the thread ends.
-pub(crate) async fn accept(shard: ShardRef, listener: TcpListener) {
-    let shared = Arc::clone(&shard.borrow().shared);
+pub(crate) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
     let shaking = Rc::new(Cell::new(0));
     let handshakes = shared.files.share(HANDSHAKES);
     loop {

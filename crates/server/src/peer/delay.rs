@@ -7,6 +7,7 @@
 use crate::{
     limits::{DELAYED_BYTES, KEEP_BUFFER_BYTES, PEER_READ_BYTES},
     shared::Shared,
+    transport::Transport,
 };
 use bytes::{Buf, BufMut, BytesMut};
 use clockwise_core::ids::MemberNumber;
@@ -15,7 +16,7 @@ use std::{
     io,
     time::{Duration, Instant},
 };
-use tokio::{io::AsyncReadExt, net::tcp::OwnedReadHalf, time::sleep_until};
+use tokio::time::sleep_until;
 
 /// How long messages from a member are delayed; `None` in the same data centre and without `--delay-ms`.
 ///
@@ -29,13 +30,13 @@ pub(super) fn delay_from(shared: &Shared, peer: MemberNumber) -> Option<Duration
 /// Where a link reads from.
 #[derive(Debug)]
 pub(super) enum Incoming {
-    Direct(OwnedReadHalf),
+    Direct(Transport),
     Delayed(Box<Delayed>),
 }
 
 impl Incoming {
     /// Chooses how a connection is read. With a delay, the bytes that were read already wait too.
-    pub(super) fn new(reader: OwnedReadHalf, delay: Option<Duration>, input: &mut BytesMut) -> Incoming {
+    pub(super) fn new(reader: Transport, delay: Option<Duration>, input: &mut BytesMut) -> Incoming {
         let Some(delay) = delay else { return Incoming::Direct(reader) };
         let mut waiting = Waiting { bytes: input.split(), ..Waiting::default() };
         waiting.note(Instant::now() + delay, waiting.bytes.len());
@@ -45,7 +46,7 @@ impl Incoming {
     /// Appends what has arrived to `input`, and waits until there is something. Returns 0 at the end of the connection.
     pub(super) async fn read(&mut self, input: &mut BytesMut) -> io::Result<usize> {
         match self {
-            Incoming::Direct(reader) => reader.read_buf(input).await,
+            Incoming::Direct(reader) => reader.read(input).await,
             Incoming::Delayed(delayed) => delayed.read(input).await,
         }
     }
@@ -54,7 +55,7 @@ impl Incoming {
 /// A connection with a delay.
 #[derive(Debug)]
 pub(super) struct Delayed {
-    reader: OwnedReadHalf,
+    reader: Transport,
     delay: Duration,
     waiting: Waiting,
     /// How the connection ended, once it has. Reported after the last byte.
@@ -88,7 +89,7 @@ impl Delayed {
     fn take_in(&mut self) {
         while self.end.is_none() && self.waiting.has_room() {
             self.waiting.bytes.reserve(PEER_READ_BYTES);
-            match self.reader.try_read_buf(&mut (&mut self.waiting.bytes).limit(PEER_READ_BYTES)) {
+            match self.reader.try_read(&mut (&mut self.waiting.bytes).limit(PEER_READ_BYTES)) {
                 Ok(0) => self.end = Some(Ok(0)),
                 Ok(bytes) => self.waiting.note(Instant::now() + self.delay, bytes),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,

@@ -11,6 +11,7 @@
 //! once.
 
 use super::{
+    LinksRef,
     handshake::{self, Ends, Refusal},
     links::Followed,
     receive::adopt_dialled,
@@ -20,7 +21,6 @@ use crate::{
     limits::{
         DIAL_AFTER_START_MS, DIAL_BACK_MS, HANDSHAKE_MS, LINK_LEAVES_MS, REDIAL_FIRST_MS, REDIAL_LAST_MS,
     },
-    shard::ShardRef,
     shared::{DialTarget, Shared, resolve},
 };
 use bytes::BytesMut;
@@ -48,24 +48,25 @@ const SETTLED: Duration = Duration::from_secs(5);
 
 /// Adapts the links to the layout and the peers' numbers of shards: closes those that are no longer needed, dials those
 /// that are missing.
-pub(crate) fn follow(shard: &ShardRef) {
-    let mut state = shard.borrow_mut();
-    let shared = Arc::clone(&state.shared);
+pub(crate) fn follow(shard: &LinksRef) {
+    let mut driver = shard.driver.borrow_mut();
+    let shared = Arc::clone(&driver.shared);
     let Some(record) = shared.record() else { return };
     let others = record.everyone().into_iter().filter(|member| member.node != shared.node);
     let members: Vec<_> = others.map(|member| (member.number, shared.book.shards(member.number))).collect();
+    let mut links = shard.borrow_mut();
     let Followed { needed, changes, leaving, departing } =
-        state.links.follow(cluster_tag(&record.layout().spec().cluster), &members);
+        links.follow(cluster_tag(&record.layout().spec().cluster), &members);
     for (peer, change) in changes {
-        state.on_link(peer, change);
+        driver.on_link(peer, change);
     }
     for peer in departing {
         let shard = shard.clone();
         spawn_local(async move {
             sleep(Duration::from_millis(LINK_LEAVES_MS)).await;
-            let mut state = shard.borrow_mut();
-            if let Some(down) = state.links.close_departing(peer) {
-                state.on_link(peer, down);
+            let mut driver = shard.driver.borrow_mut();
+            if let Some(down) = shard.borrow_mut().close_departing(peer) {
+                driver.on_link(peer, down);
             }
         });
     }
@@ -73,14 +74,14 @@ pub(crate) fn follow(shard: &ShardRef) {
         let shard = shard.clone();
         spawn_local(async move {
             sleep(Duration::from_millis(LINK_LEAVES_MS)).await;
-            shard.borrow_mut().links.close_leaving(peer, remote_shard);
+            shard.borrow_mut().close_leaving(peer, remote_shard);
         });
     }
     for (peer, remote_shard) in needed {
         // A new member does not know where the others are.
         let is_new = record.epoch() > Epoch(1) && shared.starts_met(peer) == 0;
         let dials = is_new || record.member(peer).is_some_and(|member| shared.node < member.node);
-        let Some(place) = state.links.place(peer, remote_shard) else { continue };
+        let Some(place) = links.place(peer, remote_shard) else { continue };
         if !std::mem::replace(&mut place.dialing, true) {
             let changed = Rc::clone(&place.changed);
             spawn_local(keep_connected(shard.clone(), (peer, remote_shard), dials, changed));
@@ -90,27 +91,24 @@ pub(crate) fn follow(shard: &ShardRef) {
 
 /// Keeps one connection open for as long as it is needed.
 async fn keep_connected(
-    shard: ShardRef,
+    shard: LinksRef,
     (peer, remote_shard): (MemberNumber, u16),
     dials: bool,
     changed: Rc<Notify>,
 ) {
-    let shared = Arc::clone(&shard.borrow().shared);
-    let local_shard = shard.borrow().id;
+    let shared = Arc::clone(&shard.driver.borrow().shared);
+    let local_shard = shard.driver.borrow().id;
     let (mut attempt, mut pause_ms, mut logged) = (0, REDIAL_FIRST_MS, BTreeSet::new());
     // The side that should not dial first waits after every loss, but not for long if it was away itself.
     let mut patient = !dials;
     let mut patience_ms = if shared.start_state().starts > 1 { DIAL_AFTER_START_MS } else { DIAL_BACK_MS };
     loop {
-        let is_needed = shard
-            .borrow_mut()
-            .links
-            .place(peer, remote_shard)
-            .is_some_and(|p| Rc::ptr_eq(&p.changed, &changed));
+        let is_needed =
+            shard.borrow_mut().place(peer, remote_shard).is_some_and(|p| Rc::ptr_eq(&p.changed, &changed));
         if !is_needed || shared.lifecycle.stopping() {
             return;
         }
-        if shard.borrow().links.is_connected(peer, remote_shard) {
+        if shard.borrow_mut().is_connected(peer, remote_shard) {
             let since = Instant::now();
             changed.notified().await;
             attempt = 0;
@@ -137,7 +135,7 @@ async fn keep_connected(
                 follow(&shard);
                 adopt_dialled(&shard, (peer, remote_shard), session, stream, input);
             }
-            Err(Failure { found: Some(other), .. }) => shard.borrow().links.dial_now(other, 0),
+            Err(Failure { found: Some(other), .. }) => shard.borrow_mut().dial_now(other, 0),
             Err(Failure { why, .. }) => {
                 if logged.len() < REASONS && !logged.contains(&why) {
                     tracing::info!(%peer, local_shard, remote_shard, %why, "no link yet; dialling goes on");
@@ -145,7 +143,7 @@ async fn keep_connected(
                 }
             }
         }
-        if !shard.borrow().links.is_connected(peer, remote_shard) {
+        if !shard.borrow_mut().is_connected(peer, remote_shard) {
             let pause = jittered(pause_ms);
             pause_ms = (pause_ms * 2).min(REDIAL_LAST_MS);
             tokio::select! {

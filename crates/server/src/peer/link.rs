@@ -5,12 +5,12 @@ use crate::{
         BATCHES_AFTER_LOOKS, KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES, LINK_LARGE_BYTES,
         LINK_NEXT_BYTES, LINK_PATIENCE,
     },
-    shard::output::Output,
+    transport::{Output, WriteResult},
 };
 use bytes::Bytes;
 use clockwise_core::message::{Message, MessageRef};
 use clockwise_wire::peer::{BatchWriter, encode_frame};
-use std::{collections::VecDeque, os::fd::BorrowedFd};
+use std::collections::VecDeque;
 
 /// An open connection.
 #[derive(Debug)]
@@ -92,9 +92,21 @@ impl Link {
         &mut self.output
     }
 
-    /// The socket and the bytes that wait for it. Nothing may have been queued since [`Link::output`].
-    pub(super) fn unsent(&self) -> (BorrowedFd<'_>, &[u8]) {
-        self.output.unsent()
+    /// The same without changing it. Nothing may have been queued since [`Link::output`].
+    pub(super) fn framed_output(&self) -> &Output {
+        &self.output
+    }
+
+    /// Writes as much as the socket accepts. Returns how many bytes that was.
+    pub(super) fn write(&mut self) -> (WriteResult, usize) {
+        let (mut result, mut bytes) = self.output().write();
+        // One by one, so that new messages wait behind one large frame only.
+        while result != WriteResult::Broken && self.next_large() && result == WriteResult::Done {
+            let (next, more) = self.output.write();
+            (result, bytes) = (next, bytes + more);
+        }
+        self.output.blocked = result == WriteResult::Blocked;
+        (result, bytes)
     }
 
     /// Marks the link for the next flush. False if it is marked already.
@@ -147,7 +159,7 @@ impl Link {
     }
 
     /// Moves the next large frame into the output if it is its turn.
-    pub(super) fn next_large(&mut self) -> bool {
+    fn next_large(&mut self) -> bool {
         let waits = self.output.waiting() >= LINK_NEXT_BYTES && self.writes < LINK_PATIENCE;
         self.writes = self.writes.saturating_add(1);
         if waits {

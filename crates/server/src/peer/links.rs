@@ -5,15 +5,19 @@
 //! longer be needed. It is then *leaving*: it takes no new messages, but those under way on it arrive.
 
 use super::{
-    link::{Encoded, Link, Unsent},
+    Unsent,
+    link::{Encoded, Link},
     pairs::{Form, Pairing},
 };
-use crate::shard::output::Output;
+use crate::{
+    driver::DriverRef,
+    transport::{Output, WriteResult},
+};
 use clockwise_core::{ids::MemberNumber, message::Message, shard::LinkState};
 use clockwise_wire::peer::batchable;
 use std::{
+    cell::{RefCell, RefMut},
     collections::{BTreeMap, BTreeSet},
-    os::fd::BorrowedFd,
     rc::Rc,
 };
 use tokio::sync::Notify;
@@ -61,7 +65,25 @@ pub(super) struct LinkChange {
     pub(super) concerns_all: bool,
 }
 
-/// See the module.
+/// The links of a shard, as its tasks share them, with the driver that gets what arrives.
+#[derive(Clone)]
+pub(crate) struct LinksRef {
+    pub(super) driver: DriverRef,
+    links: Rc<RefCell<Links>>,
+}
+
+impl LinksRef {
+    pub(crate) fn new(driver: &DriverRef) -> LinksRef {
+        let links = Links::new(driver.borrow().id, driver.borrow().shared.shards);
+        LinksRef { driver: Rc::clone(driver), links: Rc::new(RefCell::new(links)) }
+    }
+
+    pub(crate) fn borrow_mut(&self) -> RefMut<'_, Links> {
+        self.links.borrow_mut()
+    }
+}
+
+/// The connections of one shard to all peers.
 #[derive(Debug)]
 pub(crate) struct Links {
     shard: u16,
@@ -215,9 +237,15 @@ impl Links {
         Some(self.peers.get_mut(&peer)?.places.get_mut(&shard)?.link.as_mut()?.output())
     }
 
-    /// See [`Link::unsent`].
-    pub(crate) fn unsent(&self, peer: MemberNumber, shard: u16) -> Option<(BorrowedFd<'_>, &[u8])> {
-        Some(self.peers.get(&peer)?.places.get(&shard)?.link.as_ref()?.unsent())
+    /// See [`Link::framed_output`].
+    pub(crate) fn framed_output(&self, peer: MemberNumber, shard: u16) -> Option<&Output> {
+        Some(self.peers.get(&peer)?.places.get(&shard)?.link.as_ref()?.framed_output())
+    }
+
+    /// Writes the output of a connected link: see [`Link::write`].
+    pub(crate) fn write(&mut self, peer: MemberNumber, shard: u16) -> (WriteResult, usize) {
+        let place = self.peers.get_mut(&peer).and_then(|peer| peer.places.get_mut(&shard));
+        place.and_then(|place| place.link.as_mut()).expect("the caller has seen its output").write()
     }
 
     /// Appends a message to the link of each receiver. Adds links that were empty to `dirty`, and receivers whose link
@@ -269,12 +297,6 @@ impl Links {
             Err(Unsent::Missing) => append(pairing.detour(self.shard, message.slot)),
             tried => tried,
         }
-    }
-
-    /// Moves a large frame into a link's output if it is its turn. Returns whether there is something new to write.
-    pub(crate) fn next_large(&mut self, peer: MemberNumber, shard: u16) -> bool {
-        let place = self.peers.get_mut(&peer).and_then(|peer| peer.places.get_mut(&shard));
-        place.and_then(|place| place.link.as_mut()).is_some_and(Link::next_large)
     }
 
     /// The bytes of large frames on the link where most are waiting, among the peers for which `counts` is true.

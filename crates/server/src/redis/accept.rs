@@ -1,10 +1,10 @@
 //! Accepts clients on shard 0 and spreads them evenly over the shards.
 
-use super::serve::welcome;
+use super::{Clients, ClientsRef, connection::Connection, welcome};
 use crate::{
+    driver::Driver,
     limits::{ACCEPT_PAUSE_MS, STRANGER_MS},
-    shard::{ShardRef, ShardState},
-    shared::{ConnectionId, Port, Refused, ShardMessage},
+    shared::{Port, Refused, ShardMessage},
     sockets,
 };
 use std::{
@@ -17,8 +17,8 @@ use tokio::{net::TcpListener, time::sleep};
 const TOO_MANY: &str = "ERR max number of clients reached";
 
 /// Accepts until the thread ends.
-pub(crate) async fn accept(shard: ShardRef, listener: TcpListener, port: Port) {
-    let shared = Arc::clone(&shard.borrow().shared);
+pub(crate) async fn accept(shard: ClientsRef, listener: TcpListener, port: Port) {
+    let shared = Arc::clone(&shard.driver.borrow().shared);
     let mut turn = usize::from(port == Port::Plain);
     loop {
         let stream = match listener.accept().await {
@@ -52,43 +52,36 @@ pub(crate) async fn accept(shard: ShardRef, listener: TcpListener, port: Port) {
     }
 }
 
-impl ShardState {
+impl Clients {
     /// Called once a second. If clients were refused since the last call, ends the connections of this shard that have
     /// not authenticated for a while.
-    pub(crate) fn make_room_for_clients(&mut self) {
-        let refused = self.shared.metrics.refused_clients.load(Relaxed);
+    pub(super) fn evict_unauthenticated(&mut self, driver: &mut Driver) {
+        let refused = driver.shared.metrics.refused_clients.load(Relaxed);
         if std::mem::replace(&mut self.refusals_seen, refused) == refused {
             return;
         }
         let now_ms = crate::shared::clock::wall_ms();
-        let is_idle_stranger = |key: &ConnectionId| {
-            let client = self.connections.get(*key);
-            client.is_some_and(|client| {
-                !client.session.authenticated && client.connected_ms + STRANGER_MS < now_ms
-            })
-        };
-        let strangers: Vec<ConnectionId> =
-            self.connections.keys().into_iter().filter(is_idle_stranger).collect();
-        for connection in strangers {
-            self.end_client(
-                connection,
-                "NOAUTH the server is full, and this connection did not say the password",
-            );
+        let is_stale =
+            |client: &Connection| !client.session.authenticated && client.connected_ms + STRANGER_MS < now_ms;
+        let stale: Vec<_> =
+            self.iter().filter(|(_, client)| is_stale(client)).map(|(connection, _)| connection).collect();
+        let text = "NOAUTH the server is full, and this connection did not say the password";
+        for connection in stale {
+            self.with(driver, connection, |handler| handler.close_with_error(text));
         }
     }
 
     /// Ends the newest connections of this shard if the server needs their files for itself.
-    pub(crate) fn give_back_files(&mut self) {
-        let lacking = self.shared.files.lacking().div_ceil(u64::from(self.shared.shards));
+    pub(super) fn give_back_files(&mut self, driver: &mut Driver) {
+        let lacking = driver.shared.files.lacking().div_ceil(u64::from(driver.shared.shards));
         if lacking == 0 {
             return;
         }
-        let ids = self.connections.keys().into_iter();
-        let mut newest: Vec<_> = ids.filter_map(|key| Some((self.connections.get(key)?.id, key))).collect();
+        let mut newest: Vec<_> = self.iter().map(|(connection, client)| (client.id, connection)).collect();
         newest.sort_unstable_by(|(a, _), (b, _)| b.cmp(a));
         for (_, connection) in newest.into_iter().take(usize::try_from(lacking).unwrap_or(usize::MAX)) {
-            self.shared.metrics.refused_clients.fetch_add(1, Relaxed);
-            self.end_client(connection, TOO_MANY);
+            driver.shared.metrics.refused_clients.fetch_add(1, Relaxed);
+            self.with(driver, connection, |handler| handler.close_with_error(TOO_MANY));
         }
     }
 }

@@ -1,149 +1,274 @@
-//! `CLIENT INFO` and `CLIENT LIST`: each connection as a line of Redis' fields. `CLIENT KILL` and `CLIENT UNBLOCK` reach
-//! all connections in the same way.
+//! The client connections of one shard, and the inputs that reach them from the shard: outcomes, ticks, sockets that accept
+//! bytes.
 //!
-//! Every shard describes its own connections, and the shard that was asked joins the lines. Features that do not exist
-//! here (subscriptions, transactions, redirections) are shown as Redis shows them for a connection without any, because
-//! clients' parsers expect every field.
+//! An input names its connection, which may have closed meanwhile. It is looked up here, once; all further code gets a
+//! [`Handler`].
 
-use super::{Connection, Pending, PendingWork, Ready, execute::Start};
+use super::{
+    connection::Connection, counted::UNPARSABLE, handler::Handler, memory::LargeGathers, reads::ReadBatcher,
+};
 use crate::{
-    shard::ShardState,
-    shared::{ConnectionId, Lines, Purpose, RollCall, Seq, ShardMessage, clock::wall_ms},
+    driver::{Admission, Arena, Driver, DriverRef, RequestPart},
+    shared::{ConnectionId, InstallError, Seq, metrics::is_write},
+    transport::{Output, WriteResult},
 };
-use clockwise_wire::{
-    command::{ClientFilter, SlowLogCommand},
-    resp::ReplyWriter,
+use clockwise_core::request::{FastOutcome, Outcome};
+use std::{
+    cell::{RefCell, RefMut},
+    rc::Rc,
 };
-use std::{fmt::Write, os::fd::AsRawFd};
 
-/// Lines that are being collected.
-#[derive(Debug)]
-pub(crate) struct Roll {
-    purpose: Purpose,
-    /// Shards that have not answered.
-    left: u16,
-    lines: Lines,
+/// The clients of a shard, as its tasks share them, with the driver that executes their requests.
+#[derive(Clone)]
+pub(crate) struct ClientsRef {
+    pub(super) driver: DriverRef,
+    clients: Rc<RefCell<Clients>>,
 }
 
-impl ShardState {
-    /// `SLOWLOG`.
-    pub(super) fn slow_log(&mut self, start: Start, command: SlowLogCommand) {
-        let shared = std::sync::Arc::clone(&self.shared);
-        self.say(start, |writer| shared.admin.slow_log.write(command, writer));
-    }
-
-    /// `CLIENT INFO`.
-    pub(super) fn describe_client(&mut self, start: Start) {
-        let now_ms = self.reading.now.mono_ms;
-        let Some(client) = self.connections.get(start.connection) else { return };
-        let line = describe(client, now_ms);
-        self.say(start, |writer| writer.verbatim(line.as_bytes()));
-    }
-
-    /// `CLIENT LIST` and others: asks all shards.
-    pub(super) fn call_roll(&mut self, start: Start, purpose: Purpose) {
-        let roll = Roll { purpose: purpose.clone(), left: self.shared.shards, lines: Lines::new() };
-        let work = PendingWork::Roll(Box::new(roll));
-        let pending = Pending::new(start.kind, self.reading.mono_us, work);
-        let Some(client) = self.connections.get_mut(start.connection) else { return };
-        let seq = client.replies.start(pending, None);
-        let call = RollCall { shard: self.id, connection: start.connection, seq, purpose };
-        self.shared.tell_all(|| ShardMessage::RollCall(Box::new(call.clone())));
-    }
-
-    /// Does this shard's part of a roll call.
-    pub(crate) fn on_roll_call(&mut self, call: &RollCall) {
-        let named = |ids: Vec<u64>| ids.into_iter().map(|id| (id, String::new())).collect();
-        let lines = match &call.purpose {
-            Purpose::List(filter) => self.describe_clients(filter),
-            Purpose::Kill(kill, by) => named(self.kill(kill, *by)),
-            Purpose::Unblock { id, error } => named(self.end_wait(*id, *error)),
+impl ClientsRef {
+    pub(crate) fn new(driver: &DriverRef) -> ClientsRef {
+        let clients = Clients {
+            connections: Arena::new(),
+            queues: Queues::default(),
+            reads: ReadBatcher::default(),
+            refusals_seen: 0,
         };
-        let answer = ShardMessage::Rolled { connection: call.connection, seq: call.seq, lines };
-        self.shared.mailboxes[usize::from(call.shard)].post(answer);
+        ClientsRef { driver: Rc::clone(driver), clients: Rc::new(RefCell::new(clients)) }
     }
 
-    fn describe_clients(&self, filter: &ClientFilter) -> Lines {
-        let now_ms = self.reading.now.mono_ms;
-        let clients = self.connections.keys().into_iter().filter_map(|key| self.connections.get(key));
-        let wanted = clients.filter(|client| match filter {
-            ClientFilter::All | ClientFilter::Normal => true,
-            ClientFilter::Nobody => false,
-            ClientFilter::Ids(ids) => ids.contains(&client.id),
+    pub(crate) fn borrow_mut(&self) -> RefMut<'_, Clients> {
+        self.clients.borrow_mut()
+    }
+}
+
+/// All Redis connections of a shard.
+pub(crate) struct Clients {
+    pub(super) connections: Arena<ConnectionId, Connection>,
+    pub(super) queues: Queues,
+    pub(super) reads: ReadBatcher,
+    /// The number of refused clients when this shard last checked.
+    pub(super) refusals_seen: u64,
+}
+
+/// What the connections of a shard share: mostly lists of those that wait for the next flush or tick.
+#[derive(Default)]
+pub(super) struct Queues {
+    /// Connections with something to write.
+    pub(super) dirty: Vec<ConnectionId>,
+    /// Commands whose replies are rendered: their index in the metrics, and when they started. The flush records how
+    /// long they took.
+    pub(super) ended: Vec<(usize, u64)>,
+    /// Connections that wait in `WAIT`, with the places of their replies.
+    pub(super) waits: Vec<(ConnectionId, Seq)>,
+    /// Commands that overload has held up until the next tick; at most one for each connection.
+    pub(super) retries: Vec<(ConnectionId, Seq)>,
+    /// Connections whose command waits for the end of a pause.
+    pub(super) paused: Vec<ConnectionId>,
+    /// Connections whose command waits for the first routing map.
+    pub(super) map_waits: Vec<ConnectionId>,
+    /// Connections that are to be closed once their last reply is sent.
+    pub(super) leaving: Vec<ConnectionId>,
+    pub(super) large_gathers: LargeGathers,
+    /// The largest recent reply, in bytes; halved every second.
+    pub(super) large_reply: usize,
+    /// Up to this time, in monotonic microseconds, the commands of unauthenticated clients have used up their share of
+    /// the shard's time. Further ones wait until then.
+    pub(super) unauthenticated_until_us: u64,
+}
+
+impl Clients {
+    /// `None` if the connection has closed.
+    #[inline]
+    pub(super) fn handler<'a>(
+        &'a mut self,
+        driver: &'a mut Driver,
+        connection: ConnectionId,
+    ) -> Option<Handler<'a>> {
+        let connections = self.connections.len();
+        let client = self.connections.get_mut(connection)?;
+        Some(Handler { connection, client, driver, queues: &mut self.queues, connections, label: UNPARSABLE })
+    }
+
+    /// Passes an input to a connection. Inputs for a closed connection are dropped.
+    #[inline]
+    pub(super) fn with(
+        &mut self,
+        driver: &mut Driver,
+        connection: ConnectionId,
+        input: impl FnOnce(&mut Handler<'_>),
+    ) {
+        if let Some(mut handler) = self.handler(driver, connection) {
+            input(&mut handler);
+        }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (ConnectionId, &Connection)> {
+        self.connections
+            .keys()
+            .into_iter()
+            .filter_map(|connection| Some((connection, self.connections.get(connection)?)))
+    }
+
+    pub(crate) fn on_outcome(&mut self, driver: &mut Driver, request: RequestPart, outcome: Outcome) {
+        self.with(driver, request.connection, |handler| {
+            handler.on_outcome(request.seq, request.part, outcome)
         });
-        wanted.map(|client| (client.id, describe(client, now_ms))).collect()
     }
 
-    /// The lines of one shard. After the last ones the client gets its answer, sorted by connection number.
-    pub(crate) fn on_rolled(&mut self, connection: ConnectionId, seq: Seq, mut lines: Lines) {
-        let Some(client) = self.connections.get_mut(connection) else { return };
-        let Some(Pending { work: PendingWork::Roll(roll), .. }) = client.replies.get_mut(seq) else { return };
-        roll.lines.append(&mut lines);
-        roll.left -= 1;
-        if roll.left > 0 {
+    pub(crate) fn on_fast_outcome(
+        &mut self,
+        driver: &mut Driver,
+        request: RequestPart,
+        outcome: FastOutcome,
+    ) {
+        self.with(driver, request.connection, |handler| handler.on_fast_outcome(request.seq, outcome));
+    }
+
+    /// A write that has waited may start, or has waited for too long.
+    pub(crate) fn on_admission(
+        &mut self,
+        driver: &mut Driver,
+        connection: ConnectionId,
+        admission: Admission,
+    ) {
+        self.with(driver, connection, |handler| handler.on_admission(admission));
+    }
+
+    /// The answer to a command that the control thread has worked on.
+    pub(crate) fn on_answer(
+        &mut self,
+        driver: &mut Driver,
+        connection: ConnectionId,
+        seq: Seq,
+        result: Result<String, String>,
+    ) {
+        self.with(driver, connection, |handler| handler.on_answer(seq, result));
+    }
+
+    /// The answer to `CW.INSTALL`.
+    pub(crate) fn on_installed(
+        &mut self,
+        driver: &mut Driver,
+        connection: ConnectionId,
+        seq: Seq,
+        result: Result<(), InstallError>,
+    ) {
+        self.with(driver, connection, |handler| handler.on_installed(seq, result));
+    }
+
+    /// Swaps the list of connections with something to write for an empty one.
+    pub(crate) fn swap_dirty(&mut self, empty: &mut Vec<ConnectionId>) {
+        std::mem::swap(&mut self.queues.dirty, empty);
+    }
+
+    pub(crate) fn output(&self, connection: ConnectionId) -> Option<&Output> {
+        self.connections.get(connection).map(|client| &client.output)
+    }
+
+    pub(crate) fn output_mut(&mut self, connection: ConnectionId) -> Option<&mut Output> {
+        self.connections.get_mut(connection).map(|client| &mut client.output)
+    }
+
+    /// Writes as much of an open connection's output as its socket accepts.
+    pub(crate) fn write(&mut self, driver: &mut Driver, connection: ConnectionId) -> WriteResult {
+        let mut handler = self.handler(driver, connection).expect("the caller has seen its output");
+        let (result, bytes) = handler.client.output.write();
+        handler.client.output.blocked = result == WriteResult::Blocked;
+        handler.driver.metrics.client_bytes_out.add(bytes as u64);
+        if bytes > 0 {
+            handler.client.took_ms = handler.driver.reading.now.mono_ms;
+        }
+        handler.after_write();
+        result
+    }
+
+    /// See [`Handler::after_write`].
+    pub(crate) fn after_write(&mut self, driver: &mut Driver, connection: ConnectionId) {
+        self.with(driver, connection, |handler| handler.after_write());
+    }
+
+    /// See [`Handler::disconnect`].
+    pub(crate) fn disconnect(&mut self, driver: &mut Driver, connection: ConnectionId) {
+        self.with(driver, connection, |handler| handler.disconnect());
+    }
+
+    /// Records how long the commands took whose replies are about to be sent.
+    pub(crate) fn record_times(&mut self, driver: &Driver) {
+        for (command, started_us) in self.queues.ended.drain(..) {
+            let took_us = driver.reading.mono_us.saturating_sub(started_us);
+            driver.metrics.commands[command].took_us.add(took_us);
+            match is_write(command) {
+                Some(true) => driver.metrics.writes.record(took_us),
+                Some(false) => driver.metrics.reads.record(took_us),
+                None => {}
+            }
+        }
+    }
+
+    /// Continues the commands that wait for time to pass.
+    pub(crate) fn on_tick(&mut self, driver: &mut Driver) {
+        self.poll_waits(driver);
+        for (connection, seq) in std::mem::take(&mut self.queues.retries) {
+            self.with(driver, connection, |handler| handler.retry(seq));
+        }
+        for connection in std::mem::take(&mut self.queues.leaving) {
+            self.with(driver, connection, |handler| {
+                match !handler.client.broken && handler.client.output.waiting() > 0 {
+                    true => handler.queues.leaving.push(connection),
+                    false => handler.disconnect(),
+                }
+            });
+        }
+        let mut resumed = Vec::new();
+        if !driver.shared.admin.pause.holds(true, driver.reading.now.mono_ms) {
+            resumed.append(&mut self.queues.paused);
+        }
+        if !self.queues.map_waits.is_empty() && driver.shared.topology().is_some() {
+            resumed.append(&mut self.queues.map_waits);
+        }
+        for connection in resumed {
+            self.with(driver, connection, |handler| handler.client.wake());
+        }
+    }
+
+    fn poll_waits(&mut self, driver: &mut Driver) {
+        if self.queues.waits.is_empty() {
             return;
         }
-        let mut lines = std::mem::take(&mut roll.lines);
-        lines.sort_unstable_by_key(|(id, _)| *id);
-        let killed = matches!(roll.purpose, Purpose::Kill(..));
-        let leaves = killed && lines.iter().any(|(id, _)| *id == client.id);
-        let mut bytes = Vec::new();
-        let writer = &mut ReplyWriter::new(&mut bytes, client.session.protocol);
-        match &roll.purpose {
-            Purpose::List(_) => {
-                let text: String = lines.into_iter().map(|(_, line)| line).collect();
-                writer.verbatim(text.as_bytes());
-            }
-            Purpose::Kill(kill, _) if !kill.counted => match lines.is_empty() {
-                true => writer.error("ERR No such client"),
-                false => writer.ok(),
-            },
-            Purpose::Kill(..) | Purpose::Unblock { .. } => writer.integer(lines.len() as i64),
-        }
-        let may_leave = client.takes_reply(bytes.len());
-        let next = client.replies.finish(seq, may_leave, bytes.len(), |_| Ready::Bytes(bytes));
-        self.render(connection, next);
-        if leaves {
-            self.leave_after_reply(connection);
+        let mut waits = std::mem::take(&mut self.queues.waits);
+        waits.retain(|&(connection, seq)| {
+            self.handler(driver, connection).is_some_and(|mut handler| !handler.poll_wait(seq))
+        });
+        driver.metrics.traffic.blocked.set(waits.len() as u64);
+        self.queues.waits = waits;
+    }
+
+    /// Called once a second.
+    pub(crate) fn on_second(&mut self, driver: &mut Driver) {
+        self.queues.large_reply /= 2;
+        self.give_back_files(driver);
+        self.evict_unauthenticated(driver);
+    }
+
+    /// Whether no connection needs the next tick.
+    pub(crate) fn rests(&self, driver: &Driver) -> bool {
+        let Queues { waits, retries, paused, map_waits, leaving, large_gathers, .. } = &self.queues;
+        waits.is_empty() && retries.is_empty() && paused.is_empty() && map_waits.is_empty() && leaving.is_empty() && large_gathers.is_empty()
+// Clients whose memory is counted are checked with every tick.
+&& driver.shared.client_memory.held() == 0
+    }
+
+    /// The server stops: only commands that have begun may still start requests.
+    pub(crate) fn stop(&mut self) {
+        for connection in self.connections.keys() {
+            let client = self.connections.get_mut(connection).expect("it was just listed");
+            client.begun_before_stop = client.last_begun();
+            client.wake();
         }
     }
-}
 
-fn describe(client: &Connection, now_ms: u64) -> String {
-    let session = &client.session;
-    let text = String::from_utf8_lossy;
-    let socket = client.output.socket();
-    let local = socket.local_addr().map_or_else(|_| String::new(), |local| local.to_string());
-    let waiting = client.output.waiting();
-    let queued = session.transaction.as_ref().map(|transaction| transaction.len());
-    let commands = queued.map_or(-1, |commands| i64::try_from(commands).unwrap_or(i64::MAX));
-    let mut line = format!(
-        "id={} addr={} laddr={local} fd={} name={} age={} idle={} flags={} db=0 sub=0 psub=0 ssub=0 \
-         multi={commands}",
-        client.id,
-        client.remote,
-        socket.as_ref().as_ref().as_raw_fd(),
-        text(&session.name),
-        wall_ms().saturating_sub(client.connected_ms) / 1000,
-        now_ms.saturating_sub(client.active_ms) / 1000,
-        if commands < 0 { "N" } else { "x" },
-    );
-    write!(
-        line,
-        " qbuf={} qbuf-free=0 argv-mem=0 multi-mem=0 rbs={} rbp={} obl=0 oll={} omem={waiting} \
-         tot-mem={} events={} cmd={} user=default redir=-1 resp={} lib-name={} lib-ver={}",
-        client.input,
-        client.output.held(),
-        client.output.held(),
-        u8::from(waiting > 0),
-        client.held(),
-        if client.output.blocked { "rw" } else { "r" },
-        client.last_command,
-        session.protocol.number(),
-        text(&session.library),
-        text(&session.library_version),
-    )
-    .expect("writing to a string cannot fail");
-    line.push('\n');
-    line
+    /// Whether no command is in flight and every reply is written.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.iter().all(|(_, client)| client.is_idle() && !client.is_writing())
+    }
 }

@@ -9,26 +9,27 @@
 //! not authenticated is never owed more than a few KiB.
 
 use super::{
-    clients::Roll,
+    client_control::ClientList,
     gather::Gather,
     reads::Reader,
     render::Shape,
     replies::ReplyQueue,
+    reply_mode::Silence,
     routing::ClientMap,
-    silence::Silence,
+    scan::KeyScan,
     steps::PendingSteps,
     transaction::Transaction,
     wait::{PendingWait, Written},
-    walk::Walk,
 };
 use crate::{
+    driver::{Admission, ReplySize},
     limits::{
         COLD_REPLY_BYTES, CONNECTION_OPERATIONS, CONNECTION_READS, CONNECTION_REPLY_BYTES,
         FOREIGN_REPLY_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_HARD_BYTES, OUTPUT_SOFT_BYTES, SMALL_REPLY_BYTES,
         UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
     },
-    shard::{Expected, Turn, output::Output},
-    shared::{Port, Seq, metrics::is_write},
+    shared::{Port, Seq, Shared, metrics::is_write},
+    transport::{Output, Transport},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -41,7 +42,6 @@ use clockwise_wire::{
     resp::Protocol,
 };
 use std::{net::SocketAddr, task::Waker};
-use tokio::net::tcp::OwnedWriteHalf;
 
 /// The settings of a connection.
 #[derive(Clone, Debug)]
@@ -63,6 +63,26 @@ pub(crate) struct Session {
     pub(crate) watched: Watched,
     /// Which replies are not sent.
     pub(crate) silence: Silence,
+}
+
+impl Session {
+    /// The session of a new connection.
+    pub(super) fn new(shared: &Shared) -> Session {
+        let settings = &shared.settings;
+        Session {
+            protocol: Protocol::Resp2,
+            authenticated: settings.password.is_none(),
+            name: Vec::new(),
+            library: Vec::new(),
+            library_version: Vec::new(),
+            read: settings.read_level,
+            write: settings.write_level,
+            timeout_ms: settings.timeout_ms,
+            transaction: None,
+            watched: Watched::default(),
+            silence: Silence::default(),
+        }
+    }
 }
 
 // An idle connection must use too little memory to be counted: shards do not rest while any connection is counted.
@@ -94,11 +114,11 @@ pub(crate) enum PendingWork {
     /// Several requests.
     Many(Box<Gather>),
     /// `CLIENT LIST`.
-    Roll(Box<Roll>),
+    ClientList(Box<ClientList>),
     /// `WAIT`.
     Wait(Box<PendingWait>),
     /// `SCAN`, `KEYS`, `RANDOMKEY`, `FLUSHALL`.
-    Walk(Box<Walk>),
+    KeyScan(Box<KeyScan>),
     /// Several requests, one after another.
     Steps(Box<PendingSteps>),
 }
@@ -109,8 +129,8 @@ impl PendingWork {
         match self {
             PendingWork::Many(gather) => Some(gather),
             PendingWork::Wait(waiter) => waiter.reads.as_mut().map(|(_, gather)| gather),
-            PendingWork::Walk(walk) => walk.deletes.as_mut(),
-            PendingWork::One(_) | PendingWork::Roll(_) | PendingWork::Steps(_) => None,
+            PendingWork::KeyScan(walk) => walk.deletes.as_mut(),
+            PendingWork::One(_) | PendingWork::ClientList(_) | PendingWork::Steps(_) => None,
         }
     }
 }
@@ -179,7 +199,7 @@ fn record_bytes(record: &Record) -> usize {
     values.sum()
 }
 
-/// See the module.
+/// The state of one client connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
     /// As in `CLIENT ID`.
@@ -199,7 +219,7 @@ pub(crate) struct Connection {
     /// A write has started since the last read from the socket.
     pub(crate) wrote: bool,
     /// Whether the next write may start.
-    pub(crate) turn: Turn,
+    pub(crate) admission: Admission,
     /// How long that write has waited, in milliseconds.
     pub(crate) waited_ms: u64,
     /// The place of the last write that later ones of its key must wait for: any but a plain `SET`.
@@ -240,7 +260,7 @@ impl Connection {
         id: u64,
         port: Port,
         remote: SocketAddr,
-        socket: OwnedWriteHalf,
+        transport: Transport,
         session: Session,
         map_number: u64,
     ) -> Connection {
@@ -251,12 +271,12 @@ impl Connection {
             connected_ms: crate::shared::clock::wall_ms(),
             session,
             reader: None,
-            output: Output::to_client(socket),
+            output: Output::to_client(transport),
             replies: ReplyQueue::new(),
             barrier: None,
             resume: None,
             wrote: false,
-            turn: Turn::None,
+            admission: Admission::None,
             waited_ms: 0,
             last_change: None,
             begun_before_stop: None,
@@ -334,7 +354,7 @@ impl Connection {
         let gathered =
             self.barrier.and_then(|seq| self.replies.get(seq)).map_or(0, |pending| match &pending.work {
                 PendingWork::Many(gather) => gather.held(),
-                PendingWork::Walk(walk) => walk.held(),
+                PendingWork::KeyScan(walk) => walk.held(),
                 PendingWork::Steps(steps) => steps.held(),
                 _ => 0,
             });
@@ -367,9 +387,9 @@ impl Connection {
     pub(crate) fn is_writing(&self) -> bool {
         let writes = |pending: &Pending| match &pending.work {
             PendingWork::Many(_) => is_write(pending.command) == Some(true),
-            PendingWork::Walk(walk) => walk.is_flush(),
+            PendingWork::KeyScan(walk) => walk.is_flush(),
             PendingWork::Steps(_) => true,
-            PendingWork::One(_) | PendingWork::Roll(_) | PendingWork::Wait(_) => false,
+            PendingWork::One(_) | PendingWork::ClientList(_) | PendingWork::Wait(_) => false,
         };
         self.due.is_some() || self.barrier.and_then(|seq| self.replies.get(seq)).is_some_and(writes)
     }
@@ -386,11 +406,11 @@ impl Connection {
     }
 
     /// Estimates the size of the reply to a request. `large` is the largest recent reply of the shard.
-    pub(crate) fn estimate(&self, expected: Expected, large: usize) -> usize {
+    pub(crate) fn estimate(&self, expected: ReplySize, large: usize) -> usize {
         match expected {
-            Expected::Known(bytes) => bytes,
-            Expected::Cold => self.usual_reply.max(COLD_REPLY_BYTES),
-            Expected::Foreign => {
+            ReplySize::Known(bytes) => bytes,
+            ReplySize::Cold => self.usual_reply.max(COLD_REPLY_BYTES),
+            ReplySize::Foreign => {
                 let least = large.clamp(FOREIGN_REPLY_BYTES, COLD_REPLY_BYTES);
                 self.usual_reply.max(least)
             }

@@ -12,110 +12,140 @@
 //!
 //! Every shard counts its own connections after each write to a socket, and leaves out those that use very little.
 
-use super::{Connection, Pending, PendingWork};
-use crate::{
-    limits::{
-        CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, GATHER_PATIENCE_MS, OUTPUT_CROWDED_BYTES, SLOWED_MS,
-        STALLED_MS, UNCOUNTED_BYTES,
-    },
-    shard::{ShardState, output::Writer},
-    shared::{ConnectionId, Seq},
+use super::{
+    Clients,
+    connection::{Connection, Pending, PendingWork},
 };
-use clockwise_wire::{limits::COMMAND_BYTES, resp::ReplyWriter};
+use crate::{
+    driver::Driver,
+    limits::{
+        CLIENT_MEMORY_EXCESS, GATHER_PATIENCE_MS, OUTPUT_CROWDED_BYTES, SLOWED_MS, STALLED_MS,
+        UNCOUNTED_BYTES,
+    },
+    shared::{ClientMemory, ConnectionId, Seq},
+};
+use clockwise_wire::limits::COMMAND_BYTES;
 use std::sync::atomic::Ordering::Relaxed;
 
-impl ShardState {
-    /// Updates the counted memory of a connection.
-    pub(crate) fn account(&mut self, connection: ConnectionId) {
-        let Some(client) = self.connections.get_mut(connection) else { return };
-        let held = client.held();
+impl Connection {
+    /// Updates the counted memory of the connection.
+    pub(super) fn account(&mut self, memory: &ClientMemory) {
+        let held = self.held();
         let counted = if held < UNCOUNTED_BYTES { 0 } else { held };
-        let is_news = counted.abs_diff(client.charged) >= UNCOUNTED_BYTES;
-        if is_news || (counted == 0 && client.charged > 0) {
-            self.shared.client_memory.change(client.charged, counted);
-            client.charged = counted;
+        if counted.abs_diff(self.charged) >= UNCOUNTED_BYTES || (counted == 0 && self.charged > 0) {
+            memory.change(self.charged, counted);
+            self.charged = counted;
         }
     }
 
-    /// Notes how many bytes of a client's input wait to be executed.
-    pub(super) fn note_input(&mut self, connection: ConnectionId, bytes: usize) {
-        let Some(client) = self.connections.get_mut(connection) else { return };
-        let before = std::mem::replace(&mut client.input, bytes);
-        if before.max(bytes) >= UNCOUNTED_BYTES {
-            self.account(connection);
+    /// Notes how many bytes of the client's input wait to be executed.
+    pub(super) fn note_input(&mut self, memory: &ClientMemory, bytes: usize) {
+        if std::mem::replace(&mut self.input, bytes).max(bytes) >= UNCOUNTED_BYTES {
+            self.account(memory);
         }
     }
 
-    /// Whether a connection may read more of a large command, of which `bytes` have arrived.
-    pub(super) fn may_read_on(&mut self, connection: ConnectionId, bytes: usize, waited: bool) -> bool {
-        self.note_input(connection, bytes);
-        let now_ms = self.reading.now.mono_ms;
-        let client = self.connections.get(connection).filter(|client| !client.broken);
-        let to_come = COMMAND_BYTES.saturating_sub(bytes);
-        client.is_none_or(|client| self.shared.client_memory.may_go_on(client.id, to_come, waited, now_ms))
+    /// Whether the connection may read more of a large command, of which `bytes` have arrived.
+    pub(super) fn may_read_on(&mut self, driver: &Driver, bytes: usize, waited: bool) -> bool {
+        let memory = &driver.shared.client_memory;
+        self.note_input(memory, bytes);
+        self.broken
+            || memory.may_go_on(
+                self.id,
+                COMMAND_BYTES.saturating_sub(bytes),
+                waited,
+                driver.reading.now.mono_ms,
+            )
     }
 
-    /// A connection is closed, and its memory is free.
-    pub(super) fn release(&self, client: &Connection) {
-        self.shared.client_memory.change(client.charged, 0);
-        self.shared.client_memory.gathered(client.id);
+    /// The connection is closed, and its memory is free.
+    pub(super) fn release(&self, memory: &ClientMemory) {
+        memory.change(self.charged, 0);
+        memory.gathered(self.id);
     }
+}
 
-    /// Continues with large replies that had to wait for others.
-    pub(crate) fn gather_on(&mut self) {
-        let now_ms = self.reading.now.mono_ms;
-        let waiting = std::mem::take(&mut self.large_gathers);
-        let before = waiting.len();
-        for (connection, seq) in waiting {
-            self.start_parts(connection, seq);
-        }
-        let held = self.shared.client_memory.held();
-        if self.large_gathers.len() < before || before == 0 {
-            (self.gathered_ms, self.clients_read_ms) = (now_ms, now_ms);
-        } else if held < self.clients_held {
-            self.clients_read_ms = now_ms;
-        }
-        self.clients_held = held;
+/// Commands over several keys with large replies, which wait until other such commands are done.
+#[derive(Default)]
+pub(super) struct LargeGathers {
+    waiting: Vec<(ConnectionId, Seq)>,
+    /// When one of them last continued, in monotonic milliseconds.
+    continued_ms: u64,
+    /// When clients last read replies while these waited, in monotonic milliseconds.
+    clients_read_ms: u64,
+    /// The memory of all clients at the last tick, in bytes.
+    clients_bytes: usize,
+}
+
+impl LargeGathers {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
     }
 
     /// Whether a large reply must wait for others. This is checked again with every answer and every tick.
-    pub(super) fn must_wait(&mut self, connection: ConnectionId, seq: Seq) -> bool {
-        let now_ms = self.reading.now.mono_ms;
+    pub(super) fn must_wait(
+        &mut self,
+        connection: ConnectionId,
+        client: &Connection,
+        seq: Seq,
+        driver: &Driver,
+    ) -> bool {
+        let now_ms = driver.reading.now.mono_ms;
         // As long as clients read their replies, memory will become free.
         let waited =
-            self.clients_read_ms + GATHER_PATIENCE_MS < now_ms || self.gathered_ms + SLOWED_MS < now_ms;
-        let Some(client) = self.connections.get(connection) else { return false };
+            self.clients_read_ms + GATHER_PATIENCE_MS < now_ms || self.continued_ms + SLOWED_MS < now_ms;
+
         let Some(Pending { work: PendingWork::Many(gather), .. }) = client.replies.get(seq) else {
             return false;
         };
         if gather.held() <= OUTPUT_CROWDED_BYTES
-            || self.shared.client_memory.may_go_on(client.id, gather.to_come(), waited, now_ms)
+            || driver.shared.client_memory.may_go_on(client.id, gather.to_come(), waited, now_ms)
         {
             return false;
         }
         if gather.running() == 0 {
-            self.large_gathers.push((connection, seq));
+            self.waiting.push((connection, seq));
         }
         true
+    }
+}
+
+impl Clients {
+    /// Called with each tick: closes the largest connections if the limit is exceeded, and continues large replies.
+    pub(crate) fn limit_memory(&mut self, driver: &mut Driver) {
+        self.close_largest(driver);
+        let now_ms = driver.reading.now.mono_ms;
+        let waiting = std::mem::take(&mut self.queues.large_gathers.waiting);
+        let before = waiting.len();
+        for (connection, seq) in waiting {
+            self.with(driver, connection, |handler| handler.start_parts(seq));
+        }
+        let (gathers, bytes) = (&mut self.queues.large_gathers, driver.shared.client_memory.held());
+        if gathers.waiting.len() < before || before == 0 {
+            (gathers.continued_ms, gathers.clients_read_ms) = (now_ms, now_ms);
+        } else if bytes < gathers.clients_bytes {
+            gathers.clients_read_ms = now_ms;
+        }
+        gathers.clients_bytes = bytes;
     }
 
     /// Closes the largest connections of this shard while the limit is exceeded. The shards compare their largest ones
     /// between two ticks.
-    pub(crate) fn bound_client_memory(&mut self) {
-        let memory = &self.shared.client_memory;
-        let mine = &memory.largest[usize::from(self.id)];
+    fn close_largest(&mut self, driver: &mut Driver) {
+        let memory = &driver.shared.client_memory;
+        let mine = &memory.largest[usize::from(driver.id)];
         let mut excess = memory.excess();
         if excess == 0 {
             mine.store(0, Relaxed);
             return;
         }
         // A closed connection that finishes a command will free its memory: no other one is closed in its place.
-        let all = self.connections.keys().into_iter().filter_map(|key| self.connections.get(key));
+        let all = self.iter().map(|(_, client)| client);
         excess = excess.saturating_sub(all.filter(|client| client.broken).map(|client| client.charged).sum());
         let keys = self.connections.keys().into_iter();
         // Clients that read come last. None of them is closed if the limit is only slightly exceeded, because they will
         // soon have read enough.
-        let now_ms = self.reading.now.mono_ms;
+        let now_ms = driver.reading.now.mono_ms;
         let is_little = excess <= memory.most / CLIENT_MEMORY_EXCESS;
         // A client without waiting replies has nothing to read.
         let is_stalled =
@@ -139,48 +169,27 @@ impl ShardState {
                 return;
             }
             excess = excess.saturating_sub(held);
-            self.end_for_memory(connection);
+            self.end_for_memory(driver, connection);
         }
     }
 
     /// Closes a connection that uses too much memory. Replies that are not rendered yet are dropped.
-    fn end_for_memory(&mut self, connection: ConnectionId) {
-        let most = self.shared.client_memory.most;
-        let Some(client) = self.connections.get_mut(connection) else { return };
+    fn end_for_memory(&mut self, driver: &mut Driver, connection: ConnectionId) {
+        let most = driver.shared.client_memory.most;
+        let client = self.connections.get(connection).expect("the caller has just listed it");
         if !client.ended {
             tracing::warn!(
                 remote = %client.remote,
                 held = client.charged,
                 "a client is disconnected: all clients together hold more than --client-memory, and this one most"
             );
-            self.metrics.slow_clients.one();
+            driver.metrics.slow_clients.one();
         }
         let text = format!(
             "ERR client memory exceeded: all connections together may hold {most} bytes of unread replies and waiting \
              commands (--client-memory), and this one held most; the connection is closed. Commands without a reply may \
              or may not have been applied: read replies while you send, or send fewer commands at a time"
         );
-        self.end_client(connection, &text);
-    }
-
-    /// Closes a connection with an error in place of its next reply. Replies that are not rendered yet are dropped. If
-    /// much is already rendered, the socket is closed at once, without the error.
-    pub(super) fn end_client(&mut self, connection: ConnectionId, text: &str) {
-        let Some(client) = self.connections.get_mut(connection) else { return };
-        if client.ended || client.output.waiting() > CONNECTION_REPLY_BYTES {
-            return self.break_off(Writer::Client(connection));
-        }
-        if client.is_writing() {
-            // The command is finished without its client, whose later replies must not follow the error.
-            ReplyWriter::new(client.output.buffer(), client.session.protocol).error(text);
-            client.output.write();
-            return self.break_off(Writer::Client(connection));
-        }
-        client.end();
-        self.shared.client_memory.gathered(client.id);
-        ReplyWriter::new(client.output.buffer(), client.session.protocol).error(text);
-        client.wake();
-        self.touch_client(connection);
-        self.account(connection);
+        self.with(driver, connection, |handler| handler.close_with_error(&text));
     }
 }

@@ -1,18 +1,14 @@
 //! Renders outcomes as replies in a connection's output, and counts them.
 
 use super::{
-    Pending, PendingWork, Ready,
+    connection::{Pending, PendingWork, Ready},
     failure::Failure,
     gather::{Gather, GatherKind},
+    handler::Handler,
 };
 use crate::{
     limits::CLIENT_READ_BYTES,
-    shard::ShardState,
-    shared::{
-        ConnectionId,
-        clock::Reading,
-        metrics::{ShardMetrics, is_write},
-    },
+    shared::{clock::Reading, metrics::ShardMetrics},
     shown::{ShownVersion, Viewer, bytes_of, rest_ms},
 };
 use bytes::Bytes;
@@ -67,33 +63,32 @@ pub(crate) enum Shape {
 
 /// What is needed to render replies, besides the outcomes.
 #[derive(Debug)]
-struct Stage<'a> {
+struct RenderContext<'a> {
     layout: Option<&'a Layout>,
     clock_threshold: usize,
     metrics: &'a ShardMetrics,
     reading: Reading,
 }
 
-impl ShardState {
+impl Handler<'_> {
     /// Renders a reply and the replies that waited for it, as far as the output has room. `next` is `None` if the reply
     /// itself must wait.
-    pub(crate) fn render(&mut self, connection: ConnectionId, mut next: Option<Ready>) {
-        let Some(client) = self.connections.get_mut(connection) else { return };
+    pub(super) fn render(&mut self, mut next: Option<Ready>) {
         if next.is_none() {
             // A read may have waited for this very write.
-            client.wake();
-            return self.account(connection);
+            self.client.wake();
+            return self.account();
         }
-        let stage = Stage {
-            layout: self.core.as_ref().map(|core| &**core.layout()),
-            clock_threshold: self.shared.settings.clock_threshold,
-            metrics: &self.metrics,
-            reading: self.reading,
+        let stage = RenderContext {
+            layout: self.driver.core().map(|core| &**core.layout()),
+            clock_threshold: self.driver.shared.settings.clock_threshold,
+            metrics: &self.driver.metrics,
+            reading: self.driver.reading,
         };
-        let protocol = client.session.protocol;
-        let ended = &mut self.ended;
+        let protocol = self.client.session.protocol;
+        let ended = &mut self.queues.ended;
         while let Some(ready) = next {
-            let (out, expected) = (client.output.buffer(), ready.bytes());
+            let (out, expected) = (self.client.output.buffer(), ready.bytes());
             if expected > CLIENT_READ_BYTES {
                 // A buffer that grows by itself takes up to twice the room.
                 out.reserve_exact(expected + expected / 64);
@@ -123,46 +118,33 @@ impl ShardState {
                 }
                 Ready::One(..) | Ready::Many(_) => None,
             };
-            self.metrics.traffic.replied(&out[begin..]);
+            self.driver.metrics.traffic.replied(&out[begin..]);
             if let Some((pending, verdict)) = counted {
                 stage.count(pending, verdict);
                 ended.push((pending.command, pending.started_us));
-                let now_us = self.reading.mono_us;
-                self.shared.admin.slow_log.note(
+                let now_us = self.driver.reading.mono_us;
+                self.driver.shared.admin.slow_log.note(
                     pending.command,
                     &pending.key,
                     now_us.saturating_sub(pending.started_us),
-                    client.remote,
-                    &client.session.name,
+                    self.client.remote,
+                    &self.client.session.name,
                 );
             }
             // For a command over several keys, the size per key.
-            let bytes = (client.output.buffer().len() - begin) / parts;
-            if client.is_silent() {
-                client.output.buffer().truncate(begin);
+            let bytes = (self.client.output.buffer().len() - begin) / parts;
+            if self.client.is_silent() {
+                self.client.output.buffer().truncate(begin);
             }
-            client.replied(bytes);
-            self.large_reply = self.large_reply.max(bytes);
-            next = client.next_reply();
+            self.client.replied(bytes);
+            self.queues.large_reply = self.queues.large_reply.max(bytes);
+            next = self.client.next_reply();
         }
-        self.touch_client(connection);
-    }
-
-    /// Records how long the commands took whose replies are about to be sent.
-    pub(crate) fn record_times(&mut self) {
-        for (command, started_us) in self.ended.drain(..) {
-            let took_us = self.reading.mono_us.saturating_sub(started_us);
-            self.metrics.commands[command].took_us.add(took_us);
-            match is_write(command) {
-                Some(true) => self.metrics.writes.record(took_us),
-                Some(false) => self.metrics.reads.record(took_us),
-                None => {}
-            }
-        }
+        self.mark_dirty();
     }
 }
 
-impl Stage<'_> {
+impl RenderContext<'_> {
     fn viewer(&self) -> Viewer<'_> {
         let wall_ms = self.reading.now.wall_ms;
         Viewer { layout: self.layout, clock_threshold: self.clock_threshold, wall_ms }
@@ -203,7 +185,7 @@ fn fail(failure: Failure, writer: &mut ReplyWriter<'_>) -> Verdict {
 }
 
 /// Writes the reply to a command with one request.
-fn one(shape: &Shape, outcome: &Outcome, stage: &Stage<'_>, writer: &mut ReplyWriter<'_>) -> Verdict {
+fn one(shape: &Shape, outcome: &Outcome, stage: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) -> Verdict {
     if let Some(failure) = Failure::of(outcome) {
         return fail(failure, writer);
     }
@@ -340,7 +322,7 @@ fn receipt(receipt: &Receipt, writer: &mut ReplyWriter<'_>) {
 }
 
 /// Four fields: `context`, `values`, `tombstone`, `receipt`.
-fn versions(key: &[u8], read: &ReadAnswer, stage: &Stage<'_>, writer: &mut ReplyWriter<'_>) {
+fn versions(key: &[u8], read: &ReadAnswer, stage: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
     let live = stage.viewer().live(&read.record);
     field("context", writer);
     let token = read.record.token();
@@ -383,7 +365,12 @@ fn clock_and_time(shown: &ShownVersion<'_>, writer: &mut ReplyWriter<'_>) {
 }
 
 /// Two fields: `context`, `receipt`.
-fn written_context(key: &[u8], written: &WriteAnswer, stage: &Stage<'_>, writer: &mut ReplyWriter<'_>) {
+fn written_context(
+    key: &[u8],
+    written: &WriteAnswer,
+    stage: &RenderContext<'_>,
+    writer: &mut ReplyWriter<'_>,
+) {
     field("context", writer);
     context_of(
         stage.layout.and_then(|it| written.reply.token().seal(&it.spec().token_key, key).ok()),
@@ -393,7 +380,7 @@ fn written_context(key: &[u8], written: &WriteAnswer, stage: &Stage<'_>, writer:
     receipt(&written.receipt, writer);
 }
 
-fn explain(key: &[u8], explanation: &Explanation, stage: &Stage<'_>, writer: &mut ReplyWriter<'_>) {
+fn explain(key: &[u8], explanation: &Explanation, stage: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
     writer.map(4);
     field("key", writer);
     writer.bulk(key);
@@ -411,7 +398,7 @@ fn explain(key: &[u8], explanation: &Explanation, stage: &Stage<'_>, writer: &mu
 fn explain_one(
     (slot, key): (Slot, &[u8]),
     holding: &Holding,
-    stage: &Stage<'_>,
+    stage: &RenderContext<'_>,
     writer: &mut ReplyWriter<'_>,
 ) {
     writer.map(10);

@@ -3,12 +3,7 @@
 //!
 //! Only requests that were certainly not applied are sent again. A command that makes no progress for long fails.
 
-use super::PendingWork;
-use crate::{
-    limits::SLOWED_MS,
-    shard::ShardState,
-    shared::{ConnectionId, Seq},
-};
+use crate::limits::SLOWED_MS;
 use bytes::Bytes;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
@@ -104,33 +99,5 @@ impl Resend {
     /// Memory besides keys and values.
     pub(super) fn held(&self) -> usize {
         self.sent.len() * size_of::<(KeyWrite, bool)>()
-    }
-}
-
-impl ShardState {
-    /// Lets the commands go on that overload has held up; called with each tick.
-    pub(crate) fn resend_refused(&mut self) {
-        for (connection, seq) in std::mem::take(&mut self.resting) {
-            self.go_on(connection, seq);
-        }
-    }
-
-    fn go_on(&mut self, connection: ConnectionId, seq: Seq) {
-        let Some(pending) = self.connections.get_mut(connection).and_then(|it| it.replies.get_mut(seq))
-        else {
-            return;
-        };
-        match &mut pending.work {
-            PendingWork::Steps(_) => self.send_step(connection, seq),
-            PendingWork::Walk(walk) if walk.deletes.is_none() => self.list_again(connection, seq),
-            work => {
-                let Some(gather) = work.gather() else { return };
-                gather.resend.wake();
-                if gather.is_finished() {
-                    return self.gathered(connection, seq);
-                }
-                self.start_parts(connection, seq);
-            }
-        }
     }
 }

@@ -6,11 +6,10 @@
 //! Scripts of `SCRIPT LOAD` are kept apart from those of `EVAL`, so that a client that writes its values into the source cannot
 //! push them out. The message between servers does not tell the kind: a loaded script is sent twice, any other one once.
 
-use super::execute::Start;
 use crate::{
+    driver::Driver,
     limits::SCRIPTS_BYTES,
-    shard::ShardState,
-    shared::{ConnectionId, ShardMessage},
+    shared::{ShardMessage, Shared},
 };
 use bytes::Bytes;
 use clockwise_core::gossip::ProtocolLevel;
@@ -22,21 +21,29 @@ use clockwise_wire::{
 };
 use std::sync::atomic::Ordering::Relaxed;
 
-impl ShardState {
-    /// Whether a script of this connection is run now: not without authentication, and not while commands are queued.
-    pub(super) fn runs_scripts(&self, connection: ConnectionId) -> bool {
-        let session = self.connections.get(connection).map(|client| &client.session);
-        session.is_some_and(|session| session.authenticated && session.transaction.is_none())
+fn answer(reply: Reply) -> Command {
+    Command::Answer { name: "eval", reply }
+}
+
+/// Turns script commands into changes and answers, with the scripts that this server knows.
+pub(super) struct ScriptRunner<'a> {
+    shared: &'a Shared,
+    wall_ms: u64,
+}
+
+impl ScriptRunner<'_> {
+    pub(super) fn new(driver: &Driver) -> ScriptRunner<'_> {
+        ScriptRunner { shared: &driver.shared, wall_ms: driver.reading.now.wall_ms }
     }
 
     /// The command that runs a script: a change of its key, or the answer, if it names no key or cannot be run.
-    pub(super) fn script_command(&self, eval: Eval) -> Command {
-        clockwise_script::begin_in(self.reading.now.wall_ms);
-        self.script_command_in_time(eval)
+    pub(super) fn command(&self, eval: Eval) -> Command {
+        clockwise_script::begin_in(self.wall_ms);
+        self.command_in_time(eval)
     }
 
     /// The same in the time that earlier scripts have left.
-    pub(super) fn script_command_in_time(&self, eval: Eval) -> Command {
+    pub(super) fn command_in_time(&self, eval: Eval) -> Command {
         let (has_text, once) = (matches!(eval.source, Source::Text(_)), eval.once);
         let script = match self.source(&eval.source).and_then(|text| eval.with_text(text)) {
             Ok(script) => script,
@@ -49,7 +56,7 @@ impl ShardState {
             }
         }
         if script.keys == 0 {
-            let (said, _no_key) = clockwise_script::run(&script, None, self.reading.now.wall_ms);
+            let (said, _no_key) = clockwise_script::run(&script, None, self.wall_ms);
             return answer(said.into_reply());
         }
         let (key, change) = (script.key.clone(), Change::Run(script));
@@ -94,26 +101,23 @@ impl ShardState {
     }
 
     /// `SCRIPT`.
-    pub(super) fn script(&mut self, start: Start, command: ScriptCommand) {
-        let shared = std::sync::Arc::clone(&self.shared);
-        let scripts = &shared.admin.scripts;
+    pub(super) fn administer(&self, command: ScriptCommand) -> Reply {
+        let scripts = &self.shared.admin.scripts;
         match command {
             ScriptCommand::Load(text) => match self.load_script(&text) {
-                Ok(digest) => self.say(start, |writer| writer.bulk(digest.as_bytes())),
-                Err(error) => self.say(start, |writer| writer.error(&error)),
+                Ok(digest) => Reply::Bulk(digest.into()),
+                Err(error) => Reply::Error(error.into()),
             },
-            ScriptCommand::Exists(digests) => self.say(start, |writer| {
-                writer.array(digests.len());
-                digests.iter().for_each(|digest| writer.integer(i64::from(scripts.find(digest).is_some())));
-            }),
+            ScriptCommand::Exists(digests) => Reply::Array(
+                digests
+                    .iter()
+                    .map(|digest| Reply::Integer(i64::from(scripts.find(digest).is_some())))
+                    .collect(),
+            ),
             ScriptCommand::Flush => {
                 scripts.flush();
-                self.say(start, |writer| writer.ok());
+                Reply::Simple("OK".into())
             }
         }
     }
-}
-
-fn answer(reply: Reply) -> Command {
-    Command::Answer { name: "eval", reply }
 }

@@ -3,23 +3,20 @@
 //! [`Steps`] says what each needs next. Later commands of the connection wait for all of it.
 
 use super::{
-    Failure, Pending, PendingWork, Ready,
-    execute::Start,
+    connection::{Pending, PendingWork},
+    failure::Failure,
+    handler::{Counted, Handler},
     resend::has_patience,
     transaction::{Form, Transaction},
-    watch::{sighting, valued},
+    watch::{majority_level, sighting, valued, watch_level},
 };
-use crate::{
-    limits::WATCHED_KEYS,
-    shard::{Requester, ShardState},
-    shared::{ConnectionId, Seq},
-};
+use crate::{limits::WATCHED_KEYS, shared::Seq};
 use bytes::Bytes;
-use clockwise_core::request::{Op, Outcome, Rejected, Request};
+use clockwise_core::request::{Detail, Op, Outcome, Rejected, Request};
 use clockwise_wire::{
     change::Said,
     command::{Step, Stepped, Steps},
-    resp::{Reply, ReplyWriter},
+    resp::Reply,
 };
 
 /// A command that has not done all its steps.
@@ -98,39 +95,36 @@ impl PendingSteps {
     }
 }
 
-impl ShardState {
+impl Handler<'_> {
     /// Starts a command with several steps. `transaction`: for `EXEC`.
-    pub(super) fn start_steps(&mut self, start: Start, steps: Steps, transaction: Option<Box<Transaction>>) {
-        let Some(client) = self.connections.get(start.connection) else { return };
+    pub(super) fn start_steps(&mut self, steps: Steps, transaction: Option<Box<Transaction>>) {
         let (level, writes) =
-            (client.session.write, !matches!(steps, Steps::Watch { .. } | Steps::Compare { .. }));
+            (self.client.session.write, !matches!(steps, Steps::Watch { .. } | Steps::Compare { .. }));
         if let Steps::Watch { keys, .. } = &steps {
-            if client.session.transaction.is_some() {
-                return self.say(start, |writer| writer.error("ERR WATCH inside MULTI is not allowed"));
+            if self.client.session.transaction.is_some() {
+                return self.reply(|writer| writer.error("ERR WATCH inside MULTI is not allowed"));
             }
-            if client.session.watched.len() + keys.len() > WATCHED_KEYS {
+            if self.client.session.watched.len() + keys.len() > WATCHED_KEYS {
                 let text = format!("ERR a connection can watch at most {WATCHED_KEYS} keys");
-                return self.say(start, |writer| writer.error(&text));
+                return self.reply(|writer| writer.error(&text));
             }
         }
         let guards = transaction.as_ref().is_some_and(|it| matches!(it.form, Form::Guarded(..)));
-        if (writes || guards) && (self.refuses_change(start) || self.refuses_level(start, level)) {
+        if (writes || guards) && (self.refuses_change() || self.refuses_level(level)) {
             return;
         }
         let steps = PendingSteps { steps, wrote: false, transaction, asked: None };
-        let pending = Pending::new(start.kind, self.reading.mono_us, PendingWork::Steps(Box::new(steps)));
-        let Some(client) = self.connections.get_mut(start.connection) else { return };
-        let seq = client.replies.start(pending, None);
-        client.barrier = Some(seq);
-        self.step(start.connection, seq, Stepped::Begun);
+        let seq = self.begin_barrier(PendingWork::Steps(Box::new(steps)));
+        self.step(seq, Stepped::Begun);
     }
 
     /// The answer to the last step has arrived.
-    pub(crate) fn on_step(&mut self, connection: ConnectionId, seq: Seq, outcome: Outcome) {
-        let (wall_ms, deadline_ms) = (self.reading.now.wall_ms, self.named_deadline_ms(connection, None));
-        let Some(client) = self.connections.get_mut(connection) else { return };
-        let is_strict = client.session.read.strict;
-        let Some(Pending { work: PendingWork::Steps(it), .. }) = client.replies.get_mut(seq) else { return };
+    pub(super) fn on_step(&mut self, seq: Seq, outcome: Outcome) {
+        let (wall_ms, deadline_ms) = (self.driver.reading.now.wall_ms, self.named_deadline_ms(None));
+        let is_strict = self.client.session.read.strict;
+        let Some(Pending { work: PendingWork::Steps(it), .. }) = self.client.replies.get_mut(seq) else {
+            return;
+        };
         let Some(asked) = &mut it.asked else { return };
         if let Some(failure) = Failure::of(&outcome) {
             let no_majority = matches!(
@@ -140,14 +134,14 @@ impl ShardState {
             let needs_majority = it.transaction.as_ref().is_some_and(|it| matches!(it.form, Form::AtOnce));
             if no_majority && asked.purpose == Purpose::Sight && !is_strict && !needs_majority {
                 asked.purpose = Purpose::SloppySight;
-                return self.send_step(connection, seq);
+                return self.send_step(seq);
             }
             let is_overloaded = failure == Failure::Rejected(Rejected::Overloaded);
             if is_overloaded && it.wrote && has_patience(asked.since_ms, deadline_ms, wall_ms) {
-                return self.resting.push((connection, seq));
+                return self.queues.retries.push((self.connection, seq));
             }
             let text = if it.wrote { failure.in_part().text() } else { failure.text() };
-            return self.end_steps(connection, seq, |writer| writer.error(&text));
+            return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.error(&text));
         }
         let answer = match outcome {
             Outcome::Read(read) if asked.purpose == Purpose::Value => {
@@ -163,30 +157,33 @@ impl ShardState {
             }
             _ => Stepped::Said(Said::Nothing),
         };
-        self.step(connection, seq, answer);
+        self.step(seq, answer);
     }
 
-    fn step(&mut self, connection: ConnectionId, seq: Seq, answer: Stepped) {
-        let since_ms = self.reading.now.wall_ms;
-        let Some(client) = self.connections.get_mut(connection) else { return };
-        let Some(Pending { work: PendingWork::Steps(it), .. }) = client.replies.get_mut(seq) else { return };
+    fn step(&mut self, seq: Seq, answer: Stepped) {
+        let since_ms = self.driver.reading.now.wall_ms;
+        let Some(Pending { work: PendingWork::Steps(it), .. }) = self.client.replies.get_mut(seq) else {
+            return;
+        };
         let (key, op, purpose) = match it.next(answer) {
             Step::Read(key) => (key, Op::Get, Purpose::Value),
             Step::Sight(key) => (key, Op::Get, Purpose::Sight),
             Step::Change(key, change) => (key, Op::Rmw { change: change.encode() }, Purpose::Value),
-            Step::Reply(reply) => return self.end_steps(connection, seq, |writer| writer.reply(&reply)),
+            Step::Reply(reply) => {
+                return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.reply(&reply));
+            }
             Step::Watch(watched) => {
                 // A key that is watched again keeps its first watch.
                 for (key, watch) in watched {
-                    client.session.watched.entry(key).or_insert(watch);
+                    self.client.session.watched.entry(key).or_insert(watch);
                 }
-                return self.end_steps(connection, seq, |writer| writer.ok());
+                return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.ok());
             }
             Step::Begin(unchanged) => {
                 let transaction = it.transaction.take().filter(|_| unchanged);
                 let begins = transaction.as_ref().map(|it| (matches!(it.form, Form::AtOnce), it.len()));
-                client.due = transaction;
-                return self.end_steps(connection, seq, |writer| match begins {
+                self.client.due = transaction;
+                return self.finish_with(seq, Counted::DoneWithTime, |writer| match begins {
                     Some((true, _)) => {}
                     // Each command adds its answer to the list that begins here.
                     Some((false, commands)) => writer.array(commands),
@@ -195,41 +192,22 @@ impl ShardState {
             }
         };
         it.asked = Some(Asked { key, op, purpose, since_ms });
-        self.send_step(connection, seq);
+        self.send_step(seq);
     }
 
     /// Sends the request of the present step.
-    pub(super) fn send_step(&mut self, connection: ConnectionId, seq: Seq) {
-        let Some(client) = self.connections.get(connection) else { return };
-        let Some(Pending { work: PendingWork::Steps(it), .. }) = client.replies.get(seq) else { return };
+    pub(super) fn send_step(&mut self, seq: Seq) {
+        let Some(Pending { work: PendingWork::Steps(it), .. }) = self.client.replies.get(seq) else { return };
         let Some(Asked { key, op, purpose, .. }) = it.asked.clone() else { return };
-        let (session, writes) = (&client.session, op.is_write());
+        let (session, writes) = (&self.client.session, op.is_write());
         let level = match purpose {
             _ if writes => session.write,
-            Purpose::Sight => self.watch_level(session.read),
-            Purpose::Value if session.watches(&key) => self.watch_level(session.read),
-            Purpose::Value | Purpose::SloppySight => self.majority_level(session.read),
+            Purpose::Sight => watch_level(self.driver, session.read),
+            Purpose::Value if session.watches(&key) => watch_level(self.driver, session.read),
+            Purpose::Value | Purpose::SloppySight => majority_level(self.driver, session.read),
         };
         let timeout_ms = session.timeout_ms;
-        if writes {
-            self.note_written(connection, &key);
-        }
-        self.submit(Requester::Client { connection, seq, part: 0 }, Request { key, op, level, timeout_ms });
-        self.account(connection);
-    }
-
-    fn end_steps(&mut self, connection: ConnectionId, seq: Seq, write: impl FnOnce(&mut ReplyWriter<'_>)) {
-        let Some(client) = self.connections.get_mut(connection) else { return };
-        if client.barrier == Some(seq) {
-            client.barrier = None;
-        }
-        let mut bytes = Vec::new();
-        write(&mut ReplyWriter::new(&mut bytes, client.session.protocol));
-        let next = client.replies.finish(seq, client.takes_reply(bytes.len()), bytes.len(), |pending| {
-            self.metrics.commands[pending.command].done.one();
-            self.ended.push((pending.command, pending.started_us));
-            Ready::Bytes(bytes)
-        });
-        self.render(connection, next);
+        self.submit(Detail::Whole, seq, 0, Request { key, op, level, timeout_ms });
+        self.account();
     }
 }

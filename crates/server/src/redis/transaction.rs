@@ -6,8 +6,8 @@
 //! After `WATCH`, `EXEC` first reads the watched keys again: that finds every write that the client can have seen. If one key
 //! is watched, the commands on it also compare its value, in the same step in which they take effect.
 
-use super::{counted::counted_as, execute::Start};
-use crate::{limits::TRANSACTION_BYTES, shard::ShardState, shared::ConnectionId};
+use super::{counted::counted_as, handler::Handler, scripts::ScriptRunner};
+use crate::limits::TRANSACTION_BYTES;
 use bytes::Bytes;
 use clockwise_core::gossip::ProtocolLevel;
 use clockwise_wire::{
@@ -93,49 +93,47 @@ impl Transaction {
     }
 }
 
-impl ShardState {
+impl Handler<'_> {
     /// A command was refused: the transaction to which it belongs, if any, is not executed.
-    pub(super) fn abort_transaction(&mut self, connection: ConnectionId) {
-        let transaction = self.connections.get_mut(connection).and_then(|c| c.session.transaction.as_mut());
+    pub(super) fn abort_transaction(&mut self) {
+        let transaction = self.client.session.transaction.as_mut();
         if let Some(transaction) = transaction {
             **transaction = Transaction { aborted: true, ..Transaction::default() };
         }
     }
 
     /// `EXEC` with arguments: ends the transaction, as in Redis, and returns the answer. `None` for other errors.
-    pub(super) fn end_wrongly(&mut self, connection: ConnectionId, error: &WireError) -> Option<String> {
+    pub(super) fn end_wrongly(&mut self, error: &WireError) -> Option<String> {
         let why = error.text().strip_prefix("ERR ").filter(|why| *why == EXEC_ARGUMENTS)?;
-        let client = self.connections.get_mut(connection)?;
-        client.session.transaction = None;
-        client.session.watched.clear();
+
+        self.client.session.transaction = None;
+        self.client.session.watched.clear();
         Some(format!("EXECABORT Transaction discarded because of: {why}"))
     }
 
     /// Queues the error for wrong arguments in place of its command. False if the connection has no transaction, or the
     /// error ends it.
-    pub(super) fn queue_error(&mut self, connection: ConnectionId, error: &WireError) -> bool {
-        let client = self.connections.get(connection);
-        let queues = error.can_wait() && client.is_some_and(|client| client.session.transaction.is_some());
+    pub(super) fn queue_error(&mut self, error: &WireError) -> bool {
+        let queues = error.can_wait() && self.client.session.transaction.is_some();
         if queues {
             let reply = Reply::Error(error.text().to_owned().into());
-            self.queue(connection, Command::Answer { name: "exec", reply }, error.text().len());
+            self.queue(Command::Answer { name: "exec", reply }, error.text().len());
         }
         queues
     }
 
     /// `MULTI`.
-    pub(super) fn begin_transaction(&mut self, start: Start) {
-        let Some(client) = self.connections.get_mut(start.connection) else { return };
-        if client.session.transaction.is_some() {
-            return self.say(start, |writer| writer.error("ERR MULTI calls can not be nested"));
+    pub(super) fn begin_transaction(&mut self) {
+        if self.client.session.transaction.is_some() {
+            return self.reply(|writer| writer.error("ERR MULTI calls can not be nested"));
         }
-        client.session.transaction = Some(Box::default());
-        self.say(start, |writer| writer.ok());
+        self.client.session.transaction = Some(Box::default());
+        self.reply(|writer| writer.ok());
     }
 
     /// Queues a command of a transaction. `frame` is about how much memory its arguments hold, in bytes.
-    pub(super) fn queue(&mut self, connection: ConnectionId, command: Command, frame: usize) {
-        let start = Start { connection, kind: counted_as(&command) };
+    pub(super) fn queue(&mut self, command: Command, frame: usize) {
+        self.label = counted_as(&command);
         let command = match command {
             // In a transaction it answers at once, as in Redis.
             Command::Wait { replicas, .. } => Command::Wait { replicas, timeout_ms: 1 },
@@ -146,38 +144,36 @@ impl ShardState {
             Command::Client(ClientCommand::Reply(_)) => {
                 Some("ERR Command not allowed inside a transaction".to_owned())
             }
-            _ => self.moved(start.connection, &command),
+            _ => self.client.moved(&self.driver.shared, &command),
         };
-        let Some(client) = self.connections.get_mut(start.connection) else { return };
-        let Some(transaction) = &mut client.session.transaction else { return };
+        let Some(transaction) = &mut self.client.session.transaction else { return };
         let refusal = refusal.or_else(|| {
             let most = TRANSACTION_BYTES / 1024 / 1024;
             (!transaction.push(command, frame))
                 .then(|| format!("ERR a transaction may hold at most {most} MiB"))
         });
         match refusal {
-            None => self.say(start, |writer| writer.simple("QUEUED")),
+            None => self.reply(|writer| writer.simple("QUEUED")),
             Some(text) => {
-                self.abort_transaction(start.connection);
-                self.say(start, |writer| writer.error(&text));
+                self.abort_transaction();
+                self.reply(|writer| writer.error(&text));
             }
         }
     }
 
     /// `EXEC` and `DISCARD`.
-    pub(super) fn end_transaction(&mut self, start: Start, execute: bool) {
-        let Some(client) = self.connections.get_mut(start.connection) else { return };
-        let Some(mut transaction) = client.session.transaction.take() else {
+    pub(super) fn end_transaction(&mut self, execute: bool) {
+        let Some(mut transaction) = self.client.session.transaction.take() else {
             let text = if execute { "ERR EXEC without MULTI" } else { "ERR DISCARD without MULTI" };
-            return self.say(start, |writer| writer.error(text));
+            return self.reply(|writer| writer.error(text));
         };
-        let watched = std::mem::take(&mut client.session.watched);
+        let watched = std::mem::take(&mut self.client.session.watched);
         if !execute {
-            return self.say(start, |writer| writer.ok());
+            return self.reply(|writer| writer.ok());
         }
         if transaction.aborted {
             let text = "EXECABORT Transaction discarded because of previous errors.";
-            return self.say(start, |writer| writer.error(text));
+            return self.reply(|writer| writer.error(text));
         }
         // The scripts share the time for checking their syntax.
         clockwise_script::begin();
@@ -186,41 +182,39 @@ impl ShardState {
             if let Command::Eval(eval) = command
                 && !eval.keys.is_empty()
             {
-                *command = self.script_command_in_time(eval.clone());
+                *command = ScriptRunner::new(self.driver).command_in_time(eval.clone());
             }
         }
         match Command::all_at_once(transaction.commands.iter(), &watched) {
             Some(Ok(command)) => (transaction.commands, transaction.form) = ([command].into(), Form::AtOnce),
-            Some(Err(error)) => return self.say(start, |writer| writer.error(error.text())),
-            None if watched.is_empty() => self.say(start, |writer| writer.array(transaction.commands.len())),
+            Some(Err(error)) => return self.reply(|writer| writer.error(error.text())),
+            None if watched.is_empty() => self.reply(|writer| writer.array(transaction.commands.len())),
             None => {
                 if let Some((key, watch)) = watched.first_key_value().filter(|_| watched.len() == 1)
                     && let Some((guarded, change)) =
                         Guarded::plan(transaction.commands.make_contiguous(), key, watch.digest())
-                    && self.shared.membership().protocol().at_most >= ProtocolLevel::V2
+                    && self.driver.shared.membership().protocol().at_most >= ProtocolLevel::V2
                 {
                     transaction.form = Form::Guarded(key.clone(), guarded, change);
                 }
             }
         }
         if !watched.is_empty() {
-            return self.start_steps(start, Steps::Compare { watched }, Some(transaction));
+            return self.start_steps(Steps::Compare { watched }, Some(transaction));
         }
-        if let Some(client) = self.connections.get_mut(start.connection) {
-            client.due = Some(transaction);
-        }
+
+        self.client.due = Some(transaction);
     }
 
     /// The next command of a transaction that is being executed. It comes before any further input.
-    pub(super) fn next_due(&mut self, connection: ConnectionId) -> Due {
-        let Some(client) = self.connections.get_mut(connection) else { return Due::Nothing };
-        if client.compares() {
+    pub(super) fn next_due(&mut self) -> Due {
+        if self.client.compares() {
             return Due::Later;
         }
-        match client.due.as_mut().and_then(|transaction| transaction.pop()) {
+        match self.client.due.as_mut().and_then(|transaction| transaction.pop()) {
             Some(command) => Due::Next(command),
             None => {
-                client.due = None;
+                self.client.due = None;
                 Due::Nothing
             }
         }

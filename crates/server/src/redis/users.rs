@@ -1,27 +1,8 @@
 //! `ACL LIST` and `ACL GETUSER`: the one user, `default`, with its password as a hash, as in Redis.
 
-use super::execute::Start;
-use crate::shard::ShardState;
+use crate::shared::Shared;
 use clockwise_wire::{command::UserQuery, resp::ReplyWriter};
 use sha2::{Digest, Sha256};
-
-impl ShardState {
-    /// `ACL LIST` and `ACL GETUSER default`.
-    pub(super) fn users(&mut self, start: Start, query: UserQuery) {
-        let hash = self.shared.settings.password.as_ref().map(|password| {
-            let digest = Sha256::digest(password.as_bytes());
-            digest.iter().map(|byte| format!("{byte:02x}")).collect::<String>()
-        });
-        self.say(start, |writer| match query {
-            UserQuery::List => {
-                let password = hash.map_or("nopass".to_owned(), |hash| format!("#{hash}"));
-                writer.array(1);
-                writer.bulk(format!("user default on {password} ~* &* +@all").as_bytes());
-            }
-            UserQuery::Default => describe(hash.as_deref(), writer),
-        });
-    }
-}
 
 fn describe(hash: Option<&str>, writer: &mut ReplyWriter<'_>) {
     writer.map(6);
@@ -42,4 +23,22 @@ fn describe(hash: Option<&str>, writer: &mut ReplyWriter<'_>) {
     }
     writer.bulk(b"selectors");
     writer.array(0);
+}
+
+/// The SHA-256 of the password in hex, if there is a password.
+pub(super) fn password_hash(shared: &Shared) -> Option<String> {
+    let digest = Sha256::digest(shared.settings.password.as_ref()?.as_bytes());
+    Some(digest.iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
+/// `ACL LIST` and `ACL GETUSER default`.
+pub(super) fn write_users(query: UserQuery, hash: Option<String>, writer: &mut ReplyWriter<'_>) {
+    match query {
+        UserQuery::List => {
+            let password = hash.map_or("nopass".to_owned(), |hash| format!("#{hash}"));
+            writer.array(1);
+            writer.bulk(format!("user default on {password} ~* &* +@all").as_bytes());
+        }
+        UserQuery::Default => describe(hash.as_deref(), writer),
+    }
 }

@@ -6,11 +6,14 @@
 //! behind. Reads that fail are repeated until the time is up. For a connection that wrote nothing, the answer is the
 //! number of replicas, as in Redis.
 
-use super::{Gather, GatherKind, KeysLeft, Pending, PendingWork, Ready, Requests, execute::Start};
+use super::{
+    failure::Failure,
+    gather::{Gather, GatherKind, KeysLeft, Requests},
+};
 use crate::{
+    driver::Driver,
     limits::{WAIT_AGAIN_MS, WRITTEN_CONNECTION_BYTES, WRITTEN_SHARD_BYTES},
-    shard::ShardState,
-    shared::{ConnectionId, Seq},
+    shared::Shared,
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -18,7 +21,7 @@ use clockwise_core::{
     request::{Level, Need, Outcome, Rejected},
     slot::Slot,
 };
-use clockwise_wire::{command::Keys, resp::ReplyWriter};
+use clockwise_wire::command::Keys;
 use std::collections::BTreeSet;
 
 /// The writes of a connection that may not have reached all owners yet.
@@ -33,6 +36,17 @@ pub(crate) struct Written {
 const _: () = assert!(clockwise_core::limits::KEY_BYTES <= u16::MAX as usize);
 
 impl Written {
+    /// Remembers a key that is about to be written. The `connections` of a shard share the memory for this.
+    pub(super) fn note_write(&mut self, key: &[u8], connections: usize) {
+        let share = WRITTEN_SHARD_BYTES / connections;
+        self.note(key, share.clamp(2 * key.len() + 4, WRITTEN_CONNECTION_BYTES));
+    }
+
+    /// How many other servers are known to have the writes.
+    pub(super) fn replicas(&self, shared: &Shared) -> usize {
+        self.copies.unwrap_or_else(|| copies(shared).1).saturating_sub(1)
+    }
+
     /// Notes a write that begins. Beyond `most_bytes` the older half of the keys is forgotten.
     fn note(&mut self, key: &[u8], most_bytes: usize) {
         if self.keys.len() + key.len() + 2 > most_bytes {
@@ -92,171 +106,78 @@ pub(crate) struct PendingWait {
 }
 
 /// What to do about a `WAIT` now.
-enum Now {
+pub(super) enum WaitStep {
     Answer(usize),
     Read(usize),
     Nothing,
 }
 
 impl PendingWait {
-    fn now(&self, copies: usize, owners: usize, now_ms: u64, stopping: bool) -> Now {
+    fn now(&self, copies: usize, owners: usize, now_ms: u64, stopping: bool) -> WaitStep {
         let known = copies.saturating_sub(1);
         let over = stopping || self.deadline_ms.is_some_and(|deadline_ms| now_ms >= deadline_ms);
         if known as u64 >= self.replicas || over {
-            return Now::Answer(known);
+            return WaitStep::Answer(known);
         }
         let wanted = usize::try_from(self.replicas.saturating_add(1)).unwrap_or(owners).min(owners);
         let wanted = self.alive.map_or(wanted, |alive| alive.min(wanted));
         if self.reads.is_some() || now_ms < self.again_ms || wanted <= copies {
-            return Now::Nothing;
+            return WaitStep::Nothing;
         }
-        Now::Read(wanted)
+        WaitStep::Read(wanted)
+    }
+
+    pub(super) fn new(replicas: u64, timeout_ms: u64, now_ms: u64) -> PendingWait {
+        let deadline_ms = (timeout_ms > 0).then(|| now_ms.saturating_add(timeout_ms));
+        PendingWait { replicas, deadline_ms, reads: None, alive: None, again_ms: 0 }
+    }
+
+    /// Decides what to do now. After [`WaitStep::Read`] the caller starts [`PendingWait::reads`].
+    pub(super) fn poll(&mut self, written: &Written, driver: &Driver) -> WaitStep {
+        let (now_ms, (owners, live)) = (driver.reading.now.mono_ms, copies(&driver.shared));
+        let step = self.now(written.copies.unwrap_or(live), owners, now_ms, driver.is_stopping());
+        let WaitStep::Read(copies) = step else { return step };
+        if written.copies.is_none() {
+            return WaitStep::Nothing;
+        }
+        let left_ms = self.deadline_ms.map_or(DEFAULT_TIMEOUT_MS, |at_ms| at_ms - now_ms);
+        let requests = Requests {
+            keys: KeysLeft::Get(written.distinct().into_iter()),
+            level: Level { need: Need::Count(copies.min(255) as u8), strict: true },
+            timeout_ms: left_ms.min(DEFAULT_TIMEOUT_MS),
+        };
+        self.reads = Some((copies, Gather::new(GatherKind::Done, requests)));
+        step
+    }
+
+    /// Learns from the finished reads how many copies the writes have.
+    pub(super) fn on_reads_ended(&mut self, written: &mut Written, driver: &Driver) {
+        let (owners, _) = copies(&driver.shared);
+        let (copies, gather) = self.reads.take().expect("the caller has seen them end");
+        self.alive = None;
+        match gather.failure() {
+            None if copies >= owners => *written = Written::default(),
+            None => written.copies = Some(copies),
+            Some(Failure::Rejected(Rejected::NoQuorum { alive, .. }))
+                if Some(usize::from(alive)) > written.copies =>
+            {
+                self.alive = Some(usize::from(alive))
+            }
+            Some(_) => self.again_ms = driver.reading.now.mono_ms + WAIT_AGAIN_MS,
+        }
     }
 }
 
-impl ShardState {
-    /// Remembers a key that a connection is about to write.
-    pub(super) fn note_written(&mut self, connection: ConnectionId, key: &[u8]) {
-        let part = WRITTEN_SHARD_BYTES / self.connections.len().max(1);
-        if let Some(client) = self.connections.get_mut(connection) {
-            client.written.note(key, part.clamp(2 * key.len() + 4, WRITTEN_CONNECTION_BYTES));
-        }
+/// The number of copies of a slot, and how many of them are on servers that answer: the lowest number for any slot.
+fn copies(shared: &Shared) -> (usize, usize) {
+    let Some(topology) = shared.topology() else { return (0, 0) };
+    let owners = topology.layout.replicas();
+    if topology.live.len() == topology.layout.spec().members.len() {
+        return (owners, owners);
     }
-
-    /// Starts a `WAIT`. All commands before it are finished.
-    pub(super) fn wait(&mut self, start: Start, replicas: u64, timeout_ms: u64) {
-        let now_ms = self.reading.now.mono_ms;
-        let deadline_ms = (timeout_ms > 0).then(|| now_ms.saturating_add(timeout_ms));
-        let waiter = PendingWait { replicas, deadline_ms, reads: None, alive: None, again_ms: 0 };
-        let work = PendingWork::Wait(Box::new(waiter));
-        let pending = Pending::new(start.kind, self.reading.mono_us, work);
-        let Some(client) = self.connections.get_mut(start.connection) else { return };
-        let seq = client.replies.start(pending, None);
-        client.barrier = Some(seq);
-        if !self.see_to_wait(start.connection, seq) {
-            self.waits.push((start.connection, seq));
-        }
-        self.metrics.traffic.blocked.set(self.waits.len() as u64);
-    }
-
-    /// Checks every `WAIT`; called with each tick.
-    pub(crate) fn see_to_waits(&mut self) {
-        if self.waits.is_empty() {
-            return;
-        }
-        let mut waits = std::mem::take(&mut self.waits);
-        waits.retain(|&(connection, seq)| !self.see_to_wait(connection, seq));
-        self.waits = waits;
-        self.metrics.traffic.blocked.set(self.waits.len() as u64);
-    }
-
-    /// Answers a `WAIT`, or reads again. Returns whether it is answered.
-    fn see_to_wait(&mut self, connection: ConnectionId, seq: Seq) -> bool {
-        let (now_ms, stopping) = (self.reading.now.mono_ms, self.stopping);
-        let (owners, live) = self.copies();
-        let Some(client) = self.connections.get_mut(connection) else { return true };
-        let copies = client.written.copies.unwrap_or(live);
-        let wrote = client.written.copies.is_some();
-        let Some(Pending { work: PendingWork::Wait(waiter), .. }) = client.replies.get_mut(seq) else {
-            return true;
-        };
-        match waiter.now(copies, owners, now_ms, stopping) {
-            Now::Answer(replicas) => {
-                self.waited(connection, seq, replicas);
-                return true;
-            }
-            Now::Read(copies) if wrote => {
-                let left_ms = waiter.deadline_ms.map_or(DEFAULT_TIMEOUT_MS, |at_ms| at_ms - now_ms);
-                let requests = Requests {
-                    keys: KeysLeft::Get(client.written.distinct().into_iter()),
-                    level: Level { need: Need::Count(copies.min(255) as u8), strict: true },
-                    timeout_ms: left_ms.min(DEFAULT_TIMEOUT_MS),
-                };
-                waiter.reads = Some((copies, Gather::new(GatherKind::Done, requests)));
-                self.start_parts(connection, seq);
-            }
-            Now::Read(_) | Now::Nothing => {}
-        }
-        false
-    }
-
-    /// The reads of a `WAIT` have ended.
-    pub(crate) fn on_wait_read(&mut self, connection: ConnectionId, seq: Seq) {
-        let now_ms = self.reading.now.mono_ms;
-        let (owners, _) = self.copies();
-        let Some(client) = self.connections.get_mut(connection) else { return };
-        let Some(Pending { work: PendingWork::Wait(waiter), .. }) = client.replies.get_mut(seq) else {
-            return;
-        };
-        let Some((copies, gather)) = waiter.reads.take() else { return };
-        waiter.alive = None;
-        match gather.failure() {
-            None if copies >= owners => client.written = Written::default(),
-            None => client.written.copies = Some(copies),
-            Some(super::Failure::Rejected(Rejected::NoQuorum { alive, .. }))
-                if Some(usize::from(alive)) > client.written.copies =>
-            {
-                waiter.alive = Some(usize::from(alive));
-            }
-            Some(_) => waiter.again_ms = now_ms + WAIT_AGAIN_MS,
-        }
-        self.see_to_wait(connection, seq);
-    }
-
-    /// The number of copies of a slot, and how many of them are on servers that answer: the lowest number for any slot.
-    fn copies(&self) -> (usize, usize) {
-        let Some(topology) = self.shared.topology() else { return (0, 0) };
-        let owners = topology.layout.replicas();
-        if topology.live.len() == topology.layout.spec().members.len() {
-            return (owners, owners);
-        }
-        let live = Slot::all().map(|slot| {
-            topology.layout.owners(slot).iter().filter(|&&owner| topology.is_live(owner)).count()
-        });
-        (owners, live.min().unwrap_or(0))
-    }
-
-    /// Ends the `WAIT` of a connection of this shard before its time. Returns the number of the connection if it waits.
-    pub(super) fn end_wait(&mut self, id: u64, error: bool) -> Vec<u64> {
-        let is_meant = |(connection, _): &&(ConnectionId, Seq)| {
-            self.connections.get(*connection).is_some_and(|client| client.id == id && !client.broken)
-        };
-        let Some(&(connection, seq)) = self.waits.iter().find(is_meant) else { return Vec::new() };
-        self.waits.retain(|&(waits, _)| waits != connection);
-        self.metrics.traffic.blocked.set(self.waits.len() as u64);
-        let (_, live) = self.copies();
-        let client = self.connections.get(connection);
-        let copies = client.and_then(|client| client.written.copies).unwrap_or(live);
-        self.end_wait_with(connection, seq, |writer| match error {
-            true => writer.error("UNBLOCKED client unblocked via CLIENT UNBLOCK"),
-            false => writer.integer(copies.saturating_sub(1) as i64),
-        });
-        vec![id]
-    }
-
-    fn waited(&mut self, connection: ConnectionId, seq: Seq, replicas: usize) {
-        let replicas = i64::try_from(replicas).unwrap_or(i64::MAX);
-        self.end_wait_with(connection, seq, |writer| writer.integer(replicas));
-    }
-
-    fn end_wait_with(
-        &mut self,
-        connection: ConnectionId,
-        seq: Seq,
-        write: impl FnOnce(&mut ReplyWriter<'_>),
-    ) {
-        let Some(client) = self.connections.get_mut(connection) else { return };
-        if client.barrier == Some(seq) {
-            client.barrier = None;
-        }
-        let mut bytes = Vec::new();
-        write(&mut ReplyWriter::new(&mut bytes, client.session.protocol));
-        let next = client.replies.finish(seq, client.takes_reply(0), bytes.len(), |pending| {
-            self.metrics.commands[pending.command].done.one();
-            Ready::Bytes(bytes)
-        });
-        self.render(connection, next);
-    }
+    let live = Slot::all()
+        .map(|slot| topology.layout.owners(slot).iter().filter(|&&owner| topology.is_live(owner)).count());
+    (owners, live.min().unwrap_or(0))
 }
 
 #[cfg(test)]
@@ -285,11 +206,11 @@ mod tests {
             alive: None,
             again_ms: 0,
         };
-        assert!(matches!(waiter(1).now(2, 3, 0, false), Now::Answer(1)));
-        assert!(matches!(waiter(2).now(2, 3, 0, false), Now::Read(3)));
-        assert!(matches!(waiter(9).now(2, 3, 0, false), Now::Read(3)));
-        assert!(matches!(waiter(9).now(3, 3, 99, false), Now::Nothing));
-        assert!(matches!(waiter(9).now(3, 3, 100, false), Now::Answer(2)));
-        assert!(matches!(PendingWait { alive: Some(2), ..waiter(2) }.now(1, 3, 0, false), Now::Read(2)));
+        assert!(matches!(waiter(1).now(2, 3, 0, false), WaitStep::Answer(1)));
+        assert!(matches!(waiter(2).now(2, 3, 0, false), WaitStep::Read(3)));
+        assert!(matches!(waiter(9).now(2, 3, 0, false), WaitStep::Read(3)));
+        assert!(matches!(waiter(9).now(3, 3, 99, false), WaitStep::Nothing));
+        assert!(matches!(waiter(9).now(3, 3, 100, false), WaitStep::Answer(2)));
+        assert!(matches!(PendingWait { alive: Some(2), ..waiter(2) }.now(1, 3, 0, false), WaitStep::Read(2)));
     }
 }

@@ -4,11 +4,11 @@
 //! the read of `EXEC` do the same. So none of them returns something older than the one before, and `EXEC` finds every write
 //! that the client has seen. [`Watch`] judges what the reads find.
 
-use super::Session;
+use super::{Clients, ClientsRef, connection::Session};
 use crate::{
+    driver::Driver,
     limits::{WATCH_AGAIN_MS, WATCH_READS, WATCH_TRIES},
-    shard::{ShardRef, ShardState},
-    shared::{Ask, ConnectionId, ShardMessage, clock::wall_ms},
+    shared::{ConnectionId, ExternalRequest, ShardMessage, clock::wall_ms},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -35,7 +35,7 @@ pub(super) fn sighting(record: &Record, asked_ms: u64, answered_ms: u64, is_slop
 }
 
 impl Session {
-    /// Whether reads of this key need [`ShardState::watch_level`].
+    /// Whether reads of this key need [`watch_level`].
     pub(super) fn watches(&self, key: &Bytes) -> bool {
         self.watched.get(key).is_some_and(|watch| !watch.is_sloppy())
     }
@@ -48,63 +48,18 @@ impl Session {
     }
 }
 
-impl ShardState {
-    /// The level of a read that must see what a majority has decided.
-    pub(super) fn majority_level(&self, level: Level) -> Level {
-        let replicas = self.core.as_ref().map_or(0, |core| core.layout().replicas());
-        let need = match level.need {
-            Need::Count(count) if 2 * usize::from(count) > replicas => level.need,
-            Need::One | Need::Count(_) => Need::Quorum,
-            need => need,
-        };
-        Level { need, ..level }
-    }
-
-    /// The level of reads of a watched key.
-    pub(super) fn watch_level(&self, level: Level) -> Level {
-        match (self.majority_level(level), self.shared.settings.rmw) {
-            // Changes go on without a majority, so their reads do too.
-            (level, Rmw::Available) => level,
-            (Level { need: Need::LocalQuorum, .. }, _) => Level { need: Need::Quorum, strict: true },
-            (level, _) => Level { strict: true, ..level },
-        }
-    }
-
-    /// The watched keys that must be read again now, each with its connection.
-    fn due_watches(&self, now_ms: u64) -> Vec<(ConnectionId, Bytes)> {
-        let mut due = Vec::new();
-        for connection in self.connections.keys() {
-            let watched = self.connections.get(connection).into_iter().flat_map(|it| &it.session.watched);
-            let keys = watched.filter(|(_, watch)| is_due(watch, now_ms));
-            due.extend(keys.map(|(key, _)| (connection, key.clone())));
-        }
-        due
-    }
-
-    fn read_watched(&self, connection: ConnectionId, key: &Bytes) -> oneshot::Receiver<Outcome> {
-        let (reply, outcome) = oneshot::channel();
-        if let Some(client) = self.connections.get(connection) {
-            let (level, timeout_ms) = (self.watch_level(client.session.read), client.session.timeout_ms);
-            let request = Request { key: key.clone(), op: Op::Get, level, timeout_ms };
-            let ask = Ask { request, deadline_ms: None, reply, held: None };
-            self.shared.mailboxes[usize::from(self.id)].post(ShardMessage::Ask(Box::new(ask)));
-        }
-        outcome
-    }
-}
-
 fn is_due(watch: &Watch, now_ms: u64) -> bool {
     watch.due_ms().is_some_and(|due_ms| due_ms <= now_ms)
 }
 
 /// The task of a shard that reads absent watched keys, each time before tombstones can go.
-pub(crate) async fn watch_loop(shard: ShardRef) {
+pub(crate) async fn watch_loop(shard: ClientsRef) {
     loop {
         let now_ms = wall_ms();
         sleep(Duration::from_millis(Watch::next_due_ms(now_ms).saturating_sub(now_ms) + 1)).await;
         // Further tries are for reads that have failed, and for a `WATCH` that was under way.
         for _ in 0..WATCH_TRIES {
-            let due = shard.borrow().due_watches(wall_ms());
+            let due = shard.borrow_mut().due_watches(wall_ms());
             for some in due.chunks(WATCH_READS) {
                 read_again(&shard, some).await;
             }
@@ -113,10 +68,12 @@ pub(crate) async fn watch_loop(shard: ShardRef) {
     }
 }
 
-async fn read_again(shard: &ShardRef, keys: &[(ConnectionId, Bytes)]) {
+async fn read_again(shard: &ClientsRef, keys: &[(ConnectionId, Bytes)]) {
     let asked_ms = wall_ms();
-    let reads: Vec<_> =
-        keys.iter().map(|(connection, key)| shard.borrow().read_watched(*connection, key)).collect();
+    let reads: Vec<_> = keys
+        .iter()
+        .map(|(connection, key)| shard.borrow_mut().read_watched(&shard.driver.borrow(), *connection, key))
+        .collect();
     for ((connection, key), read) in keys.iter().zip(reads) {
         let Ok(Outcome::Read(read)) = read.await else { continue };
         let mut state = shard.borrow_mut();
@@ -125,5 +82,54 @@ async fn read_again(shard: &ShardRef, keys: &[(ConnectionId, Bytes)]) {
         if let Some(watch) = watch.filter(|watch| is_due(watch, asked_ms)) {
             watch.see(sighting(&read.record, asked_ms, wall_ms(), false));
         }
+    }
+}
+
+/// The level of a read that must see what a majority has decided.
+pub(super) fn majority_level(driver: &Driver, level: Level) -> Level {
+    let replicas = driver.core().map_or(0, |core| core.layout().replicas());
+    let need = match level.need {
+        Need::Count(count) if 2 * usize::from(count) > replicas => level.need,
+        Need::One | Need::Count(_) => Need::Quorum,
+        need => need,
+    };
+    Level { need, ..level }
+}
+
+/// The level of reads of a watched key.
+pub(super) fn watch_level(driver: &Driver, level: Level) -> Level {
+    match (majority_level(driver, level), driver.shared.settings.rmw) {
+        // Changes go on without a majority, so their reads do too.
+        (level, Rmw::Available) => level,
+        (Level { need: Need::LocalQuorum, .. }, _) => Level { need: Need::Quorum, strict: true },
+        (level, _) => Level { strict: true, ..level },
+    }
+}
+
+impl Clients {
+    /// The watched keys that must be read again now, each with its connection.
+    fn due_watches(&self, now_ms: u64) -> Vec<(ConnectionId, Bytes)> {
+        let mut due = Vec::new();
+        for (connection, client) in self.iter() {
+            let keys = client.session.watched.iter().filter(|(_, watch)| is_due(watch, now_ms));
+            due.extend(keys.map(|(key, _)| (connection, key.clone())));
+        }
+        due
+    }
+
+    fn read_watched(
+        &self,
+        driver: &Driver,
+        connection: ConnectionId,
+        key: &Bytes,
+    ) -> oneshot::Receiver<Outcome> {
+        let (reply, outcome) = oneshot::channel();
+        if let Some(client) = self.connections.get(connection) {
+            let (level, timeout_ms) = (watch_level(driver, client.session.read), client.session.timeout_ms);
+            let request = Request { key: key.clone(), op: Op::Get, level, timeout_ms };
+            let ask = ExternalRequest { request, deadline_ms: None, reply, held: None };
+            driver.shared.mailboxes[usize::from(driver.id)].post(ShardMessage::External(Box::new(ask)));
+        }
+        outcome
     }
 }

@@ -4,7 +4,7 @@ use super::ServerHandle;
 use crate::{
     limits::UNCOUNTED_BYTES,
     settings::Settings,
-    shared::{Ask, Held, HttpMemory, ShardMessage, Shared, UNIT_BYTES},
+    shared::{ExternalRequest, Held, HttpMemory, ShardMessage, Shared, UNIT_BYTES},
 };
 use clockwise_core::{
     gossip::ProtocolLevel,
@@ -60,7 +60,7 @@ impl ServerHandle {
         let shard = request.slot().cell() % shared.shards;
         let is_write = request.op.is_write();
         let (reply, outcome) = oneshot::channel();
-        let message = ShardMessage::Ask(Box::new(Ask { request, deadline_ms, reply, held }));
+        let message = ShardMessage::External(Box::new(ExternalRequest { request, deadline_ms, reply, held }));
         if shared.mailboxes[usize::from(shard)].request(message).is_err() {
             let stops = shared.lifecycle.stopping();
             return Outcome::Rejected(if stops { Rejected::NotReady } else { Rejected::Overloaded });

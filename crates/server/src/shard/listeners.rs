@@ -1,11 +1,11 @@
 //! The listening sockets of the data path. Shard 0 accepts on them.
 
-use super::ShardRef;
+use super::ShardThread;
 use crate::{
     peer, redis,
     shared::{Port, look_up_own_name},
 };
-use std::net::TcpListener;
+use std::{net::TcpListener, sync::Arc};
 use tokio::task::spawn_local;
 
 /// The bound sockets of the peer port and the two Redis ports.
@@ -18,22 +18,23 @@ pub struct Listeners {
 
 impl Listeners {
     /// Begins to accept, on the calling shard's thread.
-    pub(crate) fn open(self, shard: &ShardRef) {
+    pub(super) fn open(self, shard: &ShardThread) {
+        let shared = Arc::clone(&shard.driver.borrow().shared);
         let asynchronous = |listener: TcpListener| match tokio::net::TcpListener::from_std(listener) {
             Ok(listener) => Some(listener),
             Err(error) => {
-                shard.borrow().shared.lifecycle.fail(format!("a socket cannot be used: {error}"));
+                shared.lifecycle.fail(format!("a socket cannot be used: {error}"));
                 None
             }
         };
-        spawn_local(look_up_own_name(std::sync::Arc::clone(&shard.borrow().shared)));
-        spawn_local(peer::wait_to_be_added(std::sync::Arc::clone(&shard.borrow().shared)));
+        spawn_local(look_up_own_name(Arc::clone(&shared)));
+        spawn_local(peer::wait_to_be_added(Arc::clone(&shared)));
         if let Some(listener) = asynchronous(self.peer) {
-            spawn_local(peer::accept(shard.clone(), listener));
+            spawn_local(peer::accept(Arc::clone(&shared), listener));
         }
         for (listener, port) in [(self.cluster, Port::Cluster), (self.plain, Port::Plain)] {
             if let Some(listener) = asynchronous(listener) {
-                spawn_local(redis::accept(shard.clone(), listener, port));
+                spawn_local(redis::accept(shard.clients.clone(), listener, port));
             }
         }
     }

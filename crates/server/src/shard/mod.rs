@@ -1,46 +1,104 @@
-//! A shard: one thread that owns whole cells and everything that serves them.
+//! The thread of a shard: it owns whole cells and everything that serves them.
 //!
-//! Bytes from clients become requests (`redis`), requests go to `core` ([`state`]), and its effects are carried out
-//! once per wake-up ([`flush`]). Nothing on this thread blocks: other threads wait for the disk, and other shards are
-//! reached through mailboxes. The only exception is a short sleep on a crowded core, see [`crate::policy`].
+//! It hosts the [`Driver`], the [`Links`] to peers and the Redis [`Clients`], which do not know each other. This module
+//! connects them: it dispatches the mailbox ([`receive`]), carries out effects once per wake-up ([`effects`]), and ticks
+//! ([`ticker`]). Nothing on this thread blocks: other threads wait for the disk, and other shards are reached through
+//! mailboxes. The only exception is a short sleep on a crowded core, see [`ThreadPolicy`].
 
-mod arena;
-mod ask;
 mod clocks;
-mod crossing;
-mod expect;
-mod flush;
+mod effects;
+mod gossip;
 mod listeners;
-mod membership;
-pub(crate) mod output;
-mod pace;
 mod receive;
-mod room;
-mod settle;
-mod state;
-mod store;
 mod ticker;
-mod tickets;
 
-use crate::{limits::LATE_TICK_MS, shared::Shared};
+use crate::{
+    driver::{Driver, DriverRef},
+    peer::{Links, LinksRef},
+    policy::ThreadPolicy,
+    redis::{Clients, ClientsRef, watch_loop},
+    shared::{ConnectionId, Shared},
+    transport::Ring,
+};
+use clockwise_core::ids::MemberNumber;
 use clockwise_store::Engine;
-pub use listeners::Listeners;
-pub(crate) use room::{Turn, WantedWrite};
-pub(crate) use state::{ShardRef, ShardState};
+use gossip::GossipHost;
 use std::{
-    cell::RefCell,
+    cell::{RefCell, RefMut},
+    future::poll_fn,
     io,
     rc::Rc,
     sync::Arc,
+    task::Poll,
     thread::{self, JoinHandle},
 };
-pub(crate) use store::Expected;
 use ticker::Ticker;
-pub(crate) use tickets::Requester;
 use tokio::{
     runtime::{Builder, LocalOptions},
     task::spawn_local,
 };
+
+pub use listeners::Listeners;
+
+/// The parts of a shard, as the tasks of this module share them.
+struct ShardThread {
+    driver: DriverRef,
+    links: LinksRef,
+    clients: ClientsRef,
+    io: RefCell<SocketIo>,
+    ticker: RefCell<Ticker>,
+    gossip: RefCell<GossipHost>,
+}
+
+/// What the thread needs to read and write its sockets in batches.
+struct SocketIo {
+    ring: Ring,
+    policy: ThreadPolicy,
+    /// A buffer for the links and the clients with something to write, which is empty between two flushes.
+    dirty_links: Vec<(MemberNumber, u16)>,
+    dirty_clients: Vec<ConnectionId>,
+}
+
+/// All parts of a shard, borrowed for one step of a task.
+struct EventLoop<'a> {
+    driver: RefMut<'a, Driver>,
+    links: RefMut<'a, Links>,
+    clients: RefMut<'a, Clients>,
+    io: RefMut<'a, SocketIo>,
+    ticker: RefMut<'a, Ticker>,
+    gossip: RefMut<'a, GossipHost>,
+}
+
+impl ShardThread {
+    fn new(id: u16, shared: &Arc<Shared>, engine: Engine, ticker: Ticker) -> ShardThread {
+        let driver = Rc::new(RefCell::new(Driver::new(id, Arc::clone(shared), engine)));
+        let io = SocketIo {
+            ring: Ring::new(id, shared.settings.io_uring, shared.files.are_many()),
+            policy: ThreadPolicy::new(shared.settings.batch_scheduling),
+            dirty_links: Vec::new(),
+            dirty_clients: Vec::new(),
+        };
+        ShardThread {
+            links: LinksRef::new(&driver),
+            clients: ClientsRef::new(&driver),
+            driver,
+            io: RefCell::new(io),
+            ticker: RefCell::new(ticker),
+            gossip: RefCell::new(GossipHost::new(shared)),
+        }
+    }
+
+    fn step(&self) -> EventLoop<'_> {
+        EventLoop {
+            driver: self.driver.borrow_mut(),
+            links: self.links.borrow_mut(),
+            clients: self.clients.borrow_mut(),
+            io: self.io.borrow_mut(),
+            ticker: self.ticker.borrow_mut(),
+            gossip: self.gossip.borrow_mut(),
+        }
+    }
+}
 
 /// Starts a shard's thread. Shard 0 also gets the listening sockets. The thread ends after [`ShardMessage::Stop`].
 pub(crate) fn start_shard(
@@ -63,50 +121,33 @@ pub(crate) fn start_shard(
                 return shared.lifecycle.fail(format!("a shard's timer cannot be created: {error}"));
             }
         };
-        let state = Rc::new(RefCell::new(ShardState::new(id, shared, engine, ticker)));
-        runtime.block_on(run(state.clone(), listeners));
-        // Tasks hold the state; they end with the runtime, before the engine is dropped.
+        let shard = Rc::new(ShardThread::new(id, &shared, engine, ticker));
+        let driver = Rc::clone(&shard.driver);
+        runtime.block_on(run(shard, listeners));
+        // The tasks hold the clients and the links, so this closes all connections.
         drop(runtime);
-        state.borrow_mut().settle();
-        drop(state);
+        driver.borrow_mut().flush_memtables_at_stop();
     })
 }
 
-async fn run(shard: ShardRef, listeners: Option<Listeners>) {
-    spawn_local(crate::redis::read_loop(shard.clone()));
-    spawn_local(crate::redis::watch_loop(shard.clone()));
-    spawn_local(flush::flush_loop(shard.clone()));
-    spawn_local(tick_loop(shard.clone()));
+async fn run(shard: Rc<ShardThread>, listeners: Option<Listeners>) {
+    spawn_local(read_loop(Rc::clone(&shard)));
+    spawn_local(watch_loop(shard.clients.clone()));
+    spawn_local(effects::flush_loop(Rc::clone(&shard)));
+    spawn_local(ticker::tick_loop(Rc::clone(&shard)));
     if let Some(listeners) = listeners {
         listeners.open(&shard);
     }
-    receive::receive(shard).await;
+    receive::receive(&shard).await;
 }
 
-/// Passes time to `core` and the connections with each tick, and publishes the state of the shard now and then.
-async fn tick_loop(shard: ShardRef) {
-    let ticks = match shard.borrow().ticker.ticks() {
-        Ok(ticks) => ticks,
-        Err(error) => {
-            let why = format!("a shard's timer cannot be used: {error}");
-            return shard.borrow().shared.lifecycle.fail(why);
-        }
-    };
-    // It ends only with the runtime.
-    while let Ok(mut tick) = ticks.readable().await {
-        tick.clear_ready();
-        let mut state = shard.borrow_mut();
-        state.begin();
-        // Another task may have set the timer again in the same wake-up.
-        let Some(late_ms) = state.ticker.late_ms() else { continue };
-        if late_ms > LATE_TICK_MS {
-            state.metrics.late_ticks.one();
-            tracing::warn!(
-                shard = state.id,
-                late_ms,
-                "this shard did not run for a while: too little CPU, or a long step"
-            );
-        }
-        state.tick();
-    }
+/// Reads the clients' sockets that are ready, a batch at a time. Other tasks run between two batches.
+async fn read_loop(shard: Rc<ShardThread>) {
+    poll_fn(|cx| {
+        let (driver, io) = (&mut *shard.driver.borrow_mut(), &mut *shard.io.borrow_mut());
+        let sockets = shard.clients.borrow_mut().read_ready(cx, driver, &mut io.ring);
+        io.policy.note_batch(sockets, driver.reading.now.mono_ms);
+        Poll::Pending
+    })
+    .await
 }

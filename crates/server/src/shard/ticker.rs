@@ -1,10 +1,11 @@
 //! When a shard ticks: every few milliseconds while something is under way, rarely while it rests.
 //!
 //! It is a timer of the kernel, which costs one wake-up and one system call a tick. Timers of the runtime wake the thread
-//! up to three times for each. [`ShardState::rests`] decides whether the shard rests. Work that arrives ends the rest.
+//! up to three times for each. [`EventLoop::rests`] decides whether the shard rests. Work that arrives ends the rest.
 
-use super::ShardState;
-use crate::limits::{REST_EARLY_MS, REST_MS, TICK_MS};
+use super::{EventLoop, ShardThread, clocks::judge_clocks};
+use crate::limits::{LATE_TICK_MS, PUBLISH_MS, REST_EARLY_MS, REST_MS, TICK_MS};
+use clockwise_core::gossip::ProtocolLevel;
 use rustix::time::{
     ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, clock_gettime,
     timerfd_create, timerfd_settime,
@@ -14,13 +15,15 @@ use tokio::io::{Interest, unix::AsyncFd};
 
 const NS_A_MS: u64 = 1_000_000;
 
-/// See the module.
+/// The timer of a shard.
 #[derive(Debug)]
 pub(crate) struct Ticker {
     timer: Rc<OwnedFd>,
     /// When the next tick is due, in nanoseconds of the kernel's monotonic clock.
     due_ns: u64,
     rests: bool,
+    /// When the gauges were set, in monotonic milliseconds.
+    published_ms: u64,
 }
 
 impl Ticker {
@@ -28,7 +31,7 @@ impl Ticker {
     pub(super) fn start() -> io::Result<Ticker> {
         let timer =
             timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
-        let mut ticker = Ticker { timer: Rc::new(timer), due_ns: 0, rests: false };
+        let mut ticker = Ticker { timer: Rc::new(timer), due_ns: 0, rests: false, published_ms: 0 };
         ticker.set(now_ns());
         Ok(ticker)
     }
@@ -70,22 +73,90 @@ fn now_ns() -> u64 {
     now.tv_sec as u64 * 1_000 * NS_A_MS + now.tv_nsec as u64
 }
 
-impl ShardState {
-    /// Ticks, and sets the next tick.
-    pub(super) fn tick(&mut self) {
-        self.shared.health.note_tick(self.id, self.reading.now.mono_ms);
-        self.on_tick();
-        self.bound_client_memory();
-        self.gather_on();
-        self.make_room(true);
+/// Ticks whenever the timer expires.
+
+pub(super) async fn tick_loop(shard: Rc<ShardThread>) {
+    let ticks = match shard.ticker.borrow().ticks() {
+        Ok(ticks) => ticks,
+        Err(error) => {
+            let why = format!("a shard's timer cannot be used: {error}");
+            return shard.driver.borrow().shared.lifecycle.fail(why);
+        }
+    };
+    // It ends only with the runtime.
+    while let Ok(mut tick) = ticks.readable().await {
+        tick.clear_ready();
+        let mut step = shard.step();
+        step.driver.begin();
+        // Another task may have set the timer again in the same wake-up.
+        let Some(late_ms) = step.ticker.late_ms() else { continue };
+        if late_ms > LATE_TICK_MS {
+            step.driver.metrics.late_ticks.one();
+            tracing::warn!(
+                shard = step.driver.id,
+                late_ms,
+                "this shard did not run for a while: too little CPU, or a long step"
+            );
+        }
+        step.tick();
+    }
+}
+
+impl EventLoop<'_> {
+    /// Passes the time to all parts of the shard, and sets the next tick.
+    fn tick(&mut self) {
+        let driver = &mut *self.driver;
+        driver.shared.health.note_tick(driver.id, driver.reading.now.mono_ms);
+        self.clients.on_tick(driver);
+        driver.report_entered();
+        if driver.id == 0 {
+            judge_clocks(driver);
+        }
+        self.gossip.learn_versions(driver);
+        driver.on_tick();
+        if driver.core().is_some() {
+            self.gossip.run(driver, true);
+            driver.flush_if_needed();
+        }
+        self.clients.limit_memory(driver);
+        self.admit_waiters(true);
+        self.gossip.update_routing_map(&self.driver);
         self.publish();
         let rests = self.rests();
         self.ticker.next(rests);
     }
 
+    /// Once a second: publishes the state of the shard for other threads, and follows theirs.
+    fn publish(&mut self) {
+        let driver = &mut *self.driver;
+        let (now_ms, published_ms) = (driver.reading.now.mono_ms, self.ticker.published_ms);
+        if driver.core().is_none() || now_ms < published_ms + PUBLISH_MS && published_ms > 0 {
+            return;
+        }
+        self.ticker.published_ms = now_ms.max(1);
+        if driver.id == 0 {
+            driver.shared.confirm_alone(driver.reading.now, false);
+            driver.shared.metrics.measure_rates(now_ms);
+        }
+        let (up, needed) = self.links.count();
+        driver.metrics.links_up.set(up);
+        driver.metrics.links_wanted.set(needed);
+        driver.publish_gauges();
+        self.clients.on_second(driver);
+        self.gossip.publish_membership(driver);
+        self.links.note_ability(driver.shared.membership().protocol().at_least >= ProtocolLevel::V2);
+        driver.note_abilities();
+        driver.repair_damage();
+    }
+
+    /// Whether nothing is in flight, so that the next tick may come later.
+    fn rests(&self) -> bool {
+        self.driver.rests() && self.clients.rests(&self.driver) && self.gossip.rests()
+    }
+
     /// A peer has woken the shard. If the shard rests and its tick is near, it ticks now. That saves a wake-up, and its pings
     /// leave together with its answers.
-    pub(crate) fn tick_if_near(&mut self) {
+    pub(super) fn tick_if_near(&mut self) {
         if self.ticker.rests
             && self
                 .ticker

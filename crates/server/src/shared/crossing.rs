@@ -62,7 +62,7 @@ impl Gate {
 }
 
 /// Waits until the shards in `crossed` have room for more messages.
-pub(crate) async fn room_behind(gates: &[Gate], crossed: Crossed) {
+pub(crate) async fn wait_for_gates(gates: &[Gate], crossed: Crossed) {
     for (shard, gate) in gates.iter().enumerate() {
         if crossed.0 & (1 << shard) != 0 {
             gate.open().await;
@@ -72,7 +72,7 @@ pub(crate) async fn room_behind(gates: &[Gate], crossed: Crossed) {
 
 #[cfg(test)]
 mod tests {
-    use super::{CROSSING_BYTES, Crossed, Gate, room_behind};
+    use super::{CROSSING_BYTES, Crossed, Gate, wait_for_gates};
     use std::{future::Future, task::Poll};
 
     #[test]
@@ -82,8 +82,8 @@ mod tests {
         gates[1].enter(10);
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(async {
-            room_behind(&gates, Crossed(0b01)).await;
-            let mut waiting = std::pin::pin!(room_behind(&gates, Crossed(0b11)));
+            wait_for_gates(&gates, Crossed(0b01)).await;
+            let mut waiting = std::pin::pin!(wait_for_gates(&gates, Crossed(0b11)));
             let mut is_waiting =
                 async || std::future::poll_fn(|cx| Poll::Ready(waiting.as_mut().poll(cx).is_pending())).await;
             assert!(is_waiting().await);

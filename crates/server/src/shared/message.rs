@@ -47,7 +47,7 @@ pub(crate) enum ShardMessage {
         detail: Detail,
     },
     /// The answer to a request of this shard that needs no whole outcome.
-    BareReply {
+    FastReply {
         /// This shard's ticket.
         ticket: Ticket,
         /// How it ended.
@@ -83,7 +83,7 @@ pub(crate) enum ShardMessage {
         outcome: Outcome,
     },
     /// A thread that is not a shard asks for a key of this shard.
-    Ask(Box<Ask>),
+    External(Box<ExternalRequest>),
     /// Messages from peers that arrived on links of another shard.
     Crossing(Crossing),
     /// Another shard lost a link to this peer that carried messages for this shard.
@@ -129,9 +129,9 @@ pub(crate) enum ShardMessage {
     /// There is a new limit for copying slots.
     CopyLimit,
     /// A client asks for a list of all connections.
-    RollCall(Box<RollCall>),
+    ListClients(Box<ClientListQuery>),
     /// The answer of one shard to a roll call.
-    Rolled {
+    ClientLines {
         /// The client's connection.
         connection: ConnectionId,
         /// The place of the reply.
@@ -212,7 +212,7 @@ pub type Held = Box<dyn Any + Send + Sync>;
 
 /// A request, and where its outcome goes.
 #[derive(Debug)]
-pub(crate) struct Ask {
+pub(crate) struct ExternalRequest {
     pub(crate) request: Request,
     /// The deadline that the client has set, if any.
     pub(crate) deadline_ms: Option<u64>,
@@ -242,7 +242,7 @@ pub(crate) enum Purpose {
 
 /// The command that wants the lines.
 #[derive(Clone, Debug)]
-pub(crate) struct RollCall {
+pub(crate) struct ClientListQuery {
     pub(crate) shard: u16,
     pub(crate) connection: ConnectionId,
     pub(crate) seq: Seq,

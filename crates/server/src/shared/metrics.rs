@@ -89,6 +89,48 @@ fn event_number(event: Event) -> usize {
     }
 }
 
+/// Why a `GET` or `SET` does not take the fast path in the Redis layer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SlowReason {
+    Unauthenticated,
+    /// After `MULTI` or `WATCH`.
+    Transaction,
+    /// After `CLIENT REPLY OFF` or `SKIP`.
+    ReplyMode,
+    /// The connection has a level that counts data centres.
+    DcLevel,
+    Closing,
+    /// The command must wait for an earlier one of its connection, or for that one's reply.
+    Ordering,
+    /// The value is large, other writes wait, or the connection has its share of requests in flight.
+    Admission,
+    /// The connection owes too many replies.
+    Backpressure,
+    /// The client may have an outdated routing map.
+    RoutingMap,
+    /// `CLIENT PAUSE`.
+    Paused,
+    /// The slow log records every command.
+    SlowLog,
+}
+
+impl SlowReason {
+    /// The labels in the metrics, in the order of the variants.
+    const NAMES: [&str; SlowReason::SlowLog as usize + 1] = [
+        "unauthenticated",
+        "transaction",
+        "reply_mode",
+        "dc_level",
+        "closing",
+        "ordering",
+        "admission",
+        "backpressure",
+        "routing_map",
+        "paused",
+        "slow_log",
+    ];
+}
+
 /// Counters of one shard; its thread is the only writer.
 #[derive(Debug, Default)]
 pub(crate) struct ShardMetrics {
@@ -114,6 +156,8 @@ pub(crate) struct ShardMetrics {
     pub(crate) links_up: Counter,
     pub(crate) links_wanted: Counter,
     events: [Counter; EVENTS.len()],
+    /// `GET`s and `SET`s that have left the fast path in the Redis layer, by [`SlowReason`].
+    pub(crate) slow_path: [Counter; SlowReason::NAMES.len()],
     pub(crate) traffic: ShardTraffic,
     gauges: Mutex<Gauges>,
 }

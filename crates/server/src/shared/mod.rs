@@ -36,10 +36,10 @@ mod traffic;
 pub(crate) use addresses::look_up_own_name;
 pub(crate) use admin::Permits;
 pub(crate) use book::{DialTarget, SECRETS_DIFFER};
-pub(crate) use client_memory::{HttpMemory, SetAside, UNIT_BYTES};
+pub(crate) use client_memory::{ClientMemory, HttpMemory, SetAside, UNIT_BYTES};
 pub use control::InstallError;
 pub(crate) use control::{Control, ControlLine, InstallRequester, Proposal, ReplyTo};
-pub(crate) use crossing::{Crossed, Crossing, room_behind};
+pub(crate) use crossing::{Crossed, Crossing, wait_for_gates};
 pub use files::check_files;
 pub(crate) use files::{Files, Refused, raise_limit};
 pub(crate) use identity::{Judged, Standing};
@@ -48,7 +48,8 @@ pub(crate) use log_queue::LogQueue;
 pub(crate) use membership::MembershipView;
 pub use message::Held;
 pub(crate) use message::{
-    Ask, ConnectionId, CountTargets, Handover, Lines, LogMessage, Port, Purpose, RollCall, Seq, ShardMessage,
+    ClientListQuery, ConnectionId, CountTargets, ExternalRequest, Handover, Lines, LogMessage, Port, Purpose,
+    Seq, ShardMessage,
 };
 pub(crate) use own_load::OwnLoad;
 pub(crate) use resolve::resolve;
@@ -60,7 +61,7 @@ use addresses::OwnPlace;
 use admin::Admin;
 use book::PeerBook;
 use cache_parts::CacheParts;
-use client_memory::ClientMemory;
+
 use clock::Clock;
 use clockwise_core::{
     hints::HintBudget,

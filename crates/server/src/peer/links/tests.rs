@@ -2,7 +2,10 @@
 //! a cluster of five servers, one in a cluster of six.
 
 use super::{Followed, LinkChange, Links};
-use crate::{limits::BATCHES_AFTER_LOOKS, shard::output::Output};
+use crate::{
+    limits::BATCHES_AFTER_LOOKS,
+    transport::{Output, Transport},
+};
 use bytes::BytesMut;
 use clockwise_core::{
     hlc::Hlc,
@@ -33,7 +36,7 @@ async fn outputs(count: usize) -> (Vec<Output>, Vec<TcpStream>) {
     let (mut outputs, mut others) = (Vec::new(), Vec::new());
     for _ in 0..count {
         let stream = TcpStream::connect(listener.local_addr().expect("it listens")).await;
-        outputs.push(Output::new(stream.expect("somebody listens").into_split().1));
+        outputs.push(Output::new(Transport::new(stream.expect("somebody listens"))));
         others.push(listener.accept().await.expect("somebody connects").0);
     }
     (outputs, others)

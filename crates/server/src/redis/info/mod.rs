@@ -6,17 +6,16 @@
 
 mod statistics;
 
-use super::{Ready, execute::Start};
 use crate::{
+    driver::Driver,
     process,
-    shard::ShardState,
-    shared::{ConnectionId, Port, Seq},
+    shared::Port,
     status::{health, snapshot},
 };
 use bytes::Bytes;
 use clockwise_admin::view::MetricsSnapshot;
 use clockwise_core::{limits::SLOTS, shard::Durability, slot::Slot};
-use clockwise_wire::{command::REDIS_VERSION, resp::ReplyWriter};
+use clockwise_wire::command::REDIS_VERSION;
 use std::fmt::Write;
 
 /// Sections, and whether `INFO` without arguments has them.
@@ -41,7 +40,9 @@ type Lines = Vec<(&'static str, String)>;
 /// The text of `INFO` without the number of keys.
 #[derive(Debug)]
 pub(crate) struct Report {
-    text: String,
+    pub(super) text: String,
+    /// Whether the keys must be counted for the last section.
+    pub(super) needs_keys: bool,
     /// Result of the last count, in case this one fails: all keys, and those that expire.
     keys: (u64, u64),
     port: Port,
@@ -60,78 +61,11 @@ impl Report {
     }
 }
 
-impl ShardState {
-    /// `INFO`.
-    pub(super) fn info(&mut self, start: Start, wanted: &[Bytes]) {
-        let is = |wish: &Bytes, names: &[&str]| names.iter().any(|name| wish == name);
-        let everything = wanted.iter().any(|wish| is(wish, &["all", "everything"]));
-        let default = wanted.is_empty() || wanted.iter().any(|wish| is(wish, &["default"]));
-        let sections = SECTIONS.into_iter().filter(|(name, usual)| {
-            everything || *usual && default || wanted.iter().any(|wish| is(wish, &[name]))
-        });
-        let metrics = snapshot(&self.shared);
-        let since = self.shared.admin.since();
-        let port = self.port(start.connection);
-        let (mut text, mut keys) = (String::new(), false);
-        for (section, _) in sections {
-            if !text.is_empty() {
-                text.push_str("\r\n");
-            }
-            push_section(&mut text, section, self, start.connection, (&metrics, &since));
-            keys |= section == "keyspace";
-        }
-        if !keys || self.shared.topology().is_none() {
-            return self.say(start, |writer| writer.verbatim(text.as_bytes()));
-        }
-        let keys = self.shared.metrics.counted_keys(port == Port::Cluster);
-        let report = Report { text, keys, port };
-        self.count_keys(start, Some(report));
-    }
-
-    /// Completes `INFO` when the keys are counted, or cannot be.
-    pub(crate) fn finish_info(
-        &mut self,
-        connection: ConnectionId,
-        seq: Seq,
-        report: &Report,
-        keys: Option<(u64, u64)>,
-    ) {
-        let keys = keys.map(|(keys, expiring)| match report.port {
-            Port::Cluster => (keys, expiring),
-            Port::Plain => (keys, self.in_all_slots(expiring)),
-        });
-        if let Some(keys) = keys {
-            self.shared.metrics.set_counted_keys(report.port == Port::Cluster, keys);
-        }
-        let Some(client) = self.connections.get_mut(connection) else { return };
-        if client.barrier == Some(seq) {
-            client.barrier = None;
-        }
-        let text = report.with_keys(keys.unwrap_or(report.keys));
-        let mut bytes = Vec::new();
-        ReplyWriter::new(&mut bytes, client.session.protocol).verbatim(text.as_bytes());
-        let next = client.replies.finish(seq, client.takes_reply(text.len()), bytes.len(), |pending| {
-            self.metrics.commands[pending.command].done.one();
-            Ready::Bytes(bytes)
-        });
-        self.render(connection, next);
-    }
-}
-
-impl ShardState {
-    /// Estimates the number for all slots from the slots that this server owns: keys are spread evenly.
-    fn in_all_slots(&self, counted: u64) -> u64 {
-        let (Some(layout), Some(me)) = (self.shared.layout(), self.me()) else { return counted };
-        let own = Slot::all().filter(|&slot| layout.owners(slot).contains(&me)).count() as u64;
-        counted * u64::from(SLOTS) / own.max(1)
-    }
-}
-
 fn push_section(
     text: &mut String,
     section: &str,
-    state: &ShardState,
-    connection: ConnectionId,
+    driver: &Driver,
+    port: Port,
     (metrics, since): (&MetricsSnapshot, &MetricsSnapshot),
 ) {
     let title = match section {
@@ -139,17 +73,17 @@ fn push_section(
         other => format!("{}{}", other[..1].to_ascii_uppercase(), &other[1..]),
     };
     write!(text, "# {title}\r\n").expect("writing to a string cannot fail");
-    let port = state.port(connection);
+
     let lines = match section {
-        "server" => server(state, port),
-        "clients" => clients(state, metrics),
+        "server" => server(driver, port),
+        "clients" => clients(driver, metrics),
         "memory" => memory(),
-        "persistence" => persistence(state, metrics),
+        "persistence" => persistence(driver, metrics),
         "stats" => statistics::totals(metrics, since),
-        "replication" => replication(state),
+        "replication" => replication(driver),
         "cpu" => cpu(),
         "cluster" => vec![("cluster_enabled", u8::from(port == Port::Cluster).to_string())],
-        "clockwise" => clockwise(state),
+        "clockwise" => clockwise(driver),
         "commandstats" => return statistics::push_commands(text, metrics, since),
         "errorstats" => return statistics::push_errors(text, metrics, since),
         _ => Lines::new(),
@@ -159,13 +93,13 @@ fn push_section(
     }
 }
 
-fn server(state: &ShardState, port: Port) -> Lines {
-    let settings = &state.shared.settings;
+fn server(driver: &Driver, port: Port) -> Lines {
+    let settings = &driver.shared.settings;
     let (mode, port) = match port {
         Port::Cluster => ("cluster", settings.listen.cluster.port()),
         Port::Plain => ("standalone", settings.listen.plain.port()),
     };
-    let uptime_s = state.reading.now.mono_ms / 1000;
+    let uptime_s = driver.reading.now.mono_ms / 1000;
     vec![
         ("redis_version", REDIS_VERSION.to_owned()),
         ("clockwise_version", env!("CARGO_PKG_VERSION").to_owned()),
@@ -174,18 +108,18 @@ fn server(state: &ShardState, port: Port) -> Lines {
         ("arch_bits", usize::BITS.to_string()),
         ("process_id", std::process::id().to_string()),
         ("process_supervised", "no".to_owned()),
-        ("run_id", state.shared.node.to_string()),
+        ("run_id", driver.shared.node.to_string()),
         ("tcp_port", port.to_string()),
-        ("server_time_usec", (state.reading.now.wall_ms * 1000).to_string()),
+        ("server_time_usec", (driver.reading.now.wall_ms * 1000).to_string()),
         ("uptime_in_seconds", uptime_s.to_string()),
         ("uptime_in_days", (uptime_s / 86_400).to_string()),
     ]
 }
 
-fn clients(state: &ShardState, metrics: &MetricsSnapshot) -> Lines {
+fn clients(driver: &Driver, metrics: &MetricsSnapshot) -> Lines {
     vec![
         ("connected_clients", metrics.clients.to_string()),
-        ("maxclients", state.shared.settings.max_connections.to_string()),
+        ("maxclients", driver.shared.settings.max_connections.to_string()),
         ("blocked_clients", metrics.traffic.blocked.to_string()),
         ("tracking_clients", "0".to_owned()),
     ]
@@ -210,9 +144,9 @@ fn memory() -> Lines {
     ]
 }
 
-fn persistence(state: &ShardState, metrics: &MetricsSnapshot) -> Lines {
+fn persistence(driver: &Driver, metrics: &MetricsSnapshot) -> Lines {
     vec![
-        ("loading", u8::from(health::is_loading(&state.shared)).to_string()),
+        ("loading", u8::from(health::is_loading(&driver.shared)).to_string()),
         ("async_loading", "0".to_owned()),
         // There are no snapshots: every acknowledged write is in the log.
         ("rdb_changes_since_last_save", "0".to_owned()),
@@ -231,12 +165,12 @@ fn persistence(state: &ShardState, metrics: &MetricsSnapshot) -> Lines {
 }
 
 /// Owners are equal: for Redis clients each server is a master without replicas.
-fn replication(state: &ShardState) -> Lines {
+fn replication(driver: &Driver) -> Lines {
     vec![
         ("role", "master".to_owned()),
         ("connected_slaves", "0".to_owned()),
         ("master_failover_state", "no-failover".to_owned()),
-        ("master_replid", state.shared.node.to_string()),
+        ("master_replid", driver.shared.node.to_string()),
         ("master_repl_offset", "0".to_owned()),
         ("second_repl_offset", "-1".to_owned()),
         ("repl_backlog_active", "0".to_owned()),
@@ -248,24 +182,24 @@ fn cpu() -> Lines {
     vec![("used_cpu_sys", format!("{:.6}", cpu.system)), ("used_cpu_user", format!("{:.6}", cpu.user))]
 }
 
-fn clockwise(state: &ShardState) -> Lines {
-    let layout = state.shared.layout();
+fn clockwise(driver: &Driver) -> Lines {
+    let layout = driver.shared.layout();
     let epoch = layout.as_ref().map_or(0, |layout| layout.epoch().0);
     let members = layout.as_ref().map_or(0, |layout| layout.spec().members.len());
-    let durability = match state.shared.settings.durability {
+    let durability = match driver.shared.settings.durability {
         Durability::Sync => "sync",
         Durability::Periodic => "periodic",
     };
     vec![
-        ("node_id", state.shared.node.to_string()),
+        ("node_id", driver.shared.node.to_string()),
         ("epoch", epoch.to_string()),
         ("members", members.to_string()),
-        ("live_members", state.shared.topology().map_or(0, |topology| topology.live.len()).to_string()),
-        ("incarnation", state.shared.start_state().incarnation.to_string()),
-        ("shards", state.shared.shards.to_string()),
+        ("live_members", driver.shared.topology().map_or(0, |topology| topology.live.len()).to_string()),
+        ("incarnation", driver.shared.start_state().incarnation.to_string()),
+        ("shards", driver.shared.shards.to_string()),
         ("durability", durability.to_owned()),
-        ("ready", u8::from(health::ready(&state.shared).is_ok()).to_string()),
-        ("quorum", u8::from(health::quorum(&state.shared).is_ok()).to_string()),
+        ("ready", u8::from(health::ready(&driver.shared).is_ok()).to_string()),
+        ("quorum", u8::from(health::quorum(&driver.shared).is_ok()).to_string()),
     ]
 }
 
@@ -276,6 +210,50 @@ pub(crate) fn human(bytes: u64) -> String {
         Some((unit, name)) => format!("{:.2}{name}", bytes as f64 / unit as f64),
         None => format!("{bytes}B"),
     }
+}
+
+impl Report {
+    /// Writes the `wanted` sections.
+    pub(super) fn new(driver: &Driver, port: Port, wanted: &[Bytes]) -> Report {
+        let is = |wish: &Bytes, names: &[&str]| names.iter().any(|name| wish == name);
+        let everything = wanted.iter().any(|wish| is(wish, &["all", "everything"]));
+        let default = wanted.is_empty() || wanted.iter().any(|wish| is(wish, &["default"]));
+        let sections = SECTIONS.into_iter().filter(|(name, usual)| {
+            everything || *usual && default || wanted.iter().any(|wish| is(wish, &[name]))
+        });
+        let metrics = snapshot(&driver.shared);
+        let since = driver.shared.admin.since();
+
+        let (mut text, mut keys) = (String::new(), false);
+        for (section, _) in sections {
+            if !text.is_empty() {
+                text.push_str("\r\n");
+            }
+            push_section(&mut text, section, driver, port, (&metrics, &since));
+            keys |= section == "keyspace";
+        }
+        let needs_keys = keys && driver.shared.topology().is_some();
+        Report { text, needs_keys, keys: driver.shared.metrics.counted_keys(port == Port::Cluster), port }
+    }
+
+    /// The whole text, when the keys are counted or cannot be.
+    pub(super) fn finish(&self, driver: &Driver, keys: Option<(u64, u64)>) -> String {
+        let keys = keys.map(|(keys, expiring)| match self.port {
+            Port::Cluster => (keys, expiring),
+            Port::Plain => (keys, in_all_slots(driver, expiring)),
+        });
+        if let Some(keys) = keys {
+            driver.shared.metrics.set_counted_keys(self.port == Port::Cluster, keys);
+        }
+        self.with_keys(keys.unwrap_or(self.keys))
+    }
+}
+
+/// Estimates the number for all slots from the slots that this server owns: keys are spread evenly.
+fn in_all_slots(driver: &Driver, counted: u64) -> u64 {
+    let (Some(layout), Some(me)) = (driver.shared.layout(), driver.me()) else { return counted };
+    let own = Slot::all().filter(|&slot| layout.owners(slot).contains(&me)).count() as u64;
+    counted * u64::from(SLOTS) / own.max(1)
 }
 
 #[cfg(test)]

@@ -8,9 +8,8 @@
 
 use super::evidence::Finding;
 use crate::{
-    redis::cluster,
-    shard::ShardState,
-    shared::{ConnectionId, map_fetches::Program},
+    redis::{cluster, connection::Connection},
+    shared::{Shared, map_fetches::Program},
 };
 use bytes::Bytes;
 use clockwise_core::slot::Slot;
@@ -32,21 +31,27 @@ fn only_key(command: &Command) -> Option<&Bytes> {
     }
 }
 
-impl ShardState {
+impl Connection {
+    /// Notes whether more input has arrived behind the command that is executed next.
+    pub(in crate::redis) fn note_following(&mut self, is_followed: bool) {
+        if let Some(map) = &mut self.map {
+            map.is_followed = is_followed;
+        }
+    }
+
     /// Notes which map a connection is sent, if the answer to the command has the map.
-    pub(in crate::redis) fn tell_map(&mut self, connection: ConnectionId, command: ClusterCommand) {
+    pub(in crate::redis) fn note_sent_map(&mut self, shared: &Shared, command: ClusterCommand) {
         if !matches!(command, ClusterCommand::Slots | ClusterCommand::Shards | ClusterCommand::Nodes) {
             return;
         }
         // The number is read before the map. So a newer map may be stored with an older number, which only costs
         // another check. The other way round a change would be missed.
-        let number = self.shared.map_number();
-        let Some(topology) = self.shared.topology() else { return };
-        let Some(client) = self.connections.get_mut(connection) else { return };
-        if let Some(program) = Program::of(client.remote.ip(), &client.session.library) {
-            self.shared.admin.fetches.note(program, number);
+        let number = shared.map_number();
+        let Some(topology) = shared.topology() else { return };
+        if let Some(program) = Program::of(self.remote.ip(), &self.session.library) {
+            shared.admin.fetches.note(program, number);
         }
-        let Some(map) = &mut client.map else { return };
+        let Some(map) = &mut self.map else { return };
         map.confirm(number);
         // People ask for `CLUSTER NODES` too, with tools that do not follow `MOVED`.
         if command != ClusterCommand::Nodes {
@@ -54,28 +59,20 @@ impl ShardState {
         }
     }
 
-    /// Notes whether more input has arrived behind the command that is executed next.
-    pub(in crate::redis) fn note_following(&mut self, connection: ConnectionId, is_followed: bool) {
-        if let Some(map) = self.connections.get_mut(connection).and_then(|client| client.map.as_mut()) {
-            map.is_followed = is_followed;
-        }
-    }
-
     /// The error to answer instead of executing a command, if its key has moved.
-    pub(in crate::redis) fn moved(&mut self, connection: ConnectionId, command: &Command) -> Option<String> {
-        let number = self.shared.map_number();
-        let client = self.connections.get_mut(connection)?;
+    pub(in crate::redis) fn moved(&mut self, shared: &Shared, command: &Command) -> Option<String> {
+        let number = shared.map_number();
+
         // A transaction that has begun is finished here.
-        if client.map.as_ref()?.is_settled(number) || client.due.is_some() {
+        if self.map.as_ref()?.is_settled(number) || self.due.is_some() {
             return None;
         }
         let slot = Slot::of(only_key(command)?);
-        let (history, topology) = (self.shared.admin.maps.history()?, self.shared.topology()?);
-        let is_idle =
-            client.is_idle() && client.session.transaction.is_none() && client.session.watched.is_empty();
+        let (history, topology) = (shared.admin.maps.history()?, shared.topology()?);
+        let is_idle = self.is_idle() && self.session.transaction.is_none() && self.session.watched.is_empty();
         let (program, fetches) =
-            (Program::of(client.remote.ip(), &client.session.library), &self.shared.admin.fetches);
-        let map = client.map.as_mut()?;
+            (Program::of(self.remote.ip(), &self.session.library), &shared.admin.fetches);
+        let map = self.map.as_mut()?;
         let master = history.map.row(slot).master;
         let lacks = |member| map.told.as_ref().is_some_and(|told| !told.contains(member));
         let (lacks_any, lacks_master) = (topology.live.iter().any(lacks), lacks(&master));
@@ -97,7 +94,7 @@ impl ShardState {
         if !is_misrouted && !lacks_master {
             return None;
         }
-        let (host, port) = cluster::address(&self.shared, &topology, master)?;
+        let (host, port) = cluster::address(shared, &topology, master)?;
         Some(format!("MOVED {} {host}:{port}", slot.number()))
     }
 }

@@ -8,9 +8,9 @@
 //! - A count cannot be covered, so every client gets the error once.
 
 use crate::{
-    redis::Failure,
-    shard::ShardState,
-    shared::{ConnectionId, map_fetches::Program, map_history::Ranges},
+    driver::Driver,
+    redis::{connection::Connection, failure::Failure},
+    shared::{map_fetches::Program, map_history::Ranges},
 };
 use clockwise_core::request::Rejected;
 
@@ -40,22 +40,22 @@ pub(crate) struct Part {
     pub(crate) covering: Option<Ranges>,
 }
 
-impl ShardState {
+impl Connection {
     /// Refuses a command, with the text of the error, if that makes its answer exact. Otherwise returns the number of the oldest
     /// map that the client may have.
     pub(in crate::redis) fn check_map(
         &mut self,
-        connection: ConnectionId,
+        driver: &Driver,
         command: KeylessCommand,
     ) -> Result<u64, &'static str> {
-        let (admin, now_ms) = (&self.shared.admin, self.reading.now.mono_ms);
-        let Some((history, client)) = admin.maps.history().zip(self.connections.get_mut(connection)) else {
+        let (admin, now_ms) = (&driver.shared.admin, driver.reading.now.mono_ms);
+        let Some(history) = admin.maps.history() else {
             return Ok(u64::MAX);
         };
-        let program = Program::of(client.remote.ip(), &client.session.library);
+        let program = Program::of(self.remote.ip(), &self.session.library);
         let fetch = program.and_then(|program| admin.fetches.get(program));
-        let repeats = REPEATING_LIBRARIES.iter().any(|name| client.session.library.starts_with(name));
-        let Some(map) = &mut client.map else { return Ok(u64::MAX) };
+        let repeats = REPEATING_LIBRARIES.iter().any(|name| self.session.library.starts_with(name));
+        let Some(map) = &mut self.map else { return Ok(u64::MAX) };
         let since = map.since(&history, fetch);
         if command == KeylessCommand::Other || !history.has_newcomer(since) {
             return Ok(since);
@@ -77,14 +77,14 @@ impl ShardState {
     }
 
     /// The slots of a command that goes through the keys, or the text of its error.
-    pub(in crate::redis) fn part(
+    pub(in crate::redis) fn slot_part(
         &mut self,
-        connection: ConnectionId,
+        driver: &Driver,
         command: KeylessCommand,
     ) -> Result<Part, String> {
         let not_ready = || Failure::Rejected(Rejected::NotReady).text();
-        let since = self.check_map(connection, command)?;
-        let history = self.shared.admin.maps.history().ok_or_else(not_ready)?;
+        let since = self.check_map(driver, command)?;
+        let history = driver.shared.admin.maps.history().ok_or_else(not_ready)?;
         let own = history.own_slots().ok_or_else(not_ready)?;
         Ok(Part { own, covering: history.has_newcomer(since).then(|| history.covering_slots(since)) })
     }

@@ -4,20 +4,21 @@
 //! the commands are kept as they arrived, because most commands take less memory than their replies. A silent client
 //! takes no buffer.
 
-use super::reads::{Arrived, Wanted, read_together};
+use super::{
+    reads::{Arrived, ReadRequest, read_batched},
+    serve::ConnectionTask,
+};
 use crate::{
     limits::{CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES},
-    shard::ShardRef,
-    shared::ConnectionId,
+    transport::Transport,
 };
 use bytes::BytesMut;
-use std::{collections::VecDeque, future::poll_fn, io, rc::Rc};
-use tokio::net::tcp::OwnedReadHalf;
+use std::{collections::VecDeque, io};
 
-/// See the module.
+/// The bytes that a client has sent and that are not executed yet.
 #[derive(Debug)]
 pub(super) struct ClientInput {
-    reader: Rc<OwnedReadHalf>,
+    reader: Transport,
     /// The bytes that are being parsed.
     pub(super) buffer: BytesMut,
     /// The bytes after [`ClientInput::buffer`].
@@ -30,9 +31,9 @@ pub(super) struct ClientInput {
 }
 
 impl ClientInput {
-    pub(super) fn new(reader: OwnedReadHalf) -> ClientInput {
+    pub(super) fn new(reader: Transport) -> ClientInput {
         ClientInput {
-            reader: Rc::new(reader),
+            reader,
             buffer: BytesMut::new(),
             ahead: VecDeque::new(),
             ahead_bytes: 0,
@@ -47,11 +48,10 @@ impl ClientInput {
     }
 
     /// Adds bytes to the buffer: those that were read ahead, or else new ones, at most `most`. Returns how many new
-    /// bytes arrived, or `None` at the end. `begins`: see [`Wanted`].
+    /// bytes arrived, or `None` at the end. `begins`: see [`ReadRequest`].
     pub(super) async fn next(
         &mut self,
-        shard: &ShardRef,
-        connection: ConnectionId,
+        task: &ConnectionTask,
         most: usize,
         begins: bool,
     ) -> io::Result<Option<Arrived>> {
@@ -69,9 +69,7 @@ impl ClientInput {
         }
         let room = self.room.min(most);
         let arrived @ Arrived { bytes, .. } = loop {
-            match read_together(shard, connection, &self.reader, &mut self.buffer, Wanted { room, begins })
-                .await
-            {
+            match read_batched(task, &mut self.buffer, ReadRequest { room, begins }).await {
                 Ok(arrived) => break arrived,
                 Err(error) => try_again(error, &mut self.buffer)?,
             }
@@ -131,11 +129,11 @@ fn try_again(error: io::Error, buffer: &mut BytesMut) -> io::Result<()> {
 }
 
 /// Reads what has arrived. This may be cancelled.
-async fn read(reader: &OwnedReadHalf, buffer: &mut BytesMut, room: usize) -> io::Result<usize> {
+async fn read(reader: &Transport, buffer: &mut BytesMut, room: usize) -> io::Result<usize> {
     loop {
-        poll_fn(|cx| reader.as_ref().poll_read_ready(cx)).await?;
+        reader.readable().await?;
         buffer.reserve(room);
-        match reader.try_read_buf(buffer) {
+        match reader.try_read(buffer) {
             Ok(bytes) => return Ok(bytes),
             Err(error) => try_again(error, buffer)?,
         }

@@ -3,9 +3,7 @@
 //! Replies are rendered in order, and `CLIENT REPLY` waits for those before it. So the state of the connection says
 //! for each reply whether it is sent.
 
-use super::{Connection, execute::Start};
-use crate::shard::ShardState;
-use clockwise_wire::command::ReplyMode;
+use super::connection::Connection;
 
 /// Which replies are dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -43,24 +41,6 @@ impl Connection {
     pub(super) fn begin_silence(&mut self) {
         if self.session.silence == Silence::Next {
             self.session.silence = Silence::Last;
-        }
-    }
-}
-
-impl ShardState {
-    /// `CLIENT REPLY`: only `ON` has a reply itself.
-    pub(super) fn choose_replies(&mut self, start: Start, mode: ReplyMode) {
-        let Some(client) = self.connections.get_mut(start.connection) else { return };
-        client.session.silence = match mode {
-            ReplyMode::On => Silence::Nothing,
-            ReplyMode::Off => Silence::All,
-            // Without any replies there is none to skip.
-            ReplyMode::Skip if client.session.silence == Silence::All => Silence::All,
-            ReplyMode::Skip => Silence::Next,
-        };
-        match mode {
-            ReplyMode::On => self.say(start, |writer| writer.ok()),
-            ReplyMode::Off | ReplyMode::Skip => self.metrics.commands[start.kind].done.one(),
         }
     }
 }

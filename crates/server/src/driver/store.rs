@@ -14,7 +14,7 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 
 /// The size of the answer to a request, as far as the shard can tell when the request starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Expected {
+pub(crate) enum ReplySize {
     /// The size of the record in this shard's storage, or 0 if there is none.
     Known(usize),
     /// Unknown: the record must be read from disk.
@@ -23,7 +23,7 @@ pub(crate) enum Expected {
     Foreign,
 }
 
-/// See the module.
+/// The engine of a shard, with the backpressure of the commit log.
 pub(crate) struct Store {
     pub(crate) engine: Engine,
     log: Arc<LogQueue>,
@@ -32,12 +32,12 @@ pub(crate) struct Store {
     /// Something was applied or looked up since the last flush.
     touched: bool,
     /// What the latest lookup found.
-    found: Expected,
+    found: ReplySize,
 }
 
 impl Store {
     pub(crate) fn new(engine: Engine, log: Arc<LogQueue>) -> Store {
-        Store { engine, log, written: Lsn(0), touched: true, found: Expected::Foreign }
+        Store { engine, log, written: Lsn(0), touched: true, found: ReplySize::Foreign }
     }
 
     /// Whether the engine may have batches or jobs to be taken.
@@ -50,9 +50,9 @@ impl Store {
         std::mem::take(&mut self.touched)
     }
 
-    /// What the latest lookup since the last call found; [`Expected::Foreign`] if there was none.
-    pub(crate) fn take_found(&mut self) -> Expected {
-        std::mem::replace(&mut self.found, Expected::Foreign)
+    /// What the latest lookup since the last call found; [`ReplySize::Foreign`] if there was none.
+    pub(crate) fn take_found(&mut self) -> ReplySize {
+        std::mem::replace(&mut self.found, ReplySize::Foreign)
     }
 
     /// How long a connection that writes should pause before it reads its socket again, because flushes, merges or the
@@ -106,15 +106,15 @@ impl Storage for Store {
         let lookup = self.engine.get(slot, key);
         self.touched |= matches!(lookup, Lookup::Job(_));
         self.found = match &lookup {
-            Lookup::Hit(found) => Expected::Known(found.record.len()),
-            Lookup::Miss(_) => Expected::Known(0),
-            Lookup::Job(_) => Expected::Cold,
+            Lookup::Hit(found) => ReplySize::Known(found.record.len()),
+            Lookup::Miss(_) => ReplySize::Known(0),
+            Lookup::Job(_) => ReplySize::Cold,
         };
         lookup
     }
 
     fn get_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
-        self.engine.get_at_once(slot, key).inspect(|record| self.found = Expected::Known(record.len()))
+        self.engine.get_at_once(slot, key).inspect(|record| self.found = ReplySize::Known(record.len()))
     }
 
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {

@@ -9,7 +9,7 @@ use crate::limits::{PACE_FIRST, PACE_LEAST, PACE_MS};
 /// After the limit was lowered, this long passes before it takes effect, in milliseconds.
 const SHOWS_MS: u64 = 2 * PACE_MS;
 
-/// See the module.
+/// An adaptive limit on the requests in flight.
 #[derive(Debug)]
 pub(crate) struct Pace {
     at_a_time: usize,

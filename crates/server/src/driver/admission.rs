@@ -9,34 +9,34 @@
 //! The number of requests in flight is divided among the connections as well ([`Pace`]): a single long pipeline may
 //! have many, and each of twenty gets a share.
 
-use super::{ShardState, pace::Pace};
+use super::{Driver, pace::Pace};
 use crate::{
     limits::{
         LARGE_BYTES, LARGE_PRESSURE, LARGE_REST, LARGE_REST_MS, LARGE_WRITES_BYTES, LOG_LARGE_BYTES,
         SLOWED_MS, WRITE_PRESSURE,
     },
-    shared::{Ask, ConnectionId},
+    shared::{ConnectionId, ExternalRequest},
 };
-use clockwise_core::{limits::OPERATIONS, slot::Slot};
+use clockwise_core::{ids::MemberNumber, limits::OPERATIONS, slot::Slot};
 use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
 /// Whether a connection may start the write that it wants to start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Turn {
+pub(crate) enum Admission {
     /// It has not asked.
     #[default]
     None,
     /// It waits for room.
-    Waits,
+    Queued,
     /// It may start one write. It has waited this long, in milliseconds.
-    Comes(u64),
+    Granted(u64),
     /// It has waited for too long.
-    Late,
+    Expired,
 }
 
 /// A write that a connection wants to start.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct WantedWrite {
+pub(crate) struct WriteIntent {
     /// Its slot, if the value is large.
     slot: Option<Slot>,
     bytes: usize,
@@ -44,11 +44,11 @@ pub(crate) struct WantedWrite {
     patience_ms: u64,
 }
 
-impl WantedWrite {
+impl WriteIntent {
     /// A write of this many bytes. `deadline_ms`: the deadline that the client has set, if any.
-    pub(crate) fn new(key: &[u8], bytes: usize, deadline_ms: Option<u64>) -> WantedWrite {
+    pub(crate) fn new(key: &[u8], bytes: usize, deadline_ms: Option<u64>) -> WriteIntent {
         let slot = (bytes >= LARGE_BYTES).then(|| Slot::of(key));
-        WantedWrite { slot, bytes, patience_ms: deadline_ms.unwrap_or(SLOWED_MS) }
+        WriteIntent { slot, bytes, patience_ms: deadline_ms.unwrap_or(SLOWED_MS) }
     }
 }
 
@@ -58,23 +58,23 @@ pub(super) enum Waiter {
     /// A connection, which is told when it may.
     Connection(ConnectionId),
     /// A thread that is not a shard. The write is started for it.
-    Thread(Box<Ask>),
+    External(Box<ExternalRequest>),
 }
 
 #[derive(Debug)]
 struct WaitingWrite {
     waiter: Waiter,
-    wanted: WantedWrite,
+    wanted: WriteIntent,
     since_ms: u64,
 }
 
 /// The writes that wait, in order. Small ones never wait behind large ones.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct AdmissionControl {
     large: VecDeque<WaitingWrite>,
     small: VecDeque<WaitingWrite>,
-    /// Bytes of large frames that this shard last published in [`Crowding`].
-    told: usize,
+    /// Bytes of large frames that wait for the slowest peer, as this shard last published them.
+    link_backlog: usize,
     /// No large value starts before this time, in monotonic milliseconds.
     large_from_ms: u64,
     /// When the last small request ended.
@@ -82,12 +82,12 @@ pub(crate) struct Room {
     pub(crate) pace: Pace,
 }
 
-impl Room {
-    pub(super) fn new() -> Room {
-        Room {
+impl AdmissionControl {
+    pub(super) fn new() -> AdmissionControl {
+        AdmissionControl {
             large: VecDeque::new(),
             small: VecDeque::new(),
-            told: 0,
+            link_backlog: 0,
             large_from_ms: 0,
             small_ms: 0,
             pace: Pace::new(),
@@ -105,110 +105,118 @@ impl Room {
     }
 
     /// Whether any write is waiting.
-    pub(super) fn waits(&self) -> bool {
+    pub(super) fn has_waiters(&self) -> bool {
         !self.small.is_empty() || !self.large.is_empty()
     }
 
-    fn queue(&mut self, wanted: WantedWrite) -> &mut VecDeque<WaitingWrite> {
+    fn queue(&mut self, wanted: WriteIntent) -> &mut VecDeque<WaitingWrite> {
         if wanted.slot.is_some() { &mut self.large } else { &mut self.small }
     }
 }
 
-impl ShardState {
-    /// Whether a write of this many bytes may start without asking for its turn: it is small, and no other one waits.
-    pub(crate) fn may_write_at_once(&self, connection: ConnectionId, bytes: usize) -> bool {
-        bytes < LARGE_BYTES
-            && self.room.small.is_empty()
-            && !self.shared.crowding.is_full()
-            && self.connections.get(connection).is_some_and(|client| client.turn == Turn::None)
+impl Driver {
+    /// Whether a connection with `own` requests in flight may start another one.
+    #[inline]
+    pub(crate) fn allows_request(&mut self, own: usize) -> bool {
+        self.admission.pace.allows(own, self.tickets.len())
     }
 
-    /// Whether a write may start. If not, the connection is woken when it may, or when it has waited for too long.
-    pub(crate) fn turn(&mut self, connection: ConnectionId, wanted: WantedWrite) -> Turn {
-        let Some(client) = self.connections.get_mut(connection) else { return Turn::Late };
-        match client.turn {
-            Turn::None => {}
-            Turn::Waits => return Turn::Waits,
-            turn => {
-                client.turn = Turn::None;
-                return turn;
+    /// Whether a write of this many bytes may start without [`Driver::admit`]: it is small, and no other one waits.
+    #[inline]
+    pub(crate) fn admits_small_write(&self, bytes: usize) -> bool {
+        bytes < LARGE_BYTES && self.admission.small.is_empty() && !self.shared.crowding.is_full()
+    }
+
+    /// Whether a connection's write may start. `state` is the connection's own. A queued connection gets its answer from
+    /// [`Driver::admit_waiters`], and then asks again.
+    pub(crate) fn admit(
+        &mut self,
+        connection: ConnectionId,
+        state: &mut Admission,
+        wanted: WriteIntent,
+    ) -> Admission {
+        match *state {
+            Admission::None if self.admits(wanted) => Admission::Granted(0),
+            Admission::None => {
+                self.enqueue(Waiter::Connection(connection), wanted);
+                *state = Admission::Queued;
+                Admission::Queued
             }
+            Admission::Queued => Admission::Queued,
+            Admission::Granted(_) | Admission::Expired => std::mem::take(state),
         }
-        if self.has_room_for(wanted) {
-            return Turn::Comes(0);
+    }
+
+    /// Whether a peer answers in time. If a single server is slow, the others serve writes without it.
+    pub(crate) fn keeps_up(&self, peer: MemberNumber) -> bool {
+        self.core
+            .as_ref()
+            .is_some_and(|core| core.is_live(peer) && !core.is_left_behind(peer, self.reading.now))
+    }
+
+    /// Publishes the bytes of large frames that wait for the slowest of the peers that [keep up](Driver::keeps_up).
+    pub(crate) fn set_link_backlog(&mut self, bytes: usize) {
+        if std::mem::replace(&mut self.admission.link_backlog, bytes) != bytes {
+            self.shared.crowding.behind[usize::from(self.id)].store(bytes, Relaxed);
         }
-        self.wait_for_room(Waiter::Connection(connection), wanted);
-        if let Some(client) = self.connections.get_mut(connection) {
-            client.turn = Turn::Waits;
-        }
-        Turn::Waits
     }
 
     /// Whether a write may start at once.
-    pub(super) fn has_room_for(&mut self, wanted: WantedWrite) -> bool {
-        self.room.queue(wanted).is_empty() && self.fits(wanted, 0)
+    pub(super) fn admits(&mut self, wanted: WriteIntent) -> bool {
+        self.admission.queue(wanted).is_empty() && self.fits(wanted, 0)
     }
 
     /// Puts a write behind those that wait already.
-    pub(super) fn wait_for_room(&mut self, waiter: Waiter, wanted: WantedWrite) {
+    pub(super) fn enqueue(&mut self, waiter: Waiter, wanted: WriteIntent) {
         let since_ms = self.reading.now.mono_ms;
-        self.room.queue(wanted).push_back(WaitingWrite { waiter, wanted, since_ms });
+        self.admission.queue(wanted).push_back(WaitingWrite { waiter, wanted, since_ms });
         self.metrics.slowed_writes.one();
     }
 
     /// Whether a write may start now, given those in flight and the bytes just `promised` to others.
-    fn fits(&self, wanted: WantedWrite, promised: usize) -> bool {
+    fn fits(&self, wanted: WriteIntent, promised: usize) -> bool {
         let Some(slot) = wanted.slot else { return !self.shared.crowding.is_full() };
         let owner = self.owner_of(slot);
         let behind = match owner == self.id {
-            true => self.links_behind(),
+            true => self.admission.link_backlog,
             false => self.shared.crowding.behind[usize::from(owner)].load(Relaxed),
         };
         let under_way = self.tickets.large_bytes() + promised;
         let at_ease =
             self.shared.log.backlog_bytes() < LOG_LARGE_BYTES && self.store.pressure() < LARGE_PRESSURE;
         let most = if at_ease { LARGE_WRITES_BYTES } else { 0 };
-        self.room.large_from_ms <= self.reading.now.mono_ms
+        self.admission.large_from_ms <= self.reading.now.mono_ms
             && behind < LARGE_WRITES_BYTES
             && (under_way == 0 || under_way + wanted.bytes <= most)
             && !self.shared.crowding.is_full()
     }
 
-    /// Bytes of large frames that wait for the slowest of the peers that answer in time. If a single server is slow, the
-    /// others serve writes without it.
-    fn links_behind(&self) -> usize {
-        let Some(core) = &self.core else { return 0 };
-        self.links.large_bytes(|peer| core.is_live(peer) && !core.is_left_behind(peer, self.reading.now))
-    }
-
     /// Starts waiting writes for which there is room now, and tells other shards how busy this one is. `all`: also
     /// checks the writes behind one that must keep waiting.
-    pub(super) fn make_room(&mut self, all: bool) {
+    /// Returns the connections that must be told their admission.
+    pub(crate) fn admit_waiters(&mut self, all: bool) -> Vec<(ConnectionId, Admission)> {
         if all {
             // Half of the coordinators' capacity is reserved for requests that other servers forward.
             let most = OPERATIONS / 2 / usize::from(self.shared.shards);
-            self.room.pace.adapt(most, self.reading.now.mono_ms);
+            self.admission.pace.adapt(most, self.reading.now.mono_ms);
         }
         let full = self.store.pressure() >= WRITE_PRESSURE;
         self.shared.crowding.set_full(self.id, full);
-        let behind = self.links_behind();
-        if behind != self.room.told {
-            self.room.told = behind;
-            self.shared.crowding.behind[usize::from(self.id)].store(behind, Relaxed);
-        }
-        if self.room.small.is_empty() && self.room.large.is_empty() {
-            return;
+        if !self.admission.has_waiters() {
+            return Vec::new();
         }
         let mut turns = Vec::new();
-        for mut queue in [std::mem::take(&mut self.room.small), std::mem::take(&mut self.room.large)] {
+        for mut queue in
+            [std::mem::take(&mut self.admission.small), std::mem::take(&mut self.admission.large)]
+        {
             let (mut promised, mut at) = (0, 0);
             while let Some(&WaitingWrite { wanted, since_ms, ref waiter }) = queue.get(at) {
-                let has_gone = matches!(waiter, Waiter::Thread(ask) if ask.reply.is_closed());
+                let has_gone = matches!(waiter, Waiter::External(ask) if ask.reply.is_closed());
                 let waited_ms = self.reading.now.mono_ms.saturating_sub(since_ms);
                 let turn = match () {
-                    () if has_gone => Turn::Late,
-                    () if self.fits(wanted, promised) => Turn::Comes(waited_ms),
-                    () if waited_ms >= wanted.patience_ms || self.stopping => Turn::Late,
+                    () if has_gone => Admission::Expired,
+                    () if self.fits(wanted, promised) => Admission::Granted(waited_ms),
+                    () if waited_ms >= wanted.patience_ms || self.stopping => Admission::Expired,
                     () if !all => break,
                     () => {
                         at += 1;
@@ -219,28 +227,20 @@ impl ShardState {
                 turns.extend(queue.remove(at).map(|write| (write.waiter, turn)));
             }
             if let Some(wanted) = queue.front().map(|first| first.wanted) {
-                *self.room.queue(wanted) = queue;
+                *self.admission.queue(wanted) = queue;
             }
         }
+        let mut connections = Vec::new();
         for (waiter, turn) in turns {
             match (waiter, turn) {
-                (Waiter::Connection(connection), turn) => self.give_turn(connection, turn),
-                (Waiter::Thread(ask), Turn::Comes(waited_ms)) => self.start_asked(*ask, waited_ms),
-                (Waiter::Thread(ask), _) => self.refuse_asked(*ask),
+                (Waiter::Connection(connection), turn) => connections.push((connection, turn)),
+                (Waiter::External(ask), Admission::Granted(waited_ms)) => {
+                    self.start_external(*ask, waited_ms)
+                }
+                (Waiter::External(ask), _) => self.refuse_external(*ask),
             }
         }
-    }
-
-    fn give_turn(&mut self, connection: ConnectionId, turn: Turn) {
-        let Some(client) = self.connections.get_mut(connection) else { return };
-        client.turn = turn;
-        let gathers = client.barrier.filter(|&seq| {
-            client.replies.get_mut(seq).is_some_and(|pending| pending.work.gather().is_some())
-        });
-        match gathers {
-            Some(seq) => self.start_parts(connection, seq),
-            None => client.wake(),
-        }
+        connections
     }
 }
 

@@ -3,45 +3,42 @@
 //! They have the limits of a client connection with one command at a time: a write waits for room, and the time for
 //! which it has waited is part of a deadline that the client has set.
 
-use super::{
-    Requester, ShardState,
-    room::{Waiter, WantedWrite},
-};
+use super::{Driver, Requester, WriteIntent, admission::Waiter};
 use crate::shared::{
-    Ask,
+    ExternalRequest,
     metrics::{counted_request, is_write},
 };
-use clockwise_core::request::{Op, Outcome, Rejected};
+use clockwise_core::request::{Detail, Op, Outcome, Rejected};
 use tokio::sync::oneshot;
 
-/// What is kept of an [`Ask`] until its outcome is known.
+/// What is kept of an [`ExternalRequest`] until its outcome is known.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct ExternalReply {
     /// Its index in the metrics.
     counted: usize,
     started_us: u64,
     reply: oneshot::Sender<Outcome>,
 }
 
-impl ShardState {
+impl Driver {
     /// Starts a request, or lets it wait for room.
-    pub(super) fn on_ask(&mut self, ask: Ask) {
+    pub(crate) fn on_external(&mut self, ask: ExternalRequest) {
         let bytes = match &ask.request.op {
             Op::Set { value, .. } | Op::Rmw { change: value } | Op::Once { change: value, .. } => value.len(),
             Op::Delete { .. } => 0,
-            Op::Get | Op::Explain => return self.start_asked(ask, 0),
+            Op::Get | Op::Explain => return self.start_external(ask, 0),
         };
-        let wanted = WantedWrite::new(&ask.request.key, bytes, ask.deadline_ms);
-        if self.has_room_for(wanted) {
-            self.start_asked(ask, 0);
+        let wanted = WriteIntent::new(&ask.request.key, bytes, ask.deadline_ms);
+        if self.admits(wanted) {
+            self.start_external(ask, 0);
         } else {
-            self.wait_for_room(Waiter::Thread(Box::new(ask)), wanted);
+            self.enqueue(Waiter::External(Box::new(ask)), wanted);
         }
     }
 
     /// Starts a request that has waited this long.
-    pub(super) fn start_asked(&mut self, ask: Ask, waited_ms: u64) {
-        let Ask { mut request, deadline_ms, reply, held: _held } = ask;
+    pub(super) fn start_external(&mut self, ask: ExternalRequest, waited_ms: u64) {
+        let ExternalRequest { mut request, deadline_ms, reply, held: _held } = ask;
         if reply.is_closed() {
             // The client has gone, and nothing was applied.
             return;
@@ -49,26 +46,27 @@ impl ShardState {
         if let Some(deadline_ms) = deadline_ms {
             request.timeout_ms = deadline_ms.saturating_sub(waited_ms).max(1);
         }
-        let asked = Asked { counted: counted_request(&request.op), started_us: self.reading.mono_us, reply };
+        let asked =
+            ExternalReply { counted: counted_request(&request.op), started_us: self.reading.mono_us, reply };
         if request.op == Op::Get
-            && let Some(answer) = self.read_at_once(&request.key, request.level)
+            && let Some(answer) = self.read_from_memory(&request.key, request.level)
         {
-            return self.answer_asked(asked, Outcome::Read(answer));
+            return self.answer_external(asked, Outcome::Read(answer));
         }
-        self.submit(Requester::Thread(asked), request);
+        self.submit(Detail::Whole, Requester::External(asked), request);
     }
 
     /// Refuses a write that has waited for too long.
-    pub(super) fn refuse_asked(&mut self, ask: Ask) {
+    pub(super) fn refuse_external(&mut self, ask: ExternalRequest) {
         let why = if self.stopping { Rejected::NotReady } else { Rejected::Overloaded };
         let counted = counted_request(&ask.request.op);
-        let asked = Asked { counted, started_us: self.reading.mono_us, reply: ask.reply };
-        self.answer_asked(asked, Outcome::Rejected(why));
+        let asked = ExternalReply { counted, started_us: self.reading.mono_us, reply: ask.reply };
+        self.answer_external(asked, Outcome::Rejected(why));
     }
 
     /// Counts an outcome and passes it to the thread.
-    pub(super) fn answer_asked(&mut self, asked: Asked, outcome: Outcome) {
-        let Asked { counted, started_us, reply } = asked;
+    pub(super) fn answer_external(&mut self, asked: ExternalReply, outcome: Outcome) {
+        let ExternalReply { counted, started_us, reply } = asked;
         let counters = &self.metrics.commands[counted];
         match &outcome {
             Outcome::Rejected(_) => counters.rejected.one(),

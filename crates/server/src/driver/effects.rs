@@ -1,0 +1,133 @@
+//! What leaves the driver with each flush: messages for peers and for other shards, and durable steps.
+
+use super::Driver;
+use crate::shared::{Control, ShardMessage};
+use clockwise_core::{
+    ids::MemberNumber,
+    message::Message,
+    outbox::{Action, Send},
+    request::{Outcome, Rejected},
+};
+use std::task::{Context, Poll};
+
+impl Driver {
+    /// Asks for the flush at the end of this wake-up.
+    pub(crate) fn flush_later(&mut self) {
+        if !self.flush_is_due {
+            self.flush_is_due = true;
+            if let Some(flusher) = &self.flusher {
+                flusher.wake_by_ref();
+            }
+        }
+    }
+
+    /// Asks for the flush if `core` or the engine has left work.
+    pub(crate) fn flush_if_needed(&mut self) {
+        if self.has_effects() || self.store.has_work() {
+            self.flush_later();
+        }
+    }
+
+    /// Ready when the flush is due.
+    pub(crate) fn poll_flush(&mut self, cx: &Context<'_>) -> Poll<()> {
+        if self.flush_is_due {
+            return Poll::Ready(());
+        }
+        if !self.flusher.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
+            self.flusher = Some(cx.waker().clone());
+        }
+        Poll::Pending
+    }
+
+    /// The flush begins. Effects from now on need another one, unless this one takes them.
+    pub(crate) fn begin_flush(&mut self) {
+        self.flush_is_due = false;
+        self.metrics.flushes.one();
+    }
+
+    /// Whether no flush is due and no request of this shard's clients is in flight.
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.flush_is_due && !self.has_requests()
+    }
+
+    pub(crate) fn has_effects(&self) -> bool {
+        !self.outbox.is_empty()
+    }
+
+    /// Passes each message for peers to `send`, with its receivers.
+    pub(crate) fn drain_sends(&mut self, mut send: impl FnMut(&[MemberNumber], &Message)) {
+        for Send { to, message } in &self.outbox.sends {
+            self.metrics.messages_out.add(to.len() as u64);
+            send(to, message);
+        }
+        self.outbox.sends.clear();
+    }
+
+    /// A link has refused a message: because it `is_full`, or because it is down.
+    pub(crate) fn on_unsent(&mut self, peer: MemberNumber, message: &Message, is_full: bool) {
+        self.metrics.send_failures.one();
+        let core = self.core.as_mut().expect("only core sends messages");
+        let (now, store, out) = (self.reading.now, &mut self.store, &mut self.outbox);
+        if is_full {
+            core.on_link_full(peer, message, now, store, out);
+        } else {
+            core.on_send_failed(peer, message, now, store, out);
+        }
+    }
+
+    /// Passes actions to the threads that carry them out, and counts events.
+    pub(crate) fn drain_actions(&mut self) {
+        for action in std::mem::take(&mut self.outbox.actions) {
+            let (step, may_drop) = match action {
+                // Peers send these again.
+                Action::Chain(from, message) => (Control::Chain(from, message), true),
+                Action::ToldNewer(from) => (Control::ToldNewer(from), true),
+                Action::Script(text) => {
+                    self.shared.admin.scripts.told(&text);
+                    continue;
+                }
+                Action::Ready(epoch) => {
+                    self.shared.shard_is_ready(self.id, epoch);
+                    continue;
+                }
+                Action::TakeIncarnation(incarnation, why) => (Control::Incarnation(incarnation, why), false),
+                Action::ReserveHlc(up_to) => (Control::ReserveClock(up_to), false),
+            };
+            let sent = self.shared.control.send(step) || may_drop;
+            if !sent && !self.stopping {
+                // Without an answer the shard would wait forever.
+                self.shared.lifecycle.fail("too many durable steps wait for the data folder".to_owned());
+            }
+        }
+        for event in std::mem::take(&mut self.outbox.events) {
+            self.metrics.event(event);
+        }
+    }
+
+    /// Posts what waits for other shards. A request that a full mailbox refuses ends as overloaded.
+    pub(crate) fn post_messages(&mut self) {
+        for (shard, outgoing) in self.outgoing.iter_mut().enumerate() {
+            let mailbox = &self.shared.mailboxes[shard];
+            if !outgoing.crossing.is_empty() {
+                mailbox.post(ShardMessage::Crossing(std::mem::take(&mut outgoing.crossing)));
+            }
+            if outgoing.requests.is_empty() && outgoing.answers.is_empty() {
+                continue;
+            }
+            mailbox.post_all(&mut outgoing.answers);
+            mailbox.requests(&mut outgoing.requests);
+            for refused in outgoing.requests.drain(..) {
+                if let ShardMessage::Request { ticket, .. }
+                | ShardMessage::Count { ticket, .. }
+                | ShardMessage::List { ticket, .. } = refused
+                {
+                    let overloaded = Outcome::Rejected(Rejected::Overloaded);
+                    self.outbox.replies.push((ticket, overloaded));
+                }
+            }
+        }
+        if !self.outbox.is_empty() {
+            self.flush_later();
+        }
+    }
+}

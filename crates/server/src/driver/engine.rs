@@ -1,0 +1,244 @@
+//! Connects the storage engine with the threads that wait for the disk: log batches, jobs and backups.
+
+use super::Driver;
+use crate::{
+    folder::kept::BACKUP,
+    limits::{SETTLE_BYTES, SETTLE_MS},
+    shared::{LogMessage, ShardMessage},
+};
+use clockwise_core::{ids::Lsn, shard::Durability};
+use clockwise_store::{Flushed, Job, JobDone, checkpoint::Part};
+use std::{
+    io,
+    sync::mpsc::Sender,
+    thread,
+    time::{Duration, Instant},
+};
+
+/// How often [`Driver::flush_memtables_at_stop`] checks the mailbox for results of jobs.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// What the driver keeps about the engine between two steps.
+#[derive(Default)]
+pub(super) struct EngineWork {
+    /// Buffers, which are empty between two flushes.
+    jobs: Vec<Job>,
+    flushed: Vec<Flushed>,
+    /// Receives this shard's part of a backup.
+    checkpoint: Option<Sender<io::Result<Part>>>,
+    /// Writes were refused at the last check because the disk is nearly full.
+    disk_full: bool,
+    /// The number of live keys, and after how many changes they were counted. Counting visits every slot.
+    live_keys: Option<(u64, u64)>,
+}
+
+impl Driver {
+    /// Passes log bytes, jobs and finished flushes to their threads.
+    pub(crate) fn serve_engine(&mut self) {
+        if !self.store.take_touched() {
+            return;
+        }
+        if self.shared.settings.durability == Durability::Sync
+            && let Some(batch) = self.store.engine.take_batch()
+        {
+            self.shared.log.post(LogMessage::Batch(batch));
+        }
+        self.store.engine.take_jobs(&mut self.engine_work.jobs);
+        self.shared.jobs.run(self.id, &mut self.engine_work.jobs);
+        self.store.engine.take_flushed(&mut self.engine_work.flushed);
+        for flushed in self.engine_work.flushed.drain(..) {
+            self.shared.log.post(LogMessage::Flushed(flushed));
+        }
+        if let Some(part) = self.store.engine.take_checkpoint()
+            && let Some(to) = self.engine_work.checkpoint.take()
+        {
+            // The backup's thread may have given up.
+            let _ = to.send(part);
+        }
+    }
+
+    /// With periodic durability, writes go to the operating system before they are acknowledged, in one system call for
+    /// all changes of this wake-up. If the shard would have to wait for that, the log thread writes them instead, and
+    /// the answers wait for its message. Returns whether answers were sent that may have led to more changes.
+    pub(crate) fn write_log(&mut self) -> bool {
+        if self.shared.settings.durability == Durability::Periodic
+            && let Some(batch) = self.store.engine.take_batch()
+            && let Some((written, batch)) = self.shared.log.write_at_once(usize::from(self.id), batch)
+        {
+            self.store.engine.reuse(batch);
+            self.store.on_written(written);
+            self.answer_written();
+            return true;
+        }
+        false
+    }
+
+    /// The log is durable up to this position.
+    pub(crate) fn on_durable(&mut self, lsn: Lsn) {
+        self.store.engine.on_durable(lsn);
+        self.answer_written();
+        self.flush_later();
+    }
+
+    /// The log is written to the operating system up to this position. With periodic durability that acknowledges writes.
+    pub(crate) fn on_written(&mut self, lsn: Lsn) {
+        self.store.on_written(lsn);
+        self.answer_written();
+        self.flush_later();
+    }
+
+    /// Sends the answers that waited for the log.
+    fn answer_written(&mut self) {
+        if let Some(core) = &mut self.core {
+            core.on_durable(self.reading.now, &mut self.store, &mut self.outbox);
+        }
+    }
+
+    /// Passes the last changes to the log thread, when the shard has stopped.
+    pub(crate) fn hand_over_batch(&mut self) {
+        if let Some(batch) = self.store.engine.take_batch() {
+            self.shared.log.post(LogMessage::Batch(batch));
+        }
+    }
+
+    /// Preserves all changes that are applied so far, for a backup.
+    pub(crate) fn on_checkpoint(&mut self, to: Sender<io::Result<Part>>) {
+        if self.store.engine.checkpoint(BACKUP) {
+            self.engine_work.checkpoint = Some(to);
+        } else {
+            // The backup's thread may have given up.
+            let _ =
+                to.send(Err(io::Error::other("another one is being made, or the storage engine has failed")));
+        }
+        self.store.touch();
+        self.flush_later();
+    }
+
+    /// Writes all memtables to tables.
+    pub(crate) fn on_flush(&mut self) {
+        self.store.engine.freeze_all();
+        self.store.touch();
+        self.flush_later();
+    }
+
+    /// Handles the result of a job of the engine.
+    pub(crate) fn on_job_done(&mut self, done: JobDone) {
+        let mut loaded = Vec::new();
+        self.store.engine.on_job_done(done, &mut loaded);
+        self.store.touch();
+        if let Some(core) = &mut self.core {
+            for loaded in loaded {
+                core.on_loaded(loaded, self.reading.now, &mut self.store, &mut self.outbox);
+            }
+        }
+        self.repair_damage();
+        self.flush_later();
+    }
+
+    /// Tells `core` which slots may be damaged, so that it rebuilds them from their other owners.
+    pub(crate) fn repair_damage(&mut self) {
+        if self.core.is_none() {
+            return;
+        }
+        let mut damaged = Vec::new();
+        self.store.engine.take_damaged(&mut damaged);
+        if let Some(first) = damaged.first() {
+            let slots: usize = damaged.iter().map(|range| range.slots().count()).sum();
+            let first = first.first.number();
+            tracing::error!(
+                slots,
+                first,
+                "damage on the disk: these slots are filled anew from their other owners; without any, reads of what is lost \
+                 end with DAMAGED, and `clockwise force-complete` accepts the loss"
+            );
+            let slots = damaged.iter().flat_map(|range| range.slots());
+            if let Some(core) = &mut self.core {
+                core.on_slots_damaged(slots, self.reading.now, &mut self.store, &mut self.outbox);
+                let mut lost = Vec::new();
+                self.store.engine.take_lost(&mut lost);
+                let slots = lost.iter().flat_map(|range| range.slots());
+                core.on_slots_lost(slots, self.reading.now, &mut self.store, &mut self.outbox);
+            }
+            self.flush_later();
+        }
+    }
+
+    /// See [`Store::pause`].
+    pub(crate) fn pause(&self, most_ms: u64, read_bytes: usize, owed: &mut Duration) -> Option<Duration> {
+        let pause = self.store.pause(most_ms, read_bytes, owed)?;
+        self.metrics.paused_ms.add(pause.as_millis() as u64);
+        Some(pause)
+    }
+
+    /// Does the engine's periodic work and publishes the gauges. Called once a second.
+    pub(crate) fn publish_gauges(&mut self) {
+        let Some(core) = &self.core else { return };
+        self.store.engine.tick();
+        self.store.touch();
+        let mut engine = self.store.engine.stats();
+        self.engine_work.live_keys.take_if(|(_, changes)| *changes != engine.applies);
+        let count = || (self.store.engine.live_keys(), engine.applies);
+        let (live_keys, _) = *self.engine_work.live_keys.get_or_insert_with(count);
+        engine.disk_full |= self.shared.log.is_stalled();
+        let part = self.shared.cache_parts.report(
+            usize::from(self.id),
+            engine.cold_reads,
+            engine.index_bytes as usize,
+        );
+        self.store.engine.set_cache_bytes(part);
+        let was_full = std::mem::replace(&mut self.engine_work.disk_full, engine.disk_full);
+        self.metrics.set_gauges(
+            core.record().epoch(),
+            core.stats(),
+            engine,
+            live_keys,
+            core.hints_held().collect(),
+            core.collect_waits(),
+            core.rebuilds_wait_for(),
+        );
+        // All shards share one disk, so only one logs this.
+        match (was_full, self.engine_work.disk_full) {
+            (false, true) if self.id == 0 => {
+                tracing::warn!("the disk is nearly full: writes are refused, reads go on");
+            }
+            (true, false) if self.id == 0 => tracing::info!("there is disk space again: writes are taken"),
+            _ => {}
+        }
+    }
+
+    /// The last step of a clean stop: writes the memtables to tables, so that the next start need not replay the log. What
+    /// takes longer than a few seconds stays in the log. Nothing else runs on this thread any more.
+    pub(crate) fn flush_memtables_at_stop(&mut self) {
+        let shared = self.shared.clone();
+        let mailbox = &shared.mailboxes[usize::from(self.id)];
+        let unflushed = |driver: &Driver| {
+            let stats = driver.store.engine.stats();
+            stats.active_bytes + stats.backlog
+        };
+        let until = Instant::now() + Duration::from_millis(SETTLE_MS);
+        let (mut messages, mut done) = (Vec::new(), Vec::new());
+        let stats = self.store.engine.stats();
+        // A flush that has begun is always finished: `force-complete` begins one to get rid of a damaged part of the
+        // log.
+        if stats.active_bytes * u64::from(shared.shards) >= SETTLE_BYTES || stats.backlog > 0 {
+            self.store.engine.freeze_all();
+            while unflushed(self) > 0 && Instant::now() < until && shared.lifecycle.failure().is_none() {
+                self.store.touch();
+                self.serve_engine();
+                mailbox.take_now(&mut messages);
+                if messages.is_empty() {
+                    thread::sleep(POLL_INTERVAL);
+                }
+                for message in messages.drain(..) {
+                    if let ShardMessage::JobDone(job) = message {
+                        self.store.engine.on_job_done(*job, &mut done);
+                        done.clear();
+                    }
+                }
+            }
+            self.store.touch();
+            self.serve_engine();
+        }
+        mailbox.close();
+    }
+}

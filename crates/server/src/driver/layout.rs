@@ -1,0 +1,140 @@
+//! Starts `core` with the first layout, and tells it what changes about the cluster.
+
+use super::Driver;
+use clockwise_core::{
+    bug::Bug,
+    gossip::ProtocolLevel,
+    ids::MemberNumber,
+    layout_log::LayoutRecord,
+    shard::{LinkState, Shard, ShardConfig},
+    slot::Slot,
+};
+use std::sync::Arc;
+
+impl Driver {
+    /// Adopts a durable record. With the first one the shard begins to serve. `joins`: this server is a new member, and
+    /// has nothing of its slots yet. `links_up`: the peers that are connected already.
+    pub(crate) fn on_record(&mut self, record: Arc<LayoutRecord>, joins: bool, links_up: &[MemberNumber]) {
+        let now = self.reading.now;
+        let me = record.by_node(self.shared.node).map(|member| member.number);
+
+        match &mut self.core {
+            Some(core) => core.on_record(record, now, &mut self.store, &mut self.outbox),
+            None => {
+                let Some(me) = me else { return };
+                let start = self.shared.start_state();
+                let config = ShardConfig {
+                    me,
+                    incarnation: start.incarnation,
+                    starts: start.starts,
+                    shard: self.id,
+                    shards: self.shared.shards,
+                    durability: self.shared.settings.durability,
+                    clock_floor: start.clock_floor,
+                    clock_reserved: start.clock_reserved,
+                    confirmed: self.shared.is_confirmed(),
+                    hints: self.shared.hint_budget(),
+                    far_bytes_per_s: (self.shared.settings.dc_copy_limit)
+                        .map(|bytes| (bytes / u64::from(self.shared.shards)).max(1)),
+                    capacity: Default::default(),
+                    exchange: true,
+                    collect: true,
+                    rmw: self.shared.settings.rmw,
+                    apply: |change, old, wall_ms| {
+                        // A step of the shard reads the clock once.
+                        clockwise_script::begin_in(wall_ms);
+                        clockwise_wire::change::apply(change, old, wall_ms, clockwise_script::run)
+                    },
+                    bug: bug(),
+                };
+                let mut core = Shard::new(config, record);
+                core.on_clocks(self.shared.clock.judgement());
+                if start.fresh {
+                    core.begin_as_new_actor();
+                }
+                if joins {
+                    core.begin_empty(now, &mut self.store, &mut self.outbox);
+                }
+                self.core = Some(core);
+                self.limit_copies();
+                // Reports damage that recovery found before any request is handled.
+                self.repair_damage();
+                // Peers may have connected before this message arrived.
+                for &peer in links_up {
+                    self.on_link(peer, LinkState::Up);
+                }
+            }
+        }
+        self.report_entered();
+        self.flush_later();
+    }
+
+    /// Reports the layout's epoch once this shard has applied it durably.
+    pub(crate) fn report_entered(&mut self) {
+        let Some(core) = &self.core else { return };
+        let epoch = core.record().epoch();
+        if self.entered != epoch && core.has_entered(&self.store) {
+            self.entered = epoch;
+            self.shared.shard_is_at(self.id, epoch);
+        }
+    }
+
+    /// Tells `core` which servers propose changes, if the routing map is new.
+    pub(super) fn choose_proposers(&mut self) {
+        let number = self.shared.map_number();
+        if let Some(core) = self.core.as_mut().filter(|_| self.proposers_map != Some(number)) {
+            let topology = self
+                .shared
+                .topology()
+                .filter(|_| self.shared.membership().protocol().at_most >= ProtocolLevel::V3);
+            core.set_routing_map(topology.map(|topology| Arc::clone(&topology.map)));
+            self.proposers_map = Some(number);
+        }
+    }
+
+    /// Tells `core` what all members are able to do.
+    pub(crate) fn note_abilities(&mut self) {
+        let protocol = self.shared.membership().protocol();
+
+        if let Some(core) = &mut self.core {
+            core.set_protocol(protocol);
+        }
+        // The versions of the members may have changed.
+        self.proposers_map = None;
+    }
+
+    /// Declares slots complete by order of an operator, or all slots if none are named.
+    pub(crate) fn on_force_complete(&mut self, named: Option<&[Slot]>) {
+        let Some(core) = &mut self.core else { return };
+        let (now, store, out) = (self.reading.now, &mut self.store, &mut self.outbox);
+        let forced = match named {
+            Some(slots) => core.force_complete(slots.iter().copied(), now, store, out),
+            None => core.force_complete(Slot::all(), now, store, out),
+        };
+        if forced > 0 {
+            tracing::warn!(
+                forced,
+                "slots are taken for complete by order: acknowledged writes may lack in them, and deleted keys be back"
+            );
+            // When everything is in tables, the damaged part of the log can be removed too.
+            self.store.engine.freeze_all();
+            self.store.touch();
+        }
+        self.flush_later();
+    }
+
+    pub(crate) fn limit_copies(&mut self) {
+        let limit = self.shared.copy_limit.of_shard(self.shared.shards);
+        if let Some(core) = &mut self.core {
+            core.limit_copies(limit);
+        }
+    }
+}
+
+/// The injected bug of this process. Always `None` except in builds with the feature `bugs`.
+fn bug() -> Bug {
+    let Some(wanted) = std::env::var_os("CLOCKWISE_CANARY").filter(|_| cfg!(feature = "bugs")) else {
+        return Bug::None;
+    };
+    Bug::ALL.into_iter().find(|bug| *format!("{bug:?}") == *wanted).unwrap_or_default()
+}

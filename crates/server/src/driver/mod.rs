@@ -1,0 +1,166 @@
+//! Drives `core` and the storage engine of one shard. It knows nothing of sockets or of Redis.
+//!
+//! Inputs are handled as they arrive: they change the state and leave effects in the outbox. The shard's flush takes these
+//! out once per wake-up ([`effects`]); outcomes for clients leave as values. Nothing here blocks, and no task borrows the
+//! driver across an `await`.
+
+mod admission;
+mod arena;
+mod effects;
+mod engine;
+mod external;
+mod layout;
+mod pace;
+mod peers;
+mod requests;
+mod store;
+
+pub(crate) use admission::{Admission, WriteIntent};
+pub(crate) use arena::Arena;
+pub(crate) use requests::{RequestPart, Requester};
+pub(crate) use store::ReplySize;
+
+use crate::shared::{Crossing, ShardMessage, Shared, clock::Reading, metrics::ShardMetrics};
+use admission::AdmissionControl;
+use clockwise_core::{
+    ids::{Epoch, MemberNumber},
+    outbox::Outbox,
+    shard::Shard,
+    slot::Slot,
+};
+use clockwise_store::Engine;
+use engine::EngineWork;
+use requests::Tickets;
+use std::{cell::RefCell, rc::Rc, sync::Arc, task::Waker};
+use store::Store;
+
+/// The driver, as the tasks of its thread share it.
+pub(crate) type DriverRef = Rc<RefCell<Driver>>;
+
+/// Messages for another shard, which wait for the flush.
+#[derive(Default)]
+struct Outgoing {
+    requests: Vec<ShardMessage>,
+    answers: Vec<ShardMessage>,
+    /// Messages from peers that arrived at this shard but are for the other.
+    crossing: Crossing,
+}
+
+/// The logic and the storage of a shard, with the requests that they work on.
+pub(crate) struct Driver {
+    /// Which shard, from 0.
+    pub(crate) id: u16,
+    pub(crate) shared: Arc<Shared>,
+    /// This shard's counters.
+    pub(crate) metrics: Arc<ShardMetrics>,
+    /// The clocks, read at the beginning of the current step.
+    pub(crate) reading: Reading,
+    /// `None` until there is a layout.
+    core: Option<Shard>,
+    store: Store,
+    outbox: Outbox,
+    tickets: Tickets,
+    admission: AdmissionControl,
+    /// One for each shard of this server.
+    outgoing: Vec<Outgoing>,
+    flush_is_due: bool,
+    flusher: Option<Waker>,
+    /// A peer has sent something since the last flush.
+    woken_by_peer: bool,
+    /// The shard accepts nothing new.
+    stopping: bool,
+    /// The number of the routing map that `core` has.
+    proposers_map: Option<u64>,
+    /// The newest layout epoch that this shard has applied durably.
+    entered: Epoch,
+    engine_work: EngineWork,
+}
+
+impl Driver {
+    pub(crate) fn new(id: u16, shared: Arc<Shared>, engine: Engine) -> Driver {
+        Driver {
+            id,
+            metrics: Arc::clone(&shared.metrics.shards[usize::from(id)]),
+            reading: shared.clock.read(),
+            core: None,
+            store: Store::new(engine, Arc::clone(&shared.log)),
+            outbox: Outbox::default(),
+            tickets: Tickets::new(),
+            admission: AdmissionControl::new(),
+            outgoing: (0..shared.shards).map(|_| Outgoing::default()).collect(),
+            flush_is_due: false,
+            flusher: None,
+            woken_by_peer: false,
+            stopping: false,
+            proposers_map: None,
+            entered: Epoch(0),
+            engine_work: EngineWork::default(),
+            shared,
+        }
+    }
+
+    /// Reads the clocks. Called at the beginning of every step that handles an input.
+    pub(crate) fn begin(&mut self) {
+        self.reading = self.shared.clock.read_after(Some(self.reading.now));
+    }
+
+    /// Which shard of this server owns a slot.
+    pub(crate) fn owner_of(&self, slot: Slot) -> u16 {
+        slot.cell() % self.shared.shards
+    }
+
+    /// The logic of the shard. `None` until there is a layout.
+    pub(crate) fn core(&self) -> Option<&Shard> {
+        self.core.as_ref()
+    }
+
+    /// For inputs to `core` that have no effects.
+    pub(crate) fn core_mut(&mut self) -> Option<&mut Shard> {
+        self.core.as_mut()
+    }
+
+    /// This server's member number.
+    pub(crate) fn me(&self) -> Option<MemberNumber> {
+        self.core.as_ref()?.layout().by_node(self.shared.node).map(|member| member.number)
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping
+    }
+
+    /// Whether nothing is in flight, so that the next tick may come later.
+    pub(crate) fn rests(&self) -> bool {
+        let core_rests = self.core.as_ref().is_some_and(|core| core.rests(self.reading.now));
+        core_rests && !self.has_requests() && !self.admission.has_waiters() && !self.stopping
+    }
+
+    /// Passes the time to `core`.
+    pub(crate) fn on_tick(&mut self) {
+        self.choose_proposers();
+        let Some(core) = &mut self.core else { return };
+        core.on_tick(self.reading.now, &mut self.store, &mut self.outbox);
+        if core.wants_confirmation() {
+            self.shared.confirm_alone(self.reading.now, true);
+        }
+    }
+
+    /// Accepts nothing new from now on. Requests in flight may end.
+    pub(crate) fn stop(&mut self) {
+        self.stopping = true;
+        if self.shared.lifecycle.failure().is_some() {
+            self.store.engine.fail();
+        } else if let Some(core) = &mut self.core {
+            core.begin_stop(self.reading.now, &mut self.store, &mut self.outbox);
+        }
+        self.store.touch();
+        self.flush_later();
+    }
+
+    /// Whether nothing is in flight and no effect waits.
+    pub(crate) fn is_drained(&self) -> bool {
+        !self.has_requests()
+            && !self.admission.has_waiters()
+            && !self.flush_is_due
+            && self.core.as_ref().is_none_or(Shard::is_drained)
+    }
+}

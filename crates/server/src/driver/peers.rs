@@ -1,0 +1,151 @@
+//! Messages from peers, and the state of the links to them.
+//!
+//! A message that arrives on a link of one shard may be for another. It then crosses to that shard as a [`Crossing`].
+
+use super::Driver;
+use crate::shared::{Crossed, Crossing, ShardMessage};
+use bytes::Bytes;
+use clockwise_core::{
+    gossip::{Gossip, GossipOut},
+    ids::MemberNumber,
+    message::{ChainMessage, Message, MessageRef},
+    shard::LinkState,
+    slot::Slot,
+    timekeeper::Judgement,
+};
+
+impl Driver {
+    /// Announces a key to the engine before its lookup, so that the records of a batch are prefetched together. No reply
+    /// depends on this.
+    #[inline]
+    pub(crate) fn prefetch_key(&mut self, slot: Slot, key: &[u8], changes: bool) {
+        if self.owner_of(slot) == self.id {
+            self.store.engine.expect(slot, key, changes);
+        }
+    }
+
+    /// Announces a message of a peer.
+    #[inline]
+    pub(crate) fn prefetch_message(&mut self, message: &Message) {
+        if let (Some(slot), Some((key, changes))) = (message.slot, message.looks_up()) {
+            self.prefetch_key(slot, key, changes);
+        }
+    }
+
+    /// Handles messages for this shard from an authenticated peer.
+    pub(crate) fn on_messages(&mut self, from: MemberNumber, messages: impl IntoIterator<Item = Message>) {
+        let Some(core) = &mut self.core else { return };
+        for message in messages {
+            core.on_message(from, message, self.reading.now, &mut self.store, &mut self.outbox);
+        }
+
+        self.flush_later();
+    }
+
+    /// The same for messages of a batch.
+    pub(crate) fn on_batch(&mut self, from: MemberNumber, messages: &[MessageRef<'_>]) {
+        let Some(core) = self.core.as_mut().filter(|_| !messages.is_empty()) else { return };
+        core.on_batch(from, messages, self.reading.now, &mut self.store, &mut self.outbox);
+        self.flush_later();
+    }
+
+    /// Notes that a peer's bytes were handled: see [`Driver::take_woken_by_peer`].
+    pub(crate) fn note_peer_input(&mut self) {
+        self.woken_by_peer = true;
+    }
+
+    /// Whether a peer has sent something since the last call. A tick that is near may then share the wake-up.
+    pub(crate) fn take_woken_by_peer(&mut self) -> bool {
+        std::mem::take(&mut self.woken_by_peer)
+    }
+
+    /// Whether messages wait for [`Driver::run_gossip`].
+    pub(crate) fn has_gossip(&self) -> bool {
+        !self.outbox.gossip.is_empty()
+    }
+
+    /// Passes the messages that have arrived to gossip, and with `tick` the time. A shard without gossip drops them.
+    pub(crate) fn run_gossip(&mut self, gossip: Option<&mut Gossip>, tick: bool) -> Option<GossipOut> {
+        let (Some(core), Some(gossip)) = (&mut self.core, gossip) else {
+            self.outbox.gossip.clear();
+            return None;
+        };
+        Some(core.host_gossip(gossip, tick, self.reading.now, &mut self.store, &mut self.outbox))
+    }
+
+    /// Passes the measurements of other servers' clocks to this server's clock. Returns a new judgement, if there is one.
+    pub(crate) fn judge_clocks(&mut self) -> Option<Judgement> {
+        let others = self.core.as_ref().map(|core| {
+            let members = core.layout().spec().members.iter();
+            members
+                .filter(|member| member.node != self.shared.node)
+                .map(|member| member.number)
+                .collect::<Vec<_>>()
+        });
+        self.shared.clock.judge(&mut self.outbox.pongs, others.as_deref(), self.reading.now)
+    }
+
+    /// Notes that the links to a peer are up or down.
+    pub(crate) fn on_link(&mut self, peer: MemberNumber, state: LinkState) {
+        if let Some(core) = &mut self.core {
+            core.on_link(peer, state, self.reading.now, &mut self.store, &mut self.outbox);
+            self.flush_later();
+        }
+    }
+
+    /// Sends a script of a client to the other servers.
+    pub(crate) fn share_script(&mut self, text: Bytes) {
+        self.shared.admin.scripts.shared(&text);
+        if let Some(core) = &mut self.core {
+            core.share_script(text, self.reading.now, &mut self.store, &mut self.outbox);
+            self.flush_later();
+        }
+    }
+
+    /// Sends messages about records of layouts.
+    pub(crate) fn send_chain(&mut self, sends: Vec<(MemberNumber, ChainMessage)>) {
+        if let Some(core) = &mut self.core {
+            core.send_chain(sends, self.reading.now, &mut self.store, &mut self.outbox);
+            self.flush_later();
+        }
+    }
+
+    /// Passes a message of a peer on to another shard, which is added to `crossed`. `frame_bytes` is the length of its
+    /// frame.
+    pub(crate) fn pass_message(
+        &mut self,
+        owner: u16,
+        from: MemberNumber,
+        message: Message,
+        frame_bytes: usize,
+        crossed: &mut Crossed,
+    ) {
+        let bytes = frame_bytes + size_of::<(MemberNumber, Message)>();
+        self.shared.gates[usize::from(owner)].enter(bytes);
+        let crossing = &mut self.outgoing[usize::from(owner)].crossing;
+        crossing.messages.push((from, message));
+        crossing.bytes += bytes;
+        crossed.0 |= 1 << owner;
+        self.metrics.messages_crossed.one();
+        self.flush_later();
+    }
+
+    /// Handles messages that arrived on links of another shard.
+    pub(crate) fn on_crossing(&mut self, crossing: Crossing) {
+        crossing.messages.iter().for_each(|(_, message)| self.prefetch_message(message));
+        for (from, message) in crossing.messages {
+            self.on_messages(from, [message]);
+        }
+        self.shared.gates[usize::from(self.id)].leave(crossing.bytes);
+    }
+
+    /// Tells the other shards that this shard lost a link, which may have carried answers for them.
+    pub(crate) fn tell_of_loss(&mut self, peer: MemberNumber) {
+        for (shard, outgoing) in self.outgoing.iter_mut().enumerate() {
+            if shard != usize::from(self.id) {
+                outgoing.answers.push(ShardMessage::LinkLost(peer));
+            }
+        }
+        self.flush_later();
+    }
+}

@@ -1,0 +1,280 @@
+//! Sends requests to the shards that own their keys, remembers who made each request, and delivers the outcome.
+
+use super::{Arena, Driver, ReplySize, external::ExternalReply};
+use crate::{
+    limits::LARGE_BYTES,
+    shared::{ConnectionId, CountTargets, Seq, ShardMessage},
+};
+use bytes::Bytes;
+use clockwise_core::{
+    limits::OPERATIONS,
+    request::{Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request, Ticket},
+    slot::Slot,
+};
+use std::sync::Arc;
+
+/// Names one request of a client's command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestPart {
+    pub(crate) connection: ConnectionId,
+    /// The command's place among the connection's replies.
+    pub(crate) seq: Seq,
+    /// Which of the command's requests.
+    pub(crate) part: u32,
+}
+
+/// Where an outcome goes.
+#[derive(Debug)]
+pub(crate) enum Requester {
+    /// A command of a client connection of this shard.
+    Client(RequestPart),
+    /// Another shard, with its ticket for the request.
+    Shard(u16, Ticket),
+    /// A thread that is not a shard.
+    External(ExternalReply),
+}
+
+/// A request without an outcome.
+#[derive(Debug)]
+struct Open {
+    waiting: Requester,
+    large_bytes: usize,
+    /// When the request started, in monotonic milliseconds.
+    since_ms: u64,
+}
+
+/// The requests of a shard that have no outcome yet.
+#[derive(Debug)]
+pub(crate) struct Tickets {
+    open: Arena<u64, Open>,
+    /// Bytes of large values that are being written.
+    large_bytes: usize,
+}
+
+impl Tickets {
+    pub(crate) fn new() -> Tickets {
+        Tickets { open: Arena::new(), large_bytes: 0 }
+    }
+
+    /// Requests without an outcome.
+    pub(crate) fn len(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Large values that are being written, in bytes.
+    pub(crate) fn large_bytes(&self) -> usize {
+        self.large_bytes
+    }
+}
+
+impl Driver {
+    /// Sends a request to the shard that owns the key. The outcome goes to `waiting`, which needs this much `detail`.
+    /// Returns the expected size of the answer.
+    pub(crate) fn submit(&mut self, detail: Detail, waiting: Requester, request: Request) -> ReplySize {
+        let crowded = self.tickets.len() >= OPERATIONS;
+        let large_bytes = match &request.op {
+            Op::Set { value, .. } if value.len() >= LARGE_BYTES => value.len(),
+            _ => 0,
+        };
+        // A client's command that has begun is finished: the shard of its connection decides that.
+        let is_too_late = self.stopping && matches!(waiting, Requester::External(_));
+        let ticket = self.open_ticket(waiting, large_bytes);
+        let refusal = match () {
+            () if crowded => Rejected::Overloaded,
+            () if self.core.is_none() || is_too_late => Rejected::NotReady,
+            () => {
+                let slot = request.slot();
+                let owner = self.owner_of(slot);
+                // Answers to writes are small, except those to changes that return a value.
+                let is_small = request.op.is_write() && !request.op.is_decided();
+                self.store.take_found();
+                if owner == self.id {
+                    if let Some(core) = &mut self.core {
+                        core.on_routed(
+                            (ticket, detail),
+                            slot,
+                            request,
+                            self.reading.now,
+                            &mut self.store,
+                            &mut self.outbox,
+                        );
+                    }
+                } else {
+                    let message = ShardMessage::Request { from: self.id, ticket, detail, request };
+                    self.outgoing[usize::from(owner)].requests.push(message);
+                }
+                let found = self.store.take_found();
+                return if is_small { ReplySize::Known(0) } else { found };
+            }
+        };
+        self.outbox.replies.push((ticket, Outcome::Rejected(refusal)));
+        ReplySize::Known(0)
+    }
+
+    /// Answers a read at once if this shard can do so alone and without the disk. Such a read needs no ticket.
+    pub(crate) fn read_from_memory(&mut self, key: &Bytes, level: Level) -> Option<ReadAnswer> {
+        if self.stopping || self.owner_of(Slot::of(key)) != self.id {
+            return None;
+        }
+        let now = self.reading.now;
+        let answer = self.core.as_mut()?.read_at_once(key, level, now, &mut self.store, &mut self.outbox)?;
+        self.admission.ended(false, 0, now.mono_ms);
+        self.admission.pace.ended(0);
+        Some(answer)
+    }
+
+    /// The same for a read that only wants the value. The inner `None` means that there is none.
+    pub(crate) fn value_from_memory(&mut self, key: &[u8], level: Level) -> Option<Option<Bytes>> {
+        let slot = Slot::of(key);
+        if self.stopping || self.owner_of(slot) != self.id {
+            return None;
+        }
+        let now = self.reading.now;
+        let value =
+            self.core.as_mut()?.value_at_once(slot, key, level, now, &mut self.store, &mut self.outbox)?;
+        self.admission.ended(false, 0, now.mono_ms);
+        self.admission.pace.ended(0);
+        Some(value)
+    }
+
+    /// Rejects a request that has not started.
+    pub(crate) fn reject(&mut self, waiting: Requester, why: Rejected) {
+        let ticket = self.open_ticket(waiting, 0);
+        self.outbox.replies.push((ticket, Outcome::Rejected(why)));
+    }
+
+    /// Whether any request has no outcome yet.
+    pub(super) fn has_requests(&self) -> bool {
+        self.tickets.len() > 0
+    }
+
+    #[inline]
+    fn open_ticket(&mut self, waiting: Requester, large_bytes: usize) -> Ticket {
+        self.flush_later();
+        self.tickets.large_bytes += large_bytes;
+        let open = Open { waiting, large_bytes, since_ms: self.reading.now.mono_ms };
+        Ticket(self.tickets.open.insert(open))
+    }
+
+    /// Notes that a request has ended, and returns who waits for it.
+    #[inline]
+    fn close_ticket(&mut self, ticket: Ticket) -> Option<Requester> {
+        let Open { waiting, large_bytes, since_ms } = self.tickets.open.remove(ticket.0)?;
+        self.tickets.large_bytes -= large_bytes;
+        let now_ms = self.reading.now.mono_ms;
+        let took_ms = now_ms.saturating_sub(since_ms);
+        self.admission.ended(large_bytes > 0, took_ms, now_ms);
+        if matches!(waiting, Requester::Client(_)) {
+            self.admission.pace.ended(took_ms);
+        }
+        Some(waiting)
+    }
+
+    /// Takes the answer of another shard to a request of this one.
+    pub(crate) fn on_reply(&mut self, ticket: Ticket, outcome: Outcome) {
+        self.outbox.replies.push((ticket, outcome));
+        self.flush_later();
+    }
+
+    /// The same for the fast path.
+    pub(crate) fn on_fast_reply(&mut self, ticket: Ticket, outcome: FastOutcome) {
+        self.outbox.bare_replies.push((ticket, outcome));
+        self.flush_later();
+    }
+
+    /// Passes each outcome to its requester. Those for this shard's clients go to `deliver`, which may submit more.
+    pub(crate) fn drain_outcomes(&mut self, mut deliver: impl FnMut(&mut Driver, RequestPart, Outcome)) {
+        let mut replies = std::mem::take(&mut self.outbox.replies);
+        for (ticket, outcome) in replies.drain(..) {
+            match self.close_ticket(ticket) {
+                Some(Requester::Client(request)) => deliver(self, request, outcome),
+                Some(Requester::Shard(from, ticket)) => {
+                    self.outgoing[usize::from(from)].answers.push(ShardMessage::Reply { ticket, outcome })
+                }
+                Some(Requester::External(asked)) => self.answer_external(asked, outcome),
+                None => {}
+            }
+        }
+        // The buffer is kept, unless delivering has filled a new one.
+        if self.outbox.replies.is_empty() {
+            self.outbox.replies = replies;
+        }
+    }
+
+    /// The same for the outcomes of the fast path.
+    pub(crate) fn drain_fast_outcomes(
+        &mut self,
+        mut deliver: impl FnMut(&mut Driver, RequestPart, FastOutcome),
+    ) {
+        let mut replies = std::mem::take(&mut self.outbox.bare_replies);
+        for (ticket, outcome) in replies.drain(..) {
+            match self.close_ticket(ticket) {
+                Some(Requester::Client(request)) => deliver(self, request, outcome),
+                Some(Requester::Shard(from, ticket)) => {
+                    self.outgoing[usize::from(from)].answers.push(ShardMessage::FastReply { ticket, outcome })
+                }
+                Some(Requester::External(_)) => unreachable!("threads ask for whole outcomes"),
+                None => {}
+            }
+        }
+        if self.outbox.bare_replies.is_empty() {
+            self.outbox.bare_replies = replies;
+        }
+    }
+
+    /// Lists keys of a cell in the shard that owns it.
+    pub(crate) fn submit_list(&mut self, waiting: Requester, request: ListRequest) {
+        let ticket = self.open_ticket(waiting, 0);
+        let owner = self.owner_of(request.from.slot);
+        match &mut self.core {
+            Some(core) if owner == self.id && !self.stopping => {
+                core.on_list(ticket, request, self.reading.now, &mut self.store, &mut self.outbox);
+            }
+            Some(_) if !self.stopping => {
+                let message = ShardMessage::List { from: self.id, ticket, request };
+                self.outgoing[usize::from(owner)].requests.push(message);
+            }
+            _ => self.outbox.replies.push((ticket, Outcome::Rejected(Rejected::NotReady))),
+        }
+    }
+
+    /// Counts the live keys of a cell in the shard that owns it: either all of them, or those that expire in this
+    /// server's own copies.
+    pub(crate) fn submit_count(
+        &mut self,
+        waiting: Requester,
+        cell: u16,
+        targets: &Arc<CountTargets>,
+        expiring: bool,
+    ) {
+        let ticket = self.open_ticket(waiting, 0);
+        let owner = cell % self.shared.shards;
+        match &mut self.core {
+            None => self.outbox.replies.push((ticket, Outcome::Rejected(Rejected::NotReady))),
+            Some(core) if owner == self.id && expiring => {
+                let (layout, me) = (core.layout(), self.shared.node);
+                let me = layout.by_node(me).map(|member| member.number);
+                let ranges = targets.iter().flat_map(|(_, ranges)| ranges);
+                let slots = ranges.flat_map(|(first, last)| first.number()..=last.number());
+                let own = slots.filter_map(Slot::new).filter(|slot| {
+                    slot.cell() == cell && layout.owners(*slot).iter().any(|owner| Some(*owner) == me)
+                });
+                let keys = own.map(|slot| self.store.expiring(slot)).sum();
+                self.outbox.replies.push((ticket, Outcome::Counted(keys)));
+            }
+            Some(core) if owner == self.id => {
+                core.on_count(ticket, cell, targets, self.reading.now, &mut self.store, &mut self.outbox);
+            }
+            Some(_) => {
+                let message = ShardMessage::Count {
+                    from: self.id,
+                    ticket,
+                    cell,
+                    targets: Arc::clone(targets),
+                    expiring,
+                };
+                self.outgoing[usize::from(owner)].requests.push(message);
+            }
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! What every command can do with its connection: reply, reserve the place of a later reply, and start requests.
+
+use super::{
+    clients::Queues,
+    connection::{Connection, Pending, PendingWork, Ready},
+    failure::Failure,
+};
+use crate::{
+    driver::{Admission, Driver, RequestPart, Requester, WriteIntent},
+    limits::CONNECTION_REPLY_BYTES,
+    shared::{ConnectionId, Seq},
+};
+use clockwise_core::request::{Detail, Rejected, Request};
+use clockwise_wire::resp::ReplyWriter;
+
+/// One connection with the parts of its shard, borrowed for one input.
+pub(super) struct Handler<'a> {
+    pub(super) connection: ConnectionId,
+    pub(super) client: &'a mut Connection,
+    pub(super) driver: &'a mut Driver,
+    pub(super) queues: &'a mut Queues,
+    /// How many connections the shard has.
+    pub(super) connections: usize,
+    /// The command that is starting, as its index in the metrics.
+    pub(super) label: usize,
+}
+
+/// What the metrics record when a command is finished.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Counted {
+    No,
+    Done,
+    DoneWithTime,
+}
+
+impl Handler<'_> {
+    /// Answers with a reply that is already known. It is sent when its turn comes.
+    pub(super) fn reply(&mut self, write: impl FnOnce(&mut ReplyWriter<'_>)) {
+        self.driver.metrics.commands[self.label].done.one();
+        let protocol = self.client.session.protocol;
+        if self.client.replies.is_empty() {
+            let begin = self.client.output.buffer().len();
+            write(&mut ReplyWriter::new(self.client.output.buffer(), protocol));
+            self.driver.metrics.traffic.replied(&self.client.output.buffer()[begin..]);
+            if self.client.is_silent() {
+                self.client.output.buffer().truncate(begin);
+            }
+        } else {
+            let mut bytes = Vec::new();
+            write(&mut ReplyWriter::new(&mut bytes, protocol));
+            self.driver.metrics.traffic.replied(&bytes);
+            let held = bytes.len();
+            self.client.replies.push(Ready::Bytes(bytes), held);
+        }
+        self.mark_dirty();
+    }
+
+    /// Answers that the command was rejected, and why.
+    pub(super) fn refuse(&mut self, why: Rejected) {
+        let text = Failure::Rejected(why).text();
+        self.reply(|writer| writer.error(&text));
+    }
+
+    /// Reserves the place of the reply to a command without a single key.
+    pub(super) fn begin(&mut self, work: PendingWork) -> Seq {
+        self.client.replies.start(Pending::new(self.label, self.driver.reading.mono_us, work), None)
+    }
+
+    /// The same for a command that holds back all later ones until it is finished.
+    pub(super) fn begin_barrier(&mut self, work: PendingWork) -> Seq {
+        let seq = self.begin(work);
+        self.client.barrier = Some(seq);
+        seq
+    }
+
+    /// Finishes a command that has a place with the reply that `write` writes.
+    pub(super) fn finish_with(
+        &mut self,
+        seq: Seq,
+        counted: Counted,
+        write: impl FnOnce(&mut ReplyWriter<'_>),
+    ) {
+        let mut bytes = Vec::new();
+        write(&mut ReplyWriter::new(&mut bytes, self.client.session.protocol));
+        self.finish(seq, counted, bytes);
+    }
+
+    /// Finishes a command that has a place with a rendered reply.
+    pub(super) fn finish(&mut self, seq: Seq, counted: Counted, bytes: Vec<u8>) {
+        self.client.barrier.take_if(|barrier| *barrier == seq);
+        let next = self.client.finish(seq, bytes.len(), |pending| {
+            if counted != Counted::No {
+                self.driver.metrics.commands[pending.command].done.one();
+            }
+            if counted == Counted::DoneWithTime {
+                self.queues.ended.push((pending.command, pending.started_us));
+            }
+            Ready::Bytes(bytes)
+        });
+        self.render(next);
+    }
+
+    /// Where the outcome of one request of the command at `seq` goes.
+    #[inline]
+    pub(super) fn requester(&self, seq: Seq, part: u32) -> Requester {
+        Requester::Client(RequestPart { connection: self.connection, seq, part })
+    }
+
+    /// Starts one request of the command at `seq`. Returns the expected bytes of its answer.
+    #[inline]
+    pub(super) fn submit(&mut self, detail: Detail, seq: Seq, part: u32, request: Request) -> usize {
+        if request.op.is_write() {
+            self.client.written.note_write(&request.key, self.connections);
+        }
+        let requester = self.requester(seq, part);
+        // A command that has begun before the stop is finished: half of it would be an unknown outcome.
+        if self.driver.is_stopping() && self.client.begun_before_stop < Some(seq) {
+            self.driver.reject(requester, Rejected::NotReady);
+            return 0;
+        }
+        let size = self.driver.submit(detail, requester, request);
+        self.client.estimate(size, self.queues.large_reply)
+    }
+
+    /// Asks admission control whether a write may start.
+    pub(super) fn admit(&mut self, write: WriteIntent) -> Admission {
+        self.driver.admit(self.connection, &mut self.client.admission, write)
+    }
+
+    /// The deadline that the client has set for the command or the connection.
+    pub(super) fn named_deadline_ms(&self, command: Option<u64>) -> Option<u64> {
+        let session = self.client.session.timeout_ms;
+        command.or_else(|| (session != self.driver.shared.settings.timeout_ms).then_some(session))
+    }
+
+    /// Updates the counted memory of the connection.
+    pub(super) fn account(&mut self) {
+        self.client.account(&self.driver.shared.client_memory);
+    }
+
+    /// Marks the connection for the next flush, because it has something to write or may continue.
+    #[inline]
+    pub(super) fn mark_dirty(&mut self) {
+        if !std::mem::replace(&mut self.client.output.dirty, true) {
+            self.queues.dirty.push(self.connection);
+        }
+        self.driver.flush_later();
+    }
+
+    /// After a write to the socket: wakes the connection's task, or closes the connection if too many bytes wait.
+    pub(super) fn after_write(&mut self) {
+        if self.client.is_over() {
+            self.driver.metrics.slow_clients.one();
+            return self.disconnect();
+        }
+        self.client.wake();
+        // Further replies may have waited for space in the output.
+        let next = self.client.next_reply();
+        if next.is_some() {
+            self.render(next);
+        }
+        self.account();
+    }
+
+    /// Closes the socket; the connection's task sees the end and cleans up.
+    pub(super) fn disconnect(&mut self) {
+        self.client.broken = true;
+        self.client.output.shut_down();
+        self.client.wake();
+        if self.client.is_writing() {
+            // Replies may have waited for space in the output, and further commands for them.
+            self.mark_dirty();
+        }
+    }
+
+    /// Closes a connection with an error in place of its next reply. Replies that are not rendered yet are dropped. If
+    /// much is already rendered, the socket is closed at once, without the error.
+    pub(super) fn close_with_error(&mut self, text: &str) {
+        if self.client.ended || self.client.output.waiting() > CONNECTION_REPLY_BYTES {
+            return self.disconnect();
+        }
+        if self.client.is_writing() {
+            // The command is finished without its client, whose later replies must not follow the error.
+            ReplyWriter::new(self.client.output.buffer(), self.client.session.protocol).error(text);
+            self.client.output.write();
+            return self.disconnect();
+        }
+        self.client.end();
+        self.driver.shared.client_memory.gathered(self.client.id);
+        ReplyWriter::new(self.client.output.buffer(), self.client.session.protocol).error(text);
+        self.client.wake();
+        self.mark_dirty();
+        self.account();
+    }
+}

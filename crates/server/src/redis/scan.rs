@@ -1,0 +1,420 @@
+//! `SCAN`, `KEYS`, `RANDOMKEY` and `FLUSHALL`: go through the keys page by page, cell after cell.
+//!
+//! Nothing is kept between two calls of `SCAN`: the cursor says where to go on, on any server. The plain port has all
+//! keys, the cluster port those in its [part](super::routing) of the slots. If the routing map has changed since
+//! the scan began, the scan goes on over all slots: cluster clients then get some keys twice, but miss none that this
+//! server would have listed.
+//!
+//! `FLUSHALL` deletes the keys that it has listed before it goes on. These are deletes like any others, so a server
+//! that was away learns of them.
+
+use super::{
+    connection::{Connection, Session},
+    failure::Failure,
+    gather::{Gather, GatherKind, KeysLeft, Requests},
+    look_ahead::{FirstPage, LookAhead},
+    resend::has_patience,
+    routing::KeylessCommand,
+};
+use crate::{
+    driver::{Driver, RequestPart, Requester},
+    limits::{GATHER_BYTES, GATHER_WINDOW, SCAN_BYTES, SCAN_KEYS},
+    shared::{ConnectionId, Port, Seq, map_history::Ranges},
+};
+use bytes::Bytes;
+use clockwise_core::{
+    limits::{CELLS, LIST_KEYS},
+    point::Point,
+    request::{KeyPage, ListRequest, Outcome, Rejected},
+    slot::Slot,
+};
+use clockwise_wire::{command::Cursor, glob::Pattern, resp::ReplyWriter};
+
+/// Keys among which `RANDOMKEY` chooses. If there are no more, each is as likely as the others.
+const RANDOM_KEYS: u64 = 64;
+
+/// Requests for pages have the number of their cell as their part, plus this if they are asked for ahead, ...
+const AHEAD_PARTS: u32 = u32::MAX - CELLS as u32;
+/// ... and plus this otherwise. Deletes have lower numbers.
+const PAGE_PARTS: u32 = AHEAD_PARTS - CELLS as u32;
+
+/// Whether a part of a walk is a request for a page.
+pub(crate) fn is_page(part: u32) -> bool {
+    part >= PAGE_PARTS
+}
+
+/// The beginning of a cell, if there is such a cell.
+fn first_of(cell: u16) -> Option<Point> {
+    Slot::new(cell).filter(|slot| slot.cell() == cell).map(Point::first)
+}
+
+/// Which keys a command wants.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ScanGoal {
+    /// `SCAN`: after about this many keys it ends.
+    Some(u64),
+    /// `KEYS`.
+    All,
+    /// `RANDOMKEY`.
+    Random,
+    /// `FLUSHALL`.
+    Delete,
+}
+
+/// A command that goes through the keys.
+#[derive(Debug)]
+pub(crate) struct KeyScan {
+    wanted: ScanGoal,
+    pattern: Option<Pattern>,
+    ranges: Ranges,
+    /// As in the cursor.
+    part: u16,
+    /// For `RANDOMKEY`: the cell in which it began, and whether it has reached the last one and begun again.
+    began: (u16, bool),
+    /// Keys that were looked at, whether they match or not.
+    looked: u64,
+    keys: Vec<Bytes>,
+    bytes: usize,
+    /// For `FLUSHALL`: the deletes in flight, ...
+    pub(crate) deletes: Option<Gather>,
+    /// ... where the next page begins, ...
+    after: Option<Point>,
+    /// ... and when it last got on, in wall-clock milliseconds. `None` until it has deleted something.
+    progress_ms: Option<u64>,
+    ahead: LookAhead,
+}
+
+impl KeyScan {
+    pub(super) fn new(wanted: ScanGoal, pattern: Option<Bytes>, ranges: Ranges, from: Cursor) -> KeyScan {
+        KeyScan {
+            wanted,
+            pattern: pattern.map(Pattern::new),
+            ranges,
+            part: from.part,
+            began: (from.point.slot.cell(), false),
+            looked: 0,
+            keys: Vec::new(),
+            bytes: 0,
+            deletes: None,
+            after: None,
+            progress_ms: None,
+            ahead: LookAhead::default(),
+        }
+    }
+
+    /// Whether it is `FLUSHALL`.
+    pub(super) fn is_flush(&self) -> bool {
+        self.wanted == ScanGoal::Delete
+    }
+
+    /// The cells after `cell` that will probably be needed, if each has as many `keys`.
+    fn cells_after(&self, cell: u16, keys: usize) -> Vec<u16> {
+        let wanted = match self.wanted {
+            ScanGoal::Some(_) | ScanGoal::Random => {
+                self.next_count().checked_div(keys).map_or(usize::MAX, |it| it + 1)
+            }
+            ScanGoal::All | ScanGoal::Delete => usize::MAX,
+        };
+        let wraps = self.wanted == ScanGoal::Random && !self.began.1;
+        let again = (0..=self.began.0).filter(|_| wraps);
+        (cell + 1..CELLS).chain(again).take(wanted).collect()
+    }
+
+    fn request(&self, from: Point, session: &Session) -> ListRequest {
+        let (ranges, wanted) = (self.ranges.clone(), self.next_count());
+        ListRequest { from, ranges, wanted, level: session.read, timeout_ms: session.timeout_ms }
+    }
+
+    /// Memory of the keys.
+    pub(crate) fn held(&self) -> usize {
+        let deletes = self.deletes.as_ref().map_or(0, Gather::held);
+        let pattern = self.pattern.as_ref().map_or(0, Pattern::held);
+        self.bytes + self.keys.len() * size_of::<Bytes>() + deletes + self.ahead.held() + pattern
+    }
+
+    /// Takes a page. Returns where the next one begins, if there is one.
+    fn take(&mut self, page: KeyPage, cell: u16) -> Option<Point> {
+        self.looked += page.keys.len() as u64;
+        for key in page.keys {
+            if self.pattern.as_ref().is_none_or(|pattern| pattern.matches(&key)) {
+                self.bytes += key.len();
+                self.keys.push(key);
+            }
+        }
+        let next = page.next.or_else(|| first_of(cell + 1));
+        match self.wanted {
+            ScanGoal::Random if next.is_none() && !self.began.1 => {
+                self.began.1 = true;
+                Some(Point::first(Slot::FIRST))
+            }
+            // All cells have been looked at.
+            ScanGoal::Random if self.began.1 && next.is_some_and(|next| next.slot.cell() > self.began.0) => {
+                None
+            }
+            _ => next,
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        match self.wanted {
+            ScanGoal::Some(count) => self.looked >= count.min(SCAN_KEYS) || self.bytes > SCAN_BYTES,
+            ScanGoal::All | ScanGoal::Delete => false,
+            ScanGoal::Random => self.looked >= RANDOM_KEYS,
+        }
+    }
+
+    /// How many keys the next page should have.
+    fn next_count(&self) -> usize {
+        let left = match self.wanted {
+            ScanGoal::Some(count) => count.min(SCAN_KEYS).saturating_sub(self.looked),
+            ScanGoal::All | ScanGoal::Delete => LIST_KEYS as u64,
+            ScanGoal::Random => RANDOM_KEYS,
+        };
+        left.clamp(1, LIST_KEYS as u64) as usize
+    }
+
+    fn write(&self, next: Option<Point>, random: u64, writer: &mut ReplyWriter<'_>) {
+        if self.wanted == ScanGoal::Random {
+            let at = random.checked_rem(self.keys.len() as u64).map(|at| at as usize);
+            return writer.optional(at.map(|at| &self.keys[at][..]));
+        }
+        if self.wanted == ScanGoal::Delete {
+            return writer.ok();
+        }
+        if let ScanGoal::Some(_) = self.wanted {
+            let cursor = next.map_or(0, |point| Cursor { point, part: self.part }.number());
+            writer.array(2);
+            writer.bulk(cursor.to_string().as_bytes());
+        }
+        writer.reserve(self.bytes + 16 * self.keys.len());
+        writer.array(self.keys.len());
+        self.keys.iter().for_each(|key| writer.bulk(key));
+    }
+}
+
+/// A digest of ranges of slots for the cursor.
+fn part_of(ranges: &[(Slot, Slot)]) -> u16 {
+    let mix = |hash: u64, slot: &Slot| (hash ^ u64::from(slot.number())).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    Cursor::part_of(ranges.iter().fold(1, |hash, (first, last)| mix(mix(hash, first).rotate_left(29), last)))
+}
+
+/// Without a source of random numbers the choice is always the same, which is allowed.
+fn random() -> u64 {
+    getrandom::u64().unwrap_or(0)
+}
+
+/// What a scan needs to ask for pages.
+pub(super) struct ScanContext<'a> {
+    pub(super) driver: &'a mut Driver,
+    pub(super) session: &'a Session,
+    pub(super) connection: ConnectionId,
+    pub(super) seq: Seq,
+    /// The deadline that the client has set, if any.
+    pub(super) deadline_ms: Option<u64>,
+}
+
+/// What a scan needs after an input.
+pub(super) enum ScanStep {
+    /// A page that it has asked for.
+    Wait,
+    /// [`KeyScan::resume`] with the next tick, because a server is overloaded.
+    Retry,
+    /// The start of its [`KeyScan::deletes`].
+    Delete,
+    /// Nothing: this is its reply.
+    Reply(Vec<u8>),
+}
+
+impl ScanContext<'_> {
+    fn list(&mut self, first_part: u32, request: ListRequest) {
+        let part = first_part + u32::from(request.from.slot.cell());
+        self.driver.submit_list(
+            Requester::Client(RequestPart { connection: self.connection, seq: self.seq, part }),
+            request,
+        );
+    }
+
+    fn reply(&self, write: impl FnOnce(&mut ReplyWriter<'_>)) -> ScanStep {
+        let mut bytes = Vec::new();
+        write(&mut ReplyWriter::new(&mut bytes, self.session.protocol));
+        ScanStep::Reply(bytes)
+    }
+}
+
+impl KeyScan {
+    /// Continues with the page that begins at `from`.
+    pub(super) fn list_from(&mut self, cx: &mut ScanContext<'_>, from: Point) -> ScanStep {
+        self.after = Some(from);
+        let cell = from.slot.cell();
+        match if first_of(cell) == Some(from) { self.ahead.take(cell) } else { FirstPage::Missing } {
+            FirstPage::Here(page) => return self.on_page(cx, cell, Outcome::Listed(page)),
+            FirstPage::Coming => {}
+            FirstPage::Missing => cx.list(PAGE_PARTS, self.request(from, cx.session)),
+        }
+        ScanStep::Wait
+    }
+
+    /// Continues with the page that an overloaded server has refused, or that was asked for ahead.
+    pub(super) fn resume(&mut self, cx: &mut ScanContext<'_>) -> ScanStep {
+        self.after.map_or(ScanStep::Wait, |from| self.list_from(cx, from))
+    }
+
+    /// The keys of a page are deleted.
+    pub(super) fn on_deleted(&mut self, cx: &mut ScanContext<'_>) -> ScanStep {
+        self.progress_ms = Some(cx.driver.reading.now.wall_ms);
+        match (self.deletes.take().and_then(|deletes| deletes.failure()), self.after) {
+            (Some(failure), _) => {
+                cx.reply(|writer| writer.error(&format!("{}; not all keys are deleted", failure.text())))
+            }
+            (None, Some(next)) => self.list_from(cx, next),
+            (None, None) => cx.reply(|writer| writer.ok()),
+        }
+    }
+
+    /// Asks for the first pages of the cells after `cell`, which has so many `keys`.
+    fn look_ahead(&mut self, cx: &mut ScanContext<'_>, cell: u16, keys: usize) {
+        let cells = self.cells_after(cell, keys);
+        if self.ahead.begin(&cells, &cx.driver.shared.admin.look_ahead) {
+            for from in cells.into_iter().filter_map(first_of) {
+                cx.list(AHEAD_PARTS, self.request(from, cx.session));
+            }
+        }
+    }
+
+    /// The answer to a request for a page has arrived.
+    pub(super) fn on_listed(&mut self, cx: &mut ScanContext<'_>, part: u32, outcome: Outcome) -> ScanStep {
+        let Some(cell) = part.checked_sub(AHEAD_PARTS) else {
+            return self.on_page(cx, (part - PAGE_PARTS) as u16, outcome);
+        };
+        if self.ahead.arrived(cell as u16, outcome) { self.resume(cx) } else { ScanStep::Wait }
+    }
+
+    /// Takes the page that the walk waits for, of this cell.
+    fn on_page(&mut self, cx: &mut ScanContext<'_>, cell: u16, outcome: Outcome) -> ScanStep {
+        let (wall_ms, deadline_ms) = (cx.driver.reading.now.wall_ms, cx.deadline_ms);
+        let page = match (Failure::of(&outcome), outcome) {
+            (None, Outcome::Listed(page)) => page,
+            (Some(Failure::Rejected(Rejected::Overloaded)), _)
+                if self
+                    .progress_ms
+                    .is_some_and(|progress_ms| has_patience(progress_ms, deadline_ms, wall_ms)) =>
+            {
+                return ScanStep::Retry;
+            }
+            (failure, _) => {
+                let mut text =
+                    failure.map_or_else(|| "ERR internal: not a list of keys".to_owned(), Failure::text);
+                if self.progress_ms.is_some() {
+                    text.push_str("; not all keys are deleted");
+                }
+                return cx.reply(|writer| writer.error(&text));
+            }
+        };
+        let whole_cell = (page.next.is_none() && self.after == first_of(cell)).then_some(page.keys.len());
+        let next = self.take(page, cell);
+        self.progress_ms = self.progress_ms.map(|_| wall_ms);
+        if self.held() - self.ahead.held() > GATHER_BYTES {
+            let text = format!("TOOLARGE more than {GATHER_BYTES} bytes of keys match: use SCAN");
+            return cx.reply(|writer| writer.error(&text));
+        }
+        // The keys of several small pages are deleted together.
+        if self.is_flush() && self.keys.len() >= if next.is_some() { GATHER_WINDOW } else { 1 } {
+            let keys = clockwise_wire::command::Keys::from_vec(std::mem::take(&mut self.keys));
+            (self.after, self.bytes) = (next, 0);
+            let keys = KeysLeft::Delete(keys.into_iter());
+            let (level, timeout_ms) = (cx.session.write, cx.session.timeout_ms);
+            let deletes =
+                self.deletes.insert(Gather::new(GatherKind::Present, Requests { keys, level, timeout_ms }));
+            deletes.resend.progress_ms = self.progress_ms;
+            return ScanStep::Delete;
+        }
+        match next.filter(|_| !self.is_done()) {
+            Some(next) => {
+                if let Some(keys) = whole_cell {
+                    self.look_ahead(cx, cell, keys);
+                }
+                self.list_from(cx, next)
+            }
+            None => cx.reply(|writer| self.write(next, random(), writer)),
+        }
+    }
+}
+
+/// Where `RANDOMKEY` begins.
+pub(super) fn random_cursor() -> Cursor {
+    let slot = Slot::new((random() % u64::from(Slot::LAST.number() + 1)) as u16)
+        .expect("it is at most the last slot");
+    Cursor { point: Point::first(slot), part: 0 }
+}
+
+/// The slots to go through, with the digest for the cursor.
+pub(super) fn slots_of(
+    client: &mut Connection,
+    driver: &Driver,
+    wanted: ScanGoal,
+    from: Cursor,
+) -> Result<(Ranges, u16), String> {
+    let all = || (vec![(Slot::FIRST, Slot::LAST)], from.part);
+    if client.port == Port::Plain {
+        return Ok(all());
+    }
+    let begins = from == Cursor::START || wanted == ScanGoal::Random;
+    let lists = begins && matches!(wanted, ScanGoal::Some(_) | ScanGoal::All);
+    let part = client.slot_part(driver, if lists { KeylessCommand::List } else { KeylessCommand::Other })?;
+    let choices = part.covering.into_iter().chain([part.own]);
+    let mut choices = choices.map(|ranges| (part_of(&ranges), ranges));
+    let found = choices.find(|(digest, _)| begins || *digest == from.part);
+    Ok(found.map_or_else(all, |(digest, ranges)| (ranges, digest)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn walk(wanted: ScanGoal, pattern: Option<&'static str>, cell: u16) -> KeyScan {
+        let from = Cursor { point: first_of(cell).expect("a cell"), part: 0 };
+        KeyScan::new(wanted, pattern.map(Bytes::from), Vec::new(), from)
+    }
+
+    fn page(keys: &[&'static str]) -> KeyPage {
+        KeyPage { keys: keys.iter().map(|key| Bytes::from(*key)).collect(), next: None }
+    }
+
+    #[test]
+    fn a_scan_counts_the_keys_that_it_looked_at_and_goes_from_cell_to_cell() {
+        let mut scan = walk(ScanGoal::Some(3), Some("a*"), 0);
+        let next = scan.take(page(&["ab", "b"]), 0).expect("more cells");
+        assert_eq!((next.slot.cell(), scan.keys.len(), scan.is_done()), (1, 1, false));
+        assert!(scan.take(page(&["c"]), CELLS - 1).is_none());
+        assert!(scan.is_done());
+    }
+
+    #[test]
+    fn a_random_key_is_looked_for_in_every_cell_once() {
+        let mut any = walk(ScanGoal::Random, None, 5);
+        let mut cell = 5;
+        let mut seen = vec![cell];
+        while let Some(next) = any.take(page(&[]), cell) {
+            cell = next.slot.cell();
+            seen.push(cell);
+        }
+        let expected: Vec<u16> = (5..CELLS).chain(0..=5).collect();
+        assert_eq!(seen, expected);
+    }
+
+    #[test]
+    fn a_walk_looks_as_far_ahead_as_it_will_probably_go() {
+        assert_eq!(walk(ScanGoal::All, None, 0).cells_after(12, 100), [13, 14, 15]);
+        assert_eq!(walk(ScanGoal::Some(10), None, 0).cells_after(0, 4), [1, 2, 3]);
+        assert_eq!(walk(ScanGoal::Some(10), None, 0).cells_after(0, 0).len(), 15);
+        assert_eq!(walk(ScanGoal::Random, None, 2).cells_after(13, 0), [14, 15, 0, 1, 2]);
+    }
+
+    #[test]
+    fn another_part_of_the_slots_has_another_digest() {
+        let slot = |number| Slot::new(number).expect("a slot");
+        let parts = [vec![], vec![(slot(0), slot(9))], vec![(slot(0), slot(8))], vec![(slot(1), slot(9))]];
+        let digests: std::collections::BTreeSet<u16> = parts.iter().map(|part| part_of(part)).collect();
+        assert_eq!(digests.len(), parts.len());
+    }
+}

@@ -1,0 +1,225 @@
+//! Carries out the effects of a shard: once per wake-up, after all tasks that were ready have run.
+//!
+//! The flush is itself a task, which is woken when there is an effect. The runtime's queue is first in, first out, so
+//! the flush runs after all tasks that the same wake-up made ready. It works in this order: messages are encoded once
+//! and appended to each link, and replies to each connection; log bytes and jobs go to their threads, and messages to
+//! other shards; last, each socket with new bytes gets one write.
+
+use super::{EventLoop, ShardThread};
+use crate::{
+    limits::FLUSH_ROUNDS,
+    peer::Unsent,
+    shared::ConnectionId,
+    transport::{Output, WriteResult},
+};
+use clockwise_core::ids::MemberNumber;
+use clockwise_kernel::CALLS_AT_ONCE;
+use smallvec::SmallVec;
+use std::{future::poll_fn, rc::Rc, task::Poll};
+use tokio::task::spawn_local;
+
+/// The owner of an output.
+#[derive(Clone, Copy, Debug)]
+enum Writer {
+    Client(ConnectionId),
+    Link(MemberNumber, u16),
+}
+
+/// Runs the flush whenever it is due.
+pub(super) async fn flush_loop(shard: Rc<ShardThread>) {
+    loop {
+        poll_fn(|cx| shard.driver.borrow_mut().poll_flush(cx)).await;
+        // Connections whose sockets were just read may be behind this task in the queue.
+        after_ready_tasks().await;
+        let blocked = shard.step().flush();
+        for writer in blocked {
+            spawn_local(write_when_possible(Rc::clone(&shard), writer));
+        }
+    }
+}
+
+/// Lets the tasks that are ready run first. Unlike `yield_now`, it does not make the runtime poll the sockets.
+async fn after_ready_tasks() {
+    let mut queued = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut queued, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+/// Writes the rest of an output as soon as its full socket accepts more.
+async fn write_when_possible(shard: Rc<ShardThread>, writer: Writer) {
+    let Some(transport) = shard.step().output(writer).map(|output| output.transport().clone()) else {
+        return;
+    };
+    loop {
+        let writable = transport.writable().await;
+        let mut step = shard.step();
+        // The connection may have ended. One that has replaced it has its own task.
+        let Some(output) = step.output(writer).filter(|output| output.transport().is(&transport)) else {
+            return;
+        };
+        output.blocked = false;
+        let result = if writable.is_ok() { step.write(writer) } else { WriteResult::Broken };
+        step.publish_link_backlog();
+        match result {
+            WriteResult::Blocked => {}
+            WriteResult::Done => return,
+            WriteResult::Broken => return step.disconnect(writer),
+        }
+    }
+}
+
+impl EventLoop<'_> {
+    /// Carries out all waiting effects. Returns the outputs whose sockets are full.
+    fn flush(&mut self) -> Vec<Writer> {
+        self.driver.begin();
+        if self.driver.has_gossip() {
+            self.gossip.run(&mut self.driver, false);
+        }
+        if self.driver.take_woken_by_peer() {
+            self.tick_if_near();
+        }
+        self.driver.begin_flush();
+        let mut wrote = false;
+        for _ in 0..FLUSH_ROUNDS {
+            // What waited for the log may write again, without any other effect.
+            wrote = !self.driver.has_effects() && self.driver.write_log();
+            if self.driver.has_effects() {
+                self.carry_out();
+            } else if !wrote {
+                break;
+            }
+        }
+        if wrote || self.driver.has_effects() {
+            self.driver.flush_later();
+        }
+        self.driver.serve_engine();
+        self.driver.post_messages();
+        self.clients.record_times(&self.driver);
+        let blocked = self.write_dirty();
+        self.admit_waiters(false);
+        self.end_rest();
+        self.io.policy.adapt(self.driver.reading.now.mono_ms);
+        if let Some(moment) = self.io.policy.sleep_for().filter(|_| self.driver.is_idle()) {
+            // A timer of the runtime would not keep sockets from waking the thread.
+            std::thread::sleep(moment);
+        }
+        blocked
+    }
+
+    /// Empties the outbox once.
+    fn carry_out(&mut self) {
+        let (driver, clients, links) = (&mut *self.driver, &mut *self.clients, &mut *self.links);
+        let (dirty, mut failed) = (&mut self.io.dirty_links, Vec::new());
+        driver.drain_sends(|to, message| links.send(to, message, dirty, &mut failed));
+        driver.drain_outcomes(|driver, request, outcome| clients.on_outcome(driver, request, outcome));
+        driver.drain_fast_outcomes(|driver, request, outcome| {
+            clients.on_fast_outcome(driver, request, outcome)
+        });
+        driver.drain_actions();
+        for (peer, message, why) in failed {
+            driver.on_unsent(peer, &message, why == Unsent::Full);
+        }
+    }
+
+    /// Lets waiting writes start. `all`: see [`Driver::admit_waiters`].
+    pub(super) fn admit_waiters(&mut self, all: bool) {
+        self.publish_link_backlog();
+        for (connection, admission) in self.driver.admit_waiters(all) {
+            self.clients.on_admission(&mut self.driver, connection, admission);
+        }
+    }
+
+    fn publish_link_backlog(&mut self) {
+        let bytes = self.links.large_bytes(|peer| self.driver.keeps_up(peer));
+        self.driver.set_link_backlog(bytes);
+    }
+
+    /// Gives each socket with new bytes one write. Returns the outputs whose sockets are full.
+    fn write_dirty(&mut self) -> Vec<Writer> {
+        let (mut links, mut clients) =
+            (std::mem::take(&mut self.io.dirty_links), std::mem::take(&mut self.io.dirty_clients));
+        self.clients.swap_dirty(&mut clients);
+        // A connection that has replaced another one has listed its link again, and no bytes may be sent twice.
+        links.sort_unstable();
+        links.dedup();
+        let dirty = links.iter().map(|&(peer, shard)| Writer::Link(peer, shard));
+        let dirty = dirty.chain(clients.iter().copied().map(Writer::Client));
+        self.write_batches(dirty.clone());
+        let mut blocked = Vec::new();
+        for writer in dirty {
+            // The connection may have ended since it was listed.
+            let Some(output) = self.output(writer) else { continue };
+            output.dirty = false;
+            match (output.blocked, writer) {
+                // A task already waits for the socket, but the output may have grown too large meanwhile.
+                (true, Writer::Client(connection)) => self.clients.after_write(&mut self.driver, connection),
+                (true, Writer::Link(..)) => {}
+                (false, _) => match self.write(writer) {
+                    WriteResult::Done => {}
+                    WriteResult::Blocked => blocked.push(writer),
+                    WriteResult::Broken => self.disconnect(writer),
+                },
+            }
+        }
+        links.clear();
+        clients.clear();
+        (self.io.dirty_links, self.io.dirty_clients) = (links, clients);
+        blocked
+    }
+
+    /// Writes many outputs in one system call, if that is possible. [`EventLoop::write`] must follow for each.
+    fn write_batches(&mut self, mut writers: impl Iterator<Item = Writer>) {
+        while self.io.ring.is_available() {
+            let has_bytes = |writer: &Writer| {
+                self.output(*writer).is_some_and(|output| !output.blocked && output.waiting() > 0)
+            };
+            let batch: SmallVec<[Writer; CALLS_AT_ONCE]> =
+                writers.by_ref().filter(has_bytes).take(CALLS_AT_ONCE).collect();
+            if batch.len() < 2 {
+                return;
+            }
+            let sent = self.io.ring.send(batch.iter().map_while(|writer| match *writer {
+                Writer::Client(connection) => self.clients.output(connection),
+                Writer::Link(peer, shard) => self.links.framed_output(peer, shard),
+            }));
+            for (&writer, &bytes) in batch.iter().zip(&sent) {
+                self.output(writer).expect("the batch has open connections only").note_sent(bytes);
+            }
+        }
+    }
+
+    fn output(&mut self, writer: Writer) -> Option<&mut Output> {
+        match writer {
+            Writer::Client(connection) => self.clients.output_mut(connection),
+            Writer::Link(peer, shard) => self.links.output(peer, shard),
+        }
+    }
+
+    /// Writes as much of an open connection's output as its socket accepts.
+    fn write(&mut self, writer: Writer) -> WriteResult {
+        match writer {
+            Writer::Client(connection) => self.clients.write(&mut self.driver, connection),
+            Writer::Link(peer, shard) => {
+                let (result, bytes) = self.links.write(peer, shard);
+                self.driver.metrics.peer_bytes_out.add(bytes as u64);
+                result
+            }
+        }
+    }
+
+    /// Closes a broken connection; its task sees the end and cleans up.
+    fn disconnect(&mut self, writer: Writer) {
+        match writer {
+            Writer::Client(connection) => self.clients.disconnect(&mut self.driver, connection),
+            Writer::Link(peer, shard) => {
+                self.links.output(peer, shard).into_iter().for_each(Output::shut_down)
+            }
+        }
+    }
+}

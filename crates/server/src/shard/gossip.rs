@@ -1,0 +1,210 @@
+//! Shard 0 runs the server's gossip: it passes messages and the time to gossip, sends the verdicts to all shards, and
+//! publishes the state of the members.
+
+use crate::{
+    driver::Driver,
+    shared::{MapKeeper, MembershipView, OwnLoad, ShardMessage, Shared, health::Peer},
+};
+use clockwise_core::{
+    gossip::{Gossip, GossipConfig, GossipOut, Membership, ProtocolLevel, Verdict},
+    ids::{Epoch, MemberNumber},
+    layout_log::LayoutRecord,
+    slot::Slot,
+};
+use std::sync::Arc;
+
+/// A shard's part in membership. Only shard 0 has gossip, measures the load and makes routing maps.
+pub(super) struct GossipHost {
+    gossip: Option<Gossip>,
+    /// How much of the machine the server uses.
+    own_load: OwnLoad,
+    /// Decides when there is a new routing map.
+    map: MapKeeper,
+    /// Whether the versions of all members have been known once.
+    knows_versions: bool,
+}
+
+impl GossipHost {
+    pub(super) fn new(shared: &Shared) -> GossipHost {
+        let own_load =
+            OwnLoad::new(shared.shards, shared.settings.memory_bytes, shared.settings.autoscale_cool_down_ms);
+        GossipHost { gossip: None, own_load, map: MapKeeper::default(), knows_versions: false }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.gossip.is_some()
+    }
+
+    /// Whether no routing map is being computed.
+    pub(super) fn rests(&self) -> bool {
+        !self.map.is_computing()
+    }
+
+    /// All shards have done their part for the layout change of this epoch.
+    pub(super) fn set_ready(&mut self, epoch: Epoch) {
+        if let Some(gossip) = &mut self.gossip {
+            gossip.set_ready(epoch);
+        }
+    }
+
+    /// Passes the messages that have arrived to gossip. `tick`: passes the time as well.
+    pub(super) fn run(&mut self, driver: &mut Driver, tick: bool) {
+        if tick {
+            self.report_health(driver);
+        }
+        if let Some(said) = driver.run_gossip(self.gossip.as_mut(), tick) {
+            self.report(driver, said);
+        }
+    }
+
+    /// Publishes a new routing map if the live members have changed.
+    pub(super) fn update_routing_map(&mut self, driver: &Driver) {
+        let Some(core) = driver.core() else { return };
+        let now_ms = driver.reading.now.mono_ms;
+        let own = core.layout().by_node(driver.shared.node);
+        if driver.id == 0
+            && let Some(topology) = self.map.look(
+                core.layout(),
+                own.map_or(&driver.shared.settings.dc, |member| &member.dc),
+                &|peer| core.is_live(peer),
+                // Clients should be elsewhere before a member leaves.
+                &|it| core.is_clock_wrong(it) || core.record().leaves(it),
+                now_ms,
+            )
+        {
+            let live: Vec<String> = topology.live.iter().map(ToString::to_string).collect();
+            tracing::info!(live = live.join(" "), rows = topology.map.rows.len(), "new routing map");
+            driver.shared.set_topology(Arc::new(topology));
+        }
+    }
+
+    /// Starts gossip with the first record, and passes newer ones on to it when all shards work under them: gossip tells
+    /// the other servers the epoch.
+    pub(super) fn follow_gossip(&mut self, driver: &Driver, record: &LayoutRecord) {
+        let me = record.by_node(driver.shared.node).map(|member| member.number);
+        let Some(me) = me.filter(|_| driver.id == 0) else { return };
+        let (membership, now_ms) = (Membership::of(record), driver.reading.now.mono_ms);
+        if let Some(gossip) = &mut self.gossip {
+            gossip.on_layout(&membership, now_ms);
+            // Some commands are refused while a member is not able to do them. Members that have left must not count.
+            return self.publish_membership(driver);
+        }
+        let mut seed = [0; 8];
+        // Without random bytes, gossip only chooses its partners less evenly.
+        let _ = getrandom::fill(&mut seed);
+        let settings = &driver.shared.settings;
+        let config = GossipConfig {
+            me,
+            starts: driver.shared.start_state().starts,
+            interval_ms: settings.gossip_interval_ms,
+            down_after_ms: settings.down_after_ms,
+            addresses: settings.advertise.clone(),
+            seed: u64::from_le_bytes(seed),
+        };
+        self.gossip = Some(Gossip::new(config, &membership, now_ms));
+    }
+
+    /// Reports the incomplete slots of this shard. Shard 0 also exchanges the conditions of all servers with gossip.
+    fn report_health(&mut self, driver: &Driver) {
+        let Some(core) = driver.core() else { return };
+        let (board, record, now_ms) = (&driver.shared.health, core.record(), driver.reading.now.mono_ms);
+        let Some(me) = record.by_node(driver.shared.node).map(|member| member.number) else { return };
+        if let Some(slots) = core.incomplete_slots() {
+            // No request needs the slots that a change is still copying to this server.
+            let owns = |slot: &Slot| {
+                record.layout().owners(*slot).contains(&me)
+                    || record.joint_owners(*slot).is_some_and(|next| next.contains(&me))
+            };
+            board.note_incomplete(driver.id, slots, owns, now_ms);
+        }
+        let Some(gossip) = &mut self.gossip else { return };
+        gossip.set_condition(board.gossiped(&driver.shared, now_ms));
+        let others = gossip.reports().map(|(member, _)| member).filter(|member| *member != me);
+        let peers = others.map(|member| {
+            let contents = gossip.contents(member);
+            Peer {
+                member,
+                answers: core.is_live(member),
+                process: gossip.written_by(member),
+                epoch: contents.map(|contents| contents.epoch).unwrap_or_default(),
+                condition: contents.and_then(|contents| contents.condition()),
+            }
+        });
+        board.note_peers(peers, record.epoch(), now_ms);
+    }
+
+    fn report(&mut self, driver: &Driver, said: GossipOut) {
+        let GossipOut { verdicts, conflicts, outlived, changed, .. } = said;
+        for member in changed {
+            let contents = self.gossip.as_ref().and_then(|gossip| gossip.contents(member));
+            if let Some(contents) = contents {
+                driver.shared.note_ready(member, contents.ready());
+                driver.shared.book.hear(member, &contents.addresses);
+                driver.shared.keep_addresses();
+            }
+        }
+        for &(member, verdict) in &verdicts {
+            self.log_verdict(driver, member, verdict);
+            driver.shared.tell_all(|| ShardMessage::Verdict(member, verdict));
+        }
+        if !verdicts.is_empty() {
+            self.publish_membership(driver);
+        }
+        for member in conflicts {
+            tracing::error!(%member, "this member has another layout of the same epoch: stop it and find out why");
+        }
+        if outlived {
+            tracing::error!(
+                "others know a later process of this server than this one: its data folder was copied or set back"
+            );
+        }
+    }
+
+    fn log_verdict(&self, driver: &Driver, member: MemberNumber, verdict: Verdict) {
+        let now_ms = driver.reading.now.mono_ms;
+        let view = self.gossip.as_ref().and_then(|gossip| gossip.view(member, now_ms));
+        match (verdict, view) {
+            (Verdict::Down, Some(view)) => {
+                let said_by: Vec<String> = view.said_by.iter().map(ToString::to_string).collect();
+                tracing::warn!(
+                    %member,
+                    heartbeat_age_ms = view.age_ms,
+                    window_ms = view.window_ms,
+                    said_by = said_by.join(","),
+                    "a member is down: its heartbeat stands still and it does not answer"
+                );
+            }
+            (Verdict::Down, None) => tracing::warn!(%member, "a member is down"),
+            (Verdict::Up, _) => tracing::info!(%member, "a member is up again"),
+        }
+    }
+
+    /// Updates the load that this server reports, and publishes the state of the members.
+    pub(super) fn publish_membership(&mut self, driver: &Driver) {
+        driver.shared.keep_addresses();
+        let Some(gossip) = &mut self.gossip else { return };
+        let load = driver.shared.metrics.load();
+        gossip.set_load([load.kept_bytes, load.disk_free_bytes, load.live_keys]);
+        gossip.set_hints(load.hints);
+        self.own_load.measure(&load, driver.reading.now.mono_ms);
+        gossip.set_report(driver.shared.scaling.report(self.own_load.load()));
+        driver.shared.set_membership(MembershipView::of(gossip, driver.reading.now.mono_ms));
+    }
+
+    /// After a start, tells `core` as soon as gossip knows that no member is older. Until then `core` keeps to the rules of older
+    /// versions, and a second is enough for a busy key to forget a retry token by them.
+    pub(super) fn learn_versions(&mut self, driver: &mut Driver) {
+        if self.knows_versions || driver.core().is_none() {
+            return;
+        }
+        if let Some(gossip) = &self.gossip {
+            driver.shared.set_membership(MembershipView::of(gossip, driver.reading.now.mono_ms));
+        }
+        let protocol = driver.shared.membership().protocol();
+        driver.core_mut().expect("checked above").set_protocol(protocol);
+        self.knows_versions = protocol.at_least >= ProtocolLevel::V3 || protocol.at_most < ProtocolLevel::V3;
+        if self.knows_versions && self.gossip.is_some() {
+            driver.shared.tell_all(|| ShardMessage::VersionsKnown);
+        }
+    }
+}
