@@ -178,12 +178,14 @@ pub enum Bug {
     CollectedMarkForgotten,
     /// The master in the routing map passes changes on to the first owner.
     MasterDoesNotPropose,
+    /// On the fast path, a replica stores the coordinator's record although its own is not the one that was overwritten.
+    OverwriteNotCompared,
 }
 
 impl Bug {
     /// All bugs except those in the lists below. Most are caught by random runs, the rest by scripted
     /// tests.
-    pub const ALL: [Bug; 32] = [
+    pub const ALL: [Bug; 33] = [
         Bug::AckBeforeSync,
         Bug::AckAtWMinusOne,
         Bug::CounterReset,
@@ -216,6 +218,7 @@ impl Bug {
         Bug::TokenNotCompared,
         Bug::RetriesNotAdopted,
         Bug::NumberUsedTwice,
+        Bug::OverwriteNotCompared,
     ];
 
     /// Bugs in the repair of damaged slots. Random runs inject no damage, so only scripted tests catch these.

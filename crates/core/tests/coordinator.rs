@@ -4,12 +4,8 @@ mod cluster;
 
 #[path = "coordinator/anti_entropy.rs"]
 mod anti_entropy;
-#[path = "coordinator/at_once.rs"]
-mod at_once;
 #[path = "coordinator/changes.rs"]
 mod changes;
-#[path = "coordinator/compact.rs"]
-mod compact;
 #[path = "coordinator/dcs.rs"]
 mod dcs;
 #[path = "coordinator/decide.rs"]
@@ -24,6 +20,12 @@ mod early;
 mod epochs;
 #[path = "coordinator/far.rs"]
 mod far;
+#[path = "coordinator/fast_operations.rs"]
+mod fast_operations;
+#[path = "coordinator/fast_reads.rs"]
+mod fast_reads;
+#[path = "coordinator/fast_writes.rs"]
+mod fast_writes;
 #[path = "coordinator/full.rs"]
 mod full;
 #[path = "coordinator/gc.rs"]
@@ -42,8 +44,6 @@ mod lists;
 mod marks;
 #[path = "coordinator/overtaken.rs"]
 mod overtaken;
-#[path = "coordinator/overwrite.rs"]
-mod overwrite;
 #[path = "coordinator/rebuild.rs"]
 mod rebuild;
 #[path = "coordinator/retries.rs"]

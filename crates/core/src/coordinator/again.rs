@@ -121,7 +121,7 @@ impl Coordinator {
                 }
             }
             OperationKind::Change(_) => self.change_again(op, cx),
-            OperationKind::Compact(_) => unreachable!("`get` expands it"),
+            OperationKind::Fast(_) => unreachable!("`get` expands it"),
             OperationKind::Count(_) => {
                 let outcome = Outcome::Rejected(Rejected::NotReady);
                 self.finish(op, outcome, cx);

@@ -8,13 +8,12 @@
 //! The coordinator does not use storage directly: this server's own replica is reached through [`crate::replica`].
 
 mod again;
-mod at_once;
 mod change;
 mod checks;
-mod compact;
 mod count;
 mod early;
 mod explain;
+mod fast;
 mod forward;
 mod hedge;
 mod list;
@@ -35,8 +34,8 @@ mod stand_in;
 mod unpassed;
 mod write;
 
-pub(crate) use compact::Asked;
 pub(crate) use count::count_live;
+pub(crate) use fast::ClientRequest;
 pub(crate) use forward::Again;
 pub(crate) use operation::Origin;
 
@@ -45,7 +44,7 @@ use crate::{
     ids::MemberNumber,
     limits::{BUSY_OPERATIONS, CHANGE_BYTES, KEY_BYTES, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, VALUE_BYTES},
     message::{Body, OpId},
-    replica::Context,
+    replica::{Context, SlowCounts},
     request::{Level, Op, Outcome, Rejected, Request},
     slot::Slot,
     storage::SpaceUse,
@@ -91,6 +90,8 @@ pub(crate) struct Coordinator {
     writes: u64,
     /// Lists of keys that are under way.
     lists: usize,
+    /// Why requests of clients have taken the slow path.
+    pub(crate) slow_path: SlowCounts,
 }
 
 /// Which server coordinates a request.
@@ -123,6 +124,7 @@ impl Coordinator {
             contested: Vec::new(),
             writes: 0,
             lists: 0,
+            slow_path: SlowCounts::default(),
         }
     }
 
@@ -387,7 +389,7 @@ impl Coordinator {
                 self.finish(op, Outcome::Unknown { required, acked }, cx);
             }
             OperationKind::Read(_) => self.read_timed_out(op, cx),
-            OperationKind::Compact(_) => unreachable!("`get` expands it"),
+            OperationKind::Fast(_) => unreachable!("`get` expands it"),
             OperationKind::Forward(forward) if forward.to.is_empty() => {
                 self.finish(op, Outcome::Rejected(Rejected::Overloaded), cx);
             }
@@ -411,7 +413,7 @@ impl Coordinator {
         match &operation.kind {
             OperationKind::Write(_) => self.write_failed(op, member, cx),
             OperationKind::Read(_) => self.read_failed(op, member, cx),
-            OperationKind::Compact(_) => unreachable!("`get` expands it"),
+            OperationKind::Fast(_) => unreachable!("`get` expands it"),
             OperationKind::Forward(_) => self.forward_failed(op, member, cx),
             OperationKind::Change(_) => self.round_answered(op, member, None, cx),
             OperationKind::Explain(_) => self.explained(op, member, None, Default::default(), cx),

@@ -4,13 +4,14 @@
 
 use super::{
     change::{ChangeOp, Said},
+    fast::FastOp,
     queue::QueueId,
 };
 use crate::{
     ids::{Dot, Epoch, Lsn, MemberNumber},
     limits::{ALL_OPERATIONS, LAST_START_MS, OPERATIONS, SLOTS},
     message::{KeyList, OpId, Stamp},
-    request::{Ack, Acks, Basis, Holding, KeyPage, Level, ListRequest, Rejected, Request, Ticket},
+    request::{Acks, Basis, Holding, KeyPage, Level, ListRequest, Rejected, Request, Ticket},
     slot::Slot,
     task::Members,
     version::{Payload, Record, Token, Write},
@@ -75,27 +76,7 @@ pub(crate) enum OperationKind {
     Count(CountOp),
     List(Box<ListOp>),
     /// Never returned by [`Operations::get`], which turns it into a `Write` or `Read` first.
-    Compact(CompactOp),
-}
-
-/// A plain write or a read that needs two of three owners, as long as nothing unusual has happened to it; see `compact`.
-#[derive(Debug)]
-pub(crate) struct CompactOp {
-    /// This server's record in its stored form. That of a write holds nothing but the write.
-    pub(crate) record: Bytes,
-    pub(crate) me: MemberNumber,
-    /// The other owners. A read has asked the first one and spared the second.
-    pub(crate) others: [MemberNumber; 2],
-    pub(crate) state: CompactState,
-}
-
-/// What else there is to know of a [`CompactOp`].
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum CompactState {
-    /// The log position of this server's copy, and the first acknowledgement.
-    Write { lsn: Lsn, first: Option<Ack> },
-    /// The stamp of this server's record.
-    Read { stamp: Stamp },
+    Fast(FastOp),
 }
 
 impl Operation {
@@ -112,48 +93,12 @@ impl Operation {
                 read.outstanding.contains(&member) || read.repairing.contains(&member)
             }
             OperationKind::Forward(forward) => forward.to.contains(&member),
-            OperationKind::Compact(_) => unreachable!("`get` expands it"),
+            OperationKind::Fast(_) => unreachable!("`get` expands it"),
             OperationKind::Change(change) => change.waits_for(member),
             OperationKind::Explain(explain) => explain.outstanding.contains(&member),
             OperationKind::Count(count) => count.outstanding.contains(&member),
             OperationKind::List(list) => list.outstanding.contains(&member) || list.slow.contains(&member),
         }
-    }
-
-    /// Turns a compact operation into the general one that is in the same state.
-    #[cold]
-    fn expand(&mut self) {
-        let OperationKind::Compact(CompactOp { ref record, me, others, state }) = self.kind else { return };
-        self.kind = match state {
-            CompactState::Write { lsn, first } => {
-                let write = Write::from_record(self.key.clone(), record.clone(), self.epoch);
-                let write = Arc::new(write.expect("this server has made the record of the write"));
-                let owes = |owner: &MemberNumber| first.is_none_or(|ack| ack.member != *owner);
-                let mut general = Box::new(WriteOp::new(Basis::Plain, write.payload.clone()));
-                general.minted = Some(Minted { write, lsn, held: false });
-                general.acks.extend(first);
-                general.outstanding.extend(others.into_iter().chain([me]).filter(owes));
-                // Only a value that does not expire is replaced by a whole record.
-                (general.existed, general.sent_ms) = (true, self.began_ms);
-                OperationKind::Write(general)
-            }
-            CompactState::Read { stamp } => {
-                let mut general = Box::new(ReadOp { asked: true, ..ReadOp::default() });
-                // A record that cannot be decoded is no answer, and neither is "the same as yours".
-                if let Ok(own) = Record::decode(record.clone()) {
-                    general.own = Some(own);
-                    general.answers.push(Answer {
-                        member: me,
-                        stamp: Some(stamp),
-                        encoded: record.clone(),
-                        record: None,
-                    });
-                    general.outstanding.push(others[0]);
-                }
-                general.spared.push(others[1]);
-                OperationKind::Read(general)
-            }
-        };
     }
 }
 
@@ -430,7 +375,7 @@ impl Operations {
         id
     }
 
-    /// The operation, unless it has ended. It may be compact.
+    /// The operation, unless it has ended. It may be fast.
     pub(crate) fn look(&self, op: OpId) -> Option<&Operation> {
         let index = self.index(op)?;
         self.entries[index].operation.as_ref()
@@ -439,13 +384,13 @@ impl Operations {
     /// The operation in its general form, unless it has ended.
     pub(crate) fn get(&mut self, op: OpId) -> Option<&mut Operation> {
         let operation = self.get_as_it_is(op)?;
-        if matches!(operation.kind, OperationKind::Compact(_)) {
+        if matches!(operation.kind, OperationKind::Fast(_)) {
             operation.expand();
         }
         Some(operation)
     }
 
-    /// The operation, unless it has ended. A compact one stays so.
+    /// The operation, unless it has ended. A fast one stays so.
     pub(crate) fn get_as_it_is(&mut self, op: OpId) -> Option<&mut Operation> {
         let index = self.index(op)?;
         self.entries[index].operation.as_mut()
@@ -489,7 +434,7 @@ impl Operations {
         all.take(local).filter_map(move |(id, operation)| {
             let writes = match &operation.kind {
                 OperationKind::Write(write) => write.said.is_empty(),
-                OperationKind::Compact(compact) => matches!(compact.state, CompactState::Write { .. }),
+                OperationKind::Fast(fast) => fast.is_write(),
                 _ => false,
             };
             let is_asked = operation.origin != Origin::Nobody && operation.origin.peer() == *peer;

@@ -9,7 +9,7 @@ use crate::{
     hlc::Hlc,
     ids::{Lsn, MemberNumber},
     message::{Body, OpId, ReadVerdict},
-    replica::Context,
+    replica::{Context, Purpose},
     request::{Ack, Acks, Need, Outcome, ReadAnswer, Receipt, Rejected, Request},
     slot::Slot,
     task::{HintTask, Members, Task, Waiter},
@@ -64,7 +64,8 @@ impl Coordinator {
         }
         if owner
             && !level.strict
-            && let Some((record, encoded)) = cx.read_at_once(slot, &key)
+            && let Ok(encoded) = cx.fast_record(slot, &key, Purpose::Read)
+            && let Ok(record) = Record::decode(encoded.clone())
         {
             return self.read_own(op, record, encoded, Lsn(0), cx);
         }
@@ -194,7 +195,7 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         if let ReadVerdict::Same { stamp } = &verdict
-            && self.compact_agreed(op, from, stamp, cx)
+            && self.operations.fast_agreed(op, from, stamp, cx)
         {
             return;
         }

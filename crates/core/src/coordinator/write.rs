@@ -30,14 +30,14 @@ impl Coordinator {
             Err(reason) => return self.answer_origin(origin, Outcome::Rejected(reason), cx),
         };
         let key = request.key.clone();
-        let Some(op) = self.insert_write(origin, slot, request, required, cx) else { return };
+        let op = self.insert_write(origin, slot, request, required, cx);
         if self.must_ask(op, cx) {
             return self.ask_marks(op, cx);
         }
         self.prepare(op, slot, key, cx);
     }
 
-    /// Adds the operation of a write. `None` if the request does not write.
+    /// Adds the operation of a write.
     pub(super) fn insert_write(
         &mut self,
         origin: Origin,
@@ -45,15 +45,17 @@ impl Coordinator {
         request: Request,
         required: usize,
         cx: &Context<'_>,
-    ) -> Option<OpId> {
+    ) -> OpId {
         let (basis, payload) = match request.op {
             Op::Set { basis, value, expires_ms } => (basis, Payload::Value { bytes: value, expires_ms }),
             Op::Delete { basis } => (basis, Payload::Delete),
-            Op::Get | Op::Explain | Op::Rmw { .. } | Op::Once { .. } => return None,
+            Op::Get | Op::Explain | Op::Rmw { .. } | Op::Once { .. } => {
+                unreachable!("only `SET` and `DEL` are begun as writes")
+            }
         };
         self.writes += 1;
         let write = WriteOp { arrival: self.writes, ..WriteOp::new(basis, payload) };
-        Some(self.operations.insert(Operation {
+        self.operations.insert(Operation {
             origin,
             key: request.key,
             slot,
@@ -63,7 +65,7 @@ impl Coordinator {
             began_ms: cx.now.mono_ms,
             deadline_ms: deadline_ms(request.timeout_ms, cx.now.mono_ms),
             kind: OperationKind::Write(Box::new(write)),
-        }))
+        })
     }
 
     /// Looks up what a write is created over: this server's record, or as a stand-in what it knows of the key.
@@ -87,13 +89,13 @@ impl Coordinator {
     }
 
     /// The write was created and stored on this server: sends it to all owners in the present layout, and counts this
-    /// server's own copy. `whole`: the message that has the write as a whole record.
+    /// server's own copy. `overwrite`: the fast path's message for the write.
     pub(crate) fn offer(
         &mut self,
         op: OpId,
         minted: Minted,
         existed: bool,
-        whole: Option<Body>,
+        overwrite: Option<Body>,
         cx: &mut Context<'_>,
     ) {
         let Some(operation) = self.operations.get(op) else { return };
@@ -119,22 +121,22 @@ impl Coordinator {
             write.outstanding.push(me);
         }
         write.sent_ms = cx.now.mono_ms;
-        // The usual case: enough owners are expected to take the write, so no stand-in is needed.
+        // Mostly enough owners are expected to take the write, so no stand-in is needed.
         let expected = up.iter().filter(|&&owner| cx.is_live(owner)).count() + usize::from(own);
-        let is_usual =
+        let owners_suffice =
             own && expected >= operation.required && cx.record.next().is_none() && !level.need.is_by_dc();
-        match whole {
-            Some(whole) => cx.send_all(up, Some(slot), left_ms, whole),
+        match overwrite {
+            Some(overwrite) => cx.send_all(up, Some(slot), left_ms, overwrite),
             None => write.passed = cx.send_write(up, slot, left_ms, op, sent),
         }
-        if !is_usual {
+        if !owners_suffice {
             self.reinforce(op, cx);
         }
         if !own {
             return self.write_stuck(op, cx);
         }
         self.count_own(op, lsn, cx);
-        if !is_usual {
+        if !owners_suffice {
             self.write_stuck(op, cx);
         }
     }
@@ -180,7 +182,9 @@ impl Coordinator {
         beaten_by: Option<Box<Token>>,
         cx: &mut Context<'_>,
     ) {
-        if beaten_by.is_none() && self.compact_acked(op, Ack { member: from, owner: true, durable }, cx) {
+        if beaten_by.is_none()
+            && self.operations.fast_acked(op, Ack { member: from, owner: true, durable }, cx)
+        {
             return;
         }
         let Some(operation) = self.operations.get(op) else { return };

@@ -8,9 +8,8 @@ use crate::{
     slot::Slot,
     storage::SpaceUse,
     task::{Asker, Step},
-    version::{self, Record, RecordHeader},
+    version::{self, Record},
 };
-use bytes::Bytes;
 
 impl Context<'_> {
     /// Answers another server's read: the record, or "the same as yours".
@@ -31,35 +30,6 @@ impl Context<'_> {
         };
         let stands_on = if durable { current.lsn } else { Lsn(0) };
         self.answer(asker.from, slot, stands_on, Body::ReadAck { op: asker.op, verdict });
-    }
-
-    /// Answers another server's read at once if this replica has a record with that digest in memory. False: nothing has
-    /// changed, and the read must be answered like any other.
-    pub(crate) fn same_at_once(
-        &mut self,
-        from: MemberNumber,
-        op: OpId,
-        slot: Slot,
-        key: &[u8],
-        digest: u128,
-    ) -> bool {
-        let serves = self.holds(slot) && !self.withholds(slot);
-        if !serves || self.digest_at_once(slot, key).is_none_or(|(_, own)| own != digest) {
-            return false;
-        }
-        let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
-        self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
-        true
-    }
-
-    /// The stored record of a key with its digest, if it is in memory, has at most one version, and nothing delays a sloppy read.
-    pub(crate) fn digest_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<(Bytes, u128)> {
-        if !self.steps.is_empty() || self.awaits_decision(slot, key, false) {
-            return None;
-        }
-        let stored = self.find_at_once(slot, key)?;
-        let RecordHeader { seen, mark, .. } = &RecordHeader::of(&stored)?;
-        Some((stored, self.layout.spec().digest_key.digest_of(slot, key, seen, *mark, None)))
     }
 
     /// Joins the records that another server has sent for read repair, and answers it.

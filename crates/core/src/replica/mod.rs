@@ -10,7 +10,7 @@
 //! | `record` | changing a record, together with the sums of its slot |
 //! | `lines` | slot lines, and which slots are not complete |
 //! | `take`, `join` | writes and records of other servers, under the rules R4 and R5 |
-//! | `overwrite` | writes that replace a whole record, which nearly all plain writes do |
+//! | `fast`, `slow_reason` | the fast path, its guard, and why requests leave it |
 //! | `votes` | proposals that this owner has accepted and that are not in its records yet |
 //! | `decisions` | reads that wait until a proposal is decided |
 //! | `trees` | the sums of slots, which are counted again from time to time |
@@ -23,14 +23,15 @@
 mod context;
 mod dcs;
 mod decisions;
+mod fast;
 mod join;
 mod lines;
 mod observed;
-mod overwrite;
 mod places;
 mod promises;
 mod reader;
 mod record;
+mod slow_reason;
 mod take;
 mod trees;
 mod votes;
@@ -38,11 +39,12 @@ mod waiting;
 
 pub(crate) use context::{Context, Load, Server};
 pub(crate) use dcs::DcPart;
+pub(crate) use fast::{Purpose, Replacement};
 pub(crate) use lines::Partial;
 pub(crate) use observed::Fate;
-pub(crate) use overwrite::{EncodedRecord, Replacement};
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use record::{Current, NotKept};
+pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};
 pub(crate) use votes::UNDER_ONE_PROMISE;
 pub(crate) use waiting::{Lookedup, refusal};
 
@@ -73,6 +75,8 @@ pub(crate) struct Replica {
     copies: Copies,
     /// The last number that [`Context::name`] has used.
     names: u32,
+    /// Why requests of other servers have taken the slow path.
+    pub(crate) slow_path: SlowCounts,
 }
 
 impl Replica {
@@ -89,6 +93,7 @@ impl Replica {
             scratch: Vec::new(),
             copies: Copies::default(),
             names: 0,
+            slow_path: SlowCounts::default(),
         }
     }
 

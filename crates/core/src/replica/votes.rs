@@ -374,7 +374,7 @@ impl Context<'_> {
     }
 
     /// Whether no accepted proposal has to be looked for.
-    pub(super) fn has_no_votes(&self) -> bool {
+    pub(crate) fn has_no_votes(&self) -> bool {
         self.replica.votes.accepted.is_empty()
     }
 

@@ -13,7 +13,6 @@ use crate::{
     slot::Slot,
     storage::{Found, JobId, LoadError, Lookup, Probe},
     task::{BufferTask, HintTask, Step, Task, Waiter},
-    version::Record,
 };
 use alloc::{
     boxed::Box,
@@ -28,7 +27,7 @@ pub(crate) type Lookedup = Result<Option<Found>, LoadError>;
 /// Tasks that wait for the disk.
 #[derive(Debug, Default)]
 pub(super) struct Parked {
-    keys: BTreeMap<(Slot, Bytes), VecDeque<Task>>,
+    pub(super) keys: BTreeMap<(Slot, Bytes), VecDeque<Task>>,
     jobs: BTreeMap<JobId, (Slot, Bytes)>,
     tasks: usize,
     /// Reads of other servers that were not answered.
@@ -105,25 +104,6 @@ impl Context<'_> {
                 None
             }
         }
-    }
-
-    /// The record of a key, if no disk must be read and no task waits for the key.
-    pub(crate) fn find_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
-        let parked = &self.replica.parked.keys;
-        if !parked.is_empty() && parked.contains_key(&(slot, self.replica.copies.of(key))) {
-            return None;
-        }
-        self.store.get_at_once(slot, key)
-    }
-
-    /// The record of a key for a read that is not strict, if it is in memory and nothing delays the read.
-    pub(crate) fn read_at_once(&mut self, slot: Slot, key: &Bytes) -> Option<(Record, Bytes)> {
-        // Steps that were queued before may change the record.
-        if !self.steps.is_empty() || self.withholds(slot) || self.awaits_decision(slot, key, false) {
-            return None;
-        }
-        let encoded = self.find_at_once(slot, key)?;
-        Some((Record::decode(encoded.clone()).ok()?, encoded))
     }
 
     /// The disk has returned a record. Returns its key and the tasks that waited for it, except those whose answer

@@ -75,7 +75,7 @@ impl Shard {
         self.input(now, store, out, |machines, cx| {
             for message in messages {
                 cx.clock.observe(message.time, now);
-                if message.epoch != cx.layout.epoch() || !machines.at_once(from, message, cx) {
+                if message.epoch != cx.layout.epoch() || !machines.try_fast(from, message, cx) {
                     machines.message(from, message.to_message(), cx);
                 }
                 if !cx.steps.is_empty() {
@@ -87,15 +87,15 @@ impl Shard {
 }
 
 impl Machines {
-    /// Handles a message of the present epoch without keeping its bytes. False: nothing has changed.
+    /// The fast path of a message of the present epoch, which borrows its bytes. False: nothing has changed.
     #[inline]
-    fn at_once(&mut self, from: MemberNumber, message: &MessageRef<'_>, cx: &mut Context<'_>) -> bool {
+    fn try_fast(&mut self, from: MemberNumber, message: &MessageRef<'_>, cx: &mut Context<'_>) -> bool {
         let MessageRef { op, slot, .. } = *message;
         match message.body {
             BodyRef::Overwrite { key, over, change, record } => {
-                return cx.replace_at_once(from, op, (slot, key), (over, change, record));
+                return cx.try_fast_overwrite(from, op, (slot, key), (over, change, record)).is_ok();
             }
-            BodyRef::Read { key, digest } => return cx.same_at_once(from, op, slot, key, digest),
+            BodyRef::Read { key, digest } => return cx.try_fast_read(from, op, (slot, key), digest).is_ok(),
             BodyRef::Taken { durable } => {
                 self.coordinator.write_answered(
                     op,
@@ -165,11 +165,17 @@ impl Machines {
     /// Handles a request of a peer, which waits for the answer until `until_ms`.
     fn question(&mut self, from: MemberNumber, slot: Slot, until_ms: u64, body: Body, cx: &mut Context<'_>) {
         match body {
-            Body::Overwrite { op, key, over, change, record }
-                if cx.replace_at_once(from, op, (slot, &key), (&over, change, &record)) => {}
-            Body::Overwrite { op, key, record, .. } => self.join_record(from, op, slot, key, record, cx),
-            Body::Write { op, write } if cx.overwrite_at_once(from, op, slot, &write) => {}
+            Body::Overwrite { op, key, over, change, record } => {
+                let Err(reason) = cx.try_fast_overwrite(from, op, (slot, &key), (&over, change, &record))
+                else {
+                    return;
+                };
+                cx.count_slow(reason);
+                self.join_record(from, op, slot, key, record, cx);
+            }
             Body::Write { op, write } => {
+                let Err(reason) = cx.try_fast_write(from, op, slot, &write) else { return };
+                cx.count_slow(reason);
                 self.coordinator.saw_proposal(&write);
                 self.task(slot, write.key.clone(), Task::TakeWrite(from, op, write), cx);
             }
@@ -184,10 +190,11 @@ impl Machines {
                 self.task(slot, write.key.clone(), Task::TakeWrite(coordinator, op, write), cx);
             }
             Body::Read { op, key, digest, durable } => {
-                let asker = Asker { from, op, until_ms };
-                if durable || !digest.is_some_and(|digest| cx.same_at_once(from, op, slot, &key, digest)) {
-                    self.task(slot, key, Task::AnswerRead(asker, digest, durable), cx);
+                if let Some(digest) = digest.filter(|_| !durable) {
+                    let Err(reason) = cx.try_fast_read(from, op, (slot, &key), digest) else { return };
+                    cx.count_slow(reason);
                 }
+                self.task(slot, key, Task::AnswerRead(Asker { from, op, until_ms }, digest, durable), cx);
             }
             Body::Repair { op, key, records } => {
                 self.task(slot, key, Task::TakeRepair(from, op, records), cx);
@@ -204,6 +211,20 @@ impl Machines {
             Body::Probe { op, key } => {
                 self.task(slot, key, Task::AnswerProbe(Asker { from, op, until_ms }), cx);
             }
+            other => self.other_question(from, slot, until_ms, other, cx),
+        }
+    }
+
+    /// Handles a request of a peer that is not for the record of one key.
+    fn other_question(
+        &mut self,
+        from: MemberNumber,
+        slot: Slot,
+        until_ms: u64,
+        body: Body,
+        cx: &mut Context<'_>,
+    ) {
+        match body {
             Body::Hint { op, targets, write } => {
                 let (key, right) = (write.key.clone(), Slot::of(&write.key) == slot);
                 let task = HintTask::Keep(from, op, targets, write);
@@ -231,6 +252,7 @@ impl Machines {
                 let asker = Asker { from, op, until_ms };
                 self.lister.asked(ListQuestion { asker, from: point, ranges, wanted: wanted as usize }, cx);
             }
+            // A peer has named the wrong slot.
             _ => {}
         }
     }

@@ -20,6 +20,7 @@ mod route;
 mod stats;
 
 pub use crate::config::{Capacity, Durability, Rmw, ShardConfig};
+pub use crate::replica::{SlowCounts, SlowPathStats, SlowReason};
 pub use stats::ShardStats;
 
 use crate::{
@@ -490,6 +491,10 @@ impl Shard {
             loading: self.server.replica.parked(),
             shared_reads,
             hedged,
+            slow_path: SlowPathStats {
+                coordinator: coordinator.slow_path,
+                replica: self.server.replica.slow_path,
+            },
             late_reads: self.server.replica.late_reads(),
             proposals: self.server.replica.proposals(),
             hints: hints.stats(),

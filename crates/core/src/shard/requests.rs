@@ -2,7 +2,7 @@
 
 use super::Shard;
 use crate::{
-    coordinator::{Asked, Origin},
+    coordinator::{ClientRequest, Origin},
     hlc::Now,
     ids::MemberNumber,
     outbox::Outbox,
@@ -14,20 +14,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 impl Shard {
-    /// A client's request for a key of this shard. The ticket comes back in `out.replies`, exactly once.
-    pub fn on_request(
-        &mut self,
-        ticket: Ticket,
-        request: Request,
-        now: Now,
-        store: &mut dyn Storage,
-        out: &mut Outbox,
-    ) {
-        self.on_routed((ticket, Detail::Whole), request.slot(), request, now, store, out);
-    }
-
-    /// The same for a caller that has computed the key's slot. With [`Detail::ValueOnly`] the ticket may come back in
-    /// `out.bare_replies` instead.
+    /// A client's request for a key of this shard. The ticket comes back exactly once: in `out.replies`, or with
+    /// [`Detail::ValueOnly`] possibly in `out.bare_replies`.
     pub fn on_routed(
         &mut self,
         (ticket, detail): (Ticket, Detail),
@@ -40,18 +28,14 @@ impl Shard {
         debug_assert_eq!(slot, request.slot());
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
-            if machines
-                .coordinator
-                .begin_at_once(Asked { ticket, slot, request: &request, detail }, cx)
-                .is_none()
-            {
+            if !machines.coordinator.try_fast(ClientRequest { ticket, slot, request: &request, detail }, cx) {
                 machines.coordinator.begin(Origin::Client(ticket), request, cx);
             }
         });
     }
 
-    /// Answers a read at once if one answer is enough and this server has the record in memory. Otherwise nothing has
-    /// changed, and the read is a request like any other.
+    /// The fast path of a read: answers it if one answer is enough and the record is in memory. `None`: nothing has changed,
+    /// and the read must be begun as a request.
     pub fn read_at_once(
         &mut self,
         key: &Bytes,
@@ -61,7 +45,7 @@ impl Shard {
         out: &mut Outbox,
     ) -> Option<ReadAnswer> {
         let answer =
-            self.input(now, store, out, |machines, cx| machines.coordinator.read_at_once(key, level, cx));
+            self.input(now, store, out, |machines, cx| machines.coordinator.read_from_memory(key, level, cx));
         if answer.is_some() {
             self.asked_ms = Some(now.mono_ms);
         }
@@ -79,7 +63,7 @@ impl Shard {
         out: &mut Outbox,
     ) -> Option<Option<Bytes>> {
         let value = self.input(now, store, out, |machines, cx| {
-            machines.coordinator.value_at_once(slot, key, level, cx)
+            machines.coordinator.value_from_memory(slot, key, level, cx)
         })?;
         self.asked_ms = Some(now.mono_ms);
         Some(value)

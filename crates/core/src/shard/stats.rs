@@ -1,6 +1,9 @@
 //! Numbers about a shard, for metrics.
 
-use crate::{anti_entropy::ExchangeStats, gc::CollectStats, hints::HintStats, rebuild::RebuildStats};
+use crate::{
+    anti_entropy::ExchangeStats, gc::CollectStats, hints::HintStats, rebuild::RebuildStats,
+    replica::SlowPathStats,
+};
 
 /// Numbers about a shard, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -15,6 +18,8 @@ pub struct ShardStats {
     pub hedged: u64,
     /// Reads from other servers that were not answered because the disk took longer than their deadline.
     pub late_reads: u64,
+    /// Why requests have left the fast path.
+    pub slow_path: SlowPathStats,
     /// Proposals for keys that this shard has accepted and whose decision its records do not know yet.
     pub proposals: usize,
     /// Hints for owners that are down.

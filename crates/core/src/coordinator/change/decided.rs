@@ -91,12 +91,12 @@ impl Coordinator {
         let operation = self.operations.get(op)?;
         let OperationKind::Write(done) = &mut operation.kind else { return None };
         // A read of one owner must see the change if all others must: so it is not answered early then.
-        let is_usual = cx.layout.owners(operation.slot).len() == EARLY_OWNERS
+        let may_answer_early = cx.layout.owners(operation.slot).len() == EARLY_OWNERS
             && operation.required < EARLY_OWNERS
             && !operation.level.need.is_by_dc()
             && cx.record.next().is_none()
             && !done.first_acks.is_empty();
-        if !is_usual || done.said.is_empty() {
+        if !may_answer_early || done.said.is_empty() {
             return None;
         }
         let said = core::mem::take(&mut done.said);

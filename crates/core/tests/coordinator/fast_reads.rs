@@ -1,4 +1,4 @@
-//! Reads that a server answers at once: each answer is that of the same read as a request.
+//! Reads that a server answers from memory: each answer is that of the same read as a request.
 
 use super::cluster::{BLIND, Cluster, level};
 use clockwise_core::{
@@ -13,7 +13,7 @@ use clockwise_core::{
 
 const ONE: Level = level(1, false);
 
-fn at_once(cluster: &mut Cluster, at: u32, key: &'static str, level: Level) -> Option<ReadAnswer> {
+fn from_memory(cluster: &mut Cluster, at: u32, key: &'static str, level: Level) -> Option<ReadAnswer> {
     cluster.with(at, |shard, now, store, out| shard.read_at_once(&key.into(), level, now, store, out))
 }
 
@@ -37,10 +37,10 @@ fn it_has_the_same_answer_as_a_request() {
         cluster.run(1, key, Op::Set { basis: Basis::Plain, value, expires_ms: Some(expires_ms) }, ONE);
     }
     for key in ["plain", "siblings", "deleted", "expiring", "expired", "absent"] {
-        let answer = at_once(&mut cluster, 1, key, ONE);
+        let answer = from_memory(&mut cluster, 1, key, ONE);
         assert_eq!(answer, Some(cluster.get(1, key, ONE)), "{key}");
     }
-    assert_eq!(at_once(&mut cluster, 1, "siblings", ONE).unwrap().record.versions.len(), 2);
+    assert_eq!(from_memory(&mut cluster, 1, "siblings", ONE).unwrap().record.versions.len(), 2);
     let mut value = |key: &'static str| {
         cluster.with(1, |shard, now, store, out| {
             shard.value_at_once(Slot::of(key.as_bytes()), key.as_bytes(), ONE, now, store, out)
@@ -60,17 +60,17 @@ fn only_a_read_that_needs_one_answer_and_no_disk_has_it() {
     let mut cluster = cluster();
     cluster.set(1, "k", "v", Basis::Plain, level(3, true));
     for level in [level(1, true), Level::DEFAULT, level(2, false), Level { need: Need::All, strict: false }] {
-        assert_eq!(at_once(&mut cluster, 1, "k", level), None, "{level:?}");
+        assert_eq!(from_memory(&mut cluster, 1, "k", level), None, "{level:?}");
     }
     cluster.servers[0].store.flush();
-    assert_eq!(at_once(&mut cluster, 1, "k", ONE), None, "the record is on disk");
+    assert_eq!(from_memory(&mut cluster, 1, "k", ONE), None, "the record is on disk");
     assert!(cluster.servers[0].store.jobs.is_empty(), "and was not asked for");
     // A write waits for the record, so later reads of the key must wait for the write.
     cluster.begin(1, "k", Op::Set { basis: Basis::Plain, value: "w".into(), expires_ms: None }, ONE);
-    assert_eq!(at_once(&mut cluster, 1, "k", ONE), None);
+    assert_eq!(from_memory(&mut cluster, 1, "k", ONE), None);
     cluster.settle_with_disk(1);
     assert_eq!(cluster.value(1, "k", ONE).as_deref(), Some("w"));
-    assert!(at_once(&mut cluster, 1, "k", ONE).is_some());
+    assert!(from_memory(&mut cluster, 1, "k", ONE).is_some());
 }
 
 #[test]
@@ -79,19 +79,19 @@ fn a_server_that_should_not_answer_does_not() {
     cluster.set(1, "k", "v", Basis::Plain, level(3, true));
     let unknown = Judgement { standing: Standing::Unknown, ..Judgement::default() };
     cluster.with(1, |shard, _, _, _| shard.on_clocks(unknown));
-    assert_eq!(at_once(&mut cluster, 1, "k", ONE), None, "its clock was not compared yet");
+    assert_eq!(from_memory(&mut cluster, 1, "k", ONE), None, "its clock was not compared yet");
     cluster.with(2, |shard, now, store, out| {
         shard.on_slots_damaged([Slot::of(b"k")].into_iter(), now, store, out);
     });
-    assert_eq!(at_once(&mut cluster, 2, "k", ONE), None, "its copy is not complete");
+    assert_eq!(from_memory(&mut cluster, 2, "k", ONE), None, "its copy is not complete");
     cluster.restart(3);
-    assert_eq!(at_once(&mut cluster, 3, "k", ONE), None, "it has just started");
+    assert_eq!(from_memory(&mut cluster, 3, "k", ONE), None, "it has just started");
 
     let mut cluster = Cluster::new(5, 3, Bug::None);
     cluster.pass(10_000);
     let owners = cluster.servers[0].shard.layout().owners(Slot::of(b"k")).to_vec();
     for number in 1..=5 {
-        let answers = at_once(&mut cluster, number, "k", ONE).is_some();
+        let answers = from_memory(&mut cluster, number, "k", ONE).is_some();
         assert_eq!(answers, owners.contains(&MemberNumber(number)), "only owners answer");
     }
 }
@@ -102,7 +102,7 @@ fn some_of_them_ask_the_other_owners() {
     cluster.set(1, "k", "v", Basis::Plain, level(3, true));
     let mut asked = 0;
     for _ in 0..2 * LONE_READS_A_CHECK {
-        if at_once(&mut cluster, 1, "k", ONE).is_none() {
+        if from_memory(&mut cluster, 1, "k", ONE).is_none() {
             cluster.begin(1, "k", Op::Get, ONE);
             asked += cluster.hold(|body| matches!(body, Body::Read { .. })).len();
         }

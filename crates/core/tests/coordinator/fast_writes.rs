@@ -7,7 +7,8 @@ use clockwise_core::{
     gossip::{ClusterProtocol, ProtocolLevel},
     ids::MemberNumber,
     message::Body,
-    request::{Basis, Level, Op},
+    request::{Basis, Detail, Level, Op},
+    shard::SlowReason,
     slot::Slot,
     storage::Storage,
 };
@@ -26,7 +27,7 @@ fn cluster() -> Cluster {
 }
 
 /// Begins a write, and returns how many owners were sent a whole record.
-fn sent_whole(cluster: &mut Cluster, at: u32, op: Op) -> usize {
+fn overwrites_sent(cluster: &mut Cluster, at: u32, op: Op) -> usize {
     cluster.begin(at, "k", op, TWO);
     let whole = cluster.hold(|body| matches!(body, Body::Overwrite { .. }));
     let count = whole.len();
@@ -57,9 +58,9 @@ fn assert_equal(cluster: &mut Cluster, value: Option<&str>) {
 #[test]
 fn owners_in_step_get_the_whole_record() {
     let mut cluster = cluster();
-    assert_eq!(sent_whole(&mut cluster, 1, plain("first")), 0, "there is no record to replace");
+    assert_eq!(overwrites_sent(&mut cluster, 1, plain("first")), 0, "there is no record to replace");
     for (at, value) in [(1, "a"), (2, "b"), (2, "c"), (3, "d"), (1, "")] {
-        assert_eq!(sent_whole(&mut cluster, at, plain(value)), 2, "{value}");
+        assert_eq!(overwrites_sent(&mut cluster, at, plain(value)), 2, "{value}");
         assert_equal(&mut cluster, Some(value));
     }
 }
@@ -67,38 +68,62 @@ fn owners_in_step_get_the_whole_record() {
 #[test]
 fn everything_else_is_sent_as_a_write() {
     let mut cluster = cluster();
-    sent_whole(&mut cluster, 1, plain("a"));
+    overwrites_sent(&mut cluster, 1, plain("a"));
     let expiring = Op::Set { basis: Basis::Plain, value: "b".into(), expires_ms: Some(2_000_000) };
-    assert_eq!(sent_whole(&mut cluster, 1, expiring), 0, "it expires");
-    assert_eq!(sent_whole(&mut cluster, 2, plain("c")), 0, "what it replaces expires");
-    assert_eq!(sent_whole(&mut cluster, 2, Op::Delete { basis: Basis::Plain }), 0);
+    assert_eq!(overwrites_sent(&mut cluster, 1, expiring), 0, "it expires");
+    assert_eq!(overwrites_sent(&mut cluster, 2, plain("c")), 0, "what it replaces expires");
+    assert_eq!(overwrites_sent(&mut cluster, 2, Op::Delete { basis: Basis::Plain }), 0);
     assert_equal(&mut cluster, None);
-    assert_eq!(sent_whole(&mut cluster, 3, plain("d")), 0, "there is no value to replace");
+    assert_eq!(overwrites_sent(&mut cluster, 3, plain("d")), 0, "there is no value to replace");
     cluster.run(1, "k", Op::Set { basis: BLIND, value: "e".into(), expires_ms: None }, TWO);
-    assert_eq!(sent_whole(&mut cluster, 1, plain("f")), 0, "there are two values to replace");
-    assert_eq!(sent_whole(&mut cluster, 1, plain("g")), 2);
+    assert_eq!(overwrites_sent(&mut cluster, 1, plain("f")), 0, "there are two values to replace");
+    assert_eq!(overwrites_sent(&mut cluster, 1, plain("g")), 2);
     assert_equal(&mut cluster, Some("g"));
 }
 
 #[test]
 fn an_owner_that_has_missed_a_write_joins_the_next_one() {
     let mut cluster = cluster();
-    sent_whole(&mut cluster, 1, plain("a"));
+    overwrites_sent(&mut cluster, 1, plain("a"));
     cluster.lost = Some(|to, body| to == MemberNumber(3) && matches!(body, Body::Overwrite { .. }));
-    sent_whole(&mut cluster, 1, plain("missed"));
+    overwrites_sent(&mut cluster, 1, plain("missed"));
     cluster.lost = None;
-    assert_eq!(sent_whole(&mut cluster, 2, plain("b")), 2);
+    assert_eq!(overwrites_sent(&mut cluster, 2, plain("b")), 2);
     assert_equal(&mut cluster, Some("b"));
 }
 
 #[test]
 fn concurrent_writes_end_with_the_same_record_everywhere() {
     let mut cluster = cluster();
-    sent_whole(&mut cluster, 1, plain("a"));
+    overwrites_sent(&mut cluster, 1, plain("a"));
     for at in 1..=3 {
         cluster.begin(at, "k", plain(["x", "y", "z"][at as usize - 1]), TWO);
     }
     cluster.settle();
     let value = cluster.value(2, "k", level(3, true));
     assert_equal(&mut cluster, value.as_deref());
+}
+
+#[test]
+fn each_request_on_the_slow_path_counts_once_with_its_reason() {
+    let mut cluster = cluster();
+    let mut counted = |op: Op, level: Level| {
+        let before = cluster.servers[0].shard.stats().slow_path;
+        cluster.begin_for(Detail::ValueOnly, 1, "k", op, level);
+        cluster.settle();
+        let after = cluster.servers[0].shard.stats().slow_path;
+        let changed = after.iter().zip(before.iter()).map(|(new, old)| (new.0, new.1, new.2 - old.2));
+        changed.filter(|(.., count)| *count > 0).collect::<Vec<_>>()
+    };
+    assert_eq!(counted(plain("new"), TWO), [("coordinator", "record", 1)]);
+    assert_eq!(counted(plain("fast"), TWO), []);
+    assert_eq!(counted(plain("all"), level(3, false)), [("coordinator", "level", 1)]);
+    assert_eq!(counted(Op::Get, level(2, true)), [("coordinator", "level", 1)]);
+    let causal = Op::Set { basis: BLIND, value: "v".into(), expires_ms: None };
+    assert_eq!(counted(causal, TWO), [("coordinator", "command", 1)]);
+    assert_eq!(
+        cluster.servers[1].shard.stats().slow_path.replica.of(SlowReason::Record),
+        1,
+        "the causal write"
+    );
 }

@@ -1,4 +1,4 @@
-//! Compact operations and batches must behave as general operations and single messages do, whatever happens while they are under way.
+//! Fast operations and batches must behave as general operations and single messages do, whatever happens while they are under way.
 
 use super::cluster::{Cluster, layout};
 use clockwise_core::{
@@ -10,7 +10,7 @@ use clockwise_core::{
 };
 use std::mem::discriminant;
 
-/// Runs random requests and faults. Returns all that other servers and clients see, and how many outcomes were bare.
+/// Runs random requests and faults. Returns all that other servers and clients see, and how many outcomes were fast.
 fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
     let mut rng = fastrand::Rng::with_seed(seed);
     let members: Vec<u32> = (1..=3 + seed as u32 % 2).collect();
@@ -20,7 +20,7 @@ fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
         .iter_mut()
         .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V2)));
     cluster.pass(10_000);
-    let (mut seen, mut bare, mut epoch) = (Vec::new(), 0, 1);
+    let (mut seen, mut fast, mut epoch) = (Vec::new(), 0, 1);
     for step in 0..1_500 {
         let (at, key) = (members[rng.usize(..members.len())], ["a", "b", "c"][rng.usize(..3)]);
         let set = Op::Set { basis: Basis::Plain, value: step.to_string().into(), expires_ms: None };
@@ -50,10 +50,10 @@ fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
                 seen.extend(deliver(&mut cluster, next, rng.usize(1..4), detail == Detail::ValueOnly));
             }
         }
-        bare += cluster.bare_replies.len();
+        fast += cluster.bare_replies.len();
         seen.extend(take_replies(&mut cluster).into_iter().map(|reply| format!("{step}: {reply}")));
     }
-    (seen, bare)
+    (seen, fast)
 }
 
 /// Delivers a message, and up to `most` in all that follow it on its link. Returns their kinds.
@@ -70,14 +70,14 @@ fn deliver(cluster: &mut Cluster, next: usize, most: usize, as_batch: bool) -> O
     Some(format!("{from} to {to} {kinds:?}"))
 }
 
-/// The replies in a form that is the same for bare and whole ones.
+/// The replies in a form that is the same for fast and full ones.
 fn take_replies(cluster: &mut Cluster) -> Vec<String> {
     let mut replies = Vec::new();
-    for (ticket, bare) in std::mem::take(&mut cluster.bare_replies) {
-        let record = Record::decode(bare.record).expect("a record");
-        replies.push(match bare.kind {
-            BareKind::Read(_) => format!("{ticket:?} {:?} {record:?}", bare.acks),
-            BareKind::Written => format!("{ticket:?} {:?} {:?}", bare.acks, record.token()),
+    for (ticket, fast) in std::mem::take(&mut cluster.bare_replies) {
+        let record = Record::decode(fast.record).expect("a record");
+        replies.push(match fast.kind {
+            BareKind::Read(_) => format!("{ticket:?} {:?} {record:?}", fast.acks),
+            BareKind::Written => format!("{ticket:?} {:?} {:?}", fast.acks, record.token()),
         });
     }
     for (ticket, outcome) in std::mem::take(&mut cluster.replies) {
@@ -96,9 +96,9 @@ fn take_replies(cluster: &mut Cluster) -> Vec<String> {
 #[test]
 fn servers_and_clients_see_the_same_as_with_general_operations() {
     for seed in 0..20 {
-        let ((general, none), (compact, bare)) = (run(seed, Detail::Whole), run(seed, Detail::ValueOnly));
-        assert_eq!(general.iter().zip(&compact).find(|(left, right)| left != right), None, "seed {seed}");
-        assert_eq!((general.len(), none), (compact.len(), 0), "seed {seed}");
-        assert!(bare > 50, "seed {seed}: {bare} bare outcomes");
+        let ((general, none), (fast, fast)) = (run(seed, Detail::Whole), run(seed, Detail::ValueOnly));
+        assert_eq!(general.iter().zip(&fast).find(|(left, right)| left != right), None, "seed {seed}");
+        assert_eq!((general.len(), none), (fast.len(), 0), "seed {seed}");
+        assert!(fast > 50, "seed {seed}: {fast} fast outcomes");
     }
 }

@@ -1,0 +1,249 @@
+//! The coordinator's fast path, for an owner that has the record in memory. It serves most `GET`s and `SET`s.
+//!
+//! - A read that needs one answer is served from memory, without an operation.
+//! - A read or plain write that needs two of three healthy owners is a [`FastOp`].
+//! - Any other plain write that passes the guard is minted without a task, and continues as a general operation.
+//!
+//! [`Coordinator::fast_guard`] is the guard. After a [`SlowReason`] nothing has changed, and the request takes the slow
+//! path, which handles every case.
+
+mod operation;
+
+pub(super) use operation::FastOp;
+
+use super::{
+    Coordinator,
+    change::needs_proposer,
+    early::may_mint_now,
+    mint::time_of_write,
+    operation::{Minted, Origin},
+    spare::rank,
+};
+use crate::{
+    ids::MemberNumber,
+    limits::{KEY_BYTES, VALUE_BYTES},
+    message::Body,
+    replica::{Context, Current, Purpose, Replacement, SlowReason},
+    request::{Ack, Basis, Detail, Level, Op, ReadAnswer, Receipt, Request, Ticket, narrow},
+    slot::Slot,
+    storage::SpaceUse,
+    task::Members,
+    tree,
+    version::{Intent, MintInput, Payload, Record, RecordHeader, Token, Write},
+};
+use alloc::sync::Arc;
+use bytes::Bytes;
+use core::iter;
+use operation::{FastState, REQUIRED};
+
+/// A request of one of this server's clients.
+#[derive(Clone, Copy)]
+pub(crate) struct ClientRequest<'a> {
+    pub(crate) ticket: Ticket,
+    pub(crate) slot: Slot,
+    pub(crate) request: &'a Request,
+    pub(crate) detail: Detail,
+}
+
+/// What a request does on the fast path.
+#[derive(Clone, Copy)]
+enum Access<'a> {
+    /// This server's answer is enough.
+    LocalRead,
+    QuorumRead,
+    Write(ClientRequest<'a>),
+}
+
+impl Coordinator {
+    /// The guard of the coordinator's fast path.
+    #[inline(always)]
+    fn fast_guard(
+        &self,
+        access: Access<'_>,
+        (slot, key): (Slot, &[u8]),
+        level: Level,
+        cx: &Context<'_>,
+    ) -> Result<(), SlowReason> {
+        if let Access::LocalRead = access {
+            SlowReason::Level.unless(!level.strict && cx.needed(slot, level.need) == 1)?;
+            SlowReason::NotOwner.unless(cx.tally(slot, level, iter::once(cx.config.me)) >= 1)?;
+        } else {
+            SlowReason::Level.unless(!level.is_owners_only())?;
+            SlowReason::LayoutChange.unless(cx.record.next().is_none())?;
+            SlowReason::Backpressure.unless(self.operations.has_room())?;
+        }
+        SlowReason::Command.unless(key.len() <= KEY_BYTES)?;
+        SlowReason::NotOwner.unless(cx.owns(slot))?;
+        SlowReason::IncompleteSlot.unless(!cx.withholds(slot))?;
+        SlowReason::NotReady
+            .unless(cx.config.confirmed && !cx.clocks.steps_back() && self.early.is_over(cx.now))?;
+        match access {
+            Access::LocalRead => SlowReason::RepairSample.unless(!self.checks.is_due()),
+            Access::QuorumRead => {
+                SlowReason::RepairSample.unless(!self.checks.is_due())?;
+                SlowReason::Owners.unless(self.spared.allows(cx))?;
+                SlowReason::HotKey.unless(self.shared.is_cool(slot))
+            }
+            Access::Write(ClientRequest { ticket, request, .. }) => {
+                SlowReason::NotReady.unless(may_mint_now(cx))?;
+                SlowReason::Queued.unless(!self.queues.has(&Origin::Client(ticket), slot, &request.key))?;
+                SlowReason::Backpressure.unless(!cx.liveness.has_full_peer(cx.now))
+            }
+        }
+    }
+
+    /// Answers a read that needs one answer. `None`: it must be begun as a request, which counts the reason.
+    pub(crate) fn read_from_memory(
+        &mut self,
+        key: &Bytes,
+        level: Level,
+        cx: &mut Context<'_>,
+    ) -> Option<ReadAnswer> {
+        let slot = Slot::of(key);
+        let mut record = Record::decode(self.local_record(slot, key, level, cx)?).ok()?;
+        if tree::collectable_from(&record).is_some_and(|from| from <= cx.lines(slot).watermark) {
+            record = Record::default();
+        }
+        let acks = [Ack { member: cx.config.me, owner: true, durable: false }].into_iter().collect();
+        Some(ReadAnswer { record, receipt: Receipt { epoch: cx.layout.epoch(), required: 1, acks } })
+    }
+
+    /// Like [`Self::read_from_memory`], for the value of a key without siblings. The inner `None`: there is no value.
+    pub(crate) fn value_from_memory(
+        &mut self,
+        slot: Slot,
+        key: &[u8],
+        level: Level,
+        cx: &mut Context<'_>,
+    ) -> Option<Option<Bytes>> {
+        let stored = self.local_record(slot, key, level, cx)?;
+        let value = Record::value_at(&stored, cx.now.wall_ms, || cx.lines(slot).watermark)?;
+        Some(value.map(|value| narrow(stored, value)))
+    }
+
+    /// The stored record for a read that needs one answer.
+    fn local_record(&mut self, slot: Slot, key: &[u8], level: Level, cx: &mut Context<'_>) -> Option<Bytes> {
+        self.fast_guard(Access::LocalRead, (slot, key), level, cx).ok()?;
+        let stored = cx.fast_record(slot, key, Purpose::Local).ok()?;
+        self.checks.count(cx.now.mono_ms);
+        Some(stored)
+    }
+
+    /// Begins a client's request on the fast path. False: nothing has changed but the count of the reason.
+    pub(crate) fn try_fast(&mut self, client: ClientRequest<'_>, cx: &mut Context<'_>) -> bool {
+        let ClientRequest { slot, request, .. } = client;
+        let begun = match &request.op {
+            Op::Get => self.fast_read(client, cx),
+            Op::Set { basis: Basis::Plain, value, .. } if value.len() <= VALUE_BYTES => {
+                self.fast_write(client, cx)
+            }
+            Op::Delete { basis: Basis::Plain } if !needs_proposer(request, slot, cx) => {
+                self.fast_write(client, cx)
+            }
+            _ => Err(SlowReason::Command),
+        };
+        begun.inspect_err(|reason| self.slow_path.count(*reason)).is_ok()
+    }
+
+    /// Reads this server's record, and asks one other owner whether it has the same.
+    fn fast_read(&mut self, client: ClientRequest<'_>, cx: &mut Context<'_>) -> Result<(), SlowReason> {
+        let (slot, key, level) = (client.slot, &client.request.key, client.request.level);
+        if cx.needed(slot, level.need) == 1 {
+            // The caller has tried to read from memory. If the guard passes, the record was not there.
+            return self
+                .fast_guard(Access::LocalRead, (slot, key), level, cx)
+                .and(Err(SlowReason::NotInMemory));
+        }
+        self.fast_guard(Access::QuorumRead, (slot, key), level, cx)?;
+        let mut others = other_owners(client, cx)?;
+        let record = cx.fast_record(slot, key, Purpose::LocalQuorumRead)?;
+        let digest = Some(cx.fast_digest(slot, key, &record)?);
+        self.checks.count(cx.now.mono_ms);
+        self.shared.count(slot);
+        if rank(others[1], cx) < rank(others[0], cx) {
+            others.reverse();
+        }
+        let state = FastState::Read { stamp: cx.stamp(slot) };
+        let (op, left_ms) = self.operations.insert_fast(client, record, others, state, cx);
+        self.spared.watch(op, cx);
+        cx.send(others[0], Some(slot), left_ms, Body::Read { op, key: key.clone(), digest, durable: false });
+        Ok(())
+    }
+
+    /// Mints a plain write, stores it, and sends it to the other owners.
+    fn fast_write(&mut self, client: ClientRequest<'_>, cx: &mut Context<'_>) -> Result<(), SlowReason> {
+        let ClientRequest { ticket, slot, request, .. } = client;
+        let (key, required) = (&request.key, request.level.need.of(cx.layout.replicas()));
+        self.fast_guard(Access::Write(client), (slot, key), request.level, cx)?;
+        let others = other_owners(client, cx);
+        SlowReason::Owners.unless(others.is_ok() || cx.live_owners(slot) >= required)?;
+        let stored = cx.fast_record(slot, key, Purpose::Local)?;
+        let mut minted = mint_overwrite(client, &stored, cx);
+        if let (Ok((_, _, Replacement { lsn, parts })), Ok(others)) = (&mut minted, others)
+            && let Some((over, change, record)) = parts.take()
+        {
+            let state = FastState::Write { lsn: *lsn, first: None };
+            let (op, left_ms) = self.operations.insert_fast(client, record.clone(), others, state, cx);
+            let body = Body::Overwrite { op, key: key.clone(), over, change, record };
+            cx.send_all(Members::from_slice(&others), Some(slot), left_ms, body);
+            self.count_own(op, *lsn, cx);
+            return Ok(());
+        }
+        self.slow_path.count(minted.as_ref().err().copied().or(others.err()).unwrap_or(SlowReason::Record));
+        let op = self.insert_write(Origin::Client(ticket), slot, request.clone(), required, cx);
+        if let Ok((write, existed, Replacement { lsn, parts })) = minted {
+            let body = parts.map(|(over, change, record)| Body::Overwrite {
+                op,
+                key: key.clone(),
+                over,
+                change,
+                record,
+            });
+            self.offer(op, Minted { write: Arc::new(write), lsn, held: false }, existed, body, cx);
+        } else if let Some(current) = Current::decode(stored) {
+            self.mint_over_record(op, slot, key, current, cx);
+        } else {
+            // The lookup reports the damage.
+            self.prepare(op, slot, key.clone(), cx);
+        }
+        Ok(())
+    }
+}
+
+/// The two other owners of a [`FastOp`], for a slot that this server owns.
+#[inline]
+fn other_owners(client: ClientRequest<'_>, cx: &Context<'_>) -> Result<[MemberNumber; 2], SlowReason> {
+    let &[first, second, third] = cx.layout.owner_set(client.slot) else { return Err(SlowReason::Owners) };
+    let me = cx.config.me;
+    let others = [if first == me { second } else { first }, if third == me { second } else { third }];
+    SlowReason::Command.unless(client.detail == Detail::ValueOnly)?;
+    SlowReason::Level.unless(client.request.level.need.of(3) == REQUIRED)?;
+    SlowReason::Owners.unless(are_live(others, cx))?;
+    Ok(others)
+}
+
+fn are_live(others: [MemberNumber; 2], cx: &Context<'_>) -> bool {
+    others.iter().all(|other| cx.liveness.is_live(*other))
+}
+
+/// Mints and stores a plain write that replaces the whole record. Also returns whether the key had a value.
+#[inline]
+fn mint_overwrite(
+    ClientRequest { slot, request, .. }: ClientRequest<'_>,
+    stored: &Bytes,
+    cx: &mut Context<'_>,
+) -> Result<(Write, bool, Replacement), SlowReason> {
+    let Op::Set { value, expires_ms, .. } = &request.op else { return Err(SlowReason::Command) };
+    SlowReason::Proposal.unless(cx.has_no_votes())?;
+    let before = RecordHeader::of(stored).ok_or(SlowReason::Record)?;
+    let clock = time_of_write(SpaceUse::Data, cx).or(Err(SlowReason::Backpressure))?;
+    let (me, lines, epoch) = (cx.actor(), cx.lines(slot), cx.layout.epoch());
+    let intent = Intent::Plain { learned: &Token::EMPTY };
+    let payload = Payload::Value { bytes: value.clone(), expires_ms: *expires_ms };
+    let input = MintInput { key: &request.key, me, lines: &lines, clock, intent, payload, epoch };
+    let write = before.mint(input).ok_or(SlowReason::Record)?;
+    let shares = cx.overwrites && (cx.has_one_dc() || !cx.passes_writes);
+    let replacement = cx.overwrite(slot, &write, stored, &before, shares).ok_or(SlowReason::Record)?;
+    cx.incarnations.note_use();
+    Ok((write, before.has_value(cx.now.wall_ms), replacement))
+}

@@ -1,0 +1,171 @@
+//! Fast operations: plain writes and reads that need two of three healthy owners. They keep the stored form of the record,
+//! allocate nothing for small values, and end with a [`FastOutcome`].
+//!
+//! Only the expected answers are handled here: "taken" for a write, "same digest" for a read. Any other answer, a slow owner,
+//! the deadline or a new layout expands the operation into a general one in the same state.
+
+use super::{ClientRequest, are_live};
+use crate::{
+    bug::Bug,
+    coordinator::{
+        deadline_ms,
+        operation::{Answer, Minted, Operation, OperationKind, Operations, Origin, ReadOp, WriteOp},
+        remaining_ms,
+    },
+    ids::{Lsn, MemberNumber},
+    message::{OpId, Stamp},
+    replica::Context,
+    request::{Ack, BareKind, Basis, FastOutcome, Ticket},
+    version::{Record, Write},
+};
+use alloc::{boxed::Box, sync::Arc};
+use bytes::Bytes;
+
+/// How many answers a fast operation needs.
+pub(super) const REQUIRED: usize = 2;
+
+/// A read or plain write on the fast path.
+#[derive(Debug)]
+pub(crate) struct FastOp {
+    /// This server's record in its stored form. For a write it holds nothing but the write.
+    record: Bytes,
+    me: MemberNumber,
+    /// The other owners. A read has asked the first one and keeps the second in reserve.
+    others: [MemberNumber; 2],
+    state: FastState,
+}
+
+/// The progress of a [`FastOp`].
+#[derive(Clone, Copy, Debug)]
+pub(super) enum FastState {
+    /// The log position of this server's copy, and the first acknowledgement.
+    Write { lsn: Lsn, first: Option<Ack> },
+    /// The stamp of this server's record.
+    Read { stamp: Stamp },
+}
+
+impl FastOp {
+    pub(in crate::coordinator) fn is_write(&self) -> bool {
+        matches!(self.state, FastState::Write { .. })
+    }
+}
+
+impl Operation {
+    /// Turns a fast operation into the general one that is in the same state.
+    #[cold]
+    pub(in crate::coordinator) fn expand(&mut self) {
+        let OperationKind::Fast(FastOp { ref record, me, others, state }) = self.kind else { return };
+        self.kind = match state {
+            FastState::Write { lsn, first } => {
+                let write = Write::from_record(self.key.clone(), record.clone(), self.epoch);
+                let write = Arc::new(write.expect("this server has made the record of the write"));
+                let owes = |owner: &MemberNumber| first.is_none_or(|ack| ack.member != *owner);
+                let mut general = Box::new(WriteOp::new(Basis::Plain, write.payload.clone()));
+                general.minted = Some(Minted { write, lsn, held: false });
+                general.acks.extend(first);
+                general.outstanding.extend(others.into_iter().chain([me]).filter(owes));
+                // Only a value that does not expire is overwritten.
+                (general.existed, general.sent_ms) = (true, self.began_ms);
+                OperationKind::Write(general)
+            }
+            FastState::Read { stamp } => {
+                let mut general = Box::new(ReadOp { asked: true, ..ReadOp::default() });
+                // A record that cannot be decoded is no answer, and neither is "the same as yours".
+                if let Ok(own) = Record::decode(record.clone()) {
+                    general.own = Some(own);
+                    general.answers.push(Answer {
+                        member: me,
+                        stamp: Some(stamp),
+                        encoded: record.clone(),
+                        record: None,
+                    });
+                    general.outstanding.push(others[0]);
+                }
+                general.spared.push(others[1]);
+                OperationKind::Read(general)
+            }
+        };
+    }
+}
+
+impl Operations {
+    /// Adds an operation. Returns its id, and how much time it has left.
+    #[inline]
+    pub(super) fn insert_fast(
+        &mut self,
+        ClientRequest { ticket, slot, request, .. }: ClientRequest<'_>,
+        record: Bytes,
+        others: [MemberNumber; 2],
+        state: FastState,
+        cx: &Context<'_>,
+    ) -> (OpId, u32) {
+        let deadline_ms = deadline_ms(request.timeout_ms, cx.now.mono_ms);
+        let op = self.insert(Operation {
+            origin: Origin::Client(ticket),
+            key: request.key.clone(),
+            slot,
+            level: request.level,
+            required: REQUIRED,
+            epoch: cx.layout.epoch(),
+            began_ms: cx.now.mono_ms,
+            deadline_ms,
+            kind: OperationKind::Fast(FastOp { record, me: cx.config.me, others, state }),
+        });
+        (op, remaining_ms(deadline_ms, cx.now.mono_ms))
+    }
+
+    /// An owner has taken a write. False: nothing has changed, and the answer takes the slow path.
+    pub(in crate::coordinator) fn fast_acked(&mut self, op: OpId, ack: Ack, cx: &mut Context<'_>) -> bool {
+        let Some((ticket, fast)) = self.fast(op) else { return false };
+        let FastState::Write { first, .. } = &mut fast.state else { return false };
+        let is_owner = ack.member == fast.me || fast.others.contains(&ack.member);
+        if !is_owner || first.is_some_and(|first| first.member == ack.member) {
+            return false;
+        }
+        let Some(first) = first.or(cx.config.bug.is(Bug::AckAtWMinusOne).then_some(ack)) else {
+            *first = Some(ack);
+            return true;
+        };
+        // An owner that has gone down meanwhile needs a hint.
+        if !are_live(fast.others, cx) {
+            return false;
+        }
+        let record = core::mem::take(&mut fast.record);
+        cx.out
+            .bare_replies
+            .push((ticket, FastOutcome { record, acks: [first, ack], kind: BareKind::Written }));
+        self.remove(op);
+        true
+    }
+
+    /// Another owner has the same record. False: nothing has changed, and the answer takes the slow path.
+    pub(in crate::coordinator) fn fast_agreed(
+        &mut self,
+        op: OpId,
+        from: MemberNumber,
+        theirs: &Stamp,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let Some((ticket, fast)) = self.fast(op) else { return false };
+        let FastState::Read { stamp } = &fast.state else { return false };
+        if from != fast.others[0] {
+            return false;
+        }
+        let watermark = || stamp.watermark.max(theirs.watermark);
+        let Some(value) = Record::value_at(&fast.record, cx.now.wall_ms, watermark) else { return false };
+        let acks = [fast.me, from].map(|member| Ack { member, owner: true, durable: false });
+        let record = core::mem::take(&mut fast.record);
+        cx.out.bare_replies.push((ticket, FastOutcome { record, acks, kind: BareKind::Read(value) }));
+        self.remove(op);
+        true
+    }
+
+    fn fast(&mut self, op: OpId) -> Option<(Ticket, &mut FastOp)> {
+        match self.get_as_it_is(op)? {
+            Operation { origin: Origin::Client(ticket), kind: OperationKind::Fast(fast), .. } => {
+                Some((*ticket, fast))
+            }
+            _ => None,
+        }
+    }
+}

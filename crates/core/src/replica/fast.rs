@@ -1,0 +1,212 @@
+//! The replica's fast path: serves a record from memory in its stored form, without a task and without decoding it.
+//!
+//! - A read compares digests.
+//! - A plain write that has seen the whole record overwrites it, with the same result as a join.
+//! - A replica that has the record which the coordinator has overwritten stores the coordinator's new record as it is.
+//!
+//! [`Context::fast_record`] is the guard. After a [`SlowReason`] nothing has changed, and the caller takes the slow path.
+
+use super::{Context, SlowReason};
+use crate::{
+    bug::Bug,
+    hlc::Hlc,
+    ids::{Lsn, MemberNumber},
+    limits::RECORD_BYTES,
+    message::{Body, OpId, ReadVerdict, WriteVerdict},
+    slot::Slot,
+    storage::Mutation,
+    tree::Item,
+    version::{Record, RecordHeader, Write},
+};
+use bytes::Bytes;
+
+/// What the fast path needs a record for.
+#[derive(Clone, Copy)]
+pub(crate) enum Purpose {
+    /// This server's coordinator writes, or reads with one answer. Its guard has checked the slot.
+    Local,
+    /// The same for a sloppy quorum read, which must see every read-modify-write that was answered (rule R36).
+    LocalQuorumRead,
+    /// Any other sloppy read.
+    Read,
+    /// A write of another server, with its time.
+    Write(Hlc),
+}
+
+/// The result of overwriting a record.
+pub(crate) struct Replacement {
+    pub(crate) lsn: Lsn,
+    /// What other owners need to do the same: `over`, `change` and `record` of [`Body::Overwrite`].
+    pub(crate) parts: Option<(Bytes, u128, Bytes)>,
+}
+
+impl Context<'_> {
+    /// The guard of the replica's fast path. Returns the stored form of a record, which is empty if there is none.
+    #[inline]
+    pub(crate) fn fast_record(
+        &mut self,
+        slot: Slot,
+        key: &[u8],
+        purpose: Purpose,
+    ) -> Result<Bytes, SlowReason> {
+        if let Purpose::Read | Purpose::Write(_) = purpose {
+            SlowReason::NotOwner.unless(self.holds(slot))?;
+            SlowReason::IncompleteSlot.unless(!self.withholds(slot))?;
+        }
+        match purpose {
+            Purpose::Local => {}
+            Purpose::LocalQuorumRead | Purpose::Read => {
+                SlowReason::Proposal.unless(!self.awaits_decision(slot, key, false))?;
+            }
+            Purpose::Write(time) => {
+                SlowReason::Proposal.unless(self.has_no_votes())?;
+                SlowReason::Backpressure.unless(self.admits().is_ok())?;
+                let meta = self.stored_lines(slot);
+                SlowReason::Record.unless(time > meta.fence.max(meta.watermark))?;
+            }
+        }
+        // Queued steps and parked tasks came first, and may change the record.
+        let parked = &self.replica.parked.keys;
+        let is_parked = !parked.is_empty() && parked.contains_key(&(slot, self.replica.copies.of(key)));
+        SlowReason::Queued.unless(self.steps.is_empty() && !is_parked)?;
+        self.store.get_at_once(slot, key).ok_or(SlowReason::NotInMemory)
+    }
+
+    /// Counts a request of another server that takes the slow path.
+    pub(crate) fn count_slow(&mut self, reason: SlowReason) {
+        self.replica.slow_path.count(reason);
+    }
+
+    /// Frees the buffer of record copies, so that no deleted value stays in it.
+    pub(crate) fn release_copies(&mut self) {
+        self.replica.copies.release();
+    }
+
+    /// The digest of a stored record that has at most one version.
+    pub(crate) fn fast_digest(&self, slot: Slot, key: &[u8], stored: &Bytes) -> Result<u128, SlowReason> {
+        let RecordHeader { seen, mark, .. } = &RecordHeader::of(stored).ok_or(SlowReason::Record)?;
+        Ok(self.layout.spec().digest_key.digest_of(slot, key, seen, *mark, None))
+    }
+
+    /// Answers another server's read if this replica's record has the same digest.
+    pub(crate) fn try_fast_read(
+        &mut self,
+        from: MemberNumber,
+        op: OpId,
+        (slot, key): (Slot, &[u8]),
+        digest: u128,
+    ) -> Result<(), SlowReason> {
+        let stored = self.fast_record(slot, key, Purpose::Read)?;
+        SlowReason::Record.unless(self.fast_digest(slot, key, &stored)? == digest)?;
+        let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
+        self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
+        Ok(())
+    }
+
+    /// Stores and acknowledges another server's write if it replaces the whole record.
+    pub(crate) fn try_fast_write(
+        &mut self,
+        from: MemberNumber,
+        op: OpId,
+        slot: Slot,
+        write: &Write,
+    ) -> Result<(), SlowReason> {
+        // A write of this server may show that it has forgotten it. Only the slow path checks that.
+        SlowReason::Record.unless(write.dot.actor != self.actor())?;
+        let stored = self.fast_record(slot, &write.key, Purpose::Write(write.time))?;
+        let before = RecordHeader::of(&stored).ok_or(SlowReason::Record)?;
+        let replacement = self.overwrite(slot, write, &stored, &before, false).ok_or(SlowReason::Record)?;
+        self.acknowledge(from, op, slot, replacement.lsn);
+        Ok(())
+    }
+
+    /// Stores and acknowledges the record that a coordinator has computed, if this replica has the record that it replaces.
+    pub(crate) fn try_fast_overwrite(
+        &mut self,
+        from: MemberNumber,
+        op: OpId,
+        (slot, key): (Slot, &[u8]),
+        (over, change, record): (&[u8], u128, &[u8]),
+    ) -> Result<(), SlowReason> {
+        let time = Record::time_of(record).ok_or(SlowReason::Record)?;
+        let stored = self.fast_record(slot, key, Purpose::Write(time))?;
+        let is_blind = self.config.bug.is(Bug::OverwriteNotCompared) && !stored.is_empty();
+        let is_same = !over.is_empty() && stored.starts_with(over) || is_blind;
+        let is_lasting =
+            Record::glance(record).is_some_and(|it| it.value.is_some() && it.expires_ms.is_none());
+        SlowReason::Record.unless(is_same && is_lasting)?;
+        debug_assert!(
+            Write::from_record(
+                Bytes::copy_from_slice(key),
+                Bytes::copy_from_slice(record),
+                self.layout.epoch()
+            )
+            .is_some_and(|write| is_joined(&stored, &write, record))
+                || is_blind,
+            "the coordinator has computed the same record"
+        );
+        debug_assert!(
+            self.change_of_sum(slot, key, &stored, record) == Some(change)
+                || self.config.bug.is(Bug::SumsNotKept)
+                || is_blind
+        );
+        let sums = self.tree_changed(slot, key, 0, Item::default(), Item::of_leaf(change));
+        let lsn = self.store.apply(slot, &[Mutation::Put { key, record, live: 0, sums: &sums }]);
+        self.acknowledge(from, op, slot, lsn);
+        Ok(())
+    }
+
+    fn acknowledge(&mut self, from: MemberNumber, op: OpId, slot: Slot, lsn: Lsn) {
+        let verdict = WriteVerdict::Taken { durable: self.answers_are_durable(), beaten_by: None };
+        self.answer(from, slot, lsn, Body::WriteAck { op, verdict });
+    }
+
+    /// What a change adds to the sum of the key's leaf.
+    fn change_of_sum(&self, slot: Slot, key: &[u8], old: &[u8], new: &[u8]) -> Option<u128> {
+        let item =
+            |stored| Some(self.item(slot, key, &Record::decode(Bytes::copy_from_slice(stored)).ok()?).digest);
+        Some(item(new)?.wrapping_sub(item(old)?))
+    }
+
+    /// Stores a write in place of a record, if it replaces everything that the record holds. Otherwise nothing has changed.
+    /// `shares`: also return what other owners need to store the same record.
+    pub(crate) fn overwrite(
+        &mut self,
+        slot: Slot,
+        write: &Write,
+        stored: &Bytes,
+        before: &RecordHeader,
+        shares: bool,
+    ) -> Option<Replacement> {
+        let after = before.after(write)?;
+        let mut encoded = core::mem::take(&mut self.replica.scratch);
+        encoded.clear();
+        write.encode_alone(&after.seen, &mut encoded);
+        debug_assert!(is_joined(stored, write, &encoded), "the fast path gives the same record");
+        let replacement = (encoded.len() <= RECORD_BYTES).then(|| {
+            let digest_key = &self.layout.spec().digest_key;
+            let item = |header| Item::of_summary(digest_key, slot, &write.key, header);
+            let (old, new) = (item(before), item(&after));
+            let live = 1 - i8::from(before.has_version);
+            let sums = self.tree_changed(slot, &write.key, live, old, new);
+            let put = Mutation::Put { key: &write.key, record: &encoded, live, sums: &sums };
+            let lsn = self.store.apply(slot, &[put]);
+            let parts = (shares && before.head > 0 && after.expires_ms.is_none()).then(|| {
+                let over = stored.slice(..before.head);
+                (over, new.digest.wrapping_sub(old.digest), self.replica.copies.of(&encoded))
+            });
+            Replacement { lsn, parts }
+        });
+        self.replica.scratch = encoded;
+        replacement
+    }
+}
+
+/// Whether a stored record is the join of another one and a write.
+fn is_joined(before: &Bytes, write: &Write, after: &[u8]) -> bool {
+    let Ok(mut record) = Record::decode(before.clone()) else { return false };
+    record.join_write(write);
+    let mut encoded = alloc::vec::Vec::new();
+    record.encode(&mut encoded);
+    encoded == after && record.check().is_ok()
+}
