@@ -68,7 +68,7 @@ pub fn profile_against(bug: Bug) -> Profile {
 
 /// Bugs that scenarios of this crate or tests of core catch step by step. Random seeds rarely produce the events that
 /// these bugs need.
-pub const BY_SCENARIO: [Bug; 19] = [
+pub const BY_SCENARIO: [Bug; 20] = [
     Bug::HintLeavesNoLines,
     Bug::HintDroppedWhenSent,
     Bug::StaleEpochAccepted,
@@ -88,6 +88,7 @@ pub const BY_SCENARIO: [Bug; 19] = [
     Bug::CollectedUnderProposal,
     Bug::CollectedMarkForgotten,
     Bug::MasterDoesNotPropose,
+    Bug::OverwriteNotCompared,
 ];
 
 /// The effort to catch a bug once.

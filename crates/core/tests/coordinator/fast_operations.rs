@@ -96,9 +96,9 @@ fn take_replies(cluster: &mut Cluster) -> Vec<String> {
 #[test]
 fn servers_and_clients_see_the_same_as_with_general_operations() {
     for seed in 0..20 {
-        let ((general, none), (fast, fast)) = (run(seed, Detail::Whole), run(seed, Detail::ValueOnly));
-        assert_eq!(general.iter().zip(&fast).find(|(left, right)| left != right), None, "seed {seed}");
-        assert_eq!((general.len(), none), (fast.len(), 0), "seed {seed}");
+        let ((general, none), (seen, fast)) = (run(seed, Detail::Whole), run(seed, Detail::ValueOnly));
+        assert_eq!(general.iter().zip(&seen).find(|(left, right)| left != right), None, "seed {seed}");
+        assert_eq!((general.len(), none), (seen.len(), 0), "seed {seed}");
         assert!(fast > 50, "seed {seed}: {fast} fast outcomes");
     }
 }

@@ -17,7 +17,11 @@ const TWO: Level = level(2, false);
 
 /// Three servers that have run for a while, and take writes as whole records.
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
+    cluster_with(Bug::None)
+}
+
+fn cluster_with(bug: Bug) -> Cluster {
+    let mut cluster = Cluster::new(3, 3, bug);
     cluster
         .servers
         .iter_mut()
@@ -126,4 +130,19 @@ fn each_request_on_the_slow_path_counts_once_with_its_reason() {
         1,
         "the causal write"
     );
+}
+
+#[test]
+fn a_late_overwrite_does_not_replace_a_later_write() {
+    for (bug, expected) in [(Bug::None, "later"), (Bug::OverwriteNotCompared, "late")] {
+        let mut cluster = cluster_with(bug);
+        overwrites_sent(&mut cluster, 1, plain("a"));
+        cluster.begin(1, "k", plain("late"), TWO);
+        let late = cluster.hold(|body| matches!(body, Body::Overwrite { .. }));
+        cluster.pass(10);
+        overwrites_sent(&mut cluster, 2, plain("later"));
+        cluster.queue.extend(late);
+        cluster.settle();
+        assert_eq!(cluster.value(3, "k", level(1, false)).as_deref(), Some(expected), "{bug:?}");
+    }
 }
