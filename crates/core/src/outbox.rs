@@ -25,11 +25,11 @@ pub struct Send {
 /// Something that concerns the whole server and its records on disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// Pass this message of a peer to the server's [`Chain`](crate::layout_log::Chain).
+    /// Pass this message of a peer to the server's [`LayoutLog`](crate::layout_log::LayoutLog).
     Chain(MemberNumber, ChainMessage),
     /// Remember this script of a client.
     Script(Bytes),
-    /// This peer works under a newer layout: tell the server's [`Chain`](crate::layout_log::Chain).
+    /// This peer works under a newer layout: tell the server's [`LayoutLog`](crate::layout_log::LayoutLog).
     ToldNewer(MemberNumber),
     /// This shard has done its part under the record of this epoch. When all shards have, tell the other members.
     Ready(Epoch),

@@ -3,7 +3,7 @@
 
 use crate::{
     profile::Profile,
-    run::{Options, Report, run},
+    run::{RunOptions, RunReport, run},
 };
 use clockwise_core::bug::Bug;
 
@@ -101,7 +101,7 @@ pub struct Catch {
     /// Virtual time of these seeds, in milliseconds.
     pub simulated_ms: u64,
     /// The run that caught the bug.
-    pub report: Report,
+    pub report: RunReport,
 }
 
 /// Runs seeds from `first` on until one catches the bug. `None` if `MOST` seeds do not catch it.
@@ -110,7 +110,7 @@ pub fn catch(bug: Bug, first: u64) -> Option<Catch> {
     let (mut operations, mut simulated_ms) = (0, 0);
     for seeds in 1..=MOST {
         let seed = first + seeds - 1;
-        let report = run(Options { profile, seed, bug, operations: 0, trace: false });
+        let report = run(RunOptions { profile, seed, bug, operations: 0, trace: false });
         operations += report.operations;
         simulated_ms += report.simulated_us / 1_000;
         if !report.violations.is_empty() {

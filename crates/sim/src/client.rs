@@ -19,7 +19,7 @@ const CONTEXTS: usize = 4;
 
 /// An answer, as it arrives at a client.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum ClientAnswer {
     /// The versions of a key, with the sealed context.
     Read { seen: Vec<Seen>, context: Option<Bytes> },
     /// An acknowledgement, with the sealed context.

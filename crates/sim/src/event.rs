@@ -1,6 +1,6 @@
 //! The queue of events in virtual time. Events of the same instant happen in the order in which they were added.
 
-use crate::client::Answer;
+use crate::client::ClientAnswer;
 use bytes::Bytes;
 use clockwise_core::{outbox::Action, request::Request};
 use std::{cmp::Ordering, collections::BinaryHeap};
@@ -18,7 +18,7 @@ pub enum Event {
     /// A request arrives at a server.
     Request { server: usize, operation: u64, request: Box<Request>, context: Option<Bytes> },
     /// An answer arrives at a client.
-    Answer { client: usize, operation: u64, answer: Box<Answer> },
+    Answer { client: usize, operation: u64, answer: Box<ClientAnswer> },
     /// A client begins its next operation.
     Wake { client: usize },
     /// A client gives up waiting.

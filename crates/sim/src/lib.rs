@@ -48,4 +48,4 @@ pub mod workload;
 pub mod world;
 
 pub use profile::Profile;
-pub use run::{Options, Report, run};
+pub use run::{RunOptions, RunReport, run};

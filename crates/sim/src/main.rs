@@ -3,7 +3,7 @@
 
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
-    Options, Profile, Report,
+    Profile, RunOptions, RunReport,
     catch::{BY_SCENARIO, Catch, catch_often, median, profile_against},
     run,
 };
@@ -172,7 +172,7 @@ fn run_seeds(arguments: &Arguments, bug: Bug) -> bool {
     for seed in arguments.first..arguments.first.saturating_add(arguments.seeds) {
         let profile = arguments.profiles[(seed % arguments.profiles.len() as u64) as usize];
         let report =
-            run(Options { profile, seed, bug, operations: arguments.operations, trace: arguments.trace });
+            run(RunOptions { profile, seed, bug, operations: arguments.operations, trace: arguments.trace });
         totals.add(&report);
         show(&report);
     }
@@ -204,7 +204,7 @@ fn run_seeds(arguments: &Arguments, bug: Bug) -> bool {
 }
 
 impl Totals {
-    fn add(&mut self, report: &Report) {
+    fn add(&mut self, report: &RunReport) {
         let (fewest, most) = self.servers.unwrap_or((report.servers, report.servers));
         self.servers = Some((fewest.min(report.servers), most.max(report.servers)));
         self.operations += report.operations;
@@ -232,7 +232,7 @@ impl Totals {
     }
 }
 
-fn show(report: &Report) {
+fn show(report: &RunReport) {
     for line in &report.text {
         println!("{line}");
     }

@@ -153,7 +153,7 @@ impl Profile {
 
 /// Everything about a run that is fixed before it begins.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct RunPlan {
     /// The origin of everything random.
     pub seed: u64,
     /// Which faults happen.
@@ -266,9 +266,9 @@ pub const OPERATIONS: u64 = 1_000;
 /// How many faults a seed has.
 pub const FAULTS: u64 = 10;
 
-impl Plan {
+impl RunPlan {
     /// The plan of a seed.
-    pub fn new(profile: Profile, seed: u64, bug: Bug) -> Plan {
+    pub fn new(profile: Profile, seed: u64, bug: Bug) -> RunPlan {
         let mut rng = stream(seed, "plan", 0);
         let (servers, replicas) = size(profile, seed, &mut rng);
         // In half of these seeds no process ends, so that everything depends on what a stand-in remembers.
@@ -277,7 +277,7 @@ impl Plan {
         // One in eight seeds of `storm` also leaves keys alone for long enough to be collected during the run.
         let deletes = profile == Profile::Deletes || storm && seed.is_multiple_of(8);
         let pace = Tempo::of(profile, deletes, cuts_only);
-        let plan = Plan {
+        let plan = RunPlan {
             seed,
             profile,
             bug,
@@ -328,7 +328,7 @@ impl Plan {
 
     /// The plan of a cluster in which nothing happens unless a test does it. Clocks are right, links and disks are
     /// fast, and each server has one shard.
-    pub fn quiet(servers: usize, bug: Bug) -> Plan {
+    pub fn quiet(servers: usize, bug: Bug) -> RunPlan {
         let style = Style {
             delay_low_us: 200,
             delay_high_us: 200,
@@ -340,7 +340,7 @@ impl Plan {
             budget: 4_096,
             answer_budget: 0,
         };
-        Plan {
+        RunPlan {
             shards: vec![1; servers],
             spares: 0,
             replicas: 3,
@@ -351,7 +351,7 @@ impl Plan {
             skew_us: 0,
             beyond_per_mille: 0,
             sync_us: (300, 300),
-            ..Plan::new(Profile::Calm, 1, bug)
+            ..RunPlan::new(Profile::Calm, 1, bug)
         }
     }
 }

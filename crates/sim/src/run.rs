@@ -3,8 +3,8 @@
 use crate::{
     apps,
     checkers::{self, Violation},
-    profile::{OPERATIONS, Plan, Profile},
-    server::Server,
+    profile::{OPERATIONS, Profile, RunPlan},
+    server::SimServer,
     world::World,
 };
 use clockwise_core::{bug::Bug, gossip::Verdict};
@@ -12,7 +12,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// Which run to do.
 #[derive(Clone, Copy, Debug)]
-pub struct Options {
+pub struct RunOptions {
     /// The fault profile.
     pub profile: Profile,
     /// The seed, which decides everything else.
@@ -27,7 +27,7 @@ pub struct Options {
 
 /// The result of a run.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub struct RunReport {
     /// The requested profile.
     pub profile: Profile,
     /// The requested seed.
@@ -84,7 +84,7 @@ pub struct Report {
     pub text: Vec<String>,
 }
 
-impl Report {
+impl RunReport {
     /// The command that runs this again.
     pub fn command(&self) -> String {
         let bug = match self.bug {
@@ -138,9 +138,9 @@ fn judge(world: &mut World) -> Vec<Violation> {
 }
 
 /// Runs a plan to its end and checks what the clients saw.
-pub fn run(options: Options) -> Report {
-    let Options { profile, seed, bug, operations, trace } = options;
-    let mut plan = Plan::new(profile, seed, bug);
+pub fn run(options: RunOptions) -> RunReport {
+    let RunOptions { profile, seed, bug, operations, trace } = options;
+    let mut plan = RunPlan::new(profile, seed, bug);
     if operations > plan.operations {
         plan.operations = operations;
         // Much of the simulated work does not depend on the clients. With more clients, the run does more operations
@@ -156,7 +156,7 @@ pub fn run(options: Options) -> Report {
         world.broken = Some(format!("panic: {}", text.unwrap_or_default()));
     }
     let violations = judge(&mut world);
-    Report {
+    RunReport {
         profile,
         seed,
         bug,
@@ -175,7 +175,7 @@ pub fn run(options: Options) -> Report {
         read_repairs: world.stats.read_repairs,
         repeats: world.stats.repeats,
         hints: world.stats.hints,
-        hints_refused: world.servers.iter().map(Server::hints_refused).sum(),
+        hints_refused: world.servers.iter().map(SimServer::hints_refused).sum(),
         collected: world.stats.collected,
         rounds: world.stats.rounds,
         downs: world.verdicts.iter().filter(|said| said.verdict == Verdict::Down).count() as u64,

@@ -24,7 +24,7 @@ use clockwise_core::{
     identity::Identity,
     ids::{Epoch, MemberNumber, NodeId},
     layout::RoutingMap,
-    layout_log::{Chain, LayoutRecord},
+    layout_log::{LayoutLog, LayoutRecord},
     message::{ChainMessage, Message},
     outbox::Outbox,
     request::{Request, Ticket},
@@ -90,7 +90,7 @@ pub struct Process {
     pub ready: BTreeMap<Epoch, usize>,
     pub identity: Identity,
     /// The server's part in the layout log.
-    pub chain: Chain,
+    pub layout_log: LayoutLog,
     /// The server's part in gossip.
     pub gossip: Gossip,
     /// Which time the process goes by.
@@ -120,7 +120,7 @@ pub enum ProcessState {
 }
 
 /// A server.
-pub struct Server {
+pub struct SimServer {
     pub number: MemberNumber,
     pub node: NodeId,
     pub member_state: MemberState,
@@ -195,10 +195,10 @@ pub struct ServerConfig {
     pub bug: Bug,
 }
 
-impl Server {
+impl SimServer {
     /// A server with an empty data folder.
-    pub fn new(config: ServerConfig, disk: Disk, clock: Clock) -> Server {
-        Server {
+    pub fn new(config: ServerConfig, disk: Disk, clock: Clock) -> SimServer {
+        SimServer {
             number: config.number,
             node: config.node,
             member_state: MemberState::Waits,
@@ -250,7 +250,8 @@ impl Server {
         // An earlier process may have begun to work under the next record, and told others so.
         let next = layouts::stored(&self.disk, Epoch(identity.epoch.0 + 1));
         let seed = at_us << 10 ^ u64::from(self.number.0);
-        let chain = Chain::new(self.number, Arc::clone(&record), self.disk.load_vote()?, seed, self.bug);
+        let layout_log =
+            LayoutLog::new(self.number, Arc::clone(&record), self.disk.load_vote()?, seed, self.bug);
         let units = stores
             .into_iter()
             .zip(0..)
@@ -291,7 +292,7 @@ impl Server {
             timekeeper: Timekeeper::new(now.mono_ms, now.machine_ms),
             gossip: new_gossip(self.number, identity.starts, &record, now, at_us),
             verdicts: Vec::new(),
-            chain,
+            layout_log,
             record: next.unwrap_or(record),
             entering: None,
             ready: BTreeMap::new(),
@@ -372,7 +373,7 @@ impl Server {
             .is_some_and(|process| process.record.layout().owners(slot).contains(&self.number))
     }
 
-    /// Gives an input to a shard. Take the effects with [`Server::take_effects`].
+    /// Gives an input to a shard. Take the effects with [`SimServer::take_effects`].
     pub fn drive(&mut self, shard: usize, input: ShardInput, at_us: u64) {
         let now = self.clock.now(at_us);
         let Some(process) = &mut self.process else { return };

@@ -16,13 +16,13 @@ mod target_layouts;
 
 use crate::{
     apps::Applications,
-    client::{Answer, Client},
+    client::{Client, ClientAnswer},
     event::{Event, FaultEnd, Queue},
     history::{History, Operation},
     network::Network,
-    profile::Plan,
+    profile::RunPlan,
     random::{span, stream},
-    server::{MemberState, ProcessState, Server, ShardInput, Stop},
+    server::{MemberState, ProcessState, ShardInput, SimServer, Stop},
     trace::Trace,
     world::setup::{first_layout, new_server},
 };
@@ -76,9 +76,9 @@ pub struct Stats {
 
 /// The state of a run.
 pub struct World {
-    pub plan: Plan,
+    pub plan: RunPlan,
     pub queue: Queue,
-    pub servers: Vec<Server>,
+    pub servers: Vec<SimServer>,
     pub network: Network,
     pub clients: Vec<Client>,
     /// In profiles that have them, they take the place of the clients.
@@ -97,7 +97,7 @@ pub struct World {
     /// Set while time only has to pass.
     pub idle: bool,
     /// Answers to questions of scenarios and of the last reads, by operation.
-    pub inbox: Vec<(u64, Answer)>,
+    pub inbox: Vec<(u64, ClientAnswer)>,
     /// The verdicts of gossip.
     pub verdicts: Vec<LoggedVerdict>,
     /// Why the run cannot go on.
@@ -106,13 +106,13 @@ pub struct World {
 
 impl World {
     /// A cluster that was just initialised. All servers start.
-    pub fn new(plan: Plan, text: bool) -> World {
+    pub fn new(plan: RunPlan, text: bool) -> World {
         let count = plan.shards.len();
         let mut rng = stream(plan.seed, "world", 0);
         let members = count - plan.spares;
         let layout = Arc::new(first_layout(members, plan.places, plan.replicas, &mut rng));
         let record = Arc::new(LayoutRecord::first(Arc::clone(&layout)));
-        let servers: Vec<Server> =
+        let servers: Vec<SimServer> =
             (0..count).map(|index| new_server(&plan, index, &record, &mut rng)).collect();
         let cluster_tag = cluster_tag(&layout.spec().cluster);
         let mut world = World {
@@ -271,7 +271,7 @@ impl World {
             return;
         }
         self.process_begins(server);
-        self.resume_chain(server);
+        self.resume_layout_log(server);
     }
 
     /// A process has started.
@@ -290,7 +290,7 @@ impl World {
         let open = self.servers[server].stop(how);
         for operation in self.must(server, open).unwrap_or_default() {
             let late = 1_000 + self.link_rng.u64(0..5_000);
-            self.answer(late, operation, Answer::Broken);
+            self.answer(late, operation, ClientAnswer::Broken);
         }
         for peer in (0..self.servers.len()).filter(|peer| *peer != server) {
             // Without power the server cannot close its connections.
@@ -317,7 +317,7 @@ impl World {
         self.servers[server].tick_stores(at_us);
         self.trace.number(self.servers[server].disk.files.changes());
         self.drive_all(server, || ShardInput::Tick);
-        self.tick_chain(server);
+        self.tick_layout_log(server);
         if self.plan.turn_us > 0 && !self.healing && self.servers[server].is_in_round() {
             self.strike(server);
         }

@@ -3,7 +3,7 @@
 
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
-    Options, Profile,
+    Profile, RunOptions,
     catch::{BY_SCENARIO, catch, median, profile_against},
     run,
 };
@@ -221,7 +221,7 @@ fn refusal_leaves_doubt() {
 #[test]
 fn an_injected_bug_leaves_the_fast_paths_on() {
     let (profile, bug) = (Profile::AppsHealthy, Bug::AckBeforeSync);
-    let reports = [1, 2, 3].map(|seed| run(Options { profile, seed, bug, operations: 0, trace: false }));
+    let reports = [1, 2, 3].map(|seed| run(RunOptions { profile, seed, bug, operations: 0, trace: false }));
     assert!(reports.iter().any(|report| report.bare_replies > 0 && report.batches > 0));
 }
 

@@ -1,11 +1,11 @@
 //! Tests that runs are reproducible: the same seed gives the same bytes, another seed gives others.
 
 use clockwise_core::bug::Bug;
-use clockwise_sim::{Options, Profile, run};
+use clockwise_sim::{Profile, RunOptions, run};
 use std::collections::BTreeSet;
 
 fn hash(profile: Profile, seed: u64, trace: bool) -> u64 {
-    run(Options { profile, seed, bug: Bug::None, operations: 0, trace }).hash
+    run(RunOptions { profile, seed, bug: Bug::None, operations: 0, trace }).hash
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
-    Options, Profile, Report,
+    Profile, RunOptions, RunReport,
     profile::{FAULTS, OPERATIONS, TESTED},
     run,
 };
@@ -15,9 +15,9 @@ fn pass(profile: Profile) {
 }
 
 /// Runs seeds, which must be large enough and break no promise.
-fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<Report> {
-    let reports: Vec<Report> = seeds
-        .map(|seed| run(Options { profile, seed, bug: Bug::None, operations: 0, trace: false }))
+fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<RunReport> {
+    let reports: Vec<RunReport> = seeds
+        .map(|seed| run(RunOptions { profile, seed, bug: Bug::None, operations: 0, trace: false }))
         .collect();
     let failed: Vec<String> = reports
         .iter()
@@ -26,7 +26,7 @@ fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<Report> {
         .collect();
     assert!(failed.is_empty(), "{} seeds of {}:\n{}", failed.len(), profile.name(), failed.join("\n"));
     for report in &reports {
-        let Report { seed, servers, operations, faults, .. } = *report;
+        let RunReport { seed, servers, operations, faults, .. } = *report;
         assert!(servers >= 3, "seed {seed} has {servers} servers");
         let least = if profile.has_apps() { OPERATIONS / 2 } else { OPERATIONS };
         assert!(operations >= least, "seed {seed}: {operations} operations");
@@ -43,7 +43,7 @@ fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<Report> {
 /// Runs so many seeds that everything which the profile is about must happen in some of them.
 fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
     let reports = run_seeds(profile, seeds);
-    let sum = |count: fn(&Report) -> u64| reports.iter().map(count).sum::<u64>();
+    let sum = |count: fn(&RunReport) -> u64| reports.iter().map(count).sum::<u64>();
     let (operations, faults) = (sum(|it| it.operations), sum(|it| it.faults));
     println!("{}: {} seeds, {operations} operations, {faults} faults", profile.name(), reports.len());
     let scarce = matches!(profile, Profile::StandIn | Profile::Storm);

@@ -15,7 +15,7 @@ mod tables;
 
 /// The result of a check.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Report {
+pub struct CheckReport {
     /// What is damaged. A folder without damage is good.
     pub damage: Vec<Finding>,
     /// Findings that are no damage: a torn tail, files that the next start removes.
@@ -95,7 +95,7 @@ pub enum What {
     Orphan,
 }
 
-impl Report {
+impl CheckReport {
     /// Whether nothing is damaged.
     pub fn is_good(&self) -> bool {
         self.damage.is_empty()
@@ -112,8 +112,8 @@ impl Report {
 }
 
 /// Checks a folder. An error means that the disk failed, so that nothing can be said.
-pub fn check(disk: &dyn Disk) -> io::Result<Report> {
-    let mut report = Report::default();
+pub fn check(disk: &dyn Disk) -> io::Result<CheckReport> {
+    let mut report = CheckReport::default();
     let names = disk.list("")?;
     let there = |dir: &str| names.iter().any(|name| name == dir);
     let mut manifests: Vec<Option<Manifest>> = Vec::new();
@@ -140,7 +140,7 @@ fn at(path: &str, error: &io::Error) -> io::Error {
 }
 
 /// A cell's manifest; `None` if it is damaged.
-fn manifest_of(disk: &dyn Disk, cell: u16, report: &mut Report) -> io::Result<Option<Manifest>> {
+fn manifest_of(disk: &dyn Disk, cell: u16, report: &mut CheckReport) -> io::Result<Option<Manifest>> {
     let path = manifest::name(cell);
     let whole = vec![SlotRange::cell(cell)];
     let manifest = match manifest::read(cell, meta::read(disk, &path)) {
@@ -180,7 +180,7 @@ fn orphans(
     disk: &dyn Disk,
     manifests: &[Option<Manifest>],
     listed: &BTreeSet<(u16, u64)>,
-    report: &mut Report,
+    report: &mut CheckReport,
 ) -> io::Result<()> {
     for name in disk.list(table::DIR)? {
         let orphan = match table::parse_name(&name) {
@@ -218,7 +218,7 @@ fn log_of(
     disk: &dyn Disk,
     there: bool,
     manifests: &[Option<Manifest>],
-    report: &mut Report,
+    report: &mut CheckReport,
 ) -> io::Result<()> {
     let flushed = manifests.iter().flatten().map(|manifest| manifest.flushed).max().unwrap_or(Lsn(0));
     let everything = || (0..CELLS).map(SlotRange::cell).collect::<Vec<_>>();

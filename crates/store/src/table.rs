@@ -34,7 +34,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-pub use block::{Value, find_in_block};
+pub use block::{TableValue, find_in_block};
 pub use bloom::hash;
 pub use builder::{Builder, BuilderOptions};
 pub use damage::Damage;
@@ -42,7 +42,7 @@ pub use info::TableInfo;
 pub use key::KeyRef;
 pub use merge::{Entries, Merge, MergeError, Merged};
 pub(crate) use properties::join_times;
-pub use properties::{Properties, SlotCount, Span};
+pub use properties::{LsnSpan, Properties, SlotCount};
 pub use reader::open;
 pub use stream::Stream;
 
@@ -139,9 +139,9 @@ impl Table {
     }
 
     /// The positions between which the entries were written, as far as they are known.
-    pub fn span(&self) -> Span {
+    pub fn span(&self) -> LsnSpan {
         let oldest = self.properties().map(|properties| properties.oldest).unwrap_or_default();
-        Span { oldest, newest: self.info.newest }
+        LsnSpan { oldest, newest: self.info.newest }
     }
 
     /// The path of the file.

@@ -6,7 +6,7 @@ mod messages;
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
     anti_entropy::{Exchange, Lines},
-    gossip::{Beat, Contents, Entry, GossipMessage, Mark, Suspicion},
+    gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
     hlc::Hlc,
     ids::{Epoch, MemberNumber, NodeId},
     layout::Addresses,
@@ -23,7 +23,7 @@ use clockwise_wire::{
     error::WireError,
     limits::{FRAME_BYTES, HANDSHAKE_BYTES},
     peer::{
-        Frame, FrameParser, Handshake, HandshakeParser, Hello, PEER_VERSION, Purpose, Side, TooLarge,
+        Frame, FrameParser, Handshake, HandshakeParser, Hello, LinkPurpose, PEER_VERSION, Side, TooLarge,
         cluster_tag, encode_frame, encode_handshake, signed_bytes,
     },
 };
@@ -403,19 +403,19 @@ fn golden_gossip() {
         body
     };
     let (member, beat) = (MemberNumber(5), Beat { generation: 2, heartbeat: 300 });
-    let mark = Mark { member, beat, held: 7 };
+    let mark = MemberProgress { member, beat, held: 7 };
     assert_eq!(
         body(GossipMessage::Digest { marks: vec![mark; 2] }),
         [0, 2, 5, 2, 0xac, 2, 7, 5, 2, 0xac, 2, 7]
     );
-    let contents = Contents {
+    let contents = GossipState {
         epoch: Epoch(3),
         layout: 0x0102_0304_0506_0708,
         load: [1, 300].into_iter().collect(),
         addresses: Addresses { peer: "a:1".into(), ..Addresses::default() },
         suspects: vec![Suspicion { member: MemberNumber(6), beat }],
     };
-    let entry = Entry { member, written: beat, contents };
+    let entry = GossipEntry { member, written: beat, contents };
     let written = [
         &[5, 2, 0xac, 2, 3, 8, 7, 6, 5, 4, 3, 2, 1, 2, 1, 0xac, 2][..],
         &[3, b'a', b':', b'1', 0, 0, 0, 1, 6, 2, 0xac, 2],
@@ -449,7 +449,7 @@ fn hello() -> Hello {
         shards: 2,
         shard: 1,
         to_shard: 0,
-        purpose: Purpose::Bulk,
+        purpose: LinkPurpose::Bulk,
         process: Process { starts: 300, run: 9 },
         session: 77,
         nonce: [0xe3; 32],

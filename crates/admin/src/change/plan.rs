@@ -16,7 +16,7 @@ use crate::{
 use clockwise_core::{
     ids::{Epoch, MemberNumber},
     layout::Layout,
-    layout_log::Unfit,
+    layout_log::InvalidStep,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -64,7 +64,7 @@ pub fn plan(known: &Known, wishes: &Wishes, random: Random<'_>) -> Result<Plan, 
     let copy = known
         .record
         .begin(wanted.spec.clone(), wanted.dead.clone())
-        .map_err(|error| Unfit::Layout(error).to_string())?;
+        .map_err(|error| InvalidStep::Layout(error).to_string())?;
     known.record.may_be_followed_by(&copy, &|_| true).map_err(|unfit| unfit.to_string())?;
     possible::check(known, &copy)?;
     let moves = moves(known, &copy);

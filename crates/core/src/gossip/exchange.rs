@@ -4,7 +4,7 @@
 //! the next digest continues where that part ended. If not all entries fit into a message, a random part is sent, and
 //! the receiver asks for the others again. So everything arrives in the end, however many members there are.
 
-use super::{Beat, Contents, Entry, FANOUT, Gossip, GossipMessage, GossipOut, Mark};
+use super::{Beat, FANOUT, Gossip, GossipEntry, GossipMessage, GossipOut, GossipState, MemberProgress};
 use crate::{
     ids::MemberNumber,
     limits::{GOSSIP_BYTES, GOSSIP_LOADS, GOSSIP_PULL_MS, GOSSIP_SUSPECTS, HEARTBEATS, NAME_BYTES},
@@ -64,7 +64,7 @@ impl Gossip {
     }
 
     /// The progress list of a digest: this server, and the next window of the other members.
-    fn window(&mut self) -> Vec<Mark> {
+    fn window(&mut self) -> Vec<MemberProgress> {
         let mut marks = Vec::new();
         let mut left = GOSSIP_BYTES - FRAME_BYTES;
         let own = self.place(self.config.me, 0);
@@ -126,7 +126,7 @@ impl Gossip {
     fn compare(
         &mut self,
         from: MemberNumber,
-        marks: &[Mark],
+        marks: &[MemberProgress],
         now_ms: u64,
         out: &mut GossipOut,
     ) -> Option<GossipMessage> {
@@ -154,8 +154,9 @@ impl Gossip {
         let free_bytes =
             GOSSIP_BYTES - FRAME_BYTES - wants.iter().map(|&member| member_bytes(member)).sum::<usize>();
         let kept = if lacks.is_empty() { 0 } else { quarter };
-        let marks = self.some_of(&ahead, free_bytes - kept, Mark::bytes);
-        let entries = self.gather(&lacks, free_bytes - marks.iter().map(Mark::bytes).sum::<usize>());
+        let marks = self.some_of(&ahead, free_bytes - kept, MemberProgress::bytes);
+        let entries =
+            self.gather(&lacks, free_bytes - marks.iter().map(MemberProgress::bytes).sum::<usize>());
         let empty = marks.is_empty() && entries.is_empty() && wants.is_empty();
         (!empty).then_some(GossipMessage::News { marks, entries, wants })
     }
@@ -174,7 +175,7 @@ impl Gossip {
     }
 
     /// The entries of these members, as many as fit, beginning with a random one.
-    fn gather(&mut self, places: &[usize], free_bytes: usize) -> Vec<Entry> {
+    fn gather(&mut self, places: &[usize], free_bytes: usize) -> Vec<GossipEntry> {
         let start = if places.is_empty() { 0 } else { self.random.below(places.len()) };
         let (behind, before) = places.split_at(start);
         let (mut left, mut entries) = (free_bytes, Vec::new());
@@ -183,8 +184,8 @@ impl Gossip {
             if known.written.generation == 0 {
                 continue;
             }
-            let contents = Contents::clone(&known.contents);
-            let entry = Entry { member: known.member, written: known.written, contents };
+            let contents = GossipState::clone(&known.contents);
+            let entry = GossipEntry { member: known.member, written: known.written, contents };
             if entry.bytes() <= left {
                 left -= entry.bytes();
                 entries.push(entry);
@@ -193,7 +194,7 @@ impl Gossip {
         entries
     }
 
-    fn take_marks(&mut self, from: MemberNumber, marks: &[Mark], now_ms: u64, out: &mut GossipOut) {
+    fn take_marks(&mut self, from: MemberNumber, marks: &[MemberProgress], now_ms: u64, out: &mut GossipOut) {
         let mut hint = 0;
         for mark in marks.iter().filter(|mark| is_sane(mark)) {
             let Some(at) = self.place(mark.member, hint) else { continue };
@@ -212,7 +213,7 @@ impl Gossip {
         }
     }
 
-    fn take_entries(&mut self, entries: Vec<Entry>, now_ms: u64, out: &mut GossipOut) {
+    fn take_entries(&mut self, entries: Vec<GossipEntry>, now_ms: u64, out: &mut GossipOut) {
         for entry in entries {
             let Some(at) = self.place(entry.member, 0) else { continue };
             if entry.member == self.config.me {
@@ -226,7 +227,7 @@ impl Gossip {
             }
             known.advance(entry.written, now_ms);
             known.written = entry.written;
-            let layout_of = |contents: &Contents| (contents.epoch, contents.layout);
+            let layout_of = |contents: &GossipState| (contents.epoch, contents.layout);
             let before = layout_of(&known.contents);
             *known.contents = entry.contents;
             let (epoch, digest) = layout_of(&known.contents);
@@ -267,12 +268,12 @@ impl Gossip {
 }
 
 /// Whether a member's reported progress is valid.
-fn is_sane(mark: &Mark) -> bool {
+fn is_sane(mark: &MemberProgress) -> bool {
     mark.beat.heartbeat <= HEARTBEATS && mark.held <= mark.beat.heartbeat
 }
 
-fn is_within_caps(entry: &Entry) -> bool {
-    let Contents { addresses, load, suspects, .. } = &entry.contents;
+fn is_within_caps(entry: &GossipEntry) -> bool {
+    let GossipState { addresses, load, suspects, .. } = &entry.contents;
     let texts = [&addresses.peer, &addresses.cluster, &addresses.plain, &addresses.http];
     entry.written.heartbeat <= HEARTBEATS
         && entry.written.generation > 0

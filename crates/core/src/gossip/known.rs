@@ -1,6 +1,6 @@
 //! What this server knows of one member, and since when it has seen the member's heartbeat stand still.
 
-use super::{Beat, Contents, Mark};
+use super::{Beat, GossipState, MemberProgress};
 use crate::{
     ids::MemberNumber,
     limits::{GOSSIP_INTERVALS, GOSSIP_WINDOW_MS},
@@ -28,7 +28,7 @@ pub(super) struct KnownMember {
     /// The member's beat when it wrote `contents`; generation 0 if no contents have arrived.
     pub(super) written: Beat,
     /// In a box, so that the heartbeats of all members are close together in memory.
-    pub(super) contents: Box<Contents>,
+    pub(super) contents: Box<GossipState>,
     /// When the heartbeat last increased for this server, in monotonic milliseconds.
     pub(super) increased_ms: u64,
     /// Mean milliseconds between two increases, times 16.
@@ -52,9 +52,13 @@ impl KnownMember {
         }
     }
 
-    pub(super) fn mark(&self) -> Mark {
+    pub(super) fn mark(&self) -> MemberProgress {
         let current = self.written.generation == self.beat.generation;
-        Mark { member: self.member, beat: self.beat, held: if current { self.written.heartbeat } else { 0 } }
+        MemberProgress {
+            member: self.member,
+            beat: self.beat,
+            held: if current { self.written.heartbeat } else { 0 },
+        }
     }
 
     /// Takes over a beat if it is higher than the known one. Returns whether it is.

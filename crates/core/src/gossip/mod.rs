@@ -2,7 +2,7 @@
 //! `docs/internals/gossip.md` explains it.
 //!
 //! Each server has one [`Gossip`]. In each round it adds one to its own heartbeat and exchanges what it knows of all
-//! members with a few random ones. It writes only its own [`Entry`]. A heartbeat that has stood still for too long is
+//! members with a few random ones. It writes only its own [`GossipEntry`]. A heartbeat that has stood still for too long is
 //! *stale*. Its member is *down* if another live server has seen no more either and the member does not answer this
 //! server.
 //!
@@ -19,7 +19,7 @@ mod known;
 mod view;
 
 pub use crate::message::{
-    Beat, ClusterProtocol, Contents, Entry, GossipMessage, Mark, ProtocolLevel, Suspicion,
+    Beat, ClusterProtocol, GossipEntry, GossipMessage, GossipState, MemberProgress, ProtocolLevel, Suspicion,
 };
 pub use judge::Verdict;
 pub use view::{MemberState, MemberView};
@@ -31,7 +31,7 @@ use crate::{
     limits::{GOSSIP_LOAD_MS, GOSSIP_LOADS, GOSSIP_STALL_MS, HEARTBEATS},
     message::{CONDITION, HINTS, READY, REPORT, first_load},
     random::Random,
-    scale::Report,
+    scale::ScaleReport,
 };
 use alloc::vec::Vec;
 use known::KnownMember;
@@ -186,11 +186,11 @@ impl Gossip {
     }
 
     /// Sets this server's report for automatic scaling.
-    pub fn set_report(&mut self, report: Report) {
+    pub fn set_report(&mut self, report: ScaleReport) {
         self.load[REPORT] = report.encode();
     }
 
-    /// Sets [`Contents::condition`]. Unlike the rest of the load, a change is told with the next heartbeat.
+    /// Sets [`GossipState::condition`]. Unlike the rest of the load, a change is told with the next heartbeat.
     pub fn set_condition(&mut self, condition: u64) {
         if self.load.get(CONDITION) != Some(&condition) {
             self.load.resize(CONDITION + 1, 0);

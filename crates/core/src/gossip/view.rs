@@ -1,6 +1,6 @@
 //! What gossip knows of the members, for status and metrics.
 
-use super::{Beat, Contents, Gossip};
+use super::{Beat, Gossip, GossipState};
 use crate::ids::MemberNumber;
 use alloc::vec::Vec;
 
@@ -33,7 +33,7 @@ pub struct MemberView {
     /// Other live servers that confirm the stale heartbeat.
     pub said_by: Vec<MemberNumber>,
     /// The state that the member gossips; `None` if it has not arrived.
-    pub contents: Option<Contents>,
+    pub contents: Option<GossipState>,
 }
 
 impl Gossip {
@@ -70,12 +70,12 @@ impl Gossip {
             window_ms: known.window_ms(down_after_ms),
             down_since_ms: known.down.map(|down| down.since_ms),
             said_by,
-            contents: (known.written.generation > 0).then(|| Contents::clone(&known.contents)),
+            contents: (known.written.generation > 0).then(|| GossipState::clone(&known.contents)),
         }
     }
 
     /// The state that a member gossips; `None` if it has not arrived.
-    pub fn contents(&self, member: MemberNumber) -> Option<&Contents> {
+    pub fn contents(&self, member: MemberNumber) -> Option<&GossipState> {
         let known = &self.members[self.place(member, 0)?];
         (known.written.generation > 0).then_some(&known.contents)
     }

@@ -2,7 +2,7 @@
 //! (stores each, and has all shards work under it), and takes part in the ballot for the next
 //! record.
 
-use super::{Ballot, BallotOut, LayoutRecord, Unfit, Vote, leave::Removal};
+use super::{Ballot, BallotOut, InvalidStep, LayoutRecord, Vote, leave::Removal};
 use crate::{
     bug::Bug,
     ids::{Epoch, MemberNumber, NodeId},
@@ -64,10 +64,10 @@ pub enum LayoutChange {
 
 /// What the server must do, in the order of the fields.
 #[derive(Debug, Default)]
-pub struct ChainOut {
+pub struct LayoutLogOut {
     /// Write this vote to disk.
     pub vote: Option<Vec<u8>>,
-    /// Write this record to disk, and have all shards work under it. Then call [`Chain::entered`].
+    /// Write this record to disk, and have all shards work under it. Then call [`LayoutLog::entered`].
     pub enter: Option<Arc<LayoutRecord>>,
     /// Send these messages.
     pub sends: Vec<(MemberNumber, ChainMessage)>,
@@ -78,7 +78,7 @@ pub struct ChainOut {
 
 /// One server's replica of the layout log.
 #[derive(Debug)]
-pub struct Chain {
+pub struct LayoutLog {
     pub(super) me: MemberNumber,
     /// The newest record that all shards work under.
     pub(super) newest: Arc<LayoutRecord>,
@@ -100,7 +100,7 @@ pub struct Chain {
     pub(super) leaving: Removal,
 }
 
-impl Chain {
+impl LayoutLog {
     /// `newest` and `vote` are what the server has on disk; `seed` is for random delays.
     pub fn new(
         me: MemberNumber,
@@ -108,9 +108,9 @@ impl Chain {
         vote: Option<Vote>,
         seed: u64,
         bug: Bug,
-    ) -> Chain {
+    ) -> LayoutLog {
         let ballot = Ballot::new(me, newest.epoch(), newest.members(), vote, seed, bug);
-        Chain {
+        LayoutLog {
             me,
             newest,
             entering: None,
@@ -137,32 +137,32 @@ impl Chain {
 
     /// Proposes the record for an operator's request. It replaces an undecided proposal of this
     /// server. Another server's record may be decided instead.
-    pub fn change(&mut self, change: LayoutChange, now_ms: u64) -> Result<ChainOut, Unfit> {
+    pub fn change(&mut self, change: LayoutChange, now_ms: u64) -> Result<LayoutLogOut, InvalidStep> {
         let (LayoutChange::Begin { on, .. }
         | LayoutChange::Renew { on, .. }
         | LayoutChange::Recover { on, .. }
         | LayoutChange::Advance { on }
         | LayoutChange::GiveUp { on }) = change;
         if on != self.newest.epoch() || self.entering.is_some() {
-            return Err(Unfit::NotTheNext);
+            return Err(InvalidStep::NotTheNext);
         }
         if self.ballot.abstains() && !matches!(change, LayoutChange::Recover { .. }) {
-            return Err(Unfit::NoVote);
+            return Err(InvalidStep::NoVote);
         }
         let record = match change {
             LayoutChange::Recover { lost, .. } => {
-                let record = self.newest.recover(&lost).map_err(Unfit::Layout)?;
+                let record = self.newest.recover(&lost).map_err(InvalidStep::Layout)?;
                 return Ok(self.decided(&record.encode().into()));
             }
             LayoutChange::Begin { wanted, dead, .. } => {
-                self.newest.begin(wanted, dead).map_err(Unfit::Layout)?
+                self.newest.begin(wanted, dead).map_err(InvalidStep::Layout)?
             }
             LayoutChange::Renew { member, node, .. } => {
-                let record = self.newest.with_node(member, node).map_err(Unfit::Layout)?;
+                let record = self.newest.with_node(member, node).map_err(InvalidStep::Layout)?;
                 return self.propose(&record, Some(member), now_ms);
             }
-            LayoutChange::Advance { .. } => self.newest.advance().ok_or(Unfit::BadStep)?,
-            LayoutChange::GiveUp { .. } => self.newest.give_up().ok_or(Unfit::BadStep)?,
+            LayoutChange::Advance { .. } => self.newest.advance().ok_or(InvalidStep::BadStep)?,
+            LayoutChange::GiveUp { .. } => self.newest.give_up().ok_or(InvalidStep::BadStep)?,
         };
         self.propose(&record, None, now_ms)
     }
@@ -172,7 +172,7 @@ impl Chain {
         record: &LayoutRecord,
         without: Option<MemberNumber>,
         now_ms: u64,
-    ) -> Result<ChainOut, Unfit> {
+    ) -> Result<LayoutLogOut, InvalidStep> {
         self.newest
             .may_be_followed_by(record, &|member| self.reports.is_ready(member, self.newest.epoch()))?;
         let is_valid = |record: &Bytes| is_valid(&self.newest, &self.decoded, record);
@@ -194,8 +194,8 @@ impl Chain {
     }
 
     /// A peer works under a newer record.
-    pub fn told_newer(&mut self, from: MemberNumber, now_ms: u64) -> ChainOut {
-        let mut out = ChainOut::default();
+    pub fn told_newer(&mut self, from: MemberNumber, now_ms: u64) -> LayoutLogOut {
+        let mut out = LayoutLogOut::default();
         if now_ms >= self.asked_until_ms && self.entering.is_none() {
             self.asked_until_ms = now_ms + LAYOUT_AGAIN_MS;
             out.sends.push((from, ChainMessage::Fetch { after: self.newest.epoch() }));
@@ -210,7 +210,7 @@ impl Chain {
         message: ChainMessage,
         now_ms: u64,
         stored: &dyn Fn(Epoch) -> Option<Bytes>,
-    ) -> ChainOut {
+    ) -> LayoutLogOut {
         match message {
             ChainMessage::Ballot(message) => {
                 let is_valid = |record: &Bytes| is_valid(&self.newest, &self.decoded, record);
@@ -218,7 +218,7 @@ impl Chain {
                 self.voted(out)
             }
             ChainMessage::Fetch { after } => {
-                let mut out = ChainOut::default();
+                let mut out = LayoutLogOut::default();
                 let records = self.records_after(after, stored);
                 if !records.is_empty() {
                     out.sends.push((from, ChainMessage::Records(records)));
@@ -229,21 +229,21 @@ impl Chain {
             // removal.
             ChainMessage::Records(_) if self.has_left() => {
                 self.informed(from);
-                ChainOut::default()
+                LayoutLogOut::default()
             }
             ChainMessage::Records(records) if self.entering.is_none() => {
                 self.waiting = records.into();
                 self.enter_next(Some(from))
             }
-            ChainMessage::Records(_) => ChainOut::default(),
+            ChainMessage::Records(_) => LayoutLogOut::default(),
         }
     }
 
     /// Time passed. To be called several times a second. When nobody is awaited any more, the change that is under way
     /// goes on.
-    pub fn on_tick(&mut self, now_ms: u64) -> ChainOut {
+    pub fn on_tick(&mut self, now_ms: u64) -> LayoutLogOut {
         if self.has_left() {
-            return ChainOut { sends: self.poll_members(now_ms), ..ChainOut::default() };
+            return LayoutLogOut { sends: self.poll_members(now_ms), ..LayoutLogOut::default() };
         }
         let is_valid = |record: &Bytes| is_valid(&self.newest, &self.decoded, record);
         let out = self.ballot.on_tick(now_ms, &is_valid);
@@ -270,9 +270,9 @@ impl Chain {
         }
     }
 
-    /// All shards work under the record that [`ChainOut::enter`] named.
-    pub fn entered(&mut self) -> ChainOut {
-        let Some(newest) = self.entering.take() else { return ChainOut::default() };
+    /// All shards work under the record that [`LayoutLogOut::enter`] named.
+    pub fn entered(&mut self) -> LayoutLogOut {
+        let Some(newest) = self.entering.take() else { return LayoutLogOut::default() };
         self.ballot.entered(newest.epoch(), newest.members());
         self.newest = newest;
         self.advance_ms = None;
@@ -295,8 +295,8 @@ impl Chain {
     }
 
     /// Enters the first waiting record that this server lacks.
-    fn enter_next(&mut self, from: Option<MemberNumber>) -> ChainOut {
-        let mut out = ChainOut::default();
+    fn enter_next(&mut self, from: Option<MemberNumber>) -> LayoutLogOut {
+        let mut out = LayoutLogOut::default();
         while let Some(bytes) = self.waiting.pop_front() {
             match decode(bytes, &self.newest, &self.decoded) {
                 Ok(record) if record.epoch() <= self.newest.epoch() => {}
@@ -321,7 +321,7 @@ impl Chain {
     }
 
     /// A record that is decided is entered, and sent to all members.
-    fn decided(&mut self, record: &Bytes) -> ChainOut {
+    fn decided(&mut self, record: &Bytes) -> LayoutLogOut {
         self.waiting = [record.clone()].into();
         let mut out = self.enter_next(None);
         let everyone = self.newest.everyone();
@@ -332,7 +332,7 @@ impl Chain {
     }
 
     /// The effects of the ballot.
-    fn voted(&mut self, voted: BallotOut) -> ChainOut {
+    fn voted(&mut self, voted: BallotOut) -> LayoutLogOut {
         let mut out = voted.decided.map(|record| self.decided(&record)).unwrap_or_default();
         out.vote = voted.vote_changed.then(|| self.ballot.vote().encode());
         out.sends.extend(voted.sends.into_iter().map(|(to, message)| (to, ChainMessage::Ballot(message))));

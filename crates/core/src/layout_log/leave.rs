@@ -2,7 +2,7 @@
 //! R27). A member that was restarting may need this server to learn that record, because the
 //! members of the previous record decide it.
 
-use super::Chain;
+use super::LayoutLog;
 use crate::{
     ids::{Epoch, MemberNumber},
     limits::LAYOUT_AGAIN_MS,
@@ -18,7 +18,7 @@ pub(super) struct Removal {
     asked_ms: Option<u64>,
 }
 
-impl Chain {
+impl LayoutLog {
     /// Whether the newest record is without this server.
     pub fn has_left(&self) -> bool {
         self.newest.member(self.me).is_none()

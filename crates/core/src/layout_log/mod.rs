@@ -18,5 +18,5 @@ mod record;
 
 pub use crate::message::{AcceptedRecord, BallotMessage, BallotStep, ChainMessage, ProposalNumber};
 pub use ballot::{Ballot, BallotOut, Vote};
-pub use follow::{Chain, ChainOut, LayoutChange};
-pub use record::{LayoutRecord, NextLayout, Stage, Unfit};
+pub use follow::{LayoutChange, LayoutLog, LayoutLogOut};
+pub use record::{InvalidStep, LayoutRecord, NextLayout, Stage};

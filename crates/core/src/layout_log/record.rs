@@ -62,7 +62,7 @@ pub struct LayoutRecord {
 
 /// Why a record may not follow the newest one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unfit {
+pub enum InvalidStep {
     /// It was made for another epoch, or follows another record.
     NotTheNext,
     /// Its stage cannot follow, or it changes something that must stay as it is.
@@ -77,22 +77,22 @@ pub enum Unfit {
     NoVote,
 }
 
-impl fmt::Display for Unfit {
+impl fmt::Display for InvalidStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unfit::NotTheNext => f.write_str("another change was decided in the meantime: plan again"),
-            Unfit::BadStep => f.write_str("this step cannot follow the newest one"),
-            Unfit::NumberUsed => f.write_str("a new member has the number of another server"),
-            Unfit::Awaits(member) => write!(f, "{member} is not ready yet"),
-            Unfit::Layout(error) => write!(f, "the layout is not valid: {error}"),
-            Unfit::NoVote => {
+            InvalidStep::NotTheNext => f.write_str("another change was decided in the meantime: plan again"),
+            InvalidStep::BadStep => f.write_str("this step cannot follow the newest one"),
+            InvalidStep::NumberUsed => f.write_str("a new member has the number of another server"),
+            InvalidStep::Awaits(member) => write!(f, "{member} is not ready yet"),
+            InvalidStep::Layout(error) => write!(f, "the layout is not valid: {error}"),
+            InvalidStep::NoVote => {
                 f.write_str("this server's vote is damaged: propose the change at another server")
             }
         }
     }
 }
 
-impl core::error::Error for Unfit {}
+impl core::error::Error for InvalidStep {}
 
 const VERSION: u8 = 1;
 
@@ -312,9 +312,9 @@ impl LayoutRecord {
         &self,
         record: &LayoutRecord,
         is_ready: &dyn Fn(MemberNumber) -> bool,
-    ) -> Result<(), Unfit> {
+    ) -> Result<(), InvalidStep> {
         if !record.follows(self) {
-            return Err(Unfit::NotTheNext);
+            return Err(InvalidStep::NotTheNext);
         }
         let fits = match (self.stage, record.stage) {
             (Stage::Stable, Stage::Copy) => {
@@ -326,17 +326,17 @@ impl LayoutRecord {
                 if self.advance().is_some_and(|next| next.is_same(record)) =>
             {
                 let awaited = self.awaited.iter().find(|member| !is_ready(**member));
-                return awaited.map_or(Ok(()), |member| Err(Unfit::Awaits(*member)));
+                return awaited.map_or(Ok(()), |member| Err(InvalidStep::Awaits(*member)));
             }
             (_, Stage::Stable) if self.give_up().is_some_and(|next| next.is_same(record)) => true,
             _ => self.replaces_one_node(record),
         };
-        if fits { Ok(()) } else { Err(Unfit::BadStep) }
+        if fits { Ok(()) } else { Err(InvalidStep::BadStep) }
     }
 
     /// Whether the next layout of a record can follow this layout.
-    fn begins(&self, record: &LayoutRecord) -> Result<(), Unfit> {
-        let NextLayout { layout, dead } = record.next.as_ref().ok_or(Unfit::BadStep)?;
+    fn begins(&self, record: &LayoutRecord) -> Result<(), InvalidStep> {
+        let NextLayout { layout, dead } = record.next.as_ref().ok_or(InvalidStep::BadStep)?;
         let (old, new) = (self.layout.spec(), layout.spec());
         let same_cluster = (old.cluster, old.token_key, old.digest_key)
             == (new.cluster, new.token_key, new.digest_key)
@@ -344,14 +344,14 @@ impl LayoutRecord {
         let leaving =
             |number: &MemberNumber| self.layout.member(*number).is_some() && layout.member(*number).is_none();
         if !same_cluster || !dead.iter().all(leaving) {
-            return Err(Unfit::BadStep);
+            return Err(InvalidStep::BadStep);
         }
         let keeps_number = |number, node| match self.layout.member(number) {
             Some(member) => member.node == node,
             None => number > self.highest_number && self.layout.by_node(node).is_none(),
         };
         let all_fit = new.members.iter().all(|member| keeps_number(member.number, member.node));
-        if all_fit { Ok(()) } else { Err(Unfit::NumberUsed) }
+        if all_fit { Ok(()) } else { Err(InvalidStep::NumberUsed) }
     }
 
     /// Whether `record` repeats this one with a new node id for one member.

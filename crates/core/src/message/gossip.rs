@@ -9,7 +9,7 @@ use crate::{
     ids::{Epoch, MemberNumber},
     layout::Addresses,
     limits::{GOSSIP_BYTES, GOSSIP_LOADS, GOSSIP_SUSPECTS, NAME_BYTES},
-    scale::Report,
+    scale::ScaleReport,
 };
 use alloc::vec::Vec;
 use smallvec::{SmallVec, smallvec};
@@ -25,7 +25,7 @@ pub struct Beat {
 
 /// What the sender knows of a member's progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Mark {
+pub struct MemberProgress {
     /// The member.
     pub member: MemberNumber,
     /// The highest beat that the sender knows.
@@ -46,13 +46,13 @@ pub struct Suspicion {
 
 /// The state that a server gossips about itself, besides its heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Contents {
+pub struct GossipState {
     /// The epoch of its layout.
     pub epoch: Epoch,
     /// A hash of that layout.
     pub layout: u64,
-    /// Bytes stored, bytes free on the disk, keys, [`Contents::ready`], [`Contents::protocol`], [`Contents::report`], hints, and
-    /// [`Contents::condition`]. Servers pass on numbers that they do not know.
+    /// Bytes stored, bytes free on the disk, keys, [`GossipState::ready`], [`GossipState::protocol`], [`GossipState::report`], hints, and
+    /// [`GossipState::condition`]. Servers pass on numbers that they do not know.
     pub load: SmallVec<[u64; GOSSIP_LOADS]>,
     /// Its addresses.
     pub addresses: Addresses,
@@ -60,19 +60,19 @@ pub struct Contents {
     pub suspects: Vec<Suspicion>,
 }
 
-/// The place of [`Contents::ready`] in the load.
+/// The place of [`GossipState::ready`] in the load.
 pub(crate) const READY: usize = 3;
 
-/// The place of [`Contents::protocol`] in the load.
+/// The place of [`GossipState::protocol`] in the load.
 const PROTOCOL: usize = READY + 1;
 
-/// The place of [`Contents::report`] in the load.
+/// The place of [`GossipState::report`] in the load.
 pub(crate) const REPORT: usize = PROTOCOL + 1;
 
 /// The place of the number of hints that the server holds.
 pub(crate) const HINTS: usize = REPORT + 1;
 
-/// The place of [`Contents::condition`] in the load.
+/// The place of [`GossipState::condition`] in the load.
 pub(crate) const CONDITION: usize = HINTS + 1;
 
 const _: () = assert!(CONDITION < GOSSIP_LOADS);
@@ -139,7 +139,7 @@ pub(crate) fn first_load() -> SmallVec<[u64; GOSSIP_LOADS]> {
     load
 }
 
-impl Contents {
+impl GossipState {
     /// The server's protocol level.
     pub fn protocol(&self) -> ProtocolLevel {
         ProtocolLevel::from_bits(self.load.get(PROTOCOL).copied().unwrap_or(0))
@@ -156,20 +156,20 @@ impl Contents {
     }
 
     /// The report for automatic scaling. Older versions do not report it.
-    pub fn report(&self) -> Report {
-        Report::decode(self.load.get(REPORT).copied().unwrap_or(0))
+    pub fn report(&self) -> ScaleReport {
+        ScaleReport::decode(self.load.get(REPORT).copied().unwrap_or(0))
     }
 }
 
 /// The entry of a member. Only the member itself writes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Entry {
+pub struct GossipEntry {
     /// The member.
     pub member: MemberNumber,
     /// Its beat when it wrote the contents. This identifies the contents, because they change at most once per beat.
     pub written: Beat,
     /// The contents.
-    pub contents: Contents,
+    pub contents: GossipState,
 }
 
 /// One message of an exchange.
@@ -178,21 +178,21 @@ pub enum GossipMessage {
     /// The first message: what the sender knows of some members.
     Digest {
         /// The sender first, then as many others as fit.
-        marks: Vec<Mark>,
+        marks: Vec<MemberProgress>,
     },
     /// The answer: what the digest lacks, and what the sender wants.
     News {
         /// Higher beats than in the digest.
-        marks: Vec<Mark>,
+        marks: Vec<MemberProgress>,
         /// Entries that the sender of the digest lacks.
-        entries: Vec<Entry>,
+        entries: Vec<GossipEntry>,
         /// Members whose newer entries the sender of the digest has.
         wants: Vec<MemberNumber>,
     },
     /// The last message: the entries that were wanted.
     Entries {
         /// The entries.
-        entries: Vec<Entry>,
+        entries: Vec<GossipEntry>,
     },
 }
 
@@ -223,15 +223,15 @@ fn beat_bytes(beat: Beat) -> usize {
     varint_bytes(u64::from(beat.generation)) + varint_bytes(beat.heartbeat)
 }
 
-impl Mark {
+impl MemberProgress {
     pub(crate) fn bytes(&self) -> usize {
         member_bytes(self.member) + beat_bytes(self.beat) + varint_bytes(self.held)
     }
 }
 
-impl Entry {
+impl GossipEntry {
     pub(crate) fn bytes(&self) -> usize {
-        let Contents { epoch, layout: _, load, addresses, suspects } = &self.contents;
+        let GossipState { epoch, layout: _, load, addresses, suspects } = &self.contents;
         let Addresses { peer, cluster, plain, http } = addresses;
         let texts = [peer, cluster, plain, http];
         member_bytes(self.member)
@@ -249,8 +249,8 @@ impl Entry {
 impl GossipMessage {
     /// Its encoded length, in bytes, without the frame around it.
     pub fn bytes(&self) -> usize {
-        let marked = |marks: &[Mark]| marks.iter().map(Mark::bytes).sum::<usize>();
-        let held = |entries: &[Entry]| entries.iter().map(Entry::bytes).sum::<usize>();
+        let marked = |marks: &[MemberProgress]| marks.iter().map(MemberProgress::bytes).sum::<usize>();
+        let held = |entries: &[GossipEntry]| entries.iter().map(GossipEntry::bytes).sum::<usize>();
         FRAME_BYTES
             + match self {
                 GossipMessage::Digest { marks } => marked(marks),

@@ -14,7 +14,9 @@ mod vote;
 
 pub use anti_entropy::{Exchange, Lines};
 pub use borrowed::{BodyRef, MessageRef};
-pub use gossip::{Beat, ClusterProtocol, Contents, Entry, GossipMessage, Mark, ProtocolLevel, Suspicion};
+pub use gossip::{
+    Beat, ClusterProtocol, GossipEntry, GossipMessage, GossipState, MemberProgress, ProtocolLevel, Suspicion,
+};
 pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, READY, REPORT, first_load, member_bytes};
 pub use keys::KeyList;
 pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, ChainMessage, ProposalNumber};

@@ -3,7 +3,7 @@
 use super::{
     decision::{Decision, Direction, More, Need, Pressure, Stay},
     policy::Policy,
-    situation::{DataCentre, Server, Situation},
+    situation::{DataCentre, ScaledServer, Situation},
 };
 use crate::{
     ids::MemberNumber,
@@ -16,7 +16,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 /// Nothing changes while a server is down or another change runs.
 pub fn decide(policy: &Policy, situation: &Situation) -> Decision {
     let servers = &situation.servers;
-    let first = |is: fn(&&Server) -> bool| servers.iter().find(is).map(|server| server.number);
+    let first = |is: fn(&&ScaledServer) -> bool| servers.iter().find(is).map(|server| server.number);
     if let Some(by) = first(|server| server.up && server.report.paused) {
         return Decision::Stay(Stay::Paused(by));
     }
@@ -140,7 +140,7 @@ fn leavers(
 }
 
 /// Servers that are missing go where there are the fewest.
-fn spread(servers: &[Server], missing: u16) -> Vec<More> {
+fn spread(servers: &[ScaledServer], missing: u16) -> Vec<More> {
     let mut counts: BTreeMap<u16, (u16, u16)> = BTreeMap::new();
     servers.iter().for_each(|server| counts.entry(server.dc).or_default().0 += 1);
     for _ in 0..missing {

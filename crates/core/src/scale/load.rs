@@ -38,12 +38,12 @@ pub struct Usage {
 
 /// The load of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Load([Usage; 4]);
+pub struct ResourceLoad([Usage; 4]);
 
-impl Load {
+impl ResourceLoad {
     /// A load with these values.
-    pub fn new(usage: impl Fn(Resource) -> Usage) -> Load {
-        Load(Resource::ALL.map(usage))
+    pub fn new(usage: impl Fn(Resource) -> Usage) -> ResourceLoad {
+        ResourceLoad(Resource::ALL.map(usage))
     }
 
     /// How much of a resource the server uses.
@@ -54,9 +54,9 @@ impl Load {
 
 /// What a server gossips for automatic scaling.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Report {
+pub struct ScaleReport {
     /// The server's load. `None`: it has just started, or its version does not measure load.
-    pub load: Option<Load>,
+    pub load: Option<ResourceLoad>,
     /// The server's settings let it order and remove servers.
     pub scales: bool,
     /// An operator has paused scaling here, which counts for the whole cluster.
@@ -72,7 +72,7 @@ const STEP: u32 = 5;
 /// Bits of operations in a second: a number of 8 bits, and by how many bits it is shifted.
 const RATE: u32 = 12;
 
-impl Report {
+impl ScaleReport {
     /// The number for gossip. The values that are often 0 are at the top, because small numbers take fewer bytes.
     pub fn encode(&self) -> u64 {
         let flags = [self.load.is_some(), self.scales, self.paused, self.acts];
@@ -86,7 +86,7 @@ impl Report {
     }
 
     /// Reads the number. Bits that this version does not know are ignored.
-    pub fn decode(mut number: u64) -> Report {
+    pub fn decode(mut number: u64) -> ScaleReport {
         let mut take = |bits: u32| {
             let value = (number & ((1 << bits) - 1)) as u32;
             number >>= bits;
@@ -100,8 +100,8 @@ impl Report {
         });
         let steady = |value| Usage { soon: value, peak: value };
         let operations = Usage { soon: rates[0], peak: rates[1] };
-        let load = Load([Usage { soon, peak }, steady(memory), steady(disk), operations]);
-        Report { load: measured.then_some(load), scales, paused, acts }
+        let load = ResourceLoad([Usage { soon, peak }, steady(memory), steady(disk), operations]);
+        ScaleReport { load: measured.then_some(load), scales, paused, acts }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Smooths a server's own measurements, extrapolates their trend, and keeps the peaks of the last
 //! cool-down.
 
-use super::load::{Load, Usage};
+use super::load::{ResourceLoad, Usage};
 use crate::limits::{
     SCALE_EXPECT_PERMILLE, SCALE_FIRST_MS, SCALE_LEAD_MS, SCALE_OPERATIONS, SCALE_SMOOTH_MS, SCALE_TREND_MS,
 };
@@ -78,10 +78,10 @@ impl Meter {
     }
 
     /// The load. `None` for a while after the start, because a process works more in its first seconds.
-    pub fn load(&self) -> Option<Load> {
+    pub fn load(&self) -> Option<ResourceLoad> {
         let begun_ms = self.begun_ms?;
         (self.last_ms.saturating_sub(begun_ms) >= SCALE_FIRST_MS).then(|| {
-            Load::new(|resource| {
+            ResourceLoad::new(|resource| {
                 let trend = &self.trends[resource as usize];
                 match resource.holds_data() {
                     true => Usage { soon: trend.level(), peak: trend.level() },

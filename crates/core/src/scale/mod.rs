@@ -1,6 +1,6 @@
 //! Automatic scaling: decides from the load of all servers when the cluster grows or shrinks.
 //!
-//! Each server measures itself with a [`Meter`] and tells the others its [`Report`] by gossip. [`decide()`] is a pure
+//! Each server measures itself with a [`Meter`] and tells the others its [`ScaleReport`] by gossip. [`decide()`] is a pure
 //! function of the [`Policy`] and the [`Situation`], so servers that know the same decide the same. What it returns
 //! always has its reason.
 //!
@@ -47,9 +47,9 @@ pub use choice::Consent;
 pub use decide::decide;
 pub use decision::{Decision, Direction, More, Need, Pressure, Stay};
 pub use history::History;
-pub use load::{Load, Report, Resource, Usage};
+pub use load::{Resource, ResourceLoad, ScaleReport, Usage};
 pub use meter::{Meter, Sample};
 pub use order::{Order, Tally, Trouble, View};
 pub use policy::{BadPolicy, Policy, Targets};
 pub use scaler::{Scaler, Task};
-pub use situation::{Server, Situation};
+pub use situation::{ScaledServer, Situation};

@@ -1,6 +1,6 @@
 //! What the scaler sees of the cluster, what it orders, and what can go wrong.
 
-use super::{decision::More, situation::Server};
+use super::{decision::More, situation::ScaledServer};
 use crate::ids::MemberNumber;
 use alloc::{string::String, vec::Vec};
 
@@ -8,7 +8,7 @@ use alloc::{string::String, vec::Vec};
 #[derive(Clone, Debug, Default)]
 pub struct View {
     /// The members of the layout, by number.
-    pub servers: Vec<Server>,
+    pub servers: Vec<ScaledServer>,
     /// The members' names, in the same order.
     pub names: Vec<String>,
     /// N.

@@ -4,7 +4,7 @@
 
 use super::{
     decision::Pressure,
-    load::{Load, Report, Resource, Usage},
+    load::{Resource, ResourceLoad, ScaleReport, Usage},
     policy::Policy,
 };
 use crate::ids::MemberNumber;
@@ -13,7 +13,7 @@ use core::cmp::Reverse;
 
 /// A member of the layout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Server {
+pub struct ScaledServer {
     /// Its number.
     pub number: MemberNumber,
     /// A number for its data centre, as [`Layout::dc`](crate::layout::Layout::dc) gives it.
@@ -25,14 +25,14 @@ pub struct Server {
     /// The member answers, and its heartbeat increases.
     pub up: bool,
     /// The member's last report.
-    pub report: Report,
+    pub report: ScaleReport,
 }
 
 /// What a decision depends on, besides the policy.
 #[derive(Clone, Debug)]
 pub struct Situation {
     /// The members of the layout, by number.
-    pub servers: Vec<Server>,
+    pub servers: Vec<ScaledServer>,
     /// N.
     pub replicas: u8,
     /// The replicas in each data centre, if the layout has such numbers.
@@ -48,9 +48,9 @@ pub struct Situation {
 /// The servers of one data centre.
 pub(super) struct DataCentre<'a> {
     pub(super) dc: u16,
-    pub(super) servers: Vec<&'a Server>,
+    pub(super) servers: Vec<&'a ScaledServer>,
     /// In the order of `servers`.
-    loads: Vec<Load>,
+    loads: Vec<ResourceLoad>,
 }
 
 impl Situation {
@@ -97,7 +97,7 @@ impl DataCentre<'_> {
 
     /// The servers, the cheapest to remove first: from the rack with the most servers, because replicas are spread over
     /// racks; then with the least data; then the newest.
-    pub(super) fn cheapest_first(&self) -> Vec<&Server> {
+    pub(super) fn cheapest_first(&self) -> Vec<&ScaledServer> {
         let in_rack = |rack| self.servers.iter().filter(|server| server.rack == rack).count();
         let mut servers = self.servers.clone();
         servers.sort_by_cached_key(|it| (Reverse(in_rack(it.rack)), it.weight, Reverse(it.number)));
@@ -105,7 +105,7 @@ impl DataCentre<'_> {
     }
 
     /// What a pressure becomes without this server: its data and its clients go to the others.
-    pub(super) fn without(&self, server: &Server, now: Pressure) -> Pressure {
+    pub(super) fn without(&self, server: &ScaledServer, now: Pressure) -> Pressure {
         let all: u64 = self.servers.iter().map(|server| u64::from(server.weight)).sum();
         let rest = all.saturating_sub(u64::from(server.weight));
         let more = (u64::from(now.permille) * all).checked_div(rest);

@@ -8,7 +8,7 @@
 
 use super::{
     decision::{Decision, Direction},
-    situation::Server,
+    situation::ScaledServer,
 };
 use crate::{
     ids::MemberNumber,
@@ -17,13 +17,13 @@ use crate::{
 use alloc::vec::Vec;
 
 /// Whether another server is carrying out a decision.
-pub(super) fn another_acts(me: MemberNumber, servers: &[Server]) -> bool {
+pub(super) fn another_acts(me: MemberNumber, servers: &[ScaledServer]) -> bool {
     servers.iter().any(|server| server.number != me && server.up && server.report.acts)
 }
 
 /// The servers that may act, in their order.
-pub(super) fn actors(servers: &[Server], leaves: Option<MemberNumber>) -> Vec<MemberNumber> {
-    let can = |server: &&Server| server.report.scales && Some(server.number) != leaves;
+pub(super) fn actors(servers: &[ScaledServer], leaves: Option<MemberNumber>) -> Vec<MemberNumber> {
+    let can = |server: &&ScaledServer| server.report.scales && Some(server.number) != leaves;
     servers.iter().filter(can).map(|server| server.number).take(SCALE_ACTORS).collect()
 }
 
@@ -37,7 +37,7 @@ impl ActingTurn {
         &mut self,
         me: MemberNumber,
         decision: &Decision,
-        servers: &[Server],
+        servers: &[ScaledServer],
         failures: u32,
         now_ms: u64,
     ) -> bool {

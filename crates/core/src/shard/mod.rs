@@ -422,7 +422,7 @@ impl Shard {
         said
     }
 
-    /// Sends messages of this server's [`Chain`](crate::layout_log::Chain).
+    /// Sends messages of this server's [`LayoutLog`](crate::layout_log::LayoutLog).
     pub fn send_chain(
         &mut self,
         sends: Vec<(MemberNumber, ChainMessage)>,

@@ -2,7 +2,10 @@
 
 use super::world::World;
 use clockwise_core::{
-    gossip::{Beat, Contents, Entry, GossipMessage, GossipOut, Mark, MemberState, Membership, Suspicion},
+    gossip::{
+        Beat, GossipEntry, GossipMessage, GossipOut, GossipState, MemberProgress, MemberState, Membership,
+        Suspicion,
+    },
     ids::{Epoch, MemberNumber},
     limits::{GOSSIP_BYTES, HEARTBEATS},
 };
@@ -12,8 +15,8 @@ fn beat(generation: u32, heartbeat: u64) -> Beat {
     Beat { generation, heartbeat }
 }
 
-fn mark(member: u32, beat: Beat) -> Mark {
-    Mark { member: MemberNumber(member), beat, held: 0 }
+fn mark(member: u32, beat: Beat) -> MemberProgress {
+    MemberProgress { member: MemberNumber(member), beat, held: 0 }
 }
 
 #[test]
@@ -75,8 +78,8 @@ fn a_newer_layout_is_fetched_from_a_member_that_has_it() {
 #[test]
 fn two_layouts_of_one_number_are_noticed() {
     let mut world = World::new(2, 1);
-    let contents = Contents { epoch: Epoch(1), layout: 99, ..Contents::default() };
-    let entry = Entry { member: MemberNumber(2), written: beat(1, 1), contents };
+    let contents = GossipState { epoch: Epoch(1), layout: 99, ..GossipState::default() };
+    let entry = GossipEntry { member: MemberNumber(2), written: beat(1, 1), contents };
     let mut out = GossipOut::default();
     let message = GossipMessage::Entries { entries: vec![entry] };
     world.gossip(1).on_message(MemberNumber(2), message, 1_000, &mut out);
@@ -100,21 +103,25 @@ fn nothing_that_a_member_says_breaks_a_machine() {
 fn arbitrary(rng: &mut Rng) -> GossipMessage {
     let number = |rng: &mut Rng| rng.u64(..) >> rng.u32(0..64);
     let some_beat = |rng: &mut Rng| beat(number(rng) as u32, number(rng));
-    let marks: Vec<Mark> = (0..rng.usize(0..20))
-        .map(|_| Mark { member: MemberNumber(rng.u32(0..8)), beat: some_beat(rng), held: number(rng) })
+    let marks: Vec<MemberProgress> = (0..rng.usize(0..20))
+        .map(|_| MemberProgress {
+            member: MemberNumber(rng.u32(0..8)),
+            beat: some_beat(rng),
+            held: number(rng),
+        })
         .collect();
     let entries = (0..rng.usize(0..5))
-        .map(|_| Entry {
+        .map(|_| GossipEntry {
             member: MemberNumber(rng.u32(0..8)),
             written: some_beat(rng),
-            contents: Contents {
+            contents: GossipState {
                 epoch: Epoch(number(rng)),
                 layout: number(rng),
                 load: (0..rng.usize(0..10)).map(|_| number(rng)).collect(),
                 suspects: (0..rng.usize(0..40))
                     .map(|_| Suspicion { member: MemberNumber(rng.u32(0..8)), beat: some_beat(rng) })
                     .collect(),
-                ..Contents::default()
+                ..GossipState::default()
             },
         })
         .collect();

@@ -2,11 +2,11 @@
 
 use super::world::World;
 use clockwise_core::{
-    gossip::{Beat, Contents, Entry, GossipMessage, Membership, ProtocolLevel},
+    gossip::{Beat, GossipEntry, GossipMessage, GossipState, Membership, ProtocolLevel},
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutSpec, Member},
     layout_log::LayoutRecord,
-    scale::{Load, Report, Resource, Usage},
+    scale::{Resource, ResourceLoad, ScaleReport, Usage},
     version::{DigestKey, TokenKey},
 };
 use std::sync::Arc;
@@ -16,8 +16,10 @@ fn the_others_know_who_cannot_change_the_layout() {
     let mut world = World::new(3, 1);
     world.run(2_000);
     // The first release says three numbers of itself.
-    let contents = Contents { epoch: Epoch(1), load: [1, 2, 3].into_iter().collect(), ..Contents::default() };
-    let entry = Entry { member: MemberNumber(3), written: Beat { generation: 9, heartbeat: 1 }, contents };
+    let contents =
+        GossipState { epoch: Epoch(1), load: [1, 2, 3].into_iter().collect(), ..GossipState::default() };
+    let entry =
+        GossipEntry { member: MemberNumber(3), written: Beat { generation: 9, heartbeat: 1 }, contents };
     world.deliver(3, 1, GossipMessage::Entries { entries: vec![entry] });
     let gossip = world.gossip(1);
     let can = |member| gossip.contents(MemberNumber(member)).unwrap().protocol() >= ProtocolLevel::V2;
@@ -53,10 +55,11 @@ fn the_hash_of_the_first_layout_is_that_of_the_first_release() {
 fn loads_spread_and_older_servers_have_none() {
     let mut world = World::new(3, 1);
     let usage = Usage { soon: 455, peak: 610 };
-    let report = Report { load: Some(Load::new(|_| usage)), scales: true, ..Report::default() };
+    let report =
+        ScaleReport { load: Some(ResourceLoad::new(|_| usage)), scales: true, ..ScaleReport::default() };
     world.gossip(1).set_report(report);
     world.run(7_000);
     let mut said = |member| world.gossip(2).contents(MemberNumber(member)).unwrap().report();
     assert!(said(1).scales && said(1).load.unwrap().of(Resource::Cpu) == usage, "{:?}", said(1));
-    assert_eq!(said(3), Report::default());
+    assert_eq!(said(3), ScaleReport::default());
 }

@@ -2,8 +2,8 @@
 
 use clockwise_core::{
     gossip::{
-        Beat, Contents, Entry, Gossip, GossipConfig, GossipMessage, GossipOut, Mark, Membership, Suspicion,
-        Verdict,
+        Beat, Gossip, GossipConfig, GossipEntry, GossipMessage, GossipOut, GossipState, MemberProgress,
+        Membership, Suspicion, Verdict,
     },
     ids::{Epoch, MemberNumber},
     layout::Addresses,
@@ -41,7 +41,7 @@ impl Scene {
         scene
     }
 
-    fn hear(&mut self, from: MemberNumber, marks: Vec<Mark>) -> GossipOut {
+    fn hear(&mut self, from: MemberNumber, marks: Vec<MemberProgress>) -> GossipOut {
         let mut out = GossipOut::default();
         self.gossip.on_message(from, GossipMessage::Digest { marks }, self.now_ms, &mut out);
         out
@@ -63,8 +63,8 @@ impl Scene {
     }
 }
 
-fn mark(member: MemberNumber, heartbeat: u64) -> Mark {
-    Mark { member, beat: Beat { generation: 1, heartbeat }, held: 0 }
+fn mark(member: MemberNumber, heartbeat: u64) -> MemberProgress {
+    MemberProgress { member, beat: Beat { generation: 1, heartbeat }, held: 0 }
 }
 
 #[test]
@@ -92,9 +92,9 @@ fn the_suspicion_in_an_entry_counts_if_it_is_not_older_than_what_i_know() {
         let mut scene = Scene::new();
         scene.wait(DOWN_AFTER_MS);
         let suspects = vec![Suspicion { member: SUSPECT, beat: mark(SUSPECT, heartbeat).beat }];
-        let contents = Contents { epoch: Epoch(1), layout: 1, suspects, ..Contents::default() };
+        let contents = GossipState { epoch: Epoch(1), layout: 1, suspects, ..GossipState::default() };
         let written = Beat { generation: 1, heartbeat: scene.heartbeat };
-        let entries = vec![Entry { member: WITNESS, written, contents }];
+        let entries = vec![GossipEntry { member: WITNESS, written, contents }];
         let mut out = GossipOut::default();
         scene.gossip.on_message(WITNESS, GossipMessage::Entries { entries }, scene.now_ms, &mut out);
         let verdicts = scene.wait(200);
@@ -107,9 +107,9 @@ fn what_the_last_process_of_a_witness_said_is_void() {
     let mut scene = Scene::new();
     scene.wait(DOWN_AFTER_MS - 500);
     let suspects = vec![Suspicion { member: SUSPECT, beat: mark(SUSPECT, 7).beat }];
-    let contents = Contents { epoch: Epoch(1), layout: 1, suspects, ..Contents::default() };
+    let contents = GossipState { epoch: Epoch(1), layout: 1, suspects, ..GossipState::default() };
     let written = Beat { generation: 1, heartbeat: scene.heartbeat };
-    let entries = vec![Entry { member: WITNESS, written, contents }];
+    let entries = vec![GossipEntry { member: WITNESS, written, contents }];
     scene.gossip.on_message(
         WITNESS,
         GossipMessage::Entries { entries },
@@ -117,7 +117,7 @@ fn what_the_last_process_of_a_witness_said_is_void() {
         &mut GossipOut::default(),
     );
     let restarted = Beat { generation: 2, heartbeat: 1 };
-    scene.hear(WITNESS, vec![Mark { member: WITNESS, beat: restarted, held: 0 }]);
+    scene.hear(WITNESS, vec![MemberProgress { member: WITNESS, beat: restarted, held: 0 }]);
     assert_eq!(scene.wait(2_000), []);
 }
 

@@ -2,7 +2,7 @@
 //! server believes.
 
 use clockwise_core::{
-    gossip::{Beat, Gossip, GossipConfig, GossipMessage, GossipOut, Mark, Membership, Verdict},
+    gossip::{Beat, Gossip, GossipConfig, GossipMessage, GossipOut, MemberProgress, Membership, Verdict},
     ids::{Epoch, MemberNumber},
     layout::Addresses,
     limits::{DOWN_AFTER_MS, GOSSIP_INTERVAL_MS, SILENT_MS},
@@ -162,7 +162,7 @@ impl World {
     pub fn pretend(&mut self, number: u32, heartbeat: u64) {
         self.run_one_round(number);
         let beat = Beat { generation: 1, heartbeat };
-        let marks = vec![Mark { member: MemberNumber(number), beat, held: 0 }];
+        let marks = vec![MemberProgress { member: MemberNumber(number), beat, held: 0 }];
         let from = if number == 1 { 2 } else { 1 };
         let message = GossipMessage::News { marks, entries: Vec::new(), wants: Vec::new() };
         self.deliver(from, number, message);

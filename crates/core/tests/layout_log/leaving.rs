@@ -4,13 +4,13 @@ use crate::records::{begin, first, members};
 use clockwise_core::{
     bug::Bug,
     ids::{Epoch, MemberNumber},
-    layout_log::{Chain, LayoutRecord},
+    layout_log::{LayoutLog, LayoutRecord},
     message::ChainMessage,
 };
 use std::sync::Arc;
 
-fn chain(record: &LayoutRecord) -> Chain {
-    Chain::new(MemberNumber(4), Arc::new(record.clone()), None, 1, Bug::None)
+fn chain(record: &LayoutRecord) -> LayoutLog {
+    LayoutLog::new(MemberNumber(4), Arc::new(record.clone()), None, 1, Bug::None)
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_server_that_has_left_stays_until_most_members_know() {
 fn a_member_without_the_record_does_not_answer() {
     let before = first(0..4);
     let joint = begin(&before, members(0..3)).advance().unwrap();
-    let mut behind = Chain::new(MemberNumber(1), Arc::new(joint), None, 1, Bug::None);
+    let mut behind = LayoutLog::new(MemberNumber(1), Arc::new(joint), None, 1, Bug::None);
     let fetch = ChainMessage::Fetch { after: Epoch(3) };
     assert!(behind.on_message(MemberNumber(4), fetch, 0, &|_| None).sends.is_empty());
 }

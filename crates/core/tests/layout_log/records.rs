@@ -5,7 +5,9 @@ use clockwise_core::{
     bug::Bug,
     ids::{Epoch, MemberNumber, NodeId},
     layout::{LayoutSpec, Member},
-    layout_log::{AcceptedRecord, Chain, LayoutChange, LayoutRecord, ProposalNumber, Stage, Unfit, Vote},
+    layout_log::{
+        AcceptedRecord, InvalidStep, LayoutChange, LayoutLog, LayoutRecord, ProposalNumber, Stage, Vote,
+    },
     message::{BallotMessage, BallotStep, ChainMessage},
 };
 use std::{collections::BTreeSet, sync::Arc};
@@ -49,12 +51,12 @@ fn a_change_has_three_steps_and_waits_for_new_owners() {
 
     let joint = copy.advance().unwrap();
     let new = MemberNumber(4);
-    assert_eq!(copy.may_be_followed_by(&joint, &nobody), Err(Unfit::Awaits(new)));
+    assert_eq!(copy.may_be_followed_by(&joint, &nobody), Err(InvalidStep::Awaits(new)));
     assert_eq!(copy.may_be_followed_by(&joint, &|member| member == new), Ok(()));
-    assert_eq!(stable.may_be_followed_by(&joint, &everybody), Err(Unfit::NotTheNext));
+    assert_eq!(stable.may_be_followed_by(&joint, &everybody), Err(InvalidStep::NotTheNext));
 
     let done = joint.advance().unwrap();
-    assert_eq!(joint.may_be_followed_by(&done, &nobody), Err(Unfit::Awaits(new)));
+    assert_eq!(joint.may_be_followed_by(&done, &nobody), Err(InvalidStep::Awaits(new)));
     assert_eq!(joint.may_be_followed_by(&done, &everybody), Ok(()));
     assert_eq!((done.epoch(), done.stage()), (Epoch(4), Stage::Stable));
     assert_eq!(done.layout().spec().members.len(), 4);
@@ -71,7 +73,7 @@ fn a_change_can_be_given_up_until_its_last_step() {
         assert_eq!(given_up.layout().spec().members, stable.layout().spec().members);
         // The same server may try again, with a new number.
         let number_again = begin(&given_up, members(0..4));
-        assert_eq!(given_up.may_be_followed_by(&number_again, &nobody), Err(Unfit::NumberUsed));
+        assert_eq!(given_up.may_be_followed_by(&number_again, &nobody), Err(InvalidStep::NumberUsed));
         let again = begin(&given_up, members([0, 1, 2, 4]));
         assert_eq!(given_up.may_be_followed_by(&again, &nobody), Ok(()));
     }
@@ -89,7 +91,7 @@ fn leaving_members_are_awaited_unless_they_are_dead() {
     assert!(!without.awaited().contains(&MemberNumber(5)));
     assert!(!copy.advance().unwrap().awaited().contains(&MemberNumber(5)), "it has nothing to catch up");
     let stays = stable.begin(wanted(&stable, members(0..4)), vec![MemberNumber(1)]).unwrap();
-    assert_eq!(stable.may_be_followed_by(&stays, &nobody), Err(Unfit::BadStep));
+    assert_eq!(stable.may_be_followed_by(&stays, &nobody), Err(InvalidStep::BadStep));
 }
 
 #[test]
@@ -112,7 +114,7 @@ fn a_lost_disk_changes_one_node_id_under_any_record() {
         assert_eq!(record.may_be_followed_by(&renamed, &nobody), Ok(()));
         assert_eq!((renamed.stage(), renamed.layout().by_node(node).unwrap().number), (record.stage(), lost));
         let both = renamed.with_node(MemberNumber(1), NodeId([8; 20])).unwrap();
-        assert_eq!(record.may_be_followed_by(&both, &nobody), Err(Unfit::NotTheNext));
+        assert_eq!(record.may_be_followed_by(&both, &nobody), Err(InvalidStep::NotTheNext));
         let taken = record.layout().spec().members[0].node;
         assert!(record.with_node(lost, taken).is_err(), "the node id of another member");
         // The members that must report ready still must do so.
@@ -126,10 +128,10 @@ fn foreign_records_are_refused() {
     let mut spec = wanted(&stable, members(0..4));
     spec.cluster = [8; 16];
     let foreign = stable.begin(spec, Vec::new()).unwrap();
-    assert_eq!(stable.may_be_followed_by(&foreign, &everybody), Err(Unfit::BadStep));
+    assert_eq!(stable.may_be_followed_by(&foreign, &everybody), Err(InvalidStep::BadStep));
     let other = first(0..4);
     let copy = begin(&other, members(0..5));
-    assert_eq!(stable.may_be_followed_by(&copy, &everybody), Err(Unfit::NotTheNext));
+    assert_eq!(stable.may_be_followed_by(&copy, &everybody), Err(InvalidStep::NotTheNext));
 }
 
 #[test]
@@ -180,7 +182,7 @@ fn old_report_counts(bug: Bug) -> bool {
     let copy = begin(&before, members(0..4));
     let joint = copy.advance().unwrap();
     let (me, newcomer) = (MemberNumber(1), MemberNumber(4));
-    let mut chain = Chain::new(me, Arc::new(copy.clone()), None, 1, bug);
+    let mut chain = LayoutLog::new(me, Arc::new(copy.clone()), None, 1, bug);
     assert_eq!(chain.waits_for().collect::<Vec<_>>(), [newcomer]);
     chain.reported_ready(newcomer, copy.epoch());
     assert_eq!(chain.waits_for().count(), 0);
@@ -196,7 +198,7 @@ fn old_report_counts(bug: Bug) -> bool {
 /// Whether a change goes on although a new member has copied nothing.
 fn goes_on_without_a_copy(bug: Bug) -> bool {
     let copy = begin(&first(0..3), members(0..4));
-    Chain::new(MemberNumber(1), Arc::new(copy), None, 1, bug).waits_for().count() == 0
+    LayoutLog::new(MemberNumber(1), Arc::new(copy), None, 1, bug).waits_for().count() == 0
 }
 
 #[test]
@@ -210,7 +212,7 @@ fn skips_a_record(bug: Bug) -> bool {
     let before = first(0..3);
     let copy = begin(&before, members(0..4));
     let given_up = copy.give_up().unwrap();
-    let mut chain = Chain::new(MemberNumber(1), Arc::new(before), None, 1, bug);
+    let mut chain = LayoutLog::new(MemberNumber(1), Arc::new(before), None, 1, bug);
     let records = ChainMessage::Records(vec![given_up.encode().into()]);
     let out = chain.on_message(MemberNumber(2), records, 0, &|_| None);
     let fetch = ChainMessage::Fetch { after: Epoch(1) };
@@ -230,14 +232,18 @@ fn no_record_is_skipped() {
 fn a_voter_accepts_a_step_without_reports() {
     let copy = begin(&first(0..3), members(0..4));
     let joint = copy.advance().unwrap();
-    let mut chain = Chain::new(MemberNumber(1), Arc::new(copy.clone()), None, 1, Bug::None);
+    let mut chain = LayoutLog::new(MemberNumber(1), Arc::new(copy.clone()), None, 1, Bug::None);
     let number = ProposalNumber { round: 1, proposer: MemberNumber(2) };
     let message = |step| ChainMessage::Ballot(BallotMessage { epoch: joint.epoch(), number, step });
     let ask = message(BallotStep::Accept(joint.encode().into()));
     let out = chain.on_message(MemberNumber(2), ask, 0, &|_| None);
     assert_eq!(out.sends, [(MemberNumber(2), message(BallotStep::Accepted))]);
     let own = chain.change(LayoutChange::Advance { on: copy.epoch() }, 0);
-    assert_eq!(own.map(drop), Err(Unfit::Awaits(MemberNumber(4))), "it does not propose the step itself");
+    assert_eq!(
+        own.map(drop),
+        Err(InvalidStep::Awaits(MemberNumber(4))),
+        "it does not propose the step itself"
+    );
 }
 
 #[test]

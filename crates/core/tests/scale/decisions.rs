@@ -3,8 +3,8 @@
 use clockwise_core::{
     ids::MemberNumber,
     scale::{
-        BadPolicy, Decision, Direction, Load, More, Need, Policy, Report, Resource, Server, Situation, Stay,
-        Targets, Usage, decide,
+        BadPolicy, Decision, Direction, More, Need, Policy, Resource, ResourceLoad, ScaleReport,
+        ScaledServer, Situation, Stay, Targets, Usage, decide,
     },
 };
 
@@ -15,8 +15,8 @@ fn policy(least: u16, most: u16) -> Policy {
     Policy::new(least, most, TARGETS, 300_000).expect("good values")
 }
 
-fn load(cpu_permille: u32) -> Load {
-    Load::new(|resource| match resource {
+fn load(cpu_permille: u32) -> ResourceLoad {
+    ResourceLoad::new(|resource| match resource {
         Resource::Cpu => Usage { soon: cpu_permille, peak: cpu_permille },
         _ => Usage { soon: 100, peak: 100 },
     })
@@ -24,13 +24,13 @@ fn load(cpu_permille: u32) -> Load {
 
 /// Servers from 1 on, each with its data centre and its CPU load. All is quiet.
 fn situation(servers: &[(u16, u32)]) -> Situation {
-    let server = |(number, &(dc, cpu)): (u32, &(u16, u32))| Server {
+    let server = |(number, &(dc, cpu)): (u32, &(u16, u32))| ScaledServer {
         number: MemberNumber(number),
         dc,
         rack: 0,
         weight: 1,
         up: true,
-        report: Report { load: Some(load(cpu)), scales: true, ..Report::default() },
+        report: ScaleReport { load: Some(load(cpu)), scales: true, ..ScaleReport::default() },
     };
     Situation {
         servers: (1..).zip(servers).map(server).collect(),
@@ -73,7 +73,7 @@ fn how_much_room_a_server_leaves_behind_is_policy() {
 #[test]
 fn the_resource_nearest_to_its_target_decides() {
     let mut full = situation(&[(0, 100); 4]);
-    full.servers[2].report.load = Some(Load::new(|resource| match resource {
+    full.servers[2].report.load = Some(ResourceLoad::new(|resource| match resource {
         Resource::Disk => Usage { soon: 750, peak: 750 },
         _ => Usage { soon: 10, peak: 10 },
     }));
@@ -83,7 +83,7 @@ fn the_resource_nearest_to_its_target_decides() {
     let resting = decide(&policy(1, 20), &full);
     assert!(matches!(resting, Decision::Stay(Stay::Resting { then: Direction::Grow, left_ms: 100_000, .. })));
 
-    let busy = Load::new(|resource| match resource {
+    let busy = ResourceLoad::new(|resource| match resource {
         Resource::Operations => Usage { soon: 15_000, peak: 15_000 },
         _ => Usage::default(),
     });
@@ -130,7 +130,7 @@ fn a_server_goes_if_the_others_stay_well_below_the_target() {
     assert!(matches!(at(280), Decision::Stay(Stay::Fits { then, .. }) if then.permille == 700));
     assert!(matches!(at(275), Decision::Shrink { server: MemberNumber(5), then } if then.permille < 700));
     let mut peak = situation(&[(0, 100); 5]);
-    peak.servers[0].report.load = Some(Load::new(|_| Usage { soon: 100, peak: 2_000 }));
+    peak.servers[0].report.load = Some(ResourceLoad::new(|_| Usage { soon: 100, peak: 2_000 }));
     let decision = decide(&policy(1, 20), &peak);
     assert!(matches!(decision, Decision::Stay(Stay::Fits { .. })), "the load was high lately: {decision:?}");
 }
@@ -183,7 +183,7 @@ fn nothing_changes_at_a_bad_moment() {
     assert_eq!(stays(|it| it.servers[2].up = false), Stay::Down(MemberNumber(3)));
     assert_eq!(stays(|it| it.servers[1].report.paused = true), Stay::Paused(MemberNumber(2)));
     let mut unknown = over();
-    unknown.servers[0].report = Report::default();
+    unknown.servers[0].report = ScaleReport::default();
     let decision = decide(&policy(1, 20), &unknown);
     assert_eq!(decision, Decision::Stay(Stay::Unmeasured(MemberNumber(1))));
     let mut recent = over();

@@ -2,11 +2,15 @@
 
 use clockwise_core::{
     limits::SCALE_OPERATIONS,
-    scale::{Load, Meter, Report, Resource, Sample, Usage},
+    scale::{Meter, Resource, ResourceLoad, Sample, ScaleReport, Usage},
 };
 
 /// Measures every second, and returns the load at the end.
-fn measured(meter: &mut Meter, seconds: std::ops::Range<u64>, cpu: impl Fn(u64) -> u32) -> Option<Load> {
+fn measured(
+    meter: &mut Meter,
+    seconds: std::ops::Range<u64>,
+    cpu: impl Fn(u64) -> u32,
+) -> Option<ResourceLoad> {
     for second in seconds {
         let sample = Sample {
             cpu_permille: cpu(second),
@@ -63,25 +67,25 @@ fn pauses_and_clocks_that_stand_still_do_no_harm() {
 #[test]
 fn the_short_form_keeps_a_report() {
     let usage = |soon, peak| Usage { soon, peak };
-    let load = Load::new(|resource| match resource {
+    let load = ResourceLoad::new(|resource| match resource {
         Resource::Cpu => usage(1_275, 335),
         Resource::Memory => usage(120, 120),
         Resource::Disk => usage(700, 700),
         Resource::Operations => usage(12_345, SCALE_OPERATIONS),
     });
-    let report = Report { load: Some(load), scales: true, paused: false, acts: true };
-    let read = Report::decode(report.encode());
-    assert_eq!(Report { load: None, ..read }, Report { load: None, ..report });
+    let report = ScaleReport { load: Some(load), scales: true, paused: false, acts: true };
+    let read = ScaleReport::decode(report.encode());
+    assert_eq!(ScaleReport { load: None, ..read }, ScaleReport { load: None, ..report });
     let read = read.load.unwrap();
     for resource in [Resource::Cpu, Resource::Memory, Resource::Disk] {
         assert_eq!(read.of(resource), load.of(resource));
     }
     let Usage { soon, peak } = read.of(Resource::Operations);
     assert!((12_288..=12_345).contains(&soon) && (7_950_000..=SCALE_OPERATIONS).contains(&peak), "{read:?}");
-    assert_eq!(Report::decode(0), Report::default(), "a server that says nothing");
-    assert!(Report::default().encode() < 1 << 7, "one byte");
+    assert_eq!(ScaleReport::decode(0), ScaleReport::default(), "a server that says nothing");
+    assert!(ScaleReport::default().encode() < 1 << 7, "one byte");
     for number in [u64::MAX, 1 << 63, 0x1234_5678_9abc_def1] {
-        let once = Report::decode(number);
-        assert_eq!(Report::decode(once.encode()), once);
+        let once = ScaleReport::decode(number);
+        assert_eq!(ScaleReport::decode(once.encode()), once);
     }
 }

@@ -4,7 +4,8 @@
 use clockwise_core::{
     ids::MemberNumber,
     scale::{
-        Decision, Direction, History, Meter, Policy, Report, Sample, Server, Situation, Targets, decide,
+        Decision, Direction, History, Meter, Policy, Sample, ScaleReport, ScaledServer, Situation, Targets,
+        decide,
     },
 };
 
@@ -110,14 +111,14 @@ impl Model {
     }
 
     fn situation(&self) -> Situation {
-        let server = |machine: &Machine| Server {
+        let server = |machine: &Machine| ScaledServer {
             number: MemberNumber(machine.number),
             dc: machine.dc,
             rack: 0,
             weight: 1,
             up: !self.down || machine.number > 1,
-            report: Report::decode(
-                Report { load: machine.meter.load(), scales: true, paused: false, acts: false }.encode(),
+            report: ScaleReport::decode(
+                ScaleReport { load: machine.meter.load(), scales: true, paused: false, acts: false }.encode(),
             ),
         };
         Situation {

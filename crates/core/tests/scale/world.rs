@@ -3,7 +3,9 @@
 use super::model::policy;
 use clockwise_core::{
     ids::MemberNumber,
-    scale::{Consent, Load, More, Order, Report, Resource, Scaler, Server, Trouble, Usage, View},
+    scale::{
+        Consent, More, Order, Resource, ResourceLoad, ScaleReport, ScaledServer, Scaler, Trouble, Usage, View,
+    },
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -163,17 +165,17 @@ impl World {
 
     fn view(&self) -> View {
         let cpu = (self.demand / self.members.len() as u32).min(1_000);
-        let load = Load::new(|resource| match resource {
+        let load = ResourceLoad::new(|resource| match resource {
             Resource::Cpu => Usage { soon: cpu, peak: cpu },
             _ => Usage::default(),
         });
-        let server = |number: &u32| Server {
+        let server = |number: &u32| ScaledServer {
             number: MemberNumber(*number),
             dc: 0,
             rack: self.places.get(number).map_or(0, |place| place.0),
             weight: self.places.get(number).map_or(1, |place| place.1),
             up: true,
-            report: Report {
+            report: ScaleReport {
                 load: Some(load),
                 scales: self.scalers.contains_key(number),
                 paused: false,

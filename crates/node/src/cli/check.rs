@@ -230,12 +230,12 @@ mod tests {
     use super::{Checked, Slot, page};
     use clockwise_store::{
         SlotRange,
-        check::{Report, What},
+        check::{CheckReport, What},
     };
 
     #[test]
     fn a_page_says_what_and_where() {
-        let mut report = Report { tables: 2, ..Report::default() };
+        let mut report = CheckReport { tables: 2, ..CheckReport::default() };
         assert!(
             page("d", &Checked { report: report.clone(), is_backup: false })
                 .starts_with("d is good: 2 tables")

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     ids::{Epoch, MemberNumber},
-    layout_log::{Chain, ChainMessage, ChainOut, LayoutChange, LayoutRecord, Vote},
+    layout_log::{ChainMessage, LayoutChange, LayoutLog, LayoutLogOut, LayoutRecord, Vote},
 };
 use std::{
     io,
@@ -22,7 +22,7 @@ use std::{
 #[derive(Debug, Default)]
 pub(super) struct ChainKeeper {
     /// `None` until the server has a layout.
-    chain: Option<Chain>,
+    chain: Option<LayoutLog>,
     /// The epoch of the record that the shards are changing to.
     entering: Option<Epoch>,
     /// When this server has entered a record without itself.
@@ -49,7 +49,7 @@ impl ChainKeeper {
             let vote = folder.vote().map(|stored| stored.map(Vote::decode).transpose());
             let damaged = !matches!(vote, Ok(Ok(_)));
             let vote = vote.ok().and_then(Result::ok).flatten();
-            let mut chain = Chain::new(me, newest, vote, u64::from_le_bytes(seed), Bug::None);
+            let mut chain = LayoutLog::new(me, newest, vote, u64::from_le_bytes(seed), Bug::None);
             if damaged {
                 tracing::warn!("the record `vote` is damaged: this server does not vote on the next layout");
                 chain.abstain();
@@ -196,7 +196,7 @@ impl ChainKeeper {
         &mut self,
         shared: &Shared,
         folder: &mut Folder,
-        input: impl FnOnce(&mut Chain, u64, &dyn Fn(Epoch) -> Option<bytes::Bytes>) -> ChainOut,
+        input: impl FnOnce(&mut LayoutLog, u64, &dyn Fn(Epoch) -> Option<bytes::Bytes>) -> LayoutLogOut,
     ) -> io::Result<()> {
         let now_ms = shared.clock.read().now.mono_ms;
         let Some(chain) = &mut self.chain else { return Ok(()) };
@@ -209,7 +209,7 @@ impl ChainKeeper {
         done
     }
 
-    fn carry_out(&mut self, out: ChainOut, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
+    fn carry_out(&mut self, out: LayoutLogOut, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
         if let Some(vote) = out.vote {
             folder.save_vote(&vote)?;
         }

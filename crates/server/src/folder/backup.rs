@@ -11,7 +11,7 @@ use clockwise_core::{
     slot::Slot,
     version::{SlotMeta, SlotState},
 };
-use clockwise_store::{RealDisk, check::Report, manifest, meta};
+use clockwise_store::{RealDisk, check::CheckReport, manifest, meta};
 use std::{
     collections::BTreeSet,
     io,
@@ -88,7 +88,7 @@ impl Copied {
     }
 
     /// Reads all of it, and reports what is damaged.
-    pub fn check(&self) -> Result<Report, String> {
+    pub fn check(&self) -> Result<CheckReport, String> {
         check(&self.disk).map(|checked| checked.report)
     }
 }

@@ -15,7 +15,7 @@ use clockwise_core::{
 };
 use clockwise_store::{
     Disk, MetaError, SlotRange,
-    check::{Report, What},
+    check::{CheckReport, What},
     meta,
 };
 use std::io;
@@ -23,7 +23,7 @@ use std::io;
 /// The result of a check.
 pub struct Checked {
     /// What was found.
-    pub report: Report,
+    pub report: CheckReport,
     /// Whether the folder is a backup and not a data folder.
     pub is_backup: bool,
 }
@@ -31,7 +31,7 @@ pub struct Checked {
 /// Reads all of a folder. An error means that it is neither a data folder nor a backup, or that it cannot be read.
 pub fn check(disk: &dyn Disk) -> Result<Checked, String> {
     let is_backup = format::is_backup(disk)?;
-    let mut found = Report::default();
+    let mut found = CheckReport::default();
     records(disk, &mut found)?;
     // Backups of older versions have no list of their files.
     let contents = record(disk, CONTENTS, &mut found, Contents::decode)?;
@@ -51,7 +51,7 @@ pub fn check(disk: &dyn Disk) -> Result<Checked, String> {
 }
 
 /// The damage in a report, in one line. `None` if there is none.
-pub fn damage(report: &Report) -> Option<String> {
+pub fn damage(report: &CheckReport) -> Option<String> {
     let (first, more) = report.damage.split_first()?;
     let more = match more.len() {
         0 => String::new(),
@@ -61,7 +61,7 @@ pub fn damage(report: &Report) -> Option<String> {
 }
 
 /// Adds what is wrong with the records of a folder to the report.
-fn records(disk: &dyn Disk, report: &mut Report) -> Result<(), String> {
+fn records(disk: &dyn Disk, report: &mut CheckReport) -> Result<(), String> {
     let identity = record(disk, IDENTITY, report, Identity::decode)?;
     let layout = record(disk, LAYOUT, report, Layout::decode)?;
     record(disk, WITNESS, report, Witness::decode)?;
@@ -117,7 +117,7 @@ fn all() -> Vec<SlotRange> {
 fn record<T, E>(
     disk: &dyn Disk,
     name: &str,
-    report: &mut Report,
+    report: &mut CheckReport,
     decode: impl Fn(bytes::Bytes) -> Result<T, E>,
 ) -> Result<Option<T>, String> {
     match meta::read(disk, name) {

@@ -17,7 +17,7 @@ use clockwise_core::{
     storage::Storage,
     version::{SlotMeta, SlotState},
 };
-use clockwise_store::{Disk, Options, RealDisk, check::Report, checkpoint, meta, open, vacant};
+use clockwise_store::{Disk, Options, RealDisk, check::CheckReport, checkpoint, meta, open, vacant};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
@@ -67,7 +67,7 @@ impl NewFolder {
     }
 
     /// Finishes it as a backup. The report names the damage that the server's data had already.
-    pub fn into_backup(mut self, from: &Copied) -> Result<Report, BootError> {
+    pub fn into_backup(mut self, from: &Copied) -> Result<CheckReport, BootError> {
         let report = clockwise_store::check::check(&*self.disk).map_err(self.failed("check it"))?;
         self.save(&from.record, &from.identity)?;
         let mut contents = std::mem::take(&mut self.contents);

@@ -21,7 +21,7 @@ use clockwise_core::{
     limits::RECORDS_BYTES,
 };
 use clockwise_wire::peer::{
-    Handshake, HandshakeParser, Hello, Invitation, MAC_BYTES, NO_CLUSTER, NONCE_BYTES, Purpose, Side,
+    Handshake, HandshakeParser, Hello, Invitation, LinkPurpose, MAC_BYTES, NO_CLUSTER, NONCE_BYTES, Side,
     encode_handshake, signed_bytes,
 };
 use hmac::{Hmac, KeyInit, Mac};
@@ -358,7 +358,7 @@ fn own_hello(
         shards: shared.shards,
         shard,
         to_shard,
-        purpose: Purpose::Foreground,
+        purpose: LinkPurpose::Foreground,
         process: shared.process(),
         session,
         nonce,
@@ -405,7 +405,7 @@ fn check(shared: &Shared, record: &LayoutRecord, theirs: &Hello) -> Result<Membe
     if theirs.member.is_some_and(|number| number != member.number) {
         return refuse(format!("node {} has another number in the other's layout", theirs.node));
     }
-    if theirs.purpose != Purpose::Foreground {
+    if theirs.purpose != LinkPurpose::Foreground {
         return refuse("bulk links are not served yet".to_owned());
     }
     Ok(member.number)

@@ -5,7 +5,7 @@ use clockwise_admin::view::{AGAIN_SOON, GossipView};
 use clockwise_core::{
     gossip::{ClusterProtocol, Gossip, MemberState, MemberView, ProtocolLevel},
     ids::MemberNumber,
-    scale::Report,
+    scale::ScaleReport,
 };
 use std::fmt::Display;
 
@@ -17,7 +17,7 @@ const STATES: [&str; 3] = ["up", "stale", "down"];
 pub(crate) struct MembershipView {
     members: Vec<(MemberNumber, MemberState, GossipView)>,
     /// What each member says for automatic scaling, this server included.
-    reports: Vec<(MemberNumber, Report)>,
+    reports: Vec<(MemberNumber, ScaleReport)>,
     /// The protocol level of each member, this server included. `None`: gossip has not heard from it since the start.
     levels: Vec<(MemberNumber, Option<ProtocolLevel>)>,
     protocol: ClusterProtocol,
@@ -40,7 +40,7 @@ impl MembershipView {
     }
 
     /// What a member, or this server, says for automatic scaling. Nothing, if it has not been heard.
-    pub(crate) fn report(&self, number: MemberNumber) -> Report {
+    pub(crate) fn report(&self, number: MemberNumber) -> ScaleReport {
         let said = self.reports.iter().find(|(member, _)| *member == number);
         said.map(|(_, report)| *report).unwrap_or_default()
     }

@@ -73,7 +73,7 @@ impl OwnLoad {
     }
 
     /// What is known of the load; `None` for a while after the start.
-    pub(crate) fn load(&self) -> Option<scale::Load> {
+    pub(crate) fn load(&self) -> Option<scale::ResourceLoad> {
         self.meter.load()
     }
 }

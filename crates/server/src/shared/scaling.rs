@@ -7,7 +7,7 @@ use clockwise_core::{
     ids::MemberNumber,
     layout::Member,
     layout_log::LayoutRecord,
-    scale::{Load, Report, Server, View},
+    scale::{ResourceLoad, ScaleReport, ScaledServer, View},
 };
 use std::{
     collections::VecDeque,
@@ -43,9 +43,9 @@ impl Scaling {
     }
 
     /// What the other servers are told.
-    pub(crate) fn report(&self, load: Option<Load>) -> Report {
+    pub(crate) fn report(&self, load: Option<ResourceLoad>) -> ScaleReport {
         let [scales, paused, acts] = [&self.can_act, &self.paused, &self.acts].map(|it| it.load(Relaxed));
-        Report { load, scales, paused, acts }
+        ScaleReport { load, scales, paused, acts }
     }
 
     /// An operator has paused scaling here, or resumed it.
@@ -101,7 +101,7 @@ pub(crate) fn view(shared: &Shared) -> Option<(MemberNumber, View)> {
     let is_down = |number| membership.member(number).is_some_and(|gossip| gossip.state == "down");
     let members = &layout.spec().members;
     let rack = |name: &str| members.iter().position(|member| member.rack == name).unwrap_or(0) as u16;
-    let servers = members.iter().map(|member| Server {
+    let servers = members.iter().map(|member| ScaledServer {
         number: member.number,
         dc: layout.dc(member.number).unwrap_or(0),
         rack: rack(&member.rack),

@@ -15,7 +15,7 @@ use clockwise_admin::{
 };
 use clockwise_core::{
     layout::Layout,
-    scale::{Load, Resource},
+    scale::{Resource, ResourceLoad},
     timekeeper::Standing,
 };
 use std::sync::{Arc, atomic::Ordering::Relaxed};
@@ -102,7 +102,7 @@ fn hints(shared: &Shared) -> Vec<HintsView> {
     .collect()
 }
 
-fn load(load: &Load) -> LoadView {
+fn load(load: &ResourceLoad) -> LoadView {
     let [cpu, memory, disk, operations] = Resource::ALL.map(|resource| load.of(resource));
     LoadView {
         cpu_permille: cpu.soon,

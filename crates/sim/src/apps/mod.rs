@@ -18,7 +18,7 @@ pub use program::WORKS;
 pub use protocol::apply;
 
 use crate::{
-    client::Answer,
+    client::ClientAnswer,
     clock::WALL_BASE_MS,
     event::{Event, Queue},
     random::{chance, stream},
@@ -229,7 +229,7 @@ impl Applications {
     pub fn end(
         &mut self,
         ticket: u64,
-        answer: Option<Answer>,
+        answer: Option<ClientAnswer>,
         queue: &mut Queue,
     ) -> Result<Option<&Reply>, String> {
         let attempt = &mut self.tries[(ticket - FIRST_TICKET) as usize];
@@ -239,8 +239,10 @@ impl Applications {
         let (number, count, again) = (attempt.call, attempt.count, attempt.again.take());
         let call = &mut self.calls[number as usize];
         let (reply, by_stand_in) = match answer {
-            Some(Answer::Outcome { outcome, wall_ms }) => protocol::reply(&call.command, &outcome, wall_ms)?,
-            Some(Answer::Refused) => (Reply::Rejected, false),
+            Some(ClientAnswer::Outcome { outcome, wall_ms }) => {
+                protocol::reply(&call.command, &outcome, wall_ms)?
+            }
+            Some(ClientAnswer::Refused) => (Reply::Rejected, false),
             _ => (Reply::Missing, false),
         };
         // After a try that may have been applied, a rejection tells nothing.

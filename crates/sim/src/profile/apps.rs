@@ -1,7 +1,7 @@
 //! The plans of the profiles whose clients are applications.
 
 use super::{
-    Maps, Plan, Profile,
+    Maps, Profile, RunPlan,
     faults::{APPS_LINKS_STAY, weights},
 };
 use crate::{
@@ -17,7 +17,7 @@ use std::ops::RangeInclusive;
 const RESTARTS: u64 = 3;
 
 /// Turns a plan into one for applications.
-pub fn plan(base: Plan) -> Plan {
+pub fn plan(base: RunPlan) -> RunPlan {
     let (profile, seed) = (base.profile, base.seed);
     let mut rng = stream(seed, "applications", 0);
     let health = match profile {
@@ -37,7 +37,7 @@ pub fn plan(base: Plan) -> Plan {
         Health::Faults => (base.style.straggle_per_mille, base.style.budget / 2),
         _ => (0, OPERATIONS),
     };
-    Plan {
+    RunPlan {
         apps: Some(Workload { strict: profile == Profile::AppsStrict, health, weights: works(&mut rng) }),
         shards: (0..servers).map(|_| rng.u16(1..=2)).collect(),
         replicas: 3,

@@ -1,30 +1,30 @@
 //! A server's part in the layout log: joins a cluster, and enters each new layout record.
 
-use super::{MemberState, Server, Unit};
+use super::{MemberState, SimServer, Unit};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     gossip::Membership,
     identity::Identity,
     ids::Epoch,
-    layout_log::{Chain, ChainOut, LayoutRecord},
+    layout_log::{LayoutLog, LayoutLogOut, LayoutRecord},
 };
 use std::sync::Arc;
 
-impl Server {
+impl SimServer {
     /// Gives an input to the server's layout log.
-    pub(crate) fn on_chain(
+    pub(crate) fn on_layout_log(
         &mut self,
         at_us: u64,
-        input: impl FnOnce(&mut Chain, u64, &dyn Fn(Epoch) -> Option<Bytes>) -> ChainOut,
-    ) -> ChainOut {
+        input: impl FnOnce(&mut LayoutLog, u64, &dyn Fn(Epoch) -> Option<Bytes>) -> LayoutLogOut,
+    ) -> LayoutLogOut {
         let now_ms = self.clock.now(at_us).mono_ms;
-        let (disk, Some(process)) = (&self.disk, &mut self.process) else { return ChainOut::default() };
+        let (disk, Some(process)) = (&self.disk, &mut self.process) else { return LayoutLogOut::default() };
         // A new member takes part when it has entered its first record.
         if self.member_state == MemberState::Joins {
-            return ChainOut::default();
+            return LayoutLogOut::default();
         }
-        input(&mut process.chain, now_ms, &|epoch| disk.layout_record(epoch))
+        input(&mut process.layout_log, now_ms, &|epoch| disk.layout_record(epoch))
     }
 
     /// Makes a record durable. All shards are to work under it.

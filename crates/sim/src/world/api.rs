@@ -2,7 +2,7 @@
 //! clock, hides expired versions and delivers the answers.
 
 use crate::{
-    client::Answer,
+    client::ClientAnswer,
     event::Event,
     history::{list_in, seen_in, writer_of},
     server::{ProcessState, ShardInput},
@@ -42,7 +42,7 @@ impl World {
         let slot = request.slot();
         let host = &mut self.servers[server];
         if host.state == ProcessState::Down || host.is_stopping() {
-            return self.answer(100, operation, Answer::Refused);
+            return self.answer(100, operation, ClientAnswer::Refused);
         }
         let owner = host.owns(slot);
         let wall_ms = host.clock.steady_ms(at_us);
@@ -56,7 +56,7 @@ impl World {
         }
         if !process.open.insert(operation) {
             // It still works on an earlier try of the client, which goes to another server after a while.
-            return self.answer(TRY_ELSEWHERE_US, operation, Answer::Broken);
+            return self.answer(TRY_ELSEWHERE_US, operation, ClientAnswer::Broken);
         }
         let process_number = host.process_number;
         let shard = host.shard_of(Some(slot));
@@ -109,20 +109,21 @@ impl World {
             key.and_then(|key| self.history.keys.get(key)).map(|key| key.name.clone()).unwrap_or_default();
         let seal = |token: &Token| token.seal(&layout.spec().token_key, &key).ok().map(Bytes::from);
         let answer = match outcome {
-            _ if self.apps.is_some() => Answer::Outcome { outcome: Box::new(outcome), wall_ms },
-            Outcome::Read(read) => {
-                Answer::Read { seen: seen_in(&read.record, wall_ms), context: seal(&read.record.token()) }
-            }
+            _ if self.apps.is_some() => ClientAnswer::Outcome { outcome: Box::new(outcome), wall_ms },
+            Outcome::Read(read) => ClientAnswer::Read {
+                seen: seen_in(&read.record, wall_ms),
+                context: seal(&read.record.token()),
+            },
             Outcome::Written(written) => {
-                Answer::Written { time: written.time, context: seal(&written.reply.token()) }
+                ClientAnswer::Written { time: written.time, context: seal(&written.reply.token()) }
             }
-            Outcome::Changed(changed) => Answer::Changed(list_in(&changed.said)),
+            Outcome::Changed(changed) => ClientAnswer::Changed(list_in(&changed.said)),
             Outcome::Explained(explained) => {
                 let holdings = explained.holdings.into_iter();
-                Answer::Explained(holdings.map(|holding| (holding.member.0, holding.record)).collect())
+                ClientAnswer::Explained(holdings.map(|holding| (holding.member.0, holding.record)).collect())
             }
-            Outcome::Rejected(why) => Answer::Rejected(why),
-            Outcome::Unknown { .. } | Outcome::Counted(_) | Outcome::Listed(_) => Answer::Unknown,
+            Outcome::Rejected(why) => ClientAnswer::Rejected(why),
+            Outcome::Unknown { .. } | Outcome::Counted(_) | Outcome::Listed(_) => ClientAnswer::Unknown,
         };
         self.trace.line(at_us, || format!("s{} answers {}: {answer:?}", server + 1, ticket.0));
         let late = self.work_rng.u64(50..CLIENT_LATENCY_US);
@@ -130,7 +131,7 @@ impl World {
     }
 
     /// Sends an answer to the client of an operation.
-    pub fn answer(&mut self, late_us: u64, operation: u64, answer: Answer) {
+    pub fn answer(&mut self, late_us: u64, operation: u64, answer: ClientAnswer) {
         let client = self.history.operations.get(operation as usize).map_or(usize::MAX, |begun| begun.client);
         self.queue.after(late_us, Event::Answer { client, operation, answer: Box::new(answer) });
     }

@@ -1,6 +1,6 @@
 //! Connects the applications of a run to its servers, and ends such a run.
 
-use crate::{apps::history::Reply, client::Answer, event::Event, world::World};
+use crate::{apps::history::Reply, client::ClientAnswer, event::Event, world::World};
 use clockwise_core::limits::AWAIT_MS;
 
 /// When applications begin, in microseconds. Servers take no fast path in the first seconds after their start.
@@ -32,9 +32,9 @@ impl World {
     }
 
     /// An application gets an answer, or gives up waiting.
-    pub fn tell_application(&mut self, ticket: u64, answer: Option<Answer>) {
+    pub fn tell_application(&mut self, ticket: u64, answer: Option<ClientAnswer>) {
         let Some(apps) = &mut self.apps else { return };
-        let is_taken = !matches!(answer, Some(Answer::Refused));
+        let is_taken = !matches!(answer, Some(ClientAnswer::Refused));
         let outcome = match apps.end(ticket, answer, &mut self.queue) {
             Ok(None) => return,
             Ok(Some(Reply::Rejected)) => 1,

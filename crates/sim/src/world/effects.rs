@@ -152,7 +152,7 @@ impl World {
 
     pub fn acted(&mut self, server: usize, action: Action) {
         match action {
-            Action::Chain(from, message) => self.chain_message(server, from, message),
+            Action::Chain(from, message) => self.layout_message(server, from, message),
             Action::ToldNewer(from) => self.told_newer(server, from),
             Action::Script(_) => {}
             Action::Ready(epoch) => self.shard_ready(server, epoch),

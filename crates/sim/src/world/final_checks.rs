@@ -1,7 +1,7 @@
 //! The end of a run: heals everything and reads every key.
 
 use crate::{
-    client::Answer,
+    client::ClientAnswer,
     clock::WALL_BASE_MS,
     history::{End, Final, Operation, OwnerCopy, What},
     profile::faults::FaultKind,
@@ -86,7 +86,7 @@ impl World {
     }
 
     /// Waits for the answers to these operations.
-    fn collect(&mut self, asked: &BTreeSet<u64>) -> BTreeMap<u64, Answer> {
+    fn collect(&mut self, asked: &BTreeSet<u64>) -> BTreeMap<u64, ClientAnswer> {
         let until_us = self.queue.now_us() + LAST_US;
         let mut answers = BTreeMap::new();
         while answers.len() < asked.len() && self.queue.now_us() < until_us && self.step() {
@@ -126,7 +126,7 @@ impl World {
                 .map(|key| (self.ask_any(key, Op::Get, Level { need: Need::All, strict: true }), key))
                 .collect();
             for (number, answer) in self.collect(&asked.keys().copied().collect()) {
-                if let Answer::Read { seen, .. } = answer {
+                if let ClientAnswer::Read { seen, .. } = answer {
                     reads.insert(asked[&number], seen);
                 }
             }
@@ -154,7 +154,7 @@ impl World {
                 others.insert(self.ask_any(*key, op, Level { need, strict }), *key);
             }
         }
-        let mut answers: BTreeMap<usize, Vec<Answer>> = BTreeMap::new();
+        let mut answers: BTreeMap<usize, Vec<ClientAnswer>> = BTreeMap::new();
         for (number, answer) in self.collect(&others.keys().copied().collect()) {
             answers.entry(others[&number]).or_default().push(answer);
         }
@@ -339,7 +339,7 @@ impl World {
             let asked: BTreeMap<u64, usize> =
                 left.into_iter().map(|key| (self.ask_any(key, Op::Explain, level), key)).collect();
             for (number, answer) in self.collect(&asked.keys().copied().collect()) {
-                if let Answer::Explained(copies) = answer {
+                if let ClientAnswer::Explained(copies) = answer {
                     holdings.insert(asked[&number], held(copies));
                 }
             }
@@ -354,7 +354,12 @@ impl World {
         self.ask(server, key, op, level)
     }
 
-    fn last_of(&self, key: usize, read: Option<Vec<crate::history::Seen>>, answers: Vec<Answer>) -> Final {
+    fn last_of(
+        &self,
+        key: usize,
+        read: Option<Vec<crate::history::Seen>>,
+        answers: Vec<ClientAnswer>,
+    ) -> Final {
         let owners = self.record.layout().owners(Slot::of(&self.history.keys[key].name)).len();
         let mut last = Final {
             key,
@@ -368,8 +373,8 @@ impl World {
         };
         for answer in answers {
             match answer {
-                Answer::Read { seen, .. } => last.others.push(seen),
-                Answer::Explained(copies) => last.holdings = held(copies),
+                ClientAnswer::Read { seen, .. } => last.others.push(seen),
+                ClientAnswer::Explained(copies) => last.holdings = held(copies),
                 _ => {}
             }
         }

@@ -15,7 +15,7 @@ impl World {
     /// A member looks for servers that its record names as new, and gives them the record.
     pub fn contact_new_members(&mut self, by: usize) {
         let Some(process) = &self.servers[by].process else { return };
-        let record = Arc::clone(process.chain.newest());
+        let record = Arc::clone(process.layout_log.newest());
         if record.next().is_none() || self.servers[by].member_state != MemberState::Member {
             return;
         }
@@ -53,7 +53,7 @@ impl World {
     fn tell_left(&mut self, server: usize, by: usize) {
         let by = self.servers[by].number;
         match &mut self.servers[server].process {
-            Some(process) if process.chain.has_left() => process.chain.informed(by),
+            Some(process) if process.layout_log.has_left() => process.layout_log.informed(by),
             _ => self.end_membership(server),
         }
     }
@@ -61,7 +61,7 @@ impl World {
     /// Stops a removed server once a majority knows of its removal.
     pub fn end_if_left(&mut self, server: usize) {
         let process = self.servers[server].process.as_ref();
-        if process.is_some_and(|process| process.entering.is_none() && process.chain.may_stop()) {
+        if process.is_some_and(|process| process.entering.is_none() && process.layout_log.may_stop()) {
             self.end_membership(server);
         }
     }

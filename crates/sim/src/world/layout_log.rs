@@ -1,14 +1,14 @@
 //! The layout log on simulated servers: what the control thread does in production.
 
 use crate::{
-    server::{Process, Server, ShardInput},
+    server::{Process, ShardInput, SimServer},
     world::World,
 };
 use clockwise_core::{
     bug::Bug,
     gossip::{ClusterProtocol, ProtocolLevel},
     ids::{Epoch, MemberNumber},
-    layout_log::{ChainOut, LayoutChange, LayoutRecord, Stage, Unfit},
+    layout_log::{InvalidStep, LayoutChange, LayoutLogOut, LayoutRecord, Stage},
     message::ChainMessage,
 };
 use std::{collections::BTreeSet, sync::Arc};
@@ -22,18 +22,20 @@ const STEP_US: u64 = 100_000;
 
 impl World {
     /// A peer has sent a message about layout records.
-    pub fn chain_message(&mut self, server: usize, from: MemberNumber, message: ChainMessage) {
+    pub fn layout_message(&mut self, server: usize, from: MemberNumber, message: ChainMessage) {
         let at_us = self.queue.now_us();
-        let out = self.servers[server]
-            .on_chain(at_us, |chain, now_ms, stored| chain.on_message(from, message, now_ms, stored));
-        self.carry_out_chain(server, out);
+        let out = self.servers[server].on_layout_log(at_us, |layout_log, now_ms, stored| {
+            layout_log.on_message(from, message, now_ms, stored)
+        });
+        self.carry_out_layout_log(server, out);
     }
 
     /// A peer works under a newer layout.
     pub fn told_newer(&mut self, server: usize, from: MemberNumber) {
         let at_us = self.queue.now_us();
-        let out = self.servers[server].on_chain(at_us, |chain, now_ms, _| chain.told_newer(from, now_ms));
-        self.carry_out_chain(server, out);
+        let out = self.servers[server]
+            .on_layout_log(at_us, |layout_log, now_ms, _| layout_log.told_newer(from, now_ms));
+        self.carry_out_layout_log(server, out);
     }
 
     /// A shard has done its part under the record of this epoch.
@@ -45,16 +47,16 @@ impl World {
         *reported += 1;
         if *reported == shards {
             process.gossip.set_ready(epoch);
-            process.chain.reported_ready(number, epoch);
+            process.layout_log.reported_ready(number, epoch);
         }
     }
 
     /// A process has started: resumes a record that an earlier process had begun to enter.
-    pub fn resume_chain(&mut self, server: usize) {
+    pub fn resume_layout_log(&mut self, server: usize) {
         let Some(process) = &self.servers[server].process else { return };
-        if process.record.epoch() > process.chain.newest().epoch() {
+        if process.record.epoch() > process.layout_log.newest().epoch() {
             let records = vec![process.record.encode().into()];
-            self.chain_message(server, MemberNumber(0), ChainMessage::Records(records));
+            self.layout_message(server, MemberNumber(0), ChainMessage::Records(records));
         }
     }
 
@@ -62,7 +64,7 @@ impl World {
     /// new node id.
     pub fn may_start(&mut self, server: usize) -> bool {
         let Some((node, _)) = self.servers[server].lost else { return true };
-        let newest = |server: &Server| Some(Arc::clone(server.process.as_ref()?.chain.newest()));
+        let newest = |server: &SimServer| Some(Arc::clone(server.process.as_ref()?.layout_log.newest()));
         let records: Vec<_> = self.servers.iter().map(newest).collect();
         let knows = |record: &&Arc<LayoutRecord>| record.by_node(node).is_some();
         if let Some(record) = records.iter().flatten().find(knows) {
@@ -78,25 +80,26 @@ impl World {
     }
 
     /// Time passed.
-    pub fn tick_chain(&mut self, server: usize) {
+    pub fn tick_layout_log(&mut self, server: usize) {
         let at_us = self.queue.now_us();
         let entered = self.servers[server].end_to_enter(at_us);
         if self.must(server, entered) == Some(true) {
-            let out = self.servers[server].on_chain(at_us, |chain, _, _| chain.entered());
-            self.carry_out_chain(server, out);
+            let out = self.servers[server].on_layout_log(at_us, |layout_log, _, _| layout_log.entered());
+            self.carry_out_layout_log(server, out);
         }
         if let Some(process) = &mut self.servers[server].process {
-            let Process { chain, gossip, units, .. } = process;
+            let Process { layout_log, gossip, units, .. } = process;
             for (member, epoch) in gossip.reports() {
-                chain.reported_ready(member, epoch);
+                layout_log.reported_ready(member, epoch);
                 units.iter_mut().for_each(|unit| unit.shard.on_report(member, epoch));
             }
             for unit in units {
                 unit.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::CURRENT));
             }
         }
-        let out = self.servers[server].on_chain(at_us, |chain, now_ms, _| chain.on_tick(now_ms));
-        self.carry_out_chain(server, out);
+        let out =
+            self.servers[server].on_layout_log(at_us, |layout_log, now_ms, _| layout_log.on_tick(now_ms));
+        self.carry_out_layout_log(server, out);
         if self.plan.spares > 0 {
             self.contact_new_members(server);
             self.end_if_left(server);
@@ -108,8 +111,8 @@ impl World {
     /// and nearly all its slots move. Or data centres get other numbers of owners.
     pub fn operate(&mut self, server: usize) {
         let Some(process) = &self.servers[server].process else { return };
-        let newest = Arc::clone(process.chain.newest());
-        if process.chain.has_left() {
+        let newest = Arc::clone(process.layout_log.newest());
+        if process.layout_log.has_left() {
             return;
         }
         let ends = self.fault_rng.u8(0..6) == 0;
@@ -130,15 +133,15 @@ impl World {
     }
 
     /// An operator of a server proposes a layout change.
-    pub fn change_layout(&mut self, server: usize, change: LayoutChange) -> Result<(), Unfit> {
+    pub fn change_layout(&mut self, server: usize, change: LayoutChange) -> Result<(), InvalidStep> {
         let at_us = self.queue.now_us();
         let mut told = Ok(());
-        let out = self.servers[server].on_chain(at_us, |chain, now_ms, _| {
-            let proposed = chain.change(change, now_ms);
+        let out = self.servers[server].on_layout_log(at_us, |layout_log, now_ms, _| {
+            let proposed = layout_log.change(change, now_ms);
             told = proposed.as_ref().map(|_| ()).map_err(|why| *why);
             proposed.unwrap_or_default()
         });
-        self.carry_out_chain(server, out);
+        self.carry_out_layout_log(server, out);
         told
     }
 
@@ -151,11 +154,11 @@ impl World {
         let digests = |world: &World| -> BTreeSet<u128> {
             let members = members(world).into_iter();
             let processes = members.filter_map(|at| world.servers[at].process.as_ref());
-            processes.map(|process| process.chain.newest().digest()).collect()
+            processes.map(|process| process.layout_log.newest().digest()).collect()
         };
         let changes = |world: &World| {
             let processes = world.servers.iter().filter_map(|server| server.process.as_ref());
-            processes.map(|process| process.chain.newest()).any(|newest| newest.next().is_some())
+            processes.map(|process| process.layout_log.newest()).any(|newest| newest.next().is_some())
         };
         let lacks = |world: &World| members(world).into_iter().any(|at| world.servers[at].process.is_none());
         let until_us = self.queue.now_us() + AGREE_US;
@@ -170,14 +173,15 @@ impl World {
         }
         if changes(self) && self.broken.is_none() {
             let waits = self.servers.iter().filter_map(|server| server.process.as_ref());
-            let waits: Vec<_> = waits.map(|process| process.chain.waits_for().collect::<Vec<_>>()).collect();
+            let waits: Vec<_> =
+                waits.map(|process| process.layout_log.waits_for().collect::<Vec<_>>()).collect();
             self.broken = Some(format!("the layout still changes long after healing: {waits:?}"));
         }
         let epochs = self.servers.iter().filter_map(|server| Some(server.process.as_ref()?.record.epoch().0));
         self.stats.epochs = epochs.max().unwrap_or_default();
     }
 
-    fn carry_out_chain(&mut self, server: usize, out: ChainOut) {
+    fn carry_out_layout_log(&mut self, server: usize, out: LayoutLogOut) {
         if let Some(vote) = out.vote.filter(|_| self.plan.bug != Bug::VoteNotKept) {
             let saved = self.servers[server].disk.save_vote(&vote);
             self.must(server, saved);

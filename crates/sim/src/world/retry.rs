@@ -2,7 +2,7 @@
 //! is done.
 
 use crate::{
-    client::Answer,
+    client::ClientAnswer,
     clock::WALL_BASE_MS,
     event::Event,
     history::{Operation, What, value_of},
@@ -42,12 +42,12 @@ pub fn change(operation: &Operation, number: u64) -> Op {
 
 impl World {
     /// Repeats a read-modify-write whose outcome is unknown. False if it is not repeated.
-    pub fn repeats(&mut self, client: usize, number: u64, answer: &mut Option<Answer>) -> bool {
+    pub fn repeats(&mut self, client: usize, number: u64, answer: &mut Option<ClientAnswer>) -> bool {
         let operation = &self.history.operations[number as usize];
         let who = &mut self.clients[client];
         let named = matches!(operation.what, What::Append) && token(operation, number).is_some();
-        let is_refusal = matches!(answer, Some(Answer::Rejected(_) | Answer::Refused));
-        let is_unclear = matches!(answer, None | Some(Answer::Unknown | Answer::Broken));
+        let is_refusal = matches!(answer, Some(ClientAnswer::Rejected(_) | ClientAnswer::Refused));
+        let is_unclear = matches!(answer, None | Some(ClientAnswer::Unknown | ClientAnswer::Broken));
         if !named || !(is_unclear || is_refusal && who.tries > 0) {
             return false;
         }

@@ -1,7 +1,7 @@
 //! Runs the clients: chooses what they do next, handles the answers and writes the history.
 
 use crate::{
-    client::{Answer, Context, Own},
+    client::{ClientAnswer, Context, Own},
     event::Event,
     history::{Class, End, Operation, What, Writing, value_of},
     profile::Profile,
@@ -197,7 +197,7 @@ impl World {
     }
 
     /// Delivers an answer to its client. Answers to requests of the run itself go to the inbox.
-    pub fn answer_arrives(&mut self, client: usize, operation: u64, answer: Answer) {
+    pub fn answer_arrives(&mut self, client: usize, operation: u64, answer: ClientAnswer) {
         if client == usize::MAX {
             self.inbox.push((operation, answer));
         } else if self.clients[client].open == Some(operation) {
@@ -212,7 +212,7 @@ impl World {
         }
     }
 
-    fn finish(&mut self, client: usize, number: u64, mut answer: Option<Answer>) {
+    fn finish(&mut self, client: usize, number: u64, mut answer: Option<ClientAnswer>) {
         if self.repeats(client, number, &mut answer) {
             return;
         }
@@ -224,8 +224,10 @@ impl World {
         operation.ended_us = now_us;
         // If this server could not answer, the client tries another one next.
         let unable = match &answer {
-            None | Some(Answer::Refused | Answer::Broken) => true,
-            Some(Answer::Rejected(why)) => !matches!(why, Rejected::TooManySiblings | Rejected::BadRequest),
+            None | Some(ClientAnswer::Refused | ClientAnswer::Broken) => true,
+            Some(ClientAnswer::Rejected(why)) => {
+                !matches!(why, Rejected::TooManySiblings | Rejected::BadRequest)
+            }
             Some(_) => false,
         };
         if unable {
@@ -234,19 +236,19 @@ impl World {
         let write = !matches!(operation.what, What::Read);
         let mut context = None;
         operation.end = match answer {
-            Some(Answer::Read { seen, context: sealed }) => {
+            Some(ClientAnswer::Read { seen, context: sealed }) => {
                 let direct = seen.iter().filter_map(|seen| seen.value).collect();
                 context = sealed.map(|sealed| Context { sealed, direct });
                 // A checked write that came too late gets what is there.
                 if write { End::Rejected } else { End::Read(seen) }
             }
-            Some(Answer::Written { time, context: sealed }) => {
+            Some(ClientAnswer::Written { time, context: sealed }) => {
                 context = sealed.map(|sealed| Context { sealed, direct: vec![number] });
                 End::Written(Some(time))
             }
-            Some(Answer::Changed(list)) => End::Changed(list),
-            Some(Answer::Rejected(_)) if write => End::Rejected,
-            Some(Answer::Refused) => End::Refused,
+            Some(ClientAnswer::Changed(list)) => End::Changed(list),
+            Some(ClientAnswer::Rejected(_)) if write => End::Rejected,
+            Some(ClientAnswer::Refused) => End::Refused,
             _ if write => End::Unknown,
             _ => End::Failed,
         };

@@ -4,9 +4,9 @@ use crate::{
     apps,
     clock::Clock,
     history::append,
-    profile::{Maps, Plan},
+    profile::{Maps, RunPlan},
     random::stream,
-    server::{Server, ServerConfig, storage::Disk},
+    server::{ServerConfig, SimServer, storage::Disk},
     world::layout_log::WEIGHT,
 };
 use clockwise_core::{
@@ -48,7 +48,7 @@ pub fn first_layout(servers: usize, dcs: usize, replicas: u8, rng: &mut Rng) -> 
 }
 
 /// One of the servers: a member with that layout, or one that waits to be added.
-pub fn new_server(plan: &Plan, index: usize, record: &LayoutRecord, rng: &mut Rng) -> Server {
+pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut Rng) -> SimServer {
     let member = record.layout().spec().members.get(index);
     let config = ServerConfig {
         number: MemberNumber(index as u32 + 1),
@@ -71,7 +71,7 @@ pub fn new_server(plan: &Plan, index: usize, record: &LayoutRecord, rng: &mut Rn
     let bound = plan.skew_us as i64;
     clock.jump(rng.i64(-bound..=bound), 0);
     let disk = Disk::new(plan.cold, stream(plan.seed, "disk", index as u64));
-    let mut server = Server::new(config, disk, clock);
+    let mut server = SimServer::new(config, disk, clock);
     if member.is_some() {
         server.init(record).expect("an empty disk takes an identity and a layout");
     }
@@ -79,7 +79,7 @@ pub fn new_server(plan: &Plan, index: usize, record: &LayoutRecord, rng: &mut Rn
 }
 
 /// A routing map with random masters. To compute a real one takes longer than a whole run.
-fn routing_map(plan: &Plan, index: usize) -> Arc<RoutingMap> {
+fn routing_map(plan: &RunPlan, index: usize) -> Arc<RoutingMap> {
     let mut rng = stream(plan.seed, "map", index as u64);
     let slots: Vec<Slot> = Slot::all().collect();
     let row = |slots: &[Slot]| {

@@ -6,13 +6,13 @@ use clockwise_core::{
     request::{Basis, Level, Need, Op},
     version::Record,
 };
-use clockwise_sim::{client::Answer, profile::Plan, server::Stop};
+use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 /// Longer than it takes to compare all cells with both other servers.
 const ROUND_MS: u64 = 8_000;
 
 fn lab(bug: Bug) -> Lab {
-    Lab::planned(Plan { exchange: true, ..Plan::quiet(3, bug) })
+    Lab::planned(RunPlan { exchange: true, ..RunPlan::quiet(3, bug) })
 }
 
 impl Lab {
@@ -20,7 +20,9 @@ impl Lab {
     pub(super) fn records_held(&mut self) -> Vec<Record> {
         let level = Level { need: Need::All, strict: true };
         match self.ask(1, Op::Explain, level, None) {
-            Some(Answer::Explained(held)) => held.into_iter().filter_map(|(_, record)| record).collect(),
+            Some(ClientAnswer::Explained(held)) => {
+                held.into_iter().filter_map(|(_, record)| record).collect()
+            }
             other => panic!("asking what is held ends with {other:?}"),
         }
     }
@@ -48,7 +50,7 @@ fn a_server_that_was_away_gets_writes_and_deletes() {
     lab.wait_ms(100);
     for (key, op) in keys.into_iter().zip([plain(), delete(), plain(), delete()]) {
         lab.use_key(key);
-        assert!(matches!(lab.ask(2, op, QUORUM, None), Some(Answer::Written { .. })));
+        assert!(matches!(lab.ask(2, op, QUORUM, None), Some(ClientAnswer::Written { .. })));
     }
     lab.start(3);
     lab.use_key("a");

@@ -7,7 +7,7 @@ use clockwise_core::{
     request::{Level, Need, Op, Rejected},
     shard::Rmw,
 };
-use clockwise_sim::{client::Answer, profile::Plan, server::Stop};
+use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 const ONE: Level = Level { need: Need::One, strict: false };
 
@@ -16,7 +16,7 @@ fn append() -> Op {
 }
 
 fn lab(rmw: Rmw, bug: Bug) -> Lab {
-    Lab::planned(Plan { rmw, ..Plan::quiet(3, bug) })
+    Lab::planned(RunPlan { rmw, ..RunPlan::quiet(3, bug) })
 }
 
 /// The list in the value of the key, as a strict read sees it.
@@ -32,7 +32,8 @@ fn lost_appends(rmw: Rmw, bug: Bug) -> usize {
         sent.extend([1, 2, 3].map(|server| lab.send(server, append(), ONE, None)));
         lab.wait_ms(1);
     }
-    let done = sent.into_iter().filter(|number| matches!(lab.answer(*number), Some(Answer::Changed(_))));
+    let done =
+        sent.into_iter().filter(|number| matches!(lab.answer(*number), Some(ClientAnswer::Changed(_))));
     let done: Vec<u64> = done.collect();
     assert_eq!(done.len(), 30);
     lab.wait_ms(50);
@@ -52,14 +53,14 @@ fn only_changes_without_a_vote_go_on_without_a_majority() {
     for rmw in [Rmw::Linearizable, Rmw::Available] {
         let mut lab = lab(rmw, Bug::None);
         let first = lab.send(1, append(), ONE, None);
-        assert!(matches!(lab.answer(first), Some(Answer::Changed(_))));
+        assert!(matches!(lab.answer(first), Some(ClientAnswer::Changed(_))));
         lab.stop(2, Stop::Kill);
         lab.stop(3, Stop::Kill);
         lab.wait_ms(5_000);
         let second = lab.send(1, append(), ONE, None);
         match (rmw, lab.answer(second)) {
-            (Rmw::Available, Some(Answer::Changed(list))) => assert_eq!(list, [first, second]),
-            (Rmw::Linearizable, Some(Answer::Rejected(Rejected::NoQuorum { .. }))) => {}
+            (Rmw::Available, Some(ClientAnswer::Changed(list))) => assert_eq!(list, [first, second]),
+            (Rmw::Linearizable, Some(ClientAnswer::Rejected(Rejected::NoQuorum { .. }))) => {}
             (_, other) => panic!("{rmw:?}: {other:?}"),
         }
         lab.start(2);

@@ -5,7 +5,7 @@ use clockwise_core::{
     bug::Bug,
     request::{Level, Need, Op, Rejected},
 };
-use clockwise_sim::{client::Answer, profile::Plan, server::Stop};
+use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 const KEYS: usize = 150;
 const ALL: Level = Level { need: Need::All, strict: true };
@@ -57,12 +57,12 @@ fn flipped_bits_of_one_server_spoil_no_answer() {
             // correct too.
             let alone = Level { need: Need::One, strict: false };
             match lab.ask(2, Op::Get, alone, None) {
-                Some(Answer::Read { seen, .. }) => {
+                Some(ClientAnswer::Read { seen, .. }) => {
                     answered += 1;
                     let values: Vec<_> = seen.iter().filter_map(|it| it.value).collect();
                     assert_eq!(values, [*number], "wrong data of a damaged file");
                 }
-                Some(Answer::Rejected(Rejected::Damaged | Rejected::NoQuorum { .. })) => refused += 1,
+                Some(ClientAnswer::Rejected(Rejected::Damaged | Rejected::NoQuorum { .. })) => refused += 1,
                 other => panic!("{other:?}"),
             }
         }
@@ -77,7 +77,7 @@ fn a_full_disk_refuses_writes_and_delays_nobody() {
     lab.world.servers[1].disk.files.fill(true);
     lab.wait_ms(2_500);
     let end = lab.ask(2, causal(), QUORUM, None);
-    assert!(matches!(end, Some(Answer::Rejected(Rejected::DiskFull))), "{end:?}");
+    assert!(matches!(end, Some(ClientAnswer::Rejected(Rejected::DiskFull))), "{end:?}");
     let (first, context) = lab.put(1, None);
     assert!(lab.values(2, QUORUM).contains(&first), "reads go on");
     lab.world.servers[1].disk.files.fill(false);
@@ -88,7 +88,7 @@ fn a_full_disk_refuses_writes_and_delays_nobody() {
 
 #[test]
 fn a_lost_disk_is_rebuilt_from_the_others_and_no_dot_is_used_twice() {
-    let mut lab = Lab::planned(Plan { exchange: true, ..Plan::quiet(3, Bug::None) });
+    let mut lab = Lab::planned(RunPlan { exchange: true, ..RunPlan::quiet(3, Bug::None) });
     let mut written = Vec::new();
     for number in 0..KEYS {
         lab.use_key(&format!("key-{number}"));
@@ -104,7 +104,7 @@ fn a_lost_disk_is_rebuilt_from_the_others_and_no_dot_is_used_twice() {
         lab.key = written[0].0;
         let alone = lab.ask(3, Op::Get, Level { need: Need::One, strict: true }, None);
         assert!(
-            matches!(&alone, Some(Answer::Read { seen, .. }) if !seen.is_empty()),
+            matches!(&alone, Some(ClientAnswer::Read { seen, .. }) if !seen.is_empty()),
             "others answer: {alone:?}"
         );
         // A blind write there must not get a dot that was used before the disk was lost.
@@ -124,7 +124,7 @@ fn a_lost_disk_is_rebuilt_from_the_others_and_no_dot_is_used_twice() {
 
 #[test]
 fn stand_ins_lose_their_disks() {
-    let mut lab = Lab::planned(Plan { exchange: true, ..Plan::quiet(5, Bug::None) });
+    let mut lab = Lab::planned(RunPlan { exchange: true, ..RunPlan::quiet(5, Bug::None) });
     let owners = lab.owners();
     let others: Vec<usize> = (1..=5).filter(|server| !owners.contains(server)).collect();
     lab.stop(owners[1], Stop::Kill);

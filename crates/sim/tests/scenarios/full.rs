@@ -5,13 +5,13 @@ use clockwise_core::{
     bug::Bug,
     request::{Level, Need},
 };
-use clockwise_sim::{client::Answer, profile::Plan};
+use clockwise_sim::{client::ClientAnswer, profile::RunPlan};
 
 #[test]
 fn a_burst_over_full_links_is_slow_but_completes() {
     // With five servers some writes are forwarded to an owner first.
     for servers in [3, 5] {
-        let mut plan = Plan::quiet(servers, Bug::None);
+        let mut plan = RunPlan::quiet(servers, Bug::None);
         plan.style.budget = 3;
         let mut lab = Lab::planned(plan);
         let writes: Vec<u64> = (0..24)
@@ -23,7 +23,7 @@ fn a_burst_over_full_links_is_slow_but_completes() {
             .collect();
         for number in writes {
             let answer = lab.answer(number);
-            assert!(matches!(answer, Some(Answer::Written { .. })), "{servers} servers: {answer:?}");
+            assert!(matches!(answer, Some(ClientAnswer::Written { .. })), "{servers} servers: {answer:?}");
         }
     }
 }

@@ -7,7 +7,7 @@ use clockwise_core::{
     request::{Basis, Level, Need, Op, Rejected},
     slot::Slot,
 };
-use clockwise_sim::{client::Answer, profile::Plan, server::Stop};
+use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 const ONE: Level = Level { need: Need::One, strict: false };
 const ALL: Level = Level { need: Need::All, strict: true };
@@ -15,18 +15,18 @@ const ALL: Level = Level { need: Need::All, strict: true };
 const COLLECTED_MS: u64 = 28_000;
 
 fn lab(servers: usize, bug: Bug) -> Lab {
-    Lab::planned(Plan { exchange: true, collect: true, ..Plan::quiet(servers, bug) })
+    Lab::planned(RunPlan { exchange: true, collect: true, ..RunPlan::quiet(servers, bug) })
 }
 
 /// Servers that collect, but run no anti-entropy: only GC rounds find differences.
 fn without_exchange(seed: u64, bug: Bug) -> Lab {
-    Lab::planned(Plan { seed, collect: true, ..Plan::quiet(3, bug) })
+    Lab::planned(RunPlan { seed, collect: true, ..RunPlan::quiet(3, bug) })
 }
 
 impl Lab {
     pub(super) fn delete(&mut self, server: usize, level: Level) {
         let end = self.ask(server, Op::Delete { basis: Basis::Plain }, level, None);
-        assert!(matches!(end, Some(Answer::Written { .. })), "{end:?}");
+        assert!(matches!(end, Some(ClientAnswer::Written { .. })), "{end:?}");
     }
 
     /// Records collected by the running processes.
@@ -268,7 +268,7 @@ fn what_expires_is_collected_and_what_does_not_is_kept() {
     for key in keys {
         lab.use_key(key);
         let op = Op::Set { basis: Basis::Plain, value: bytes::Bytes::new(), expires_ms: Some(2_000) };
-        assert!(matches!(lab.ask(1, op, QUORUM, None), Some(Answer::Written { .. })));
+        assert!(matches!(lab.ask(1, op, QUORUM, None), Some(ClientAnswer::Written { .. })));
     }
     lab.use_key("kept");
     let kept = lab.set(2, QUORUM);
@@ -286,7 +286,7 @@ fn an_expiry_is_one_instant_within_the_distance_of_the_clocks() {
     lab.wait_ms(300);
     lab.use_key("ttl");
     let op = Op::Set { basis: Basis::Plain, value: bytes::Bytes::new(), expires_ms: Some(2_000) };
-    assert!(matches!(lab.ask(2, op, QUORUM, None), Some(Answer::Written { .. })));
+    assert!(matches!(lab.ask(2, op, QUORUM, None), Some(ClientAnswer::Written { .. })));
     let hidden = |lab: &mut Lab, server| lab.get(server, QUORUM).0.iter().all(|seen| seen.expired);
     lab.wait_ms(1_400);
     assert_eq!([hidden(&mut lab, 1), hidden(&mut lab, 2)], [false, false]);
@@ -308,7 +308,7 @@ fn full_disks_take_a_delete_and_collect_it() {
     lab.world.servers.iter_mut().for_each(|server| server.disk.files.fill(true));
     lab.wait_ms(2_500);
     let refused = lab.ask(1, super::plain(), QUORUM, None);
-    assert!(matches!(refused, Some(Answer::Rejected(Rejected::DiskFull))), "{refused:?}");
+    assert!(matches!(refused, Some(ClientAnswer::Rejected(Rejected::DiskFull))), "{refused:?}");
     lab.delete(2, QUORUM);
     lab.wait_ms(COLLECTED_MS);
     assert_eq!((lab.collected(), lab.values(3, ALL)), (3, Vec::new()));

@@ -10,7 +10,7 @@ use clockwise_core::{
     slot::Slot,
     version::Token,
 };
-use clockwise_sim::{client::Answer, profile::Plan, server::Stop};
+use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 const ONE: Level = Level { need: Need::One, strict: false };
 
@@ -125,9 +125,9 @@ fn a_delete_through_a_stand_in_that_never_saw_the_key_holds() {
     let delete = Op::Delete { basis: Basis::Plain };
     // At a majority an owner must see what is deleted: it may be a lock.
     let end = lab.ask(others[1], delete.clone(), QUORUM, None);
-    assert!(matches!(end, Some(Answer::Rejected(Rejected::NoQuorum { .. }))), "{end:?}");
+    assert!(matches!(end, Some(ClientAnswer::Rejected(Rejected::NoQuorum { .. }))), "{end:?}");
     let end = lab.ask(others[1], delete, ONE, None);
-    assert!(matches!(end, Some(Answer::Written { .. })), "{end:?}");
+    assert!(matches!(end, Some(ClientAnswer::Written { .. })), "{end:?}");
     lab.start_all(&owners);
     lab.wait_ms(3_000);
     assert_eq!(lab.values(owners[1], STRICT), [0u64; 0]);
@@ -142,7 +142,7 @@ fn a_causal_delete_through_a_stand_in_takes_what_its_context_says() {
     lab.stop_all(&owners, Stop::Power);
     let delete = Op::Delete { basis: Basis::Causal(Token::EMPTY) };
     let end = lab.ask(others[0], delete, QUORUM, Some(&first));
-    assert!(matches!(end, Some(Answer::Written { .. })), "{end:?}");
+    assert!(matches!(end, Some(ClientAnswer::Written { .. })), "{end:?}");
     lab.start_all(&owners);
     lab.wait_ms(3_000);
     assert_eq!(lab.values(owners[2], STRICT), [second]);
@@ -180,7 +180,7 @@ fn links_that_are_cut_and_healed_in_any_order_lose_no_write() {
             cuts.push((a, b, lab.cut(a, b)));
             let through = rng.usize(1..=5);
             let number = lab.send(through, causal(), ONE, None);
-            if let Some(Answer::Written { .. }) = lab.answer(number) {
+            if let Some(ClientAnswer::Written { .. }) = lab.answer(number) {
                 written.push(number);
             }
         }
@@ -214,7 +214,7 @@ fn a_coordinator_that_stands_still_for_a_minute_changes_nothing_afterwards() {
     }
     lab.world.resume(owners[0] - 1);
     lab.wait_ms(3_000);
-    assert!(!matches!(lab.answer(number), Some(Answer::Written { .. })), "long past its time");
+    assert!(!matches!(lab.answer(number), Some(ClientAnswer::Written { .. })), "long past its time");
     let values = lab.values(owners[2], Level { need: Need::All, strict: true });
     assert!(values == [number, later] || values == [later], "{values:?}: beside each other, nothing lost");
 }
@@ -227,7 +227,7 @@ fn a_server_whose_clock_is_an_hour_off_leaves_plain_writes_to_others() {
     let end = lab.ask(owners[0], plain(), QUORUM, None);
     let true_ms = clockwise_sim::clock::WALL_BASE_MS + lab.world.queue.now_us() / 1_000;
     let timely = |time: Hlc| time.wall_ms().abs_diff(true_ms) < 1_000;
-    assert!(matches!(end, Some(Answer::Written { time, .. }) if timely(time)), "{end:?}");
+    assert!(matches!(end, Some(ClientAnswer::Written { time, .. }) if timely(time)), "{end:?}");
     let (_, context) = lab.get(owners[1], STRICT);
     let (first, context) = lab.put(owners[0], Some(&context));
     let (second, _) = lab.put(owners[1], Some(&context));
@@ -246,8 +246,8 @@ fn ten_thousand_siblings_are_refused_and_no_stand_in_holds_more_either() {
     for _ in 0..10_000 {
         let number = lab.send(owners[0], causal(), QUORUM, None);
         match lab.answer(number) {
-            Some(Answer::Written { .. }) => taken.push(number),
-            Some(Answer::Rejected(Rejected::TooManySiblings)) => {}
+            Some(ClientAnswer::Written { .. }) => taken.push(number),
+            Some(ClientAnswer::Rejected(Rejected::TooManySiblings)) => {}
             other => panic!("{other:?}"),
         }
     }
@@ -274,7 +274,7 @@ fn a_replica_with_syncs_of_ten_seconds_delays_no_request() {
 #[test]
 fn a_coordinator_whose_disk_hangs_delays_no_request() {
     // Every lookup must read from disk.
-    let cold = Plan { cold: true, ..Plan::quiet(5, Bug::None) };
+    let cold = RunPlan { cold: true, ..RunPlan::quiet(5, Bug::None) };
     let (mut lab, owners, others) = with_owners(Lab::planned(cold));
     let mut number = lab.set(owners[0], Level { need: Need::All, strict: true });
     // Here a lookup takes seconds. A request may take half a second.
@@ -297,7 +297,7 @@ const MEGABYTE: HintBudget = HintBudget { target_bytes: 1 << 20, total_bytes: 4 
 
 #[test]
 fn more_writes_are_missed_than_there_is_room_for_and_none_is_lost() {
-    let plan = Plan { exchange: true, hints: MEGABYTE, ..Plan::quiet(5, Bug::None) };
+    let plan = RunPlan { exchange: true, hints: MEGABYTE, ..RunPlan::quiet(5, Bug::None) };
     let mut lab = Lab::planned(plan);
     lab.padding = 16 * 1024;
     lab.use_key("{tag}");
@@ -313,7 +313,7 @@ fn more_writes_are_missed_than_there_is_room_for_and_none_is_lost() {
         for number in 0..200 {
             lab.use_key(&format!("{{tag}}{}-{number}", away.len()));
             let number = lab.send(through, causal(), QUORUM, None);
-            if let Some(Answer::Written { .. }) = lab.answer(number) {
+            if let Some(ClientAnswer::Written { .. }) = lab.answer(number) {
                 written.push((lab.key, number));
             }
             // A disk that falls behind would make servers refuse writes too, so let it catch up.

@@ -5,7 +5,7 @@ use clockwise_core::{
     bug::Bug,
     request::{Level, Need, Op},
 };
-use clockwise_sim::{client::Answer, server::Stop};
+use clockwise_sim::{client::ClientAnswer, server::Stop};
 
 fn level(count: u8) -> Level {
     Level { need: Need::Count(count), strict: true }
@@ -66,9 +66,9 @@ fn a_level_is_met_exactly_while_enough_servers_run() {
         lab.wait_ms(100);
         for count in 1..=3 {
             let possible = count <= 3 - stopped;
-            let wrote = matches!(lab.ask(1, plain(), level(count), None), Some(Answer::Written { .. }));
+            let wrote = matches!(lab.ask(1, plain(), level(count), None), Some(ClientAnswer::Written { .. }));
             assert_eq!(wrote, possible, "W={count}, {stopped} stopped");
-            let read = matches!(lab.ask(1, Op::Get, level(count), None), Some(Answer::Read { .. }));
+            let read = matches!(lab.ask(1, Op::Get, level(count), None), Some(ClientAnswer::Read { .. }));
             assert_eq!(read, possible, "R={count}, {stopped} stopped");
         }
     }

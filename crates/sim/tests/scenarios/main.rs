@@ -32,11 +32,11 @@ use clockwise_core::{
     version::{Kind, PrintedClock, Token, Value, Version, print_clock},
 };
 use clockwise_sim::{
-    client::{Answer, Context},
+    client::{ClientAnswer, Context},
     event::Event,
     history::{Class, End, Key, Operation, Seen, What, value_of},
     network::Cut,
-    profile::Plan,
+    profile::RunPlan,
     server::Stop,
     world::World,
 };
@@ -57,10 +57,10 @@ struct Lab {
 impl Lab {
     /// A cluster with all links up, and a key that nobody has used.
     fn new(servers: usize, bug: Bug) -> Lab {
-        Lab::planned(Plan::quiet(servers, bug))
+        Lab::planned(RunPlan::quiet(servers, bug))
     }
 
-    fn planned(plan: Plan) -> Lab {
+    fn planned(plan: RunPlan) -> Lab {
         let mut lab = Lab { world: World::new(plan, false), key: 0, padding: 3 };
         lab.use_key("cart");
         lab.wait_ms(50);
@@ -114,7 +114,7 @@ impl Lab {
     }
 
     /// The answer to an operation, if it comes within a second.
-    fn answer(&mut self, number: u64) -> Option<Answer> {
+    fn answer(&mut self, number: u64) -> Option<ClientAnswer> {
         let until_us = self.world.queue.now_us() + 1_000_000;
         loop {
             if let Some(at) = self.world.inbox.iter().position(|(answered, _)| *answered == number) {
@@ -126,7 +126,13 @@ impl Lab {
         }
     }
 
-    fn ask(&mut self, server: usize, op: Op, level: Level, context: Option<&Context>) -> Option<Answer> {
+    fn ask(
+        &mut self,
+        server: usize,
+        op: Op,
+        level: Level,
+        context: Option<&Context>,
+    ) -> Option<ClientAnswer> {
         let number = self.send(server, op, level, context);
         self.answer(number)
     }
@@ -135,7 +141,7 @@ impl Lab {
     fn put(&mut self, server: usize, context: Option<&Context>) -> (u64, Context) {
         let number = self.send(server, causal(), QUORUM, context);
         match self.answer(number) {
-            Some(Answer::Written { context: Some(sealed), .. }) => {
+            Some(ClientAnswer::Written { context: Some(sealed), .. }) => {
                 (number, Context { sealed, direct: Vec::new() })
             }
             other => panic!("a put through s{server} ends with {other:?}"),
@@ -146,7 +152,7 @@ impl Lab {
     fn set(&mut self, server: usize, level: Level) -> u64 {
         let number = self.send(server, plain(), level, None);
         match self.answer(number) {
-            Some(Answer::Written { .. }) => number,
+            Some(ClientAnswer::Written { .. }) => number,
             other => panic!("a SET through s{server} ends with {other:?}"),
         }
     }
@@ -154,7 +160,7 @@ impl Lab {
     /// `CW.GET`: returns the versions, ordered by the number of their value, and their context.
     fn get(&mut self, server: usize, level: Level) -> (Vec<Seen>, Context) {
         match self.ask(server, Op::Get, level, None) {
-            Some(Answer::Read { mut seen, context: Some(sealed) }) => {
+            Some(ClientAnswer::Read { mut seen, context: Some(sealed) }) => {
                 seen.sort_by_key(|seen| seen.value);
                 (seen, Context { sealed, direct: Vec::new() })
             }
@@ -170,7 +176,7 @@ impl Lab {
     /// An operator of the first server that runs changes the layout to this one. Waits until all servers that run have
     /// completed the change.
     fn change(&mut self, wanted: LayoutSpec, dead: &[usize]) {
-        let runs = |server: &clockwise_sim::server::Server| server.process.is_some();
+        let runs = |server: &clockwise_sim::server::SimServer| server.process.is_some();
         let by = self.world.servers.iter().position(runs).expect("one runs");
         let on = self.world.record.epoch();
         let dead = dead.iter().map(|server| MemberNumber(*server as u32)).collect();
@@ -178,8 +184,8 @@ impl Lab {
         let done = Epoch(on.0 + 3);
         for _ in 0..600 {
             self.wait_ms(100);
-            let newest = |server: &clockwise_sim::server::Server| {
-                server.process.as_ref().is_none_or(|process| process.chain.newest().epoch() == done)
+            let newest = |server: &clockwise_sim::server::SimServer| {
+                server.process.as_ref().is_none_or(|process| process.layout_log.newest().epoch() == done)
             };
             if self.world.servers.iter().all(newest) {
                 return;

@@ -116,7 +116,7 @@ fn a_layout_reaches_a_server_that_missed_it_without_any_request() {
     lab.start(5);
     lab.wait_ms(2_000);
     let mut processes = lab.world.servers.iter().map(|server| server.process.as_ref().expect("it runs"));
-    assert!(processes.all(|process| process.chain.newest().epoch() == Epoch(4)));
+    assert!(processes.all(|process| process.layout_log.newest().epoch() == Epoch(4)));
 }
 
 #[test]

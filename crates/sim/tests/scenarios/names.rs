@@ -2,11 +2,11 @@
 
 use super::{Lab, QUORUM, STRICT, causal};
 use clockwise_core::bug::Bug;
-use clockwise_sim::{client::Answer, profile::Plan, server::Stop};
+use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 /// Returns the outcome of a write that reaches no other server, while an answer to the coordinator's earlier process
 /// arrives.
-fn answered_too_late(bug: Bug) -> Option<Answer> {
+fn answered_too_late(bug: Bug) -> Option<ClientAnswer> {
     let mut lab = Lab::new(3, bug);
     lab.stop(3, Stop::Kill);
     lab.wait_ms(50);
@@ -26,18 +26,18 @@ fn answered_too_late(bug: Bug) -> Option<Answer> {
 #[test]
 fn a_late_answer_to_an_earlier_process_acknowledges_nothing() {
     let end = answered_too_late(Bug::None);
-    assert!(matches!(end, Some(Answer::Unknown | Answer::Rejected(_))), "{end:?}");
+    assert!(matches!(end, Some(ClientAnswer::Unknown | ClientAnswer::Rejected(_))), "{end:?}");
 }
 
 #[test]
 fn if_it_counted_a_write_that_no_other_server_has_would_be_acknowledged() {
     let end = answered_too_late(Bug::OldSessionAccepted);
-    assert!(matches!(end, Some(Answer::Written { .. })), "the bug is caught: {end:?}");
+    assert!(matches!(end, Some(ClientAnswer::Written { .. })), "the bug is caught: {end:?}");
 }
 
 #[test]
 fn a_server_without_a_replica_forwards_from_any_of_its_shards() {
-    let mut plan = Plan::quiet(4, Bug::None);
+    let mut plan = RunPlan::quiet(4, Bug::None);
     plan.shards = vec![3; 4];
     let mut lab = Lab::planned(plan);
     for turn in 0..24 {

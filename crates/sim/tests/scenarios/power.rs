@@ -3,7 +3,7 @@
 use super::{Lab, QUORUM, STRICT, causal};
 use clockwise_core::{bug::Bug, limits::HLC_RESERVE_MS};
 use clockwise_sim::{
-    client::{Answer, Context},
+    client::{ClientAnswer, Context},
     server::Stop,
 };
 
@@ -44,7 +44,7 @@ fn a_write_with_the_context_of_a_forgotten_one_replaces_it() {
 #[test]
 fn with_an_incarnation_that_is_not_durable_a_write_would_be_lost() {
     let lose = |seed| {
-        let mut plan = clockwise_sim::profile::Plan::quiet(3, Bug::IncarnationNotDurable);
+        let mut plan = clockwise_sim::profile::RunPlan::quiet(3, Bug::IncarnationNotDurable);
         plan.seed = seed;
         let mut lab = Lab::planned(plan);
         let (first, _) = lost_at_home(&mut lab);
@@ -77,6 +77,6 @@ fn restarts_do_not_push_the_clock_ahead() {
     let at_us = lab.world.queue.now_us();
     let truth_ms = lab.world.servers[0].clock.now(at_us).wall_ms;
     let end = lab.ask(1, causal(), QUORUM, None);
-    let Some(Answer::Written { time, .. }) = end else { panic!("{end:?}") };
+    let Some(ClientAnswer::Written { time, .. }) = end else { panic!("{end:?}") };
     assert!(time.wall_ms() < truth_ms + 2 * HLC_RESERVE_MS, "{} ms ahead", time.wall_ms() - truth_ms);
 }

@@ -6,7 +6,7 @@ use clockwise_core::{
     bug::Bug,
     request::{Level, Need, Op},
 };
-use clockwise_sim::{client::Answer, profile::Plan, server::Stop};
+use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 /// Longer than it takes to compare all cells with both other servers, and to rebuild all slots.
 const LONG_MS: u64 = 24_000;
@@ -16,7 +16,7 @@ const ALL: Level = Level { need: Need::All, strict: true };
 const KEYS: [&str; 5] = ["{tag}a", "{tag}b", "{tag}c", "{tag}d", "{tag}e"];
 
 fn lab(bug: Bug) -> Lab {
-    Lab::planned(Plan { exchange: true, ..Plan::quiet(3, bug) })
+    Lab::planned(RunPlan { exchange: true, ..RunPlan::quiet(3, bug) })
 }
 
 impl Lab {
@@ -110,10 +110,10 @@ fn a_blind_put_over_a_damaged_record_does_not_see_the_older_one() {
     // The put is the first operation that finds the damage.
     lab.use_key(KEYS[0]);
     let put = lab.send(3, causal(), QUORUM, None);
-    let taken = matches!(lab.answer(put), Some(Answer::Written { .. }));
+    let taken = matches!(lab.answer(put), Some(ClientAnswer::Written { .. }));
     for (key, newest) in KEYS.into_iter().zip(newest) {
         lab.use_key(key);
-        if let Some(Answer::Read { seen, .. }) = lab.ask(3, Op::Get, ALONE, None) {
+        if let Some(ClientAnswer::Read { seen, .. }) = lab.ask(3, Op::Get, ALONE, None) {
             let seen: Vec<u64> = seen.iter().filter_map(|seen| seen.value).collect();
             assert!(seen.contains(&newest) && seen.iter().all(|seen| [newest, put].contains(seen)));
         }
@@ -202,7 +202,7 @@ fn a_slot_that_is_being_rebuilt_does_not_answer_reads() {
         assert!(lab.slots_to_rebuild(3) > 0, "s2 is awaited");
         lab.use_key(KEYS[1]);
         // Two of three owners answer only if the one that is being rebuilt counts.
-        let answered = matches!(lab.ask(1, Op::Get, STRICT, None), Some(Answer::Read { .. }));
+        let answered = matches!(lab.ask(1, Op::Get, STRICT, None), Some(ClientAnswer::Read { .. }));
         assert_eq!(answered, !right, "{bug:?}");
         lab.start(2);
         lab.wait_ms(LONG_MS);
@@ -270,7 +270,7 @@ fn two_owners_are_damaged_in_the_same_slot() {
         lab.use_key(key);
         assert_eq!(lab.values(3, STRICT), [last]);
     }
-    if matches!(during, Some(Answer::Written { .. })) {
+    if matches!(during, Some(ClientAnswer::Written { .. })) {
         lab.use_key("{tag}meanwhile");
         assert_eq!(lab.values(2, STRICT), [number]);
     }
@@ -293,7 +293,7 @@ fn one_is_damaged_while_another_is_away() {
     // Writes at a majority continue: s1 and the buffer of s3 acknowledge them.
     lab.use_key(KEYS[2]);
     let end = lab.ask(1, plain(), QUORUM, None);
-    assert!(matches!(end, Some(Answer::Written { .. })), "{end:?}");
+    assert!(matches!(end, Some(ClientAnswer::Written { .. })), "{end:?}");
     lab.start(2);
     lab.wait_ms(LONG_MS);
     lab.is_rebuilt();

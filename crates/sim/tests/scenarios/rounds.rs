@@ -2,7 +2,7 @@
 
 use super::{Lab, QUORUM, STRICT, plain};
 use clockwise_core::{bug::Bug, request::Level};
-use clockwise_sim::{client::Answer, profile::Plan};
+use clockwise_sim::{client::ClientAnswer, profile::RunPlan};
 
 /// Sends a `SET` through s1, whose clock is ahead, while no message from s1 reaches s2. Then sends a `SET` through s2.
 /// Returns both writes and the values that are read afterwards.
@@ -58,7 +58,10 @@ fn a_second_round_does_not_bring_back_what_was_overwritten() {
         first_read == [last] || first_read == [heir] || first_read == [beaten],
         "{first_read:?} {ends:?}"
     );
-    assert!(ends.iter().all(|end| matches!(end, Some(Answer::Written { .. } | Answer::Unknown))), "{ends:?}");
+    assert!(
+        ends.iter().all(|end| matches!(end, Some(ClientAnswer::Written { .. } | ClientAnswer::Unknown))),
+        "{ends:?}"
+    );
     for server in 1..=3 {
         assert_eq!(lab.values(server, STRICT), first_read);
     }
@@ -74,7 +77,7 @@ fn a_strict_write_needs_no_second_round() {
 /// concurrent write through s1, whose clock is ahead, completes and is read. Then the first write continues. Returns
 /// the two values, and the results of three strict reads, one after the other.
 fn read_between_the_rounds(bug: Bug) -> (u64, u64, [Vec<u64>; 3]) {
-    let mut lab = Lab::planned(Plan { replicas: 5, ..Plan::quiet(5, bug) });
+    let mut lab = Lab::planned(RunPlan { replicas: 5, ..RunPlan::quiet(5, bug) });
     lab.skew_ms(1, 250);
     lab.skew_ms(2, -240);
     let to_first = lab.cut(2, 1);
@@ -86,12 +89,12 @@ fn read_between_the_rounds(bug: Bug) -> (u64, u64, [Vec<u64>; 3]) {
     let before = lab.values(3, STRICT);
     let number = lab.send(1, plain(), STRICT, None);
     lab.heal(3, 1, asked);
-    assert!(matches!(lab.answer(number), Some(Answer::Written { .. })));
+    assert!(matches!(lab.answer(number), Some(ClientAnswer::Written { .. })));
     let between = lab.values(3, STRICT);
     lab.heal(2, 1, to_first);
     lab.heal(1, 2, from_first);
     lab.wait_ms(20);
-    assert!(matches!(lab.answer(slow), Some(Answer::Written { .. })));
+    assert!(matches!(lab.answer(slow), Some(ClientAnswer::Written { .. })));
     let after = lab.values(3, STRICT);
     for (server, cut) in [4, 5].into_iter().zip(acks) {
         lab.heal(server, 2, cut);

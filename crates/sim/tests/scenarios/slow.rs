@@ -7,7 +7,7 @@ use clockwise_core::{
     limits::{PING_MS, SLOW_MS, SPARED_MS},
     request::{Level, Need, Op},
 };
-use clockwise_sim::{client::Answer, history::value_of, server::ProcessState};
+use clockwise_sim::{client::ClientAnswer, history::value_of, server::ProcessState};
 use std::collections::BTreeMap;
 
 /// How long the slow server needs for a message, in microseconds. A real one needs less than 50. So it cannot keep up with
@@ -52,8 +52,10 @@ fn latencies(lab: &mut Lab, level: Level, op: &dyn Fn(u64) -> Op) -> Vec<u64> {
             let at = open.iter().position(|(number, ..)| *number == answered).expect("it was asked");
             let (_, number, began_us, is_behind) = open.swap_remove(at);
             if number >= NOTICED_MS && !is_behind {
-                let done =
-                    matches!(answer, Answer::Written { .. } | Answer::Read { .. } | Answer::Changed(_));
+                let done = matches!(
+                    answer,
+                    ClientAnswer::Written { .. } | ClientAnswer::Read { .. } | ClientAnswer::Changed(_)
+                );
                 assert!(done, "request {number}: {answer:?}");
                 took.push((lab.world.queue.now_us() - began_us) / 1_000);
             }
@@ -111,7 +113,7 @@ fn longest_read(servers: usize, level: Level, pause_ms: u64) -> u64 {
         }
         lab.wait_ms(1);
         for (number, answer) in std::mem::take(&mut lab.world.inbox) {
-            assert!(matches!(&answer, Answer::Read { seen, .. } if seen.len() == 1), "{answer:?}");
+            assert!(matches!(&answer, ClientAnswer::Read { seen, .. } if seen.len() == 1), "{answer:?}");
             longest = longest.max(now_ms + 1 - asked_ms.remove(&number).expect("it was asked"));
         }
     }

@@ -2,7 +2,7 @@
 
 use super::{Lab, QUORUM, STRICT, plain};
 use clockwise_core::{bug::Bug, request::Op};
-use clockwise_sim::{client::Answer, server::Stop};
+use clockwise_sim::{client::ClientAnswer, server::Stop};
 
 /// Stops all servers, starts all but `stay_down` of them, and immediately sends requests to each running one.
 fn all_start(servers: usize, stay_down: usize, seeds: u64) {
@@ -17,8 +17,8 @@ fn all_start(servers: usize, stay_down: usize, seeds: u64) {
             let write = lab.send(server, plain(), STRICT, None);
             let read = lab.send(server, Op::Get, QUORUM, None);
             let (write, read) = (lab.answer(write), lab.answer(read));
-            assert!(matches!(write, Some(Answer::Written { .. })), "s{server} of {servers}: {write:?}");
-            assert!(matches!(read, Some(Answer::Read { .. })), "s{server} of {servers}: {read:?}");
+            assert!(matches!(write, Some(ClientAnswer::Written { .. })), "s{server} of {servers}: {write:?}");
+            assert!(matches!(read, Some(ClientAnswer::Read { .. })), "s{server} of {servers}: {read:?}");
         }
     }
 }

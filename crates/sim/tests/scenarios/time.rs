@@ -9,14 +9,14 @@ use clockwise_core::{
     request::{Basis, Level, Need, Op},
     timekeeper::Standing,
 };
-use clockwise_sim::{client::Answer, profile::Plan, server::Stop};
+use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 
 const HOUR_MS: i64 = 3_600_000;
 const ALL: Level = Level { need: Need::All, strict: true };
 
 /// Servers that also run anti-entropy and collect, as in production.
 fn lab(servers: usize) -> Lab {
-    let plan = Plan { exchange: true, collect: true, ..Plan::quiet(servers, Bug::None) };
+    let plan = RunPlan { exchange: true, collect: true, ..RunPlan::quiet(servers, Bug::None) };
     let mut lab = Lab::planned(plan);
     lab.wait_ms(500);
     lab
@@ -38,7 +38,7 @@ impl Lab {
         self.use_key(name);
         let op = Op::Set { basis: Basis::Plain, value: Bytes::new(), expires_ms: Some(ttl_ms) };
         let end = self.ask(server, op, QUORUM, None);
-        assert!(matches!(end, Some(Answer::Written { .. })), "{name} through s{server}: {end:?}");
+        assert!(matches!(end, Some(ClientAnswer::Written { .. })), "{name} through s{server}: {end:?}");
     }
 
     /// Whether clients of a server see the key's value.
@@ -239,7 +239,7 @@ fn a_machine_that_was_suspended_finds_the_time_of_the_others() {
     assert!(!lab.shows(3), "what has expired meanwhile is gone there too");
     lab.use_key("cart");
     let old = lab.ask(3, causal(), QUORUM, None);
-    assert!(matches!(old, Some(Answer::Written { .. })));
+    assert!(matches!(old, Some(ClientAnswer::Written { .. })));
     let end = lab.ask(3, plain(), QUORUM, None);
-    assert!(matches!(end, Some(Answer::Written { .. })));
+    assert!(matches!(end, Some(ClientAnswer::Written { .. })));
 }

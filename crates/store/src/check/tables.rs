@@ -1,16 +1,21 @@
 //! Checks one table: every block, and every entry against the order of keys, the properties and the Bloom filter.
 
-use super::{Report, What};
+use super::{CheckReport, What};
 use crate::{
     damage::SlotRange,
     disk::Disk,
     error::OpenError,
-    table::{self, Broken, Guess, KeyRef, Table, TableInfo, Value},
+    table::{self, Broken, Guess, KeyRef, Table, TableInfo, TableValue},
 };
 use clockwise_core::storage::LoadError;
 use std::{io, sync::Arc};
 
-pub(super) fn check(disk: &dyn Disk, cell: u16, info: &TableInfo, report: &mut Report) -> io::Result<()> {
+pub(super) fn check(
+    disk: &dyn Disk,
+    cell: u16,
+    info: &TableInfo,
+    report: &mut CheckReport,
+) -> io::Result<()> {
     report.tables += 1;
     report.table_bytes += info.file_bytes;
     let path = table::path(cell, info.number);
@@ -57,15 +62,16 @@ pub(super) fn check(disk: &dyn Disk, cell: u16, info: &TableInfo, report: &mut R
 }
 
 /// What is wrong with the entries up to the first damaged block. `whole` says that no block is damaged.
-fn entries(table: &Arc<Table>, cell: u16, whole: bool, report: &mut Report) -> Option<&'static str> {
+fn entries(table: &Arc<Table>, cell: u16, whole: bool, report: &mut CheckReport) -> Option<&'static str> {
     let info = table.info();
     let (mut entries, mut forgotten, mut raw_bytes) = (0, 0, 0);
     let mut before: Option<Vec<u8>> = None;
     let mut wrong = None;
     let ended = each(table, |stored, value| {
         entries += 1;
-        forgotten += u64::from(*value == Value::Forgotten);
-        raw_bytes += (stored.len() + if let Value::Record(record) = value { record.len() } else { 0 }) as u64;
+        forgotten += u64::from(*value == TableValue::Forgotten);
+        raw_bytes +=
+            (stored.len() + if let TableValue::Record(record) = value { record.len() } else { 0 }) as u64;
         wrong = wrong.or(wrong_with(table, cell, before.as_deref(), stored));
         match &mut before {
             Some(before) => {
@@ -110,7 +116,7 @@ fn wrong_with(table: &Table, cell: u16, before: Option<&[u8]>, stored: &[u8]) ->
 }
 
 /// Calls back with every entry, in order, up to the first block that cannot be read.
-fn each(table: &Arc<Table>, mut entry: impl FnMut(&[u8], &Value)) -> Result<(), LoadError> {
+fn each(table: &Arc<Table>, mut entry: impl FnMut(&[u8], &TableValue)) -> Result<(), LoadError> {
     let (mut stream, mut key) = (table.stream(), Vec::new());
     while let Some(value) = stream.next(&mut key)? {
         entry(&key, &value);

@@ -27,7 +27,7 @@ use super::{Engine, memtable};
 use crate::{
     engine::job::{Job, ReadDone, ReadJob, Work},
     limits::READS_BEGUN,
-    table::{self, Guess, KeyRef, Place, Value},
+    table::{self, Guess, KeyRef, Place, TableValue},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -126,13 +126,13 @@ impl Engine {
             probe.tables_read = probe.tables_read.saturating_add(1);
             let block_bytes = bytes.len();
             match table::find_in_block(bytes, key, hash) {
-                Ok(Some(Value::Record(record))) => {
+                Ok(Some(TableValue::Record(record))) => {
                     if self.cache.takes_record(key, &record, block_bytes) {
                         self.cache.insert_record(record_hash, key, &record, cell.stage);
                     }
                     return Search::Answer(Some(record), probe);
                 }
-                Ok(Some(Value::Forgotten)) => return Search::Answer(None, probe),
+                Ok(Some(TableValue::Forgotten)) => return Search::Answer(None, probe),
                 Ok(None) => self.stats.bloom_false += 1,
                 // The job finds the same damage and reports it.
                 Err(_) => return Search::Disk(unread(Some(block)), probe),

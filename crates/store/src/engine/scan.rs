@@ -12,7 +12,7 @@ use super::{
 use crate::{
     damage::SlotRange,
     drops::Drops,
-    table::{Entries, KeyRef, Merge, MergeError, Stream, Table, Value},
+    table::{Entries, KeyRef, Merge, MergeError, Stream, Table, TableValue},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -46,7 +46,7 @@ pub struct Scanned {
 }
 
 /// An entry of a memtable: stored key and value.
-type Head = (Vec<u8>, Value);
+type Head = (Vec<u8>, TableValue);
 
 /// Where entries come from.
 enum ScanSource {
@@ -159,7 +159,10 @@ fn copied(memtable: &Memtable, range: &ScanRange) -> Vec<Head> {
     let mut copies = Copies::default();
     let head = |entry: MemtableEntry<'_>| {
         let key = entry.key();
-        (stored(key.slot, key.key), entry.owned_record(&mut copies).map_or(Value::Forgotten, Value::Record))
+        (
+            stored(key.slot, key.key),
+            entry.owned_record(&mut copies).map_or(TableValue::Forgotten, TableValue::Record),
+        )
     };
     match range.only_slot() {
         Some(slot) => memtable.of_slot(slot).filter(in_range).map(head).collect(),
@@ -197,7 +200,7 @@ impl ScanSource {
         *self = ScanSource::Sorted(heads.into_iter());
     }
 
-    fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<Value>, LoadError> {
+    fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError> {
         Ok(match self {
             ScanSource::Copied(_) | ScanSource::Closed(_) => None,
             ScanSource::Table(stream) => stream.next(key)?,
@@ -210,7 +213,7 @@ impl ScanSource {
 }
 
 impl Entries for Input {
-    fn next(&mut self, stored: &mut Vec<u8>) -> Result<Option<Value>, LoadError> {
+    fn next(&mut self, stored: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError> {
         let Bounds { range, drops } = &*self.bounds;
         loop {
             let Some(value) = self.source.next(stored)? else { return Ok(None) };
@@ -280,7 +283,7 @@ impl Scan {
         };
         while limit.bytes > 0 && limit.records > 0 {
             let Some(next) = merge.next_entry()? else { return Ok(false) };
-            if let (Value::Record(record), Some(key)) = (next.value, KeyRef::parse(next.key)) {
+            if let (TableValue::Record(record), Some(key)) = (next.value, KeyRef::parse(next.key)) {
                 limit.bytes = limit.bytes.saturating_sub(next.key.len() + record.len());
                 limit.records -= 1;
                 page.push(Scanned { slot: key.slot, key: Bytes::copy_from_slice(key.key), record });

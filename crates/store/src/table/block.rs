@@ -20,7 +20,7 @@ pub(super) use builder::BlockBuilder;
 
 /// What a table says about a key that it contains.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Value {
+pub enum TableValue {
     /// Its record.
     Record(Bytes),
     /// The key has no record, whatever older tables say.
@@ -179,21 +179,21 @@ impl EntryKey<'_> {
         out.extend_from_slice(self.rest);
     }
 
-    fn value(&self, block: &Bytes) -> Value {
+    fn value(&self, block: &Bytes) -> TableValue {
         if self.forgotten {
-            Value::Forgotten
+            TableValue::Forgotten
         } else {
-            Value::Record(block.slice(self.record.0..self.record.1))
+            TableValue::Record(block.slice(self.record.0..self.record.1))
         }
     }
 }
 
 /// Searches a block for a key. `Ok(None)` if it is not there. `hash` must be the key's [`super::hash`].
 #[inline]
-pub fn find_in_block(block: &Bytes, key: KeyRef<'_>, hash: u64) -> Result<Option<Value>, LoadError> {
+pub fn find_in_block(block: &Bytes, key: KeyRef<'_>, hash: u64) -> Result<Option<TableValue>, LoadError> {
     let shape = Shape::of(block)?;
     let wanted = tag(hash);
-    let look = |entry: usize| -> Result<Option<Value>, Malformed> {
+    let look = |entry: usize| -> Result<Option<TableValue>, Malformed> {
         let found = shape.key(entry)?;
         Ok(found.is(key).then(|| found.value(block)))
     };
@@ -221,7 +221,11 @@ pub fn find_in_block(block: &Bytes, key: KeyRef<'_>, hash: u64) -> Result<Option
 }
 
 /// The value of the entry with this number; `None` behind the last one. Its stored key replaces the contents of `key`.
-pub(super) fn entry(block: &Bytes, number: usize, key: &mut Vec<u8>) -> Result<Option<Value>, Malformed> {
+pub(super) fn entry(
+    block: &Bytes,
+    number: usize,
+    key: &mut Vec<u8>,
+) -> Result<Option<TableValue>, Malformed> {
     let shape = Shape::of(block)?;
     if number >= shape.count {
         return Ok(None);

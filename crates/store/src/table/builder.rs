@@ -2,7 +2,7 @@
 //! name is not: the caller must sync the folder. After an error the file is useless.
 
 use super::{
-    FOOTER_BYTES, KeyRef, Properties, Span, Table, TableBody, TableInfo, VERSION,
+    FOOTER_BYTES, KeyRef, LsnSpan, Properties, Table, TableBody, TableInfo, VERSION,
     block::BlockBuilder,
     bloom::BloomBuilder,
     compress::Compressor,
@@ -206,7 +206,7 @@ impl Builder {
     }
 
     /// Completes and syncs the table, which must not be empty.
-    pub fn finish(mut self, span: Span) -> io::Result<Table> {
+    pub fn finish(mut self, span: LsnSpan) -> io::Result<Table> {
         assert!(!self.is_empty(), "a table has entries");
         if !self.block.is_empty() {
             self.end_block()?;

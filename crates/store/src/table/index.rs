@@ -170,7 +170,7 @@ impl Partitioned {
         let mut blocks = Vec::with_capacity(block::count(raw)?);
         let mut fence = Vec::new();
         while let Some(value) = block::entry(raw, blocks.len(), &mut fence)? {
-            let block::Value::Record(value) = value else { return Err(Malformed) };
+            let block::TableValue::Record(value) = value else { return Err(Malformed) };
             blocks.push((fence.clone(), self.block(partition, blocks.len(), &value)?));
         }
         Ok(blocks)

@@ -2,13 +2,13 @@
 //! tables and memtables, and are known only as [`Entries`]. After an error a merge can only continue behind the damage,
 //! with [`Merge::skip_damage`].
 
-use super::Value;
+use super::TableValue;
 use clockwise_core::storage::LoadError;
 
 /// Entries in the order of their keys, with each key once.
 pub trait Entries {
     /// The value of the next entry; `None` behind the last one. Its stored key replaces the contents of `key`.
-    fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<Value>, LoadError>;
+    fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError>;
 
     /// Continues behind the damage at which [`Entries::next`] stopped. Returns a stored key: entries before it may be
     /// lost.
@@ -32,7 +32,7 @@ pub struct Merged<'a> {
     /// The stored key.
     pub key: &'a [u8],
     /// The value of the key in that input.
-    pub value: Value,
+    pub value: TableValue,
 }
 
 /// A merge. It has the next entry of each input, beginning with the newest input.
@@ -49,7 +49,7 @@ struct Input<E> {
     /// The stored key of the next entry.
     key: Vec<u8>,
     /// The value of the next entry; `None` behind the last one.
-    value: Option<Value>,
+    value: Option<TableValue>,
 }
 
 impl<E: Entries> Merge<E> {

@@ -16,17 +16,17 @@ use clockwise_core::{
 
 /// The positions between which the entries of a table were written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Span {
+pub struct LsnSpan {
     /// No entry was written before this position; 0 if that is not known.
     pub oldest: Lsn,
     /// No entry was written after this position.
     pub newest: Lsn,
 }
 
-impl Span {
+impl LsnSpan {
     /// The smallest span that includes both.
-    pub fn join(self, other: Span) -> Span {
-        Span { oldest: self.oldest.min(other.oldest), newest: self.newest.max(other.newest) }
+    pub fn join(self, other: LsnSpan) -> LsnSpan {
+        LsnSpan { oldest: self.oldest.min(other.oldest), newest: self.newest.max(other.newest) }
     }
 }
 

@@ -2,7 +2,7 @@
 //! does not use the cache. Every block is verified. At a damaged block the stream returns an error, after all entries
 //! before it; then the block can be skipped.
 
-use super::{Entries, KeyRef, Place, Table, Value, block, index::Index};
+use super::{Entries, KeyRef, Place, Table, TableValue, block, index::Index};
 use crate::{drops::Drops, limits::STREAM_BYTES};
 use bytes::Bytes;
 use clockwise_core::{slot::Slot, storage::LoadError};
@@ -133,7 +133,7 @@ impl Places {
 }
 
 impl Entries for Stream {
-    fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<Value>, LoadError> {
+    fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError> {
         Stream::next(self, key)
     }
 
@@ -181,7 +181,7 @@ impl Stream {
     }
 
     /// See [`Entries::next`].
-    pub fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<Value>, LoadError> {
+    pub fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError> {
         if let Some(from) = self.from.take() {
             let result = self.seek(&from);
             if result.is_err() {

@@ -2,7 +2,7 @@
 
 use super::{
     HEADER_BYTES, KeyRef, Place, Properties, TableInfo,
-    block::{self, BlockBuilder, Value, find_in_block},
+    block::{self, BlockBuilder, TableValue, find_in_block},
     compress::{self, Compressor},
     fences::{Fences, between},
     hash,
@@ -57,8 +57,8 @@ fn build(entries: &Entries) -> Bytes {
     Bytes::copy_from_slice(builder.finish())
 }
 
-fn value_of(entry: &Option<Vec<u8>>) -> Value {
-    entry.as_ref().map_or(Value::Forgotten, |record| Value::Record(Bytes::copy_from_slice(record)))
+fn value_of(entry: &Option<Vec<u8>>) -> TableValue {
+    entry.as_ref().map_or(TableValue::Forgotten, |record| TableValue::Record(Bytes::copy_from_slice(record)))
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn keys_with_one_tag_are_told_apart() {
         }
         let block = Bytes::copy_from_slice(builder.finish());
         for key in &keys {
-            let expected = Value::Record(Bytes::copy_from_slice(key));
+            let expected = TableValue::Record(Bytes::copy_from_slice(key));
             assert_eq!(find_in_block(&block, parse(key), 7 << 48), Ok(Some(expected)));
             // Another tag that differs in few bits is not taken for the wanted one.
             assert_eq!(find_in_block(&block, parse(key), 8 << 48), Ok(None));

@@ -7,20 +7,20 @@ use crate::{
 use clockwise_core::slot::Slot;
 use clockwise_store::{
     Options, SimDisk, SlotRange,
-    check::{Report, What, check},
+    check::{CheckReport, What, check},
     disk::Loss,
     meta,
 };
 use std::sync::Arc;
 
-fn look_through(disk: &SimDisk) -> Report {
+fn look_through(disk: &SimDisk) -> CheckReport {
     let before = disk.mutation_count();
     let report = check(disk).expect("the disk answers");
     assert_eq!(disk.mutation_count(), before, "nothing is changed");
     report
 }
 
-fn names(report: &Report) -> Vec<(&str, What)> {
+fn names(report: &CheckReport) -> Vec<(&str, What)> {
     report.damage.iter().map(|finding| (&*finding.path, finding.what)).collect()
 }
 

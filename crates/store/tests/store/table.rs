@@ -4,7 +4,9 @@ use bytes::Bytes;
 use clockwise_core::{ids::Lsn, slot::Slot, storage::LoadError};
 use clockwise_store::{
     Compression, Disk, SimDisk,
-    table::{self, Builder, BuilderOptions, Guess, KeyRef, Merge, Place, Span, Table, TableInfo, Value},
+    table::{
+        self, Builder, BuilderOptions, Guess, KeyRef, LsnSpan, Merge, Place, Table, TableInfo, TableValue,
+    },
 };
 use fastrand::Rng;
 use std::{
@@ -16,7 +18,7 @@ use std::{
 const CELL: u16 = 3;
 
 type Entries = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
-type Found = Vec<(Vec<u8>, Value)>;
+type Found = Vec<(Vec<u8>, TableValue)>;
 
 fn stored(slot: u16, key: &str) -> Vec<u8> {
     let mut out = Vec::new();
@@ -66,7 +68,7 @@ fn write(disk: &SimDisk, number: u64, entries: &Entries, options: BuilderOptions
     for (key, value) in entries {
         builder.add(key, value.as_deref()).expect("no fault");
     }
-    let span = Span { oldest: Lsn(10), newest: Lsn(20) };
+    let span = LsnSpan { oldest: Lsn(10), newest: Lsn(20) };
     Arc::new(builder.finish(span).expect("no fault"))
 }
 
@@ -74,11 +76,11 @@ fn reopen(disk: &SimDisk, info: &TableInfo) -> Arc<Table> {
     Arc::new(table::open(disk, CELL, info.clone()).expect("no fault"))
 }
 
-fn value_of(entry: &Option<Vec<u8>>) -> Value {
-    entry.as_ref().map_or(Value::Forgotten, |record| Value::Record(Bytes::copy_from_slice(record)))
+fn value_of(entry: &Option<Vec<u8>>) -> TableValue {
+    entry.as_ref().map_or(TableValue::Forgotten, |record| TableValue::Record(Bytes::copy_from_slice(record)))
 }
 
-fn find(table: &Table, stored: &[u8]) -> Result<Option<Value>, LoadError> {
+fn find(table: &Table, stored: &[u8]) -> Result<Option<TableValue>, LoadError> {
     let key = parse(stored);
     let hash = table::hash(key);
     let block = match table.guess(key, hash) {
@@ -154,7 +156,7 @@ fn a_table_knows_what_is_in_it() {
     let lengths =
         || entries.values().flatten().map(|record| record.len() as u64).filter(|length| *length > 0);
     assert_eq!(properties.times, lengths().min().zip(lengths().max()));
-    assert_eq!(table.span(), Span { oldest: Lsn(10), newest: Lsn(20) });
+    assert_eq!(table.span(), LsnSpan { oldest: Lsn(10), newest: Lsn(20) });
     assert!(properties.blocks > 300 && properties.partitions > 1, "{properties:?}");
     assert!(properties.block_bytes > properties.stored_bytes && properties.stored_bytes < info.file_bytes);
     assert!(properties.kinds & 1 << 2 != 0 && properties.kinds & 1 << 1 == 0, "zstd and plain, no LZ4");

@@ -7,7 +7,7 @@ use super::{
 use crate::limits::GOSSIP_BODY_BYTES;
 use alloc::vec::Vec;
 use clockwise_core::{
-    gossip::{Beat, Contents, Entry, GossipMessage, Mark, Suspicion},
+    gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
     ids::{Epoch, MemberNumber},
     layout::Addresses,
     limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS},
@@ -36,16 +36,16 @@ type Items<F> = List<F, GOSSIP_BODY_BYTES>;
 
 variants! {
     GossipMessage {
-        0 => Digest { marks: Items<Mark> },
-        1 => News { marks: Items<Mark>, entries: Items<Entry>, wants: Items<MemberNumber> },
-        2 => Entries { entries: Items<Entry> },
+        0 => Digest { marks: Items<MemberProgress> },
+        1 => News { marks: Items<MemberProgress>, entries: Items<GossipEntry>, wants: Items<MemberNumber> },
+        2 => Entries { entries: Items<GossipEntry> },
     }
 }
 
-fields! { Mark { member: MemberNumber, beat: Beat, held: u64 } }
-fields! { Entry { member: MemberNumber, written: Beat, contents: Contents } }
+fields! { MemberProgress { member: MemberNumber, beat: Beat, held: u64 } }
+fields! { GossipEntry { member: MemberNumber, written: Beat, contents: GossipState } }
 fields! {
-    Contents {
+    GossipState {
         epoch: Epoch,
         layout: Fixed<u64>,
         load: List<u64, GOSSIP_LOADS, SmallVec<[u64; GOSSIP_LOADS]>>,

@@ -65,7 +65,7 @@ pub const NO_CLUSTER: [u8; 16] = [0; 16];
 
 /// What a link is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Purpose {
+pub enum LinkPurpose {
     /// Requests and their answers.
     Foreground,
     /// Hints, rebuilds and anti-entropy.
@@ -116,7 +116,7 @@ pub struct Hello {
     /// The receiver's shard for this link.
     pub to_shard: u16,
     /// The purpose of the link. The acceptor repeats the purpose that the dialer sent.
-    pub purpose: Purpose,
+    pub purpose: LinkPurpose,
     /// The server's current process.
     pub process: Process,
     /// Grows with every attempt to link the same two ends. Frames of an older session are dropped.
@@ -277,7 +277,7 @@ fields! {
         shard: Fixed<u16> where shard < shards,
         to_shard: Fixed<u16> where usize::from(to_shard) < SHARDS,
         process: Process,
-        purpose: Purpose,
+        purpose: LinkPurpose,
         member: Option<MemberNumber>,
         addresses: Addresses,
     }
@@ -286,7 +286,7 @@ fields! {
 fields! { Process { starts: u32, run: Fixed<u64> } }
 
 variants! {
-    Purpose {
+    LinkPurpose {
         0 => Foreground,
         1 => Bulk,
     }

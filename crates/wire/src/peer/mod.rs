@@ -28,6 +28,6 @@ pub use batch::{Batch, BatchWriter, batchable};
 pub use envelope::{PEER_VERSION, TooLarge};
 pub use frame::{Frame, FrameParser, cluster_tag, encode_frame};
 pub use handshake::{
-    Handshake, HandshakeParser, Hello, Invitation, MAC_BYTES, NO_CLUSTER, NONCE_BYTES, Purpose, Side,
+    Handshake, HandshakeParser, Hello, Invitation, LinkPurpose, MAC_BYTES, NO_CLUSTER, NONCE_BYTES, Side,
     encode_handshake, signed_bytes,
 };

@@ -2,7 +2,7 @@
 
 use super::{bytes, member, number};
 use clockwise_core::{
-    gossip::{Beat, Contents, Entry, GossipMessage, Mark, Suspicion},
+    gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
     ids::Epoch,
     layout::Addresses,
     limits::{GOSSIP_LOADS, GOSSIP_SUSPECTS},
@@ -30,17 +30,17 @@ fn beat(rng: &mut Rng) -> Beat {
     Beat { generation: number(rng) as u32, heartbeat: number(rng) }
 }
 
-fn mark(rng: &mut Rng) -> Mark {
-    Mark { member: member(rng), beat: beat(rng), held: number(rng) }
+fn mark(rng: &mut Rng) -> MemberProgress {
+    MemberProgress { member: member(rng), beat: beat(rng), held: number(rng) }
 }
 
 fn address(rng: &mut Rng) -> String {
     bytes(rng, 20).iter().map(|byte| char::from(b'!' + byte % 94)).collect()
 }
 
-fn entry(rng: &mut Rng) -> Entry {
+fn entry(rng: &mut Rng) -> GossipEntry {
     let most = if rng.u8(..8) == 0 { GOSSIP_SUSPECTS } else { 3 };
-    let contents = Contents {
+    let contents = GossipState {
         epoch: Epoch(number(rng)),
         layout: rng.u64(..),
         load: some(rng, GOSSIP_LOADS, number).into(),
@@ -52,5 +52,5 @@ fn entry(rng: &mut Rng) -> Entry {
         },
         suspects: some(rng, most, |rng| Suspicion { member: member(rng), beat: beat(rng) }),
     };
-    Entry { member: member(rng), written: beat(rng), contents }
+    GossipEntry { member: member(rng), written: beat(rng), contents }
 }

@@ -24,7 +24,7 @@ use clockwise_core::{
     version::{DotSet, Kind, Payload, Record, RetryToken, Token, Write},
     witness::Process,
 };
-use clockwise_wire::peer::{Handshake, Hello, MAC_BYTES, Purpose};
+use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, MAC_BYTES};
 use fastrand::Rng;
 
 /// How many kinds of bodies there are.
@@ -64,7 +64,7 @@ pub fn hello(rng: &mut Rng) -> Hello {
         shards,
         shard: rng.u16(0..shards),
         to_shard: rng.u16(0..16),
-        purpose: if rng.bool() { Purpose::Bulk } else { Purpose::Foreground },
+        purpose: if rng.bool() { LinkPurpose::Bulk } else { LinkPurpose::Foreground },
         process: Process { starts: rng.u32(..), run: rng.u64(..) },
         session: rng.u64(..),
         nonce: array(rng),

@@ -10,7 +10,9 @@ use crate::{
     disk::{Disk, remove_if_there},
     drops::Drops,
     limits::SLICE_BYTES,
-    table::{self, Builder, BuilderOptions, KeyRef, Merge, MergeError, Merged, Span, Stream, Table, Value},
+    table::{
+        self, Builder, BuilderOptions, KeyRef, LsnSpan, Merge, MergeError, Merged, Stream, Table, TableValue,
+    },
 };
 use std::{io, sync::Arc};
 
@@ -116,8 +118,8 @@ impl CompactJob {
                 continue;
             }
             let record = match &value {
-                Value::Forgotten => None,
-                Value::Record(record) => Some(record),
+                TableValue::Forgotten => None,
+                TableValue::Record(record) => Some(record),
             };
             let bytes = stored.len() + record.map_or(0, |record| record.len());
             done += bytes;
@@ -133,7 +135,7 @@ impl CompactJob {
         let Some((_, builder)) = self.begun.take().filter(|(_, builder)| !builder.is_empty()) else {
             return Ok(None);
         };
-        let span = self.plan.inputs.iter().map(|table| table.span()).reduce(Span::join);
+        let span = self.plan.inputs.iter().map(|table| table.span()).reduce(LsnSpan::join);
         let table = builder.finish(span.unwrap_or_default())?;
         disk.sync_dir(table::DIR)?;
         Ok(Some(Arc::new(table)))

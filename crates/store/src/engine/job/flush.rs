@@ -6,7 +6,7 @@ use super::{Done, Pacer};
 use crate::{
     disk::{Disk, remove_if_there},
     engine::cell::Frozen,
-    table::{self, Builder, BuilderOptions, Span, Table},
+    table::{self, Builder, BuilderOptions, LsnSpan, Table},
 };
 use std::{io, sync::Arc};
 
@@ -74,6 +74,6 @@ fn build(
         pacer.add(key.len() + entry.record().map_or(0, <[u8]>::len));
         oldest = oldest.min(entry.lsn());
     }
-    let table = builder.finish(Span { oldest, newest: memtable.last() })?;
+    let table = builder.finish(LsnSpan { oldest, newest: memtable.last() })?;
     Ok(Some(Arc::new(table)))
 }

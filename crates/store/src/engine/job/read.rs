@@ -1,7 +1,7 @@
 //! A lookup in tables that an engine could not answer from memory. It runs to its end on another thread, and returns
 //! the blocks that it read, for the cache.
 
-use crate::table::{self, Guess, KeyRef, Place, Table, Value};
+use crate::table::{self, Guess, KeyRef, Place, Table, TableValue};
 use bytes::Bytes;
 use clockwise_core::{
     ids::Lsn,
@@ -63,8 +63,8 @@ impl ReadJob {
                 Ok(None) => {}
                 // The table has no keys of the slot. So the key is absent, and the damaged block is one of other slots.
                 Err(LoadError::Damaged) if table.has_nothing_of(key.slot) => reading.false_blocks += 1,
-                Ok(Some(Value::Forgotten)) => break,
-                Ok(Some(Value::Record(record))) => {
+                Ok(Some(TableValue::Forgotten)) => break,
+                Ok(Some(TableValue::Record(record))) => {
                     result = Ok(Some(record));
                     break;
                 }
@@ -96,7 +96,7 @@ impl Reading {
         known: Option<Place>,
         key: KeyRef<'_>,
         hash: u64,
-    ) -> Result<Option<Value>, LoadError> {
+    ) -> Result<Option<TableValue>, LoadError> {
         if table.excludes(key, hash) {
             self.probe.bloom_skips = self.probe.bloom_skips.saturating_add(1);
             return Ok(None);
