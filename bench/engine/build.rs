@@ -1,5 +1,5 @@
 //! Looks for Debian's librocksdb. If it is installed, the crate is compiled with the comparison (cfg `rocksdb`) and
-//! linked against the library. The program says whether it contains the comparison.
+//! linked against the library. The program reports whether it contains the comparison.
 
 use std::{env, fs, path::Path};
 

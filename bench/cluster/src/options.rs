@@ -22,7 +22,7 @@ pub enum Scenario {
     Sync,
     /// Memory of servers that do nothing
     Idle,
-    /// What redis-benchmark says
+    /// The figures of redis-benchmark
     Tools,
     /// Outcome and latency of all (R, W) pairs with 0, 1 and 2 servers stopped
     Levels,
@@ -105,7 +105,7 @@ impl Options {
     }
 }
 
-/// The programs that a run uses. If one is missing, its measurements are skipped, and the run says so.
+/// The programs that a run uses. If one is missing, its measurements are skipped, and the run reports that.
 #[derive(Clone, Default)]
 pub struct Programs {
     /// The server under test.

@@ -1,7 +1,7 @@
 //! The systems that are measured: Clockwise, Redis and Valkey, in their setups.
 //!
-//! A started system answers SET on each of its ports. It has a fresh folder, and it stops when the value is dropped. The
-//! folder stays until the next start, so that a failed run leaves its logs.
+//! A started system answers SET on each of its ports. It has a fresh folder, and it stops when the value is dropped.
+//! The folder stays until the next start, so that a failed run leaves its logs.
 
 use crate::options::Programs;
 use anyhow::{Context, Result, ensure};

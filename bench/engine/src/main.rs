@@ -44,12 +44,12 @@ fn limit_arenas() {
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    let ours = match &options.command {
+    let runs_clockwise = match &options.command {
         None => false,
         Some(Command::Row(given) | Command::Fill(given)) => given.engine() == Engine::Clockwise,
         Some(Command::Stalls(_) | Command::HitRate(_) | Command::Soak(_)) => true,
     };
-    if ours {
+    if runs_clockwise {
         limit_arenas();
     }
     let result = match &options.command {

@@ -4,19 +4,19 @@ use crate::{measure::Figures, row::Row, setup::Case};
 
 /// One figure.
 pub struct Metric {
-    /// Its name.
+    /// The name.
     pub name: &'static str,
-    /// Its unit.
+    /// The unit.
     pub unit: &'static str,
     /// Whether more is better.
     pub more_is_better: bool,
-    /// The goal for our engine.
+    /// The goal for the Clockwise engine.
     pub goal: Goal,
     /// Computes the figure from the measurements; `NaN` if that is impossible.
     pub of: fn(&Figures, &Case) -> f64,
 }
 
-/// The goal for a figure of our engine.
+/// The goal for a figure of the Clockwise engine.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Goal {
     /// No goal: the figure is only shown.

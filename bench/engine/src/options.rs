@@ -22,7 +22,7 @@ pub struct Options {
     pub run: RunOptions,
 }
 
-/// Runs of our engine alone, and what a process of the comparison does.
+/// Runs of the Clockwise engine alone, and what a process of the comparison does.
 #[derive(Subcommand)]
 pub enum Command {
     Stalls(Stalls),

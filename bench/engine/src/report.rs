@@ -19,7 +19,7 @@ const CELLS_TOGETHER: f64 = 1.0;
 
 /// One measured row of one engine.
 pub struct Run {
-    /// Sizes.
+    /// The number of keys and the size of values.
     pub case: Case,
     /// The row.
     pub row: Row,
@@ -67,7 +67,7 @@ impl Line {
         self.medians.get(&engine).copied()
     }
 
-    /// Our figure divided by RocksDB's; `None` if the goal does not depend on RocksDB.
+    /// The figure of Clockwise divided by RocksDB's; `None` if the goal does not depend on RocksDB.
     fn ratio(&self) -> Option<f64> {
         if matches!(self.metric.goal, Goal::Within(_)) {
             return None;
@@ -75,7 +75,7 @@ impl Line {
         Some(self.median(Engine::Clockwise)? / self.median(Engine::Rocksdb)?)
     }
 
-    /// How many times as good as RocksDB's figure ours is.
+    /// How many times as good as RocksDB's figure that of Clockwise is.
     fn factor(&self) -> Option<f64> {
         let ratio = self.ratio()?;
         Some(if self.metric.more_is_better { ratio } else { 1.0 / ratio })

@@ -74,7 +74,7 @@ impl Case {
 /// How an engine is opened.
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
-    /// Sizes.
+    /// The number of keys and the size of values.
     pub case: Case,
     /// Whether blocks are compressed, with LZ4.
     pub compression: bool,

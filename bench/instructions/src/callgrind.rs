@@ -9,8 +9,8 @@ use std::{
     process::{Child, Command},
 };
 
-/// glibc chooses its memory functions by what the processor can do. Without these, all processors with AVX2 use the same
-/// ones.
+/// glibc chooses its memory functions by what the processor can do. Without these, all processors with AVX2 use the
+/// same ones.
 const GLIBC_TUNABLES: &str = "glibc.cpu.hwcaps=-ERMS,-FSRM,-AVX512F,-AVX512VL,-AVX512BW";
 
 /// What was counted.

@@ -34,12 +34,12 @@ pub enum Case {
 }
 
 impl Case {
-    /// Its name on the command line and in the file.
+    /// The name on the command line and in the file.
     pub fn name(self) -> String {
         self.to_possible_value().expect("no case is hidden").get_name().to_owned()
     }
 
-    /// Its name for people.
+    /// The name in the printed table.
     pub fn title(self) -> &'static str {
         match self {
             Case::Set => "quorum SET",

@@ -84,7 +84,8 @@ impl Cluster {
         self.servers[at].take_replies()
     }
 
-    /// Like [`Cluster::serve`], while callgrind counts. Ticks do not count: how many there are for a request depends on the load.
+    /// Like [`Cluster::serve`], while callgrind counts. Ticks do not count: how many there are for a request depends on
+    /// the load.
     pub fn measured_requests(&mut self, at: usize, input: &[u8], level: Level) -> Vec<u8> {
         self.tick();
         let now = self.now();

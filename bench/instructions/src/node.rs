@@ -1,7 +1,7 @@
 //! One whole server with one shard, and a client on its socket.
 //!
-//! It is the only server of its cluster. Servers under callgrind are so slow that others would suspect them, and how often
-//! they did would depend on the machine.
+//! It is the only server of its cluster. Servers under callgrind are so slow that others would suspect them, and how
+//! often they did would depend on the machine.
 
 use crate::{
     case::{Case, DEPTH, KEYS, REQUESTS},

@@ -1,5 +1,5 @@
-//! One server with one shard. It does what `node` does between a socket and `core`, as far as that takes no system call: it
-//! parses commands and messages, carries out the effects of each batch at once, and writes replies.
+//! One server with one shard. It does what the crate `server` does between a socket and `core`, as far as that takes no
+//! system call: it parses commands and messages, carries out the effects of each batch together, and writes replies.
 
 use anyhow::{Result, anyhow};
 use bytes::{Buf, Bytes, BytesMut};
@@ -58,7 +58,7 @@ fn config(at: usize) -> ShardConfig {
         starts: 1,
         shard: 0,
         shards: 1,
-        // There is no disk: a batch for the log counts as written at once, as with periodic durability.
+        // There is no disk: a batch for the log counts as written immediately, as with periodic durability.
         durability: Durability::Sync,
         clock_floor: Hlc::ZERO,
         clock_reserved: Hlc(u64::MAX),
@@ -92,7 +92,7 @@ impl Server {
             frames: FrameParser::new(cluster_tag),
         };
         let mut shard = Shard::new(config(at), Arc::clone(record));
-        // As `node` sets them when all servers are up and of this version.
+        // As a server sets them when all servers are up and of this version.
         shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::CURRENT));
         shard.set_routing_map(Arc::new(RoutingMap::new(record.layout(), "dc", &|_| true)));
         Ok(Server {
@@ -171,8 +171,8 @@ impl Server {
         );
     }
 
-    /// Messages have arrived at a server that does not coordinate. Callgrind tells what it does apart by the name of this
-    /// function, which must therefore not end with a jump to the next one.
+    /// Messages have arrived at a server that does not coordinate. Callgrind tells what it does apart by the name of
+    /// this function, which must therefore not end with a jump to the next one.
     #[inline(never)]
     pub fn replicate(&mut self, from: usize, bytes: &[u8], now: Now) {
         self.messages(from, bytes, now);

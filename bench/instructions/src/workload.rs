@@ -87,7 +87,7 @@ impl Pipeline {
         self.replies.extend([reply, b"\r\n"].concat());
     }
 
-    /// Fails unless these are the right replies. Their order is free: only `node` puts replies in order.
+    /// Fails unless these are the right replies. Their order is free: only a whole server puts replies in order.
     pub fn check(&self, replies: &[u8]) -> Result<()> {
         fn lines(bytes: &[u8]) -> Vec<&[u8]> {
             let mut lines: Vec<&[u8]> = bytes.split(|byte| *byte == b'\n').collect();

@@ -1,7 +1,7 @@
 //! Clients that write and read at a constant rate, and remember what was acknowledged.
 //!
-//! A request is due at its time whether or not the one before it has ended, and its latency counts from then. So a stall
-//! cannot hide the requests that it delayed. Each client has keys of its own, so that it knows their last value.
+//! A request is due at its time whether or not the one before it has ended, and its latency counts from then. So a
+//! stall cannot hide the requests that it delayed. Each client has keys of its own, so that it knows their last value.
 
 use anyhow::{Context, Result, bail};
 use harness::{

@@ -46,7 +46,7 @@ pub enum Pace {
 /// One stretch to measure.
 #[derive(Clone, Copy)]
 pub struct Measurement<'a> {
-    /// Its name in tables.
+    /// The name in tables.
     pub case: &'a str,
     /// The requests.
     pub kind: Kind,

@@ -1,5 +1,5 @@
-//! Compares systems second by second: all run and have all keys, and two of them get the same load in turn. On a busy machine
-//! the ratio of two neighbouring seconds is more stable than that of two long runs.
+//! Compares systems second by second: all run and have all keys, and two of them get the same load in turn. On a busy
+//! machine the ratio of two neighbouring seconds is more stable than that of two long runs.
 
 use super::Bench;
 use crate::{

@@ -1,5 +1,5 @@
-//! Longer tests of our engine alone: pauses of the shard's thread under a steady load (`stalls`), how much of a skewed
-//! load memory answers (`hit-rate`), and whether memory stays flat while much is written (`soak`).
+//! Longer tests of the Clockwise engine alone: pauses of the shard's thread under a steady load (`stalls`), how much of
+//! a skewed load memory answers (`hit-rate`), and whether memory stays flat while much is written (`soak`).
 
 use anyhow::Result;
 use clap::Args;

@@ -21,7 +21,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Bytes of keys and values to put, if the disk has room for them.
+/// Bytes of keys and values to put, if the disk has space for them.
 const MOST_BYTES: u64 = 50_000_000_000;
 /// One put in this many overwrites an existing key.
 const OVERWRITE_EVERY: u64 = 4;
@@ -29,7 +29,7 @@ const OVERWRITE_EVERY: u64 = 4;
 const READ_EVERY: u64 = 8;
 /// Puts between two turns of the loop.
 const BURST: u64 = 64;
-/// The most lookups that wait for the disk at once.
+/// The most lookups that wait for the disk concurrently.
 const IN_FLIGHT: usize = 64;
 /// At first memory may grow: while the first tenth of the data is put, or this many times the size of the memory if
 /// that is more, but never longer than for half of the data.

@@ -22,7 +22,7 @@ const BURST: u64 = 64;
 const TURN: Duration = Duration::from_millis(1);
 /// One read in this many is of any key instead of a hot one.
 const COLD_EVERY: u64 = 50;
-/// The most lookups that wait for the disk at once.
+/// The most lookups that wait for the disk concurrently.
 const COLD_IN_FLIGHT: usize = 64;
 /// The blocks of the hot keys take at most one part in this many of the cache.
 const HOT_PART: u64 = 2;

@@ -14,7 +14,7 @@ const DRIVERS: usize = 2;
 /// Puts that each thread has in flight.
 const IN_FLIGHT: usize = 64;
 
-/// How an engine with blocking calls keeps many puts in flight. Our engine does the same in both cases.
+/// How an engine with blocking calls keeps many puts in flight. The Clockwise engine does the same in both cases.
 #[derive(Clone, Copy)]
 pub enum Blocking {
     /// Each driver puts a batch.

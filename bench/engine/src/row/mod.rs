@@ -42,7 +42,7 @@ pub enum Row {
     PutSequential,
     /// Durable puts, two drivers with 64 in flight each; blocking engines get 2 threads with batches of 64
     Durable,
-    /// The same, blocking engines get 128 threads with one put each
+    /// As durable, but blocking engines get 128 threads with one put each
     DurableThreads,
     /// As put-random, without compression, for the size on disk
     Uncompressed,
@@ -51,7 +51,7 @@ pub enum Row {
 }
 
 impl Row {
-    /// All, in the order in which they run.
+    /// All rows, in the order in which they run.
     pub const ALL: [Row; 14] = [
         Row::PutRandom,
         Row::HotGet,
@@ -81,7 +81,7 @@ impl Row {
 pub struct Task {
     /// The row.
     pub row: Row,
-    /// Sizes.
+    /// The number of keys and the size of values.
     pub case: Case,
     /// The engine's folder.
     pub folder: PathBuf,

@@ -9,7 +9,7 @@ use crate::{
 };
 use anyhow::{Result, ensure};
 
-/// Gets of cold keys that are in flight at once.
+/// Gets of cold keys that are in flight together.
 pub const IN_FLIGHT: usize = 32;
 /// How often each hot key is read before the measurement.
 const WARM_UP: u64 = 3;

@@ -40,7 +40,7 @@ impl Engine {
     /// All engines, in the order of the columns.
     pub const ALL: [Engine; 3] = [Engine::Clockwise, Engine::Rocksdb, Engine::Fjall];
 
-    /// Its name in tables and on the command line.
+    /// The name in tables and on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Engine::Clockwise => "clockwise",
@@ -63,7 +63,7 @@ impl Engine {
 pub struct Cold<'a> {
     /// The numbers of the keys.
     pub numbers: &'a [u64],
-    /// How many keys are read at once.
+    /// How many keys are read concurrently.
     pub in_flight: usize,
     /// If set, a put follows each get, with a value of this many bytes.
     pub then_put: Option<usize>,

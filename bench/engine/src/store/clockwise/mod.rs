@@ -1,4 +1,4 @@
-//! Our engine, with one shard for each driver and the same threads as in the server.
+//! The Clockwise engine, with one shard for each driver and the same threads as in the server.
 
 use super::{Cold, Durable, Store};
 use crate::{
@@ -22,7 +22,7 @@ pub mod threads;
 
 pub use activity::Snapshot;
 
-/// Our engine.
+/// The Clockwise engine.
 pub struct Clockwise {
     drivers: Vec<Driver>,
     threads: Threads,
@@ -34,13 +34,13 @@ fn options(setup: &Setup) -> Options {
         shards: setup.drivers,
         // Flushes begin just below this. Writes are refused above one and a half times this.
         memtable_bytes: setup.case.write_buffer_bytes() as usize * 2 / 3,
-        // Our engine subtracts indexes and filters from this itself.
+        // The Clockwise engine subtracts indexes and filters from this itself.
         cache_bytes: setup.case.memory_bytes() as usize / 2,
         compression,
         block_bytes: BLOCK_BYTES,
         bloom_bits_per_key: BLOOM_BITS,
-        // Only our engine keeps a part of the disk free. The benchmark does not fill the disk, so a small reserve is
-        // enough.
+        // Only the Clockwise engine keeps a part of the disk free. The benchmark does not fill the disk, so a small
+        // reserve is enough.
         reserve_bytes: 64 << 20,
         reserve_percent: 0,
         ..Options::default()

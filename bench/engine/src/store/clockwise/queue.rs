@@ -67,8 +67,9 @@ impl<T> Queue<T> {
         waiting
     }
 
-    /// Waits for the first item and moves it to `into`, with the items after it that `joins_batch` accepts. `joins_batch`
-    /// gets the first item, the next one and the number of items so far. False if the queue is closed and empty.
+    /// Waits for the first item and moves it to `into`, with the items after it that `joins_batch` accepts.
+    /// `joins_batch` gets the first item, the next one and the number of items so far. False if the queue is closed and
+    /// empty.
     pub fn pop_some(&self, into: &mut Vec<T>, joins_batch: impl Fn(&T, &T, usize) -> bool) -> bool {
         let mut waiting = self.lock();
         loop {

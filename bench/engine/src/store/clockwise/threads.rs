@@ -1,6 +1,6 @@
-//! The threads around our engine, as in the server: one for the commit log, which syncs once for all waiting batches;
-//! many for cold reads; one for flushes and for making their results visible; one for merges; and one that frees
-//! memory.
+//! The threads around the Clockwise engine, as in the server: one for the commit log, which syncs once for all waiting
+//! batches; many for cold reads; one for flushes and for making their results visible; one for merges; and one that
+//! frees memory.
 
 use super::{
     activity::{Activity, Work},
@@ -183,7 +183,7 @@ impl LaneThread {
         let mut jobs = Vec::new();
         let mut done: Vec<Vec<JobDone>> = self.inboxes.iter().map(|_| Vec::new()).collect();
         while self.shared.lanes[self.lane as usize].pop_some(&mut jobs, joins_batch) {
-            // The first job reads at once, so only the others announce their reads.
+            // The first job reads immediately, so only the others announce their reads.
             jobs.iter().skip(1).for_each(Job::announce);
             let mut since = Instant::now();
             let mut pause = || {
