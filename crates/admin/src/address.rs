@@ -2,45 +2,45 @@
 //!
 //! No error of this module contains a password.
 
+use crate::error::{Result, bail, err};
 use std::{borrow::Cow, fmt};
 
 /// The addresses that one word names, and the password that its URLs contain.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct Addresses {
+pub struct ServerList {
     /// `HOST:PORT` each.
     pub servers: Vec<String>,
+    /// The password of the URLs among them.
     pub password: Option<String>,
 }
 
 // The password stays out of messages.
-impl fmt::Debug for Addresses {
+impl fmt::Debug for ServerList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.servers.fmt(f)
     }
 }
 
-impl Addresses {
+impl ServerList {
     /// Reads addresses that are separated by commas.
-    pub fn parse(text: &str) -> Result<Addresses, String> {
+    pub fn parse(text: &str) -> Result<ServerList> {
         // A mistake may be part of a password, so it is not repeated.
-        let plain = |text: &str| parse_server(text).map_err(|_| URL_EXAMPLE.to_owned());
-        let host = if text.contains(['@', '?']) { plain } else { parse_server };
-        let all = Addresses::join(items(text).into_iter().map(|item| one(item, host)))?;
+        let discreet = |text: &str| parse_server(text).map_err(|_| err!(Invalid, "{URL_EXAMPLE}"));
+        let host = if text.contains(['@', '?']) { discreet } else { parse_server };
+        let all = ServerList::join(items(text).into_iter().map(|item| parse_item(item, host)))?;
         if all.servers.is_empty() {
-            return Err(NOT_AN_ADDRESS.to_owned());
+            bail!(Invalid, "{NOT_AN_ADDRESS}");
         }
         Ok(all)
     }
 
     /// Makes one list of several.
-    pub fn join(parts: impl Iterator<Item = Result<Addresses, String>>) -> Result<Addresses, String> {
-        let mut all = Addresses::default();
+    pub fn join(parts: impl Iterator<Item = Result<ServerList>>) -> Result<ServerList> {
+        let mut all = ServerList::default();
         for part in parts {
-            let Addresses { servers, password } = part?;
+            let ServerList { servers, password } = part?;
             if password.is_some() && all.password.is_some() && password != all.password {
-                return Err(
-                    "the URLs have different passwords, but all servers of a cluster share one".to_owned()
-                );
+                bail!(Invalid, "the URLs have different passwords, but all servers of a cluster share one");
             }
             all.servers.extend(servers);
             all.password = all.password.or(password);
@@ -69,34 +69,34 @@ fn items(text: &str) -> Vec<&str> {
     items
 }
 
-fn one(item: &str, host: fn(&str) -> Result<String, String>) -> Result<Addresses, String> {
+fn parse_item(item: &str, host: fn(&str) -> Result<String>) -> Result<ServerList> {
     let Some((scheme, rest)) = item.split_once("://") else {
-        return Ok(Addresses { servers: vec![host(item)?], password: None });
+        return Ok(ServerList { servers: vec![host(item)?], password: None });
     };
     match scheme.to_ascii_lowercase().as_str() {
         "redis" | "valkey" => {}
-        "rediss" | "valkeys" => return Err("Clockwise has no TLS: write redis:// with one s".to_owned()),
-        _ => return Err(format!("commands use the cluster port or the plain port: {URL_EXAMPLE}")),
+        "rediss" | "valkeys" => bail!(Invalid, "Clockwise has no TLS: write redis:// with one s"),
+        _ => bail!(Invalid, "commands use the cluster port or the plain port: {URL_EXAMPLE}"),
     }
     let (login, place) = rest.rsplit_once('@').unwrap_or(("", rest));
     if place.contains('?') {
-        return Err(format!("options after `?` are not supported: {URL_EXAMPLE}"));
+        bail!(Invalid, "options after `?` are not supported: {URL_EXAMPLE}");
     }
     let (place, database) = place.split_once('/').unwrap_or((place, ""));
     if !matches!(database, "" | "0") {
-        return Err("there is only the database 0".to_owned());
+        bail!(Invalid, "there is only the database 0");
     }
     // Without a colon it is the password alone, as for redis-cli.
     let (user, password) = login.split_once(':').unwrap_or(("", login));
     if !matches!(user, "" | "default") {
-        return Err("there is only the user `default`".to_owned());
+        bail!(Invalid, "there is only the user `default`");
     }
     let password = Some(percent_decoded(password)?).filter(|password| !password.is_empty());
-    Ok(Addresses { servers: vec![host(place)?], password })
+    Ok(ServerList { servers: vec![host(place)?], password })
 }
 
 /// Replaces `%40` by `@`. A `%` without two hex digits stays, as in the libraries of Redis clients.
-fn percent_decoded(text: &str) -> Result<String, String> {
+fn percent_decoded(text: &str) -> Result<String> {
     let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
     let digit = |byte: Option<&u8>| char::from(*byte?).to_digit(16);
     while let Some((&first, after)) = rest.split_first() {
@@ -111,18 +111,19 @@ fn percent_decoded(text: &str) -> Result<String, String> {
             }
         }
     }
-    String::from_utf8(bytes).map_err(|_| "the password in the URL is not UTF-8: write `%` as %25".to_owned())
+    String::from_utf8(bytes)
+        .map_err(|_| err!(Invalid, "the password in the URL is not UTF-8: write `%` as %25"))
 }
 
 /// Reads one `HOST:PORT`, and says what is wrong with anything else.
-pub fn parse_server(text: &str) -> Result<String, String> {
+pub fn parse_server(text: &str) -> Result<String> {
     let text = text.trim();
     if text.contains(['@', '?', ',']) {
-        return Err(NOT_AN_ADDRESS.to_owned());
+        bail!(Invalid, "{NOT_AN_ADDRESS}");
     }
     let host = text.rsplit("://").next().unwrap_or(text).split('/').next().unwrap_or(text);
     if host != text {
-        return Err(format!("give host and port alone, without `://` and `/`: {host}"));
+        bail!(Invalid, "give host and port alone, without `://` and `/`: {host}");
     }
     let (name, port) = match text.rsplit_once(':') {
         Some((name, port)) if !name.ends_with(':') && (!name.contains(':') || name.ends_with(']')) => {
@@ -134,14 +135,14 @@ pub fn parse_server(text: &str) -> Result<String, String> {
             } else {
                 text.to_owned()
             };
-            return Err(format!("the port is missing: give HOST:PORT, such as {host}:7001"));
+            bail!(Invalid, "the port is missing: give HOST:PORT, such as {host}:7001");
         }
     };
     if name.is_empty()
         || name.contains(char::is_whitespace)
         || !port.parse::<u16>().is_ok_and(|port| port > 0)
     {
-        return Err(NOT_AN_ADDRESS.to_owned());
+        bail!(Invalid, "{NOT_AN_ADDRESS}");
     }
     Ok(text.to_owned())
 }
@@ -161,7 +162,7 @@ pub fn without_password(text: &str) -> Cow<'_, str> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Addresses, parse_server};
+    use super::{ServerList, parse_server};
 
     #[test]
     fn a_server_is_host_and_port() {
@@ -181,7 +182,7 @@ mod tests {
             ("db1:70010", "HOST:PORT"),
             ("", "HOST:PORT"),
         ] {
-            let why = parse_server(wrong).expect_err(wrong);
+            let why = parse_server(wrong).expect_err(wrong).message;
             assert!(why.contains(advice), "{wrong}: {why}");
         }
     }
@@ -198,7 +199,7 @@ mod tests {
             ("c:3,redis://:p,w@/?:@a:1,b:2", "c:3 a:1 b:2", Some("p,w@/?:")),
             ("redis://a:1,redis://:pw@b:2,redis://:pw@c:3", "a:1 b:2 c:3", Some("pw")),
         ] {
-            let read = Addresses::parse(text).unwrap();
+            let read = ServerList::parse(text).unwrap();
             assert_eq!((read.servers.join(" ").as_str(), read.password.as_deref()), (servers, password));
         }
     }
@@ -219,8 +220,8 @@ mod tests {
             ("a:1,b", "b:7001"),
             (",", "HOST:PORT"),
         ] {
-            let said = Addresses::parse(text).expect_err(text);
-            assert!(said.contains(why) && !said.contains("sesame"), "{text}: {said}");
+            let error = ServerList::parse(text).expect_err(text).message;
+            assert!(error.contains(why) && !error.contains("sesame"), "{text}: {error}");
         }
     }
 }

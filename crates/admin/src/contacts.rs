@@ -1,53 +1,97 @@
-//! Connections to the servers on the command line, for `init` and `meet`.
+//! Connections to servers that the operator names one by one, and their introduction to each other.
 
 use crate::{
     client::{Client, ClientError, connect},
+    error::{Error, Result, bail, err},
     view::{Identified, StatusView},
 };
+use clockwise_core::{ids::NodeId, layout_log::LayoutRecord};
 use std::{
+    collections::BTreeSet,
     thread::sleep,
     time::{Duration, Instant},
 };
 
 /// Pause between two requests.
 const POLL: Duration = Duration::from_millis(10);
-/// One server.
+/// Longest wait until the servers are connected to each other.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The connection to one server.
 #[derive(Debug)]
 pub struct Contact {
-    /// Its address, as on the command line.
-    pub server: String,
-    pub client: Client,
-    pub identified: Identified,
+    /// Its address, as the operator gave it.
+    pub(crate) server: String,
+    pub(crate) client: Client,
+    pub(crate) identified: Identified,
 }
 
 impl Contact {
     /// Connects, and asks for the identity.
-    pub fn with(server: &str, password: Option<&str>) -> Result<Contact, ClientError> {
-        let (client, identified) = connect(server, password)?.identified()?;
+    pub fn open(server: &str, password: Option<&str>) -> Result<Contact> {
+        let connected = connect(server, password).and_then(Client::identified);
+        let (client, identified) = connected.map_err(|error| naming(server, error))?;
         Ok(Contact { server: server.to_owned(), client, identified })
     }
 }
 
-/// The address of a server that does not answer or refuses, and the error.
-pub type Failed = (String, ClientError);
-
-/// Connects to each server and asks for its identity.
-pub fn contact(servers: &[String], password: Option<&str>) -> Result<Vec<Contact>, Failed> {
-    servers
-        .iter()
-        .map(|server| Contact::with(server, password).map_err(|error| (server.clone(), error)))
-        .collect()
+/// Puts the server's address before a refusal. Other errors name the server already.
+pub(crate) fn naming(server: &str, error: ClientError) -> Error {
+    match error {
+        ClientError::Refused(_) => err!(Refused, "{server}: {error}"),
+        _ => error.into(),
+    }
 }
 
-/// Tells each server the addresses of the others: the advertised ones, and the same ports at the hosts on the command
-/// line.
-pub fn introduce(contacts: &mut [Contact]) -> Result<(), Failed> {
-    let places: Vec<Vec<String>> = contacts.iter().map(places).collect();
+/// Introduces members of one cluster to each other, and waits until they are connected. Returns their number.
+pub fn meet(contacts: &mut [Contact]) -> Result<usize> {
+    check_members(contacts)?;
+    let nodes: BTreeSet<String> = contacts.iter().map(|contact| contact.identified.node.clone()).collect();
+    introduce(contacts).map_err(|(_, error)| error)?;
+    let context = "the servers know where the others are, but have not met yet";
+    wait_for_each(contacts, context, |status| {
+        let missing = status.members.iter().find(|member| !member.live && nodes.contains(&member.node))?;
+        let why = missing.unreached.as_deref().unwrap_or("it has not answered yet");
+        Some(format!("no connection to {}: {why}", missing.member))
+    })?;
+    Ok(nodes.len())
+}
+
+/// Fails unless all servers are members of one cluster.
+fn check_members(contacts: &[Contact]) -> Result<()> {
+    for Contact { server, identified, .. } in contacts {
+        if identified.cluster.is_none() {
+            bail!(
+                NotFound,
+                "{server} belongs to no cluster: see `clockwise init --help` and `clockwise rejoin --help`"
+            );
+        }
+        if identified.cluster != contacts[0].identified.cluster {
+            bail!(Invalid, "{} and {server} belong to different clusters", contacts[0].server);
+        }
+    }
+    let records = contacts.iter().filter_map(|contact| contact.identified.decode_record());
+    // Older servers report no record.
+    let Some(newest) = records.max_by_key(LayoutRecord::epoch) else { return Ok(()) };
+    for Contact { server, identified, .. } in contacts {
+        if NodeId::parse(&identified.node).and_then(|node| newest.by_node(node)).is_none() {
+            bail!(
+                NotFound,
+                "{server} is no member any more: it was removed, or `rejoin` has replaced its data folder"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Tells each server the peer addresses of the others. The error comes with the server that has failed.
+pub(crate) fn introduce(contacts: &mut [Contact]) -> Result<(), (String, ClientError)> {
+    let peers: Vec<Vec<String>> = contacts.iter().map(peer_addresses).collect();
     for (at, contact) in contacts.iter_mut().enumerate() {
-        let others = places.iter().enumerate().filter(|(other, _)| *other != at);
-        let mut command: Vec<&[u8]> = vec![b"CW.MEET"];
-        command.extend(others.flat_map(|(_, places)| places).map(|place| place.as_bytes()));
-        match contact.client.call(&command) {
+        let others = peers.iter().enumerate().filter(|(other, _)| *other != at);
+        let mut command = vec!["CW.MEET"];
+        command.extend(others.flat_map(|(_, addresses)| addresses).map(String::as_str));
+        match contact.client.call_words(&command) {
             Ok(_) => {}
             Err(_) if command.len() == 1 => {}
             // Older versions do not have this command. They use the addresses of the layout only.
@@ -58,28 +102,26 @@ pub fn introduce(contacts: &mut [Contact]) -> Result<(), Failed> {
     Ok(())
 }
 
-fn places(contact: &Contact) -> Vec<String> {
-    let said = contact.identified.addresses.peer.clone();
-    let reached = match (contact.server.rsplit_once(':'), said.rsplit_once(':')) {
-        (Some((host, _)), Some((_, port))) => format!("{host}:{port}"),
-        _ => said.clone(),
-    };
-    if reached == said { vec![said] } else { vec![said, reached] }
+/// The advertised peer address, and the same port at the host that the operator gave.
+fn peer_addresses(contact: &Contact) -> Vec<String> {
+    let advertised = &contact.identified.addresses.peer;
+    let reached = contact.server.rsplit_once(':').zip(advertised.rsplit_once(':'));
+    let reached = reached.map(|((host, _), (_, port))| format!("{host}:{port}"));
+    [advertised.clone()].into_iter().chain(reached.filter(|reached| reached != advertised)).collect()
 }
 
-/// Waits until `waits_for` returns `None` for each server. Returns its last reason if that takes too long.
-pub fn wait_for_each(
+/// Waits until `waits_for` returns `None` for each server. An error begins with `context`.
+pub(crate) fn wait_for_each(
     contacts: &mut [Contact],
-    limit: Duration,
+    context: &str,
     waits_for: impl Fn(&StatusView) -> Option<String>,
-) -> Result<(), String> {
-    let end = Instant::now() + limit;
+) -> Result<()> {
+    let end = Instant::now() + TIMEOUT;
     for Contact { server, client, .. } in contacts {
-        loop {
-            let status = client.json(&[b"CW.STATUS"]).map_err(|error| error.to_string())?;
-            let Some(why) = waits_for(&status) else { break };
+        let failed = |error| err!(Unavailable, "{context}: {error}");
+        while let Some(why) = waits_for(&client.status().map_err(failed)?) {
             if Instant::now() > end {
-                return Err(format!("{server}: {why}"));
+                bail!(TimedOut, "{context}: {server}: {why}");
             }
             sleep(POLL);
         }

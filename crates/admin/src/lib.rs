@@ -1,16 +1,42 @@
-//! Operating a cluster from outside: a blocking client, the answers of servers, and changes of the layout.
+//! Operating a cluster from outside, for the command line and for automatic scaling. Calls block. This crate reads no
+//! flags, prints nothing and opens no files.
+//!
+//! | module | owns |
+//! |---|---|
+//! | [`client`] | a small Redis client, and the health checks over HTTP |
+//! | [`view`] | what servers answer: status, identity, numbers |
+//! | [`members`] | requests to all members of a cluster |
+//! | [`survey`], [`findings`] | the status of all members, and what is wrong with the cluster |
+//! | [`contacts`] | connections to servers that are named one by one, and their introduction to each other |
+//! | [`init`] | the first layout |
+//! | [`change`] | changes of the layout: plan, proposal, progress, recovery |
+//! | [`rejoin`] | the return of a member that has lost its disk |
+//! | [`backup`], [`restore`] | checkpoints of running servers, and the layout of a restored cluster |
+//! | [`replicas`], `weights`, [`names`] | copies, weights and places in a new layout |
+//! | [`address`], [`amounts`], [`hex`] | addresses, sizes, times and bytes as text |
+//! | [`error`] | the error type |
+//! | [`random`] | random bytes for ids, keys and seeds |
 #![forbid(unsafe_code)]
-#![allow(missing_docs)]
 
 pub mod address;
 pub mod amounts;
+pub mod backup;
 pub mod change;
 pub mod client;
 pub mod contacts;
+pub mod error;
+pub mod findings;
 pub mod hex;
+pub mod init;
 pub mod members;
 pub mod names;
+pub mod random;
+pub mod rejoin;
 pub mod replicas;
-pub mod table;
+pub mod restore;
+pub mod survey;
 pub mod view;
-pub mod weights;
+mod weights;
+
+#[cfg(test)]
+mod fixtures;

@@ -1,6 +1,6 @@
-//! Names of data centres and racks that are probably typing mistakes. Does no I/O.
+//! Names of members, data centres and racks. Does no I/O.
 
-use clockwise_core::layout::Member;
+use clockwise_core::{ids::MemberNumber, layout::Member};
 use std::collections::{BTreeMap, BTreeSet};
 use unicode_normalization::UnicodeNormalization;
 
@@ -23,4 +23,26 @@ pub fn alike(members: &[Member]) -> Vec<String> {
 pub fn one_form(name: &str) -> String {
     let composed: String = name.nfc().map(|c| if c.is_whitespace() { ' ' } else { c }).collect();
     composed.trim().to_owned()
+}
+
+/// The most names that a message lists. More would hide the reason.
+pub(crate) const MOST_LISTED: usize = 10;
+
+/// The member with this name, such as `s3` or `S3`.
+pub fn find_member<'a>(members: impl IntoIterator<Item = &'a Member>, name: &str) -> Option<MemberNumber> {
+    members
+        .into_iter()
+        .map(|member| member.number)
+        .find(|number| number.to_string().eq_ignore_ascii_case(name))
+}
+
+/// The first names, separated by commas, and how many more there are.
+pub fn listed(names: impl IntoIterator<Item: ToString>) -> String {
+    let all: Vec<String> = names.into_iter().map(|name| name.to_string()).collect();
+    let more = if all.len() > MOST_LISTED {
+        format!(" and {} more", all.len() - MOST_LISTED)
+    } else {
+        String::new()
+    };
+    all[..all.len().min(MOST_LISTED)].join(", ") + &more
 }

@@ -1,12 +1,18 @@
-//! The flag `--replicas`: copies of every key, in all or for each data centre. Does no I/O.
+//! The number of copies of every key, in all or for each data centre. Does no I/O.
 
-use crate::names::one_form;
-use clockwise_core::{layout::Member, limits::REPLICAS};
+use crate::{
+    error::{Error, Result, bail, err},
+    names::one_form,
+};
+use clockwise_core::{
+    layout::{LayoutSpec, Member},
+    limits::REPLICAS,
+};
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
 const EXAMPLE: &str = "west=3,east=2";
 
-/// What an operator has written.
+/// The copies that an operator asks for, as `--replicas` takes them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Replicas {
     /// So many, spread evenly over data centres and racks.
@@ -17,24 +23,21 @@ pub enum Replicas {
 
 /// What a layout gets: N, and how many of them are in each data centre. Without these they are spread evenly.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Numbers {
-    pub replicas: u8,
-    pub by_dc: BTreeMap<String, u8>,
+pub(crate) struct ReplicaCounts {
+    pub(crate) replicas: u8,
+    pub(crate) by_dc: BTreeMap<String, u8>,
 }
 
 /// How many servers each data centre has. One that loses all of them counts 0.
-pub type Servers = BTreeMap<String, usize>;
+pub(crate) type ServersByDc = BTreeMap<String, usize>;
 
 impl FromStr for Replicas {
-    type Err = String;
+    type Err = Error;
 
-    fn from_str(text: &str) -> Result<Replicas, String> {
-        let in_all = |number: u64| match u8::try_from(number)
-            .ok()
-            .filter(|it| (1..=REPLICAS).contains(&usize::from(*it)))
-        {
-            Some(number) => Ok(number),
-            None => Err(format!("a key has 1 to {REPLICAS} copies, not {number}")),
+    fn from_str(text: &str) -> Result<Replicas> {
+        let in_all = |number: u64| match (1..=REPLICAS as u64).contains(&number) {
+            true => Ok(number as u8),
+            false => Err(err!(Invalid, "a key has 1 to {REPLICAS} copies, not {number}")),
         };
         if let Ok(number) = text.trim().parse() {
             return in_all(number).map(Replicas::InAll);
@@ -46,16 +49,17 @@ impl FromStr for Replicas {
                 .map(|(name, number)| (one_form(name), number.trim()))
                 .filter(|(name, number)| !name.is_empty() && !number.is_empty())
                 .ok_or_else(|| {
-                    format!("`{part}` is not the number of a data centre: write it like {EXAMPLE}")
+                    err!(Invalid, "`{part}` is not the number of a data centre: write it like {EXAMPLE}")
                 })?;
             let number = number.parse::<u8>();
             parts.push((
                 name,
-                number.map_err(|_| format!("`{part}`: copies are a whole number from 0 to {REPLICAS}"))?,
+                number
+                    .map_err(|_| err!(Invalid, "`{part}`: copies are a whole number from 0 to {REPLICAS}"))?,
             ));
         }
         if parts.is_empty() {
-            return Err(format!("write a number, or one for each data centre, like {EXAMPLE}"));
+            bail!(Invalid, "write a number, or one for each data centre, like {EXAMPLE}");
         }
         in_all(parts.iter().map(|(_, number)| u64::from(*number)).sum())?;
         Ok(Replicas::ByDc(parts))
@@ -79,57 +83,67 @@ fn parts_of(text: &str) -> Vec<&str> {
 
 impl Replicas {
     /// The numbers for these data centres. Each that has servers needs one.
-    pub fn numbers(&self, servers: &Servers) -> Result<Numbers, String> {
+    pub(crate) fn numbers(&self, servers: &ServersByDc) -> Result<ReplicaCounts> {
         let parts = match self {
-            Replicas::InAll(replicas) => return Ok(Numbers { replicas: *replicas, by_dc: BTreeMap::new() }),
+            Replicas::InAll(replicas) => {
+                return Ok(ReplicaCounts { replicas: *replicas, by_dc: BTreeMap::new() });
+            }
             Replicas::ByDc(parts) => parts,
         };
         let mut by_dc = BTreeMap::new();
         for (name, number) in parts {
             let dc = find(name, servers)?;
             if by_dc.insert(dc.clone(), *number).is_some() {
-                return Err(format!("--replicas names the data centre {dc} twice"));
+                bail!(Invalid, "--replicas names the data centre {dc} twice");
             }
         }
-        let numbers = Numbers::of(by_dc);
+        let numbers = ReplicaCounts::of(by_dc);
         numbers.covers(servers)?;
         Ok(numbers)
     }
 }
 
 /// The data centre with this name. Upper and lower case only matter if names differ in nothing else.
-fn find<'a>(name: &str, servers: &'a Servers) -> Result<&'a String, String> {
+fn find<'a>(name: &str, servers: &'a ServersByDc) -> Result<&'a String> {
     let same = |dc: &&String| dc.to_lowercase() == name.to_lowercase();
     let mut alike = servers.keys().filter(same);
     match (servers.get_key_value(name), alike.next(), alike.next()) {
         (Some((dc, _)), ..) | (None, Some(dc), None) => Ok(dc),
         _ => {
             let names: Vec<&str> = servers.keys().map(String::as_str).collect();
-            Err(format!("no server is in a data centre {name}: there are {}", names.join(", ")))
+            Err(err!(Invalid, "no server is in a data centre {name}: there are {}", names.join(", ")))
         }
     }
 }
 
-impl Numbers {
-    fn of(by_dc: BTreeMap<String, u8>) -> Numbers {
-        Numbers { replicas: by_dc.values().fold(0, |sum, number| sum.saturating_add(*number)), by_dc }
+impl ReplicaCounts {
+    fn of(by_dc: BTreeMap<String, u8>) -> ReplicaCounts {
+        ReplicaCounts { replicas: by_dc.values().fold(0, |sum, number| sum.saturating_add(*number)), by_dc }
+    }
+
+    pub(crate) fn in_layout(spec: &LayoutSpec) -> ReplicaCounts {
+        ReplicaCounts { replicas: spec.replicas, by_dc: spec.replicas_by_dc.clone() }
     }
 
     /// Fails if a data centre with servers has no number, and data centres have numbers.
-    pub fn covers(&self, servers: &Servers) -> Result<(), String> {
+    pub(crate) fn covers(&self, servers: &ServersByDc) -> Result<()> {
         let lacks = |(dc, count): &(&String, &usize)| **count > 0 && !self.by_dc.contains_key(*dc);
         let lacking: Vec<&String> = servers.iter().filter(lacks).map(|(dc, _)| dc).collect();
         let Some(dc) = lacking.first().filter(|_| !self.by_dc.is_empty()) else { return Ok(()) };
         let mut by_dc = self.by_dc.clone();
         by_dc.extend(lacking.iter().map(|dc| ((*dc).clone(), 0)));
-        Err(format!(
+        Err(err!(
+            Invalid,
             "the data centre {dc} has servers, but no number of copies: say --replicas {}, or more than 0 to keep copies there",
-            Numbers::of(by_dc)
+            ReplicaCounts::of(by_dc)
         ))
     }
 
     /// Data centres with fewer servers than copies: the name, the copies and the servers.
-    pub fn too_many<'a>(&'a self, servers: &'a Servers) -> impl Iterator<Item = (&'a str, u8, usize)> {
+    pub(crate) fn too_many<'a>(
+        &'a self,
+        servers: &'a ServersByDc,
+    ) -> impl Iterator<Item = (&'a str, u8, usize)> {
         let all = self
             .by_dc
             .iter()
@@ -138,17 +152,18 @@ impl Numbers {
     }
 
     /// The highest numbers below these for which there are servers; `None` if no copy would be left.
-    pub fn possible(&self, servers: &Servers) -> Option<Numbers> {
+    pub(crate) fn possible(&self, servers: &ServersByDc) -> Option<ReplicaCounts> {
         let most = |(dc, copies): (&String, &u8)| {
             let servers = servers.get(dc).filter(|servers| **servers > 0)?;
             Some((dc.clone(), u8::try_from(*servers).map_or(*copies, |servers| servers.min(*copies))))
         };
-        Some(Numbers::of(self.by_dc.iter().filter_map(most).collect())).filter(|numbers| numbers.replicas > 0)
+        Some(ReplicaCounts::of(self.by_dc.iter().filter_map(most).collect()))
+            .filter(|numbers| numbers.replicas > 0)
     }
 }
 
 /// As `--replicas` takes it.
-impl fmt::Display for Numbers {
+impl fmt::Display for ReplicaCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.by_dc.is_empty() {
             return write!(f, "{}", self.replicas);
@@ -172,18 +187,63 @@ pub fn in_brackets(by_dc: &BTreeMap<String, u8>) -> String {
 }
 
 /// Counts the servers of each data centre.
-pub fn servers<'a>(members: impl IntoIterator<Item = &'a Member>) -> Servers {
-    let mut servers = Servers::new();
+pub(crate) fn servers<'a>(members: impl IntoIterator<Item = &'a Member>) -> ServersByDc {
+    let mut servers = ServersByDc::new();
     members.into_iter().for_each(|member| *servers.entry(member.dc.clone()).or_default() += 1);
     servers
 }
 
+/// The numbers for the next members: the requested numbers, or those of the present layout.
+pub(crate) fn counts_after_change(
+    present: &LayoutSpec,
+    members: &[Member],
+    requested: Option<&Replicas>,
+) -> Result<ReplicaCounts> {
+    let (before, mut after) = (servers(&present.members), servers(members));
+    before.keys().for_each(|dc| _ = after.entry(dc.clone()).or_default());
+    let mut numbers = match requested {
+        Some(requested) => requested.numbers(&after)?,
+        None => {
+            let numbers = ReplicaCounts::in_layout(present);
+            numbers.covers(&after)?;
+            numbers
+        }
+    };
+    // A data centre without servers and copies is dropped.
+    numbers.by_dc.retain(|dc, copies| *copies > 0 || after.get(dc).is_some_and(|servers| *servers > 0));
+    are_enough(present, &numbers, &before, &after)?;
+    Ok(numbers)
+}
+
+/// Fails if the change leaves a data centre with fewer servers than copies. Where servers were lost for good and that was
+/// so before, the cluster can still be changed.
+fn are_enough(
+    present: &LayoutSpec,
+    numbers: &ReplicaCounts,
+    before: &ServersByDc,
+    after: &ServersByDc,
+) -> Result<()> {
+    let is_new = |(dc, copies, servers): &(&str, u8, usize)| {
+        *servers < before.get(*dc).copied().unwrap_or(0)
+            || *copies > present.replicas_by_dc.get(*dc).copied().unwrap_or(0)
+    };
+    let Some((dc, copies, servers)) = numbers.too_many(after).find(is_new) else { return Ok(()) };
+    let possible =
+        numbers.possible(after).map_or(String::new(), |counts| format!(", or say --replicas {counts}"));
+    Err(err!(
+        Invalid,
+        "the data centre {dc} would have too few servers for its copies (servers {servers}, copies {copies}): add or replace a \
+         server there in the same plan{possible}"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{Replicas, Servers, shown};
+    use super::*;
+    use crate::fixtures::{member, spec};
 
-    fn numbers(text: &str) -> Result<String, String> {
-        let servers: Servers =
+    fn numbers(text: &str) -> Result<String> {
+        let servers: ServersByDc =
             [("west", 3), ("East", 2), ("north", 0)].map(|(dc, count)| (dc.to_owned(), count)).into();
         text.parse::<Replicas>()?.numbers(&servers).map(|numbers| shown(numbers.replicas, &numbers.by_dc))
     }
@@ -194,21 +254,21 @@ mod tests {
         for text in ["west=3,East=2", "east = 2 , WEST = 3,", "West=3,,east=2"] {
             assert_eq!(numbers(text).unwrap(), "5 (East=2,west=3)", "{text}");
         }
-        let alike: Servers = [("dc", 1), ("DC", 1)].map(|(dc, count)| (dc.to_owned(), count)).into();
+        let alike: ServersByDc = [("dc", 1), ("DC", 1)].map(|(dc, count)| (dc.to_owned(), count)).into();
         let exact = "DC=1,dc=0".parse::<Replicas>().unwrap().numbers(&alike).unwrap();
         assert_eq!(exact.to_string(), "DC=1,dc=0");
     }
 
     #[test]
     fn names_may_contain_commas() {
-        let servers: Servers =
+        let servers: ServersByDc =
             [("Zürich, West", 2), ("a,,b", 1), ("c", 1)].map(|(dc, count)| (dc.to_owned(), count)).into();
         let numbers =
             |text: &str| text.parse::<Replicas>()?.numbers(&servers).map(|numbers| numbers.to_string());
         let shown = numbers("c=1, Zürich, West=2, a,,b=0").unwrap();
         assert_eq!(shown, "Zürich, West=2,a,,b=0,c=1");
         assert_eq!(numbers(&shown), Ok(shown.clone()), "what is shown can be typed");
-        assert!(numbers("c=1,Zürich").unwrap_err().contains("`Zürich` is not"));
+        assert!(numbers("c=1,Zürich").unwrap_err().message.contains("`Zürich` is not"));
     }
 
     #[test]
@@ -233,8 +293,60 @@ mod tests {
                 "the data centre East has servers, but no number of copies: say --replicas East=0,west=3",
             ),
         ] {
-            let said = numbers(text).expect_err(text);
-            assert!(said.contains(why), "{text}: {said}");
+            let error = numbers(text).expect_err(text).message;
+            assert!(error.contains(why), "{text}: {error}");
         }
+    }
+
+    fn members(dcs: &[&str]) -> Vec<Member> {
+        let member = |(number, dc): (u32, &&str)| Member { dc: (*dc).to_owned(), ..member(number) };
+        (1..).zip(dcs).map(member).collect()
+    }
+
+    /// The numbers of a change, as `--replicas` takes them.
+    fn changed(before: (&[&str], &str), after: &[&str], requested: Option<&str>) -> Result<String, String> {
+        let mut present = LayoutSpec { members: members(before.0), ..spec(0, 3) };
+        let pairs = before.1.split(',').filter_map(|part| part.split_once('='));
+        present.replicas_by_dc = pairs.map(|(dc, copies)| (dc.to_owned(), copies.parse().unwrap())).collect();
+        let requested = requested.map(|requested| requested.parse().unwrap());
+        counts_after_change(&present, &members(after), requested.as_ref())
+            .map(|numbers| numbers.to_string())
+            .map_err(|error| error.message)
+    }
+
+    #[test]
+    fn numbers_stay_when_servers_come_and_go() {
+        let before = (&["west", "west", "west", "east"][..], "west=2,east=1");
+        assert_eq!(changed(before, &["west", "west", "east"], None).unwrap(), "east=1,west=2");
+        assert_eq!(
+            changed(before, &["west", "west", "west", "west", "east"], None).unwrap(),
+            "east=1,west=2"
+        );
+        assert_eq!(changed(before, &["west", "west", "east"], Some("3")).unwrap(), "3");
+        let gone = changed(before, &["west", "west", "west"], Some("west=3,east=0")).unwrap();
+        assert_eq!(gone, "west=3", "nobody is left in the east");
+    }
+
+    #[test]
+    fn too_few_servers_are_refused_with_the_cure_unless_they_were_too_few_before() {
+        let before = (&["west", "west", "east", "east"][..], "west=2,east=1");
+        for (after, requested, why) in [
+            (
+                &["west", "east", "east"][..],
+                None,
+                "the data centre west would have too few servers for its copies (servers 1, copies 2)",
+            ),
+            (&["west", "east", "east"], None, "or say --replicas east=1,west=1"),
+            (&["west", "west"], None, "or say --replicas west=2"),
+            (&["west", "west", "east", "east"], Some("west=3,east=1"), "(servers 2, copies 3)"),
+            (&["west", "west", "east", "east", "north"], None, "--replicas east=1,north=0,west=2"),
+        ] {
+            let error = changed(before, after, requested).expect_err(why);
+            assert!(error.contains(why), "{error}");
+        }
+        // After `cluster recover` one server of three is left in the west.
+        let lost = (&["west", "east"][..], "west=3,east=1");
+        assert_eq!(changed(lost, &["west", "west", "east"], None).unwrap(), "east=1,west=3");
+        assert!(changed(lost, &["west", "east"], Some("west=4,east=1")).unwrap_err().contains("copies 4"));
     }
 }

@@ -12,26 +12,26 @@ const FINEST: u32 = 4;
 const NEAR: f64 = 0.125;
 
 /// Cores, memory and disk.
-type Parts = [f64; 3];
+type Resources = [f64; 3];
 
-fn parts(capacity: &Capacity) -> Parts {
+fn parts(capacity: &Capacity) -> Resources {
     let cores =
         if capacity.millicores > 0 { capacity.millicores as f64 / 1e3 } else { capacity.cores as f64 };
     [cores, capacity.memory_bytes as f64, capacity.disk_bytes as f64]
 }
 
 /// The size of a machine, if one of size 1 has `unit`. `None` if nothing of it is known.
-fn size(machine: &Parts, unit: &Parts) -> Option<f64> {
+fn size(machine: &Resources, unit: &Resources) -> Option<f64> {
     let known = machine.iter().zip(unit).filter(|(part, unit)| **part > 0.0 && **unit > 0.0);
     known.map(|(part, unit)| part / unit).reduce(f64::min)
 }
 
 /// The weights of the servers of a new cluster, in their order. Equal machines get 1 each.
-pub fn of_new_cluster<'a>(servers: impl Iterator<Item = &'a Identified> + Clone) -> Vec<u16> {
+pub(crate) fn of_new_cluster<'a>(servers: impl Iterator<Item = &'a Identified> + Clone) -> Vec<u16> {
     let unset = |server: &&Identified| !server.weight_is_set && server.capacity.is_some();
     let machines = || servers.clone().filter(unset).filter_map(|server| server.capacity.as_ref()).map(parts);
     let smallest = |at: usize| machines().map(|parts| parts[at]).filter(|part| *part > 0.0).reduce(f64::min);
-    let unit: Parts = [0, 1, 2].map(|at| smallest(at).unwrap_or(0.0));
+    let unit: Resources = [0, 1, 2].map(|at| smallest(at).unwrap_or(0.0));
     let sizes: Vec<f64> = machines().map(|machine| size(&machine, &unit).unwrap_or(1.0)).collect();
     // Beside weights that somebody has chosen, the smallest machine counts as 1.
     let finest = if servers.clone().all(|server| unset(&server)) { FINEST } else { 1 };
@@ -45,14 +45,14 @@ pub fn of_new_cluster<'a>(servers: impl Iterator<Item = &'a Identified> + Clone)
     let most = (TOTAL_WEIGHT as usize / servers.clone().count().max(1)).max(1) as f64;
     let mut derived = sizes.iter().map(|size| (size * f64::from(scale)).round().clamp(1.0, most) as u16);
     let weight = |server: &Identified| match unset(&server) {
-        true => derived.next().unwrap_or(1),
+        true => derived.next().expect("each server without a weight has a size"),
         false => server.weight,
     };
     servers.map(weight).collect()
 }
 
 /// The weight of a server that joins members with these weights and machines.
-pub fn of_new_member(server: &Identified, members: &[(u16, Option<Capacity>)]) -> u16 {
+pub(crate) fn of_new_member(server: &Identified, members: &[(u16, Option<Capacity>)]) -> u16 {
     if server.weight_is_set {
         return server.weight;
     }
@@ -61,7 +61,7 @@ pub fn of_new_member(server: &Identified, members: &[(u16, Option<Capacity>)]) -
         if count > 0.0 { sum / count } else { 0.0 }
     };
     // What a unit of weight stands for among the members.
-    let unit: Parts = [0, 1, 2].map(|at| {
+    let unit: Resources = [0, 1, 2].map(|at| {
         let parts = members.iter().filter_map(|(weight, capacity)| {
             Some(parts(capacity.as_ref()?)[at] / f64::from((*weight).max(1))).filter(|part| *part > 0.0)
         });
@@ -75,7 +75,10 @@ pub fn of_new_member(server: &Identified, members: &[(u16, Option<Capacity>)]) -
 #[cfg(test)]
 mod tests {
     use super::{of_new_cluster, of_new_member};
-    use crate::view::{Capacity, Identified, ServerAddresses};
+    use crate::{
+        fixtures::identified,
+        view::{Capacity, Identified},
+    };
 
     const SMALL: Capacity = Capacity {
         cores: 4,
@@ -97,23 +100,7 @@ mod tests {
     }
 
     fn server(capacity: Option<Capacity>, weight: Option<u16>) -> Identified {
-        Identified {
-            node: String::new(),
-            version: String::new(),
-            addresses: ServerAddresses::default(),
-            dc: String::new(),
-            rack: String::new(),
-            weight: weight.unwrap_or(1),
-            weight_is_set: weight.is_some(),
-            capacity,
-            epoch: 0,
-            cluster: None,
-            layout: None,
-            layout_format: 0,
-            record: None,
-            joins: None,
-            unresolved: None,
-        }
+        Identified { weight: weight.unwrap_or(1), weight_is_set: weight.is_some(), capacity, ..identified(1) }
     }
 
     fn new_cluster(sizes: &[f64]) -> Vec<u16> {

@@ -3,6 +3,8 @@
 
 mod cli;
 mod dev;
+mod flags;
+mod out;
 
 use std::process::ExitCode;
 

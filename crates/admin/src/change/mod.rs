@@ -1,13 +1,17 @@
-//! Changes of the layout: their plan, their proposal and their progress.
+//! Changes of the layout. [`plan`] turns a [`ChangeRequest`] into a [`ChangePlan`], [`propose::begin`] has the members
+//! decide it, and [`follow`] reports its [`ChangeProgress`]. The servers carry a change out by themselves.
+//!
+//! Plan and progress are data with a JSON form. Tables and progress bars are left to the caller.
 
-mod copies;
-mod known;
+mod facts;
+mod follow;
 mod moves;
 mod obstacle;
 mod plan;
 mod possible;
-pub(crate) mod progress;
+mod progress;
 pub mod propose;
+mod recover;
 mod request;
 mod target_layout;
 mod warnings;
@@ -15,15 +19,11 @@ mod warnings;
 #[cfg(test)]
 mod tests;
 
-pub use known::Known;
+pub use follow::follow;
+pub use moves::Move;
 pub use obstacle::Obstacle;
-pub use plan::{Plan, plan};
-pub use possible::names;
-pub use progress::Progress;
-pub use request::{WAITING, Wishes};
-pub use target_layout::Wanted;
-
-/// Fills a buffer with random bytes.
-pub fn random(bytes: &mut [u8]) -> Result<(), String> {
-    getrandom::fill(bytes).map_err(|error| format!("this machine has no random numbers: {error}"))
-}
+pub use plan::{ChangePlan, Share, plan};
+pub use progress::{ChangeProgress, MemberProgress};
+pub use recover::{Recovery, slot_ranges};
+pub use request::{ChangeRequest, WAITING};
+pub use target_layout::TargetLayout;

@@ -1,19 +1,21 @@
 //! What keeps a member from doing its part of a change. Does no I/O.
 
 use crate::{
-    members::{Answers, STRANGER},
+    error::{Error, ErrorKind, Result},
+    members::Answers,
     view::ChangeView,
 };
 use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord};
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Why a member may not get on with its part.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Obstacle {
-    /// It does not answer this command, for this reason.
-    Silent(String),
+    /// It does not answer, for this reason.
+    Silent(Error),
+    /// Its disk takes no more data.
     DiskFull,
-    /// It answers, but has not got the newest record.
+    /// It answers, but does not have the newest record.
     Uninformed,
     /// It has no connection to these members.
     CutOff(Vec<String>),
@@ -21,12 +23,15 @@ pub enum Obstacle {
 
 impl Obstacle {
     /// The worst obstacle of each member that has one. Members that leave as dead do not matter.
-    pub fn all(record: &LayoutRecord, views: &Answers<ChangeView>) -> BTreeMap<MemberNumber, Obstacle> {
+    pub(super) fn all(
+        record: &LayoutRecord,
+        views: &Answers<ChangeView>,
+    ) -> BTreeMap<MemberNumber, Obstacle> {
         let Some(next) = record.next() else { return BTreeMap::new() };
         // A member that answers nobody is named once, and not again for each that misses it.
         let answers =
-            |name: &&String| views.iter().any(|(it, view)| view.is_ok() && it.to_string() == **name);
-        let of = |view: &Result<ChangeView, String>| match view {
+            |name: &&String| views.iter().any(|(member, view)| view.is_ok() && member.to_string() == **name);
+        let of = |view: &Result<ChangeView>| match view {
             Err(why) => Some(Obstacle::Silent(why.clone())),
             Ok(view) if view.disk_full => Some(Obstacle::DiskFull),
             Ok(view) if view.epoch < record.epoch().0 => Some(Obstacle::Uninformed),
@@ -41,14 +46,14 @@ impl Obstacle {
 
     /// Whether the member certainly gets nothing done, so that no time can be promised. A member that lacks one connection
     /// may copy from others.
-    pub fn stops_work(&self) -> bool {
+    pub(super) fn stops_work(&self) -> bool {
         !matches!(self, Obstacle::CutOff(_))
     }
 
     /// A few words, for the line of progress.
-    pub fn brief(&self) -> String {
+    pub(super) fn brief(&self) -> String {
         match self {
-            Obstacle::Silent(why) if why.starts_with(STRANGER) => {
+            Obstacle::Silent(why) if why.kind == ErrorKind::WrongServer => {
                 "another server is at its address".to_owned()
             }
             Obstacle::Silent(_) => "does not answer".to_owned(),
@@ -59,7 +64,7 @@ impl Obstacle {
     }
 
     /// The cause, and what helps.
-    pub fn sentence(&self, member: MemberNumber) -> String {
+    pub(super) fn sentence(&self, member: MemberNumber) -> String {
         const ABORT: &str = "or give the change up with `clockwise cluster abort`";
         const NETWORK: &str = "If that lasts, check the peer ports and the cluster secret";
         match self {

@@ -1,9 +1,9 @@
-//! How far a change has come, put together from what all members say. Does no I/O.
+//! How far a change has come, from the answers of all members. Does no I/O.
 
 use super::{moves::takes_ms, obstacle::Obstacle};
 use crate::{
-    amounts::{size, span},
-    members::Answers,
+    error::Error,
+    members::{Answers, new_servers},
     view::{ChangeView, WorkView},
 };
 use clockwise_core::{
@@ -13,18 +13,17 @@ use clockwise_core::{
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Characters of the bar, and of the one for narrow terminals.
-const BAR: u64 = 30;
-const SHORT_BAR: u64 = 10;
-
-/// See the module.
+/// The state of the change that is under way, if there is one.
 #[derive(Clone, Debug)]
-pub struct Progress {
+pub struct ChangeProgress {
+    /// Epoch of the newest record.
     pub epoch: u64,
+    /// Its stage.
     pub stage: Stage,
-    pub members: Vec<Part>,
-    /// What keeps members from their work. Also those without a part: others copy from them, and need their votes.
-    obstacles: BTreeMap<MemberNumber, Obstacle>,
+    /// The members that take part.
+    pub members: Vec<MemberProgress>,
+    /// What keeps members from their work. Also members without a part: others copy from them, and need their votes.
+    pub obstacles: BTreeMap<MemberNumber, Obstacle>,
     /// The lowest limit of a member that copies, in bytes a second.
     pub pace: Option<u64>,
     /// The expected time until all is copied, in milliseconds. `None` while a pause, a full disk or a server that
@@ -36,19 +35,22 @@ pub struct Progress {
 
 /// What one member does for the change.
 #[derive(Clone, Debug)]
-pub struct Part {
+pub struct MemberProgress {
+    /// Its number.
     pub member: MemberNumber,
     /// Why it does not answer.
-    pub silent: Option<String>,
+    pub silent: Option<Error>,
     /// The change waits for it.
     pub awaited: bool,
-    leaves: bool,
+    /// It is no member after the change.
+    pub leaves: bool,
     /// Slots that it gains.
     pub slots: u64,
+    /// Its remaining work.
     pub left: WorkView,
 }
 
-/// What is left for a member that has not said how far it is.
+/// What is left for a member that has not reported its progress.
 fn nothing_done(stage: Stage, slots: u64) -> WorkView {
     match stage {
         Stage::Copy => WorkView { slots_to_copy: slots, ..WorkView::default() },
@@ -56,35 +58,26 @@ fn nothing_done(stage: Stage, slots: u64) -> WorkView {
     }
 }
 
-/// What a member says about its work is a second old. Its report that it is ready is newer.
+/// The work of a member that is ready. Its numbers are a second old, and its readiness is newer.
 fn done(left: WorkView) -> WorkView {
     let copied = left.copied_bytes.map(|copied| copied + left.left_bytes.unwrap_or(0));
     WorkView { copied_bytes: copied, ..WorkView::default() }
 }
 
-/// New servers that wait to be added: each has told one of the members.
-pub fn new_servers(views: &Answers<ChangeView>) -> BTreeSet<String> {
-    views.values().flatten().flat_map(|view| view.new_servers.iter().cloned()).collect()
-}
-
-impl Progress {
+impl ChangeProgress {
     /// Combines the answers. A member knows best what it has to do itself; for one that does not answer, the others
     /// know whether it is ready.
-    pub fn of(record: &LayoutRecord, views: &Answers<ChangeView>) -> Progress {
+    pub fn of(record: &LayoutRecord, views: &Answers<ChangeView>) -> ChangeProgress {
         let epoch = record.epoch().0;
         let current = || views.values().flatten().filter(|view| view.epoch == epoch);
         let part = |member: MemberNumber| {
             let name = member.to_string();
-            let said = || current().flat_map(|view| &view.members).filter(|part| part.member == name);
-            let part = said().find(|part| part.own).or_else(|| said().next())?;
-            let silent = match views.get(&member) {
-                Some(Err(why)) => Some(why.clone()),
-                _ => None,
-            };
-            let ready = said().any(|part| part.ready);
-            Some(Part {
+            let reports = || current().flat_map(|view| &view.members).filter(|part| part.member == name);
+            let part = reports().find(|part| part.own).or_else(|| reports().next())?;
+            let ready = reports().any(|part| part.ready);
+            Some(MemberProgress {
                 member,
-                silent,
+                silent: views.get(&member).and_then(|view| view.as_ref().err()).cloned(),
                 awaited: !ready,
                 leaves: part.leaves,
                 slots: part.slots,
@@ -96,7 +89,7 @@ impl Progress {
                 },
             })
         };
-        let members: Vec<Part> =
+        let members: Vec<MemberProgress> =
             record.everyone().into_iter().filter_map(|member| part(member.number)).collect();
         let left = members.iter().map(|part| (part.left.slots_to_copy, part.left.left_bytes.unwrap_or(0)));
         // Limits of members that copy nothing do not matter.
@@ -105,11 +98,12 @@ impl Progress {
         let limit = pace.filter(|pace| *pace > 0);
         let left_ms = (record.stage() == Stage::Copy).then(|| takes_ms(left, limit));
         let obstacles = Obstacle::all(record, views);
-        let stands =
-            |part: &Part| part.awaited && obstacles.get(&part.member).is_some_and(Obstacle::stops_work);
+        let stands = |part: &MemberProgress| {
+            part.awaited && obstacles.get(&part.member).is_some_and(Obstacle::stops_work)
+        };
         let goes_on = pace != Some(0) && !members.iter().any(stands);
         let new_servers = new_servers(views);
-        Progress {
+        ChangeProgress {
             epoch,
             stage: record.stage(),
             members,
@@ -120,7 +114,7 @@ impl Progress {
         }
     }
 
-    /// Slots that are moved and those that are still to copy.
+    /// Slots that are copied, and all slots that move.
     pub fn slots(&self) -> (u64, u64) {
         let all: u64 = self.members.iter().map(|part| part.slots).sum();
         let left: u64 = self.members.iter().map(|part| part.left.slots_to_copy).sum();
@@ -128,7 +122,7 @@ impl Progress {
     }
 
     /// A number that changes as long as the change goes on: slots and hints that are left.
-    pub fn work_left(&self) -> u64 {
+    pub(super) fn work_left(&self) -> u64 {
         let left = self.members.iter().map(|part| part.left);
         left.map(|left| left.slots_to_copy + left.slots_behind + left.hints).sum()
     }
@@ -142,56 +136,12 @@ impl Progress {
         (copied, copied + sum(|left| left.left_bytes))
     }
 
-    /// One line for people.
-    pub fn line(&self) -> String {
-        self.line_within(usize::MAX)
-    }
-
-    /// The same in so many characters. The amounts are left out first, so that the time and the reason stay.
-    pub fn line_within(&self, width: usize) -> String {
-        let forms = [(BAR, true, true), (SHORT_BAR, true, true), (SHORT_BAR, false, true)];
-        let mut lines = forms.into_iter().map(|(bar, slots, bytes)| self.form(bar, slots, bytes));
-        let line = lines.find(|line| line.chars().count() <= width);
-        line.unwrap_or_else(|| self.form(SHORT_BAR, false, false).chars().take(width).collect())
-    }
-
-    fn form(&self, bar: u64, with_slots: bool, with_bytes: bool) -> String {
-        match self.stage {
-            Stage::Stable => return format!("epoch {}: no change is under way", self.epoch),
-            Stage::Joint => {
-                let behind: u64 = self.members.iter().map(|part| part.left.slots_behind).sum();
-                let whom = self.whom();
-                let left = if with_slots { format!(": {behind} slots are left") } else { String::new() };
-                return format!("copied; the new owners catch up{left}{whom}");
-            }
-            Stage::Copy => {}
-        }
-        let ((done, all), (copied, bytes)) = (self.slots(), self.bytes());
-        if all == 0 {
-            return format!("no data is copied{}", self.whom());
-        }
-        let part = |of: u64| done * of / all;
-        let bar: String = (0..bar).map(|at| if at < part(bar) { '#' } else { '-' }).collect();
-        let time = match (self.pace, self.left_ms) {
-            (Some(0), _) => ", PAUSED".to_owned(),
-            (_, Some(left_ms)) if done < all => format!(", about {} left", span(left_ms.max(1_000))),
-            _ => String::new(),
-        };
-        let slots = if with_slots { format!(", {done} of {all} slots") } else { String::new() };
-        let data = if with_bytes && bytes > 0 {
-            format!(", {} of {}", size(copied), size(bytes))
-        } else {
-            String::new()
-        };
-        format!("[{bar}] {} %{slots}{data}{time}{}", part(100), self.whom())
-    }
-
-    /// For whom the change waits, and for what.
-    pub fn whom(&self) -> String {
+    /// The members that the change waits for, as the end of a sentence: `; waits for s1 (25 slots)`.
+    pub fn waits_for(&self) -> String {
         /// The line must fit a terminal.
         const SHOWN: usize = 4;
-        let mut awaited: Vec<&Part> = self.members.iter().filter(|part| part.awaited).collect();
-        // Those that cannot go on must not be cut off.
+        let mut awaited: Vec<&MemberProgress> = self.members.iter().filter(|part| part.awaited).collect();
+        // Members with an obstacle must not be cut off.
         awaited.sort_by_key(|part| !self.obstacles.contains_key(&part.member));
         let mut waits: Vec<String> =
             awaited.iter().map(|part| part.waits(self.obstacles.get(&part.member))).collect();
@@ -212,15 +162,15 @@ impl Progress {
         paused.into_iter().chain(self.obstacles.iter().map(|(member, why)| why.sentence(*member))).collect()
     }
 
-    /// For programs.
+    /// The progress as `clockwise cluster status --json` prints it.
     pub fn json(&self) -> Value {
         let ((done, all), (copied, bytes)) = (self.slots(), self.bytes());
-        let part = |part: &Part| {
+        let part = |part: &MemberProgress| {
             json!({
                 "member": part.member.to_string(),
                 "ready": !part.awaited,
                 "leaves": part.leaves,
-                "error": part.silent,
+                "error": part.silent.as_ref().map(ToString::to_string),
                 "slots": part.slots,
                 "left": part.left,
             })
@@ -243,7 +193,7 @@ impl Progress {
     }
 }
 
-impl Part {
+impl MemberProgress {
     /// What the change waits for here.
     fn waits(&self, obstacle: Option<&Obstacle>) -> String {
         let WorkView { slots_to_copy, slots_behind, hints, .. } = self.left;

@@ -1,7 +1,13 @@
-//! Proposes a change, or gives one up, and finds out what was decided.
+//! Proposes a change or gives one up, and finds out what the members have decided. Also sets the pace of the copying.
 
-use super::target_layout::Wanted;
-use crate::{client::ClientError, hex::hex, members::Members, view::AGAIN_SOON};
+use super::target_layout::TargetLayout;
+use crate::{
+    client::{Client, ClientError},
+    error::{Result, bail, err},
+    hex::hex,
+    members::{Answers, Members},
+    view::AGAIN_SOON,
+};
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Layout, LayoutSpec, Member},
@@ -20,156 +26,199 @@ const PLAN_AGAIN: &str = "another change was decided in the meantime: plan again
 
 /// Whether a layout has these contents. Epochs do not matter, nor do node ids: a member that has lost its disk gets a
 /// new one, also during a change.
-fn is(layout: &Layout, wanted: &LayoutSpec) -> bool {
+fn has_contents(layout: &Layout, target: &LayoutSpec) -> bool {
     let plain = |spec: &LayoutSpec| {
         let members = spec.members.iter().map(|member| Member { node: NodeId([0; 20]), ..member.clone() });
         LayoutSpec { epoch: Epoch(0), members: members.collect(), ..spec.clone() }
     };
-    plain(layout.spec()) == plain(wanted)
+    plain(layout.spec()) == plain(target)
 }
 
 /// Whether a change to this layout is under way or complete.
-pub fn leads_to(record: &LayoutRecord, wanted: &LayoutSpec) -> bool {
-    record.next().map_or_else(|| is(record.layout(), wanted), |next| is(&next.layout, wanted))
+pub(super) fn leads_to(record: &LayoutRecord, target: &LayoutSpec) -> bool {
+    record
+        .next()
+        .map_or_else(|| has_contents(record.layout(), target), |next| has_contents(&next.layout, target))
 }
 
 /// Has the members decide that a planned change begins.
-pub fn begin(members: &mut Members, on: Epoch, wanted: &Wanted) -> Result<(), String> {
-    let views = members.look();
+pub fn begin(members: &mut Members, target: &TargetLayout) -> Result<()> {
+    let (views, on) = (members.refresh(), target.spec.epoch);
     if members.record.epoch() != on {
-        return if leads_to(&members.record, &wanted.spec) { Ok(()) } else { Err(PLAN_AGAIN.to_owned()) };
+        return if leads_to(&members.record, &target.spec) {
+            Ok(())
+        } else {
+            Err(err!(Conflict, "{PLAN_AGAIN}"))
+        };
     }
-    prepare_new(members, wanted, views.values().flatten().filter_map(|view| view.pace).min())?;
-    let layout = Layout::new(LayoutSpec { epoch: on, ..wanted.spec.clone() });
-    let layout = hex(&layout.map_err(|error| error.to_string())?.encode());
-    let on_text = on.0.to_string();
-    let dead: Vec<String> = wanted.dead.iter().map(|member| member.0.to_string()).collect();
-    let mut command: Vec<&[u8]> = vec![b"CW.CHANGE", b"BEGIN", on_text.as_bytes(), layout.as_bytes()];
-    if !dead.is_empty() {
-        command.push(b"DEAD");
-        command.extend(dead.iter().map(|number| number.as_bytes()));
+    prepare_new(members, target, views.values().flatten().filter_map(|view| view.pace).min())?;
+    let layout = Layout::new(target.spec.clone()).map_err(|error| err!(Invalid, "{error}"))?;
+    let mut command = change_command("BEGIN", on, [hex(&layout.encode())]);
+    if !target.dead.is_empty() {
+        command.push("DEAD".to_owned());
+        command.extend(target.dead.iter().map(|member| member.0.to_string()));
     }
     let end = Instant::now() + DECISION;
-    while let Err(why) = ask_one(members, &command) {
+    while let Err(why) = submit(members, &command) {
         // Servers that have just started do not know all others yet.
-        if !why.ends_with(AGAIN_SOON) || Instant::now() > end {
+        if !why.message.ends_with(AGAIN_SOON) || Instant::now() > end {
             return Err(why);
         }
         sleep(POLL);
     }
-    wait(members, on)?;
-    if leads_to(&members.record, &wanted.spec) { Ok(()) } else { Err(PLAN_AGAIN.to_owned()) }
+    await_decision(members, on)?;
+    if leads_to(&members.record, &target.spec) { Ok(()) } else { Err(err!(Conflict, "{PLAN_AGAIN}")) }
 }
 
 /// Has the others decide the node id of the folder that replaces the lost one of a member.
-pub fn renew(members: &mut Members, member: MemberNumber, node: NodeId) -> Result<(), String> {
-    let (number, node_text) = (member.0.to_string(), node.to_string());
+pub(crate) fn renew(members: &mut Members, member: MemberNumber, node: NodeId) -> Result<()> {
     let end = Instant::now() + DECISION;
     loop {
-        members.look();
+        members.refresh();
         let on = members.record.epoch();
-        let on_text = on.0.to_string();
-        let command: [&[u8]; 5] =
-            [b"CW.CHANGE", b"RENEW", on_text.as_bytes(), number.as_bytes(), node_text.as_bytes()];
-        let decided = ask_one(members, &command).and_then(|()| wait(members, on));
+        let command = change_command("RENEW", on, [member.0.to_string(), node.to_string()]);
+        let decided = submit(members, &command).and_then(|()| await_decision(members, on));
         match members.record.member(member) {
-            None => return Err(format!("{member} is no member any more")),
-            Some(it) if it.node == node => return Ok(()),
+            None => bail!(Conflict, "{member} is no member any more"),
+            Some(current) if current.node == node => return Ok(()),
             // Another record was decided first.
             Some(_) if Instant::now() > end => {
-                return Err(decided.err().unwrap_or_else(|| "the cluster changes: try again".to_owned()));
+                return Err(decided
+                    .err()
+                    .unwrap_or_else(|| err!(Conflict, "the cluster changes: try again")));
             }
             Some(_) => sleep(POLL),
         }
     }
 }
 
-/// Checks that the new servers are still those of the plan, and tells them the limit on copying that the members have.
-fn prepare_new(members: &Members, wanted: &Wanted, pace: Option<u64>) -> Result<(), String> {
+/// Checks that the new servers are still those of the plan, and gives them the pace of the members.
+fn prepare_new(members: &Members, target: &TargetLayout, pace: Option<u64>) -> Result<()> {
     let is_new = |member: &&Member| members.record.member(member.number).is_none();
-    for member in wanted.spec.members.iter().filter(is_new) {
-        let told = match (members.connect_new(member), pace) {
+    for member in target.spec.members.iter().filter(is_new) {
+        let connected = members.connect_at(&member.addresses.cluster, Some(member.node));
+        let paced = match (connected, pace) {
             (Err(ClientError::WrongServer(why)), _) => {
-                return Err(format!(
+                bail!(
+                    WrongServer,
                     "the new server {} is not the one of the plan: {why}; plan again",
                     member.number
-                ));
+                );
             }
-            (client, Some(pace)) => client
-                .and_then(|mut client| client.call(&[b"CW.CHANGE", b"PACE", pace.to_string().as_bytes()])),
+            (connected, Some(pace)) => {
+                connected.and_then(|(mut client, _)| send_pace(&mut client, Some(pace)))
+            }
             // The members may reach an advertised address that this machine does not.
             (_, None) => continue,
         };
-        told.map_err(|error| {
-            format!("the new server {} does not take the limit on copying: {error}", member.number)
+        paced.map_err(|error| {
+            err!(Unavailable, "the new server {} does not take the limit on copying: {error}", member.number)
         })?;
     }
     Ok(())
 }
 
 /// Has the members decide to give up the change that is under way. Everything stays as it was before.
-pub fn give_up(members: &mut Members) -> Result<(), String> {
-    members.look();
-    let Some(next) = members.record.next() else { return Err("no change is under way".to_owned()) };
+pub fn abort(members: &mut Members) -> Result<()> {
+    members.refresh();
+    let Some(next) = members.record.next() else { bail!(Invalid, "no change is under way") };
     let (before, after) = (members.record.layout().spec().clone(), next.layout.spec().clone());
     let end = Instant::now() + DECISION;
     loop {
         let on = members.record.epoch();
-        let said = ask_one(members, &[b"CW.CHANGE", b"ABORT", on.0.to_string().as_bytes()]);
-        // If the next step was decided first, that one is given up.
-        let decided = said.and_then(|()| wait(members, on));
-        members.look();
+        let submitted = submit(members, &change_command("ABORT", on, []));
+        // If the next stage was decided first, the next round gives up that stage.
+        let decided = submitted.and_then(|()| await_decision(members, on));
+        members.refresh();
         match members.record.stage() {
-            Stage::Stable if is(members.record.layout(), &before) && members.record.epoch() > on => {
+            Stage::Stable
+                if has_contents(members.record.layout(), &before) && members.record.epoch() > on =>
+            {
                 return Ok(());
             }
-            Stage::Stable if is(members.record.layout(), &after) => {
-                return Err("the change was complete before it could be given up".to_owned());
+            Stage::Stable if has_contents(members.record.layout(), &after) => {
+                bail!(Conflict, "the change was complete before it could be given up");
             }
-            _ if !leads_to(&members.record, &after) => return Err(PLAN_AGAIN.to_owned()),
+            _ if !leads_to(&members.record, &after) => bail!(Conflict, "{PLAN_AGAIN}"),
             _ if Instant::now() > end => {
-                return Err(decided.err().unwrap_or_else(|| "the change goes on: try again".to_owned()));
+                return Err(decided.err().unwrap_or_else(|| err!(TimedOut, "the change goes on: try again")));
             }
             _ => sleep(POLL),
         }
     }
 }
 
-/// Sends a proposal to the server on the command line, or to another member if that one cannot make it.
-fn ask_one(members: &Members, command: &[&[u8]]) -> Result<(), String> {
-    let voters: Vec<MemberNumber> = members.record.members();
-    let stays = |member: &&MemberNumber| !members.record.leaves(**member);
-    let others =
-        voters.iter().filter(stays).map(|member| (members.address(*member), members.connect(*member)));
-    let mut refused = None;
-    for (place, client) in std::iter::once((members.asked.clone(), members.connect_asked())).chain(others) {
-        match client.and_then(|mut client| client.call(command)) {
+/// A new limit on the copying for changes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PaceChange {
+    /// Bytes a second for each server; 0 pauses, `None` is no limit.
+    To(Option<u64>),
+    /// The limit from before the pause.
+    Resume,
+}
+
+/// Sets the limit at all members, and returns the limit of each. A member that does not answer keeps its old limit.
+pub fn set_pace(members: &mut Members, change: PaceChange) -> Answers<Option<u64>> {
+    members.refresh();
+    members.each(|client| {
+        let pace = match change {
+            PaceChange::To(pace) => pace,
+            PaceChange::Resume => client.change_status()?.pace_after_pause,
+        };
+        send_pace(client, pace).map(|()| pace)
+    })
+}
+
+fn send_pace(client: &mut Client, pace: Option<u64>) -> Result<(), ClientError> {
+    client
+        .call_words(&["CW.CHANGE", "PACE", &pace.map_or("NONE".to_owned(), |bytes| bytes.to_string())])
+        .map(drop)
+}
+
+/// The words of a proposal for the record after epoch `on`.
+pub(super) fn change_command(verb: &str, on: Epoch, rest: impl IntoIterator<Item = String>) -> Vec<String> {
+    ["CW.CHANGE".to_owned(), verb.to_owned(), on.0.to_string()].into_iter().chain(rest).collect()
+}
+
+/// Sends a proposal to the server that was asked first, or to another member if that server cannot be the proposer.
+fn submit(members: &Members, command: &[String]) -> Result<()> {
+    let staying = members.record.members().into_iter().filter(|member| !members.record.leaves(*member));
+    let others = staying.map(|member| (members.address(member), members.connect(member)));
+    let entry = (members.entry.as_str(), members.connect_at(&members.entry, None));
+    let mut refusal = None;
+    for (address, connected) in std::iter::once(entry).chain(others) {
+        match connected.and_then(|(mut client, _)| client.call_words(command)) {
             Ok(_) => return Ok(()),
             // Newer servers name all members that run such a version.
             Err(ClientError::Refused(text)) if text.contains("unknown command") => {
-                refused = refused.or(Some(format!("{place} runs a version that cannot do this: upgrade it")));
+                refusal.get_or_insert(err!(
+                    Incompatible,
+                    "{address} runs a version that cannot do this: upgrade it"
+                ));
             }
-            // A server that is behind, or no member, says so about itself: others may know better.
+            // The server may be behind, or no member. Another member may accept the proposal.
             Err(ClientError::Refused(text)) => {
-                refused = Some(text.strip_prefix("ERR ").unwrap_or(&text).to_owned());
+                refusal = Some(err!(Refused, "{}", text.strip_prefix("ERR ").unwrap_or(&text)));
             }
-            Err(error) => refused = refused.or_else(|| Some(error.to_string())),
+            Err(error) => _ = refusal.get_or_insert(error.into()),
         }
     }
-    Err(refused.unwrap_or_else(|| "no member answers".to_owned()))
+    Err(refusal.expect("the first server was tried"))
 }
 
 /// Waits until the record after this epoch is decided.
-pub fn wait(members: &mut Members, on: Epoch) -> Result<(), String> {
+pub(super) fn await_decision(members: &mut Members, on: Epoch) -> Result<()> {
     let end = Instant::now() + DECISION;
     while members.record.epoch() <= on {
         if Instant::now() > end {
-            return Err("more than half of the members must agree, and they have not yet: see `clockwise status`. The \
+            bail!(
+                TimedOut,
+                "more than half of the members must agree, and they have not yet: see `clockwise status`. The \
                         change may still begin"
-                .to_owned());
+            );
         }
         sleep(POLL);
-        members.look();
+        members.refresh();
     }
     Ok(())
 }

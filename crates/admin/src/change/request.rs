@@ -1,11 +1,15 @@
 //! The changes that an operator or automatic scaling asks for.
 
-use crate::replicas::Replicas;
+use crate::{
+    error::{Result, bail},
+    members::Members,
+    replicas::Replicas,
+};
 use std::collections::BTreeSet;
 
 /// Changes of the layout that are made together. Members are named like `s3`, and new servers by their `HOST:PORT`.
 #[derive(Clone, Debug, Default)]
-pub struct Wishes {
+pub struct ChangeRequest {
     /// New servers. An entry may be a list with commas, or [`WAITING`].
     pub add: Vec<String>,
     /// Members that leave.
@@ -23,26 +27,31 @@ pub struct Wishes {
 /// Stands for all new servers that wait.
 pub const WAITING: &str = "waiting";
 
-impl Wishes {
-    /// Replaces `waiting` in `--replace` by the server that `successor` finds for the old member, if it finds one.
-    pub fn name_successors(&mut self, successor: impl Fn(&str) -> Option<String>) {
-        for (old, server) in self.replace.iter_mut().filter(|(_, server)| server == WAITING) {
-            if let Some(found) = successor(old) {
-                *server = found;
+impl ChangeRequest {
+    /// Splits lists of servers, and replaces [`WAITING`] by the new servers that wait.
+    pub fn resolve(&mut self, members: &mut Members) -> Result<()> {
+        let waiting = members.waiting();
+        if waiting.is_empty() {
+            for (old, server) in self.replace.iter_mut().filter(|(_, server)| server == WAITING) {
+                if let Some(successor) = members.vacated(old) {
+                    *server = successor;
+                }
             }
         }
+        self.name_waiting(&waiting)
     }
 
     /// Splits the lists of `--add`, and replaces `waiting` by the servers that wait and that no other flag names.
-    pub fn name_waiting(&mut self, waiting: &BTreeSet<String>) -> Result<(), String> {
+    pub(super) fn name_waiting(&mut self, waiting: &BTreeSet<String>) -> Result<()> {
         self.add = self.add.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
         let named = self.new_servers();
         if !named.iter().any(|server| server == WAITING) {
             return Ok(());
         }
         if waiting.is_empty() {
-            return Err(
-                "no new server waits: start one with the cluster's secret and a member as --seeds".to_owned()
+            bail!(
+                NotFound,
+                "no new server waits: start one with the cluster's secret and a member as --seeds"
             );
         }
         let mut free: Vec<String> =
@@ -52,12 +61,10 @@ impl Wishes {
             *server = match free.as_slice() {
                 [_] => free.remove(0),
                 [] => {
-                    return Err(format!(
-                        "no new server is left to replace {old}: other flags take all that wait"
-                    ));
+                    bail!(Invalid, "no new server is left to replace {old}: other flags take all that wait");
                 }
                 [first, ..] => {
-                    return Err(format!("{} wait: name one, like --replace {old}={first}", free.join(", ")));
+                    bail!(Invalid, "{} wait: name one, like --replace {old}={first}", free.join(", "));
                 }
             };
         }
@@ -68,16 +75,46 @@ impl Wishes {
         Ok(())
     }
 
-    /// Whether nothing is wanted.
-    pub fn are_none(&self) -> bool {
-        let Wishes { add, remove, replace, weight, rack, replicas } = self;
+    /// Whether nothing is requested.
+    pub(super) fn is_empty(&self) -> bool {
+        let ChangeRequest { add, remove, replace, weight, rack, replicas } = self;
         let lists =
             [add.is_empty(), remove.is_empty(), replace.is_empty(), weight.is_empty(), rack.is_empty()];
         lists.iter().all(|empty| *empty) && replicas.is_none()
     }
 
     /// The addresses of all new servers.
-    pub fn new_servers(&self) -> Vec<String> {
+    pub(super) fn new_servers(&self) -> Vec<String> {
         self.add.iter().chain(self.replace.iter().map(|(_, server)| server)).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ChangeRequest;
+
+    #[test]
+    fn waiting_stands_for_the_new_servers_that_no_other_flag_names() {
+        let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
+        let (add, replace) =
+            (names(&["waiting", "db4:7001"]), vec![("s3".to_owned(), "db5:7001".to_owned())]);
+        let mut request = ChangeRequest { add, replace, ..ChangeRequest::default() };
+        assert!(request.clone().name_waiting(&[].into()).unwrap_err().message.contains("--seeds"));
+        request.name_waiting(&names(&["db4:7001", "db5:7001", "db6:7001"]).into_iter().collect()).unwrap();
+        assert_eq!(request.add, ["db4:7001", "db6:7001"]);
+        assert!(ChangeRequest::default().name_waiting(&[].into()).is_ok());
+    }
+
+    #[test]
+    fn the_one_server_that_waits_can_replace_a_member() {
+        let resolved = |add: &str, waiting: &[&str]| {
+            let (add, replace) = (vec![add.to_owned()], vec![("s3".to_owned(), "waiting".to_owned())]);
+            let mut request = ChangeRequest { add, replace, ..ChangeRequest::default() };
+            let waiting = waiting.iter().map(|server| (*server).to_owned()).collect();
+            request.name_waiting(&waiting).map(|()| request.new_servers().join(" "))
+        };
+        assert_eq!(resolved("a:1,b:1", &["a:1", "c:1"]).unwrap(), "a:1 b:1 c:1");
+        assert!(resolved("a:1", &["b:1", "c:1"]).unwrap_err().message.contains("--replace s3=b:1"));
+        assert!(resolved("a:1", &["a:1"]).unwrap_err().message.contains("left to replace s3"));
     }
 }

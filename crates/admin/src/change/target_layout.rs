@@ -1,7 +1,15 @@
-//! The layout that an operator's wishes lead to. Does no I/O.
+//! The layout that a request leads to. Does no I/O.
 
-use super::{copies::copies, known::Known, request::Wishes};
-use crate::{address::without_password, replicas::Numbers, view::Identified, weights::of_new_member};
+use super::{facts::ClusterFacts, request::ChangeRequest};
+use crate::{
+    address::without_password,
+    error::{Result, bail, err},
+    names::{MOST_LISTED, find_member, listed},
+    random::{FillRandom, draw},
+    replicas::{ReplicaCounts, counts_after_change},
+    view::Identified,
+    weights::of_new_member,
+};
 use clockwise_core::{
     ids::{MemberNumber, NodeId},
     layout::{LayoutSpec, Member},
@@ -9,123 +17,117 @@ use clockwise_core::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Fills a buffer with random bytes.
-pub type Random<'a> = &'a mut dyn FnMut(&mut [u8]) -> Result<(), String>;
-
-/// The wanted layout, and which of the members that leave are dead.
+/// The layout after a change.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub struct TargetLayout {
+    /// Its contents. The epoch is the one on which the change was planned.
     pub spec: LayoutSpec,
+    /// The members that leave while they are down.
     pub dead: Vec<MemberNumber>,
 }
 
-/// Applies the wishes to the present layout.
-pub fn wanted(known: &Known, wishes: &Wishes, random: Random<'_>) -> Result<Wanted, String> {
-    if known.record.stage() != Stage::Stable {
-        return Err("a change is under way already: see `clockwise cluster status`. Wait until it is complete, or give \
+/// Applies the request to the present layout.
+pub(super) fn target_layout(
+    facts: &ClusterFacts,
+    request: &ChangeRequest,
+    random: FillRandom<'_>,
+) -> Result<TargetLayout> {
+    if facts.record.stage() != Stage::Stable {
+        bail!(
+            Conflict,
+            "a change is under way already: see `clockwise cluster status`. Wait until it is complete, or give \
                     it up with `clockwise cluster abort`"
-            .to_owned());
-    }
-    if wishes.are_none() {
-        return Err(
-            "say what to change: --add, --remove, --replace, --weight, --rack or --replicas".to_owned()
         );
     }
-    let present = known.record.layout().spec();
-    let mut draft = Draft::new(known)?;
-    for name in &wishes.remove {
+    if request.is_empty() {
+        bail!(Invalid, "say what to change: --add, --remove, --replace, --weight, --rack or --replicas");
+    }
+    let present = facts.record.layout().spec();
+    let mut draft = Draft::new(facts)?;
+    for name in &request.remove {
         draft.leave(name)?;
     }
-    for server in &wishes.add {
+    for server in &request.add {
         draft.join(server, random)?;
     }
-    for (name, server) in &wishes.replace {
+    for (name, server) in &request.replace {
         draft.replace(name, server)?;
     }
-    draft.adjust(wishes)?;
+    draft.adjust(request)?;
     let Draft { members, left, .. } = draft;
     if members.is_empty() {
-        return Err("no server would be left".to_owned());
+        bail!(Invalid, "no server would be left");
     }
     let members: Vec<Member> = members.into_values().collect();
-    let Numbers { replicas, by_dc } = copies(present, &members, wishes.replicas.as_ref())?;
+    let ReplicaCounts { replicas, by_dc } =
+        counts_after_change(present, &members, request.replicas.as_ref())?;
     let spec = LayoutSpec { replicas, replicas_by_dc: by_dc, members, ..present.clone() };
     if spec == *present {
-        return Err("this changes nothing: the cluster is like that already".to_owned());
+        bail!(Invalid, "this changes nothing: the cluster is like that already");
     }
-    let is_up = |number: &MemberNumber| known.members.get(number).is_some_and(|load| load.up);
-    Ok(Wanted { spec, dead: left.into_iter().filter(|number| !is_up(number)).collect() })
+    Ok(TargetLayout { spec, dead: left.into_iter().filter(|number| !facts.is_up(*number)).collect() })
 }
 
-/// The members of the next layout, as far as the wishes are applied.
+/// The members of the next layout, while the request is applied.
 struct Draft<'a> {
-    known: &'a Known,
+    facts: &'a ClusterFacts,
     present: &'a LayoutSpec,
     members: BTreeMap<MemberNumber, Member>,
     /// Members that leave.
     left: BTreeSet<MemberNumber>,
-    /// New servers by their addresses on the command line, with their numbers once they have one.
+    /// New servers by their addresses in the request.
     servers: BTreeMap<&'a str, (NodeId, &'a Identified)>,
+    /// The numbers that new servers have got so far.
     numbers: BTreeMap<&'a str, MemberNumber>,
     highest: MemberNumber,
 }
 
 impl<'a> Draft<'a> {
-    fn new(known: &'a Known) -> Result<Draft<'a>, String> {
-        let present = known.record.layout().spec();
+    fn new(facts: &'a ClusterFacts) -> Result<Draft<'a>> {
+        let present = facts.record.layout().spec();
         Ok(Draft {
-            known,
+            facts,
             present,
             members: present.members.iter().map(|member| (member.number, member.clone())).collect(),
             left: BTreeSet::new(),
-            servers: joining(known, present)?,
+            servers: joining(facts, present)?,
             numbers: BTreeMap::new(),
-            highest: known.record.highest_number(),
+            highest: facts.record.highest_number(),
         })
     }
 
     /// Takes out a member.
-    fn leave(&mut self, name: &str) -> Result<Member, String> {
+    fn leave(&mut self, name: &str) -> Result<Member> {
         let number = find(name, self.present)?;
         let member = self.members.remove(&number);
         self.left.insert(number);
         member.ok_or_else(|| {
-            format!("{number} cannot leave twice: name it once, with --remove or with --replace")
+            err!(Invalid, "{number} cannot leave twice: name it once, with --remove or with --replace")
         })
     }
 
     /// Gives a new server a number above all that members have ever had.
-    fn enter(&mut self, server: &str) -> Result<(MemberNumber, NodeId, &'a Identified), String> {
+    fn enter(&mut self, server: &str) -> Result<(MemberNumber, NodeId, &'a Identified)> {
         let (name, (node, identified)) =
-            self.servers.get_key_value(server).ok_or_else(|| format!("{server} was not asked"))?;
+            self.servers.get_key_value(server).ok_or_else(|| err!(Invalid, "{server} was not asked"))?;
         self.highest = MemberNumber(self.highest.0 + 1);
         if self.numbers.insert(name, self.highest).is_some() {
-            return Err(format!("{server} is named twice"));
+            bail!(Invalid, "{server} is named twice");
         }
         Ok((self.highest, *node, identified))
     }
 
-    fn join(&mut self, server: &str, random: Random<'_>) -> Result<(), String> {
+    fn join(&mut self, server: &str, random: FillRandom<'_>) -> Result<()> {
         let (number, node, identified) = self.enter(server)?;
-        let mut seed = [0; 8];
-        random(&mut seed)?;
-        let capacity = |number| self.known.members.get(number).and_then(|load| load.capacity);
+        let capacity = |number| self.facts.members.get(number).and_then(|state| state.capacity);
         let members = self.present.members.iter().map(|member| (member.weight, capacity(&member.number)));
-        let member = Member {
-            number,
-            node,
-            token_seed: u64::from_le_bytes(seed),
-            weight: of_new_member(identified, &members.collect::<Vec<_>>()),
-            dc: identified.dc.clone(),
-            rack: identified.rack.clone(),
-            addresses: identified.addresses.clone().into(),
-        };
-        self.members.insert(number, member);
+        let weight = of_new_member(identified, &members.collect::<Vec<_>>());
+        self.members.insert(number, identified.to_member(number, node, draw(random)?, weight));
         Ok(())
     }
 
     /// The new server takes over the token seed, so that only the slots of the old one move.
-    fn replace(&mut self, name: &str, server: &str) -> Result<(), String> {
+    fn replace(&mut self, name: &str, server: &str) -> Result<()> {
         let old = self.leave(name)?;
         let (number, node, identified) = self.enter(server)?;
         let addresses = identified.addresses.clone().into();
@@ -134,14 +136,14 @@ impl<'a> Draft<'a> {
     }
 
     /// Sets weights and racks.
-    fn adjust(&mut self, wishes: &Wishes) -> Result<(), String> {
+    fn adjust(&mut self, request: &ChangeRequest) -> Result<()> {
         let mut set = BTreeSet::new();
-        for (name, weight) in &wishes.weight {
+        for (name, weight) in &request.weight {
             let member = self.named(name)?;
             member.weight = *weight;
             once(set.insert((member.number, "weight")), name, "--weight")?;
         }
-        for (name, rack) in &wishes.rack {
+        for (name, rack) in &request.rack {
             let member = self.named(name)?;
             member.rack.clone_from(rack);
             once(set.insert((member.number, "rack")), name, "--rack")?;
@@ -149,63 +151,61 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// A member, or a new server by its address on the command line.
-    fn named(&mut self, name: &str) -> Result<&mut Member, String> {
+    /// A member, or a new server by its address in the request.
+    fn named(&mut self, name: &str) -> Result<&mut Member> {
         let number = match self.numbers.get(name) {
             Some(number) => *number,
             None => find(name, self.present)?,
         };
         self.members
             .get_mut(&number)
-            .ok_or_else(|| format!("{number} leaves: it needs no weight and no rack"))
+            .ok_or_else(|| err!(Invalid, "{number} leaves: it needs no weight and no rack"))
     }
 }
 
-fn once(first: bool, name: &str, flag: &str) -> Result<(), String> {
-    if first { Ok(()) } else { Err(format!("{flag} names {name} twice")) }
+fn once(first: bool, name: &str, flag: &str) -> Result<()> {
+    if first { Ok(()) } else { Err(err!(Invalid, "{flag} names {name} twice")) }
 }
 
 /// The member with this name, such as `s3`.
-fn find(name: &str, present: &LayoutSpec) -> Result<MemberNumber, String> {
-    let found = present.members.iter().find(|member| member.number.to_string().eq_ignore_ascii_case(name));
-    found.map(|member| member.number).ok_or_else(|| {
-        /// More names would hide the message.
-        const SHOWN: usize = 10;
-        let names: Vec<String> = present.members.iter().map(|it| it.number.to_string()).take(SHOWN).collect();
-        let more = if present.members.len() > SHOWN { ", …" } else { "" };
-        format!("there is no member {}. The members are {}{more}", without_password(name), names.join(", "))
+fn find(name: &str, present: &LayoutSpec) -> Result<MemberNumber> {
+    find_member(&present.members, name).ok_or_else(|| {
+        let names = listed(present.members.iter().map(|member| member.number).take(MOST_LISTED));
+        let more = if present.members.len() > MOST_LISTED { ", …" } else { "" };
+        err!(Invalid, "there is no member {}. The members are {names}{more}", without_password(name))
     })
 }
 
-/// The new servers by their addresses on the command line, after a check that they can join.
+/// The new servers by their addresses in the request, after a check that they can join.
 fn joining<'a>(
-    known: &'a Known,
+    facts: &'a ClusterFacts,
     present: &LayoutSpec,
-) -> Result<BTreeMap<&'a str, (NodeId, &'a Identified)>, String> {
+) -> Result<BTreeMap<&'a str, (NodeId, &'a Identified)>> {
     let mut servers: BTreeMap<&str, (NodeId, &Identified)> = BTreeMap::new();
-    for (server, identified) in &known.new {
-        let node = NodeId::parse(&identified.node)
-            .ok_or_else(|| format!("{server} gave `{}` as its node id", identified.node))?;
+    for (server, identified) in &facts.new {
+        let node = identified.node_id(server)?;
         if let Some(member) = present.members.iter().find(|member| member.node == node) {
-            return Err(format!("{server} is {} already", member.number));
+            bail!(Invalid, "{server} is {} already", member.number);
         }
         if let Some(cluster) = &identified.cluster {
-            return Err(format!(
+            bail!(
+                Invalid,
                 "{server} belongs to cluster {cluster}, or did before it was removed: start it with an empty data folder"
-            ));
+            );
         }
         if let Some(why) = &identified.unresolved {
-            return Err(format!("{server}: {why}"));
+            bail!(Invalid, "{server}: {why}");
         }
         let same_place = |other: &str| other == identified.addresses.peer;
         if let Some((other, _)) = servers.iter().find(|(_, (other, _))| *other == node) {
-            return Err(format!("{other} and {server} are one and the same server: give each once"));
+            bail!(Invalid, "{other} and {server} are one and the same server: give each once");
         }
         if let Some((other, _)) = servers.iter().find(|(_, (_, other))| same_place(&other.addresses.peer)) {
-            return Err(format!(
+            bail!(
+                Invalid,
                 "{other} and {server} both say that others reach them at {}: start each with its own --advertise-host",
                 identified.addresses.peer
-            ));
+            );
         }
         servers.insert(server, (node, identified));
     }

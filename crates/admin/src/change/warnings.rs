@@ -1,13 +1,13 @@
 //! What an operator should know before a change is made. Does no I/O.
 
 use super::{
-    known::Known,
+    facts::ClusterFacts,
     moves::{Move, received},
 };
 use crate::{
     amounts::size,
     names::alike,
-    replicas::{Numbers, servers},
+    replicas::{ReplicaCounts, servers},
     view::Identified,
 };
 use clockwise_core::{
@@ -19,18 +19,20 @@ use clockwise_core::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// All warnings about a change that begins with this record.
-pub fn warnings(known: &Known, copy: &LayoutRecord, moves: &[Move]) -> Vec<String> {
-    let Some(next) = copy.next() else { return Vec::new() };
+pub(super) fn warnings(facts: &ClusterFacts, copy: &LayoutRecord, moves: &[Move]) -> Vec<String> {
+    let next = copy.next().expect("the record begins a change");
     let mut warnings = Vec::new();
-    for (member, load) in &known.members {
-        let lost = || Slot::all().filter(|slot| loses(*member, *slot, copy)).count();
-        if let Some(why) = &load.stranger {
+    for (member, state) in &facts.members {
+        let loses = |slot: &Slot| {
+            copy.layout().owners(*slot).contains(member) && !next.layout.owners(*slot).contains(member)
+        };
+        if let Some(why) = &state.stranger {
             warnings.push(format!(
                 "{member} does not answer, but {why}. If {member} has only lost its disk, `clockwise rejoin` brings it back"
             ));
         }
         if next.dead.contains(member) {
-            let held = match load.hints {
+            let hints = match state.hints {
                 Some(0) => String::new(),
                 Some(hints) => {
                     format!("that it holds for other servers ({hints} when it was last heard), and those ")
@@ -38,19 +40,19 @@ pub fn warnings(known: &Known, copy: &LayoutRecord, moves: &[Move]) -> Vec<Strin
                 None => "that it holds for other servers, and those ".to_owned(),
             };
             warnings.push(format!(
-                "{member} is down and leaves as dead: it must not be started again. Writes {held}that no other server has \
+                "{member} is down and leaves as dead: it must not be started again. Writes {hints}that no other server has \
                  are lost"
             ));
-        } else if !load.up {
-            let lost = match lost() {
+        } else if !state.up {
+            let lost = match Slot::all().filter(loses).count() {
                 0 => String::new(),
                 slots => {
                     format!(". It loses {slots} slots, with the writes in them that no other server has")
                 }
             };
             warnings.push(format!("{member} is down{lost}"));
-        } else if load.slots_filling > 0 {
-            let slots = load.slots_filling;
+        } else if state.slots_filling > 0 {
+            let slots = state.slots_filling;
             warnings
                 .push(format!("{member} still fills {slots} slots after damage: the change may wait for it"));
         }
@@ -65,10 +67,10 @@ pub fn warnings(known: &Known, copy: &LayoutRecord, moves: &[Move]) -> Vec<Strin
         ));
     }
     warnings.extend(fewer_copies(copy.layout(), &next.layout));
-    warnings.extend(other_seeds(known));
-    let known_before = alike(&copy.layout().spec().members);
-    warnings.extend(alike(members).into_iter().filter(|warning| !known_before.contains(warning)));
-    warnings.extend(full_disks(known, copy, moves));
+    warnings.extend(other_seeds(facts));
+    let alike_before = alike(&copy.layout().spec().members);
+    warnings.extend(alike(members).into_iter().filter(|warning| !alike_before.contains(warning)));
+    warnings.extend(full_disks(facts, copy, moves));
     warnings.extend(shared_racks(&next.layout));
     warnings
 }
@@ -105,25 +107,26 @@ fn fewer_copies(before: &Layout, after: &Layout) -> Vec<String> {
     warnings
 }
 
-/// New servers that wait to be added to another cluster, as it seems.
-fn other_seeds(known: &Known) -> Vec<String> {
-    let listed = known.record.everyone().into_iter().map(|member| &member.addresses.cluster);
-    let said = known.members.values().filter_map(|load| Some(&load.identity.as_ref()?.addresses.cluster));
-    let strangers = known.members.iter().filter(|(_, load)| load.stranger.is_some());
+/// New servers that wait to be added to another cluster.
+fn other_seeds(facts: &ClusterFacts) -> Vec<String> {
+    let listed = facts.record.everyone().into_iter().map(|member| &member.addresses.cluster);
+    let advertised =
+        facts.members.values().filter_map(|state| Some(&state.identity.as_ref()?.addresses.cluster));
+    let strangers = facts.members.iter().filter(|(_, state)| state.stranger.is_some());
     let taken: Vec<&String> =
-        strangers.filter_map(|(member, _)| Some(&known.record.member(*member)?.addresses.cluster)).collect();
-    let ours: BTreeSet<&String> = listed.filter(|address| !taken.contains(address)).chain(said).collect();
+        strangers.filter_map(|(member, _)| Some(&facts.record.member(*member)?.addresses.cluster)).collect();
+    let ours: BTreeSet<&String> =
+        listed.filter(|address| !taken.contains(address)).chain(advertised).collect();
     let other = |(server, new): &(String, Identified)| {
         let member = new.joins.as_ref().filter(|member| !ours.contains(member))?;
         Some(format!("{server} waits to be added to the cluster of {member}, which is no member of this one"))
     };
-    known.new.iter().filter_map(other).collect()
+    facts.new.iter().filter_map(other).collect()
 }
 
 /// Data centres that have lost servers, so that they hold fewer copies than they should.
 fn few_servers(next: &LayoutSpec) -> Vec<String> {
-    let (numbers, servers) =
-        (Numbers { replicas: next.replicas, by_dc: next.replicas_by_dc.clone() }, servers(&next.members));
+    let (numbers, servers) = (ReplicaCounts::in_layout(next), servers(&next.members));
     let warn = |(dc, copies, servers): (&str, u8, usize)| {
         format!(
             "the data centre {dc} has too few servers for its copies (servers {servers}, copies {copies})"
@@ -132,25 +135,20 @@ fn few_servers(next: &LayoutSpec) -> Vec<String> {
     numbers.too_many(&servers).map(warn).collect()
 }
 
-fn loses(member: MemberNumber, slot: Slot, copy: &LayoutRecord) -> bool {
-    let after = copy.next().map(|next| next.layout.owners(slot));
-    copy.layout().owners(slot).contains(&member) && after.is_some_and(|after| !after.contains(&member))
-}
-
-/// Members whose disk has less room than they get.
-fn full_disks(known: &Known, copy: &LayoutRecord, moves: &[Move]) -> Vec<String> {
-    let room = |member: MemberNumber| match known.members.get(&member) {
-        Some(load) => load.room_bytes,
+/// Members whose disk has too little space for the data that they get.
+fn full_disks(facts: &ClusterFacts, copy: &LayoutRecord, moves: &[Move]) -> Vec<String> {
+    let free = |member: MemberNumber| match facts.members.get(&member) {
+        Some(state) => state.free_bytes,
         None => {
             let node = copy.member(member)?.node.to_string();
-            let (_, identified) = known.new.iter().find(|(_, new)| new.node == node)?;
-            known.new_room_bytes.get(&node).copied().or_else(|| Some(identified.capacity?.disk_free_bytes))
+            let (_, identified) = facts.new.iter().find(|(_, new)| new.node == node)?;
+            facts.new_free_bytes.get(&node).copied().or_else(|| Some(identified.capacity?.disk_free_bytes))
         }
     };
     let full = |(member, (_, bytes)): (MemberNumber, (u64, u64))| {
-        let room = room(member).filter(|room| *room < bytes)?;
-        let (bytes, room) = (size(bytes), size(room));
-        Some(format!("the disk of {member} has no room: it gets about {bytes}, and {room} are free for data"))
+        let free = free(member).filter(|free| *free < bytes)?;
+        let (bytes, free) = (size(bytes), size(free));
+        Some(format!("the disk of {member} has no room: it gets about {bytes}, and {free} are free for data"))
     };
     received(moves).into_iter().filter_map(full).collect()
 }

@@ -15,23 +15,23 @@ const CONNECT_MS: u64 = 3_000;
 /// Longest deadline that a server accepts, plus time for the answer to arrive, in milliseconds.
 const ANSWER_MS: u64 = clockwise_core::limits::MAX_TIMEOUT_MS + 2_000;
 /// When one member of a list has answered, the others have this long. One that hangs must not delay every command.
-const OTHERS: Duration = Duration::from_millis(300);
+const GRACE: Duration = Duration::from_millis(300);
 
 /// Connects to a server, or to one of several that are separated by commas.
 pub fn connect(server: &str, password: Option<&str>) -> Result<Client, ClientError> {
     let client = match server.contains(',') {
-        true => choose(server, ask_all(server, password))?,
+        true => choose(server, identify_all(server, password))?,
         false => Client::connect(server, password, Duration::from_millis(CONNECT_MS))?,
     };
     client.wait_up_to(Duration::from_millis(ANSWER_MS))
 }
 
-type Answer = Result<(Client, Identified), ClientError>;
+type Greeting = Result<(Client, Identified), ClientError>;
 
 /// Asks all servers of a list who they are, at the same time. Returns the answers in the order of the list.
-fn ask_all(list: &str, password: Option<&str>) -> Vec<Answer> {
+fn identify_all(list: &str, password: Option<&str>) -> Vec<Greeting> {
     let (send, arrived) = mpsc::channel();
-    let mut answers: Vec<(usize, Answer)> = Vec::new();
+    let mut answers: Vec<(usize, Greeting)> = Vec::new();
     for (at, address) in list.split(',').enumerate() {
         let (send, server, password) = (send.clone(), address.to_owned(), password.map(str::to_owned));
         let ask = move || {
@@ -52,7 +52,7 @@ fn ask_all(list: &str, password: Option<&str>) -> Vec<Answer> {
         };
         let Some((at, answer)) = next else { break };
         if answer.as_ref().is_ok_and(|(_, identified)| identified.cluster.is_some()) {
-            end.get_or_insert_with(|| Instant::now() + OTHERS);
+            end.get_or_insert_with(|| Instant::now() + GRACE);
         }
         answers.push((at, answer));
     }
@@ -62,9 +62,11 @@ fn ask_all(list: &str, password: Option<&str>) -> Vec<Answer> {
 
 /// The first server with the newest layout. Fails if the servers belong to several clusters: which of them a command
 /// changes must not depend on who is up.
-fn choose(list: &str, answers: Vec<Answer>) -> Result<Client, ClientError> {
-    let mut members =
-        answers.iter().flatten().filter_map(|(client, it)| Some((client, it.cluster.as_ref()?)));
+fn choose(list: &str, answers: Vec<Greeting>) -> Result<Client, ClientError> {
+    let mut members = answers
+        .iter()
+        .flatten()
+        .filter_map(|(client, identified)| Some((client, identified.cluster.as_ref()?)));
     if let Some((first, one)) = members.next()
         && let Some((second, other)) = members.find(|(_, cluster)| *cluster != one)
     {

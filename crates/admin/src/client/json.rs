@@ -1,5 +1,6 @@
 //! Replies as JSON.
 
+use crate::hex::hex;
 use clockwise_wire::resp::Reply;
 use serde_json::{Map, Value, json};
 
@@ -25,7 +26,7 @@ pub fn to_json(reply: &Reply) -> Value {
 fn text(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => json!(text),
-        Err(_) => json!({ "hex": bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>() }),
+        Err(_) => json!({ "hex": hex(bytes) }),
     }
 }
 

@@ -13,7 +13,10 @@ pub use choose::connect;
 pub use health::{has_quorum, is_ready, is_safe_to_stop};
 pub use json::to_json;
 
-use crate::view::Identified;
+use crate::{
+    error::{Error, ErrorKind},
+    view::{ChangeView, Identified, StatusView},
+};
 use bytes::BytesMut;
 use clockwise_wire::resp::{Reply, ReplyParser, encode_command};
 use serde::de::DeserializeOwned;
@@ -55,7 +58,7 @@ pub enum ClientError {
         /// What is wrong with the answer.
         why: String,
     },
-    /// Another server answers than the one that is meant; the text says which.
+    /// The wrong server answers. The text says which.
     WrongServer(String),
 }
 
@@ -87,8 +90,27 @@ impl Client {
 
     /// Asks the server who it is. The answer holds for all commands on this connection.
     pub fn identified(mut self) -> Result<(Client, Identified), ClientError> {
-        let identified = self.json(&[b"CW.IDENTIFY"])?;
-        Ok((self, identified))
+        self.identify().map(|identified| (self, identified))
+    }
+
+    /// Sends `CW.IDENTIFY`.
+    pub fn identify(&mut self) -> Result<Identified, ClientError> {
+        self.json(&[b"CW.IDENTIFY"])
+    }
+
+    /// Sends `CW.STATUS`.
+    pub fn status(&mut self) -> Result<StatusView, ClientError> {
+        self.json(&[b"CW.STATUS"])
+    }
+
+    /// Sends `CW.CHANGE STATUS`.
+    pub fn change_status(&mut self) -> Result<ChangeView, ClientError> {
+        self.json(&[b"CW.CHANGE", b"STATUS"])
+    }
+
+    /// Like [`call`](Client::call), for a command of text.
+    pub fn call_words(&mut self, words: &[impl AsRef<str>]) -> Result<Reply, ClientError> {
+        self.call(&words.iter().map(|word| word.as_ref().as_bytes()).collect::<Vec<_>>())
     }
 
     /// Changes how long to wait for an answer.
@@ -216,3 +238,15 @@ fn advice(refusal: &str) -> Option<&'static str> {
 }
 
 impl std::error::Error for ClientError {}
+
+impl From<ClientError> for Error {
+    fn from(error: ClientError) -> Error {
+        let kind = match error {
+            ClientError::Unreachable { .. } => ErrorKind::Unavailable,
+            ClientError::Refused(_) => ErrorKind::Refused,
+            ClientError::Strange { .. } => ErrorKind::Incompatible,
+            ClientError::WrongServer(_) => ErrorKind::WrongServer,
+        };
+        Error { kind, message: error.to_string() }
+    }
+}

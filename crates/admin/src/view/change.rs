@@ -1,4 +1,4 @@
-//! The answer to `CW.CHANGE STATUS`: servers write these types, the command line reads them.
+//! The answer to `CW.CHANGE STATUS`.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

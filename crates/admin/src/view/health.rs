@@ -1,4 +1,4 @@
-//! The part of `CW.STATUS` that says whether requests would succeed. Servers write it, the command line reads it.
+//! The part of `CW.STATUS` that says whether requests would succeed.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,10 +1,18 @@
-//! The answer to `CW.IDENTIFY`: servers write these types, the command line reads them.
+//! The answer to `CW.IDENTIFY`, and the check that it comes from the right server.
 
-use clockwise_core::layout::{Addresses, LayoutSpec};
+use crate::{
+    error::{Result, err},
+    hex::unhex,
+};
+use clockwise_core::{
+    ids::{MemberNumber, NodeId},
+    layout::{Addresses, Layout, LayoutSpec, Member},
+    layout_log::LayoutRecord,
+};
 use serde::{Deserialize, Serialize};
 
 /// The identity of a server, whether or not it belongs to a cluster.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identified {
     /// 40 hex digits.
     pub node: String,
@@ -43,10 +51,53 @@ pub struct Identified {
     pub unresolved: Option<String>,
 }
 
+/// How a server differs from the one that was expected at its address.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Mismatch<'a> {
+    /// It belongs to no cluster. That is so for a new member until the others have reached it.
+    NoCluster {
+        same_node: bool,
+    },
+    OtherCluster(&'a str),
+    OtherNode,
+}
+
 impl Identified {
+    /// Compares cluster id and node id. An address alone proves nothing: a restored cluster keeps the addresses of the old
+    /// one, and a server that has lost its disk comes back at its own.
+    pub(crate) fn mismatch(&self, cluster: &str, node: &str) -> Option<Mismatch<'_>> {
+        match self.cluster.as_deref() {
+            None => Some(Mismatch::NoCluster { same_node: self.node == node }),
+            Some(other) if other != cluster => Some(Mismatch::OtherCluster(other)),
+            Some(_) => (self.node != node).then_some(Mismatch::OtherNode),
+        }
+    }
+
     /// Whether its version can read a layout with these contents.
-    pub fn can_read(&self, layout: &LayoutSpec) -> bool {
+    pub(crate) fn can_read(&self, layout: &LayoutSpec) -> bool {
         self.layout_format.max(1) >= layout.format()
+    }
+
+    /// Its layout, if it has one that this version can read.
+    pub fn decode_layout(&self) -> Option<Layout> {
+        Layout::decode(unhex(self.layout.as_deref()?)?.into()).ok()
+    }
+
+    /// Its layout record, if it has one that this version can read.
+    pub(crate) fn decode_record(&self) -> Option<LayoutRecord> {
+        LayoutRecord::decode(unhex(self.record.as_deref()?)?.into()).ok()
+    }
+
+    /// Its node id. `server` names it in the error.
+    pub(crate) fn node_id(&self, server: &str) -> Result<NodeId> {
+        NodeId::parse(&self.node)
+            .ok_or_else(|| err!(Incompatible, "{server} gave `{}` as its node id", self.node))
+    }
+
+    /// The member that this server becomes.
+    pub(crate) fn to_member(&self, number: MemberNumber, node: NodeId, seed: [u8; 8], weight: u16) -> Member {
+        let (dc, rack, addresses) = (self.dc.clone(), self.rack.clone(), self.addresses.clone().into());
+        Member { number, node, token_seed: u64::from_le_bytes(seed), weight, dc, rack, addresses }
     }
 }
 

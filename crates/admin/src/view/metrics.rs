@@ -200,11 +200,11 @@ impl HistogramSnapshot {
 
     /// Upper bound of the bucket in which the given share (in per mille) is reached, in microseconds.
     pub fn quantile_us(&self, per_mille: u64) -> u64 {
-        let wanted = (self.count() * per_mille).div_ceil(1000);
+        let rank = (self.count() * per_mille).div_ceil(1000);
         let mut seen = 0;
         for (bucket, count) in self.buckets.iter().enumerate() {
             seen += count;
-            if seen >= wanted {
+            if seen >= rank {
                 return 1 << bucket;
             }
         }

@@ -11,6 +11,7 @@ mod status;
 
 pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
 pub use health::HealthView;
+pub(crate) use identity::Mismatch;
 pub use identity::{Capacity, Identified, ServerAddresses};
 pub use metrics::{
     CommandCounts, HistogramSnapshot, MetricsSnapshot, Numbers, Part, Rates, ShardNumbers, Traffic,

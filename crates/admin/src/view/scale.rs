@@ -1,4 +1,4 @@
-//! The answer to `CW.SCALE STATUS`: servers write this type, the command line reads it.
+//! The answer to `CW.SCALE STATUS`.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ pub struct ScaleView {
     pub loads: Vec<ScaleLoad>,
     /// `grow`, `shrink` or `stay`.
     pub decision: String,
-    /// Why.
+    /// The reason for the decision.
     pub reason: String,
     /// What this server is doing about it; `null`: nothing.
     pub task: Option<String>,
@@ -32,7 +32,7 @@ pub struct ScaleView {
     pub next_attempt_ms: u64,
     /// New servers that wait to be added, as far as this server knows.
     pub waiting: Vec<String>,
-    /// Those of them that it takes for servers of an order that has failed.
+    /// The waiting servers that probably belong to a failed order.
     pub late: Vec<String>,
     /// Servers that its provider has named, and that are not members yet.
     pub started: Vec<String>,
@@ -64,6 +64,6 @@ pub struct ScaleLoad {
 pub struct ScaleEvent {
     /// How long ago, in milliseconds.
     pub age_ms: u64,
-    /// What.
+    /// The decision or action, in words.
     pub text: String,
 }

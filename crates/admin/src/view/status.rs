@@ -1,5 +1,4 @@
-//! The answer to `CW.STATUS`: servers write these types, the command line reads them. Fields that an older server does
-//! not send have defaults; unknown fields of a newer one are ignored.
+//! The answer to `CW.STATUS`.
 
 use super::{HealthView, Identified, MetricsSnapshot, ServerAddresses};
 use serde::{Deserialize, Serialize};
@@ -78,17 +77,17 @@ pub struct WaitView {
 pub struct HintsView {
     /// Its name.
     pub member: String,
-    /// Writes held.
+    /// Their number.
     #[serde(default)]
     pub hints: u64,
-    /// Bytes held.
+    /// Their size.
     pub bytes: u64,
     /// Milliseconds since the oldest of these writes was made.
     pub oldest_age_ms: u64,
 }
 
 /// A member as one server sees it.
-#[derive(Serialize, Deserialize, Clone, Debug)]
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub struct MemberView {
     /// Its name, such as `s1`.
     pub member: String,
@@ -132,7 +131,7 @@ pub struct LoadView {
     pub cpu_peak_permille: u32,
     /// Memory for caches that indexes and filters take.
     pub memory_permille: u32,
-    /// Room on the disk that its data takes.
+    /// Space on the disk that its data takes.
     pub disk_permille: u32,
     /// Reads and writes of clients in a second, as expected within the next minute.
     pub operations: u32,
@@ -184,6 +183,11 @@ impl MemberView {
 }
 
 impl StatusView {
+    /// How it sees the member with this name.
+    pub fn member(&self, name: &str) -> Option<&MemberView> {
+        self.members.iter().find(|member| member.member == name)
+    }
+
     /// The name of the server that answers, such as `s1`.
     pub fn name(&self) -> Option<&str> {
         self.members.iter().find(|member| member.own).map(|member| member.member.as_str())

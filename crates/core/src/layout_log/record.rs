@@ -103,6 +103,20 @@ impl LayoutRecord {
         LayoutRecord::assemble(0, highest_number, layout, None, Stage::Stable, None)
     }
 
+    /// The first record of a restored cluster. The data holds writes of members that have left, and a new server with such a
+    /// number could create their dots again. So the record is that of a cluster which began to add a member with the highest
+    /// number and gave that up: the number counts as used.
+    pub fn restored(layout: Layout, highest: MemberNumber) -> Result<LayoutRecord, LayoutError> {
+        let mut spec = layout.spec().clone();
+        let Some(last) = spec.members.last_mut().filter(|last| last.number < highest) else {
+            return Ok(LayoutRecord::first(Arc::new(layout)));
+        };
+        *last = Member { number: highest, ..last.clone() };
+        let before =
+            LayoutRecord::first(Arc::new(layout.at(Epoch(layout.epoch().0.saturating_sub(2).max(1)))));
+        Ok(before.begin(spec, Vec::new())?.give_up().expect("a change was begun"))
+    }
+
     fn assemble(
         before: u128,
         highest_number: MemberNumber,

@@ -1,17 +1,19 @@
 //! `autoscale`: shows how the cluster grows and shrinks by itself, and why; pauses and resumes it.
 
-use super::{Done, out, server::ServerFlags};
+use crate::{
+    flags::ReportFlags,
+    out::{self, CommandResult, columns},
+};
 use clap::{Args, Subcommand};
 use clockwise_admin::{
     amounts::span,
-    table::columns,
-    view::{LoadView, ScaleView, StatusView},
+    members::failures,
+    view::{MemberView, ScaleView},
 };
 use clockwise_core::ids::MemberNumber;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    error::Error,
     process::ExitCode,
 };
 
@@ -22,125 +24,88 @@ const SHOWN: usize = 40;
 #[derive(Args)]
 pub struct Autoscale {
     #[command(subcommand)]
-    command: Command,
+    command: AutoscaleCommand,
 }
 
 #[derive(Subcommand)]
-enum Command {
+enum AutoscaleCommand {
     /// Show the load of all servers, and what is decided
-    Status(Told),
+    Status(ReportFlags),
     /// Show why servers were added or removed lately, or why not
-    Explain(Told),
+    Explain(ReportFlags),
     /// Keep the number of servers as it is
-    Pause(Told),
+    Pause(ReportFlags),
     /// Let the cluster grow and shrink again
-    Resume(Told),
-}
-
-/// Flags of every command.
-#[derive(Args)]
-struct Told {
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    server: ServerFlags,
+    Resume(ReportFlags),
 }
 
 type Views = BTreeMap<MemberNumber, ScaleView>;
 
 impl Autoscale {
     /// Runs the command.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> CommandResult {
         match self.command {
-            Command::Status(told) => told.status()?,
-            Command::Explain(told) => told.explain()?,
-            Command::Pause(told) => told.tell(b"PAUSE", "paused")?,
-            Command::Resume(told) => told.tell(b"RESUME", "resumed")?,
+            AutoscaleCommand::Status(report) => status(&report)?,
+            AutoscaleCommand::Explain(report) => explain(&report)?,
+            AutoscaleCommand::Pause(report) => send_to_all(&report, "PAUSE", "paused")?,
+            AutoscaleCommand::Resume(report) => send_to_all(&report, "RESUME", "resumed")?,
         }
         Ok(ExitCode::SUCCESS)
     }
 }
 
-impl Told {
-    /// The views of the members that answer.
-    fn views(&self) -> Result<Views, Box<dyn Error>> {
-        let answers =
-            self.server.members()?.each(|client| client.json::<ScaleView>(&[b"CW.SCALE", b"STATUS"]));
-        let first = answers.values().find_map(|answer| answer.as_ref().err()).cloned();
-        let views: Views =
-            answers.into_iter().filter_map(|(member, answer)| Some((member, answer.ok()?))).collect();
-        if views.is_empty() {
-            return Err(first.unwrap_or_else(|| "no member answers".to_owned()).into());
-        }
-        Ok(views)
-    }
+/// The views of the members that answer. Fails if none does.
+fn views(report: &ReportFlags) -> CommandResult<Views> {
+    let answers = report.server.members()?.each(|client| client.json(&[b"CW.SCALE", b"STATUS"]));
+    let first_failure = failures(&answers).next().map(|(_, why)| why.clone());
+    let views: Views =
+        answers.into_iter().filter_map(|(member, answer)| Some((member, answer.ok()?))).collect();
+    first_failure.filter(|_| views.is_empty()).map_or(Ok(views), |why| Err(why.into()))
+}
 
-    fn status(&self) -> Result<(), Box<dyn Error>> {
-        let views = self.views()?;
-        let status: StatusView = self.server.connect()?.json(&[b"CW.STATUS"])?;
-        let loads: Vec<(String, Option<LoadView>)> =
-            status.members.into_iter().map(|member| (member.member, member.load)).collect();
-        self.say(
-            || {
-                let members = views.iter().map(|(member, view)| {
-                    let load = loads.iter().find(|(name, _)| *name == member.to_string());
-                    (member.to_string(), json!({ "scaling": view, "load": load.and_then(|(_, load)| *load) }))
-                });
-                Value::Object(members.collect())
-            },
-            || page(&views, &loads),
-        )
-    }
+fn status(report: &ReportFlags) -> CommandResult<()> {
+    let (views, status) = (views(report)?, report.server.connect()?.status()?);
+    let members = views.iter().map(|(member, view)| {
+        let load = status.member(&member.to_string()).and_then(|member| member.load);
+        (member.to_string(), json!({ "scaling": view, "load": load }))
+    });
+    report.print(members.collect(), || page(&views, &status.members))
+}
 
-    fn explain(&self) -> Result<(), Box<dyn Error>> {
-        let views = self.views()?;
-        let events = events(&views);
-        self.say(
-            || {
-                let event = |(age_ms, member, text): &(u64, String, String)| json!({ "age_ms": age_ms, "member": member, "text": text });
-                json!({ "now": summary(&views), "events": events.iter().map(event).collect::<Vec<_>>() })
-            },
-            || {
-                let row = |(age_ms, member, text): &(u64, String, String)| {
-                    vec![format!("{} ago", span(*age_ms)), member.clone(), text.clone()]
-                };
-                format!("{}\n{}", summary(&views), columns(&events.iter().map(row).collect::<Vec<_>>()))
-            },
-        )
-    }
+fn explain(report: &ReportFlags) -> CommandResult<()> {
+    let views = views(report)?;
+    let (summary, events) = (summary(&views), events(&views));
+    let json = events
+        .iter()
+        .map(|(age_ms, member, text)| json!({ "age_ms": age_ms, "member": member, "text": text }));
+    report.print(json!({ "now": summary, "events": json.collect::<Value>() }), || {
+        let row = |(age_ms, member, text)| vec![format!("{} ago", span(age_ms)), member, text];
+        format!("{summary}\n{}", columns(&events.into_iter().map(row).collect::<Vec<_>>()))
+    })
+}
 
-    /// Tells every member. Those that do not answer keep what they were told before.
-    fn tell(&self, what: &[u8], done: &str) -> Result<(), Box<dyn Error>> {
-        let answers = self.server.members()?.each(|client| client.call(&[b"CW.SCALE", what]).map(drop));
-        let failed: Vec<String> = answers
-            .iter()
-            .filter_map(|(member, answer)| Some(format!("{member}: {}", answer.as_ref().err()?)))
-            .collect();
-        if failed.len() == answers.len() {
-            return Err(failed.into_iter().next().unwrap_or_default().into());
-        }
-        let told = answers.len() - failed.len();
-        self.say(
-            || json!({ "done": done, "told": told, "not_told": failed }),
-            || format!("automatic scaling is {done} at {told} of {} servers", answers.len()),
-        )?;
-        failed.iter().for_each(|why| out::complain(&format!("not told: {why}")));
-        Ok(())
+/// Sends `CW.SCALE verb` to every member. A member that does not answer keeps its state.
+fn send_to_all(report: &ReportFlags, verb: &str, done: &str) -> CommandResult<()> {
+    let answers = report.server.members()?.each(|client| client.call_words(&["CW.SCALE", verb]).map(drop));
+    let failed: Vec<String> = failures(&answers).map(|(member, why)| format!("{member}: {why}")).collect();
+    let told = answers.len() - failed.len();
+    if let Some(why) = failed.first().filter(|_| told == 0) {
+        return Err(why.as_str().into());
     }
-
-    fn say(&self, json: impl FnOnce() -> Value, text: impl FnOnce() -> String) -> Result<(), Box<dyn Error>> {
-        Ok(out::line(if self.json { serde_json::to_string_pretty(&json())? } else { text() })?)
-    }
+    report.print(json!({ "done": done, "told": told, "not_told": failed }), || {
+        format!("automatic scaling is {done} at {told} of {} servers", answers.len())
+    })?;
+    out::not_told(&failed);
+    Ok(())
 }
 
 /// What is decided now, and what is done about it.
 fn summary(views: &Views) -> String {
     // All servers decide the same. One that acts or has failed knows more.
-    let tells_more = |(_, view): &(&MemberNumber, &ScaleView)| {
+    let detail = |(_, view): &(&MemberNumber, &ScaleView)| {
         (view.task.is_some(), view.trouble.is_some(), view.can_act, view.enabled)
     };
-    let Some((member, view)) = views.iter().rev().max_by_key(tells_more) else { return String::new() };
+    let (member, view) = views.iter().rev().max_by_key(detail).expect("a member has answered");
     if !view.enabled {
         return "automatic scaling is off: start the servers with --autoscale-max\n".to_owned();
     }
@@ -178,15 +143,15 @@ fn new_servers(views: &Views) -> String {
     waiting.into_iter().map(line).collect()
 }
 
-fn page(views: &Views, loads: &[(String, Option<LoadView>)]) -> String {
+fn page(views: &Views, members: &[MemberView]) -> String {
     let head = ["server", "cpu", "highest", "memory", "disk", "operations/s", "highest"];
     let mut rows = vec![head.map(str::to_owned).to_vec()];
-    rows.extend(loads.iter().map(|(member, load)| {
+    rows.extend(members.iter().map(|MemberView { member, load, .. }| {
         let percent = |permille: u32| format!("{} %", permille / 10);
         let cells = load.map(|load| {
             let shares =
                 [load.cpu_permille, load.cpu_peak_permille, load.memory_permille, load.disk_permille];
-            let rates = [load.operations, load.operations_peak].map(|it| it.to_string());
+            let rates = [load.operations, load.operations_peak].map(|rate| rate.to_string());
             shares.map(percent).into_iter().chain(rates).collect::<Vec<_>>()
         });
         let cells = cells.unwrap_or_else(|| vec!["?".to_owned(); head.len() - 1]);

@@ -1,10 +1,8 @@
 //! `check`: reports damage in a data folder or a backup, and which slots it affects. For the backups of a cluster it also
 //! says whether they can be restored together. The checks themselves are in `folder` and `store`.
 
-use super::{
-    out,
-    restore::{copies_in, is_copy, restorable},
-};
+use super::restore::{copies_in, is_copy, restorable};
+use crate::out;
 use clap::Args;
 use clockwise::folder::{self, Checked};
 use clockwise_core::{hlc::Hlc, slot::Slot};
@@ -37,7 +35,7 @@ pub struct Check {
 }
 
 /// The result of a check, in both forms of output.
-struct Verdict {
+struct CheckOutput {
     code: u8,
     text: String,
     json: Value,
@@ -48,18 +46,18 @@ struct Verdict {
 impl Check {
     /// Reads all of the folder, and prints what is wrong with it.
     pub fn run(self) -> ExitCode {
-        let verdict = match copies_in(&self.folder) {
+        let output = match copies_in(&self.folder) {
             Ok(copies) if !is_copy(&self.folder) => of_cluster(&self.folder, &copies),
             _ => of_server(&self.folder),
         };
         let printed = if self.json {
-            out::line(format!("{:#}", verdict.json))
+            out::line(format!("{:#}", output.json))
         } else {
-            verdict.complaints.iter().for_each(|why| out::complain(why));
-            out::print(&verdict.text)
+            output.complaints.iter().for_each(|why| out::complain(why));
+            out::print(&output.text)
         };
         match printed {
-            Ok(()) => ExitCode::from(verdict.code),
+            Ok(()) => ExitCode::from(output.code),
             Err(error) => {
                 out::complain(&error.to_string());
                 ExitCode::from(UNKNOWN)
@@ -68,16 +66,16 @@ impl Check {
     }
 }
 
-fn of_server(path: &Path) -> Verdict {
+fn of_server(path: &Path) -> CheckOutput {
     let folder = path.display().to_string();
-    match look(path) {
-        Ok(checked) => Verdict {
+    match check_folder(path) {
+        Ok(checked) => CheckOutput {
             code: if checked.report.is_good() { 0 } else { DAMAGED },
             text: page(&folder, &checked),
             json: as_json(&folder, &checked),
             complaints: Vec::new(),
         },
-        Err(why) => Verdict {
+        Err(why) => CheckOutput {
             code: UNKNOWN,
             text: String::new(),
             complaints: vec![format!("{folder} cannot be checked: {why}")],
@@ -86,16 +84,16 @@ fn of_server(path: &Path) -> Verdict {
     }
 }
 
-fn of_cluster(path: &Path, copies: &[PathBuf]) -> Verdict {
+fn of_cluster(path: &Path, copies: &[PathBuf]) -> CheckOutput {
     let folder = path.display().to_string();
-    let each: Vec<Verdict> = copies.iter().map(|copy| of_server(copy)).collect();
-    let worst = each.iter().map(|verdict| verdict.code).max().unwrap_or(0);
+    let each: Vec<CheckOutput> = copies.iter().map(|copy| of_server(copy)).collect();
+    let worst = each.iter().map(|output| output.code).max().unwrap_or(0);
     let refusal = match worst {
         0 => restorable(path).err(),
         DAMAGED => Some("a copy is damaged".to_owned()),
         _ => Some("a copy cannot be checked".to_owned()),
     };
-    let mut text: String = each.iter().map(|verdict| verdict.text.as_str()).collect();
+    let mut text: String = each.iter().map(|output| output.text.as_str()).collect();
     text.push_str(&match &refusal {
         None => format!("{folder} can be restored\n"),
         Some(why) => format!("{folder} CANNOT be restored: {why}\n"),
@@ -105,18 +103,18 @@ fn of_cluster(path: &Path, copies: &[PathBuf]) -> Verdict {
         "checked": worst != UNKNOWN,
         "good": refusal.is_none(),
         "error": refusal,
-        "copies": each.iter().map(|verdict| &verdict.json).collect::<Vec<_>>(),
+        "copies": each.iter().map(|output| &output.json).collect::<Vec<_>>(),
     });
     let code = if refusal.is_some() { worst.max(DAMAGED) } else { 0 };
-    Verdict {
+    CheckOutput {
         code,
         text,
         json,
-        complaints: each.into_iter().flat_map(|verdict| verdict.complaints).collect(),
+        complaints: each.into_iter().flat_map(|output| output.complaints).collect(),
     }
 }
 
-fn look(path: &Path) -> Result<Checked, String> {
+fn check_folder(path: &Path) -> Result<Checked, String> {
     let disk = RealDisk::open_to_read(path).map_err(|error| match error.kind() {
         io::ErrorKind::ResourceBusy => "a server runs on it; stop it first".to_owned(),
         io::ErrorKind::NotFound => "there is no such folder".to_owned(),

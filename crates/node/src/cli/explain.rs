@@ -1,6 +1,9 @@
 //! `explain`: where a key is stored, and who holds which version of it.
 
-use super::{Done, out, server::ServerFlags};
+use crate::{
+    flags::ServerFlags,
+    out::{self, CommandResult},
+};
 use clap::Args;
 use clockwise_admin::client::to_json;
 use serde_json::Value;
@@ -20,7 +23,7 @@ pub struct Explain {
 
 impl Explain {
     /// Asks and prints.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> CommandResult {
         let reply = self.server.connect()?.call(&[b"CW.EXPLAIN", self.key.as_bytes()])?;
         let mut answer = to_json(&reply);
         // The answer may be a text that is JSON itself.
@@ -63,11 +66,11 @@ fn verdict(answer: &Value) -> String {
             )]
         }
         copies => {
-            let held = |(_, members): &(&Value, Vec<&str>)| {
+            let describe = |(_, members): &(&Value, Vec<&str>)| {
                 let what = if empty(members) { "no value" } else { "one state" };
                 format!("{} hold {what}", members.join(", "))
             };
-            copies.iter().map(held).collect()
+            copies.iter().map(describe).collect()
         }
     };
     let silent: Vec<&str> =
@@ -155,11 +158,11 @@ mod tests {
             let versions: &[u8] = if digest == Some("a") { &[1] } else { &[] };
             json!({ "member": member, "answered": digest.is_some(), "digest": digest, "versions": versions })
         };
-        let said = |owners: &[Value]| verdict(&json!({ "owners": owners })).trim_end().to_owned();
+        let first_line = |owners: &[Value]| verdict(&json!({ "owners": owners })).trim_end().to_owned();
         let (first, second) = (owner("s1", Some("a")), owner("s2", Some("a")));
-        assert_eq!(said(&[first.clone(), second.clone()]), "all 2 owners hold the same");
+        assert_eq!(first_line(&[first.clone(), second.clone()]), "all 2 owners hold the same");
         let all = [first, second, owner("s3", Some("b")), owner("s4", None)];
-        assert_eq!(said(&all), "s1, s2 hold one state; s3 hold no value; s4 did not answer");
+        assert_eq!(first_line(&all), "s1, s2 hold one state; s3 hold no value; s4 did not answer");
         assert_eq!(verdict(&json!({})), "");
     }
 

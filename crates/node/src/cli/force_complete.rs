@@ -1,9 +1,11 @@
 //! `force-complete`: declares damaged slots complete when no other owner is left to rebuild them from.
 
-use super::{Done, out, server::ServerFlags};
+use crate::{
+    flags::ServerFlags,
+    out::{self, CommandResult},
+};
 use clap::Args;
-use clockwise_admin::{client::connect, view::StatusView};
-use std::process::ExitCode;
+use clockwise_admin::client::connect;
 
 /// Flags of `force-complete`.
 #[derive(Args)]
@@ -25,13 +27,13 @@ pub struct ForceComplete {
 
 impl ForceComplete {
     /// Sends the command to the server.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> CommandResult {
         let mut client = connect(self.server.one()?, self.server.password()?.as_deref())?;
-        let status: StatusView = client.json(&[b"CW.STATUS"])?;
+        let status = client.status()?;
         client.call(&[b"CW.FORCE-COMPLETE", self.slot.as_bytes()])?;
-        let whom = status.name().zip(status.identity.cluster.as_ref());
-        let whom = whom.map(|(name, cluster)| format!(" at {name} of cluster {cluster}")).unwrap_or_default();
-        out::line(format!("ordered{whom}; `clockwise status` shows what is left"))?;
-        Ok(ExitCode::SUCCESS)
+        let place = status.name().zip(status.identity.cluster.as_ref());
+        let place =
+            place.map(|(name, cluster)| format!(" at {name} of cluster {cluster}")).unwrap_or_default();
+        out::done(format!("ordered{place}; `clockwise status` shows what is left"))
     }
 }

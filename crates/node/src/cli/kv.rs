@@ -1,6 +1,9 @@
 //! `get`, `put` and `del`.
 
-use super::{Done, no_value, out, server::ServerFlags};
+use crate::{
+    flags::ServerFlags,
+    out::{self, CommandResult},
+};
 use clap::{Args, ValueEnum};
 use clockwise::settings::parse_ms;
 use clockwise_admin::client::{Client, to_json};
@@ -11,9 +14,12 @@ use std::{
     process::ExitCode,
 };
 
+/// The exit code of a read that found nothing.
+const NO_VALUE: u8 = 4;
+
 /// Whose answers count.
 #[derive(ValueEnum, Clone, Copy)]
-enum Manner {
+enum Strictness {
     /// Only the key's owners count, and a read waits for its read repair
     Strict,
     /// Servers that stand in for an owner that is down count too
@@ -22,11 +28,11 @@ enum Manner {
 
 /// How a request is served.
 #[derive(Args)]
-struct How {
+struct RequestFlags {
     /// Whether other servers may stand in for the key's owners. How many must answer, such as `quorum`, is set with --r
     /// for reads and --w for writes [default: the server's]
     #[arg(long, value_name = "strict|sloppy", ignore_case = true)]
-    level: Option<Manner>,
+    level: Option<Strictness>,
     /// Deadline, in milliseconds or with a unit, such as 2s [default: the server's]
     #[arg(long, value_name = "TIME", value_parser = parse_ms)]
     timeout_ms: Option<u64>,
@@ -41,7 +47,7 @@ pub struct Get {
     #[arg(long, value_name = "N")]
     r: Option<String>,
     #[command(flatten)]
-    how: How,
+    request: RequestFlags,
     /// Print the value alone, as it is; fails if there are several
     #[arg(long, conflicts_with = "json")]
     raw: bool,
@@ -68,7 +74,7 @@ pub struct Put {
     #[arg(long, value_name = "N")]
     w: Option<String>,
     #[command(flatten)]
-    how: How,
+    request: RequestFlags,
     /// The context that a read answered
     #[arg(long, value_name = "TOKEN")]
     context: Option<String>,
@@ -91,7 +97,7 @@ pub struct Del {
     #[arg(long, value_name = "N")]
     w: Option<String>,
     #[command(flatten)]
-    how: How,
+    request: RequestFlags,
     /// The context that a read answered: deletes exactly what it covers
     #[arg(long, value_name = "TOKEN")]
     context: Option<String>,
@@ -101,11 +107,11 @@ pub struct Del {
 
 impl Get {
     /// Reads and prints.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> CommandResult {
         let mut client = self.server.connect()?;
         let mut command = vec!["CW.GET".to_owned(), self.key];
-        self.how.options("R", self.r, &mut command);
-        let reply = call(&mut client, &command)?;
+        self.request.options("R", self.r, &mut command);
+        let reply = client.call_words(&command)?;
         if self.json {
             out::line(serde_json::to_string_pretty(&to_json(&reply))?)?;
         } else if !self.raw {
@@ -119,7 +125,7 @@ impl Get {
             )
             .into());
         }
-        let Some(value) = values.first() else { return Ok(no_value()) };
+        let Some(value) = values.first() else { return Ok(ExitCode::from(NO_VALUE)) };
         if self.raw
             && let Some(bytes) = value.field(b"value").and_then(Reply::as_bytes)
         {
@@ -131,7 +137,7 @@ impl Get {
 
 impl Put {
     /// Writes.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> CommandResult {
         let value = match self.value {
             Some(value) => value.into_bytes(),
             None => {
@@ -148,41 +154,41 @@ impl Put {
             rest.extend(["PX".to_owned(), ttl]);
         }
         if causal {
-            self.how.options("W", self.w, &mut rest);
+            self.request.options("W", self.w, &mut rest);
             rest.extend(self.context.into_iter().flat_map(|token| ["CONTEXT".to_owned(), token]));
         } else {
-            self.how.session(&mut client, self.w)?;
+            self.request.session(&mut client, self.w)?;
         }
         let name: &[u8] = if causal { b"CW.SET" } else { b"SET" };
         let mut command: Vec<&[u8]> = vec![name, self.key.as_bytes(), &value];
         command.extend(rest.iter().map(|word| word.as_bytes()));
         let reply = client.call(&command)?;
-        answer(&reply, "OK")?;
+        answer(&reply)?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
 impl Del {
     /// Deletes.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> CommandResult {
         let mut client = self.server.connect()?;
         let mut command = vec!["DEL".to_owned(), self.key];
         if let Some(token) = self.context {
             command[0] = "CW.DEL".to_owned();
-            self.how.options("W", self.w, &mut command);
+            self.request.options("W", self.w, &mut command);
             command.extend(["CONTEXT".to_owned(), token]);
         } else {
-            self.how.session(&mut client, self.w)?;
+            self.request.session(&mut client, self.w)?;
         }
-        match call(&mut client, &command)? {
+        match client.call_words(&command)? {
             Reply::Integer(0) => out::line("there was nothing")?,
-            reply => answer(&reply, "OK")?,
+            reply => answer(&reply)?,
         }
         Ok(ExitCode::SUCCESS)
     }
 }
 
-impl How {
+impl RequestFlags {
     /// Adds level and deadline as options of a `CW.` command.
     fn options(&self, letter: &str, need: Option<String>, command: &mut Vec<String>) {
         command.extend(need.into_iter().flat_map(|need| [letter.to_owned(), need]));
@@ -192,7 +198,7 @@ impl How {
     }
 
     /// Sets level and deadline as defaults of the connection, because the Redis commands do not have these options.
-    fn session(&self, client: &mut Client, need: Option<String>) -> Result<(), Box<dyn std::error::Error>> {
+    fn session(&self, client: &mut Client, need: Option<String>) -> CommandResult<()> {
         let mut command = vec!["CW.SESSION".to_owned()];
         command.extend(need.into_iter().flat_map(|need| ["W".to_owned(), need]));
         let level = self.level.map(|level| ["LEVEL".to_owned(), level.word().to_owned()]);
@@ -200,29 +206,24 @@ impl How {
         let timeout = self.timeout_ms.map(|ms| ["TIMEOUT".to_owned(), ms.to_string()]);
         command.extend(timeout.into_iter().flatten());
         if command.len() > 1 {
-            call(client, &command)?;
+            client.call_words(&command)?;
         }
         Ok(())
     }
 }
 
-impl Manner {
+impl Strictness {
     fn word(self) -> &'static str {
         match self {
-            Manner::Strict => "STRICT",
-            Manner::Sloppy => "SLOPPY",
+            Strictness::Strict => "STRICT",
+            Strictness::Sloppy => "SLOPPY",
         }
     }
 }
 
-fn call(client: &mut Client, words: &[String]) -> Result<Reply, Box<dyn std::error::Error>> {
-    let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-    Ok(client.call(&words)?)
-}
-
-/// Prints `done`, and the context if the answer has one.
-fn answer(reply: &Reply, done: &str) -> io::Result<()> {
-    out::line(done)?;
+/// Prints `OK`, and the context if the answer has one.
+fn answer(reply: &Reply) -> io::Result<()> {
+    out::line("OK")?;
     match to_json(reply).get("context").and_then(Value::as_str) {
         Some(context) => out::line(format!("context  {context}")),
         None => Ok(()),
@@ -236,7 +237,7 @@ fn listing(answer: &Value) -> String {
     for value in values {
         let parts = ["value", "clock", "time", "ttl_ms"].map(|name| (name, value.get(name)));
         let rows = parts.into_iter().filter_map(|(name, part)| Some(vec![name.to_owned(), plain(part?)?]));
-        text.push_str(&clockwise_admin::table::columns(&rows.collect::<Vec<_>>()));
+        text.push_str(&out::columns(&rows.collect::<Vec<_>>()));
         text.push('\n');
     }
     if values.is_empty() {
@@ -245,7 +246,7 @@ fn listing(answer: &Value) -> String {
     let mut rows = Vec::new();
     rows.extend(answer.get("context").and_then(plain).map(|context| vec!["context".to_owned(), context]));
     rows.extend(answer.get("receipt").map(|receipt| vec!["answered".to_owned(), witnesses(receipt)]));
-    text.push_str(&clockwise_admin::table::columns(&rows));
+    text.push_str(&out::columns(&rows));
     text
 }
 

@@ -1,32 +1,25 @@
 //! The command line of `clockwise`: one module for each subcommand.
 //!
 //! Answers go to standard output, everything else to standard error. Exit codes: 0 done, 1 failed, 2 wrong usage, 4 the
-//! key has no value. `check`, `status --check` and `wait` have exit codes of its own.
+//! key has no value. `check`, `status --check` and `wait` have exit codes of their own.
 
 mod autoscale;
 mod backup;
 mod check;
 mod cluster;
 mod explain;
-mod findings;
 mod force_complete;
 mod init;
 mod kv;
 mod meet;
-pub(crate) mod out;
 mod rejoin;
 mod restore;
-mod server;
 mod start;
 mod status;
-mod survey;
 mod usage;
 mod wait;
 
-pub use init::initialise;
-pub use server::Password;
-
-use crate::dev;
+use crate::{dev, out};
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clockwise::{arenas, stderr};
 use std::process::ExitCode;
@@ -133,14 +126,6 @@ fn parse() -> Cli {
             std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
         usage::explained(error, &words).exit()
     })
-}
-
-/// The result of a subcommand. The error is shown to the user on one line.
-pub(crate) type Done = Result<ExitCode, Box<dyn std::error::Error>>;
-
-/// The exit code of a read that found nothing.
-fn no_value() -> ExitCode {
-    ExitCode::from(4)
 }
 
 #[cfg(test)]

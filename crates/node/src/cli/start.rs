@@ -1,6 +1,6 @@
 //! `start`: runs one server until it is told to stop.
 
-use super::Done;
+use crate::out::CommandResult;
 use clap::Args;
 use clockwise::{
     autoscale,
@@ -44,7 +44,7 @@ pub struct Start {
 impl Start {
     /// Serves until SIGTERM or SIGINT; a second one ends the process at once. `heaps` says why the allocator is not
     /// limited.
-    pub fn run(self, heaps: Option<&'static str>) -> Done {
+    pub fn run(self, heaps: Option<&'static str>) -> CommandResult {
         let checked = load(self.flags, self.config.as_deref())?;
         logging::start(&checked.log)?;
         if let Some(why) = heaps {
@@ -80,8 +80,8 @@ impl Start {
         );
         // Signals are handled before HTTP answers, because the server may be stopped as soon as it does.
         let started: Arc<OnceLock<ServerHandle>> = Arc::default();
-        let asked = Arc::new(AtomicBool::new(false));
-        let (to_stop, ask) = (Arc::clone(&started), Arc::clone(&asked));
+        let stop_requested = Arc::new(AtomicBool::new(false));
+        let (to_stop, request_stop) = (Arc::clone(&started), Arc::clone(&stop_requested));
         signals::on_stop(Hangup::GoesOn, move |before| {
             if before > 0 {
                 tracing::warn!("stopping at once, without order: asked twice");
@@ -89,7 +89,7 @@ impl Start {
                 std::process::exit(130);
             }
             tracing::info!("stopping");
-            ask.store(true, Ordering::SeqCst);
+            request_stop.store(true, Ordering::SeqCst);
             if let Some(server) = to_stop.get() {
                 server.shutdown();
             }
@@ -99,7 +99,7 @@ impl Start {
         let handle = Server::start_on(listeners, settings.clone(), folder)?;
         let handle = started.get_or_init(|| handle).clone();
         autoscale::start(&settings, handle.clone())?;
-        if asked.load(Ordering::SeqCst) {
+        if stop_requested.load(Ordering::SeqCst) {
             handle.shutdown();
         }
         if self.stop_on_stdin_eof {

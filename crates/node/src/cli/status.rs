@@ -1,17 +1,16 @@
-//! `status`: what each server of a cluster says of itself, and which others see it alive.
+//! `status`: the status of each server of a cluster, and which others see it alive.
 
-use super::{
-    Done,
-    findings::{Findings, incomplete_slots},
-    out,
-    server::ServerFlags,
-    survey::{Survey, Surveyed, ask_first},
+use crate::{
+    flags::ServerFlags,
+    out::{self, CommandResult, columns},
 };
 use clap::Args;
 use clockwise_admin::{
     amounts::span,
+    findings::{Findings, Grade, incomplete_slots},
+    names::find_member,
     replicas::shown,
-    table::columns,
+    survey::{StatusReply, Survey, Surveyed, ask_first},
     view::{HintsView, MemberView, Part, StatusView},
 };
 use serde_json::{Value, json};
@@ -32,10 +31,10 @@ pub struct Status {
 
 impl Status {
     /// Asks one server, then all members that it names.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> CommandResult {
         let password = self.server.password()?;
-        let (address, asked) = ask_first(&self.server)?;
-        let survey = Survey::around(asked, password.as_deref());
+        let (address, first) = ask_first(&self.server.server, password.as_deref())?;
+        let survey = Survey::around(first, password.as_deref());
         let findings = Findings::of(&survey);
         if self.json {
             out::line(serde_json::to_string_pretty(&as_json(&address, &survey, &findings))?)?;
@@ -45,19 +44,24 @@ impl Status {
         } else {
             out::print(&page(&address, &survey))?;
         }
-        Ok(if self.check { findings.grade().exit_code() } else { ExitCode::SUCCESS })
+        Ok(match findings.grade() {
+            Grade::Degraded if self.check => ExitCode::from(3),
+            Grade::Unavailable if self.check => ExitCode::from(5),
+            _ => ExitCode::SUCCESS,
+        })
     }
 }
 
 fn as_json(server: &str, survey: &Survey, findings: &Findings) -> Value {
-    let said = |it: &Surveyed| match &it.answer {
-        Ok((status, _)) => json!({ "member": it.member.member, "status": status }),
-        Err(why) => json!({ "member": it.member.member, "error": why }),
+    let entry = |server: &Surveyed| match &server.answer {
+        Ok(StatusReply { json: status, .. }) => json!({ "member": server.member.member, "status": status }),
+        Err(why) => json!({ "member": server.member.member, "error": why.message }),
     };
-    let all = |joins| survey.servers.iter().filter(|it| it.joins == joins).map(said).collect::<Vec<_>>();
+    let all =
+        |joins| survey.servers.iter().filter(|server| server.joins == joins).map(entry).collect::<Vec<_>>();
     json!({
         "asked": server,
-        "status": survey.asked.0,
+        "status": survey.first.json,
         "servers": all(false),
         "joining": all(true),
         "health": findings.grade().name(),
@@ -66,17 +70,17 @@ fn as_json(server: &str, survey: &Survey, findings: &Findings) -> Value {
 }
 
 fn page(server: &str, survey: &Survey) -> String {
-    let asked = &survey.asked.1;
-    let Some(cluster) = &asked.identity.cluster else {
-        let advice = asked.waits_for.as_deref().unwrap_or("run `clockwise init`");
-        return format!("{server} (node {}) belongs to no cluster yet: {advice}\n", asked.identity.node);
+    let first = &survey.first.view;
+    let Some(cluster) = &first.identity.cluster else {
+        let advice = first.waits_for.as_deref().unwrap_or("run `clockwise init`");
+        return format!("{server} (node {}) belongs to no cluster yet: {advice}\n", first.identity.node);
     };
     let mut text = format!(
         "cluster {cluster}  epoch {}  replicas {}  {}\nas {} at {server} sees it\n\n",
-        asked.identity.epoch,
-        shown(asked.replicas, &asked.replicas_by_dc),
-        if asked.quorum { "every slot has a quorum" } else { "NOT every slot has a quorum" },
-        asked.name().unwrap_or("the server"),
+        first.identity.epoch,
+        shown(first.replicas, &first.replicas_by_dc),
+        if first.quorum { "every slot has a quorum" } else { "NOT every slot has a quorum" },
+        first.name().unwrap_or("the server"),
     );
     if survey.changes() {
         text.insert_str(
@@ -143,7 +147,7 @@ fn take_same(rows: &mut [Vec<String>]) -> String {
 
 /// Lines about a server, each with a line break in front; the first argument is its name.
 type Remark = fn(&str, &StatusView) -> String;
-const REMARKS: [Remark; 6] = [health, disk, clock, exchange, hints, collection];
+const REMARKS: [Remark; 6] = [health, disk, clock, anti_entropy, hints, gc];
 
 /// Why requests through a server fail.
 fn health(name: &str, view: &StatusView) -> String {
@@ -184,7 +188,7 @@ fn clock(name: &str, view: &StatusView) -> String {
 }
 
 /// Anti-entropy, and slots that are not complete.
-fn exchange(name: &str, view: &StatusView) -> String {
+fn anti_entropy(name: &str, view: &StatusView) -> String {
     let sum = |name| view.metrics.total(Part::Exchange, name);
     let most = |name| view.metrics.each(Part::Exchange, name).max();
     let Some(age_ms) = most("round_age_ms") else { return String::new() };
@@ -213,7 +217,7 @@ fn fill(name: &str, view: &StatusView) -> String {
         return String::new();
     }
     if incomplete_slots(view, false) == 0
-        && view.health.as_ref().is_some_and(|it| it.change_stage_ms.is_some())
+        && view.health.as_ref().is_some_and(|health| health.change_stage_ms.is_some())
     {
         return format!("\n{name}: copies {} slots for the change of the cluster", salvaging + filling);
     }
@@ -230,35 +234,33 @@ fn fill(name: &str, view: &StatusView) -> String {
 }
 
 fn hints(name: &str, view: &StatusView) -> String {
-    let held = |hints: &HintsView| {
+    let describe = |hints: &HintsView| {
         format!("{} bytes for {}, the oldest of {}", hints.bytes, hints.member, age(hints.oldest_age_ms))
     };
-    let held: Vec<String> = view.hints.iter().map(held).collect();
-    if held.is_empty() { String::new() } else { format!("\n{name}: holds {}", held.join("; ")) }
+    let parts: Vec<String> = view.hints.iter().map(describe).collect();
+    if parts.is_empty() { String::new() } else { format!("\n{name}: holds {}", parts.join("; ")) }
 }
 
 /// Garbage collection that waits.
-fn collection(name: &str, view: &StatusView) -> String {
+fn gc(name: &str, view: &StatusView) -> String {
     let slots = view.metrics.total(Part::Collect, "slots_waiting");
     if slots == 0 {
         return String::new();
     }
     let oldest = span(view.metrics.each(Part::Collect, "oldest_wait_ms").max().unwrap_or(0));
-    let whom: Vec<String> =
+    let members: Vec<String> =
         view.collection_waits.iter().map(|wait| format!("{} in {}", wait.member, wait.slots)).collect();
-    let whom = if whom.is_empty() { String::new() } else { format!(", for {}", whom.join(", ")) };
-    format!("\n{name}: deletes of {slots} slots wait to be collected, the oldest for {oldest}{whom}")
+    let members = if members.is_empty() { String::new() } else { format!(", for {}", members.join(", ")) };
+    format!("\n{name}: deletes of {slots} slots wait to be collected, the oldest for {oldest}{members}")
 }
 
 fn row(server: &Surveyed, survey: &Survey) -> Vec<String> {
     let Surveyed { member, joins, answer } = server;
     let owned = survey.record.as_ref().and_then(|record| {
-        let number =
-            record.everyone().iter().map(|it| it.number).find(|it| it.to_string() == member.member)?;
-        Some(record.layout().slots_owned(number))
+        Some(record.layout().slots_owned(find_member(record.everyone(), &member.member)?))
     });
     let own =
-        |part: fn(&StatusView) -> String| answer.as_ref().map_or("?".to_owned(), |(_, view)| part(view));
+        |part: fn(&StatusView) -> String| answer.as_ref().map_or("?".to_owned(), |reply| part(&reply.view));
     vec![
         member.member.clone(),
         if *joins { "joining" } else { member.state() }.to_owned(),
@@ -285,9 +287,8 @@ fn row(server: &Surveyed, survey: &Survey) -> Vec<String> {
 
 /// The other servers that see a member alive.
 fn witnesses(name: &str, survey: &Survey) -> String {
-    let sees = |(_, view): &(&str, &StatusView)| {
-        view.members.iter().any(|other| other.member == name && other.live && !other.own)
-    };
+    let sees =
+        |(_, view): &(&str, &StatusView)| view.member(name).is_some_and(|other| other.live && !other.own);
     let names: Vec<&str> = survey.views().filter(sees).map(|(name, _)| name).collect();
     if names.is_empty() { "nobody".to_owned() } else { names.join(",") }
 }
@@ -295,7 +296,7 @@ fn witnesses(name: &str, survey: &Survey) -> String {
 /// The other servers that take a member for down, or have seen no newer heartbeat of it than the server that was asked.
 fn missing(member: &MemberView, survey: &Survey) -> String {
     let holds_down = |(_, view): &(&str, &StatusView)| {
-        view.members.iter().any(|other| other.member == member.member && other.state() == "down")
+        view.member(&member.member).is_some_and(|other| other.state() == "down")
     };
     let mut names: Vec<&str> = survey.views().filter(holds_down).map(|(name, _)| name).collect();
     if let Some(gossip) = &member.gossip {
@@ -315,7 +316,8 @@ fn age(ms: u64) -> String {
 mod tests {
     use super::StatusView;
     use super::{Findings, Survey, Surveyed, page};
-    use crate::cli::findings::Grade;
+    use super::{Grade, StatusReply};
+    use clockwise_admin::error::{Error, ErrorKind};
     use serde_json::json;
 
     fn view(own: &str, silent: &str) -> StatusView {
@@ -352,14 +354,15 @@ mod tests {
         .unwrap()
     }
 
-    fn survey(asked: StatusView, other: Result<StatusView, String>) -> Survey {
-        let answers = asked.members.iter().cloned().zip([Ok(asked.clone()), other]);
+    fn survey(first: StatusView, other: Result<StatusView, String>) -> Survey {
+        let reply = |view| StatusReply { json: json!({}), view };
+        let answers = first.members.iter().cloned().zip([Ok(first.clone()), other]);
         let servers = answers.map(|(member, answer)| Surveyed {
             member,
             joins: false,
-            answer: answer.map(|it| (json!({}), it)),
+            answer: answer.map(reply).map_err(|message| Error { kind: ErrorKind::Unavailable, message }),
         });
-        Survey { servers: servers.collect(), record: None, asked: (json!({}), asked) }
+        Survey { servers: servers.collect(), record: None, first: reply(first) }
     }
 
     #[test]

@@ -1,16 +1,17 @@
 //! Starts the servers of a `dev` cluster, waits until they serve requests, and stops them.
 
 use super::{
-    child::{Ended, POLL_MS, STOP_MS, Server},
-    found::find,
     orders::Orders,
-    plan::{Member, Plan, command_name, quoted},
+    plan::{DevPlan, ServerSpec, command_name, quoted},
+    process::{Ended, POLL_MS, STOP_MS, ServerProcess, find},
 };
-use crate::cli::initialise;
 use clockwise::{folder, stderr};
 use clockwise_admin::{
     client::{Client, has_quorum, is_ready},
-    view::{Identified, StatusView},
+    contacts::Contact,
+    init::initialise,
+    replicas::Replicas,
+    view::Identified,
 };
 use std::{
     io,
@@ -25,25 +26,25 @@ const READY_MS: u64 = 120_000;
 /// Longest wait, once requests are served, until all servers are connected, in milliseconds.
 const MEET_MS: u64 = 1_500;
 /// Timeout of each request to a server, in milliseconds.
-pub(super) const ASK_MS: u64 = 1_000;
+pub(super) const REQUEST_MS: u64 = 1_000;
 
 /// The servers of a cluster, whether they run or have ended.
 #[derive(Debug)]
-pub(super) struct Cluster<'a> {
-    pub(super) plan: &'a Plan,
-    /// Those that the cluster began with, in the order of the plan, then those that automatic scaling has added.
-    pub(super) servers: Vec<Server>,
+pub(super) struct DevCluster<'a> {
+    pub(super) plan: &'a DevPlan,
+    /// The first servers, in the order of the plan, then the servers that automatic scaling has added.
+    pub(super) servers: Vec<ServerProcess>,
     /// Where automatic scaling asks for servers; `None` if it is off.
     pub(super) orders: Option<Orders>,
     pub(super) verbose: bool,
     pub(super) stopping: bool,
 }
 
-impl<'a> Cluster<'a> {
+impl<'a> DevCluster<'a> {
     /// Starts every server that does not run yet. If one cannot be started, stops all.
-    pub(super) fn start(plan: &'a Plan, verbose: bool) -> io::Result<Cluster<'a>> {
+    pub(super) fn start(plan: &'a DevPlan, verbose: bool) -> io::Result<DevCluster<'a>> {
         let orders = if plan.autoscale { Some(Orders::open(&plan.folder)?) } else { None };
-        let mut cluster = Cluster { plan, servers: Vec::new(), orders, verbose, stopping: false };
+        let mut cluster = DevCluster { plan, servers: Vec::new(), orders, verbose, stopping: false };
         for member in plan.to_start() {
             match run(plan, member, verbose) {
                 Ok(server) => cluster.servers.push(server),
@@ -66,18 +67,22 @@ impl<'a> Cluster<'a> {
         let lost = self.lost(&identified)?;
         // If all servers that run belong to a cluster already, the cluster works without those that do not start.
         if lost.is_empty() && identified[..first].iter().flatten().any(|server| server.cluster.is_none()) {
-            let addresses: Vec<String> = self.servers[..first].iter().map(address).collect();
-            initialise(&addresses, self.plan.shape.replicas, self.plan.password())
-                .map_err(|error| error.to_string())?;
+            let contacts = self.servers[..first]
+                .iter()
+                .map(|server| Contact::open(&address(server), self.plan.password()));
+            let replicas = Replicas::InAll(self.plan.shape.replicas);
+            let formed =
+                contacts.collect::<Result<Vec<_>, _>>().and_then(|mut all| initialise(&mut all, &replicas));
+            formed.map_err(|error| error.message)?;
         }
         for at in lost {
-            self.refill_or_say(at, stop);
+            self.refill_or_report(at, stop);
         }
         self.wait_until_served(stop)?;
         let mut again = false;
         for at in 0..self.servers.len() {
             if let Some(ended) = self.servers[at].newly_ended() {
-                again |= self.take_leave(at, ended, None, stop);
+                again |= self.report_end(at, ended, None, stop);
             }
         }
         if again { self.wait_until_served(stop) } else { Ok(()) }
@@ -85,7 +90,7 @@ impl<'a> Cluster<'a> {
 
     /// Reports that a server has ended, and how to start it again. If its data is outdated, starts it again at once on
     /// an empty folder, and returns true.
-    pub(super) fn take_leave(
+    pub(super) fn report_end(
         &mut self,
         at: usize,
         ended: Ended,
@@ -93,10 +98,10 @@ impl<'a> Cluster<'a> {
         stop: &Receiver<()>,
     ) -> bool {
         let server = &self.servers[at];
-        let last = farewell(server, ended);
+        let last = end_message(server, ended);
         if folder::is_outlived(&server.member.folder) {
             stderr::say(&last);
-            self.refill_or_say(at, stop);
+            self.refill_or_report(at, stop);
             return true;
         }
         if folder::has_left(&server.member.folder) {
@@ -111,7 +116,7 @@ impl<'a> Cluster<'a> {
         false
     }
 
-    fn refill_or_say(&mut self, at: usize, stop: &Receiver<()>) {
+    fn refill_or_report(&mut self, at: usize, stop: &Receiver<()>) {
         if let Err(why) = self.refill(at, stop) {
             let number = self.servers[at].member.number;
             stderr::say(&format!("server {number} cannot be filled again: {why}"));
@@ -119,9 +124,9 @@ impl<'a> Cluster<'a> {
     }
 
     fn wait_until_served(&mut self, stop: &Receiver<()>) -> Result<(), String> {
-        let ask = Duration::from_millis(ASK_MS);
+        let ask = Duration::from_millis(REQUEST_MS);
         let whole = self.servers.iter_mut().all(|server| !server.has_ended());
-        // Those that automatic scaling has added may still wait to become members.
+        // Servers that automatic scaling has added may still wait to become members.
         let first = self.plan.members.len();
         self.wait(first, stop, "is not ready", |_, server| {
             let http = server.member.listen.http.to_string();
@@ -142,14 +147,14 @@ impl<'a> Cluster<'a> {
 
     /// The identity of each server; `None` for a server that has ended.
     fn identify(&mut self, stop: &Receiver<()>) -> Result<Vec<Option<Identified>>, String> {
-        let ask = Duration::from_millis(ASK_MS);
+        let ask = Duration::from_millis(REQUEST_MS);
         let password = self.plan.password();
         let mut identified: Vec<Option<Identified>> = vec![None; self.servers.len()];
         self.wait(self.servers.len(), stop, "does not answer", |at, server| {
-            let said = Client::connect(&address(server), password, ask)
-                .and_then(|mut client| client.json::<Identified>(&[b"CW.IDENTIFY"]))
+            let identity = Client::connect(&address(server), password, ask)
+                .and_then(|mut client| client.identify())
                 .map_err(|error| error.to_string())?;
-            identified[at] = Some(said);
+            identified[at] = Some(identity);
             Ok(())
         })?;
         // If the others are a cluster already, they do not wait for a server that does not start.
@@ -163,18 +168,18 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Repeats the question to each running one of the first servers until it has succeeded once for each.
+    /// Repeats `check` for each of the first `servers` that runs, until it has succeeded once for each.
     fn wait(
         &mut self,
         servers: usize,
         stop: &Receiver<()>,
         what: &str,
-        mut question: impl FnMut(usize, &Server) -> Result<(), String>,
+        mut check: impl FnMut(usize, &ServerProcess) -> Result<(), String>,
     ) -> Result<(), String> {
         let began = Instant::now();
         for at in 0..servers {
             while !self.servers[at].has_ended()
-                && let Err(why) = question(at, &self.servers[at])
+                && let Err(why) = check(at, &self.servers[at])
             {
                 if stop.try_recv().is_ok() {
                     self.stopping = true;
@@ -189,11 +194,6 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    /// Whether a stop was requested while the servers were starting.
-    pub(super) fn is_stopping(&self) -> bool {
-        self.stopping
-    }
-
     /// The process id of each server; `None` for a server that has ended.
     pub(super) fn pids(&mut self) -> Vec<Option<u32>> {
         self.servers.iter_mut().map(|server| (!server.has_ended()).then(|| server.pid())).collect()
@@ -202,9 +202,9 @@ impl<'a> Cluster<'a> {
     /// Stops every server cleanly, and kills those that take longer than [`STOP_MS`].
     pub(super) fn stop(&mut self) {
         self.stopping = true;
-        self.servers.iter_mut().for_each(Server::ask_to_stop);
+        self.servers.iter_mut().for_each(ServerProcess::ask_to_stop);
         let began = Instant::now();
-        while !self.servers.iter_mut().all(Server::has_ended) {
+        while !self.servers.iter_mut().all(ServerProcess::has_ended) {
             if began.elapsed() > Duration::from_millis(STOP_MS) {
                 for server in
                     self.servers.iter_mut().filter_map(|server| (!server.has_ended()).then_some(server))
@@ -223,27 +223,27 @@ impl<'a> Cluster<'a> {
 }
 
 /// Starts a server, unless it runs already.
-pub(super) fn run(plan: &Plan, member: &Member, verbose: bool) -> io::Result<Server> {
+pub(super) fn run(plan: &DevPlan, member: &ServerSpec, verbose: bool) -> io::Result<ServerProcess> {
     match find(member, plan.password()) {
-        Some(pid) => Ok(Server::found(member, pid)),
-        None => Server::start(&plan.program, member, verbose),
+        Some(pid) => Ok(ServerProcess::found(member, pid)),
+        None => ServerProcess::start(&plan.program, member, verbose),
     }
 }
 
 /// The address for requests to a server.
-pub(super) fn address(server: &Server) -> String {
+pub(super) fn address(server: &ServerProcess) -> String {
     server.member.listen.cluster.to_string()
 }
 
 /// Whether a server sees all members live.
-fn all_live(server: &Server, password: Option<&str>, timeout: Duration) -> bool {
+fn all_live(server: &ServerProcess, password: Option<&str>, timeout: Duration) -> bool {
     Client::connect(&address(server), password, timeout)
-        .and_then(|mut client| client.json::<StatusView>(&[b"CW.STATUS"]))
+        .and_then(|mut client| client.status())
         .is_ok_and(|status| status.members.iter().all(|member| member.live))
 }
 
 /// How a server ended, with the last error of its log.
-pub(super) fn farewell(server: &Server, ended: Ended) -> String {
+pub(super) fn end_message(server: &ServerProcess, ended: Ended) -> String {
     let how = ended.map_or("ended".to_owned(), |status| format!("ended: {status}"));
     let (number, pid, log) = (server.member.number, server.pid(), server.member.log.display());
     let tail = server.log_tail();
@@ -253,7 +253,7 @@ pub(super) fn farewell(server: &Server, ended: Ended) -> String {
 }
 
 /// The command that starts a server again with the same flags.
-pub(super) fn command(plan: &Plan, server: &Server) -> String {
+pub(super) fn command(plan: &DevPlan, server: &ServerProcess) -> String {
     let flags: Vec<String> = server.member.flags.iter().map(|flag| quoted(&flag.to_string_lossy())).collect();
     format!("{} {}", command_name(&plan.program), flags.join(" "))
 }

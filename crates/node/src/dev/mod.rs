@@ -5,29 +5,31 @@
 //! `dev` prints the command that starts it again, or starts it itself with `--restart`. Servers that `dev` started
 //! never outlive it: they stop when the pipe to their standard input closes.
 
-mod child;
 mod cluster;
-mod found;
 mod orders;
 mod place;
 mod plan;
+mod process;
 mod refill;
 mod shape;
 mod spares;
 mod watch;
 mod welcome;
 
-use crate::cli::{Done, Password, out};
+use crate::{
+    flags::Password,
+    out::{self, CommandResult},
+};
 use clap::Args;
 use clockwise::{
     settings::{DurabilityName, parse_ms},
     signals::{self, Hangup},
 };
-use cluster::Cluster;
+use cluster::DevCluster;
 pub use orders::DevProvider;
 use place::DevFolder;
-use plan::Plan;
-use shape::{DataCentres, Wanted};
+use plan::DevPlan;
+use shape::{DataCentres, ShapeFlags};
 use std::{ffi::OsString, path::PathBuf, process::ExitCode, sync::mpsc, time::Instant};
 
 /// Flags of `dev`.
@@ -82,8 +84,8 @@ pub struct Dev {
 }
 
 impl Dev {
-    fn wanted(&self) -> Wanted {
-        Wanted {
+    fn given(&self) -> ShapeFlags {
+        ShapeFlags {
             servers: self.servers,
             data_centres: self.data_centres,
             port: self.port,
@@ -93,11 +95,11 @@ impl Dev {
     }
 
     /// Runs the cluster until SIGTERM, SIGINT, or the end of its last server.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> CommandResult {
         let began = Instant::now();
         let place = DevFolder::open(&self.data)?;
-        let planned = place.shape(&self.wanted()).and_then(|shape| {
-            let plan = Plan::new(&place, shape, &self)?;
+        let planned = place.shape(&self.given()).and_then(|shape| {
+            let plan = DevPlan::new(&place, shape, &self)?;
             plan.check_ports().map(|()| (shape, plan))
         });
         let (shape, plan) = match planned {
@@ -116,12 +118,12 @@ impl Dev {
             // The receiver is gone only when all servers have stopped.
             let _ = send.send(());
         })?;
-        let mut cluster = Cluster::start(&plan, self.verbose)?;
+        let mut cluster = DevCluster::start(&plan, self.verbose)?;
         if let Err(error) = cluster.become_ready(&stop) {
             cluster.stop();
             return Err(error.into());
         }
-        if cluster.is_stopping() {
+        if cluster.stopping {
             cluster.stop();
             return Ok(ExitCode::SUCCESS);
         }

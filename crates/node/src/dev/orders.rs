@@ -1,7 +1,7 @@
 //! How the servers ask `dev` for more servers: the hidden command `clockwise dev-provider`, which automatic scaling calls as
 //! its provider, puts the request into a file of the cluster's folder, and `dev` answers in another one.
 
-use crate::cli::{Done, out};
+use crate::out::{self, CommandResult};
 use clap::Args;
 use std::{
     fs::{self, File},
@@ -14,8 +14,8 @@ use std::{
 
 /// Longest request or answer, in bytes.
 const ORDER_BYTES: u64 = 64 * 1024;
-/// Pause between two looks for the answer, in milliseconds.
-const LOOK_MS: u64 = 50;
+/// Pause between two checks for the answer, in milliseconds.
+const POLL_MS: u64 = 50;
 
 /// Flags of `dev-provider`.
 #[derive(Args)]
@@ -26,7 +26,7 @@ pub struct DevProvider {
 
 impl DevProvider {
     /// Passes the request on standard input to `dev`, and prints its answer.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> CommandResult {
         let mut request = String::new();
         io::stdin().take(ORDER_BYTES).read_to_string(&mut request)?;
         let orders = Orders::of(&self.folder);
@@ -38,7 +38,7 @@ impl DevProvider {
             if File::open(self.folder.join("dev.lock"))?.try_lock().is_ok() {
                 return Err("`clockwise dev` does not run any more".into());
             }
-            thread::sleep(Duration::from_millis(LOOK_MS));
+            thread::sleep(Duration::from_millis(POLL_MS));
         }
         let text = fs::read_to_string(&answer)?;
         fs::remove_file(&answer)?;

@@ -4,8 +4,9 @@
 
 use super::{
     plan::quoted,
-    shape::{Shape, Wanted},
+    shape::{Shape, ShapeFlags},
 };
+use clockwise_admin::hex::hex;
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io::{self, Write},
@@ -52,14 +53,14 @@ impl DevFolder {
     }
 
     /// The shape of the cluster: the stored one, if there is one. Numbers that differ from it are refused.
-    pub(super) fn shape(&self, wanted: &Wanted) -> io::Result<Shape> {
+    pub(super) fn shape(&self, given: &ShapeFlags) -> io::Result<Shape> {
         let shape = match fs::read_to_string(self.shape_file()) {
             Ok(text) => {
                 let here = serde_json::from_str::<Shape>(&text)
                     .map_err(|error| io::Error::other(format!("{}: {error}", self.shape_file().display())))?;
-                wanted.shape_again(here, &self.path)
+                given.shape_again(here, &self.path)
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => wanted.shape(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => given.shape(),
             Err(error) => return Err(error),
         };
         shape.map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, why))
@@ -75,8 +76,7 @@ impl DevFolder {
         if !self.secret_file().exists() {
             let mut secret = [0; SECRET_BYTES];
             getrandom::fill(&mut secret).map_err(|error| io::Error::other(error.to_string()))?;
-            let text: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
-            self.replace(&self.secret_file(), &text)?;
+            self.replace(&self.secret_file(), &hex(&secret))?;
         }
         let stored = fs::read_to_string(self.shape_file()).ok();
         if stored.and_then(|text| serde_json::from_str(&text).ok()) != Some(shape) {
@@ -127,7 +127,7 @@ impl DevFolder {
 
 #[cfg(test)]
 mod tests {
-    use super::{DevFolder, Shape, Wanted};
+    use super::{DevFolder, Shape, ShapeFlags};
     use std::{fs, os::unix::fs::PermissionsExt};
 
     #[test]
@@ -135,15 +135,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let place = DevFolder::open(dir.path()).unwrap();
         assert!(DevFolder::open(dir.path()).unwrap_err().to_string().contains("another"));
-        let port = |port| Wanted { port: Some(port), ..Wanted::default() };
+        let port = |port| ShapeFlags { port: Some(port), ..ShapeFlags::default() };
         let shape = place.shape(&port(7101)).unwrap();
         assert_eq!(shape, Shape { servers: 3, port: 7101, replicas: 3, data_centres: 1, delay_ms: 0 });
         place.keep(shape, None).unwrap();
         let secret = fs::read_to_string(place.secret_file()).unwrap();
         assert_eq!(fs::metadata(place.secret_file()).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(secret.trim().len(), 64);
-        assert_eq!(place.shape(&Wanted { replicas: Some(3), ..Wanted::default() }).unwrap(), shape);
-        let five = Wanted { servers: Some(5), ..Wanted::default() };
+        assert_eq!(place.shape(&ShapeFlags { replicas: Some(3), ..ShapeFlags::default() }).unwrap(), shape);
+        let five = ShapeFlags { servers: Some(5), ..ShapeFlags::default() };
         let refused = place.shape(&five).unwrap_err().to_string();
         assert!(refused.contains("3 servers from port 7101"), "{refused}");
         place.keep(shape, None).unwrap();
@@ -153,7 +153,7 @@ mod tests {
         assert!(place.shape(&port(7001)).is_err());
         let delayed = Shape { data_centres: 3, delay_ms: 40, ..shape };
         place.keep(delayed, None).unwrap();
-        assert_eq!(place.shape(&Wanted::default()).unwrap(), delayed);
+        assert_eq!(place.shape(&ShapeFlags::default()).unwrap(), delayed);
     }
 
     #[test]

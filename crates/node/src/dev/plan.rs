@@ -2,8 +2,8 @@
 
 use super::{
     Dev,
-    found::find,
     place::DevFolder,
+    process::find,
     shape::{SERVERS, Shape},
 };
 use clap::Args;
@@ -20,7 +20,7 @@ use std::{
 
 /// One server.
 #[derive(Clone, Debug)]
-pub(super) struct Member {
+pub(super) struct ServerSpec {
     /// From 1.
     pub(super) number: u16,
     /// Its sockets.
@@ -35,11 +35,11 @@ pub(super) struct Member {
 
 /// The whole cluster.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(super) struct DevPlan {
     pub(super) shape: Shape,
-    pub(super) members: Vec<Member>,
+    pub(super) members: Vec<ServerSpec>,
     /// Servers that automatic scaling may add, or has added.
-    pub(super) spares: Vec<Member>,
+    pub(super) spares: Vec<ServerSpec>,
     /// This binary, to be started once for each server.
     pub(super) program: PathBuf,
     /// The password of the servers, and the file that holds it.
@@ -49,9 +49,9 @@ pub(super) struct Plan {
     pub(super) autoscale: bool,
 }
 
-impl Plan {
+impl DevPlan {
     /// Plans all servers. Fails if their ports would be out of range.
-    pub(super) fn new(place: &DevFolder, shape: Shape, dev: &Dev) -> io::Result<Plan> {
+    pub(super) fn new(place: &DevFolder, shape: Shape, dev: &Dev) -> io::Result<DevPlan> {
         let most = match dev.autoscale {
             true => most_servers(shape, dev)?,
             false => shape.servers,
@@ -72,11 +72,11 @@ impl Plan {
                 flags.extend(["--seeds".into(), seeds(&members).into()]);
             }
             let log = place.path.join(format!("server{number}.log"));
-            let member = Member { number, listen, folder, log, flags };
+            let member = ServerSpec { number, listen, folder, log, flags };
             if number > shape.servers { spares.push(member) } else { members.push(member) }
         }
         let (program, folder) = (std::env::current_exe()?, place.path.clone());
-        Ok(Plan { shape, members, spares, program, password, folder, autoscale: dev.autoscale })
+        Ok(DevPlan { shape, members, spares, program, password, folder, autoscale: dev.autoscale })
     }
 
     /// The password for `AUTH`.
@@ -85,8 +85,8 @@ impl Plan {
     }
 
     /// The servers to start: the first ones, then those that automatic scaling added before and that have not left since.
-    pub(super) fn to_start(&self) -> impl Iterator<Item = &Member> {
-        let in_use = |member: &&Member| member.folder.exists() && !folder::has_left(&member.folder);
+    pub(super) fn to_start(&self) -> impl Iterator<Item = &ServerSpec> {
+        let in_use = |member: &&ServerSpec| member.folder.exists() && !folder::has_left(&member.folder);
         self.members.iter().chain(self.spares.iter().filter(in_use))
     }
 
@@ -111,7 +111,7 @@ impl Plan {
 }
 
 /// The peer ports of the first servers.
-fn seeds(members: &[Member]) -> String {
+fn seeds(members: &[ServerSpec]) -> String {
     let peers: Vec<String> = members.iter().map(|member| member.listen.peer.to_string()).collect();
     peers.join(",")
 }
@@ -170,8 +170,10 @@ fn flags(
         flag("--autoscale-max", dev.max.unwrap_or(2 * shape.servers).min(SERVERS).to_string().into());
         flag("--autoscale-command", place.provider_file().into());
     }
-    let sets = |name: &str| ALWAYS_OF_DEV.contains(&name) || own.iter().any(|(own, _)| *own == name);
-    if let Some((name, advice)) = OF_DEV.iter().find(|(name, _)| sets(name) && has_flag(&dev.more, name)) {
+    let sets = |name: &str| ALWAYS_RESERVED.contains(&name) || own.iter().any(|(own, _)| *own == name);
+    if let Some((name, advice)) =
+        RESERVED_FLAGS.iter().find(|(name, _)| sets(name) && has_flag(&dev.more, name))
+    {
         return Err(refused(format!("{name} cannot stand after `--`: {advice}")));
     }
     own.retain(|(name, _)| !has_flag(&dev.more, name));
@@ -182,8 +184,8 @@ fn flags(
     Ok(flags)
 }
 
-/// Flags of the servers on whose values `dev` relies if it sets them, and what to say instead.
-const OF_DEV: [(&str, &str); 10] = [
+/// Flags of the servers on whose values `dev` relies if it sets them, and the advice for each.
+const RESERVED_FLAGS: [(&str, &str); 10] = [
     ("--data", "each server needs its own folder. Put it before `--`"),
     ("--port", "each server needs its own ports. Put it before `--`"),
     ("--password", "`dev` needs it too. Put it before `--`"),
@@ -195,8 +197,8 @@ const OF_DEV: [(&str, &str); 10] = [
     ("--autoscale-max", "put --max before `--`"),
     ("--autoscale-command", "with --autoscale, `dev` starts the servers itself"),
 ];
-/// Those of them that never work after `--`.
-const ALWAYS_OF_DEV: [&str; 3] = ["--password", "--password-file", "--cluster-secret"];
+/// Flags that never work after `--`.
+const ALWAYS_RESERVED: [&str; 3] = ["--password", "--password-file", "--cluster-secret"];
 
 /// Whether the words have this flag, with its value behind `=` or in the next word.
 fn has_flag(words: &[OsString], flag: &str) -> bool {
@@ -223,7 +225,7 @@ pub(super) fn quoted(word: &str) -> String {
 }
 
 /// Environment variables that `dev` does not pass on, because they differ between servers or `dev` sets them itself.
-const NOT_FOR_ALL: [&str; 11] = [
+const NOT_PASSED_ON: [&str; 11] = [
     "CLOCKWISE_CONFIG",
     "CLOCKWISE_HOST",
     "CLOCKWISE_ADVERTISE_HOST",
@@ -242,7 +244,7 @@ const NOT_FOR_ALL: [&str; 11] = [
 fn from_environment(given: &[OsString]) -> Vec<OsString> {
     let known = Settings::augment_args(clap::Command::new("start"));
     let flag = |arg: &clap::Arg| {
-        let name = arg.get_env().filter(|name| NOT_FOR_ALL.iter().all(|other| name != other))?;
+        let name = arg.get_env().filter(|name| NOT_PASSED_ON.iter().all(|other| name != other))?;
         let (flag, value) = (format!("--{}", arg.get_long()?), std::env::var_os(name)?);
         if has_flag(given, &flag) {
             return None;

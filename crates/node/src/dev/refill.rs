@@ -1,17 +1,13 @@
 //! Gives a server an empty data folder if its own is lost or outdated. The other servers then rebuild its data.
 
 use super::{
-    child::Server,
-    cluster::{ASK_MS, Cluster, address, run},
-    plan::Member,
+    cluster::{DevCluster, REQUEST_MS, address, run},
+    plan::ServerSpec,
+    process::ServerProcess,
 };
 use clockwise::{folder, stderr};
-use clockwise_admin::{
-    client::Client,
-    hex::unhex,
-    view::{Identified, StatusView},
-};
-use clockwise_core::{ids::NodeId, layout::Layout};
+use clockwise_admin::{client::Client, view::Identified};
+use clockwise_core::ids::NodeId;
 use std::{
     fs, io,
     process::{Command, Stdio},
@@ -25,27 +21,28 @@ const AGREE_MS: u64 = 15_000;
 /// Pause between two attempts, in milliseconds.
 const AGAIN_MS: u64 = 200;
 
-impl Cluster<'_> {
+impl DevCluster<'_> {
     /// Positions of the servers that lost their data folder: they started on an empty one, with a node id that is not in
     /// the layout of the others. Members that automatic scaling has added, and whose folders are gone, are started first.
     pub(super) fn lost(&mut self, identified: &[Option<Identified>]) -> Result<Vec<usize>, String> {
-        let layout = identified.iter().flatten().find_map(|server| unhex(server.layout.as_deref()?));
-        let layout = layout.and_then(|bytes| Layout::decode(bytes.into()).ok());
+        let layout = identified.iter().flatten().find_map(Identified::decode_layout);
+        // Without a cluster there is no data to lose.
         let Some(layout) = layout else { return Ok(Vec::new()) };
-        let has_address = |member: &Member| {
+        let has_address = |member: &ServerSpec| {
             let own = member.listen.cluster.to_string();
             layout.spec().members.iter().any(|other| other.addresses.cluster == own)
         };
-        let is_lost = |at: usize, said: &Identified| {
-            let is_member = NodeId::parse(&said.node).is_some_and(|node| layout.by_node(node).is_some());
+        let is_lost = |at: usize, identity: &Identified| {
+            let is_member = NodeId::parse(&identity.node).is_some_and(|node| layout.by_node(node).is_some());
             // One that automatic scaling has started may be new.
             let had_data = at < self.plan.members.len() || has_address(&self.servers[at].member);
-            said.cluster.is_none() && !is_member && had_data
+            identity.cluster.is_none() && !is_member && had_data
         };
-        let answers = identified.iter().enumerate().filter_map(|(at, said)| Some((at, said.as_ref()?)));
+        let answers =
+            identified.iter().enumerate().filter_map(|(at, identity)| Some((at, identity.as_ref()?)));
         let mut lost: Vec<usize> =
-            answers.filter(|(at, said)| is_lost(*at, said)).map(|(at, _)| at).collect();
-        let is_gone = |member: &&Member| !member.folder.exists() && has_address(member);
+            answers.filter(|(at, identity)| is_lost(*at, identity)).map(|(at, _)| at).collect();
+        let is_gone = |member: &&ServerSpec| !member.folder.exists() && has_address(member);
         for member in self.plan.spares.iter().filter(is_gone) {
             lost.push(self.servers.len());
             let server = run(self.plan, member, self.verbose).map_err(|error| error.to_string())?;
@@ -71,17 +68,17 @@ impl Cluster<'_> {
             }
             thread::sleep(Duration::from_millis(AGAIN_MS));
         }
-        let started = Server::start(&self.plan.program, &member, self.verbose);
+        let started = ServerProcess::start(&self.plan.program, &member, self.verbose);
         self.servers[at] = started.map_err(|error| error.to_string())?;
         Ok(())
     }
 
     /// Runs `clockwise rejoin` for a member, through one of the other servers.
-    fn rejoin(&mut self, at: usize, member: &Member) -> Result<(), String> {
+    fn rejoin(&mut self, at: usize, member: &ServerSpec) -> Result<(), String> {
         let other = self.servers.iter_mut().find_map(|other| (!other.has_ended()).then(|| address(other)));
         let other = other.ok_or("no other server runs")?;
-        let status: StatusView = Client::connect(&other, self.plan.password(), Duration::from_millis(ASK_MS))
-            .and_then(|mut client| client.json(&[b"CW.STATUS"]))
+        let status = Client::connect(&other, self.plan.password(), Duration::from_millis(REQUEST_MS))
+            .and_then(|mut client| client.status())
             .map_err(|error| error.to_string())?;
         let own = member.listen.cluster.to_string();
         let named = status.members.iter().find(|other| other.addresses.cluster == own);
@@ -103,12 +100,12 @@ impl Cluster<'_> {
     }
 }
 
-/// Makes room for an empty folder. Outdated data is moved aside, never deleted.
-fn clear(member: &Member) -> Result<(), String> {
+/// Makes way for an empty folder. Outdated data is moved aside, never deleted.
+fn clear(member: &ServerSpec) -> Result<(), String> {
     let (number, path) = (member.number, &member.folder);
     let done = if folder::is_outlived(path) {
         let mut names = (1..).map(|copy| path.with_file_name(format!("server{number}-old-{copy}")));
-        let kept = names.find(|name| !name.exists()).ok_or("there is no name left")?;
+        let kept = names.find(|name| !name.exists()).expect("the names do not end");
         stderr::say(&format!(
             "server {number} had an old copy of its data, now in {}: the others fill an empty folder",
             kept.display()

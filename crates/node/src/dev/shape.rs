@@ -15,7 +15,7 @@ const COPIES: u16 = 3;
 /// First cluster port.
 const PORT: u16 = 7001;
 
-/// See the module. Fields that older versions did not write are left out where they say nothing new.
+/// The numbers that define a `dev` cluster, as its folder stores them. Fields that older versions did not write are left out where they say nothing new.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Shape {
     /// How many servers, in all data centres.
@@ -68,7 +68,7 @@ impl FromStr for DataCentres {
 
 /// The numbers that the user gave.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Wanted {
+pub(super) struct ShapeFlags {
     pub(super) servers: Option<u16>,
     pub(super) data_centres: Option<DataCentres>,
     pub(super) port: Option<u16>,
@@ -76,7 +76,7 @@ pub(super) struct Wanted {
     pub(super) delay_ms: Option<u64>,
 }
 
-impl Wanted {
+impl ShapeFlags {
     /// The shape of a new cluster.
     pub(super) fn shape(&self) -> Result<Shape, String> {
         let (data_centres, servers) = match self.data_centres {
@@ -102,7 +102,7 @@ impl Wanted {
         Shape { servers, port, replicas, data_centres, delay_ms: 0 }.delayed(self.delay_ms)
     }
 
-    /// The shape of the cluster that is in `folder` already. Fails if other numbers are wanted.
+    /// The shape of the cluster that is in `folder` already. Fails if the flags give other numbers.
     pub(super) fn shape_again(&self, here: Shape, folder: &Path) -> Result<Shape, String> {
         let mut asked = here;
         asked.servers = self.servers.unwrap_or(here.servers);
@@ -160,8 +160,8 @@ impl Shape {
 mod tests {
     use super::*;
 
-    fn wanted(data_centres: &str) -> Wanted {
-        Wanted { data_centres: Some(data_centres.parse().expect("a shape")), ..Wanted::default() }
+    fn given(data_centres: &str) -> ShapeFlags {
+        ShapeFlags { data_centres: Some(data_centres.parse().expect("a shape")), ..ShapeFlags::default() }
     }
 
     #[test]
@@ -186,17 +186,17 @@ mod tests {
 
     #[test]
     fn the_number_of_servers_has_bounds() {
-        let servers = |servers| Wanted { servers: Some(servers), ..Wanted::default() };
+        let servers = |servers| ShapeFlags { servers: Some(servers), ..ShapeFlags::default() };
         assert!(servers(0).shape().is_err());
         assert!(servers(33).shape().is_err());
         assert_eq!(servers(2).shape().unwrap().replicas, 2);
-        let refused = Wanted { replicas: Some(3), ..servers(2) }.shape().unwrap_err();
+        let refused = ShapeFlags { replicas: Some(3), ..servers(2) }.shape().unwrap_err();
         assert!(refused.contains("--replicas 3"), "{refused}");
     }
 
     #[test]
     fn every_data_centre_has_as_many_copies_of_a_key() {
-        let copies = |text| wanted(text).shape().map(|shape| shape.replicas);
+        let copies = |text| given(text).shape().map(|shape| shape.replicas);
         for (text, replicas) in [
             ("1x5", 3),
             ("2x1", 2),
@@ -209,32 +209,32 @@ mod tests {
         ] {
             assert_eq!(copies(text), Ok(replicas), "{text}");
         }
-        let one = Wanted { replicas: Some(3), ..wanted("3x2") };
+        let one = ShapeFlags { replicas: Some(3), ..given("3x2") };
         assert_eq!(one.shape().unwrap().replicas, 3);
-        let many = Wanted { replicas: Some(17), ..wanted("3x6") };
+        let many = ShapeFlags { replicas: Some(17), ..given("3x6") };
         assert!(many.shape().unwrap_err().contains("--replicas 17: 1 to 16"));
     }
 
     #[test]
     fn servers_are_numbered_through_the_data_centres() {
-        let shape = wanted("3x2").shape().unwrap();
+        let shape = given("3x2").shape().unwrap();
         let dcs: Vec<String> = (1..=6).filter_map(|server| shape.data_centre(server)).collect();
         assert_eq!(dcs, ["dc1", "dc1", "dc2", "dc2", "dc3", "dc3"]);
-        assert_eq!(Wanted::default().shape().unwrap().data_centre(1), None);
+        assert_eq!(ShapeFlags::default().shape().unwrap().data_centre(1), None);
     }
 
     #[test]
     fn a_delay_needs_data_centres_and_may_change() {
-        let later = |delay_ms| Wanted { delay_ms: Some(delay_ms), ..Wanted::default() };
+        let later = |delay_ms| ShapeFlags { delay_ms: Some(delay_ms), ..ShapeFlags::default() };
         let refused = later(40).shape().unwrap_err();
         assert!(refused.contains("--data-centres"), "{refused}");
-        let shape = Wanted { delay_ms: Some(40), ..wanted("3x2") }.shape().unwrap();
-        let again = |wanted: Wanted| wanted.shape_again(shape, Path::new("/data"));
-        assert_eq!(again(Wanted::default()), Ok(shape));
-        assert_eq!(again(wanted("3x2")), Ok(shape));
+        let shape = ShapeFlags { delay_ms: Some(40), ..given("3x2") }.shape().unwrap();
+        let again = |given: ShapeFlags| given.shape_again(shape, Path::new("/data"));
+        assert_eq!(again(ShapeFlags::default()), Ok(shape));
+        assert_eq!(again(given("3x2")), Ok(shape));
         assert_eq!(again(later(80)), Ok(Shape { delay_ms: 80, ..shape }));
         assert!(again(later(DELAY_MS + 1)).unwrap_err().contains("at most 250"));
-        assert!(again(wanted("3x1")).unwrap_err().contains("6 servers in 3 data centres"));
+        assert!(again(given("3x1")).unwrap_err().contains("6 servers in 3 data centres"));
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! Servers that automatic scaling adds to a `dev` cluster and removes from it. Their folders stay when `dev` stops, and the
-//! next `dev` starts them again. While they run, the cluster looks after them as after the others.
+//! next `dev` starts them again. While they run, `dev` supervises them like the others.
 
 use super::{
-    child::Server,
-    cluster::{Cluster, address},
+    cluster::{DevCluster, address},
     orders::Orders,
-    plan::Member,
+    plan::ServerSpec,
+    process::ServerProcess,
 };
 use clockwise::stderr;
 use serde::Deserialize;
@@ -15,19 +15,19 @@ use std::{fs, io};
 /// A request of automatic scaling; `docs/autoscale.md` describes it.
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]
-enum Order {
+enum ProviderRequest {
     Start { count: usize, seeds: Vec<String> },
     MayStop { candidate: String },
     Stop { servers: Vec<String> },
 }
 
-impl Cluster<'_> {
+impl DevCluster<'_> {
     /// Does what automatic scaling has asked for.
     pub(super) fn serve_orders(&mut self) {
         let order = self.orders.as_ref().map_or(Ok(None), Orders::next);
         let done = order.and_then(|order| {
             let Some((name, request)) = order else { return Ok(()) };
-            let answer = self.obey(&request);
+            let answer = self.execute(&request);
             self.orders.as_ref().map_or(Ok(()), |orders| orders.answer(&name, answer))
         });
         if let Err(error) = done {
@@ -35,27 +35,27 @@ impl Cluster<'_> {
         }
     }
 
-    fn obey(&mut self, request: &str) -> Result<String, String> {
+    fn execute(&mut self, request: &str) -> Result<String, String> {
         match serde_json::from_str(request).map_err(|error| format!("{request}: {error}"))? {
-            Order::Start { count, seeds } => self.add(count, &seeds),
-            Order::MayStop { candidate } => Ok(self.may_stop(&candidate)),
-            Order::Stop { servers } => {
+            ProviderRequest::Start { count, seeds } => self.add(count, &seeds),
+            ProviderRequest::MayStop { candidate } => Ok(self.may_stop(&candidate)),
+            ProviderRequest::Stop { servers } => {
                 servers.iter().try_for_each(|server| self.remove(server))?;
                 Ok("{}".to_owned())
             }
         }
     }
 
-    /// Starts new servers, fewer than wanted if there is no room for all.
+    /// Starts new servers, fewer than `count` if too few spares are free.
     fn add(&mut self, count: usize, seeds: &[String]) -> Result<String, String> {
         let is_free =
-            |member: &&Member| self.servers.iter().all(|server| server.member.number != member.number);
-        let free: Vec<Member> = self.plan.spares.iter().filter(is_free).take(count).cloned().collect();
+            |member: &&ServerSpec| self.servers.iter().all(|server| server.member.number != member.number);
+        let free: Vec<ServerSpec> = self.plan.spares.iter().filter(is_free).take(count).cloned().collect();
         let mut started = Vec::new();
         for mut member in free {
             member.flags.extend(["--seeds".into(), seeds.join(",").into()]);
             let server =
-                clear(&member).and_then(|()| Server::start(&self.plan.program, &member, self.verbose));
+                clear(&member).and_then(|()| ServerProcess::start(&self.plan.program, &member, self.verbose));
             match server {
                 Ok(server) => {
                     stderr::say(&format!("server {} starts (pid {})", member.number, server.pid()));
@@ -97,7 +97,7 @@ impl Cluster<'_> {
 }
 
 /// Removes a folder whose data nobody needs.
-fn clear(member: &Member) -> io::Result<()> {
+fn clear(member: &ServerSpec) -> io::Result<()> {
     match fs::remove_dir_all(&member.folder) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),

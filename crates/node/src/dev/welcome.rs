@@ -1,11 +1,11 @@
 //! The text that `dev` prints when the cluster is ready: the servers, and commands to try.
 
-use super::plan::{Plan, command_name, quoted};
+use super::plan::{DevPlan, command_name, quoted};
 use clockwise::settings::Listen;
 use std::time::Duration;
 
-impl Plan {
-    /// See the module. `pids` has `None` for a server that has ended.
+impl DevPlan {
+    /// The whole text. `pids` has `None` for a server that has ended.
     pub(super) fn welcome(&self, pids: &[Option<u32>], took: Duration, verbose: bool) -> String {
         let mut text = format!(
             "ready in {:.1} s: {}, {} replicas, data in {}\n\n",

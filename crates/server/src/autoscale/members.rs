@@ -5,23 +5,17 @@
 
 use crate::{server::ServerHandle, settings::Settings};
 use clockwise_admin::{
-    change::{Known, Wishes, plan, propose, random},
-    client::{Client, ClientError},
+    change::{ChangeRequest, plan, propose},
+    error::{Error, ErrorKind, Result},
     hex::hex,
-    members,
+    members::{Members, identify_each},
+    view::Identified,
 };
-use clockwise_core::{
-    ids::{MemberNumber, NodeId},
-    layout::Layout,
-};
-use std::{thread, time::Duration};
-
-/// Each server has this long to connect, and again to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+use clockwise_core::ids::{MemberNumber, NodeId};
 
 /// What a server is to this cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Standing {
+enum Relation {
     /// It belongs to no cluster, and advertises this cluster port.
     New(String),
     Member(MemberNumber),
@@ -31,112 +25,88 @@ enum Standing {
     Foreign,
 }
 
-/// See the module.
-pub(super) struct Members {
+/// How the autoscaler reaches the servers of its cluster.
+pub(super) struct ClusterAccess {
     server: ServerHandle,
     /// The cluster port that this server advertises.
     address: String,
     password: Option<String>,
 }
 
-impl Members {
-    pub(super) fn new(settings: &Settings, server: ServerHandle) -> Members {
-        Members { server, address: settings.advertise.cluster.clone(), password: settings.password.clone() }
+impl ClusterAccess {
+    pub(super) fn new(settings: &Settings, server: ServerHandle) -> ClusterAccess {
+        ClusterAccess {
+            server,
+            address: settings.advertise.cluster.clone(),
+            password: settings.password.clone(),
+        }
     }
 
-    /// The new servers that have announced themselves to any member.
-    pub(super) fn waiting(&self, me: MemberNumber) -> Result<Vec<String>, String> {
-        Ok(self.own(me)?.waiting().into_iter().collect())
+    /// Connects to the members through this server's own cluster port, if the advertised address leads there.
+    pub(super) fn members(&self, me: MemberNumber) -> Result<Members> {
+        let address = &self.address;
+        if self.relations(std::slice::from_ref(address)).pop().transpose()? != Some(Relation::Member(me)) {
+            let message = format!(
+                "another server answers at {address}, which this one advertises: see --advertise-host"
+            );
+            return Err(Error { kind: ErrorKind::WrongServer, message });
+        }
+        Members::of(address, self.password.clone())
     }
 
     /// Begins to add new servers and to remove members.
-    pub(super) fn change(
-        &self,
-        me: MemberNumber,
-        add: Vec<String>,
-        remove: Vec<String>,
-    ) -> Result<(), String> {
-        let mut members = self.own(me)?;
-        members.look();
-        let wishes = Wishes { add, remove, ..Wishes::default() };
-        let known = Known::ask(&members, &wishes.new_servers(), self.password.as_deref())
-            .map_err(|error| error.to_string())?;
-        let plan = plan(&known, &wishes, &mut random)?;
-        // An operator may remove a dead server and lose what only that one has. A machine must not.
-        if let Some(dead) = plan.wanted.dead.first() {
-            return Err(format!("{dead} does not answer"));
+    pub(super) fn change(&self, me: MemberNumber, add: Vec<String>, remove: Vec<String>) -> Result<()> {
+        let mut members = self.members(me)?;
+        members.refresh();
+        let target = plan(&members, &ChangeRequest { add, remove, ..ChangeRequest::default() })?.target;
+        // An operator may remove a dead server and lose what only that server has. A machine must not.
+        if let Some(dead) = target.dead.first() {
+            return Err(Error { kind: ErrorKind::DataLoss, message: format!("{dead} does not answer") });
         }
-        propose::begin(&mut members, plan.on, &plan.wanted)
-    }
-
-    /// Gives up the change that is under way.
-    pub(super) fn abort(&self, me: MemberNumber) -> Result<(), String> {
-        propose::give_up(&mut self.own(me)?)
+        propose::begin(&mut members, &target)
     }
 
     /// The names that lead to new servers, each with the name that its server advertises.
     pub(super) fn advertised(&self, names: Vec<String>) -> Vec<(String, String)> {
-        let standings = self.standings(&names);
-        let new = names.into_iter().zip(standings).filter_map(|(name, standing)| match standing {
-            Ok(Standing::New(advertised)) => Some((name, advertised)),
+        let relations = self.relations(&names);
+        let new = names.into_iter().zip(relations).filter_map(|(name, relation)| match relation {
+            Ok(Relation::New(advertised)) => Some((name, advertised)),
             _ => None,
         });
         new.collect()
     }
 
-    /// Divides servers into those that may be stopped, and the reasons why the others must not. A server that has left
+    /// Divides servers into the ones that may be stopped, and the reasons why the others must not be. A server that has left
     /// has ended, so silence is no reason.
     pub(super) fn stoppable(&self, names: Vec<String>) -> (Vec<String>, Vec<String>) {
         let (mut stoppable, mut reasons) = (Vec::new(), Vec::new());
-        for (standing, name) in self.standings(&names).into_iter().zip(names) {
-            match standing {
-                Ok(Standing::Member(member)) => reasons.push(format!("{name} is the member {member}")),
-                Ok(Standing::Foreign) => reasons.push(format!("{name} belongs to another cluster")),
-                Ok(Standing::New(_) | Standing::Former) | Err(_) => stoppable.push(name),
+        for (relation, name) in self.relations(&names).into_iter().zip(names) {
+            match relation {
+                Ok(Relation::Member(member)) => reasons.push(format!("{name} is the member {member}")),
+                Ok(Relation::Foreign) => reasons.push(format!("{name} belongs to another cluster")),
+                Ok(Relation::New(_) | Relation::Former) | Err(_) => stoppable.push(name),
             }
         }
         (stoppable, reasons)
     }
 
-    /// The way to this server's own cluster port, if the advertised address leads there.
-    fn own(&self, me: MemberNumber) -> Result<members::Members, String> {
-        let address = &self.address;
-        match self.standings(std::slice::from_ref(address)).pop() {
-            Some(Ok(Standing::Member(member))) if member == me => {
-                members::Members::of(address, self.password.clone()).map_err(|error| error.to_string())
+    /// Asks the servers at these addresses who they are.
+    fn relations(&self, addresses: &[String]) -> Vec<Result<Relation>> {
+        let Some(layout) = self.server.layout() else { return Vec::new() };
+        let spec = layout.spec();
+        let relation = |server: Identified| {
+            // After `rejoin` a member has a new node id, which the layout may not have yet.
+            let member = NodeId::parse(&server.node)
+                .and_then(|node| spec.members.iter().find(|member| member.node.is_of_server(node)));
+            match server.cluster {
+                None => Relation::New(server.addresses.cluster),
+                Some(cluster) if cluster != hex(&spec.cluster) => Relation::Foreign,
+                Some(_) => member.map_or(Relation::Former, |member| Relation::Member(member.number)),
             }
-            Some(Err(error)) => Err(error.to_string()),
-            _ => Err(format!(
-                "another server answers at {address}, which this one advertises: see --advertise-host"
-            )),
-        }
+        };
+        identify_each(addresses, self.password.as_deref())
+            .into_iter()
+            .map(|server| server.map(relation))
+            .collect()
     }
-
-    fn standings(&self, addresses: &[String]) -> Vec<Result<Standing, ClientError>> {
-        let layout = self.server.layout();
-        layout.map(|layout| standings(addresses, self.password.as_deref(), &layout)).unwrap_or_default()
-    }
-}
-
-/// Asks the servers at these addresses, all at once.
-fn standings(
-    addresses: &[String],
-    password: Option<&str>,
-    layout: &Layout,
-) -> Vec<Result<Standing, ClientError>> {
-    let ask = |address: &String| {
-        let (_, server) = Client::connect(address, password, PATIENCE)?.identified()?;
-        // After `rejoin` a member has a new node id, which the layout may not have yet.
-        let member = NodeId::parse(&server.node)
-            .and_then(|node| layout.spec().members.iter().find(|member| member.node.is_of_server(node)));
-        Ok(match server.cluster {
-            None => Standing::New(server.addresses.cluster),
-            Some(cluster) if cluster != hex(&layout.spec().cluster) => Standing::Foreign,
-            Some(_) => member.map_or(Standing::Former, |member| Standing::Member(member.number)),
-        })
-    };
-    thread::scope(|scope| {
-        let asked: Vec<_> = addresses.iter().map(|address| scope.spawn(move || ask(address))).collect();
-        asked.into_iter().map(|asked| asked.join().expect("asking does not panic")).collect()
-    })
 }

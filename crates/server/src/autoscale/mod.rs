@@ -1,7 +1,7 @@
 //! Automatic scaling: a thread that has the scaler of `core` decide every second, and carries out what it orders.
 //!
 //! New servers come from the operator's program ([`provider`]). Members are added and removed with the functions of
-//! `clockwise cluster`, through this server's own cluster port. The thread takes no decision itself, and serves nobody:
+//! the crate `admin`, through this server's own cluster port. The thread takes no decision itself, and serves nobody:
 //! it may wait for others.
 
 mod members;
@@ -9,12 +9,16 @@ mod provider;
 mod text;
 
 use crate::{server::ServerHandle, settings::Settings};
-use clockwise_admin::view::{ScaleLoad, ScaleView};
+use clockwise_admin::{
+    change::propose,
+    error::Error,
+    view::{ScaleLoad, ScaleView},
+};
 use clockwise_core::{
     ids::MemberNumber,
     scale::{Consent, More, Order, Policy, Pressure, Scaler, Tally, Task, Trouble, View},
 };
-use members::Members;
+use members::ClusterAccess;
 use provider::{Call, started, veto};
 use serde_json::{Value, json};
 use std::{
@@ -26,13 +30,13 @@ use std::{
 
 /// Time between two decisions.
 const EVERY: Duration = Duration::from_secs(1);
-/// Time between two questions to all members for new servers, while none is known to be on its way.
-const LOOK_EVERY_MS: u64 = 5_000;
+/// Time between two searches for new servers at all members, while none is known to be on its way.
+const SEARCH_EVERY_MS: u64 = 5_000;
 
-/// Starts the thread, if the settings want it.
+/// Starts the thread, if automatic scaling is on.
 pub fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
     let Some(policy) = settings.autoscale else { return Ok(()) };
-    let driver = Driver {
+    let autoscaler = Autoscaler {
         policy,
         program: settings.autoscale_command.clone(),
         timeout_ms: settings.autoscale_timeout_ms,
@@ -42,30 +46,34 @@ pub fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
             .rsplit_once(':')
             .map(|(host, _)| host.to_owned())
             .unwrap_or_default(),
-        members: Members::new(settings, server.clone()),
-        waiting: (0, Vec::new()),
-        asked: String::new(),
+        cluster: ClusterAccess::new(settings, server.clone()),
+        next_search_ms: 0,
+        waiting: Vec::new(),
+        candidate: String::new(),
         server,
         scaler: None,
         call: None,
         failure: None,
         refusal: None,
-        said: None,
+        logged: None,
     };
-    thread::Builder::new().name("autoscale".to_owned()).spawn(move || driver.run()).map(drop)
+    thread::Builder::new().name("autoscale".to_owned()).spawn(move || autoscaler.run()).map(drop)
 }
 
-struct Driver {
+/// The state of the thread.
+struct Autoscaler {
     policy: Policy,
     program: Option<PathBuf>,
     timeout_ms: u64,
     /// The host that this server advertises.
     host: String,
-    members: Members,
-    /// When the members are asked for new servers again, and those that they knew of.
-    waiting: (u64, Vec<String>),
+    cluster: ClusterAccess,
+    /// When the members are next asked for new servers.
+    next_search_ms: u64,
+    /// The new servers that the members knew of.
+    waiting: Vec<String>,
     /// The server that the provider was asked about last.
-    asked: String,
+    candidate: String,
     server: ServerHandle,
     /// Made when this server is a member.
     scaler: Option<(MemberNumber, Scaler)>,
@@ -75,10 +83,10 @@ struct Driver {
     /// Why the first candidate of the present round of questions does not leave.
     refusal: Option<String>,
     /// The reason of the last decision that was logged.
-    said: Option<text::Kind>,
+    logged: Option<text::ReasonKey>,
 }
 
-impl Driver {
+impl Autoscaler {
     fn run(mut self) {
         while !self.server.is_stopping() {
             sleep(EVERY);
@@ -98,44 +106,44 @@ impl Driver {
             Some(known) if known.0 == me => known,
             _ => (me, Scaler::new(me, self.policy, timeout_ms, now_ms)),
         };
-        self.hear(&mut scaler, now_ms);
-        self.look_for_servers(me, &mut scaler, &mut view, now_ms);
+        self.poll_provider(&mut scaler, now_ms);
+        self.find_new_servers(me, &mut scaler, &mut view, now_ms);
         let before = scaler.trouble(now_ms).map(|(trouble, _)| trouble.clone());
         let late: Vec<String> = scaler.late().cloned().collect();
         let order = scaler.on_tick(&view, now_ms);
         for name in scaler.late().filter(|name| !late.contains(name)) {
             self.note(format!("takes {name} for a server of an order that has failed"));
         }
-        self.tell(&scaler, &view, now_ms);
+        self.publish(&scaler, &view, now_ms);
         let trouble = scaler.trouble(now_ms).map(|(trouble, _)| trouble);
         if let Some(trouble) = trouble.filter(|trouble| before.as_ref() != Some(trouble)) {
             self.warn(text::trouble(trouble));
         }
         if let Some(order) = order {
-            self.obey(order, me, &view, &mut scaler);
-            self.tell(&scaler, &view, now_ms);
+            self.execute(order, me, &view, &mut scaler);
+            self.publish(&scaler, &view, now_ms);
         }
         self.scaler = Some((me, scaler));
     }
 
     /// Completes the servers that wait: a new server tells one member, which need not be this one.
-    fn look_for_servers(&mut self, me: MemberNumber, scaler: &mut Scaler, view: &mut View, now_ms: u64) {
+    fn find_new_servers(&mut self, me: MemberNumber, scaler: &mut Scaler, view: &mut View, now_ms: u64) {
         let is_arriving = *scaler.task() == Task::Arriving;
         if self.program.is_none() || !scaler.looks_for_servers(view) {
-            self.waiting = (0, Vec::new());
-        } else if is_arriving || now_ms >= self.waiting.0 {
-            self.waiting.0 = now_ms + LOOK_EVERY_MS;
-            match self.members.waiting(me) {
-                Ok(waiting) => self.waiting.1 = waiting,
+            (self.next_search_ms, self.waiting) = (0, Vec::new());
+        } else if is_arriving || now_ms >= self.next_search_ms {
+            self.next_search_ms = now_ms + SEARCH_EVERY_MS;
+            match self.cluster.members(me) {
+                Ok(mut members) => self.waiting = members.waiting().into_iter().collect(),
                 Err(why) => tracing::debug!("autoscale cannot ask the members for new servers: {why}"),
             }
         }
-        view.waiting.extend(self.waiting.1.iter().filter(|name| !view.names.contains(name)).cloned());
+        view.waiting.extend(self.waiting.iter().filter(|name| !view.names.contains(name)).cloned());
         view.waiting.sort();
         view.waiting.dedup();
         if is_arriving && view.waiting.iter().any(|name| !scaler.held().contains(name)) {
             let missing = scaler.held().iter().filter(|name| !view.waiting.contains(name)).cloned().collect();
-            for (given, advertised) in self.members.advertised(missing) {
+            for (given, advertised) in self.cluster.advertised(missing) {
                 if view.waiting.contains(&advertised) {
                     self.note(format!("finds that {given} advertises itself as {advertised}"));
                     scaler.rename(&given, advertised);
@@ -144,8 +152,8 @@ impl Driver {
         }
     }
 
-    /// Takes over what the provider has answered.
-    fn hear(&mut self, scaler: &mut Scaler, now_ms: u64) {
+    /// Passes the provider's answer to the scaler, if it has come.
+    fn poll_provider(&mut self, scaler: &mut Scaler, now_ms: u64) {
         let Some(call) = &mut self.call else { return };
         let Some(result) = call.result() else { return };
         let order = call.order;
@@ -171,7 +179,7 @@ impl Driver {
 
     /// Reads the answer to `may-stop`.
     fn consent(&mut self, result: Result<String, String>) -> Consent {
-        let server = &self.asked;
+        let server = &self.candidate;
         let (consent, why) = match result.map(|output| veto(&output)) {
             Ok(None) => return Consent::Yes,
             Ok(Some(reason)) => (Consent::No, format!("the provider keeps {server}: {reason}")),
@@ -189,7 +197,7 @@ impl Driver {
     }
 
     fn stop(&mut self, order: u64, servers: Vec<String>, scaler: &mut Scaler) {
-        let (servers, reasons) = self.members.stoppable(servers);
+        let (servers, reasons) = self.cluster.stoppable(servers);
         reasons
             .into_iter()
             .for_each(|why| self.fail(format!("the provider is not told to stop a server: {why}")));
@@ -197,12 +205,12 @@ impl Driver {
             return scaler.stopped(order, Ok(()), self.server.now_ms());
         }
         self.note(format!("has the provider stop {}", servers.join(", ")));
-        if !self.ask(order, json!({ "action": "stop", "servers": servers })) {
+        if !self.call_provider(order, json!({ "action": "stop", "servers": servers })) {
             scaler.stopped(order, Err(()), self.server.now_ms());
         }
     }
 
-    fn obey(&mut self, order: Order, me: MemberNumber, view: &View, scaler: &mut Scaler) {
+    fn execute(&mut self, order: Order, me: MemberNumber, view: &View, scaler: &mut Scaler) {
         match order {
             Order::Start { order, more } => {
                 let count: u16 = more.iter().map(|more| more.servers).sum();
@@ -211,16 +219,16 @@ impl Driver {
                 let dcs: Vec<Value> = more.iter().map(dc).collect();
                 let seeds = self.server.seeds();
                 let request = json!({ "action": "start", "count": count, "dcs": dcs, "seeds": seeds, "members": view.names });
-                if !self.ask(order, request) {
+                if !self.call_provider(order, request) {
                     scaler.started(order, Err(()), self.server.now_ms());
                 }
             }
             Order::Ask { order, server } => {
                 // Not `servers`: a program that does not know this action must not take it for `stop`.
                 let request = json!({ "action": "may-stop", "candidate": server });
-                self.asked = server;
+                self.candidate = server;
                 // A program that does not run could not stop the server either.
-                if !self.ask(order, request) {
+                if !self.call_provider(order, request) {
                     scaler.not_asked(order, self.server.now_ms());
                 }
             }
@@ -232,15 +240,17 @@ impl Driver {
             }
             Order::Add(names) => {
                 self.note(format!("adds {}", names.join(", ")));
-                self.proposed(self.members.change(me, names, Vec::new()));
+                self.proposed(self.cluster.change(me, names, Vec::new()));
             }
             Order::Remove(server) => {
                 self.note(format!("removes {server}"));
-                self.proposed(self.members.change(me, Vec::new(), vec![server.to_string()]));
+                self.proposed(self.cluster.change(me, Vec::new(), vec![server.to_string()]));
             }
             Order::Abort => {
                 self.note("gives the change up: it waits for new servers that are down".to_owned());
-                if let Err(error) = self.members.abort(me) {
+                if let Err(error) =
+                    self.cluster.members(me).and_then(|mut members| propose::abort(&mut members))
+                {
                     self.fail(format!("the change cannot be given up: {error}"));
                 }
             }
@@ -248,7 +258,7 @@ impl Driver {
     }
 
     /// Calls the operator's program. Returns whether it runs.
-    fn ask(&mut self, order: u64, mut request: Value) -> bool {
+    fn call_provider(&mut self, order: u64, mut request: Value) -> bool {
         request["host"] = json!(self.host);
         let Some(program) = &self.program else { return false };
         match Call::begin(program, order, &request) {
@@ -259,7 +269,7 @@ impl Driver {
     }
 
     /// A change that could not be proposed in time may still begin, so the scaler waits for a while in any case.
-    fn proposed(&mut self, done: Result<(), String>) {
+    fn proposed(&mut self, done: Result<(), Error>) {
         if let Err(why) = done {
             self.fail(format!("the cluster was not changed: {why}"));
         }
@@ -281,12 +291,12 @@ impl Driver {
         self.failure = Some(why);
     }
 
-    /// Publishes how the scaler stands, and logs a decision that has another reason than the last one.
-    fn tell(&mut self, scaler: &Scaler, cluster: &View, now_ms: u64) {
+    /// Publishes the state of the scaler, and logs a decision that has another reason than the last one.
+    fn publish(&mut self, scaler: &Scaler, cluster: &View, now_ms: u64) {
         let decision = scaler.decision();
         let reason = text::reason(decision, &|dc| self.server.dc_name(dc));
         let word = text::word(decision);
-        if self.said.replace(text::kind(decision)) != Some(text::kind(decision)) {
+        if self.logged.replace(text::reason_key(decision)) != Some(text::reason_key(decision)) {
             tracing::info!(decision = word, "autoscale: {reason}");
             self.server.note_scaling(format!("{word}: {reason}"));
         }
@@ -301,10 +311,10 @@ impl Driver {
             self.failure = Some(refusal);
         }
         let details = self.failure.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
-        let load = |it: &Pressure| ScaleLoad {
-            dc: self.server.dc_name(it.dc),
-            resource: text::resource(it.resource).to_owned(),
-            permille: it.permille,
+        let load = |pressure: &Pressure| ScaleLoad {
+            dc: self.server.dc_name(pressure.dc),
+            resource: text::resource(pressure.resource).to_owned(),
+            permille: pressure.permille,
         };
         let Tally { added, removed, failures } = scaler.tally();
         let view = ScaleView {

@@ -21,7 +21,7 @@ use std::{
 };
 
 /// A server that the program has started may hold its output open. Then the rest counts after this time.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+const OUTPUT_GRACE: Duration = Duration::from_millis(500);
 /// Characters of an error that are kept.
 const SHOWN: usize = 300;
 
@@ -30,42 +30,42 @@ const SHOWN: usize = 300;
 pub(super) struct Call {
     pub(super) order: u64,
     child: Child,
-    output: Heard,
-    errors: Heard,
+    output: Capture,
+    errors: Capture,
     ended: Option<(Instant, ExitStatus)>,
 }
 
-/// What the program has printed so far.
+/// What the program has printed so far, and whether the stream has ended.
 #[derive(Clone, Debug, Default)]
-struct Heard(Arc<Mutex<(Vec<u8>, bool)>>);
+struct Capture(Arc<Mutex<(Vec<u8>, bool)>>);
 
 #[derive(Deserialize)]
 struct Started {
     servers: Vec<String>,
 }
 
-impl Heard {
+impl Capture {
     /// Reads until the end, and keeps the first part.
-    fn listen(mut from: impl Read + Send + 'static) -> io::Result<Heard> {
-        let heard = Heard::default();
-        let told = heard.clone();
+    fn listen(mut from: impl Read + Send + 'static) -> io::Result<Capture> {
+        let capture = Capture::default();
+        let shared = capture.clone();
         thread::Builder::new().name("provider".to_owned()).spawn(move || {
             let mut chunk = [0; 4096];
             loop {
                 let read = from.read(&mut chunk);
-                let mut kept = told.0.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut kept = shared.0.lock().unwrap_or_else(PoisonError::into_inner);
                 match read {
                     Ok(0) => break kept.1 = true,
                     Ok(bytes) => {
-                        let room = PROVIDER_BYTES.saturating_sub(kept.0.len());
-                        kept.0.extend_from_slice(&chunk[..bytes.min(room)]);
+                        let free = PROVIDER_BYTES.saturating_sub(kept.0.len());
+                        kept.0.extend_from_slice(&chunk[..bytes.min(free)]);
                     }
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                     Err(_) => break kept.1 = true,
                 }
             }
         })?;
-        Ok(heard)
+        Ok(capture)
     }
 
     fn text(&self) -> (String, bool) {
@@ -81,13 +81,13 @@ impl Call {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         let mut child = command.spawn()?;
         let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-        // The pipe may not have room for the names of all members. A program that does not read them may still work.
+        // The pipe may be too small for the names of all members. A program that does not read them may still work.
         let (mut stdin, request) = (stdin.expect("it is piped"), format!("{request}\n"));
         thread::Builder::new()
             .name("provider".to_owned())
             .spawn(move || stdin.write_all(request.as_bytes()))?;
-        let output = Heard::listen(stdout.expect("it is piped"))?;
-        let errors = Heard::listen(stderr.expect("it is piped"))?;
+        let output = Capture::listen(stdout.expect("it is piped"))?;
+        let errors = Capture::listen(stderr.expect("it is piped"))?;
         Ok(Call { order, child, output, errors, ended: None })
     }
 
@@ -104,7 +104,7 @@ impl Call {
         let ((output, all_output), (errors, all_errors)) = (self.output.text(), self.errors.text());
         // The threads that read may be later than the end of the program.
         let is_complete = if status.success() { all_output } else { all_errors };
-        if !is_complete && at.elapsed() < LAST_WORDS {
+        if !is_complete && at.elapsed() < OUTPUT_GRACE {
             return None;
         }
         if status.success() {
@@ -126,9 +126,9 @@ impl Call {
 
 /// Reads the names of the started servers.
 pub(super) fn started(output: &str) -> Result<Vec<String>, String> {
-    let said: String = output.chars().take(SHOWN).collect();
+    let excerpt: String = output.chars().take(SHOWN).collect();
     let answer: Started = serde_json::from_str(output).map_err(|error| {
-        format!("its answer is not like {{\"servers\":[\"10.0.0.4:7001\"]}}: {error} in `{said}`")
+        format!("its answer is not like {{\"servers\":[\"10.0.0.4:7001\"]}}: {error} in `{excerpt}`")
     })?;
     if answer.servers.is_empty() || answer.servers.len() > SCALE_HELD {
         return Err(format!("it names {} servers: expected 1 to {SCALE_HELD}", answer.servers.len()));

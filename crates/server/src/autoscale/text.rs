@@ -16,10 +16,10 @@ pub(super) fn word(decision: &Decision) -> &'static str {
 
 /// Why it was decided. `dc` gives the name of a data centre.
 pub(super) fn reason(decision: &Decision, dc: &dyn Fn(u16) -> String) -> String {
-    let pressure = |it: &Pressure| pressure(it, dc);
+    let pressure = |load: &Pressure| pressure(load, dc);
     match decision {
         Decision::Grow { more, need } => {
-            let more: Vec<String> = more.iter().map(|more| wanted(more, dc)).collect();
+            let more: Vec<String> = more.iter().map(|more| servers_to_add(more, dc)).collect();
             let why = match need {
                 Need::Load(now) => format!("{} is expected", pressure(now)),
                 Need::TooFew { least } => format!("there must be at least {least} servers"),
@@ -66,11 +66,11 @@ pub(super) fn reason(decision: &Decision, dc: &dyn Fn(u16) -> String) -> String 
     }
 }
 
-/// Changes when a decision has another reason, and not with every number in it. With the server that is the reason, and
+/// Changes when a decision has another reason, and not with every number in it. Has the server that is the reason, and
 /// the number of servers to add.
-pub(super) type Kind = (u8, Option<MemberNumber>, u16);
+pub(super) type ReasonKey = (u8, Option<MemberNumber>, u16);
 
-pub(super) fn kind(decision: &Decision) -> Kind {
+pub(super) fn reason_key(decision: &Decision) -> ReasonKey {
     let kind = match decision {
         Decision::Grow { need: Need::Load(_), .. } => 0,
         Decision::Grow { need: Need::TooFew { .. }, .. } => 1,
@@ -139,7 +139,7 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
     }
 }
 
-fn wanted(more: &More, dc: &dyn Fn(u16) -> String) -> String {
+fn servers_to_add(more: &More, dc: &dyn Fn(u16) -> String) -> String {
     let servers = if more.servers == 1 { "server" } else { "servers" };
     format!("{} {servers} in {}", more.servers, dc(more.dc))
 }
@@ -154,12 +154,12 @@ pub(super) fn resource(resource: Resource) -> &'static str {
     }
 }
 
-fn percent(it: &Pressure) -> String {
-    format!("{} %", it.permille / 10)
+fn percent(load: &Pressure) -> String {
+    format!("{} %", load.permille / 10)
 }
 
-fn pressure(it: &Pressure, dc: &dyn Fn(u16) -> String) -> String {
-    format!("{} in {} at {} of its target", measure(it.resource), dc(it.dc), percent(it))
+fn pressure(load: &Pressure, dc: &dyn Fn(u16) -> String) -> String {
+    format!("{} in {} at {} of its target", measure(load.resource), dc(load.dc), percent(load))
 }
 
 /// A resource, for people.
@@ -187,7 +187,11 @@ mod tests {
             "CPU in dc1 at 134 % of its target is expected: 2 servers in dc1 to add"
         );
         let more = Decision::Grow { more: vec![More { dc: 0, servers: 3 }], need: Need::Load(now) };
-        assert_ne!(kind(&grow), kind(&more), "the number that is ordered is the one that was told last");
+        assert_ne!(
+            reason_key(&grow),
+            reason_key(&more),
+            "the number that is ordered is the one that was told last"
+        );
         let then = Pressure { dc: 0, resource: Resource::Operations, permille: 650 };
         assert_eq!(
             reason(&Decision::Shrink { server: MemberNumber(4), then }, &dc),
@@ -195,7 +199,7 @@ mod tests {
         );
         let down = Decision::Stay(Stay::Down(MemberNumber(3)));
         assert!(reason(&down, &dc).starts_with("s3 is down"));
-        assert_ne!(kind(&grow), kind(&down));
+        assert_ne!(reason_key(&grow), reason_key(&down));
         assert_eq!((word(&grow), word(&down)), ("grow", "stay"));
     }
 }

@@ -2,25 +2,23 @@
 
 mod snapshot;
 
-use super::{
-    Done, out,
-    restore::{local_folder, restorable},
-    server::ServerFlags,
+use super::restore::{local_folder, restorable};
+use crate::{
+    flags::ServerFlags,
+    out::{self, CommandResult},
 };
 use clap::Args;
 use clockwise::folder::{Copied, NewFolder, damage, last_backup};
 use clockwise_admin::{
+    backup::{BackupSource, RETRY},
     client::connect,
-    view::{MemberView, StatusView},
 };
 use clockwise_core::layout::Layout;
-use snapshot::{BACKUP_AGAIN_MS, BACKUP_ATTEMPTS, Snapshot, Source};
+use snapshot::{BACKUP_ATTEMPTS, Snapshot};
 use std::{
-    error::Error,
     path::{Path, PathBuf},
     process::ExitCode,
     thread::sleep,
-    time::Duration,
 };
 
 /// Flags of `backup`.
@@ -44,22 +42,22 @@ pub struct Backup {
 }
 
 /// A server, and its snapshot or why there is none.
-type Taken = (Source, Result<Snapshot, Box<dyn Error>>);
+type Taken = (BackupSource, CommandResult<Snapshot>);
 
 impl Backup {
     /// Backs up one server, or all.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> CommandResult {
         local_folder(&self.to)?;
         let password = self.server.password()?;
         let taken = match self.all {
             true => self.take_all(password.as_deref())?,
             false => vec![take(
-                Source { address: self.server.one()?.to_owned(), expected: None },
+                BackupSource { address: self.server.one()?.to_owned(), expected: None },
                 password.as_deref(),
             )],
         };
         let (mut failed, mut newest) = (false, None::<Layout>);
-        for (Source { address, .. }, snapshot) in taken {
+        for (BackupSource { address, .. }, snapshot) in taken {
             match snapshot.and_then(|snapshot| self.write(&address, &snapshot.copy)) {
                 Ok(layout) => newest = newest.into_iter().chain([layout]).max_by_key(Layout::epoch),
                 Err(why) => {
@@ -78,37 +76,35 @@ impl Backup {
     /// Takes the snapshots of all members before the first is copied, so that they are close in time, and again if the
     /// layout has changed in between. Members are taken in the order of their numbers, so two backups never wait for
     /// each other.
-    fn take_all(&self, password: Option<&str>) -> Result<Vec<Taken>, Box<dyn Error>> {
+    fn take_all(&self, password: Option<&str>) -> CommandResult<Vec<Taken>> {
         let mut client = self.server.connect()?;
-        let mut sources = members(client.json(&[b"CW.STATUS"])?)?;
+        let mut sources = BackupSource::members(client.status()?)?;
         let mut attempts = 1;
         loop {
             let taken: Vec<Taken> = sources.into_iter().map(|source| take(source, password)).collect();
             if are_of_one_layout(&taken) || attempts == BACKUP_ATTEMPTS {
                 return Ok(taken);
             }
-            let Some(newest) = copies(&taken).max_by_key(|copy| copy.record.epoch()) else {
-                return Ok(taken);
-            };
+            let newest = copies(&taken).max_by_key(|copy| copy.record.epoch());
+            let members = &newest.expect("snapshots differ, so there is one").layout().spec().members;
             // The server that was asked first may be the one that has left.
-            let stays = taken.iter().filter(|(_, snapshot)| snapshot.is_ok()).map(|(source, _)| source).find(
-                |source| {
-                    let members = &newest.layout().spec().members;
-                    members.iter().any(|member| source.is_node(&member.node.to_string()))
-                },
-            );
-            if let Some(source) = stays {
+            let mut sources_up =
+                taken.iter().filter(|(_, snapshot)| snapshot.is_ok()).map(|(source, _)| source);
+            let stays = |source: &&BackupSource| {
+                members.iter().any(|member| source.is_node(&member.node.to_string()))
+            };
+            if let Some(source) = sources_up.find(stays) {
                 client = connect(&source.address, password)?;
             }
             drop(taken);
             attempts += 1;
-            sleep(Duration::from_millis(BACKUP_AGAIN_MS));
-            sources = members(client.json(&[b"CW.STATUS"])?)?;
+            sleep(RETRY);
+            sources = BackupSource::members(client.status()?)?;
         }
     }
 
     /// Writes and verifies the backup of one server. Returns its layout.
-    fn write(&self, address: &str, from: &Copied) -> Result<Layout, Box<dyn Error>> {
+    fn write(&self, address: &str, from: &Copied) -> CommandResult<Layout> {
         let is_kept =
             |folder: &Path| folder.canonicalize().is_ok_and(|folder| folder.starts_with(from.path()));
         if self.to.ancestors().any(is_kept) {
@@ -131,18 +127,9 @@ impl Backup {
     }
 }
 
-fn take(source: Source, password: Option<&str>) -> Taken {
+fn take(source: BackupSource, password: Option<&str>) -> Taken {
     let snapshot = Snapshot::take(&source, password);
     (source, snapshot)
-}
-
-fn members(status: StatusView) -> Result<Vec<Source>, &'static str> {
-    let cluster = status.identity.cluster.ok_or("this server belongs to no cluster: it has no data")?;
-    let source = |member: MemberView| Source {
-        address: member.addresses.cluster,
-        expected: Some((cluster.clone(), member.node)),
-    };
-    Ok(status.members.into_iter().map(source).collect())
 }
 
 fn copies(taken: &[Taken]) -> impl Iterator<Item = &Copied> {

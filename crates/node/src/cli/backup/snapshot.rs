@@ -1,43 +1,19 @@
-//! Has one running server keep its data of one instant, and holds that data until it is copied. Writes no backup.
+//! Opens and locks the checkpoint of a running server until it is copied. Writes no backup.
 
-use crate::cli::out;
+use crate::out::{self, CommandResult};
 use clockwise::{
     BACKUP_MS,
     folder::{BootError, Copied, kept},
 };
 use clockwise_admin::{
-    client::{Client, ClientError, connect},
+    backup::{BackupSource, Checkpoint, RETRY, Release, checkpoint},
     hex::hex,
-    view::{BACKUP_UNDER_WAY, Identified},
+    view::Identified,
 };
-use serde::Deserialize;
-use std::{
-    error::Error,
-    path::PathBuf,
-    thread::sleep,
-    time::{Duration, Instant},
-};
+use std::{thread::sleep, time::Duration};
 
-/// How long `clockwise backup` waits for another backup of the same server, in milliseconds.
-pub(super) const BACKUP_WAIT_MS: u64 = 600_000;
-/// How often `clockwise backup` takes a snapshot while the layout keeps changing.
+/// How often a snapshot is taken while the layout keeps changing.
 pub(super) const BACKUP_ATTEMPTS: u32 = 10;
-/// The pause before `clockwise backup` asks a server again, in milliseconds.
-pub(super) const BACKUP_AGAIN_MS: u64 = 200;
-
-/// A server to back up, and who it must be.
-pub(super) struct Source {
-    pub(super) address: String,
-    /// Cluster id and node id, if a layout names them.
-    pub(super) expected: Option<(String, String)>,
-}
-
-/// The answer to `CW.BACKUP`.
-#[derive(Deserialize)]
-struct Kept {
-    path: PathBuf,
-    node: String,
-}
 
 /// The data that a server keeps unchanged until this is dropped.
 pub(super) struct Snapshot {
@@ -46,31 +22,20 @@ pub(super) struct Snapshot {
     _release: Release,
 }
 
-/// Has the server remove the kept data when it is dropped.
-struct Release(Client);
-
-impl Drop for Release {
-    fn drop(&mut self) {
-        // A refusal means that another backup uses the folder. A server that has stopped removes it when it starts.
-        let _ = self.0.call(&[b"CW.BACKUP", b"RELEASE"]);
-    }
-}
-
 impl Snapshot {
     /// Waits for other backups of the server, and takes a snapshot that lies within one epoch. Otherwise the layout
     /// in it could name slots that its data lacks.
-    pub(super) fn take(source: &Source, password: Option<&str>) -> Result<Snapshot, Box<dyn Error>> {
+    pub(super) fn take(source: &BackupSource, password: Option<&str>) -> CommandResult<Snapshot> {
         // The server answers when all shards have written what was in memory.
-        let mut client =
-            connect(&source.address, password)?.wait_up_to(Duration::from_millis(2 * BACKUP_MS))?;
-        source.verify(&client.json(&[b"CW.IDENTIFY"])?)?;
-        let mut answer = keep(&mut client, &source.address)?;
+        let mut client = source.connect(password, Duration::from_millis(2 * BACKUP_MS))?;
+        let on_wait = || out::complain(&format!("{}: waiting for another backup to end", source.address));
+        let mut answer = checkpoint(&mut client, on_wait)?;
         let mut release = Release(client);
         let mut attempts = 1;
         loop {
             let (before, kept) = answer;
             // A copy that is not taken must be closed before the server is asked again, or its lock is in the way.
-            let why = match (open(&kept, &before), release.0.json::<Identified>(&[b"CW.IDENTIFY"])?) {
+            let why = match (open(&kept, &before), release.0.identify()?) {
                 (Ok(copy), after) if before.epoch == after.epoch && copy.record.epoch().0 == after.epoch => {
                     // Without the right to write there, only the release below or the next backup frees the space.
                     let _ = kept::claim(&kept.path);
@@ -88,55 +53,14 @@ impl Snapshot {
                 return Err(why.into());
             }
             attempts += 1;
-            sleep(Duration::from_millis(BACKUP_AGAIN_MS));
-            answer = keep(&mut release.0, &source.address)?;
-        }
-    }
-}
-
-impl Source {
-    /// Whether it is expected to have this node id.
-    pub(super) fn is_node(&self, node: &str) -> bool {
-        self.expected.as_ref().is_some_and(|(_, expected)| expected == node)
-    }
-
-    fn verify(&self, found: &Identified) -> Result<(), String> {
-        let Some((cluster, node)) = &self.expected else { return Ok(()) };
-        match &found.cluster {
-            None => Err("the server at this address belongs to no cluster".to_owned()),
-            Some(other) if other != cluster => {
-                Err(format!("the server at this address belongs to another cluster: {other}, not {cluster}"))
-            }
-            Some(_) if found.node != *node => {
-                Err(format!("the server at this address is another node: {}, not {node}", found.node))
-            }
-            Some(_) => Ok(()),
-        }
-    }
-}
-
-/// Asks until no other backup is in the way. Returns who the server was just before it kept its data.
-fn keep(client: &mut Client, address: &str) -> Result<(Identified, Kept), ClientError> {
-    let (began, mut told) = (Instant::now(), false);
-    loop {
-        let before = client.json(&[b"CW.IDENTIFY"])?;
-        match client.json(&[b"CW.BACKUP"]) {
-            Err(ClientError::Refused(why))
-                if why.contains(BACKUP_UNDER_WAY)
-                    && began.elapsed() < Duration::from_millis(BACKUP_WAIT_MS) =>
-            {
-                if !std::mem::replace(&mut told, true) {
-                    out::complain(&format!("{address}: waiting for another backup to end"));
-                }
-                sleep(Duration::from_millis(BACKUP_AGAIN_MS));
-            }
-            kept => return Ok((before, kept?)),
+            sleep(RETRY);
+            answer = checkpoint(&mut release.0, on_wait)?;
         }
     }
 }
 
 /// Opens and locks the kept folder. On another machine the same path may lead to the data of another server.
-fn open(kept: &Kept, server: &Identified) -> Result<Copied, String> {
+fn open(kept: &Checkpoint, server: &Identified) -> Result<Copied, String> {
     let elsewhere = format!(
         "its data folder {} cannot be read here: run `clockwise backup` on the server's machine, as its user",
         kept.path.parent().unwrap_or(&kept.path).display()

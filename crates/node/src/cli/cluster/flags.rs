@@ -1,14 +1,15 @@
-//! What an operator wants of the cluster: the flags of `cluster plan`.
+//! The flags of `cluster plan` and `cluster pace`.
 
 use clap::Args;
+use clockwise::settings::ByteSize;
 use clockwise_admin::{
-    address::Addresses,
-    change::{WAITING, Wishes},
+    address::ServerList,
+    change::{ChangeRequest, WAITING, propose::PaceChange},
     replicas::Replicas,
 };
 use clockwise_core::limits::NAME_BYTES;
 
-/// The wanted changes. Any number of them are made at once.
+/// The requested changes. They are made together.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct ChangeFlags {
     /// Add a server: the cluster or plain port of one that runs and belongs to no cluster, or `waiting` for all that
@@ -33,9 +34,9 @@ pub(super) struct ChangeFlags {
     replicas: Option<Replicas>,
 }
 
-impl From<ChangeFlags> for Wishes {
-    fn from(ChangeFlags { add, remove, replace, weight, rack, replicas }: ChangeFlags) -> Wishes {
-        Wishes { add, remove, replace, weight, rack, replicas }
+impl From<ChangeFlags> for ChangeRequest {
+    fn from(ChangeFlags { add, remove, replace, weight, rack, replicas }: ChangeFlags) -> ChangeRequest {
+        ChangeRequest { add, remove, replace, weight, rack, replicas }
     }
 }
 
@@ -51,7 +52,7 @@ fn added(text: &str) -> Result<String, String> {
     if text.trim().eq_ignore_ascii_case(WAITING) {
         return Ok(WAITING.to_owned());
     }
-    Ok(Addresses::parse(text)?.servers.join(","))
+    Ok(ServerList::parse(text).map_err(|error| error.message)?.servers.join(","))
 }
 
 fn replaced(text: &str) -> Result<(String, String), String> {
@@ -85,38 +86,24 @@ fn racked(text: &str) -> Result<(String, String), String> {
     Ok((named(name)?, rack.to_owned()))
 }
 
+/// Reads `20MiB` or `none`.
+pub(super) fn parse_pace(text: &str) -> Result<PaceChange, String> {
+    if text.trim().eq_ignore_ascii_case("none") {
+        return Ok(PaceChange::To(None));
+    }
+    let bytes: ByteSize = text.parse().map_err(|why| format!("{why}, or none"))?;
+    Ok(PaceChange::To(Some(bytes.0 as u64)))
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{Wishes, added, racked, replaced, weighed};
-
-    #[test]
-    fn waiting_stands_for_the_new_servers_that_no_other_flag_names() {
-        let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-        let (add, replace) =
-            (names(&["waiting", "db4:7001"]), vec![("s3".to_owned(), "db5:7001".to_owned())]);
-        let mut wishes = Wishes { add, replace, ..Wishes::default() };
-        assert!(wishes.clone().name_waiting(&[].into()).unwrap_err().contains("--seeds"));
-        wishes.name_waiting(&names(&["db4:7001", "db5:7001", "db6:7001"]).into_iter().collect()).unwrap();
-        assert_eq!(wishes.add, ["db4:7001", "db6:7001"]);
-        assert!(Wishes::default().name_waiting(&[].into()).is_ok());
-        assert!(added("waiting").is_ok() && added("db4:7001").is_ok() && added("later").is_err());
-    }
-
-    #[test]
-    fn the_one_server_that_waits_can_replace_a_member() {
-        let resolved = |add: &str, waiting: &[&str]| {
-            let (add, replace) = (vec![added(add).unwrap()], vec![replaced("s3=waiting").unwrap()]);
-            let mut wishes = Wishes { add, replace, ..Wishes::default() };
-            let waiting = waiting.iter().map(|server| (*server).to_owned()).collect();
-            wishes.name_waiting(&waiting).map(|()| wishes.new_servers().join(" "))
-        };
-        assert_eq!(resolved("a:1,redis://b:1", &["a:1", "c:1"]).unwrap(), "a:1 b:1 c:1");
-        assert!(resolved("a:1", &["b:1", "c:1"]).unwrap_err().contains("--replace s3=b:1"));
-        assert!(resolved("a:1", &["a:1"]).unwrap_err().contains("left to replace s3"));
-    }
+    use super::*;
 
     #[test]
     fn pairs_are_read_and_errors_show_how_to_write_them() {
+        assert!(added("waiting").is_ok() && added("db4:7001").is_ok() && added("later").is_err());
+        assert_eq!(added("a:1,redis://b:1").unwrap(), "a:1,b:1");
+        assert_eq!(replaced("s3=waiting"), Ok(("s3".to_owned(), "waiting".to_owned())));
         assert_eq!(replaced("s3=db4:7001"), Ok(("s3".to_owned(), "db4:7001".to_owned())));
         assert_eq!(weighed("s3=2"), Ok(("s3".to_owned(), 2)));
         assert_eq!(weighed("[::1]:7001=2"), Ok(("[::1]:7001".to_owned(), 2)));
@@ -132,5 +119,13 @@ mod tests {
         ] {
             assert!(wrong.contains(why), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_pace_is_a_size_or_none() {
+        assert_eq!(parse_pace("20MiB"), Ok(PaceChange::To(Some(20 << 20))));
+        assert_eq!(parse_pace("0"), Ok(PaceChange::To(Some(0))));
+        assert_eq!(parse_pace("None"), Ok(PaceChange::To(None)));
+        assert!(parse_pace("fast").unwrap_err().contains("64MiB"));
     }
 }

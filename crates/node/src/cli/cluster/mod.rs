@@ -1,31 +1,36 @@
 //! `cluster`: adds, removes and replaces servers, and changes weights and replicas, while the cluster serves.
 //!
-//! `plan` shows a change before it is made, `commit` makes it. The servers carry it out by themselves: every other
-//! command here only looks on, or tells them something.
+//! `plan` shows a change before it is made, `commit` makes it. The servers carry it out by themselves: the other
+//! commands only watch it, pace it or abort it.
 
 mod flags;
-mod pace;
+mod pages;
 mod recover;
+mod screen;
 mod stored;
-mod wait;
 
-use super::{Done, out, server::ServerFlags};
+#[cfg(test)]
+mod fixtures;
+
+use crate::{
+    flags::ReportFlags,
+    out::{self, CommandResult},
+};
 use clap::{Args, Subcommand};
 use clockwise_admin::{
+    amounts::size,
     change::{
-        Known, Plan, Progress, Wanted, Wishes, plan,
-        propose::{begin, give_up},
-        random,
+        ChangeProgress, ChangeRequest, TargetLayout, plan,
+        propose::{self, PaceChange},
     },
-    members::Members,
+    members::{Members, failures},
 };
-use clockwise_core::ids::Epoch;
-use flags::ChangeFlags;
-use pace::Pace;
+use flags::{ChangeFlags, parse_pace};
+use pages::{plan_page, progress_line};
 use recover::Recover;
+use screen::{Style, watch};
 use serde_json::{Value, json};
-use std::{error::Error, process::ExitCode};
-use wait::{Shown, wait};
+use std::process::ExitCode;
 
 /// Flags of `cluster`.
 #[derive(Args)]
@@ -36,25 +41,25 @@ use wait::{Shown, wait};
 )]
 pub struct Cluster {
     #[command(subcommand)]
-    command: Command,
+    command: ClusterCommand,
 }
 
 #[derive(Subcommand)]
-enum Command {
+enum ClusterCommand {
     /// Show what a change would do, and keep it for `commit`
     Plan(PlanFlags),
     /// Begin the change that `plan` has shown last
-    Commit(Commit),
+    Commit(CommitFlags),
     /// Show how far the change that is under way has come, and why it waits
-    Status(Status),
+    Status(StatusFlags),
     /// Stop copying data for the change; `resume` goes on
-    Pause(Told),
+    Pause(ReportFlags),
     /// Go on copying after `pause`, with the limit from before
-    Resume(Told),
+    Resume(ReportFlags),
     /// Limit how much each server copies in a second
     Pace(PaceFlags),
     /// Give up the change that is under way: everything stays as it was
-    Abort(Told),
+    Abort(ReportFlags),
     /// Remove servers that are lost for good, when half of the members or more are lost
     Recover(Recover),
 }
@@ -63,7 +68,7 @@ enum Command {
 #[derive(Args)]
 struct PlanFlags {
     #[command(flatten)]
-    wishes: ChangeFlags,
+    change: ChangeFlags,
     /// Begin the change at once, without `clockwise cluster commit`
     #[arg(long)]
     commit: bool,
@@ -71,65 +76,56 @@ struct PlanFlags {
     #[arg(long, requires = "commit")]
     wait: bool,
     #[command(flatten)]
-    told: Told,
+    report: ReportFlags,
 }
 
 /// Flags of `cluster commit`.
 #[derive(Args)]
-struct Commit {
+struct CommitFlags {
     /// Return when the change is complete: exit code 0 if it is, 1 if it failed
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
-    told: Told,
+    report: ReportFlags,
 }
 
 /// Flags of `cluster status`.
 #[derive(Args)]
-struct Status {
+struct StatusFlags {
     /// Go on until the change has ended
     #[arg(long)]
     watch: bool,
     #[command(flatten)]
-    told: Told,
+    report: ReportFlags,
 }
 
 /// Flags of `cluster pace`.
 #[derive(Args)]
 struct PaceFlags {
     /// Bytes a second for each server, such as 20MiB; 0 pauses, `none` removes the limit
-    #[arg(value_name = "BYTES", value_parser = pace::parse)]
-    pace: Pace,
+    #[arg(value_name = "BYTES", value_parser = parse_pace)]
+    pace: PaceChange,
     #[command(flatten)]
-    told: Told,
-}
-
-/// Flags of every command.
-#[derive(Args)]
-struct Told {
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    server: ServerFlags,
+    report: ReportFlags,
 }
 
 impl Cluster {
     /// Runs the command.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> CommandResult {
         match self.command {
-            Command::Plan(flags) => flags.run()?,
-            Command::Commit(flags) => flags.run()?,
-            Command::Status(flags) => flags.run()?,
-            Command::Pause(told) => pace::set(&Pace::To(Some(0)), &told)?,
-            Command::Resume(told) => pace::set(&Pace::Resume, &told)?,
-            Command::Pace(flags) => pace::set(&flags.pace, &flags.told)?,
-            Command::Recover(flags) => flags.run()?,
-            Command::Abort(told) => {
-                let mut members = told.server.members()?;
-                give_up(&mut members)?;
-                told.say(json!({ "aborted": true, "epoch": members.record.epoch().0 }), || {
-                    format!("the change is given up; epoch {}", members.record.epoch().0)
+            ClusterCommand::Plan(flags) => flags.run()?,
+            ClusterCommand::Commit(flags) => flags.run()?,
+            ClusterCommand::Status(flags) => flags.run()?,
+            ClusterCommand::Pause(report) => set_pace(PaceChange::To(Some(0)), &report)?,
+            ClusterCommand::Resume(report) => set_pace(PaceChange::Resume, &report)?,
+            ClusterCommand::Pace(flags) => set_pace(flags.pace, &flags.report)?,
+            ClusterCommand::Recover(flags) => flags.run()?,
+            ClusterCommand::Abort(report) => {
+                let mut members = report.server.members()?;
+                propose::abort(&mut members)?;
+                let epoch = members.record.epoch().0;
+                report.print(json!({ "aborted": true, "epoch": epoch }), || {
+                    format!("the change is given up; epoch {epoch}")
                 })?;
             }
         }
@@ -137,85 +133,89 @@ impl Cluster {
     }
 }
 
-type Failed = Box<dyn Error>;
-
 impl PlanFlags {
-    fn run(self) -> Result<(), Failed> {
-        let PlanFlags { wishes, commit, wait, told } = self;
-        let mut wishes = Wishes::from(wishes);
-        let mut members = told.server.members()?;
-        let waiting = members.waiting();
-        if waiting.is_empty() {
-            wishes.name_successors(|old| members.vacated(old));
-        }
-        wishes.name_waiting(&waiting)?;
-        let known = Known::ask(&members, &wishes.new_servers(), told.server.password()?.as_deref())?;
-        let plan: Plan = plan(&known, &wishes, &mut random)?;
+    fn run(self) -> CommandResult<()> {
+        let PlanFlags { change, commit, wait, report } = self;
+        let (mut request, mut members) = (ChangeRequest::from(change), report.server.members()?);
+        request.resolve(&mut members)?;
+        let plan = plan(&members, &request)?;
         if commit {
-            if !told.json {
-                out::line(plan.page())?;
+            if !report.json {
+                out::line(plan_page(&plan))?;
             }
-            return carry_out(&mut members, plan.on, &plan.wanted, wait, &told, plan.json());
+            return carry_out(&mut members, &plan.target, wait, &report, plan.json());
         }
-        stored::save(plan.on, &plan.wanted)?;
-        told.say(plan.json(), || {
-            format!("{}\nTo begin: clockwise cluster commit --server {}", plan.page(), told.server.server)
+        stored::save(&plan.target)?;
+        report.print(plan.json(), || {
+            format!(
+                "{}\nTo begin: clockwise cluster commit --server {}",
+                plan_page(&plan),
+                report.server.server
+            )
         })
     }
 }
 
-impl Commit {
-    fn run(self) -> Result<(), Failed> {
-        let mut members = self.told.server.members()?;
-        let present = members.record.layout().spec().clone();
-        let (on, wanted) = stored::load(&present)?;
-        carry_out(&mut members, on, &wanted, self.wait, &self.told, json!({}))?;
-        stored::forget(&present.cluster);
+impl CommitFlags {
+    fn run(self) -> CommandResult<()> {
+        let mut members = self.report.server.members()?;
+        let target = stored::load(members.record.layout().spec())?;
+        carry_out(&mut members, &target, self.wait, &self.report, json!({}))?;
+        stored::forget(&target.spec.cluster);
         Ok(())
     }
 }
 
-/// Begins a change, and waits for its end if that is wanted. `answer` is printed as JSON, with the result.
+/// Begins a change, and waits for its end if `wait` is set. `answer` is printed as JSON, with the result.
 fn carry_out(
     members: &mut Members,
-    on: Epoch,
-    wanted: &Wanted,
-    until_end: bool,
-    told: &Told,
+    target: &TargetLayout,
+    wait: bool,
+    report: &ReportFlags,
     mut answer: Value,
-) -> Result<(), Failed> {
-    begin(members, on, wanted)?;
-    if until_end {
-        wait(members, Some(&wanted.spec), if told.json { Shown::Nothing } else { Shown::Bar })?;
+) -> CommandResult<()> {
+    propose::begin(members, target)?;
+    if wait {
+        watch(members, Some(&target.spec), if report.json { Style::Quiet } else { Style::Bar })?;
     }
+    let epoch = members.record.epoch().0;
     answer["committed"] = json!(true);
-    answer["complete"] = json!(until_end);
-    answer["epoch"] = json!(members.record.epoch().0);
-    told.say(answer, || match until_end {
-        true => format!("the change is complete; epoch {}", members.record.epoch().0),
+    answer["complete"] = json!(wait);
+    answer["epoch"] = json!(epoch);
+    report.print(answer, || match wait {
+        true => format!("the change is complete; epoch {epoch}"),
         false => "the change has begun: see `clockwise cluster status --watch`".to_owned(),
     })
 }
 
-impl Status {
-    fn run(self) -> Result<(), Failed> {
-        let mut members = self.told.server.members()?;
+impl StatusFlags {
+    fn run(self) -> CommandResult<()> {
+        let mut members = self.report.server.members()?;
         if self.watch {
-            return Ok(wait(&mut members, None, if self.told.json { Shown::Json } else { Shown::Bar })?);
+            return watch(&mut members, None, if self.report.json { Style::Json } else { Style::Bar });
         }
-        let views = members.look();
-        let progress = Progress::of(&members.record, &views);
-        let waits = |server| format!("\n{server} waits to be added: clockwise cluster plan --add {server}");
-        self.told.say(progress.json(), || {
-            let reasons: String = progress.reasons().iter().map(|why| format!("\n{why}")).collect();
-            progress.line() + &reasons + &progress.new_servers.iter().map(waits).collect::<String>()
+        let views = members.refresh();
+        let progress = ChangeProgress::of(&members.record, &views);
+        let waits = |server| format!("{server} waits to be added: clockwise cluster plan --add {server}");
+        self.report.print(progress.json(), || {
+            let mut lines = vec![progress_line(&progress, usize::MAX)];
+            lines.extend(progress.reasons().into_iter().chain(progress.new_servers.iter().map(waits)));
+            lines.join("\n")
         })
     }
 }
 
-impl Told {
-    /// Prints an answer for programs or for people.
-    fn say(&self, json: Value, text: impl FnOnce() -> String) -> Result<(), Failed> {
-        Ok(out::line(if self.json { serde_json::to_string_pretty(&json)? } else { text() })?)
-    }
+fn set_pace(change: PaceChange, report: &ReportFlags) -> CommandResult<()> {
+    let answers = propose::set_pace(&mut report.server.members()?, change);
+    let failed: Vec<String> = failures(&answers).map(|(member, why)| format!("{member}: {why}")).collect();
+    let slowest = answers.values().flatten().copied().min_by_key(|pace| pace.unwrap_or(u64::MAX));
+    let slowest = slowest.ok_or_else(|| format!("no member answers: {}", failed.join("; ")))?;
+    let servers = answers.len() - failed.len();
+    report.print(json!({ "pace": slowest, "servers": servers, "errors": failed }), || match slowest {
+        Some(0) => format!("{servers} servers copy nothing until `clockwise cluster resume`"),
+        Some(bytes) => format!("{servers} servers copy at most {} a second each", size(bytes)),
+        None => format!("{servers} servers copy without a limit"),
+    })?;
+    out::not_told(&failed);
+    Ok(())
 }

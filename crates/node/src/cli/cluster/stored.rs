@@ -5,7 +5,7 @@
 
 use clockwise::settings::read_text;
 use clockwise_admin::{
-    change::Wanted,
+    change::TargetLayout,
     hex::{hex, unhex},
 };
 use clockwise_core::{
@@ -30,13 +30,13 @@ struct Stored {
     cluster: String,
     /// The epoch on which the plan was made.
     epoch: u64,
-    /// The wanted layout.
+    /// The target layout.
     layout: String,
     dead: Vec<u32>,
 }
 
 /// Where the plan for a cluster is kept.
-fn place(cluster: &[u8; 16]) -> Result<PathBuf, String> {
+fn plan_file(cluster: &[u8; 16]) -> Result<PathBuf, String> {
     let from = |name: &str| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let folder = from("XDG_STATE_HOME").or_else(|| Some(from("HOME")?.join(".local/state")));
     let folder =
@@ -45,28 +45,23 @@ fn place(cluster: &[u8; 16]) -> Result<PathBuf, String> {
 }
 
 /// Keeps a plan. It replaces an earlier one for the same cluster.
-pub(super) fn save(on: Epoch, wanted: &Wanted) -> Result<(), String> {
-    let path = place(&wanted.spec.cluster)?;
-    save_at(&path, on, wanted)
-        .map_err(|error| format!("the plan cannot be kept in {}: {error}", path.display()))
+pub(super) fn save(target: &TargetLayout) -> Result<(), String> {
+    let path = plan_file(&target.spec.cluster)?;
+    save_at(&path, target).map_err(|error| format!("the plan cannot be kept in {}: {error}", path.display()))
 }
 
-fn save_at(path: &Path, on: Epoch, wanted: &Wanted) -> io::Result<()> {
-    let spec = LayoutSpec {
-        epoch: on,
-        token_key: TokenKey([0; 16]),
-        digest_key: DigestKey([0; 16]),
-        ..wanted.spec.clone()
-    };
+fn save_at(path: &Path, target: &TargetLayout) -> io::Result<()> {
+    let spec =
+        LayoutSpec { token_key: TokenKey([0; 16]), digest_key: DigestKey([0; 16]), ..target.spec.clone() };
     let layout = Layout::new(spec).map_err(|error| io::Error::other(error.to_string()))?;
     let stored = Stored {
         version: VERSION,
-        cluster: hex(&wanted.spec.cluster),
-        epoch: on.0,
+        cluster: hex(&target.spec.cluster),
+        epoch: target.spec.epoch.0,
         layout: hex(&layout.encode()),
-        dead: wanted.dead.iter().map(|member| member.0).collect(),
+        dead: target.dead.iter().map(|member| member.0).collect(),
     };
-    let folder = path.parent().unwrap_or(Path::new("."));
+    let folder = path.parent().expect("the path ends with a file name");
     fs::create_dir_all(folder)?;
     // A reader sees the old plan or the new one, never a part.
     let fresh = path.with_extension(format!("{}.new", std::process::id()));
@@ -76,12 +71,12 @@ fn save_at(path: &Path, on: Epoch, wanted: &Wanted) -> io::Result<()> {
     fs::rename(&fresh, path)
 }
 
-/// The plan for the cluster with this layout, and the epoch on which it was made.
-pub(super) fn load(present: &LayoutSpec) -> Result<(Epoch, Wanted), String> {
-    load_from(&place(&present.cluster)?, present)
+/// The plan for the cluster with this layout.
+pub(super) fn load(present: &LayoutSpec) -> Result<TargetLayout, String> {
+    load_from(&plan_file(&present.cluster)?, present)
 }
 
-fn load_from(path: &Path, present: &LayoutSpec) -> Result<(Epoch, Wanted), String> {
+fn load_from(path: &Path, present: &LayoutSpec) -> Result<TargetLayout, String> {
     if !path.exists() {
         return Err("there is no plan for this cluster: make one with `clockwise cluster plan`".to_owned());
     }
@@ -93,62 +88,39 @@ fn load_from(path: &Path, present: &LayoutSpec) -> Result<(Epoch, Wanted), Strin
         stored.version == VERSION && stored.epoch > 0 && layout.spec().cluster == present.cluster
     });
     let spec = LayoutSpec {
+        epoch: Epoch(stored.epoch),
         token_key: present.token_key,
         digest_key: present.digest_key,
         ..layout.ok_or_else(damaged)?.spec().clone()
     };
     let dead = stored.dead.into_iter().map(MemberNumber).collect();
-    Ok((Epoch(stored.epoch), Wanted { spec, dead }))
+    Ok(TargetLayout { spec, dead })
 }
 
 /// Forgets the plan after it was carried out.
 pub(super) fn forget(cluster: &[u8; 16]) {
     // A plan that stays is refused, because its epoch is over.
-    let _ = place(cluster).map(fs::remove_file);
+    let _ = plan_file(cluster).map(fs::remove_file);
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Wanted;
+    use super::super::fixtures::spec;
+    use super::TargetLayout;
     use super::{load_from, save_at};
-    use clockwise_core::{
-        ids::{Epoch, MemberNumber, NodeId},
-        layout::{Addresses, LayoutSpec, Member},
-        version::{DigestKey, TokenKey},
-    };
-
-    fn spec() -> LayoutSpec {
-        let member = Member {
-            number: MemberNumber(1),
-            node: NodeId([1; 20]),
-            token_seed: 1,
-            weight: 1,
-            dc: "dc1".to_owned(),
-            rack: "rack1".to_owned(),
-            addresses: Addresses::default(),
-        };
-        LayoutSpec {
-            cluster: [1; 16],
-            epoch: Epoch(7),
-            replicas: 3,
-            replicas_by_dc: Default::default(),
-            token_key: TokenKey([2; 16]),
-            digest_key: DigestKey([3; 16]),
-            members: vec![member],
-        }
-    }
+    use clockwise_core::{ids::MemberNumber, layout::LayoutSpec};
 
     #[test]
     fn a_plan_is_kept_without_the_keys_of_the_cluster() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("new/plan.json");
         assert!(load_from(&path, &spec()).unwrap_err().contains("clockwise cluster plan"));
-        let wanted = Wanted { spec: spec(), dead: vec![MemberNumber(3)] };
-        save_at(&path, Epoch(7), &wanted).unwrap();
+        let target = TargetLayout { spec: spec(), dead: vec![MemberNumber(3)] };
+        save_at(&path, &target).unwrap();
         let text = std::fs::read_to_string(&path).unwrap();
         assert!(!text.contains(&"02".repeat(16)) && !text.contains(&"03".repeat(16)), "{text}");
-        let (on, found) = load_from(&path, &spec()).unwrap();
-        assert_eq!((on, found.spec, found.dead), (Epoch(7), spec(), wanted.dead));
+        let found = load_from(&path, &spec()).unwrap();
+        assert_eq!((found.spec, found.dead), (spec(), target.dead));
         let other = LayoutSpec { cluster: [9; 16], ..spec() };
         assert!(load_from(&path, &other).unwrap_err().contains("plan again"));
         std::fs::write(&path, "{").unwrap();

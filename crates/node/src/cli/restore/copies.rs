@@ -1,7 +1,7 @@
 //! Finds and opens the copies that the command line names. Judges nothing.
 
-use super::slots::Known;
 use clockwise::folder::{Copied, is_unfinished};
+use clockwise_admin::restore::CopyFacts;
 use std::{
     fs,
     path::{Component, Path, PathBuf},
@@ -53,8 +53,8 @@ pub(super) fn open_all(paths: &[PathBuf]) -> Result<Vec<Copied>, String> {
 }
 
 /// What a plan needs to know of the copies.
-pub(super) fn known(copies: &[Copied]) -> Vec<Known<'_>> {
-    let known = copies.iter().map(|copy| Known {
+pub(super) fn facts(copies: &[Copied]) -> Vec<CopyFacts<'_>> {
+    let facts = copies.iter().map(|copy| CopyFacts {
         path: copy.path(),
         member: copy.member().number,
         layout: copy.layout(),
@@ -62,5 +62,5 @@ pub(super) fn known(copies: &[Copied]) -> Vec<Known<'_>> {
         highest_number: copy.record.highest_number(),
         incomplete: &copy.incomplete,
     });
-    known.collect()
+    facts.collect()
 }

@@ -6,22 +6,18 @@
 //! may lack acknowledged writes because the layout changed between them, are refused.
 
 mod copies;
-mod plan;
-mod slots;
-
-#[cfg(test)]
-mod tests;
 
 pub(super) use copies::{copies_in, is_copy, local_folder};
 
-use super::{Done, out};
+use crate::out::{self, CommandResult};
 use clap::Args;
 use clockwise::folder::{Copied, NewFolder, damage};
-use clockwise_admin::hex::hex;
-use copies::{known, open_all};
-use plan::{Address, Plan, Wishes, plan};
+use clockwise_admin::{
+    hex::hex,
+    restore::{NewAddress, RestorePlan, RestoreRequest, plan},
+};
+use copies::{facts, open_all};
 use std::{
-    error::Error,
     io,
     path::{Path, PathBuf},
     process::ExitCode,
@@ -48,7 +44,7 @@ pub struct Restore {
     name: Option<String>,
     /// The cluster port that a member will have, if not the old one; its other ports move along
     #[arg(long = "address", value_name = "MEMBER=HOST:PORT")]
-    addresses: Vec<Address>,
+    addresses: Vec<NewAddress>,
     /// Also restore copies that are damaged or do not fit together. Acknowledged writes may be missing then, and deleted
     /// values may come back
     #[arg(long)]
@@ -57,13 +53,16 @@ pub struct Restore {
 
 impl Restore {
     /// Makes the data folders.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> CommandResult {
         local_folder(&self.data)?;
-        let wishes =
-            Wishes { name: self.name.as_deref(), addresses: &self.addresses, accept_loss: self.accept_loss };
+        let request = RestoreRequest {
+            name: self.name.as_deref(),
+            addresses: &self.addresses,
+            accept_loss: self.accept_loss,
+        };
         let mut copies = open_all(&self.copies)?;
         // What can be refused is refused before anything is copied.
-        let mut planned = plan(&known(&copies), &wishes)?;
+        let mut planned = plan(&facts(&copies), &request)?;
         for copy in copies.extract_if(.., |copy| planned.record.member(copy.member().number).is_none()) {
             let (path, member) = (copy.path().display(), copy.member().number);
             out::complain(&format!(
@@ -81,11 +80,11 @@ impl Restore {
                 copy.incomplete = folder.incomplete()?;
             }
         }
-        planned.judge_again(&known(&copies), &wishes)?;
+        planned.judge_again(&facts(&copies), &request)?;
         for ((copy, folder), bytes) in copies.iter().zip(folders).zip(sizes) {
             finish(copy, folder, bytes, &planned)?;
         }
-        self.say_what_is_next(&copies, &planned)?;
+        self.print_next_steps(&copies, &planned)?;
         Ok(ExitCode::SUCCESS)
     }
 
@@ -105,7 +104,7 @@ impl Restore {
         Ok(false)
     }
 
-    fn say_what_is_next(&self, copies: &[Copied], planned: &Plan) -> io::Result<()> {
+    fn print_next_steps(&self, copies: &[Copied], planned: &RestorePlan) -> io::Result<()> {
         if let Some(loss) = &planned.loss {
             out::complain(loss);
         }
@@ -134,7 +133,7 @@ impl Restore {
     }
 }
 
-fn finish(copy: &Copied, folder: NewFolder, bytes: u64, planned: &Plan) -> Result<(), Box<dyn Error>> {
+fn finish(copy: &Copied, folder: NewFolder, bytes: u64, planned: &RestorePlan) -> CommandResult<()> {
     let member = planned.record.member(copy.member().number).expect("other copies were left out");
     let (number, fetches) = (member.number, planned.fetches(member.number));
     let path = folder.path().display().to_string();
@@ -151,5 +150,7 @@ fn finish(copy: &Copied, folder: NewFolder, bytes: u64, planned: &Plan) -> Resul
 
 /// Whether `restore` takes the copies in a folder without further flags, if none is damaged. The error says why not.
 pub(super) fn restorable(folder: &Path) -> Result<(), String> {
-    plan(&known(&open_all(&[folder.to_path_buf()])?), &Wishes::default()).map(drop)
+    plan(&facts(&open_all(&[folder.to_path_buf()])?), &RestoreRequest::default())
+        .map(drop)
+        .map_err(|error| error.message)
 }

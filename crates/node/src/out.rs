@@ -4,8 +4,13 @@
 use clockwise::stderr;
 use std::{
     borrow::Cow,
+    error::Error,
     io::{self, IsTerminal, Write},
+    process::ExitCode,
 };
+
+/// The result of a subcommand. The error is shown to the user on one line.
+pub type CommandResult<T = ExitCode> = Result<T, Box<dyn Error>>;
 
 /// Prints text to standard output. On a terminal, control characters in stored values and names are escaped.
 pub fn print(text: &str) -> io::Result<()> {
@@ -18,6 +23,12 @@ pub fn line(text: impl AsRef<str>) -> io::Result<()> {
     print(&format!("{}\n", text.as_ref()))
 }
 
+/// Prints the last line of a command that has succeeded.
+pub fn done(text: impl AsRef<str>) -> CommandResult {
+    line(text)?;
+    Ok(ExitCode::SUCCESS)
+}
+
 /// Prints bytes as they are.
 pub fn raw(bytes: &[u8]) -> io::Result<()> {
     let mut out = io::stdout().lock();
@@ -28,7 +39,7 @@ pub fn raw(bytes: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Says on standard error what went wrong.
+/// Prints an error or a warning to standard error.
 pub fn complain(why: &str) {
     let why = if io::stderr().is_terminal() { visible(why) } else { Cow::Borrowed(why) };
     stderr::say(&format!("clockwise: {why}"));
@@ -36,20 +47,48 @@ pub fn complain(why: &str) {
 
 /// Escapes control characters, and those that change the direction of text, like `\u001b`. Line feeds stay.
 fn visible(text: &str) -> Cow<'_, str> {
-    let acts = |c: char| {
+    let is_hidden = |c: char| {
         (c.is_control() && c != '\n')
             || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
-    if !text.contains(acts) {
+    if !text.contains(is_hidden) {
         return Cow::Borrowed(text);
     }
-    let shown = |c: char| if acts(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() };
+    let shown = |c: char| if is_hidden(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() };
     Cow::Owned(text.chars().map(shown).collect())
 }
 
+/// Columns as wide as their longest cell, two spaces between them, none at the end of a line.
+pub fn columns(rows: &[Vec<String>]) -> String {
+    let count = rows.iter().map(Vec::len).max().unwrap_or(0);
+    let width = |at: usize| rows.iter().filter_map(|row| row.get(at)).map(|cell| cell.chars().count()).max();
+    let widths: Vec<usize> = (0..count).map(|at| width(at).unwrap_or(0)).collect();
+    let mut text = String::new();
+    for row in rows {
+        let mut line = String::new();
+        for (cell, width) in row.iter().zip(&widths) {
+            line.push_str(&format!("{cell:width$}  "));
+        }
+        text.push_str(line.trim_end());
+        text.push('\n');
+    }
+    text
+}
+
+/// Complains about each member that a command has not reached.
+pub fn not_told(failures: &[String]) {
+    failures.iter().for_each(|why| complain(&format!("not told: {why}")));
+}
 #[cfg(test)]
 mod tests {
-    use super::visible;
+    use super::{columns, visible};
+
+    #[test]
+    fn columns_line_up() {
+        let rows = [vec!["a".to_owned(), "bbb".to_owned()], vec!["cccc".to_owned(), "d".to_owned()]];
+        assert_eq!(columns(&rows), "a     bbb\ncccc  d\n");
+        assert_eq!(columns(&[]), "");
+    }
 
     #[test]
     fn control_characters_are_escaped() {

@@ -12,19 +12,22 @@ use std::{
 
 /// What is known of one copy.
 #[derive(Clone, Copy)]
-pub(super) struct Known<'a> {
-    pub(super) path: &'a Path,
-    pub(super) member: MemberNumber,
-    pub(super) layout: &'a Layout,
+pub struct CopyFacts<'a> {
+    /// Its folder.
+    pub path: &'a Path,
+    /// The member whose data it holds.
+    pub member: MemberNumber,
+    /// The layout under which it was taken.
+    pub layout: &'a Layout,
     /// The layout that the server was changing to when it stopped. Its data may be that of either.
-    pub(super) entering: Option<&'a Layout>,
+    pub entering: Option<&'a Layout>,
     /// The highest number that a member of the cluster had ever had.
-    pub(super) highest_number: MemberNumber,
+    pub highest_number: MemberNumber,
     /// The slots that the server was filling or repairing. It goes on with them by itself.
-    pub(super) incomplete: &'a BTreeSet<Slot>,
+    pub incomplete: &'a BTreeSet<Slot>,
 }
 
-impl Known<'_> {
+impl CopyFacts<'_> {
     fn layouts(&self) -> impl Iterator<Item = &Layout> {
         [self.layout].into_iter().chain(self.entering)
     }
@@ -36,8 +39,9 @@ impl Known<'_> {
     }
 
     fn has_owners(&self, slot: Slot, owners: &[MemberNumber]) -> bool {
-        let same =
-            |own: &[MemberNumber]| own.len() == owners.len() && own.iter().all(|it| owners.contains(it));
+        let same = |own: &[MemberNumber]| {
+            own.len() == owners.len() && own.iter().all(|other| owners.contains(other))
+        };
         self.layouts().all(|layout| same(layout.owners(slot)))
     }
 }
@@ -46,21 +50,22 @@ impl Known<'_> {
 #[derive(Debug, Default)]
 pub(super) struct Fit {
     /// For each member, the slots that it must fetch from the others, and the states in which they begin.
-    pub(super) fetches: BTreeMap<MemberNumber, Vec<(Slot, SlotState)>>,
+    pub fetches: BTreeMap<MemberNumber, Vec<(Slot, SlotState)>>,
     /// The slots that may lack acknowledged writes.
-    pub(super) unsound: Vec<Slot>,
+    pub unsound: Vec<Slot>,
 }
 
 /// Judges all slots for a cluster that is restored with this layout.
-pub(super) fn fit(copies: &[Known<'_>], layout: &Layout) -> Fit {
-    let by_member: BTreeMap<MemberNumber, &Known<'_>> =
+pub(super) fn fit(copies: &[CopyFacts<'_>], layout: &Layout) -> Fit {
+    let by_member: BTreeMap<MemberNumber, &CopyFacts<'_>> =
         copies.iter().map(|copy| (copy.member, copy)).collect();
     let mut fit = Fit::default();
     for slot in Slot::all() {
         let owners = layout.owners(slot);
-        let given: Vec<&Known<'_>> =
+        let given: Vec<&CopyFacts<'_>> =
             owners.iter().filter_map(|owner| by_member.get(owner).copied()).collect();
-        let mut holders: Vec<&Known<'_>> = given.iter().copied().filter(|copy| copy.holds(slot)).collect();
+        let mut holders: Vec<&CopyFacts<'_>> =
+            given.iter().copied().filter(|copy| copy.holds(slot)).collect();
         if given.iter().all(|copy| copy.has_owners(slot, owners)) {
             // Owners without a copy are restored elsewhere or filled by `rejoin`, and answer nothing until then.
             if holders.len() + owners.len() - given.len() <= may_miss(owners.len()) {
@@ -78,7 +83,7 @@ pub(super) fn fit(copies: &[Known<'_>], layout: &Layout) -> Fit {
             // Nobody could fill the slot.
             continue;
         }
-        for copy in given.iter().filter(|copy| trusted.iter().all(|it| it.member != copy.member)) {
+        for copy in given.iter().filter(|copy| trusted.iter().all(|other| other.member != copy.member)) {
             let state = match () {
                 () if copy.incomplete.contains(&slot) => continue,
                 // Its latest writes may be in no other copy, and this state keeps them.
@@ -98,7 +103,7 @@ fn may_miss(owners: usize) -> usize {
 
 /// Whether every read at quorum and every rebuild finds all acknowledged writes, if only these copies count as complete.
 /// The oldest copy is the first, and its layout says how many of them can have missed a write.
-fn suffice(trusted: &[&Known<'_>], slot: Slot, owners: usize) -> bool {
+fn suffice(trusted: &[&CopyFacts<'_>], slot: Slot, owners: usize) -> bool {
     let missed = may_miss(trusted[0].layout.owners(slot).len());
     // A rebuild counts owners that are rebuilding too among its sources. So with two of them it could hear only from
     // copies that have missed the write.

@@ -1,13 +1,15 @@
-//! What is wrong with a cluster, for `status --check` and `wait`. Servers of older versions report less of their health,
+//! What is wrong with a cluster. Servers of older versions report less of their health,
 //! so their numbers are read too.
 
-use super::survey::Survey;
-use clockwise_admin::view::{Part, StatusView};
-use std::process::ExitCode;
+use crate::{
+    survey::{StatusReply, Survey},
+    view::{Part, StatusView},
+};
 
-/// How well a cluster is.
+/// The health of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Grade {
+pub enum Grade {
+    /// Nothing is wrong.
     Healthy,
     /// Every slot has a quorum, but something needs attention.
     Degraded,
@@ -16,31 +18,25 @@ pub(super) enum Grade {
 }
 
 impl Grade {
-    pub(super) fn name(self) -> &'static str {
+    /// In one word.
+    pub fn name(self) -> &'static str {
         match self {
             Grade::Healthy => "healthy",
             Grade::Degraded => "degraded",
             Grade::Unavailable => "unavailable",
         }
     }
-
-    pub(super) fn exit_code(self) -> ExitCode {
-        ExitCode::from(match self {
-            Grade::Healthy => 0,
-            Grade::Degraded => 3,
-            Grade::Unavailable => 5,
-        })
-    }
 }
 
 /// Everything that is wrong, worst first.
-pub(super) struct Findings(Vec<(Grade, String)>);
+pub struct Findings(Vec<(Grade, String)>);
 
 impl Findings {
-    pub(super) fn of(survey: &Survey) -> Findings {
-        let asked = &survey.asked.1;
-        if asked.identity.cluster.is_none() {
-            let why = asked.waits_for.as_deref().unwrap_or("run `clockwise init`");
+    /// Judges the answers of all servers.
+    pub fn of(survey: &Survey) -> Findings {
+        let first = &survey.first.view;
+        if first.identity.cluster.is_none() {
+            let why = first.waits_for.as_deref().unwrap_or("run `clockwise init`");
             return Findings(vec![(Grade::Unavailable, format!("the server belongs to no cluster: {why}"))]);
         }
         let mut all = Vec::new();
@@ -48,7 +44,7 @@ impl Findings {
             let name = &server.member.member;
             match &server.answer {
                 Err(why) => all.push((Grade::Degraded, format!("{name}: {why}"))),
-                Ok((_, view)) => {
+                Ok(StatusReply { view, .. }) => {
                     // Clients are not sent to a server that joins.
                     let refusal = refusal(view).filter(|_| !server.joins);
                     all.extend(refusal.map(|why| (Grade::Unavailable, format!("{name}: {why}"))));
@@ -61,17 +57,19 @@ impl Findings {
         Findings(all)
     }
 
-    pub(super) fn grade(&self) -> Grade {
+    /// The grade of the worst finding.
+    pub fn grade(&self) -> Grade {
         self.0.first().map_or(Grade::Healthy, |(grade, _)| *grade)
     }
 
-    pub(super) fn reasons(&self) -> impl Iterator<Item = &str> {
+    /// A sentence for each finding.
+    pub fn reasons(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|(_, why)| why.as_str())
     }
 }
 
 /// Why reads at quorum fail through a server.
-pub(super) fn no_quorum(view: &StatusView) -> Option<String> {
+pub fn no_quorum(view: &StatusView) -> Option<String> {
     (!view.quorum).then(|| view.waits_for.clone().unwrap_or_else(|| "not every slot has a quorum".to_owned()))
 }
 
@@ -81,7 +79,7 @@ fn refusal(view: &StatusView) -> Option<String> {
 }
 
 /// Why a server is not ready.
-pub(super) fn not_ready(view: &StatusView) -> Option<String> {
+pub fn not_ready(view: &StatusView) -> Option<String> {
     match &view.health {
         Some(health) => health.not_ready.clone(),
         None => view.waits_for.clone().or_else(|| view.clock_skewed.then(|| "its clock is wrong".to_owned())),
@@ -89,7 +87,7 @@ pub(super) fn not_ready(view: &StatusView) -> Option<String> {
 }
 
 /// Slots that a server owns and cannot answer reads from. An older server also counts those that a change copies to it.
-pub(super) fn incomplete_slots(view: &StatusView, changes: bool) -> u64 {
+pub fn incomplete_slots(view: &StatusView, changes: bool) -> u64 {
     let total = |name| view.metrics.total(Part::Fill, name);
     match &view.health {
         Some(health) => health.incomplete_slots,
@@ -110,7 +108,41 @@ fn flaws(view: &StatusView, joins: bool, changes: bool) -> Vec<String> {
     flaws.extend((incomplete > 0).then(|| format!("{incomplete} slots are being filled")));
     flaws.extend(view.metrics.disk_full().then(|| "its disk is full".to_owned()));
     flaws.extend((view.clock.state == "apart").then(|| "no majority of the clocks agrees".to_owned()));
-    let held = view.hints.iter().filter(|held| held.bytes > 0);
-    flaws.extend(held.map(|held| format!("holds {} bytes of writes for {}", held.bytes, held.member)));
+    let hints = view.hints.iter().filter(|hints| hints.bytes > 0);
+    flaws.extend(hints.map(|hints| format!("holds {} bytes of writes for {}", hints.bytes, hints.member)));
     flaws
+}
+
+/// Why the cluster is not healthy.
+pub fn unhealthy(survey: &Survey) -> Option<String> {
+    Findings::of(survey).reasons().next().map(str::to_owned)
+}
+
+/// Why the cluster is not healthy, or is still changing.
+pub fn unstable(survey: &Survey) -> Option<String> {
+    if survey.changes() {
+        return Some("a change of the cluster is under way: see `clockwise cluster status`".to_owned());
+    }
+    let epoch = survey.first.view.identity.epoch;
+    let other = survey.views().find(|(_, view)| view.identity.epoch != epoch);
+    let other = other.map(|(name, view)| format!("{name} has epoch {}, not {epoch}", view.identity.epoch));
+    other.or_else(|| unhealthy(survey))
+}
+
+/// Why requests may fail without the first server of the survey.
+pub fn unsafe_to_stop(survey: &Survey) -> Option<String> {
+    let first = &survey.first.view;
+    let Some(health) = &first.health else {
+        // An older server cannot tell. A healthy cluster can do without one of three owners.
+        let few = survey.record.as_ref().is_some_and(|record| record.layout().replicas() < 3);
+        return if few { Some("keys have fewer than 3 replicas".to_owned()) } else { unstable(survey) };
+    };
+    // Gossip does not tell that an older server is being filled.
+    let mut older = survey.views().filter(|(_, view)| view.health.is_none());
+    let filling = older.find(|(_, view)| incomplete_slots(view, false) > 0);
+    let filling = filling.map(|(name, _)| format!("{name} has slots that are being filled"));
+    // A server that has just started may reach this one, and not yet the others.
+    let others = survey.views().filter(|(name, _)| Some(*name) != first.name());
+    let mut unready = others.filter_map(|(name, view)| Some(format!("{name}: {}", no_quorum(view)?)));
+    health.not_safe_to_stop.clone().or(filling).or_else(|| unready.next())
 }

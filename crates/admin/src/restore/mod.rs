@@ -1,83 +1,97 @@
 //! Chooses the layout of a restored cluster among those of the copies, or refuses the copies. Reads and writes no files.
 
-use super::slots::{Fit, Known, fit};
+mod slots;
+
+#[cfg(test)]
+mod tests;
+
+pub use slots::CopyFacts;
+
+use crate::{
+    error::{Error, Result, bail, err},
+    random::{draw, os_random},
+};
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutError, LayoutSpec, Member},
+    layout::{Addresses, Layout, LayoutSpec},
     layout_log::LayoutRecord,
     slot::Slot,
     version::SlotState,
 };
 use sha2::{Digest, Sha256};
-use std::{cmp::Reverse, collections::BTreeSet, str::FromStr, sync::Arc};
+use slots::{Fit, fit};
+use std::{cmp::Reverse, collections::BTreeSet, str::FromStr};
 
 /// The new address of a member, from `--address`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Address {
+pub struct NewAddress {
     member: String,
     host: String,
     port: u16,
 }
 
-impl FromStr for Address {
-    type Err = String;
+impl FromStr for NewAddress {
+    type Err = Error;
 
-    fn from_str(text: &str) -> Result<Address, String> {
-        let expected = || format!("`{text}` is not MEMBER=HOST:PORT, such as s1=10.0.0.1:7001");
+    fn from_str(text: &str) -> Result<NewAddress> {
+        let expected = || err!(Invalid, "`{text}` is not MEMBER=HOST:PORT, such as s1=10.0.0.1:7001");
         let (member, address) = text.split_once('=').ok_or_else(expected)?;
         let (host, port) = address.rsplit_once(':').ok_or_else(expected)?;
         let port = port.parse().ok().filter(|port| *port > 0).ok_or_else(expected)?;
         if member.is_empty() || host.is_empty() {
             return Err(expected());
         }
-        Ok(Address { member: member.to_owned(), host: host.to_owned(), port })
+        Ok(NewAddress { member: member.to_owned(), host: host.to_owned(), port })
     }
 }
 
 /// What the operator asks for.
 #[derive(Default)]
-pub(super) struct Wishes<'a> {
-    pub(super) name: Option<&'a str>,
-    pub(super) addresses: &'a [Address],
-    pub(super) accept_loss: bool,
+pub struct RestoreRequest<'a> {
+    /// Restores only some members. The id of the new cluster is computed from this name.
+    pub name: Option<&'a str>,
+    /// The members that move.
+    pub addresses: &'a [NewAddress],
+    /// Also restores copies that may lack acknowledged writes.
+    pub accept_loss: bool,
 }
 
 /// How the copies are restored.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub struct RestorePlan {
     /// The first record of the new cluster. Copies of other members than its own are not used.
-    pub(super) record: LayoutRecord,
+    pub record: LayoutRecord,
     /// What may be lost, if the operator has accepted that.
-    pub(super) loss: Option<String>,
+    pub loss: Option<String>,
     fit: Fit,
 }
 
-impl Plan {
+impl RestorePlan {
     /// The slots that a member must fetch from the others, and the states in which they begin.
-    pub(super) fn fetches(&self, member: MemberNumber) -> &[(Slot, SlotState)] {
+    pub fn fetches(&self, member: MemberNumber) -> &[(Slot, SlotState)] {
         self.fit.fetches.get(&member).map_or(&[], Vec::as_slice)
     }
 
     /// Judges the slots again under the same layout, because more is known of the copies.
-    pub(super) fn judge_again(&mut self, copies: &[Known<'_>], wishes: &Wishes<'_>) -> Result<(), String> {
+    pub fn judge_again(&mut self, copies: &[CopyFacts<'_>], request: &RestoreRequest<'_>) -> Result<()> {
         self.fit = fit(copies, self.record.layout());
-        self.loss = loss(copies, &self.fit, wishes)?;
+        self.loss = loss(copies, &self.fit, request)?;
         Ok(())
     }
 }
 
 /// Plans the restore. The error says why the copies are refused.
-pub(super) fn plan(copies: &[Known<'_>], wishes: &Wishes<'_>) -> Result<Plan, String> {
+pub fn plan(copies: &[CopyFacts<'_>], request: &RestoreRequest<'_>) -> Result<RestorePlan> {
     let mut by_age = copies.to_vec();
     by_age.sort_by_key(|copy| Reverse(copy.layout.epoch()));
-    let newest = by_age.first().ok_or("there is no copy to restore")?.layout;
-    are_of_one_cluster(&by_age)?;
-    let (layout, fit) = choose(&by_age, wishes)?;
-    let loss = loss(copies, &fit, wishes)?;
+    let newest = by_age.first().ok_or_else(|| err!(NotFound, "there is no copy to restore"))?.layout;
+    check_one_cluster(&by_age)?;
+    let (layout, fit) = choose(&by_age, request)?;
+    let loss = loss(copies, &fit, request)?;
     let highest = copies.iter().map(|copy| copy.highest_number).fold(MemberNumber(0), Ord::max);
     let mut spec = LayoutSpec { epoch: newest.epoch(), ..layout.spec().clone() };
-    spec.cluster = match wishes.name {
-        None => random()?,
+    spec.cluster = match request.name {
+        None => draw(&mut os_random)?,
         Some(name) if spec.epoch == Epoch(1) => derive(&[&spec.cluster, name.as_bytes()]),
         // A machine cannot judge the copies that are restored elsewhere. If those are of another layout, they get
         // another id, and the servers refuse each other.
@@ -89,61 +103,70 @@ pub(super) fn plan(copies: &[Known<'_>], wishes: &Wishes<'_>) -> Result<Plan, St
     for member in &mut spec.members {
         member.node = NodeId(derive(&[&spec.cluster, &member.number.0.to_le_bytes()]));
     }
-    for address in wishes.addresses {
+    for address in request.addresses {
         let is_named = |number: MemberNumber| number.to_string() == address.member;
         match spec.members.iter_mut().find(|member| is_named(member.number)) {
             Some(member) => {
                 member.addresses = moved(&member.addresses, address).ok_or_else(|| {
-                    format!("--address: the other ports of {} would not be ports", address.member)
+                    err!(Invalid, "--address: the other ports of {} would not be ports", address.member)
                 })?;
             }
             None if copies.iter().any(|copy| is_named(copy.member)) => {}
-            None => return Err(format!("--address: there is no member `{}`", address.member)),
+            None => bail!(Invalid, "--address: there is no member `{}`", address.member),
         }
     }
-    let record = Layout::like(spec, &[layout]).and_then(|layout| first_record(layout, highest));
-    Ok(Plan { record: record.map_err(|error| format!("the copies make no layout: {error}"))?, loss, fit })
+    let record = Layout::like(spec, &[layout]).and_then(|layout| LayoutRecord::restored(layout, highest));
+    Ok(RestorePlan {
+        record: record.map_err(|error| err!(Invalid, "the copies make no layout: {error}"))?,
+        loss,
+        fit,
+    })
 }
 
 /// `copies` are in the order of their epochs.
-fn are_of_one_cluster(copies: &[Known<'_>]) -> Result<(), String> {
+fn check_one_cluster(copies: &[CopyFacts<'_>]) -> Result<()> {
     for (one, other) in copies.iter().zip(copies.iter().skip(1)) {
         let both = format!("{} and {}", one.path.display(), other.path.display());
         let (one, other) = (one.layout.spec(), other.layout.spec());
         if one.cluster != other.cluster {
-            return Err(format!("{both} are copies of two clusters: restore each by itself"));
+            bail!(Invalid, "{both} are copies of two clusters: restore each by itself");
         }
         if one.epoch == other.epoch && one != other {
-            return Err(format!(
+            bail!(
+                Invalid,
                 "{both} are copies of two parts of a cluster that went on apart: restore one part"
-            ));
+            );
         }
     }
     let mut members = BTreeSet::new();
     match copies.iter().find(|copy| !members.insert(copy.member)) {
-        Some(Known { path, member, .. }) => {
-            Err(format!("{} is a second copy of {member}: give one of each member", path.display()))
+        Some(CopyFacts { path, member, .. }) => {
+            Err(err!(Invalid, "{} is a second copy of {member}: give one of each member", path.display()))
         }
         None => Ok(()),
     }
 }
 
 /// The newest layout that the copies fit, or else the newest of all. `copies` begin with the newest.
-fn choose<'a>(copies: &[Known<'a>], wishes: &Wishes<'_>) -> Result<(&'a Layout, Fit), String> {
+fn choose<'a>(copies: &[CopyFacts<'a>], request: &RestoreRequest<'_>) -> Result<(&'a Layout, Fit)> {
     let lacking = |layout: &Layout| -> Vec<String> {
         let numbers = layout.spec().members.iter().map(|member| member.number);
-        numbers.filter(|it| copies.iter().all(|copy| copy.member != *it)).map(|it| it.to_string()).collect()
+        numbers
+            .filter(|other| copies.iter().all(|copy| copy.member != *other))
+            .map(|other| other.to_string())
+            .collect()
     };
     let mut layouts: Vec<&Layout> = copies.iter().map(|copy| copy.layout).collect();
     layouts.dedup_by(|one, other| one.has_contents_of(other.spec()));
     let newest = layouts[0];
-    let may_be_newest = wishes.name.is_some() || lacking(newest).is_empty();
+    let may_be_newest = request.name.is_some() || lacking(newest).is_empty();
     let older = layouts[1..].iter().copied().filter(|layout| lacking(layout).is_empty());
     let candidates = may_be_newest.then_some(newest).into_iter().chain(older);
     match candidates.map(|layout| (layout, fit(copies, layout))).find(|(_, fit)| fit.unsound.is_empty()) {
         Some(found) => Ok(found),
         None if may_be_newest => Ok((newest, fit(copies, newest))),
-        None => Err(format!(
+        None => Err(err!(
+            NotFound,
             "there is no copy of {}. Give the copies of all members; or say --as NAME, with the same name wherever copies of \
              this cluster are restored",
             lacking(newest).join(", ")
@@ -152,9 +175,9 @@ fn choose<'a>(copies: &[Known<'a>], wishes: &Wishes<'_>) -> Result<(&'a Layout, 
 }
 
 /// What may be lost, in words. That is an error unless the operator accepts it.
-fn loss(copies: &[Known<'_>], fit: &Fit, wishes: &Wishes<'_>) -> Result<Option<String>, String> {
+fn loss(copies: &[CopyFacts<'_>], fit: &Fit, request: &RestoreRequest<'_>) -> Result<Option<String>> {
     let Some(first) = fit.unsound.first() else { return Ok(None) };
-    let state = |copy: &Known<'_>| {
+    let state = |copy: &CopyFacts<'_>| {
         let filling = match copy.incomplete.len() {
             0 => String::new(),
             slots => format!(" and was filling {slots} slots"),
@@ -171,28 +194,15 @@ fn loss(copies: &[Known<'_>], fit: &Fit, wishes: &Wishes<'_>) -> Result<Option<S
         first.number(),
         copies.iter().map(state).collect::<Vec<_>>().join(", ")
     );
-    if wishes.accept_loss {
+    if request.accept_loss {
         Ok(Some(loss))
     } else {
-        Err(format!("{loss}. Use another backup, or say --accept-loss"))
+        Err(err!(DataLoss, "{loss}. Use another backup, or say --accept-loss"))
     }
 }
 
-/// The first record of a restored cluster. The data holds writes of members that have left, and a new server with such a
-/// number could create their dots again. So the record is that of a cluster which began to add a member with the highest
-/// number and gave that up: the number counts as used.
-fn first_record(layout: Layout, highest: MemberNumber) -> Result<LayoutRecord, LayoutError> {
-    let mut wanted = layout.spec().clone();
-    let Some(last) = wanted.members.last_mut().filter(|last| last.number < highest) else {
-        return Ok(LayoutRecord::first(Arc::new(layout)));
-    };
-    *last = Member { number: highest, ..last.clone() };
-    let before = LayoutRecord::first(Arc::new(layout.at(Epoch(layout.epoch().0.saturating_sub(2).max(1)))));
-    Ok(before.begin(wanted, Vec::new())?.give_up().expect("a change was begun"))
-}
-
 /// Moves all four addresses to another host and cluster port. The distances between the ports stay the same.
-fn moved(old: &Addresses, to: &Address) -> Option<Addresses> {
+fn moved(old: &Addresses, to: &NewAddress) -> Option<Addresses> {
     let port = |address: &str| address.rsplit_once(':').and_then(|(_, port)| port.parse::<i32>().ok());
     let cluster = port(&old.cluster)?;
     let at = |address: &str| {
@@ -215,10 +225,4 @@ fn derive<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
         hash.update(part);
     }
     *hash.finalize().first_chunk().expect("at most 32 bytes are asked for")
-}
-
-fn random<const N: usize>() -> Result<[u8; N], String> {
-    let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|error| format!("this machine has no random numbers: {error}"))?;
-    Ok(bytes)
 }

@@ -1,18 +1,19 @@
-//! Flags for the server that a command talks to, and the connection to it.
+//! Flags that several commands share: the servers to talk to, and their password.
 //!
 //! `--server` may be a list. Its servers must belong to one cluster, and the command talks to one that answers.
 
-use super::out;
-use clap::{ArgMatches, Args, Command, FromArgMatches, error::ErrorKind, parser::ValueSource};
+use crate::out::{self, CommandResult};
+use clap::{ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};
 use clockwise::settings::{parse_ms, read_text};
 use clockwise_admin::{
-    address::Addresses,
-    client::{Client, ClientError, connect},
+    address::ServerList,
+    client::{Client, connect},
     contacts::Contact,
+    error::ErrorKind,
     members::Members,
 };
+use serde_json::Value;
 use std::{
-    error::Error,
     io,
     path::PathBuf,
     thread::sleep,
@@ -45,12 +46,12 @@ impl Password {
 
 /// The flags as they are typed.
 #[derive(Args)]
-struct TypedServer {
+struct RawServerFlags {
     /// Cluster or plain port of any server, also as redis://:PASSWORD@HOST:PORT. Of several, separated by commas, one
     /// that answers is used
     #[arg(long, value_name = "HOST:PORT", env = "CLOCKWISE_SERVER", hide_env_values = true)]
-    #[arg(default_value = "127.0.0.1:7001", value_parser = Addresses::parse)]
-    server: Vec<Addresses>,
+    #[arg(default_value = "127.0.0.1:7001", value_parser = ServerList::parse)]
+    server: Vec<ServerList>,
     #[command(flatten)]
     password: Password,
 }
@@ -65,27 +66,28 @@ pub struct ServerFlags {
 
 impl Args for ServerFlags {
     fn augment_args(command: Command) -> Command {
-        TypedServer::augment_args(command)
+        RawServerFlags::augment_args(command)
     }
 
     fn augment_args_for_update(command: Command) -> Command {
-        TypedServer::augment_args_for_update(command)
+        RawServerFlags::augment_args_for_update(command)
     }
 }
 
 impl FromArgMatches for ServerFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<ServerFlags, clap::Error> {
-        let TypedServer { server, password } = TypedServer::from_arg_matches(matches)?;
-        let all = Addresses::join(server.into_iter().map(Ok))
-            .map_err(|why| clap::Error::raw(ErrorKind::ValueValidation, format!("--server: {why}\n")))?;
+        let RawServerFlags { server, password } = RawServerFlags::from_arg_matches(matches)?;
+        let all = ServerList::join(server.into_iter().map(Ok)).map_err(|why| {
+            clap::Error::raw(clap::error::ErrorKind::ValueValidation, format!("--server: {why}\n"))
+        })?;
         let is_flag = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
         // The password of a URL wins, unless the URL is from the environment and a flag gives another.
         let overruled = !is_flag("server") && (is_flag("password") || is_flag("password_file"));
-        let server = all.servers.join(",");
-        Ok(match all.password.filter(|_| !overruled) {
-            Some(of_url) => ServerFlags::new(server, Some(of_url)),
-            None => ServerFlags { server, password },
-        })
+        let of_url = all
+            .password
+            .filter(|_| !overruled)
+            .map(|text| Password { password: Some(text), password_file: None });
+        Ok(ServerFlags { server: all.servers.join(","), password: of_url.unwrap_or(password) })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -94,18 +96,13 @@ impl FromArgMatches for ServerFlags {
 }
 
 impl ServerFlags {
-    /// This server, with this password.
-    fn new(server: String, password: Option<String>) -> ServerFlags {
-        ServerFlags { server, password: Password { password, password_file: None } }
-    }
-
     /// The password, if there is one.
     pub fn password(&self) -> io::Result<Option<String>> {
         self.password.read()
     }
 
     /// The address, for a command that is about one certain server. With a list it would be about whichever answers.
-    pub(super) fn one(&self) -> Result<&str, String> {
+    pub fn one(&self) -> Result<&str, String> {
         match self.server.contains(',') {
             true => Err(format!(
                 "this command is about one server: give --server one address, not {}",
@@ -116,28 +113,28 @@ impl ServerFlags {
     }
 
     /// Asks the server who the members of its cluster are.
-    pub(super) fn members(&self) -> Result<Members, Box<dyn std::error::Error>> {
-        Members::of(&self.server, self.password()?)
+    pub fn members(&self) -> CommandResult<Members> {
+        Ok(Members::of(&self.server, self.password()?)?)
     }
 
     /// Connects. [`Client::address`] says to which server of a list.
-    pub fn connect(&self) -> Result<Client, Box<dyn std::error::Error>> {
+    pub fn connect(&self) -> CommandResult<Client> {
         Ok(connect(&self.server, self.password()?.as_deref())?)
     }
 }
 
 /// Pause between two attempts to reach a server that is starting.
-const AGAIN: Duration = Duration::from_millis(100);
-/// After so long the user is told for which server the command waits.
-const TELL: Duration = Duration::from_secs(2);
+const RETRY: Duration = Duration::from_millis(100);
+/// After this time the user is told which server the command waits for.
+const WARN_AFTER: Duration = Duration::from_secs(2);
 
 /// Flags that name all servers of a cluster.
 #[derive(Args)]
-pub(super) struct AllServers {
+pub struct AllServers {
     /// Cluster or plain port of every server, also as redis://:PASSWORD@HOST:PORT. Separate them by commas, or repeat the
     /// flag
-    #[arg(long = "server", value_name = "HOST:PORT", required = true, num_args = 1.., value_parser = Addresses::parse)]
-    servers: Vec<Addresses>,
+    #[arg(long = "server", value_name = "HOST:PORT", required = true, num_args = 1.., value_parser = ServerList::parse)]
+    servers: Vec<ServerList>,
     /// How long to wait for servers that are still starting, such as 2m
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_ms)]
     timeout_ms: u64,
@@ -147,31 +144,45 @@ pub(super) struct AllServers {
 
 impl AllServers {
     /// Connects to each server as soon as it answers, and asks for its identity.
-    pub(super) fn contact(self) -> Result<Vec<Contact>, Box<dyn Error>> {
-        let Addresses { servers, password } = Addresses::join(self.servers.into_iter().map(Ok))?;
+    pub fn contact(self) -> CommandResult<Vec<Contact>> {
+        let ServerList { servers, password } = ServerList::join(self.servers.into_iter().map(Ok))?;
         let password = if password.is_some() { password } else { self.password.read()? };
         let (began, limit) = (Instant::now(), Duration::from_millis(self.timeout_ms));
-        let one = |server: &String| {
-            let mut told = false;
+        let contact = |server: &String| {
+            let mut warned = false;
             loop {
-                match Contact::with(server, password.as_deref()) {
-                    Ok(contact) => return Ok(contact),
-                    Err(error @ ClientError::Unreachable { .. }) if began.elapsed() < limit => {
-                        if began.elapsed() > TELL && !std::mem::replace(&mut told, true) {
-                            out::complain(&format!("waiting for {error}"));
-                        }
-                        sleep(AGAIN);
-                    }
-                    Err(error @ ClientError::Unreachable { .. }) => {
-                        return Err(format!(
-                            "{error}. --timeout-ms waits longer for a server that is starting"
-                        ));
-                    }
-                    Err(error @ ClientError::Refused(_)) => return Err(format!("{server}: {error}")),
-                    Err(error) => return Err(error.to_string()),
+                let error = match Contact::open(server, password.as_deref()) {
+                    Err(error) if error.kind == ErrorKind::Unavailable => error,
+                    result => return Ok(result?),
+                };
+                if began.elapsed() >= limit {
+                    return Err(
+                        format!("{error}. --timeout-ms waits longer for a server that is starting").into()
+                    );
                 }
+                if began.elapsed() > WARN_AFTER && !std::mem::replace(&mut warned, true) {
+                    out::complain(&format!("waiting for {error}"));
+                }
+                sleep(RETRY);
             }
         };
-        Ok(servers.iter().map(one).collect::<Result<_, _>>()?)
+        servers.iter().map(contact).collect()
+    }
+}
+
+/// Flags of the subcommands of `cluster` and `autoscale`.
+#[derive(Args)]
+pub struct ReportFlags {
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub server: ServerFlags,
+}
+
+impl ReportFlags {
+    /// Prints an answer for programs or for people.
+    pub fn print(&self, json: Value, text: impl FnOnce() -> String) -> CommandResult<()> {
+        Ok(out::line(if self.json { format!("{json:#}") } else { text() })?)
     }
 }

@@ -1,45 +1,39 @@
 //! Decides which layout a set of servers gets, and which of them do not have it yet. Does no I/O.
 
-use clockwise_admin::{
-    hex::unhex,
-    replicas::{Numbers, Replicas, Servers, servers as servers_of},
+use crate::{
+    error::{Result, bail, err},
+    random::{FillRandom, draw},
+    replicas::{ReplicaCounts, Replicas, ServersByDc, servers as servers_of},
     view::Identified,
     weights::of_new_cluster,
 };
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
-    layout::{Layout, LayoutSpec, Member},
+    layout::{Layout, LayoutSpec},
     version::{DigestKey, TokenKey},
 };
 use std::collections::BTreeSet;
 
 /// The layout, and the servers that it must be sent to.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub struct FirstLayout {
     /// The layout of all servers.
-    pub(super) layout: Layout,
+    pub layout: Layout,
     /// Positions of the servers that do not have it yet.
-    pub(super) missing: Vec<usize>,
+    pub missing: Vec<usize>,
 }
-
-/// Fills a buffer with random bytes.
-pub(super) type Random<'a> = &'a mut dyn FnMut(&mut [u8]) -> Result<(), String>;
 
 /// Uses the layout that one of the servers has, or creates the first one.
 pub(super) fn plan(
     servers: &[(String, Identified)],
     replicas: &Replicas,
-    random: Random<'_>,
-) -> Result<Plan, String> {
+    random: FillRandom<'_>,
+) -> Result<FirstLayout> {
     let mut nodes = Vec::new();
     for (server, identified) in servers {
-        let node = NodeId::parse(&identified.node)
-            .ok_or_else(|| format!("{server} gave `{}` as its node id", identified.node))?;
+        let node = identified.node_id(server)?;
         if let Some(twice) = nodes.iter().position(|earlier| *earlier == node) {
-            return Err(format!(
-                "{} and {server} are one and the same server: give each once",
-                servers[twice].0
-            ));
+            bail!(Invalid, "{} and {server} are one and the same server: give each once", servers[twice].0);
         }
         nodes.push(node);
     }
@@ -47,26 +41,27 @@ pub(super) fn plan(
     let layout = match servers.iter().find(|(_, identified)| identified.cluster.is_some()) {
         Some(first) => existing(servers, first, &nodes, replicas)?,
         None => {
-            let mut in_dcs = Servers::new();
-            servers.iter().for_each(|(_, it)| *in_dcs.entry(it.dc.clone()).or_default() += 1);
+            let mut in_dcs = ServersByDc::new();
+            servers.iter().for_each(|(_, server)| *in_dcs.entry(server.dc.clone()).or_default() += 1);
             let numbers = replicas.numbers(&in_dcs)?;
-            are_free(servers)?;
-            let layout = mint(servers, &nodes, numbers, random)?;
-            if let Some((server, old)) = servers.iter().find(|(_, it)| !it.can_read(layout.spec())) {
-                return Err(format!(
+            check_free(servers)?;
+            let layout = new_layout(servers, &nodes, numbers, random)?;
+            if let Some((server, old)) = servers.iter().find(|(_, server)| !server.can_read(layout.spec())) {
+                bail!(
+                    Incompatible,
                     "{server} runs version {}, which knows no replicas by data centre: upgrade it first",
                     old.version
-                ));
+                );
             }
             layout
         }
     };
-    Ok(Plan { layout, missing })
+    Ok(FirstLayout { layout, missing })
 }
 
 /// Warnings if there are fewer servers than copies: in all, or in each data centre if these have numbers.
-pub(super) fn too_few_servers(spec: &LayoutSpec) -> Vec<String> {
-    let numbers = Numbers { replicas: spec.replicas, by_dc: spec.replicas_by_dc.clone() };
+pub fn too_few_servers(spec: &LayoutSpec) -> Vec<String> {
+    let numbers = ReplicaCounts::in_layout(spec);
     let (replicas, count) = (spec.replicas, spec.members.len());
     if numbers.by_dc.is_empty() && count < usize::from(replicas) {
         return vec![format!(
@@ -84,22 +79,24 @@ pub(super) fn too_few_servers(spec: &LayoutSpec) -> Vec<String> {
 }
 
 /// Checks that no server waits for another cluster, and that the advertised addresses resolve and differ.
-fn are_free(servers: &[(String, Identified)]) -> Result<(), String> {
+fn check_free(servers: &[(String, Identified)]) -> Result<()> {
     for (at, (server, identified)) in servers.iter().enumerate() {
         if let Some(member) = &identified.joins {
-            return Err(format!(
+            bail!(
+                Invalid,
                 "{server} waits to be added to a cluster: run `clockwise cluster plan --add {server} --server {member}`, or start \
                  {server} without --seeds"
-            ));
+            );
         }
         if let Some(why) = &identified.unresolved {
-            return Err(format!("{server}: {why}"));
+            bail!(Invalid, "{server}: {why}");
         }
         let peer = &identified.addresses.peer;
         if let Some((other, _)) = servers[..at].iter().find(|(_, other)| other.addresses.peer == *peer) {
-            return Err(format!(
+            bail!(
+                Invalid,
                 "{other} and {server} both say that others reach them at {peer}: start each with its own --advertise-host"
-            ));
+            );
         }
     }
     Ok(())
@@ -111,80 +108,71 @@ fn existing(
     (name, first): &(String, Identified),
     nodes: &[NodeId],
     replicas: &Replicas,
-) -> Result<Layout, String> {
+) -> Result<Layout> {
     let cluster = |identified: &Identified| identified.cluster.clone().unwrap_or_default();
     for (server, identified) in servers {
         if identified.cluster.is_some() && identified.cluster != first.cluster {
-            return Err(format!(
+            bail!(
+                Invalid,
                 "{name} belongs to cluster {} and {server} to cluster {}: data of two clusters is not merged",
                 cluster(first),
                 cluster(identified)
-            ));
+            );
         }
     }
-    let layout = first.layout.as_deref().and_then(unhex).map(bytes::Bytes::from);
-    let layout = layout
-        .and_then(|bytes| Layout::decode(bytes).ok())
-        .ok_or_else(|| format!("{name} gave a layout that this version cannot read"))?;
+    let layout = first
+        .decode_layout()
+        .ok_or_else(|| err!(Incompatible, "{name} gave a layout that this version cannot read"))?;
     let members: BTreeSet<NodeId> = layout.spec().members.iter().map(|member| member.node).collect();
     if members != nodes.iter().copied().collect() {
         let addresses: Vec<&str> =
             layout.spec().members.iter().map(|member| member.addresses.cluster.as_str()).collect();
-        return Err(format!(
+        bail!(
+            Invalid,
             "{name} belongs to cluster {} of other servers than those given: its members are {}. A server with \
              an empty data folder is a new one; if the folder of a member is lost, see `clockwise rejoin --help`",
             cluster(first),
             addresses.join(", ")
-        ));
+        );
     }
     let spec = layout.spec();
-    let present = Numbers { replicas: spec.replicas, by_dc: spec.replicas_by_dc.clone() };
-    let wanted = replicas.numbers(&servers_of(&spec.members))?;
-    if present != wanted {
-        return Err(format!(
-            "the cluster keeps {present} replicas, not {wanted}: run init with --replicas {present}"
-        ));
+    let present = ReplicaCounts::in_layout(spec);
+    let requested = replicas.numbers(&servers_of(&spec.members))?;
+    if present != requested {
+        bail!(
+            Invalid,
+            "the cluster keeps {present} replicas, not {requested}: run init with --replicas {present}"
+        );
     }
     Ok(layout)
 }
 
 /// Creates the layout of a new cluster, with epoch 1.
-fn mint(
+fn new_layout(
     servers: &[(String, Identified)],
     nodes: &[NodeId],
-    Numbers { replicas, by_dc }: Numbers,
-    random: Random<'_>,
-) -> Result<Layout, String> {
+    ReplicaCounts { replicas, by_dc }: ReplicaCounts,
+    random: FillRandom<'_>,
+) -> Result<Layout> {
     let mut members = Vec::with_capacity(servers.len());
     let weights = of_new_cluster(servers.iter().map(|(_, identified)| identified));
-    for (number, ((_, identified), (node, weight))) in
-        (1..).zip(servers.iter().zip(nodes.iter().zip(weights)))
-    {
-        let mut seed = [0; 8];
-        random(&mut seed)?;
-        members.push(Member {
-            number: MemberNumber(number),
-            node: *node,
-            token_seed: u64::from_le_bytes(seed),
-            weight,
-            dc: identified.dc.clone(),
-            rack: identified.rack.clone(),
-            addresses: identified.addresses.clone().into(),
-        });
+    for (at, (_, identified)) in servers.iter().enumerate() {
+        members.push(identified.to_member(
+            MemberNumber(at as u32 + 1),
+            nodes[at],
+            draw(random)?,
+            weights[at],
+        ));
     }
-    let mut keys = [[0; 16]; 3];
-    for key in &mut keys {
-        random(key)?;
-    }
-    let [cluster, token_key, digest_key] = keys;
+    let (cluster, token_key, digest_key) = (draw(random)?, TokenKey(draw(random)?), DigestKey(draw(random)?));
     let spec = LayoutSpec {
         cluster,
         epoch: Epoch(1),
         replicas,
         replicas_by_dc: by_dc,
-        token_key: TokenKey(token_key),
-        digest_key: DigestKey(digest_key),
+        token_key,
+        digest_key,
         members,
     };
-    Layout::new(spec).map_err(|error| format!("these servers make no layout: {error}"))
+    Layout::new(spec).map_err(|error| err!(Invalid, "these servers make no layout: {error}"))
 }

@@ -1,57 +1,27 @@
 //! Plans for new servers, after an interrupted and a complete `init`, and for servers of other clusters.
 
-use super::plan::{Plan, plan, too_few_servers};
-use clockwise_admin::{
+use super::plan::{FirstLayout, plan, too_few_servers};
+use crate::{
+    fixtures::{addresses, counting, identified},
     hex::hex,
     replicas::Replicas,
-    view::{Identified, ServerAddresses},
+    view::Identified,
 };
 
-fn server(number: u8) -> (String, Identified) {
-    let at = |base: u32| format!("127.0.0.1:{}", base + u32::from(number));
-    let addresses = ServerAddresses { peer: at(9000), cluster: at(7000), plain: at(6000), http: at(8000) };
-    let identified = Identified {
-        node: format!("{number:040x}"),
-        version: "0".to_owned(),
-        addresses,
-        dc: "dc1".to_owned(),
-        rack: "rack1".to_owned(),
-        weight: 1,
-        weight_is_set: false,
-        capacity: None,
-        epoch: 0,
-        cluster: None,
-        layout: None,
-        layout_format: 2,
-        record: None,
-        joins: None,
-        unresolved: None,
-    };
-    (at(7000), identified)
+fn server(number: u32) -> (String, Identified) {
+    (addresses(number).cluster, identified(number))
 }
 
 fn servers() -> Vec<(String, Identified)> {
     (1..=3).map(server).collect()
 }
 
-/// Replaces random numbers: every call gives different bytes.
-fn source() -> impl FnMut(&mut [u8]) -> Result<(), String> {
-    let mut next = 0u8;
-    move |bytes| {
-        bytes.iter_mut().for_each(|byte| {
-            next = next.wrapping_add(1);
-            *byte = next;
-        });
-        Ok(())
-    }
-}
-
-fn planned(servers: &[(String, Identified)], replicas: u8) -> Result<Plan, String> {
-    plan(servers, &Replicas::InAll(replicas), &mut source())
+fn planned(servers: &[(String, Identified)], replicas: u8) -> Result<FirstLayout, String> {
+    plan(servers, &Replicas::InAll(replicas), &mut counting()).map_err(|error| error.message)
 }
 
 /// Changes the server as an install does.
-fn install(server: &mut (String, Identified), plan: &Plan) {
+fn install(server: &mut (String, Identified), plan: &FirstLayout) {
     server.1.epoch = 1;
     server.1.cluster = Some(hex(&plan.layout.spec().cluster));
     server.1.layout = Some(hex(&plan.layout.encode()));
@@ -137,8 +107,9 @@ fn in_dcs(sizes: &[(&str, usize)]) -> Vec<(String, Identified)> {
 
 #[test]
 fn each_data_centre_may_have_its_own_number() {
-    let by_dc =
-        |servers: &[(String, Identified)], replicas: &str| plan(servers, &replicas.parse()?, &mut source());
+    let by_dc = |servers: &[(String, Identified)], replicas: &str| {
+        plan(servers, &replicas.parse().unwrap(), &mut counting()).map_err(|error| error.message)
+    };
     let mut servers = in_dcs(&[("west", 3), ("east", 2)]);
     let planned = by_dc(&servers, "West=2, east=1").unwrap();
     let spec = planned.layout.spec();

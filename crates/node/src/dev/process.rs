@@ -1,8 +1,10 @@
-//! One server process.
+//! One server process, started here or found running.
 
-use super::{found, plan::Member};
+use super::plan::ServerSpec;
 use clockwise::stderr;
-use rustix::process::Pid;
+use clockwise_admin::client::Client;
+use clockwise_wire::resp::Reply;
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::{
     fs::{File, OpenOptions},
     io::{self, BufRead, BufReader, Read, Seek, SeekFrom},
@@ -15,8 +17,10 @@ use std::{
 
 /// A server that takes longer to stop is killed, in milliseconds.
 pub(super) const STOP_MS: u64 = 10_000;
-/// Pause between two looks at a server that is expected to change, in milliseconds.
+/// Pause between two checks of a server that is expected to change, in milliseconds.
 pub(super) const POLL_MS: u64 = 10;
+/// Timeout of each request in the search for a running server, in milliseconds.
+const FIND_MS: u64 = 500;
 /// How much of a log is shown when its server does not start, in bytes.
 const TAIL_BYTES: u64 = 2_000;
 
@@ -34,19 +38,19 @@ pub(super) type Ended = Option<ExitStatus>;
 
 /// One server of the cluster, from its start to its end and to the next start.
 #[derive(Debug)]
-pub(super) struct Server {
-    pub(super) member: Member,
+pub(super) struct ServerProcess {
+    pub(super) member: ServerSpec,
     running: Running,
     ended: Option<Ended>,
-    /// [`Server::newly_ended`] has reported the end.
-    told: bool,
+    /// [`ServerProcess::newly_ended`] has reported the end.
+    reported: bool,
     started: Instant,
 }
 
-impl Server {
+impl ServerProcess {
     /// Starts the server. Its log goes to a file, or with `verbose` to standard error with the server's number in
     /// front.
-    pub(super) fn start(program: &Path, member: &Member, verbose: bool) -> io::Result<Server> {
+    pub(super) fn start(program: &Path, member: &ServerSpec, verbose: bool) -> io::Result<ServerProcess> {
         let mut command = Command::new(program);
         command.args(&member.flags).arg("--stop-on-stdin-eof").stdin(Stdio::piped()).stdout(Stdio::null());
         // These settings are already among the flags.
@@ -72,16 +76,22 @@ impl Server {
                 }
             })?;
         }
-        Ok(Server::new(member, Running::Child(child)))
+        Ok(ServerProcess::new(member, Running::Child(child)))
     }
 
     /// Takes over a server that runs already.
-    pub(super) fn found(member: &Member, pid: Pid) -> Server {
-        Server::new(member, Running::Found(pid))
+    pub(super) fn found(member: &ServerSpec, pid: Pid) -> ServerProcess {
+        ServerProcess::new(member, Running::Found(pid))
     }
 
-    fn new(member: &Member, running: Running) -> Server {
-        Server { member: member.clone(), running, ended: None, told: false, started: Instant::now() }
+    fn new(member: &ServerSpec, running: Running) -> ServerProcess {
+        ServerProcess {
+            member: member.clone(),
+            running,
+            ended: None,
+            reported: false,
+            started: Instant::now(),
+        }
     }
 
     pub(super) fn pid(&self) -> u32 {
@@ -98,10 +108,10 @@ impl Server {
 
     /// How the server ended. Reports each end only once.
     pub(super) fn newly_ended(&mut self) -> Option<Ended> {
-        if self.told || !self.has_ended() {
+        if self.reported || !self.has_ended() {
             return None;
         }
-        self.told = true;
+        self.reported = true;
         self.ended
     }
 
@@ -109,7 +119,7 @@ impl Server {
         if self.ended.is_none() {
             self.ended = match &mut self.running {
                 Running::Child(child) => child.try_wait().ok().flatten().map(Some),
-                Running::Found(pid) => (!found::is_running(*pid)).then_some(None),
+                Running::Found(pid) => test_kill_process(*pid).is_err().then_some(None),
             };
         }
         self.ended.is_some()
@@ -119,7 +129,7 @@ impl Server {
     pub(super) fn ask_to_stop(&mut self) {
         match &mut self.running {
             Running::Child(child) => child.stdin = None,
-            Running::Found(pid) if self.ended.is_none() => found::end(*pid, false),
+            Running::Found(pid) if self.ended.is_none() => _ = kill_process(*pid, Signal::TERM),
             Running::Found(_) => {}
         }
     }
@@ -144,7 +154,7 @@ impl Server {
                 let _ = child.kill();
                 self.ended = Some(child.wait().ok());
             }
-            Running::Found(pid) => found::end(*pid, true),
+            Running::Found(pid) => _ = kill_process(*pid, Signal::KILL),
         }
     }
 
@@ -164,4 +174,24 @@ fn tail(path: &Path) -> io::Result<String> {
     // The first line is cut unless the file is short.
     let whole = if length > TAIL_BYTES { text.split_once('\n').map_or("", |(_, rest)| rest) } else { &text };
     Ok(whole.trim_end().to_owned())
+}
+
+/// The process that serves a member's folder on its port, if there is one. It may have been started in a shell.
+pub(super) fn find(member: &ServerSpec, password: Option<&str>) -> Option<Pid> {
+    let address = member.listen.cluster.to_string();
+    let mut client = Client::connect(&address, password, Duration::from_millis(FIND_MS)).ok()?;
+    let folder = client.call(&[b"CONFIG", b"GET", b"dir"]).ok()?;
+    let folder = folder.field(b"dir")?.as_bytes()?.to_vec();
+    // The same folder may have several paths.
+    let folder = std::fs::canonicalize(String::from_utf8(folder).ok()?).ok()?;
+    if folder != std::fs::canonicalize(&member.folder).ok()? {
+        return None;
+    }
+    let (Reply::Bulk(info) | Reply::Verbatim { text: info, .. }) = client.call(&[b"INFO", b"server"]).ok()?
+    else {
+        return None;
+    };
+    let info = String::from_utf8(info.to_vec()).ok()?;
+    let pid = info.lines().find_map(|line| line.strip_prefix("process_id:"))?;
+    Pid::from_raw(pid.trim().parse().ok()?)
 }

@@ -1,0 +1,107 @@
+//! What is known of a cluster and of new servers when a change is planned.
+
+use crate::{
+    client::{Client, connect},
+    error::{Error, ErrorKind, Result, err},
+    members::{Answers, Members},
+    view::{Capacity, Identified, Part, StatusView},
+};
+use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord};
+use std::collections::BTreeMap;
+
+/// The state of the cluster and of the new servers, from which a plan is made.
+#[derive(Clone, Debug)]
+pub(super) struct ClusterFacts {
+    /// The newest record.
+    pub(super) record: LayoutRecord,
+    /// Every member.
+    pub(super) members: BTreeMap<MemberNumber, MemberFacts>,
+    /// The lowest limit for copying, in bytes a second.
+    pub(super) pace: Option<u64>,
+    /// New servers, by their addresses in the request.
+    pub(super) new: Vec<(String, Identified)>,
+    /// The free disk space of new servers above their reserves, by their node ids, if they report it.
+    pub(super) new_free_bytes: BTreeMap<String, u64>,
+}
+
+/// What a member holds.
+#[derive(Clone, Debug, Default)]
+pub(super) struct MemberFacts {
+    /// It answers, or others say so.
+    pub(super) up: bool,
+    pub(super) keys: u64,
+    pub(super) bytes: u64,
+    /// Hints, if the member does not answer and others know their number.
+    pub(super) hints: Option<u64>,
+    /// Free disk space above its reserve; `None` if it is not known.
+    pub(super) free_bytes: Option<u64>,
+    /// Slots that it still fills after damage or the loss of its disk.
+    pub(super) slots_filling: u64,
+    pub(super) capacity: Option<Capacity>,
+    /// Its identity, if it answers.
+    pub(super) identity: Option<Identified>,
+    /// Who answers at its address, if that is another server.
+    pub(super) stranger: Option<Error>,
+}
+
+impl ClusterFacts {
+    /// Asks all members and the new servers.
+    pub(super) fn ask(members: &Members, new_servers: Vec<String>) -> Result<ClusterFacts> {
+        let views = members.each(Client::status);
+        let changes = members.each(Client::change_status);
+        let (mut new, mut new_free_bytes) = (Vec::new(), BTreeMap::new());
+        for server in new_servers {
+            let connected = connect(&server, members.password.as_deref()).and_then(Client::identified);
+            let (mut client, identified) = connected
+                .map_err(|error| err!(Unavailable, "the new server {server} does not answer: {error}"))?;
+            let free_bytes = client.change_status().ok().and_then(|view| view.room_bytes);
+            new_free_bytes.extend(free_bytes.map(|bytes| (identified.node.clone(), bytes)));
+            new.push((server, identified));
+        }
+        Ok(ClusterFacts {
+            record: members.record.clone(),
+            members: views.keys().map(|member| (*member, member_facts(*member, &views))).collect(),
+            pace: changes.values().flatten().filter_map(|view| view.pace_after_pause).min(),
+            new,
+            new_free_bytes,
+        })
+    }
+
+    /// Whether this is a member that is up.
+    pub(super) fn is_up(&self, member: MemberNumber) -> bool {
+        self.members.get(&member).is_some_and(|facts| facts.up)
+    }
+}
+
+fn member_facts(member: MemberNumber, views: &Answers<StatusView>) -> MemberFacts {
+    if let Some(Ok(view)) = views.get(&member) {
+        let of_engine = |name| view.metrics.total(Part::Engine, name);
+        let one = |name| view.metrics.each(Part::Engine, name).max();
+        return MemberFacts {
+            up: true,
+            keys: view.metrics.total(Part::Own, "live_keys"),
+            bytes: of_engine("table_bytes") + of_engine("active_bytes") + of_engine("frozen_bytes"),
+            hints: None,
+            free_bytes: one("disk_free_bytes")
+                .map(|free| free.saturating_sub(one("disk_reserve_bytes").unwrap_or(0))),
+            slots_filling: view.metrics.total(Part::Fill, "slots_filling")
+                + view.metrics.total(Part::Fill, "slots_salvaging"),
+            capacity: view.identity.capacity,
+            identity: Some(view.identity.clone()),
+            stranger: None,
+        };
+    }
+    // What the others have heard last.
+    let name = member.to_string();
+    let seen = views.values().flatten().filter_map(|view| view.member(&name));
+    let up = seen.clone().any(|seen| seen.state() == "live");
+    let gossip = seen.filter_map(|seen| seen.gossip.as_ref()).max_by_key(|gossip| gossip.heartbeat);
+    MemberFacts {
+        up,
+        keys: gossip.and_then(|gossip| gossip.live_keys).unwrap_or(0),
+        bytes: gossip.and_then(|gossip| gossip.kept_bytes).unwrap_or(0),
+        hints: gossip.and_then(|gossip| gossip.hints),
+        stranger: views[&member].as_ref().err().filter(|why| why.kind == ErrorKind::WrongServer).cloned(),
+        ..MemberFacts::default()
+    }
+}

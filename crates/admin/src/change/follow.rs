@@ -1,0 +1,93 @@
+//! Follows a change until it ends or stands still.
+
+use super::{obstacle::Obstacle, progress::ChangeProgress, propose::leads_to};
+use crate::{
+    error::{Error, bail},
+    members::Members,
+};
+use clockwise_core::{layout::LayoutSpec, layout_log::Stage};
+use std::{
+    collections::VecDeque,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+const POLL: Duration = Duration::from_millis(500);
+/// How long a change may stand still while a member does not answer.
+const STALL_WITH_SILENT: Duration = Duration::from_secs(60);
+/// How long it may stand still while all members answer: a disk may be full, or the machine very slow.
+const STALL: Duration = Duration::from_secs(600);
+/// Time over which the speed is measured.
+const MEASURED: Duration = Duration::from_secs(20);
+
+/// Waits until the change to `target` is complete, or any change if there is no target. Calls `on_progress` twice a second.
+pub fn follow<E: From<Error>>(
+    members: &mut Members,
+    target: Option<&LayoutSpec>,
+    mut on_progress: impl FnMut(&ChangeProgress) -> Result<(), E>,
+) -> Result<(), E> {
+    let mut speed = Speed::default();
+    let (mut last_step, mut last_state) = (Instant::now(), (0, 0, 0));
+    loop {
+        let views = members.refresh();
+        let mut progress = ChangeProgress::of(&members.record, &views);
+        speed.measure(&mut progress);
+        on_progress(&progress)?;
+        let is_stable = progress.stage == Stage::Stable;
+        if let Some(target) = target.filter(|target| !leads_to(&members.record, target)) {
+            let fate = if is_stable { "was given up" } else { "was replaced by another one" };
+            bail!(Conflict, "the change to {} members {fate}", target.members.len());
+        }
+        // Every member that answers must have the record, because the next command may go to any of them.
+        let all_know = views.values().flatten().all(|view| view.epoch >= progress.epoch);
+        if is_stable && (all_know || last_step.elapsed() > STALL_WITH_SILENT) {
+            return Ok(());
+        }
+        let state = (progress.epoch, progress.work_left(), progress.bytes().0);
+        if state != last_state || progress.pace == Some(0) {
+            (last_step, last_state) = (Instant::now(), state);
+        }
+        if let Some(why) = silent(&progress).filter(|_| last_step.elapsed() > STALL_WITH_SILENT) {
+            bail!(Unavailable, "the change stands still, and {why}");
+        }
+        if last_step.elapsed() > STALL {
+            let (minutes, members) = (STALL.as_secs() / 60, progress.waits_for());
+            let reasons: String = progress.reasons().iter().map(|why| format!("\n{why}")).collect();
+            bail!(
+                TimedOut,
+                "nothing has moved for {minutes} minutes{members}. `clockwise status` shows other trouble; `clockwise cluster \
+                 abort` gives the change up{reasons}"
+            );
+        }
+        sleep(POLL);
+    }
+}
+
+/// A member that does not answer, although it must copy or others may have to copy from it.
+fn silent(progress: &ChangeProgress) -> Option<String> {
+    let mut obstacles = progress.obstacles.iter();
+    obstacles.find(|(_, why)| matches!(why, Obstacle::Silent(_))).map(|(member, why)| why.sentence(*member))
+}
+
+/// Recent samples of the copying: time, epoch and slots copied.
+#[derive(Default)]
+struct Speed(VecDeque<(Instant, u64, u64)>);
+
+impl Speed {
+    /// Replaces the expected time by one from the measured speed, once there is one.
+    fn measure(&mut self, progress: &mut ChangeProgress) {
+        let (done, all) = progress.slots();
+        if self.0.back().is_some_and(|(_, epoch, last)| *epoch != progress.epoch || *last > done) {
+            self.0.clear();
+        }
+        self.0.push_back((Instant::now(), progress.epoch, done));
+        while self.0.front().is_some_and(|(at, ..)| at.elapsed() > MEASURED) {
+            self.0.pop_front();
+        }
+        let Some((began, _, first)) = self.0.front() else { return };
+        if done > *first && progress.left_ms.is_some() {
+            let took_ms = began.elapsed().as_millis() * u128::from(all - done) / u128::from(done - first);
+            progress.left_ms = Some(u64::try_from(took_ms).unwrap_or(u64::MAX));
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Asks one server for the members of its cluster, then each member for its status. An answer counts only if it comes
+//! from that member of that cluster.
+
+use crate::{
+    client::{Client, connect},
+    error::{Result, err},
+    view::{Identified, MemberView, Mismatch, StatusView},
+};
+use clockwise_core::{layout::Member, layout_log::LayoutRecord};
+use serde_json::Value;
+use std::time::Duration;
+
+/// The first server has this long to answer.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Each other member has this long.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The status of one server.
+#[derive(Clone)]
+pub struct StatusReply {
+    /// As it was sent, with the fields that this version does not know.
+    pub json: Value,
+    /// As this version reads it.
+    pub view: StatusView,
+}
+
+/// The status of all servers of a cluster.
+pub struct Survey {
+    /// The answer of the first server.
+    pub first: StatusReply,
+    /// Its record of the layout.
+    pub record: Option<LayoutRecord>,
+    /// The members, then the servers that a change is adding.
+    pub servers: Vec<Surveyed>,
+}
+
+/// One server of a survey.
+pub struct Surveyed {
+    /// As the first server sees it.
+    pub member: MemberView,
+    /// A change that is under way adds it.
+    pub joins: bool,
+    /// Its answer, or the reason why there is none.
+    pub answer: Result<StatusReply>,
+}
+
+/// Asks one server, or one of a list. Also returns its address.
+pub fn ask_first(server: &str, password: Option<&str>) -> Result<(String, StatusReply)> {
+    let client = connect(server, password)?.wait_up_to(FIRST_TIMEOUT)?;
+    Ok((client.address().to_owned(), read_status(client)?))
+}
+
+fn read_status(mut client: Client) -> Result<StatusReply> {
+    let json: Value = client.json(&[b"CW.STATUS"])?;
+    let view = serde_json::from_value(json.clone()).map_err(|error| err!(Unavailable, "{error}"))?;
+    Ok(StatusReply { json, view })
+}
+
+impl Survey {
+    /// Asks the servers that the first one names.
+    pub fn around(first: StatusReply, password: Option<&str>) -> Survey {
+        let view = &first.view;
+        let record = view.identity.decode_record();
+        let is_new = |member: &&Member| view.member(&member.number.to_string()).is_none();
+        let new = record.iter().flat_map(LayoutRecord::everyone).filter(is_new);
+        let members = view.members.iter().map(|member| (member.clone(), false));
+        let members = members.chain(new.map(|member| (joining(member, &view.identity), true)));
+        let servers = members.map(|(member, joins)| {
+            let answer =
+                if member.own { Ok(first.clone()) } else { ask(&member, joins, &view.identity, password) };
+            Surveyed { member, joins, answer }
+        });
+        Survey { servers: servers.collect(), record, first }
+    }
+
+    /// The servers that have answered, with their names.
+    pub fn views(&self) -> impl Iterator<Item = (&str, &StatusView)> {
+        let servers = self.servers.iter();
+        servers.filter_map(|server| Some((server.member.member.as_str(), &server.answer.as_ref().ok()?.view)))
+    }
+
+    /// Whether a change of the cluster is under way.
+    pub fn changes(&self) -> bool {
+        self.record.as_ref().is_some_and(|record| record.next().is_some())
+    }
+}
+
+/// A server that is being added, as the next layout names it.
+fn joining(member: &Member, first: &Identified) -> MemberView {
+    MemberView {
+        member: member.number.to_string(),
+        node: member.node.to_string(),
+        own: member.node.to_string() == first.node,
+        addresses: member.addresses.clone().into(),
+        dc: member.dc.clone(),
+        rack: member.rack.clone(),
+        weight: member.weight,
+        ..MemberView::default()
+    }
+}
+
+fn ask(member: &MemberView, joins: bool, first: &Identified, password: Option<&str>) -> Result<StatusReply> {
+    let (name, address) = (&member.member, &member.addresses.cluster);
+    let reply = read_status(Client::connect(address, password, MEMBER_TIMEOUT)?)?;
+    let view = &reply.view;
+    let who = match view.identity.mismatch(first.cluster.as_deref().unwrap_or_default(), &member.node) {
+        None => return Ok(reply),
+        Some(Mismatch::NoCluster { same_node: true }) if joins => return Ok(reply),
+        Some(Mismatch::NoCluster { .. }) => {
+            let advice = view.waits_for.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+            format!("not {name}, but a server that belongs to no cluster{advice}")
+        }
+        Some(Mismatch::OtherCluster(cluster)) => format!("a server of another cluster, {cluster}"),
+        Some(Mismatch::OtherNode) => format!("not {name}, but {}", view.name().unwrap_or("another server")),
+    };
+    Err(err!(WrongServer, "{address} is {who}"))
+}

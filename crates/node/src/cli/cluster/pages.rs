@@ -1,0 +1,172 @@
+//! The plan and the progress of a change, as people read them.
+
+use crate::out::columns;
+use clockwise_admin::{
+    amounts::{size, span},
+    change::{ChangePlan, ChangeProgress, Move},
+    replicas::shown,
+};
+use clockwise_core::layout_log::Stage;
+
+/// Characters of the bar, and of the one for narrow terminals.
+const BAR: u64 = 30;
+const SHORT_BAR: u64 = 10;
+
+/// The members, the moves and the warnings of a plan.
+pub(super) fn plan_page(plan: &ChangePlan) -> String {
+    let changed = |[before, after]: [String; 2]| {
+        if before == after { before } else { format!("{before} → {after}") }
+    };
+    let percent = |share: u32| format!("{}.{} %", share / 10, share % 10);
+    let mut text = format!(
+        "plan on epoch {}: {} copies of every key\n\n",
+        plan.target.spec.epoch.0,
+        changed([0, 1].map(|at| shown(plan.replicas[at], &plan.by_dc[at])))
+    );
+    // Where data centres have numbers, shares can be compared within each.
+    let with_dc = plan.by_dc.iter().any(|by_dc| !by_dc.is_empty());
+    let mut rows =
+        vec![["server", "", "cluster port", "weight", "slots held", "share"].map(str::to_owned).to_vec()];
+    rows.extend(plan.shares.iter().map(|share| {
+        vec![
+            share.member.to_string(),
+            share.part.to_owned(),
+            share.address.clone(),
+            changed(share.weight.map(|number| number.to_string())),
+            changed(share.slots.map(|number| number.to_string())),
+            changed(share.share.map(percent)),
+        ]
+    }));
+    if with_dc {
+        rows[0].insert(3, "dc".to_owned());
+        rows[1..].iter_mut().zip(&plan.shares).for_each(|(row, share)| row.insert(3, share.dc.clone()));
+    }
+    text.push_str(&columns(&rows));
+    if plan.moves.is_empty() {
+        text.push_str("\nno data moves\n");
+    } else {
+        let mut rows = vec![["from", "to", "slots", "keys", "data"].map(str::to_owned).to_vec()];
+        rows.extend(plan.moves.iter().map(|Move { from, to, slots, keys, bytes }| {
+            vec![from.to_string(), to.to_string(), slots.to_string(), keys.to_string(), size(*bytes)]
+        }));
+        let [slots, keys, bytes] = plan.total();
+        text.push_str(&format!("\n{}", columns(&rows)));
+        text.push_str(&format!(
+            "\ncopies {slots} slots with about {keys} keys and {}; expected time about {}\n",
+            size(bytes),
+            span(plan.takes_ms.max(1_000))
+        ));
+    }
+    text.extend(plan.warnings.iter().map(|warning| format!("\nWARNING: {warning}")));
+    text.trim_end().to_owned() + "\n"
+}
+
+/// The progress in one line of at most `width` characters. The amounts are left out first, so that the time and the reason stay.
+pub(super) fn progress_line(progress: &ChangeProgress, width: usize) -> String {
+    let forms = [(BAR, true, true), (SHORT_BAR, true, true), (SHORT_BAR, false, true)];
+    let mut lines = forms.into_iter().map(|(bar, slots, bytes)| form(progress, bar, slots, bytes));
+    let line = lines.find(|line| line.chars().count() <= width);
+    line.unwrap_or_else(|| form(progress, SHORT_BAR, false, false).chars().take(width).collect())
+}
+
+fn form(progress: &ChangeProgress, bar: u64, with_slots: bool, with_bytes: bool) -> String {
+    match progress.stage {
+        Stage::Stable => return format!("epoch {}: no change is under way", progress.epoch),
+        Stage::Joint => {
+            let behind: u64 = progress.members.iter().map(|part| part.left.slots_behind).sum();
+            let waits_for = progress.waits_for();
+            let left = if with_slots { format!(": {behind} slots are left") } else { String::new() };
+            return format!("copied; the new owners catch up{left}{waits_for}");
+        }
+        Stage::Copy => {}
+    }
+    let ((done, all), (copied, bytes)) = (progress.slots(), progress.bytes());
+    if all == 0 {
+        return format!("no data is copied{}", progress.waits_for());
+    }
+    let part = |of: u64| done * of / all;
+    let bar: String = (0..bar).map(|at| if at < part(bar) { '#' } else { '-' }).collect();
+    let time = match (progress.pace, progress.left_ms) {
+        (Some(0), _) => ", PAUSED".to_owned(),
+        (_, Some(left_ms)) if done < all => format!(", about {} left", span(left_ms.max(1_000))),
+        _ => String::new(),
+    };
+    let slots = if with_slots { format!(", {done} of {all} slots") } else { String::new() };
+    let data = if with_bytes && bytes > 0 {
+        format!(", {} of {}", size(copied), size(bytes))
+    } else {
+        String::new()
+    };
+    format!("[{bar}] {} %{slots}{data}{time}{}", part(100), progress.waits_for())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::fixtures::spec, *};
+    use clockwise_admin::{
+        change::{MemberProgress, Obstacle, Share, TargetLayout},
+        view::WorkView,
+    };
+    use clockwise_core::ids::MemberNumber;
+
+    #[test]
+    fn a_plan_shows_what_changes() {
+        let (member, address, dc) = (MemberNumber(4), "127.0.0.1:7008".to_owned(), "east".to_owned());
+        let plan = ChangePlan {
+            target: TargetLayout { spec: spec(), dead: Vec::new() },
+            moves: vec![Move { from: MemberNumber(1), to: member, slots: 9, keys: 90, bytes: 900 }],
+            shares: vec![Share {
+                member,
+                address,
+                part: "joins",
+                dc,
+                weight: [0, 1],
+                slots: [0, 9],
+                share: [0, 250],
+            }],
+            replicas: [3, 4],
+            by_dc: [[].into(), [("west".to_owned(), 2), ("east".to_owned(), 2)].into()],
+            takes_ms: 0,
+            warnings: Vec::new(),
+        };
+        let (page, copies) = (plan_page(&plan), "3 → 4 (east=2,west=2) copies of every key");
+        for text in ["s4", "joins", "127.0.0.1:7008", "0 → 1", "expected time", copies, " dc "] {
+            assert!(page.contains(text), "{text} is not in\n{page}");
+        }
+    }
+
+    #[test]
+    fn a_narrow_line_keeps_the_time_and_the_reason() {
+        let left = WorkView { slots_to_copy: 50, left_bytes: Some(3 << 20), ..WorkView::default() };
+        let part = |number| MemberProgress {
+            member: MemberNumber(number),
+            silent: None,
+            awaited: true,
+            leaves: false,
+            slots: 100,
+            left,
+        };
+        let progress = ChangeProgress {
+            epoch: 2,
+            stage: Stage::Copy,
+            members: (1..=3).map(part).collect(),
+            obstacles: [].into(),
+            pace: None,
+            left_ms: Some(5_000),
+            new_servers: [].into(),
+        };
+        let has = |progress: &ChangeProgress, width, text| {
+            let line = progress_line(progress, width);
+            assert!(line.len() <= width && line.contains(text), "{text} is not in {line}");
+        };
+        has(&progress, usize::MAX, "50 %, 150 of 300 slots");
+        has(&progress, 79, " left; waits for s1");
+        has(&ChangeProgress { pace: Some(0), ..progress.clone() }, usize::MAX, "PAUSED");
+        let obstacles = [(MemberNumber(3), Obstacle::Uninformed)].into();
+        has(
+            &ChangeProgress { obstacles, left_ms: None, ..progress },
+            79,
+            "50 %; waits for s3 (has not heard of this step)",
+        );
+    }
+}
