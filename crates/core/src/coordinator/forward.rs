@@ -7,9 +7,8 @@
 
 use super::{
     Coordinator,
-    change::{proposer, reaches_majority},
-    deadline_ms,
     operation::{ForwardOp, Operation, OperationKind, Origin},
+    paxos::{proposer, reaches_majority},
     read::take,
     remaining_ms,
     stand_in::healthy_stand_ins,
@@ -21,7 +20,7 @@ use crate::{
     limits::ANSWER_MS,
     message::{Body, OpId},
     replica::Context,
-    request::{Level, Op, Outcome, Rejected, Request},
+    request::{Level, Need, Op, Outcome, Rejected, Request},
     slot::Slot,
     task::Members,
 };
@@ -65,18 +64,10 @@ impl Coordinator {
         forward: ForwardOp,
         cx: &Context<'_>,
     ) -> OpId {
-        let request = &forward.request;
-        self.operations.insert(Operation {
-            origin,
-            key: request.key.clone(),
-            slot,
-            level: request.level,
-            required: cx.needed(slot, request.level.need),
-            epoch: cx.layout.epoch(),
-            began_ms: cx.now.mono_ms,
-            deadline_ms: deadline_ms(request.timeout_ms, cx.now.mono_ms),
-            kind: OperationKind::Forward(Box::new(forward)),
-        })
+        let (key, level, timeout_ms) =
+            (forward.request.key.clone(), forward.request.level, forward.request.timeout_ms);
+        let kind = OperationKind::Forward(Box::new(forward));
+        self.operations.insert(Operation::new(origin, (slot, key), level, timeout_ms, kind, cx))
     }
 
     /// Ends a forwarding without an outcome. Returns its request, with the time that is left.
@@ -101,7 +92,7 @@ impl Coordinator {
         }
         let next = match is_change {
             true => proposer(request, slot, &forward.refused, cx),
-            false => self.whom_to_ask(slot, request.level, &forward.refused, cx),
+            false => whom_to_ask(slot, request.level, &forward.refused, cx),
         };
         // The owners may not reach each other, although this server reaches them.
         let may_do_it = || {
@@ -118,36 +109,6 @@ impl Coordinator {
                 None => {}
             },
         }
-    }
-
-    pub(super) fn whom_to_ask(
-        &self,
-        slot: Slot,
-        level: Level,
-        refused: &Members,
-        cx: &Context<'_>,
-    ) -> Option<MemberNumber> {
-        let usable = |member: &MemberNumber| {
-            *member != cx.config.me
-                && !refused.contains(member)
-                && cx.may_coordinate(slot, level.need, *member)
-        };
-        let near = |owner: &MemberNumber| cx.is_near(*owner);
-        let all = || cx.layout.owners(slot).iter().copied().filter(usable);
-        // Near owners first.
-        let owners = || all().filter(near).chain(all().filter(|owner| !near(owner)));
-        let stand_in =
-            || healthy_stand_ins(slot, cx).find(|member| !level.is_owners_only() && usable(member));
-        // A member that leaves may be gone before it answers.
-        let stays =
-            |owner: &MemberNumber| cx.is_right(*owner) && !cx.record.leaves(*owner) && !cx.is_full(*owner);
-        owners()
-            .find(|owner| stays(owner) && !cx.is_slow(*owner))
-            .or_else(|| owners().find(stays))
-            .or_else(|| owners().find(|&owner| cx.is_right(owner)))
-            .or_else(|| owners().find(|&owner| cx.liveness.is_live(owner)))
-            .or_else(stand_in)
-            .or_else(|| owners().find(|&owner| cx.liveness.is_up(owner) && !cx.liveness.is_stopping(owner)))
     }
 
     pub(super) fn hand_over(&mut self, op: OpId, to: MemberNumber, cx: &mut Context<'_>) {
@@ -171,7 +132,7 @@ impl Coordinator {
     pub(super) fn hand_over_too(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
         let Some(operation) = self.operations.look(op) else { return false };
         let OperationKind::Forward(forward) = &operation.kind else { return false };
-        let next = self.whom_to_ask(operation.slot, operation.level, &forward.tried(), cx);
+        let next = whom_to_ask(operation.slot, operation.level, &forward.tried(), cx);
         let is_live_owner = |next: &MemberNumber| {
             cx.layout.owners(operation.slot).contains(next) && cx.liveness.is_live(*next)
         };
@@ -256,4 +217,47 @@ impl Coordinator {
         }
         self.hand_back(op, member, Again::Elsewhere, cx);
     }
+}
+
+/// The owner or stand-in that gets a read or plain write next.
+pub(super) fn whom_to_ask(
+    slot: Slot,
+    level: Level,
+    refused: &Members,
+    cx: &Context<'_>,
+) -> Option<MemberNumber> {
+    let usable = |member: &MemberNumber| {
+        *member != cx.config.me && !refused.contains(member) && cx.may_coordinate(slot, level.need, *member)
+    };
+    let near = |owner: &MemberNumber| cx.is_near(*owner);
+    let all = || cx.layout.owners(slot).iter().copied().filter(usable);
+    // Near owners first.
+    let owners = || all().filter(near).chain(all().filter(|owner| !near(owner)));
+    let stand_in = || healthy_stand_ins(slot, cx).find(|member| !level.is_owners_only() && usable(member));
+    // A member that leaves may be gone before it answers.
+    let stays =
+        |owner: &MemberNumber| cx.is_right(*owner) && !cx.record.leaves(*owner) && !cx.is_full(*owner);
+    owners()
+        .find(|owner| stays(owner) && !cx.is_slow(*owner))
+        .or_else(|| owners().find(stays))
+        .or_else(|| owners().find(|&owner| cx.is_right(owner)))
+        .or_else(|| owners().find(|&owner| cx.liveness.is_live(owner)))
+        .or_else(stand_in)
+        .or_else(|| owners().find(|&owner| cx.liveness.is_up(owner) && !cx.liveness.is_stopping(owner)))
+}
+
+/// Whether another owner may take a write at this level. One that comes from another owner is not forwarded again.
+pub(super) fn may_hand_on(origin: &Origin, slot: Slot, need: Need, cx: &Context<'_>) -> bool {
+    let owners = cx.layout.owners(slot);
+    let first_hand = match origin {
+        Origin::Client(_) => true,
+        Origin::Peer(from, ..) => !owners.contains(from),
+        Origin::Overtaken(_)
+        | Origin::Asking(_)
+        | Origin::Shared(_)
+        | Origin::Unclear(..)
+        | Origin::Nobody => false,
+    };
+    let takes = |&owner: &MemberNumber| cx.liveness.is_live(owner) && cx.may_coordinate(slot, need, owner);
+    first_hand && owners.iter().any(takes)
 }

@@ -7,21 +7,160 @@
 //!
 //! Nothing is kept between two pages.
 
-use super::operation::{ListOp, Operation, OperationKind, Origin};
-use super::{Coordinator, deadline_ms, list_compare, remaining_ms, stand_in::healthy_stand_ins};
+use super::{read::take, remaining_ms, stand_in::healthy_stand_ins};
 use crate::{
     ids::MemberNumber,
-    limits::LISTS,
+    limits::{LIST_KEYS, LIST_READS},
     lister::following,
     message::{Body, KeyList, OpId},
     point::Point,
     replica::Context,
-    request::{KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request, Ticket},
+    request::{KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request},
     slot::Slot,
     task::{Asker, ListQuestion, Members, Step},
 };
-use alloc::{boxed::Box, vec::Vec};
+use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
+use smallvec::SmallVec;
+
+/// A list of keys.
+#[derive(Debug)]
+pub(crate) struct ListOp {
+    request: ListRequest,
+    /// The slots that are looked at, in order.
+    slots: Vec<Slot>,
+    lists: Vec<(MemberNumber, KeyList)>,
+    /// Members that have not answered yet.
+    outstanding: Members,
+    /// Members that take long. Their answers still count, but nothing waits for them.
+    slow: Members,
+    /// Members that will not answer.
+    failed: Members,
+    /// The answer, while its last keys are being read.
+    page: KeyPage,
+    /// The keys that are being read.
+    unclear: Vec<Bytes>,
+    /// How many of them have no answer yet.
+    reading: usize,
+}
+
+/// What the coordinator must do next for a list.
+pub(super) enum ListStep {
+    Wait,
+    /// Reads the keys about which the owners do not agree.
+    Read(Vec<Request>),
+    Finish(Outcome),
+}
+
+impl ListOp {
+    /// A page for which no server was asked yet. `None`: no slot is left.
+    pub(super) fn new(mut request: ListRequest, cx: &Context<'_>) -> Option<ListOp> {
+        let slots = slots(&request, cx);
+        let (first, last) = (*slots.first()?, *slots.last()?);
+        request.ranges.retain(|range| range.0 <= last && range.1 >= first);
+        request.ranges.iter_mut().for_each(|range| range.1 = range.1.min(last));
+        let (outstanding, slow, failed) = Default::default();
+        let (lists, page, unclear, reading) = Default::default();
+        Some(ListOp { request, slots, lists, outstanding, slow, failed, page, unclear, reading })
+    }
+
+    fn question(&self, op: OpId) -> Body {
+        let ListRequest { from, ref ranges, wanted, .. } = self.request;
+        Body::List { op, from, wanted: u32::try_from(wanted).unwrap_or(u32::MAX), ranges: ranges.clone() }
+    }
+
+    /// The question for a member that has not answered and is not slow.
+    pub(super) fn question_for(&self, op: OpId, member: MemberNumber) -> Option<Body> {
+        self.outstanding.contains(&member).then(|| self.question(op))
+    }
+
+    pub(super) fn waits_for(&self, member: MemberNumber) -> bool {
+        self.outstanding.contains(&member) || self.slow.contains(&member)
+    }
+
+    /// Stops waiting for the members that have not answered. False if there are none.
+    pub(super) fn hedge(&mut self) -> bool {
+        let any = !self.outstanding.is_empty();
+        self.slow.append(&mut self.outstanding);
+        any
+    }
+
+    /// Forgets all answers, because the layout has changed.
+    pub(super) fn forget(&mut self) {
+        (self.outstanding, self.slow, self.failed) = Default::default();
+        (self.lists, self.unclear, self.page, self.reading) = Default::default();
+    }
+
+    /// Takes a member's list, or with `None` its failure. False if no answer of the member was expected.
+    pub(super) fn answered(&mut self, from: MemberNumber, list: Option<KeyList>) -> bool {
+        let is_expected = take(&mut self.outstanding, from) || take(&mut self.slow, from);
+        match list {
+            _ if !is_expected => {}
+            Some(list) => self.lists.push((from, list)),
+            None => self.failed.push(from),
+        }
+        is_expected
+    }
+
+    /// Asks the servers that must be asked, or compares the lists if enough have answered.
+    pub(super) fn advance(&mut self, op: OpId, deadline_ms: u64, cx: &mut Context<'_>) -> ListStep {
+        let ListRequest { from, ref ranges, wanted, level, .. } = self.request;
+        let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
+        if self.reading > 0 {
+            return ListStep::Wait;
+        }
+        match sources(self, level, cx) {
+            Sources::Lacking(members) => {
+                self.outstanding.extend(members.iter().copied());
+                if members.contains(&cx.config.me) {
+                    let asker = Asker { from: cx.config.me, op, until_ms: deadline_ms };
+                    cx.leave(Step::List(ListQuestion { asker, from, ranges: ranges.clone(), wanted }));
+                }
+                let others = members.into_iter().filter(|member| *member != cx.config.me).collect();
+                cx.send_all(others, Some(from.slot), left_ms, self.question(op));
+                ListStep::Wait
+            }
+            Sources::Asked => ListStep::Wait,
+            Sources::Known(gap) if gap.is_some() && gap == self.slots.first().copied() => {
+                let required = cx.needed(from.slot, level.need).min(255) as u8;
+                let alive = cx.live_owners(from.slot).min(usize::from(required) - 1) as u8;
+                ListStep::Finish(Outcome::Rejected(Rejected::NoQuorum { required, alive }))
+            }
+            Sources::Known(gap) => {
+                let Compared { keys, unclear, upto } = compare(self, level, gap, cx);
+                let behind = || self.slots.last().and_then(|slot| following(*slot)).map(Point::first);
+                self.page = KeyPage { keys, next: upto.or_else(behind) };
+                (self.lists, self.reading, self.unclear) = (Vec::new(), unclear.len(), unclear);
+                let read = |key: &Bytes| Request {
+                    key: key.clone(),
+                    op: Op::Get,
+                    level,
+                    timeout_ms: left_ms.into(),
+                };
+                match self.finished() {
+                    Some(outcome) => ListStep::Finish(outcome),
+                    None => ListStep::Read(self.unclear.iter().map(read).collect()),
+                }
+            }
+        }
+    }
+
+    /// Takes the read of a key about which the owners did not agree. Returns the outcome of the list once it is known.
+    pub(super) fn key_read(&mut self, number: u16, outcome: &Outcome, cx: &Context<'_>) -> Option<Outcome> {
+        match outcome {
+            Outcome::Read(read) if read.record.plain(cx.now.wall_ms).is_none() => {}
+            Outcome::Read(_) => self.page.keys.push(core::mem::take(&mut self.unclear[usize::from(number)])),
+            Outcome::Rejected(why) => return Some(Outcome::Rejected(*why)),
+            _ => return Some(Outcome::Rejected(Rejected::Overloaded)),
+        }
+        self.reading -= 1;
+        self.finished()
+    }
+
+    fn finished(&mut self) -> Option<Outcome> {
+        (self.reading == 0).then(|| Outcome::Listed(core::mem::take(&mut self.page)))
+    }
+}
 
 /// Who can tell the keys of the slots of a page.
 enum Sources {
@@ -31,174 +170,6 @@ enum Sources {
     Asked,
     /// Enough have answered, for the slots before this one; `None`: for all.
     Known(Option<Slot>),
-}
-
-impl ListOp {
-    /// The question for another server.
-    pub(super) fn question(&self, op: OpId) -> Body {
-        let ListRequest { from, ref ranges, wanted, .. } = self.request;
-        Body::List { op, from, wanted: u32::try_from(wanted).unwrap_or(u32::MAX), ranges: ranges.clone() }
-    }
-
-    /// Forgets all answers, because the layout has changed.
-    pub(super) fn forget(&mut self) {
-        let none = || Members::new();
-        (self.outstanding, self.slow, self.failed) = (none(), none(), none());
-        (self.lists, self.unclear, self.page, self.reading) = (Vec::new(), Vec::new(), KeyPage::default(), 0);
-    }
-}
-
-impl Coordinator {
-    /// Begins a page. The outcome is [`Outcome::Listed`].
-    pub(crate) fn begin_list(&mut self, ticket: Ticket, mut request: ListRequest, cx: &mut Context<'_>) {
-        if self.lists >= LISTS || !self.operations.has_room() {
-            return cx.out.replies.push((ticket, Outcome::Rejected(Rejected::Overloaded)));
-        }
-        let replicas = cx.layout.replicas();
-        let required = request.level.need.of(replicas);
-        if required > replicas {
-            let above = Rejected::AboveReplicas { required: required as u8, replicas: replicas as u8 };
-            return cx.out.replies.push((ticket, Outcome::Rejected(above)));
-        }
-        let slots = slots(&request, cx);
-        let (Some(first), Some(last)) = (slots.first(), slots.last()) else {
-            return cx.out.replies.push((ticket, Outcome::Listed(KeyPage::default())));
-        };
-        request.ranges.retain(|range| range.0 <= *last && range.1 >= *first);
-        request.ranges.iter_mut().for_each(|range| range.1 = range.1.min(*last));
-        self.lists += 1;
-        let op = self.operations.insert(Operation {
-            origin: Origin::Client(ticket),
-            key: Bytes::new(),
-            slot: request.from.slot,
-            level: request.level,
-            required,
-            epoch: cx.layout.epoch(),
-            began_ms: cx.now.mono_ms,
-            deadline_ms: deadline_ms(request.timeout_ms, cx.now.mono_ms),
-            kind: OperationKind::List(Box::new(ListOp {
-                request,
-                slots,
-                lists: Vec::new(),
-                outstanding: Members::new(),
-                slow: Members::new(),
-                failed: Members::new(),
-                page: KeyPage::default(),
-                unclear: Vec::new(),
-                reading: 0,
-            })),
-        });
-        self.list_on(op, cx);
-    }
-
-    fn listing(&mut self, op: OpId) -> Option<&mut ListOp> {
-        match &mut self.operations.get(op)?.kind {
-            OperationKind::List(list) => Some(list),
-            _ => None,
-        }
-    }
-
-    /// A member has answered.
-    pub(crate) fn listed(
-        &mut self,
-        op: OpId,
-        from: MemberNumber,
-        answer: Option<KeyList>,
-        cx: &mut Context<'_>,
-    ) {
-        let Some(answer) = answer else { return self.list_failed(op, from, cx) };
-        let Some(list) = self.listing(op) else { return };
-        if super::read::take(&mut list.outstanding, from) || super::read::take(&mut list.slow, from) {
-            list.lists.push((from, answer));
-            self.list_on(op, cx);
-        }
-    }
-
-    /// A member will not answer.
-    pub(crate) fn list_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
-        let Some(list) = self.listing(op) else { return };
-        if super::read::take(&mut list.outstanding, member) || super::read::take(&mut list.slow, member) {
-            list.failed.push(member);
-            self.list_on(op, cx);
-        }
-    }
-
-    /// Asks whoever must be asked, or completes the page if enough have answered.
-    pub(super) fn list_on(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.look(op) else { return };
-        let (level, deadline_ms) = (operation.level, operation.deadline_ms);
-        let OperationKind::List(list) = &operation.kind else { return };
-        if list.reading > 0 {
-            return;
-        }
-        match sources(list, level, cx) {
-            Sources::Lacking(members) => self.ask_for_list(op, members, deadline_ms, cx),
-            Sources::Asked => {}
-            Sources::Known(gap) if gap.is_some() && gap == list.slots.first().copied() => {
-                let slot = list.request.from.slot;
-                let required = cx.needed(slot, level.need).min(255) as u8;
-                let alive = cx.live_owners(slot).min(usize::from(required) - 1) as u8;
-                self.finish(op, Outcome::Rejected(Rejected::NoQuorum { required, alive }), cx);
-            }
-            Sources::Known(gap) => self.compare_lists(op, gap, cx),
-        }
-    }
-
-    fn ask_for_list(&mut self, op: OpId, members: Members, deadline_ms: u64, cx: &mut Context<'_>) {
-        let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
-        let Some(list) = self.listing(op) else { return };
-        list.outstanding.extend(members.iter().copied());
-        let (slot, question) = (list.request.from.slot, list.question(op));
-        let ListRequest { from, ref ranges, wanted, .. } = list.request;
-        if members.contains(&cx.config.me) {
-            let asker = Asker { from: cx.config.me, op, until_ms: deadline_ms };
-            cx.leave(Step::List(ListQuestion { asker, from, ranges: ranges.clone(), wanted }));
-        }
-        let others = members.into_iter().filter(|member| *member != cx.config.me).collect();
-        cx.send_all(others, Some(slot), left_ms, question);
-    }
-
-    /// Finds out which keys exist, and reads those about which the owners do not agree.
-    fn compare_lists(&mut self, op: OpId, gap: Option<Slot>, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let (level, deadline_ms) = (operation.level, operation.deadline_ms);
-        let OperationKind::List(list) = &mut operation.kind else { return };
-        let compared = list_compare::compare(list, level, gap, cx);
-        let behind = || list.slots.last().and_then(|slot| following(*slot)).map(Point::first);
-        list.page = KeyPage { keys: compared.keys, next: compared.upto.or_else(behind) };
-        list.lists = Vec::new();
-        list.reading = compared.unclear.len();
-        if compared.unclear.is_empty() {
-            let page = core::mem::take(&mut list.page);
-            return self.finish(op, Outcome::Listed(page), cx);
-        }
-        list.unclear.clone_from(&compared.unclear);
-        let timeout_ms = u64::from(remaining_ms(deadline_ms, cx.now.mono_ms));
-        for (number, key) in (0..).zip(compared.unclear) {
-            let request = Request { key, op: Op::Get, level, timeout_ms };
-            self.begin(Origin::Unclear(op, number), request, cx);
-        }
-    }
-
-    /// A key about which the owners did not agree was read.
-    pub(super) fn unclear_read(&mut self, op: OpId, number: u16, outcome: &Outcome, cx: &mut Context<'_>) {
-        let Some(list) = self.listing(op) else { return };
-        match outcome {
-            Outcome::Read(read) => {
-                if read.record.plain(cx.now.wall_ms).is_some() {
-                    let key = list.unclear.get_mut(usize::from(number)).map(core::mem::take);
-                    list.page.keys.extend(key);
-                }
-            }
-            Outcome::Rejected(why) => return self.finish(op, Outcome::Rejected(*why), cx),
-            _ => return self.finish(op, Outcome::Rejected(Rejected::Overloaded), cx),
-        }
-        list.reading -= 1;
-        if list.reading == 0 {
-            let page = core::mem::take(&mut list.page);
-            self.finish(op, Outcome::Listed(page), cx);
-        }
-    }
 }
 
 /// The next slots that were asked for: as many as have enough keys according to this server's own copies.
@@ -215,7 +186,7 @@ fn slots(request: &ListRequest, cx: &Context<'_>) -> Vec<Slot> {
 }
 
 /// Whether the answer of a member counts for a slot at this level.
-pub(super) fn counts(member: MemberNumber, slot: Slot, level: Level, cx: &Context<'_>) -> bool {
+fn counts(member: MemberNumber, slot: Slot, level: Level, cx: &Context<'_>) -> bool {
     let stands_in = || !level.is_owners_only() && cx.record.stand_ins(slot).contains(&member);
     cx.counted_owners(slot).contains(&member) || stands_in()
 }
@@ -287,4 +258,53 @@ fn sources(list: &ListOp, level: Level, cx: &Context<'_>) -> Sources {
         () if waits => Sources::Asked,
         () => Sources::Known(gap),
     }
+}
+
+/// The result of comparing the lists of several servers.
+struct Compared {
+    /// Keys of which enough owners have the same record.
+    keys: Vec<Bytes>,
+    /// Keys that must be read.
+    unclear: Vec<Bytes>,
+    /// The result is complete before this point. `None`: in all slots of the page.
+    upto: Option<Point>,
+}
+
+/// The servers that have listed a key, each with the digest of its record.
+type Holders = SmallVec<[(MemberNumber, u64); 3]>;
+
+/// Compares the lists in all slots before `gap`.
+fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> Compared {
+    let ends = list.lists.iter().filter_map(|(_, list)| list.upto);
+    let mut upto = ends.chain(gap.map(Point::first)).min();
+    let mut found: BTreeMap<(Point, &Bytes), Holders> = BTreeMap::new();
+    for (member, list) in &list.lists {
+        for (key, digest) in &list.keys {
+            let point = Point::of(&cx.layout.spec().digest_key, key);
+            let is_before = upto.is_none_or(|upto| point < upto);
+            if is_before && counts(*member, point.slot, level, cx) && !list.lacking.contains(&point.slot) {
+                found.entry((point, key)).or_default().push((*member, *digest));
+            }
+        }
+    }
+    let (mut keys, mut unclear) = (Vec::new(), Vec::new());
+    for ((point, key), holders) in found {
+        if keys.len() >= LIST_KEYS || unclear.len() >= LIST_READS {
+            upto = Some(point);
+            break;
+        }
+        match agree(point.slot, &holders, level, cx) {
+            true => keys.push(key.clone()),
+            false => unclear.push(key.clone()),
+        }
+    }
+    Compared { keys, unclear, upto }
+}
+
+/// Whether enough owners have the same record of a key.
+fn agree(slot: Slot, holders: &Holders, level: Level, cx: &Context<'_>) -> bool {
+    let needed = cx.needed(slot, level.need);
+    let alike =
+        |digest: u64| holders.iter().filter(move |(_, its)| *its == digest).map(|(member, _)| *member);
+    holders.iter().any(|(_, digest)| *digest != 0 && cx.tally(slot, level, alike(*digest)) >= needed)
 }

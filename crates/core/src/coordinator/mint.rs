@@ -30,9 +30,9 @@ impl Coordinator {
         current: Current,
         cx: &mut Context<'_>,
     ) {
-        if self.must_ask(op, cx) {
+        if let Some(operation) = self.operations.look(op).filter(|write| write.must_ask(cx)) {
             // A new layout was installed while the disk was asked. Its owners may know a higher mark.
-            let Some(queue) = self.operations.look(op).map(|operation| operation.queue()) else { return };
+            let queue = operation.queue();
             self.requeue(op, false, cx);
             return self.advance(&queue, cx);
         }

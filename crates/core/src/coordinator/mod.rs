@@ -7,59 +7,54 @@
 //!
 //! The coordinator does not use storage directly: this server's own replica is reached through [`crate::replica`].
 
-mod again;
-mod change;
-mod checks;
-mod count;
-mod early;
-mod explain;
+mod coalesce;
+mod deferred;
 mod fast;
 mod forward;
-mod hedge;
 mod list;
-mod list_compare;
-mod marks;
 mod mint;
 mod operation;
 mod order;
-mod pass;
+mod paxos;
+mod queries;
 mod queue;
-mod quorum;
 mod read;
+mod read_phase;
 mod read_repair;
+mod relay;
+mod repair_sampling;
+mod resend;
 mod second_round;
-mod shared;
-mod spare;
+mod speculative_read;
 mod stand_in;
-mod unpassed;
 mod write;
 
-pub(crate) use count::count_live;
 pub(crate) use fast::ClientRequest;
 pub(crate) use forward::Again;
 pub(crate) use operation::Origin;
+pub(crate) use queries::count_live;
 
 use crate::{
     bug::Bug,
     ids::MemberNumber,
     limits::{BUSY_OPERATIONS, CHANGE_BYTES, KEY_BYTES, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, VALUE_BYTES},
-    message::{Body, OpId},
+    message::OpId,
     replica::{Context, SlowCounts},
-    request::{Level, Op, Outcome, Rejected, Request},
+    request::{Op, Outcome, Rejected, Request},
     slot::Slot,
-    storage::SpaceUse,
-    task::Members,
     version::RetryToken,
 };
-use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
-use change::{Changes, needs_proposer};
-use early::{Early, may_mint_now};
-use marks::Asking;
+use alloc::vec::Vec;
+use coalesce::SharedReads;
+use deferred::{Early, may_mint_now};
+use forward::may_hand_on;
 use operation::{OperationKind, Operations};
-use order::Queues;
-use shared::SharedReads;
-use spare::Spared;
-use unpassed::Unpassed;
+use paxos::{Changes, needs_proposer};
+use queue::Queues;
+use read_phase::Asking;
+use relay::Unpassed;
+use speculative_read::Spared;
+use stand_in::{StandIns, coordinates_as_stand_in};
 
 /// All requests that a shard coordinates or has forwarded.
 #[derive(Debug)]
@@ -74,14 +69,12 @@ pub(crate) struct Coordinator {
     queues: Queues,
     unpassed: Unpassed,
     changes: Changes,
-    /// Stand-ins that had no room for the hints of an owner: (stand-in, owner), and until when that counts, in
-    /// monotonic milliseconds.
-    refusals: BTreeMap<(MemberNumber, MemberNumber), u64>,
+    stand_ins: StandIns,
     /// When slow operations were last looked for, in monotonic milliseconds.
     hedged_ms: u64,
     /// Requests that were also sent to another server, or moved to it, because the first one was slow.
     hedged: u64,
-    checks: checks::Checks,
+    checks: repair_sampling::Checks,
     /// Messages to send again at the next tick, because the receiver was not ready.
     again: Vec<(OpId, MemberNumber)>,
     /// Writes that some owner has found beaten and that wait for the other owners.
@@ -116,10 +109,10 @@ impl Coordinator {
             queues: Queues::default(),
             unpassed: Unpassed::default(),
             changes: Changes::default(),
-            refusals: BTreeMap::new(),
+            stand_ins: StandIns::default(),
             hedged_ms: 0,
             hedged: 0,
-            checks: checks::Checks::default(),
+            checks: repair_sampling::Checks::default(),
             again: Vec::new(),
             contested: Vec::new(),
             writes: 0,
@@ -139,13 +132,19 @@ impl Coordinator {
 
     /// Time passed: starts waiting requests that can be served now, and handles slow ones and deadlines.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
-        self.begin_early(cx);
-        self.ask_slow_spared(cx);
+        for waiting in self.early.take_all() {
+            match self.early.retry(&self.stand_ins, waiting, cx) {
+                Some((origin, Ok(request))) => self.begin_now(origin, request, cx),
+                Some((origin, Err(reason))) => origin.reply(Outcome::Rejected(reason), cx),
+                None => {}
+            }
+        }
+        self.spared.tick(&mut self.operations, &mut self.hedged, cx);
         self.hedge_forwarded(cx);
         self.hedge(cx);
-        self.tick_shared(cx);
-        self.tick_unpassed(cx);
-        self.changes_tick(cx);
+        self.shared.tick(cx);
+        self.unpassed.tick(cx);
+        self.proposer().changes_tick(cx);
         self.contested_tick(cx);
         for op in self.operations.expired(cx.now.mono_ms) {
             self.timed_out(op, cx);
@@ -158,7 +157,7 @@ impl Coordinator {
         for op in self.waiting_for(peer) {
             self.member_failed(op, peer, cx);
         }
-        self.passer_lost(peer, cx);
+        self.unpassed.relay_lost(peer, cx);
     }
 
     /// A peer stops, and may be back soon.
@@ -186,6 +185,11 @@ impl Coordinator {
         self.operations.len() > 0 || self.early.waits() || !self.unpassed.is_empty()
     }
 
+    /// Whether writes wait only for the confirmation of this process by other members.
+    pub(crate) fn wants_confirmation(&self) -> bool {
+        self.early.wants_confirmation()
+    }
+
     /// Reads of hot keys that were answered by another read, and requests that another server got because one was slow.
     pub(crate) fn saved_and_hedged(&self) -> (u64, u64) {
         (self.shared.saved(), self.hedged)
@@ -200,9 +204,10 @@ impl Coordinator {
         if let Err(reason) = self.admit(&origin, &request, cx) {
             return self.answer_origin(origin, Outcome::Rejected(reason), cx);
         }
-        match self.is_early(&origin, &request, cx) {
-            true => self.keep_early(origin, request, cx),
-            false => self.begin_now(origin, request, cx),
+        if !self.early.is_early(&self.stand_ins, &origin, &request, cx) {
+            self.begin_now(origin, request, cx);
+        } else if !self.early.push(origin, request, cx) {
+            origin.reply(Outcome::Rejected(Rejected::Overloaded), cx);
         }
     }
 
@@ -216,7 +221,7 @@ impl Coordinator {
             return self.begin_change(origin, slot, request, cx);
         }
         let is_write = request.op.is_write();
-        match self.place(&origin, slot, &request, cx) {
+        match place(&origin, slot, &request, cx) {
             Place::Nowhere => self.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx),
             Place::Elsewhere if is_write => self.enqueue(origin, slot, request, cx),
             Place::Elsewhere => self.forward(origin, slot, request, cx),
@@ -226,37 +231,6 @@ impl Coordinator {
             Place::Here if is_write => self.begin_write(origin, slot, request, cx),
             Place::Here if request.op == Op::Explain => self.begin_explain(origin, slot, request, cx),
             Place::Here => self.begin_read(origin, slot, request, cx),
-        }
-    }
-
-    /// Which server coordinates a request that needs no proposer.
-    fn place(&self, origin: &Origin, slot: Slot, request: &Request, cx: &Context<'_>) -> Place {
-        let need = request.level.need;
-        if request.op.is_write() && !may_mint_now(cx) && self.may_hand_on(origin, slot, need, cx) {
-            // Another owner may be able to create the write at once.
-            return Place::Elsewhere;
-        }
-        // Another owner coordinates while this server's copy is incomplete, or its clock is wrong or not yet compared.
-        let takes = |&owner: &MemberNumber| cx.is_right(owner) && cx.may_coordinate(slot, need, owner);
-        let steps_back = || {
-            cx.clocks.steps_back()
-                && request.op != Op::Explain
-                && matches!(origin, Origin::Client(_))
-                && cx.layout.owners(slot).iter().any(takes)
-        };
-        let owner = cx.owns(slot) && !cx.withholds(slot) && !steps_back();
-        // Evaluated only if needed: the table of stand-ins is rarely in the processor's cache.
-        let stands_in = || request.op != Op::Explain && self.coordinates_as_stand_in(request.level, slot, cx);
-        match origin {
-            _ if owner || stands_in() => Place::Here,
-            Origin::Client(_) | Origin::Unclear(..) => Place::Elsewhere,
-            // A forwarded request is not forwarded again. The layouts of the two servers differ, and the epochs will show
-            // that.
-            Origin::Peer(..)
-            | Origin::Overtaken(_)
-            | Origin::Asking(_)
-            | Origin::Shared(_)
-            | Origin::Nobody => Place::Nowhere,
         }
     }
 
@@ -289,46 +263,6 @@ impl Coordinator {
         }
     }
 
-    /// How many answers a level needs, or the reason why too few servers can answer now.
-    fn required(&self, level: Level, slot: Slot, writes: bool, cx: &Context<'_>) -> Result<usize, Rejected> {
-        let required = cx.needed(slot, level.need);
-        let live = cx.counted_owners(slot).iter().copied().filter(|&owner| cx.is_live(owner));
-        if required <= cx.tally(slot, level, live.clone().filter(|&owner| !writes || !cx.is_full(owner))) {
-            return Ok(required);
-        }
-        match self.candidates(level, slot, writes, cx) {
-            alive if alive >= required => Ok(required),
-            _ if required <= cx.tally(slot, level, live) => Err(Rejected::DiskFull),
-            alive => Err(Rejected::NoQuorum { required: required.min(255) as u8, alive: alive as u8 }),
-        }
-    }
-
-    /// The same for a write. A delete counts on owners whose disks are full, if their reserves have room.
-    fn required_to_write(
-        &self,
-        level: Level,
-        slot: Slot,
-        usage: SpaceUse,
-        cx: &Context<'_>,
-    ) -> Result<usize, Rejected> {
-        self.required(level, slot, true, cx).or_else(|reason| {
-            let takes = |owner: &MemberNumber| cx.is_live(*owner) && !cx.lacks_room(*owner, usage);
-            let owners = cx.counted_owners(slot).iter().copied().filter(takes);
-            let required = cx.needed(slot, level.need);
-            if cx.tally(slot, level, owners) >= required { Ok(required) } else { Err(reason) }
-        })
-    }
-
-    /// The owners to ask besides this server: the healthy ones, or all if those are too few.
-    fn others(&self, slot: Slot, needed: usize, cx: &Context<'_>) -> Members {
-        let owners = cx.counted_owners(slot);
-        let others = || owners.iter().copied().filter(|&owner| owner != cx.config.me);
-        let live: Members = others().filter(|&owner| cx.liveness.is_live(owner)).collect();
-        // While two layouts are valid, the healthy owners may be enough in one of them only.
-        let enough = live.len() >= needed && cx.record.joint_owners(slot).is_none();
-        if enough { live } else { others().collect() }
-    }
-
     /// Ends an operation.
     pub(crate) fn finish(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
         if matches!(outcome, Outcome::Unknown { .. }) {
@@ -345,7 +279,7 @@ impl Coordinator {
                     self.write_overtaken(follower, None, cx);
                 }
                 if write.decided.is_some() {
-                    self.ended_before_entering(&operation.key, &write.said, cx);
+                    self.proposer().ended_before_entering(&operation.key, &write.said, cx);
                 }
                 for (rider, _) in write.said.into_iter().filter(|(rider, _)| *rider != op) {
                     self.finish(rider, outcome.clone(), cx);
@@ -360,15 +294,15 @@ impl Coordinator {
     /// Sends an outcome to where the request came from.
     fn answer_origin(&mut self, origin: Origin, outcome: Outcome, cx: &mut Context<'_>) {
         match origin {
-            Origin::Client(ticket) => cx.out.replies.push((ticket, outcome)),
-            Origin::Nobody => {}
+            Origin::Client(_) | Origin::Peer(..) | Origin::Nobody => origin.reply(outcome, cx),
             Origin::Overtaken(op) => self.overtaker_read(op, &outcome, cx),
             Origin::Asking(op) => self.marks_known(op, &outcome, cx),
-            Origin::Shared(line) => self.shared_answered(line, &outcome, cx),
-            Origin::Unclear(op, key) => self.unclear_read(op, key, &outcome, cx),
-            Origin::Peer(member, op, slot) => {
-                cx.send(member, Some(slot), 0, Body::ForwardAck { op, outcome: Box::new(outcome) });
+            Origin::Shared(id) => {
+                if let Some(next) = self.shared.answer(id, &outcome, cx) {
+                    self.begin(origin, next, cx);
+                }
             }
+            Origin::Unclear(op, key) => self.unclear_read(op, key, &outcome, cx),
         }
     }
 
@@ -376,10 +310,9 @@ impl Coordinator {
     pub(crate) fn timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.get(op) else { return };
         let required = operation.required.min(255) as u8;
-        if self.is_asking(op) {
+        if self.asking.contains(&operation.key, op) {
             return self.write_rejected(op, Rejected::Overloaded, cx);
         }
-        let Some(operation) = self.operations.get(op) else { return };
         match &operation.kind {
             OperationKind::Write(write) if write.minted.is_none() => {
                 self.write_rejected(op, Rejected::Overloaded, cx)
@@ -399,7 +332,7 @@ impl Coordinator {
             OperationKind::Forward(_) => {
                 self.finish(op, Outcome::Rejected(Rejected::ReadTimeout { required, acked: 0 }), cx);
             }
-            OperationKind::Change(_) => self.change_timed_out(op, cx),
+            OperationKind::Change(_) => self.proposer().change_timed_out(op, cx),
             OperationKind::Explain(_) => self.finish_explain(op, cx),
             OperationKind::Count(_) | OperationKind::List(_) => {
                 self.finish(op, Outcome::Rejected(Rejected::ReadTimeout { required, acked: 0 }), cx);
@@ -409,16 +342,18 @@ impl Coordinator {
 
     /// A member will not answer this operation: its link went down or could not take the message.
     pub(crate) fn member_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return self.pass_failed(op, member, cx) };
+        let Some(operation) = self.operations.get(op) else {
+            return self.unpassed.send_failed(op, member, cx);
+        };
         match &operation.kind {
             OperationKind::Write(_) => self.write_failed(op, member, cx),
             OperationKind::Read(_) => self.read_failed(op, member, cx),
             OperationKind::Fast(_) => unreachable!("`get` expands it"),
             OperationKind::Forward(_) => self.forward_failed(op, member, cx),
-            OperationKind::Change(_) => self.round_answered(op, member, None, cx),
+            OperationKind::Change(_) => self.vote_lost(op, member, cx),
             OperationKind::Explain(_) => self.explained(op, member, None, Default::default(), cx),
             OperationKind::Count(_) => self.count_failed(op, member, cx),
-            OperationKind::List(_) => self.list_failed(op, member, cx),
+            OperationKind::List(_) => self.listed(op, member, None, cx),
         }
     }
 
@@ -445,4 +380,33 @@ fn deadline_ms(timeout_ms: u64, mono_ms: u64) -> u64 {
 /// How much time an operation has left, for a message.
 fn remaining_ms(deadline_ms: u64, mono_ms: u64) -> u32 {
     deadline_ms.saturating_sub(mono_ms).clamp(1, MAX_TIMEOUT_MS) as u32
+}
+
+/// Which server coordinates a request that needs no proposer.
+fn place(origin: &Origin, slot: Slot, request: &Request, cx: &Context<'_>) -> Place {
+    let need = request.level.need;
+    if request.op.is_write() && !may_mint_now(cx) && may_hand_on(origin, slot, need, cx) {
+        // Another owner may be able to create the write at once.
+        return Place::Elsewhere;
+    }
+    // Another owner coordinates while this server's copy is incomplete, or its clock is wrong or not yet compared.
+    let takes = |&owner: &MemberNumber| cx.is_right(owner) && cx.may_coordinate(slot, need, owner);
+    let steps_back = || {
+        cx.clocks.steps_back()
+            && request.op != Op::Explain
+            && matches!(origin, Origin::Client(_))
+            && cx.layout.owners(slot).iter().any(takes)
+    };
+    let owner = cx.owns(slot) && !cx.withholds(slot) && !steps_back();
+    // Evaluated only if needed: the table of stand-ins is rarely in the processor's cache.
+    let stands_in = || request.op != Op::Explain && coordinates_as_stand_in(request.level, slot, cx);
+    match origin {
+        _ if owner || stands_in() => Place::Here,
+        Origin::Client(_) | Origin::Unclear(..) => Place::Elsewhere,
+        // A forwarded request is not forwarded again. The layouts of the two servers differ, and the epochs will show
+        // that.
+        Origin::Peer(..) | Origin::Overtaken(_) | Origin::Asking(_) | Origin::Shared(_) | Origin::Nobody => {
+            Place::Nowhere
+        }
+    }
 }

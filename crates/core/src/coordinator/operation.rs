@@ -3,15 +3,20 @@
 //! Each has an id with a generation, so that a late answer never matches a later operation that uses the same entry.
 
 use super::{
-    change::{ChangeOp, Said},
+    deadline_ms,
     fast::FastOp,
+    list::ListOp,
+    paxos::{ChangeOp, Results},
+    queries::{CountOp, ExplainOp},
     queue::QueueId,
+    relay::Relays,
 };
 use crate::{
     ids::{Dot, Epoch, Lsn, MemberNumber},
     limits::{ALL_OPERATIONS, LAST_START_MS, OPERATIONS, SLOTS},
-    message::{KeyList, OpId, Stamp},
-    request::{Acks, Basis, Holding, KeyPage, Level, ListRequest, Rejected, Request, Ticket},
+    message::{Body, OpId, Stamp},
+    replica::Context,
+    request::{Acks, Basis, Level, Outcome, Rejected, Request, Ticket},
     slot::Slot,
     task::Members,
     version::{Payload, Record, Token, Write},
@@ -45,6 +50,20 @@ impl Origin {
     /// The server that has forwarded the request.
     pub(super) fn peer(&self) -> Option<MemberNumber> {
         if let Origin::Peer(member, ..) = self { Some(*member) } else { None }
+    }
+
+    /// Sends an outcome to a client, or to the server that has forwarded the request.
+    pub(super) fn reply(self, outcome: Outcome, cx: &mut Context<'_>) {
+        match self {
+            Origin::Client(ticket) => cx.out.replies.push((ticket, outcome)),
+            Origin::Peer(member, op, slot) => {
+                cx.send(member, Some(slot), 0, Body::ForwardAck { op, outcome: Box::new(outcome) });
+            }
+            Origin::Nobody => {}
+            Origin::Overtaken(_) | Origin::Asking(_) | Origin::Shared(_) | Origin::Unclear(..) => {
+                unreachable!("only reads have these origins, and they end in `answer_origin`")
+            }
+        }
     }
 }
 
@@ -80,6 +99,21 @@ pub(crate) enum OperationKind {
 }
 
 impl Operation {
+    /// An operation that begins now, with as many required answers as its level needs.
+    #[inline]
+    pub(super) fn new(
+        origin: Origin,
+        (slot, key): (Slot, Bytes),
+        level: Level,
+        timeout_ms: u64,
+        kind: OperationKind,
+        cx: &Context<'_>,
+    ) -> Operation {
+        let (required, epoch, began_ms) = (cx.needed(slot, level.need), cx.layout.epoch(), cx.now.mono_ms);
+        let deadline_ms = deadline_ms(timeout_ms, began_ms);
+        Operation { origin, key, slot, level, required, epoch, began_ms, deadline_ms, kind }
+    }
+
     /// Whether so little time is left that a write must not be sent anywhere: its outcome would likely be unknown.
     pub(super) fn is_late(&self, now_ms: u64) -> bool {
         now_ms + ((self.deadline_ms - self.began_ms) / 3).min(LAST_START_MS) > self.deadline_ms
@@ -97,8 +131,13 @@ impl Operation {
             OperationKind::Change(change) => change.waits_for(member),
             OperationKind::Explain(explain) => explain.outstanding.contains(&member),
             OperationKind::Count(count) => count.outstanding.contains(&member),
-            OperationKind::List(list) => list.outstanding.contains(&member) || list.slow.contains(&member),
+            OperationKind::List(list) => list.waits_for(member),
         }
+    }
+
+    /// The queue that has this operation if it is a write.
+    pub(super) fn queue(&self) -> QueueId {
+        (self.slot, self.key.clone(), self.origin.peer())
     }
 }
 
@@ -112,8 +151,7 @@ pub(crate) struct WriteOp {
     pub(crate) existed: bool,
     pub(crate) acks: Acks,
     pub(crate) outstanding: Members,
-    /// Owners that get the write from another owner in their data centre: (the other one, owner).
-    pub(crate) passed: SmallVec<[(MemberNumber, MemberNumber); 2]>,
+    pub(crate) passed: Relays,
     /// When the write was sent, in monotonic milliseconds.
     pub(crate) sent_ms: u64,
     /// For a plain write: what replicas know that beats it, or what a majority knew before it was created.
@@ -142,7 +180,7 @@ pub(crate) struct WriteOp {
     /// The write was decided, and is not in this server's record yet.
     pub(crate) decided: Option<Arc<Write>>,
     /// For a decided write: the changes in it, with their answers. The first one is this operation.
-    pub(crate) said: Vec<(OpId, Said)>,
+    pub(crate) said: Results,
 }
 
 impl WriteOp {
@@ -155,7 +193,7 @@ impl WriteOp {
             existed: false,
             acks: SmallVec::new(),
             outstanding: Members::new(),
-            passed: SmallVec::new(),
+            passed: Relays::default(),
             sent_ms: 0,
             learned: None,
             asked: None,
@@ -252,41 +290,6 @@ impl ForwardOp {
     pub(super) fn tried(&self) -> Members {
         self.to.iter().chain(&self.refused).copied().collect()
     }
-}
-
-/// An `explain`.
-#[derive(Debug)]
-pub(crate) struct ExplainOp {
-    pub(crate) holdings: Vec<Holding>,
-    pub(crate) outstanding: Members,
-}
-
-/// A count of keys.
-#[derive(Debug)]
-pub(crate) struct CountOp {
-    pub(crate) keys: u64,
-    pub(crate) outstanding: Members,
-}
-
-/// A list of keys.
-#[derive(Debug)]
-pub(crate) struct ListOp {
-    pub(crate) request: ListRequest,
-    /// The slots that are looked at, in order.
-    pub(crate) slots: Vec<Slot>,
-    pub(crate) lists: Vec<(MemberNumber, KeyList)>,
-    /// Members that have not answered yet.
-    pub(crate) outstanding: Members,
-    /// Members that take long. Their answers still count, but nothing waits for them.
-    pub(crate) slow: Members,
-    /// Members that will not answer.
-    pub(crate) failed: Members,
-    /// The answer, while its last keys are being read.
-    pub(crate) page: KeyPage,
-    /// The keys that are being read.
-    pub(crate) unclear: Vec<Bytes>,
-    /// How many of them have no answer yet.
-    pub(crate) reading: usize,
 }
 
 #[derive(Debug, Default)]

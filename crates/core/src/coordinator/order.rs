@@ -1,77 +1,33 @@
 //! Keeps the order of the writes of a key that come from this server's clients, or from one other server (rule R41).
 //!
-//! Writes that this server creates keep their order because lookups of one key do. Every other write is in a [`Queue`]: one
+//! Writes that this server creates keep their order because lookups of one key do. Every other write is in a queue: one
 //! that is forwarded, one that could not be created and starts again, and all that come behind these. A write is forwarded only
 //! when the earlier writes that this server has created have ended, and created here only when the forwarded ones have.
 
 use super::{
-    Again, Coordinator, Place,
+    Coordinator, Place,
+    forward::{may_hand_on, whom_to_ask},
     operation::{ForwardOp, Operation, OperationKind, Origin},
-    queue::{Queue, QueueId},
+    place,
+    queue::QueueId,
 };
 use crate::{
     bug::Bug,
     ids::MemberNumber,
     message::OpId,
     replica::Context,
-    request::{Need, Op, Outcome, Rejected, Request},
+    request::{Op, Outcome, Rejected, Request},
     slot::Slot,
     version::Payload,
 };
-use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
-use bytes::Bytes;
-
-/// The queues of a shard. Each write in them is an operation, which limits them.
-#[derive(Debug, Default)]
-pub(crate) struct Queues {
-    queues: BTreeMap<QueueId, Queue>,
-}
-
-impl Queues {
-    /// Whether earlier writes of this key from this origin are in a queue.
-    #[inline]
-    pub(super) fn has(&self, origin: &Origin, slot: Slot, key: &Bytes) -> bool {
-        !self.queues.is_empty() && self.queues.contains_key(&(slot, key.clone(), origin.peer()))
-    }
-
-    /// The server that had a write has not applied it. False: a later write has overtaken it.
-    pub(super) fn hand_back(&mut self, id: &QueueId, op: OpId, renamed: OpId, again: Again) -> bool {
-        let Some(queue) = self.queues.get_mut(id) else { return true };
-        queue.is_paused |= again == Again::Soon;
-        queue.hand_back(op, renamed)
-    }
-}
-
-impl Operation {
-    /// The queue that has this operation if it is a write.
-    pub(super) fn queue(&self) -> QueueId {
-        (self.slot, self.key.clone(), self.origin.peer())
-    }
-}
+use alloc::{boxed::Box, vec::Vec};
 
 impl Coordinator {
-    /// Whether another owner may take a write at this level. One that comes from another owner is not forwarded again.
-    pub(super) fn may_hand_on(&self, origin: &Origin, slot: Slot, need: Need, cx: &Context<'_>) -> bool {
-        let owners = cx.layout.owners(slot);
-        let first_hand = match origin {
-            Origin::Client(_) => true,
-            Origin::Peer(from, ..) => !owners.contains(from),
-            Origin::Overtaken(_)
-            | Origin::Asking(_)
-            | Origin::Shared(_)
-            | Origin::Unclear(..)
-            | Origin::Nobody => false,
-        };
-        let takes =
-            |&owner: &MemberNumber| cx.liveness.is_live(owner) && cx.may_coordinate(slot, need, owner);
-        first_hand && owners.iter().any(takes)
-    }
-
     /// Puts a write at the end of its queue.
     pub(super) fn enqueue(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
         let id = (slot, request.key.clone(), origin.peer());
         let op = self.insert_forward(origin, slot, ForwardOp::new(request, true), cx);
-        self.queues.queues.entry(id.clone()).or_default().push(op);
+        self.queues.entry(&id).push(op);
         self.advance(&id, cx);
     }
 
@@ -106,7 +62,7 @@ impl Coordinator {
             }
             operation.kind = OperationKind::Forward(Box::new(forward));
             let op = self.operations.insert(operation);
-            self.queues.queues.entry(id.clone()).or_default().push_front(op);
+            self.queues.entry(&id).push_front(op);
         }
         writes.len()
     }
@@ -116,7 +72,7 @@ impl Coordinator {
     pub(super) fn forward_parked(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.look(op) else { return };
         let (id, need) = (operation.queue(), operation.level.need);
-        if cx.parked_mints(id.0, &id.1).contains(&op) && self.may_hand_on(&operation.origin, id.0, need, cx) {
+        if cx.parked_mints(id.0, &id.1).contains(&op) && may_hand_on(&operation.origin, id.0, need, cx) {
             self.hedged += self.requeue(op, true, cx) as u64;
             self.advance(&id, cx);
         }
@@ -124,10 +80,7 @@ impl Coordinator {
 
     /// A write has left its queue with an outcome. Those behind it go on.
     pub(super) fn dequeue(&mut self, id: &QueueId, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
-        let Some(queue) = self.queues.queues.get_mut(id) else { return };
-        let overtaken = queue.remove(op, !matches!(outcome, Outcome::Rejected(_)));
-        overtaken.iter().for_each(|op| _ = queue.remove(*op, false));
-        for op in overtaken {
+        for op in self.queues.remove(id, op, !matches!(outcome, Outcome::Rejected(_))) {
             if let Some(operation) = self.operations.remove(op) {
                 self.answer_origin(operation.origin, Outcome::Rejected(Rejected::Overloaded), cx);
             }
@@ -137,9 +90,7 @@ impl Coordinator {
 
     /// Time passed, or the layout has changed: writes that wait may go on.
     pub(super) fn advance_all(&mut self, cx: &mut Context<'_>) {
-        self.queues.queues.values_mut().for_each(|queue| queue.is_paused = false);
-        let waiting = self.queues.queues.iter().filter(|(_, queue)| queue.next().is_some());
-        for id in waiting.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+        for id in self.queues.resume() {
             self.advance(&id, cx);
         }
     }
@@ -147,9 +98,9 @@ impl Coordinator {
     /// Starts the writes at the head of a queue, as far as their order allows.
     pub(super) fn advance(&mut self, id: &QueueId, cx: &mut Context<'_>) {
         // Nothing that follows uses the queue, except for writes that fail at once, which a step puts back.
-        let Some(mut queue) = self.queues.queues.remove(id) else { return };
+        let Some(mut queue) = self.queues.take(id) else { return };
         let is_ordered = !cx.config.bug.is(Bug::ForwardsOvertake);
-        while let Some(op) = queue.next().filter(|_| !queue.is_paused) {
+        while let Some(op) = queue.next() {
             let (to, bytes) = match self.place_of_queued(op, cx) {
                 None => break,
                 Some(Ok((Some(to), bytes))) => (to, bytes),
@@ -174,9 +125,7 @@ impl Coordinator {
             }
             self.hand_over(op, to, cx);
         }
-        if !queue.is_empty() {
-            self.queues.queues.insert(id.clone(), queue);
-        }
+        self.queues.put_back(id, queue);
     }
 
     /// Where the first write of a queue goes: to another server or, with `None`, to this one; and the bytes of its key and
@@ -189,15 +138,19 @@ impl Coordinator {
         let operation = self.operations.look(op).expect("a write leaves its queue when it ends");
         let OperationKind::Forward(forward) = &operation.kind else { unreachable!("only these are queued") };
         let (origin, slot, request) = (&operation.origin, operation.slot, &forward.request);
-        let awaited = self.early.is_expecting(cx.now).then(|| self.lacks(origin, request, cx)).flatten();
+        let awaited = self
+            .early
+            .is_expecting(cx.now)
+            .then(|| self.early.lacks(&self.stand_ins, origin, request, cx))
+            .flatten();
         if operation.is_late(cx.now.mono_ms) {
             return Some(Err(awaited.or(forward.reason).unwrap_or(Rejected::Overloaded)));
         }
         if awaited.is_some() {
             return None;
         }
-        let place = self.place(origin, slot, request, cx);
-        let other = || self.whom_to_ask(slot, request.level, &forward.refused, cx);
+        let place = place(origin, slot, request, cx);
+        let other = || whom_to_ask(slot, request.level, &forward.refused, cx);
         let to = match place {
             Place::Nowhere => return Some(Err(Rejected::NotReady)),
             Place::Here if !forward.refused.contains(&cx.config.me) => None,

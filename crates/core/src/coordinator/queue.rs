@@ -5,8 +5,12 @@
 //! until it has answered all. Then those that it has handed back go again, in order. One that a later write has overtaken
 //! meanwhile must be rejected.
 
+use super::{Again, operation::Origin};
 use crate::{ids::MemberNumber, limits::LARGE_MESSAGE_BYTES, message::OpId, slot::Slot};
-use alloc::{collections::VecDeque, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, VecDeque},
+    vec::Vec,
+};
 use bytes::Bytes;
 
 /// Names a queue: the slot, the key, and the server that has forwarded the writes. `None`: clients of this server.
@@ -35,11 +39,11 @@ pub(super) struct Queue {
     /// Later than those that were sent.
     waiting: VecDeque<OpId>,
     /// Nothing is sent before the next tick.
-    pub(super) is_paused: bool,
+    is_paused: bool,
 }
 
 impl Queue {
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.sent.is_empty() && self.waiting.is_empty()
     }
 
@@ -48,9 +52,9 @@ impl Queue {
         self.sent.is_empty()
     }
 
-    /// The write that goes next.
+    /// The write that goes next, unless the queue is paused.
     pub(super) fn next(&self) -> Option<OpId> {
-        self.waiting.front().copied()
+        self.waiting.front().copied().filter(|_| !self.is_paused)
     }
 
     /// Adds a write that has just come.
@@ -81,7 +85,7 @@ impl Queue {
     }
 
     /// The server has not applied a write, which has a new id from now on. False: the write is overtaken.
-    pub(super) fn hand_back(&mut self, op: OpId, renamed: OpId) -> bool {
+    fn hand_back(&mut self, op: OpId, renamed: OpId) -> bool {
         let Some(sent) = self.sent.iter_mut().find(|sent| sent.op == op) else { return true };
         sent.op = renamed;
         if sent.is_overtaken {
@@ -121,5 +125,57 @@ impl Queue {
             self.sent.drain(..).rev().for_each(|sent| self.waiting.push_front(sent.op));
             (self.back, self.large) = (0, 0);
         }
+    }
+}
+
+/// The queues of a shard. Each write in them is an operation, which limits their size.
+#[derive(Debug, Default)]
+pub(super) struct Queues {
+    queues: BTreeMap<QueueId, Queue>,
+}
+
+impl Queues {
+    /// Whether earlier writes of this key from this origin are queued.
+    #[inline]
+    pub(super) fn has(&self, origin: &Origin, slot: Slot, key: &Bytes) -> bool {
+        !self.queues.is_empty() && self.queues.contains_key(&(slot, key.clone(), origin.peer()))
+    }
+
+    /// A queue, which is created if it does not exist.
+    pub(super) fn entry(&mut self, id: &QueueId) -> &mut Queue {
+        self.queues.entry(id.clone()).or_default()
+    }
+
+    /// Removes a queue until [`Queues::put_back`].
+    pub(super) fn take(&mut self, id: &QueueId) -> Option<Queue> {
+        self.queues.remove(id)
+    }
+
+    /// Keeps a queue unless it is empty.
+    pub(super) fn put_back(&mut self, id: &QueueId, queue: Queue) {
+        if !queue.is_empty() {
+            self.queues.insert(id.clone(), queue);
+        }
+    }
+
+    /// The server that had a write has not applied it. False: a later write has overtaken it.
+    pub(super) fn hand_back(&mut self, id: &QueueId, op: OpId, renamed: OpId, again: Again) -> bool {
+        let Some(queue) = self.queues.get_mut(id) else { return true };
+        queue.is_paused |= again == Again::Soon;
+        queue.hand_back(op, renamed)
+    }
+
+    /// Removes a write that has ended. Also removes and returns the writes that it may have overtaken.
+    pub(super) fn remove(&mut self, id: &QueueId, op: OpId, may_be_applied: bool) -> Vec<OpId> {
+        let Some(queue) = self.queues.get_mut(id) else { return Vec::new() };
+        let overtaken = queue.remove(op, may_be_applied);
+        overtaken.iter().for_each(|op| _ = queue.remove(*op, false));
+        overtaken
+    }
+
+    /// Ends all pauses. Returns the queues in which writes wait.
+    pub(super) fn resume(&mut self) -> Vec<QueueId> {
+        self.queues.values_mut().for_each(|queue| queue.is_paused = false);
+        self.queues.iter().filter(|(_, queue)| queue.next().is_some()).map(|(id, _)| id.clone()).collect()
     }
 }

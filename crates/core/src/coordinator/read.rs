@@ -1,17 +1,19 @@
 //! Reads at the coordinator. It first reads this server's own replica, then asks the others with the digest of that
 //! record, until as many as required have answered. `read_repair` handles replicas that are behind.
 
+use super::coalesce::ReadPlace;
 use super::operation::{Answer, Operation, OperationKind, Origin, ReadOp};
-use super::shared::ReadPlace;
 use super::{Coordinator, deadline_ms, enough, remaining_ms, stand_in::healthy_stand_ins};
 use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::{Lsn, MemberNumber},
-    message::{Body, OpId, ReadVerdict},
-    replica::{Context, Purpose},
+    limits::READS_AGAIN,
+    message::{Body, Lines, OpId, ReadVerdict, RepairVerdict, StampedRecord},
+    replica::{Context, Current, Purpose},
     request::{Ack, Acks, Need, Outcome, ReadAnswer, Receipt, Rejected, Request},
     slot::Slot,
+    storage::SpaceUse,
     task::{HintTask, Members, Task, Waiter},
     tree,
     version::Record,
@@ -22,7 +24,7 @@ use core::iter;
 
 impl Coordinator {
     pub(crate) fn begin_read(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
-        let required = match self.required(request.level, slot, false, cx) {
+        let required = match self.stand_ins.required(request.level, slot, false, cx) {
             Ok(required) => required,
             Err(reason) => return self.answer_origin(origin, Outcome::Rejected(reason), cx),
         };
@@ -35,17 +37,15 @@ impl Coordinator {
                 ReadPlace::Waits => return,
             },
         };
-        let op = self.operations.insert(Operation {
+        let kind = OperationKind::Read(Box::default());
+        let op = self.operations.insert(Operation::new(
             origin,
-            key: request.key,
-            slot,
-            level: request.level,
-            required,
-            epoch: cx.layout.epoch(),
-            began_ms: cx.now.mono_ms,
-            deadline_ms,
-            kind: OperationKind::Read(Box::default()),
-        });
+            (slot, request.key),
+            request.level,
+            request.timeout_ms,
+            kind,
+            cx,
+        ));
         self.ask(op, cx);
     }
 
@@ -90,7 +90,7 @@ impl Coordinator {
     }
 
     /// The read of an operation, if it is one.
-    pub(super) fn reading(&mut self, op: OpId) -> Option<&mut ReadOp> {
+    fn reading(&mut self, op: OpId) -> Option<&mut ReadOp> {
         match &mut self.operations.get(op)?.kind {
             OperationKind::Read(read) => Some(read),
             _ => None,
@@ -160,7 +160,7 @@ impl Coordinator {
         let (key, level) = (operation.key.clone(), operation.level);
         let strict = level.strict;
         let needed = required - usize::from(digest.is_some()).min(required);
-        let mut others = self.others(slot, needed, cx);
+        let mut others = owners_to_ask(slot, needed, cx);
         if level.need == Need::LocalQuorum && cx.record.joint_owners(slot).is_none() {
             others.retain(|member| cx.may_coordinate(slot, level.need, *member));
         }
@@ -172,11 +172,11 @@ impl Coordinator {
             others.extend(stand_ins.take(missing));
         }
         others.retain(|member| cx.liveness.is_up(*member));
-        if self.reading(op).is_none_or(|read| read.asked) {
+        if !matches!(&operation.kind, OperationKind::Read(read) if !read.asked) {
             return;
         }
         let spared = match digest.is_some() && !strict {
-            true => self.spare(op, needed, &mut others, cx),
+            true => self.spared.spare((op, operation), needed, &mut others, &mut self.checks, cx),
             false => Members::new(),
         };
         let Some(read) = self.reading(op) else { return };
@@ -237,10 +237,10 @@ impl Coordinator {
             // This server's copy is damaged, so only the others can answer.
             self.ask_others(op, None, cx);
         }
+        let operation = self.operations.get(op).expect("asking more owners does not end a read");
         if owed {
-            self.ask_spared(op, cx);
+            operation.ask_spared(op, cx);
         }
-        let Some(operation) = self.operations.get(op) else { return };
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let OperationKind::Read(read) = &operation.kind else { return };
         let answered: Members = match read.joined {
@@ -321,13 +321,18 @@ impl Coordinator {
             self.answer_now(op, cx);
         }
         // Where two owners differ, the others may be behind too.
-        self.ask_spared(op, cx);
-        self.compare_all(op, cx);
+        // Answering may have ended the read.
+        if let Some(operation) = self.operations.get(op) {
+            operation.ask_spared(op, cx);
+        }
+        if let Some(mut repair) = self.operations.repair(op) {
+            repair.compare_all(cx);
+        }
         self.repaired(op, cx);
     }
 
     /// Answers once as many replicas as required are known to have the join.
-    pub(super) fn repaired(&mut self, op: OpId, cx: &mut Context<'_>) {
+    fn repaired(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.get(op) else { return };
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let Some(read) = self.reading(op) else { return };
@@ -356,7 +361,7 @@ impl Coordinator {
     }
 
     /// Ends a read whose client has its answer, if no replica is left to wait for or too many operations are in flight.
-    pub(super) fn linger(&mut self, op: OpId) {
+    fn linger(&mut self, op: OpId) {
         let crowded = self.operations.is_crowded();
         let Some(read) = self.reading(op) else { return };
         if read.answered && (read.outstanding.is_empty() || crowded) {
@@ -382,6 +387,93 @@ impl Coordinator {
         let have = if read.joined.is_none() { read.answers.len() } else { read.fresh.len() };
         self.finish(op, Outcome::Rejected(Rejected::ReadTimeout { required, acked: have as u8 }), cx);
     }
+
+    /// An answer after the required ones. It does not change the reply, unless a strict read still waits and finds a later
+    /// plain write: then the read starts again.
+    fn late_answer(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let read = self.reading(op).expect("the caller has just added the answer");
+        leave_out_collectable(read);
+        if read.answers.last().is_some_and(|answer| answer.stamp.is_none()) {
+            // From a stand-in: its hints reach the owners by hand-off, not by read repair.
+            return self.linger(op);
+        }
+        if read.last_is_newer() && self.read_again(op, cx) {
+            return;
+        }
+        self.operations.repair(op).expect("the read has not started again").compare_last(cx);
+        self.repaired(op, cx);
+    }
+
+    /// Repairs this server's own replica, whose record has been looked up.
+    pub(crate) fn repair_own(
+        &mut self,
+        op: Option<OpId>,
+        (slot, key): (Slot, &[u8]),
+        records: &[StampedRecord],
+        current: Current,
+        cx: &mut Context<'_>,
+    ) {
+        let result = cx.join_records(slot, key, records, current, SpaceUse::Data);
+        let Some(op) = op else { return };
+        let durable = cx.answers_are_durable();
+        match result {
+            Ok((lsn, newer)) => {
+                let verdict = if newer { RepairVerdict::Newer } else { RepairVerdict::Joined { durable } };
+                match cx.may_answer(lsn) {
+                    true => self.repair_answered(op, cx.config.me, verdict, cx),
+                    false => cx.wait(lsn, Waiter::OwnRepair(op, verdict)),
+                }
+            }
+            Err(verdict) => self.repair_answered(op, cx.config.me, verdict, cx),
+        }
+    }
+
+    /// Starts a strict read again that has not answered yet and learns of a plain write above what it has read. That
+    /// write wins by its time, although it may have completed before the write that was read had even begun. The next
+    /// read would return it, so this one must not return the other. False: the read does not start again.
+    fn read_again(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
+        let strict = self.operations.get(op).is_some_and(|operation| operation.level.strict);
+        let Some(read) = self.reading(op) else { return false };
+        if !strict || read.answered || read.again >= READS_AGAIN {
+            return false;
+        }
+        *read = ReadOp { again: read.again + 1, ..ReadOp::default() };
+        if let Some(op) = self.operations.rename(op) {
+            self.ask(op, cx);
+        }
+        true
+    }
+
+    /// An owner answered a repair.
+    pub(crate) fn repair_answered(
+        &mut self,
+        op: OpId,
+        from: MemberNumber,
+        verdict: RepairVerdict,
+        cx: &mut Context<'_>,
+    ) {
+        match verdict {
+            RepairVerdict::Newer
+                if !self.reading(op).is_some_and(|read| read.gave_latest(from))
+                    && self.read_again(op, cx) => {}
+            RepairVerdict::Joined { .. } | RepairVerdict::Newer => {
+                let Some(read) = self.reading(op) else { return };
+                if take(&mut read.repairing, from) {
+                    read.fresh.push(from);
+                    self.repaired(op, cx);
+                }
+            }
+            // Its write fence or GC watermark is above those under which the records were read.
+            RepairVerdict::Again { fence, watermark } => {
+                let Some(repair) = self.operations.repair(op) else { return };
+                repair.raise_lines(Lines { fence, watermark }, cx);
+                if !self.read_again(op, cx) {
+                    self.read_failed(op, from, cx);
+                }
+            }
+            RepairVerdict::Refused => self.read_failed(op, from, cx),
+        }
+    }
 }
 
 /// Removes a member from a list. Returns whether it was there.
@@ -394,7 +486,7 @@ pub(super) fn take(members: &mut Members, member: MemberNumber) -> bool {
 /// Treats a record as missing if any owner may have collected it, even if others still have it. A repair would bring
 /// back what is being collected, and the owner with the higher GC watermark would refuse a record that was read under a
 /// lower one.
-pub(super) fn leave_out_collectable(read: &mut ReadOp) {
+fn leave_out_collectable(read: &mut ReadOp) {
     let lines = read.answers.iter().filter_map(|answer| Some(answer.stamp?.watermark));
     let Some(collect) = lines.max().filter(|collect| *collect > Hlc::ZERO) else { return };
     let goes = |record: &Record| tree::collectable_from(record).is_some_and(|from| from <= collect);
@@ -429,4 +521,14 @@ fn receipt(operation: &Operation) -> Receipt {
         acks.extend(read.answers.iter().map(ack));
     }
     Receipt { epoch: operation.epoch, required: operation.required.min(255) as u8, acks }
+}
+
+/// The owners to ask besides this server: the healthy ones, or all if those are too few.
+fn owners_to_ask(slot: Slot, needed: usize, cx: &Context<'_>) -> Members {
+    let owners = cx.counted_owners(slot);
+    let others = || owners.iter().copied().filter(|&owner| owner != cx.config.me);
+    let live: Members = others().filter(|&owner| cx.liveness.is_live(owner)).collect();
+    // While two layouts are valid, the healthy owners may be enough in one of them only.
+    let enough = live.len() >= needed && cx.record.joint_owners(slot).is_none();
+    if enough { live } else { others().collect() }
 }

@@ -7,27 +7,40 @@
 //! too. The client does not wait for that.
 
 use super::operation::{Operation, OperationKind, WriteOp};
-use super::{Coordinator, remaining_ms};
+use super::remaining_ms;
 use crate::{
     bug::Bug,
     ids::MemberNumber,
     limits::REFUSAL_MS,
     message::{Body, OpId},
     replica::Context,
-    request::Level,
+    request::{Level, Rejected},
     slot::Slot,
+    storage::SpaceUse,
     task::Members,
     version::Write,
 };
-use alloc::sync::Arc;
+use alloc::{collections::BTreeMap, sync::Arc};
 use smallvec::{SmallVec, smallvec};
 
-impl Coordinator {
+/// What this server knows about the stand-ins of its slots.
+#[derive(Debug, Default)]
+pub(super) struct StandIns {
+    /// (stand-in, owner) for each stand-in that has refused a hint, and until when that counts, in monotonic milliseconds.
+    refusals: BTreeMap<(MemberNumber, MemberNumber), u64>,
+}
+
+impl StandIns {
+    /// Forgets old refusals.
+    pub(super) fn expire(&mut self, now_ms: u64) {
+        self.refusals.retain(|_, until_ms| *until_ms > now_ms);
+    }
+
     /// How many servers can answer at a level.
     pub(super) fn candidates(&self, level: Level, slot: Slot, writes: bool, cx: &Context<'_>) -> usize {
         let takes = |member: MemberNumber| cx.is_live(member) && !(writes && cx.is_full(member));
         let owners = cx.counted_owners(slot).iter().copied().filter(|&owner| takes(owner));
-        if self.owners_only(level, cx) {
+        if owners_only(level, cx) {
             return cx.tally(slot, level, owners);
         }
         let willing =
@@ -46,9 +59,7 @@ impl Coordinator {
 
     /// A stand-in has no room for hints. For [`REFUSAL_MS`], writes that would need it are rejected before anything is
     /// applied. After that it is tried again.
-    pub(super) fn note_refusal(&mut self, op: OpId, from: MemberNumber, cx: &Context<'_>) {
-        let Some(operation) = self.operations.look(op) else { return };
-        let slot = operation.slot;
+    pub(super) fn note_refusal(&mut self, slot: Slot, from: MemberNumber, cx: &Context<'_>) {
         if !cx.record.stand_ins(slot).contains(&from) {
             return;
         }
@@ -58,27 +69,54 @@ impl Coordinator {
         self.refusals.extend(pairs.into_iter().map(|owner| ((from, owner), until_ms)));
     }
 
-    /// Whether only owners count.
-    fn owners_only(&self, level: Level, cx: &Context<'_>) -> bool {
-        level.is_owners_only() && !cx.config.bug.is(Bug::StandInsCountAtStrictLevels)
+    /// How many answers a level needs, or the reason why too few servers can answer now.
+    pub(super) fn required(
+        &self,
+        level: Level,
+        slot: Slot,
+        writes: bool,
+        cx: &Context<'_>,
+    ) -> Result<usize, Rejected> {
+        let required = cx.needed(slot, level.need);
+        let live = cx.counted_owners(slot).iter().copied().filter(|&owner| cx.is_live(owner));
+        if required <= cx.tally(slot, level, live.clone().filter(|&owner| !writes || !cx.is_full(owner))) {
+            return Ok(required);
+        }
+        match self.candidates(level, slot, writes, cx) {
+            alive if alive >= required => Ok(required),
+            _ if required <= cx.tally(slot, level, live) => Err(Rejected::DiskFull),
+            alive => Err(Rejected::NoQuorum { required: required.min(255) as u8, alive: alive as u8 }),
+        }
     }
 
-    /// Whether this server coordinates as a stand-in: it is one, and no owner answers.
-    pub(super) fn coordinates_as_stand_in(&self, level: Level, slot: Slot, cx: &Context<'_>) -> bool {
-        !level.is_owners_only() && cx.stands_in(slot) && cx.live_owners(slot) == 0
+    /// The same for a write. A delete counts on owners whose disks are full, if their reserves have room.
+    pub(super) fn required_to_write(
+        &self,
+        level: Level,
+        slot: Slot,
+        usage: SpaceUse,
+        cx: &Context<'_>,
+    ) -> Result<usize, Rejected> {
+        self.required(level, slot, true, cx).or_else(|reason| {
+            let takes = |owner: &MemberNumber| cx.is_live(*owner) && !cx.lacks_room(*owner, usage);
+            let owners = cx.counted_owners(slot).iter().copied().filter(takes);
+            let required = cx.needed(slot, level.need);
+            if cx.tally(slot, level, owners) >= required { Ok(required) } else { Err(reason) }
+        })
     }
+}
 
+impl Operation {
     /// Asks stand-ins to keep a write for owners that miss it, if too few owners have it or are expected to take it.
     pub(super) fn reinforce(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.look(op) else { return };
-        let (slot, required, level) = (operation.slot, operation.required, operation.level);
-        let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
-        let OperationKind::Write(write) = &operation.kind else { return };
-        let owners_only = self.owners_only(level, cx);
-        let Some(minted) = write.minted.as_ref().filter(|_| !owners_only) else { return };
+        let (slot, required, level) = (self.slot, self.required, self.level);
+        let left_ms = remaining_ms(self.deadline_ms, cx.now.mono_ms);
+        let OperationKind::Write(write) = &mut self.kind else { unreachable!("only writes are reinforced") };
+
+        let Some(minted) = write.minted.as_ref().filter(|_| !owners_only(level, cx)) else { return };
         let owners = cx.counted_owners(slot);
         let (missing, expected): (Members, Members) =
-            owners.iter().copied().partition(|&owner| !self.counts_on(write, owner, cx));
+            owners.iter().copied().partition(|&owner| !counts_on(write, owner, cx));
         if cx.tally(slot, level, expected.iter().copied()) >= required {
             return;
         }
@@ -89,36 +127,43 @@ impl Coordinator {
         let held = |owner: &MemberNumber| write.hinted.iter().any(|(_, of)| of == owner);
         let unheld: Members = missing.into_iter().filter(|owner| !held(owner)).collect();
         for (stand_in, owner) in pairs(free, &unheld, cx) {
-            let Some(Operation { kind: OperationKind::Write(write), .. }) = self.operations.get(op) else {
-                return;
-            };
             write.hinted.push((stand_in, owner));
             write.outstanding.push(stand_in);
             let body = Body::Hint { op: Some(op), targets: smallvec![owner], write: body_write.clone() };
             cx.send(stand_in, Some(slot), left_ms, body);
         }
     }
+}
 
-    /// Whether an owner has the write, or is expected to take it soon.
-    fn counts_on(&self, write: &WriteOp, owner: MemberNumber, cx: &Context<'_>) -> bool {
-        let acked = write.acks.iter().any(|ack| ack.member == owner);
-        let waits = !write.hedged && write.outstanding.contains(&owner) && cx.is_live(owner);
-        acked || waits
-    }
-
-    /// A write is done: asks stand-ins to keep it for owners that are down and for which no stand-in keeps it yet. No
-    /// answer is awaited.
-    pub(super) fn hint_the_rest(&mut self, slot: Slot, write: &WriteOp, cx: &mut Context<'_>) {
-        let Some(minted) = &write.minted else { return };
-        let owners = cx.counted_owners(slot);
+impl WriteOp {
+    /// The write is done: asks stand-ins to keep it for owners that are down and have no hint yet. No answer is awaited.
+    pub(super) fn hint_the_rest(&self, slot: Slot, cx: &mut Context<'_>) {
+        let Some(minted) = &self.minted else { return };
         let lacks = |owner: &MemberNumber| {
             !cx.is_live(*owner)
-                && !write.acks.iter().any(|ack| ack.member == *owner)
-                && !write.hinted.iter().any(|(_, of)| of == owner)
+                && !self.acks.iter().any(|ack| ack.member == *owner)
+                && !self.hinted.iter().any(|(_, of)| of == owner)
         };
-        let down: Members = owners.iter().copied().filter(lacks).collect();
-        hint(slot, &minted.write, &down, |member| is_used(write, member), cx);
+        let down: Members = cx.counted_owners(slot).iter().copied().filter(lacks).collect();
+        hint(slot, &minted.write, &down, |member| is_used(self, member), cx);
     }
+}
+
+/// Whether only owners count.
+fn owners_only(level: Level, cx: &Context<'_>) -> bool {
+    level.is_owners_only() && !cx.config.bug.is(Bug::StandInsCountAtStrictLevels)
+}
+
+/// Whether this server coordinates as a stand-in: it is one, and no owner answers.
+pub(super) fn coordinates_as_stand_in(level: Level, slot: Slot, cx: &Context<'_>) -> bool {
+    !level.is_owners_only() && cx.stands_in(slot) && cx.live_owners(slot) == 0
+}
+
+/// Whether an owner has the write, or is expected to take it soon.
+fn counts_on(write: &WriteOp, owner: MemberNumber, cx: &Context<'_>) -> bool {
+    let acked = write.acks.iter().any(|ack| ack.member == owner);
+    let waits = !write.hedged && write.outstanding.contains(&owner) && cx.is_live(owner);
+    acked || waits
 }
 
 /// Asks stand-ins that are not used yet to keep a write for owners that are down. No answer is awaited.

@@ -2,18 +2,14 @@
 //! acknowledged. If a replica reports a later plain write, `second_round` decides what follows.
 
 use super::operation::{Minted, Operation, OperationKind, Origin, WriteOp};
-use super::{
-    Coordinator, deadline_ms, enough,
-    quorum::{acked, stands_for},
-    remaining_ms,
-};
+use super::{Coordinator, enough, relay::Relays, remaining_ms};
 use crate::{
     bug::Bug,
     ids::{Lsn, MemberNumber},
     message::{Body, OpId, WriteVerdict},
     outbox::Event,
     replica::Context,
-    request::{Ack, Basis, Op, Outcome, Receipt, Rejected, Reply, Request, WriteAnswer},
+    request::{Ack, Basis, Level, Need, Op, Outcome, Receipt, Rejected, Reply, Request, WriteAnswer},
     slot::Slot,
     storage::SpaceUse,
     task::{Members, Task, Waiter},
@@ -25,13 +21,12 @@ use bytes::Bytes;
 impl Coordinator {
     pub(crate) fn begin_write(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
         let usage = SpaceUse::of_write(!matches!(request.op, Op::Delete { .. }));
-        let required = match self.required_to_write(request.level, slot, usage, cx) {
-            Ok(required) => required,
-            Err(reason) => return self.answer_origin(origin, Outcome::Rejected(reason), cx),
-        };
+        if let Err(reason) = self.stand_ins.required_to_write(request.level, slot, usage, cx) {
+            return self.answer_origin(origin, Outcome::Rejected(reason), cx);
+        }
         let key = request.key.clone();
-        let op = self.insert_write(origin, slot, request, required, cx);
-        if self.must_ask(op, cx) {
+        let op = self.insert_write(origin, slot, request, cx);
+        if self.operations.look(op).is_some_and(|write| write.must_ask(cx)) {
             return self.ask_marks(op, cx);
         }
         self.prepare(op, slot, key, cx);
@@ -43,7 +38,6 @@ impl Coordinator {
         origin: Origin,
         slot: Slot,
         request: Request,
-        required: usize,
         cx: &Context<'_>,
     ) -> OpId {
         let (basis, payload) = match request.op {
@@ -55,17 +49,56 @@ impl Coordinator {
         };
         self.writes += 1;
         let write = WriteOp { arrival: self.writes, ..WriteOp::new(basis, payload) };
-        self.operations.insert(Operation {
+        let kind = OperationKind::Write(Box::new(write));
+        self.operations.insert(Operation::new(
             origin,
-            key: request.key,
-            slot,
-            level: request.level,
-            required,
-            epoch: cx.layout.epoch(),
-            began_ms: cx.now.mono_ms,
-            deadline_ms: deadline_ms(request.timeout_ms, cx.now.mono_ms),
-            kind: OperationKind::Write(Box::new(write)),
-        })
+            (slot, request.key),
+            request.level,
+            request.timeout_ms,
+            kind,
+            cx,
+        ))
+    }
+
+    /// Asks a majority for their marks.
+    fn ask_marks(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let operation = self.operations.get(op).expect("the write has just begun");
+        let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
+        // What a local quorum has written may be unknown to a majority of all owners.
+        let need = if operation.level.need.is_by_dc() { operation.level.need } else { Need::Quorum };
+        self.asking.push(&key, op);
+        let timeout_ms = u64::from(remaining_ms(deadline_ms, cx.now.mono_ms));
+        // A sloppy read is enough. It may return a mark that is not on disk yet and is lost in a power failure, but
+        // such a mark is only higher than necessary.
+        let level = Level { need, strict: false };
+        self.begin_read(Origin::Asking(op), slot, Request { key, op: Op::Get, level, timeout_ms }, cx);
+    }
+
+    /// The read for a majority's marks has ended.
+    pub(super) fn marks_known(&mut self, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let (slot, key) = (operation.slot, operation.key.clone());
+        let reason = match outcome {
+            Outcome::Read(answer) => {
+                let known = answer.record.token();
+                for op in self.asking.up_to(&key, op) {
+                    let Some(operation) = self.operations.get(op) else { continue };
+                    let OperationKind::Write(write) = &mut operation.kind else {
+                        unreachable!("only writes have a read phase")
+                    };
+                    (write.learned, write.asked) = (Some(known.clone()), Some(operation.epoch));
+                    self.prepare(op, slot, key.clone(), cx);
+                }
+                return;
+            }
+            // Not "no quorum": a client that retries at once would wait for just as long again.
+            Outcome::Rejected(Rejected::ReadTimeout { .. }) => Rejected::Overloaded,
+            Outcome::Rejected(reason) => *reason,
+            _ => Rejected::NotReady,
+        };
+        if self.asking.contains(&key, op) {
+            self.write_rejected(op, reason, cx);
+        }
     }
 
     /// Looks up what a write is created over: this server's record, or as a stand-in what it knows of the key.
@@ -127,10 +160,10 @@ impl Coordinator {
             own && expected >= operation.required && cx.record.next().is_none() && !level.need.is_by_dc();
         match overwrite {
             Some(overwrite) => cx.send_all(up, Some(slot), left_ms, overwrite),
-            None => write.passed = cx.send_write(up, slot, left_ms, op, sent),
+            None => write.passed = Relays::send(up, slot, left_ms, op, sent, cx),
         }
         if !owners_suffice {
-            self.reinforce(op, cx);
+            operation.reinforce(op, cx);
         }
         if !own {
             return self.write_stuck(op, cx);
@@ -167,7 +200,9 @@ impl Coordinator {
             WriteVerdict::TooOld => self.again.push((op, from)),
             WriteVerdict::Refused => self.write_failed(op, from, cx),
             WriteVerdict::NoRoom => {
-                self.note_refusal(op, from, cx);
+                if let Some(slot) = self.slot_of(op) {
+                    self.stand_ins.note_refusal(slot, from, cx);
+                }
                 self.write_failed(op, from, cx);
             }
         }
@@ -233,8 +268,8 @@ impl Coordinator {
             }
             self.write_followed(follower, cx);
         }
-        self.hint_the_rest(operation.slot, &write, cx);
-        self.keep_unpassed(op, operation.slot, &write, cx);
+        write.hint_the_rest(operation.slot, cx);
+        self.unpassed.keep(op, operation.slot, &write, cx);
         let Some(minted) = write.minted else { return };
         let receipt = Receipt {
             epoch: operation.epoch,
@@ -266,7 +301,7 @@ impl Coordinator {
             write.unwilling.push(member);
         }
         self.pass_no_more(op, member, cx);
-        self.reinforce(op, cx);
+        self.operations.get(op).expect("resending does not end a write").reinforce(op, cx);
         self.write_on(op, cx);
     }
 
@@ -296,4 +331,15 @@ fn learn(learned: &mut Option<Token>, token: Token) {
             known.hi = known.hi.max(token.hi);
         }
     }
+}
+
+/// The owners for which acknowledgements count: a stand-in counts as the owner for which it keeps the write.
+fn acked<'a>(write: &'a WriteOp, acks: &'a [Ack]) -> impl Iterator<Item = MemberNumber> + Clone + 'a {
+    acks.iter().map(|ack| stands_for(write, ack.member))
+}
+
+/// The owner for which a stand-in keeps a write. Any other member stands for itself.
+fn stands_for(write: &WriteOp, member: MemberNumber) -> MemberNumber {
+    let hinted = write.hinted.iter().find(|(stand_in, _)| *stand_in == member);
+    hinted.map_or(member, |(_, owner)| *owner)
 }

@@ -9,20 +9,20 @@
 //! | `context` | what each state machine gets: time, configuration, layout, clock, liveness, storage and outbox |
 //! | `record` | changing a record, together with the sums of its slot |
 //! | `lines` | slot lines, and which slots are not complete |
-//! | `take`, `join` | writes and records of other servers, under the rules R4 and R5 |
+//! | `join` | writes and records of other servers, under the rules R4 and R5 |
 //! | `fast`, `slow_reason` | the fast path, its guard, and why requests leave it |
 //! | `votes` | proposals that this owner has accepted and that are not in its records yet |
-//! | `decisions` | reads that wait until a proposal is decided |
+//! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
-//! | `waiting` | tasks that wait for the disk, and answers that wait for the commit log |
+//! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
 //! | `reader` | reading a slot page by page, past damage |
 //! | `places` | the slots of this shard, in scan order |
 //!
-//! The replica does not know quorums, nor the purpose of a task.
+//! The replica does not know the purpose of a task.
 
 mod context;
-mod dcs;
-mod decisions;
+mod quorum;
+
 mod fast;
 mod join;
 mod lines;
@@ -32,13 +32,13 @@ mod promises;
 mod reader;
 mod record;
 mod slow_reason;
-mod take;
+
 mod trees;
 mod votes;
 mod waiting;
 
 pub(crate) use context::{Context, Load, Server};
-pub(crate) use dcs::DcPart;
+
 pub(crate) use fast::{Purpose, Replacement};
 pub(crate) use lines::Partial;
 pub(crate) use observed::Fate;
@@ -50,12 +50,12 @@ pub(crate) use waiting::{Lookedup, refusal};
 
 use crate::{config::Durability, copies::Copies, hlc::Hlc};
 use alloc::vec::Vec;
-use decisions::Awaited;
+
 use lines::Partials;
 use observed::Observed;
 use trees::Trees;
 use votes::Votes;
-use waiting::{Parked, Waiting};
+use waiting::{Awaited, Parked, Waiting};
 
 /// The state of a shard's replica.
 #[derive(Debug)]

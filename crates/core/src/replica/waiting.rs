@@ -1,10 +1,10 @@
-//! What waits for the disk: tasks that need the record of a key, and answers that need the commit log.
+//! What waits: tasks for the record of a key, reads for a Paxos decision, and answers for the commit log.
 //!
 //! A task gets the record at once, or waits until the disk has returned it. Tasks for one key never overtake each
 //! other. An answer leaves only when the log position that it relies on is durable, as the durability setting defines
 //! it.
 
-use super::Context;
+use super::{Context, Replica};
 use crate::{
     bug::Bug,
     config::Durability,
@@ -37,6 +37,31 @@ pub(super) struct Parked {
 impl Parked {
     pub(super) fn len(&self) -> usize {
         self.tasks
+    }
+}
+
+/// A read that waits, and whether its level is strict.
+type Read = (Task, bool);
+
+/// Reads that wait for a Paxos decision (rule R36). A client may have its answer once a majority has accepted the proposal,
+/// and the write enters the records a moment later. Until then an acceptor must not answer reads from its record.
+#[derive(Debug, Default)]
+pub(super) struct Awaited {
+    reads: BTreeMap<(Slot, Bytes), Vec<Read>>,
+    count: usize,
+}
+
+impl Awaited {
+    /// Whether reads wait for a key.
+    pub(super) fn has(&self, at: &(Slot, Bytes)) -> bool {
+        self.reads.contains_key(at)
+    }
+}
+
+impl Replica {
+    /// Whether reads wait for decisions.
+    pub(crate) fn awaits_decisions(&self) -> bool {
+        self.awaited.count > 0
     }
 }
 
@@ -204,6 +229,69 @@ impl Context<'_> {
     /// Whether acknowledgements of this server promise that the data is synced.
     pub(crate) fn answers_are_durable(&self) -> bool {
         self.config.durability == Durability::Sync
+    }
+
+    /// Whether a read must wait because the key may have been decided without this server's record.
+    #[inline]
+    pub(crate) fn awaits_decision(&self, slot: Slot, key: &[u8], strict: bool) -> bool {
+        self.may_be_decided(slot, key, strict) && !self.config.bug.is(Bug::DecisionsNotAwaited)
+    }
+
+    /// Makes a read wait. Gives it back if too many wait already.
+    pub(crate) fn await_decision(
+        &mut self,
+        slot: Slot,
+        key: &Bytes,
+        task: Task,
+        strict: bool,
+    ) -> Result<(), Box<Task>> {
+        let awaited = &mut self.replica.awaited;
+        if awaited.count >= self.config.capacity.operations {
+            return Err(Box::new(task));
+        }
+        awaited.count += 1;
+        awaited.reads.entry((slot, key.clone())).or_default().push((task, strict));
+        Ok(())
+    }
+
+    /// The record of a key has what was decided: its reads go on.
+    pub(super) fn decision_known(&mut self, at: &(Slot, Bytes)) {
+        let reads = self.replica.awaited.reads.remove(at).unwrap_or_default();
+        self.replica.awaited.count -= reads.len();
+        for (task, _) in reads {
+            self.look_up(at.0, at.1.clone(), task);
+        }
+    }
+
+    /// Time passed: lets reads go on that need not wait any more.
+    pub(crate) fn reads_tick(&mut self) {
+        if self.replica.awaited.reads.is_empty() {
+            return;
+        }
+        let (all, now_ms) = (core::mem::take(&mut self.replica.awaited), self.now.mono_ms);
+        for (at, reads) in all.reads {
+            for (task, strict) in reads.into_iter().filter(|(task, _)| !task.is_late(now_ms)) {
+                match self.may_be_decided(at.0, &at.1, strict) {
+                    true => {
+                        self.replica.awaited.count += 1;
+                        self.replica.awaited.reads.entry(at.clone()).or_default().push((task, strict));
+                    }
+                    false => self.look_up(at.0, at.1.clone(), task),
+                }
+            }
+        }
+    }
+
+    /// The layout has changed: takes the reads of other servers out, which were sent under the old one.
+    fn drop_awaited(&mut self) -> Vec<(Slot, MemberNumber, Option<OpId>)> {
+        let mut refused = Vec::new();
+        for (&(slot, _), reads) in &mut self.replica.awaited.reads {
+            refused
+                .extend(reads.iter().filter_map(|(task, _)| task.asker()).map(|(from, op)| (slot, from, op)));
+            reads.retain(|(task, _)| task.asker().is_none());
+        }
+        self.replica.awaited.count -= refused.len();
+        refused
     }
 }
 

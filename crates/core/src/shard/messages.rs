@@ -176,7 +176,7 @@ impl Machines {
             Body::Write { op, write } => {
                 let Err(reason) = cx.try_fast_write(from, op, slot, &write) else { return };
                 cx.count_slow(reason);
-                self.coordinator.saw_proposal(&write);
+                self.coordinator.proposer().saw_proposal(&write);
                 self.task(slot, write.key.clone(), Task::TakeWrite(from, op, write), cx);
             }
             Body::SharedWrite { op, pass_to, write } => {
@@ -203,7 +203,7 @@ impl Machines {
                 cx.promise(Asker { from, op, until_ms }, slot, key, number, lines);
             }
             Body::Propose { op, watermark, repeats, current, write } => {
-                self.coordinator.saw_proposal(&write);
+                self.coordinator.proposer().saw_proposal(&write);
                 let (key, asker) = (write.key.clone(), Asker { from, op, until_ms });
                 let proposal = Box::new(Proposal { watermark, repeats, current, write });
                 self.task(slot, key, Task::Propose(asker, proposal), cx);

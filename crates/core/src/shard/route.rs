@@ -59,7 +59,7 @@ impl Machines {
                 Step::List(question) => self.lister.asked(question, cx),
                 Step::Listed(op, list) => self.coordinator.listed(op, cx.config.me, list, cx),
                 Step::Voted(op, number, vote) => self.coordinator.voted(op, cx.config.me, number, vote, cx),
-                Step::NextChange(key) => self.coordinator.next_change(&key, cx),
+                Step::NextChange(key) => self.coordinator.proposer().next_change(&key, cx),
                 Step::Settle(slot, key) => self.coordinator.settle(slot, key, cx),
                 Step::CaughtUp(slot, from, well) => self.catch_up.fetched(slot, from, well, cx),
             }
@@ -136,9 +136,10 @@ impl Machines {
                 cx.judge_proposal(asker, slot, *proposal, current);
             }
             Task::Propose(asker, proposal) => {
-                let is_wanted = self.coordinator.awaits_own_vote(asker.op, proposal.write.dot.counter);
+                let is_wanted =
+                    self.coordinator.proposer().awaits_own_vote(asker.op, proposal.write.dot.counter);
                 if is_wanted && cx.judge_proposal(asker, slot, *proposal, current) {
-                    self.coordinator.ask_other_voters(asker.op, true, cx);
+                    self.coordinator.proposer().ask_other_voters(asker.op, true, cx);
                 }
             }
             // Handled above.

@@ -13,11 +13,11 @@ pub(super) use operation::FastOp;
 
 use super::{
     Coordinator,
-    change::needs_proposer,
-    early::may_mint_now,
+    deferred::may_mint_now,
     mint::time_of_write,
     operation::{Minted, Origin},
-    spare::rank,
+    paxos::needs_proposer,
+    speculative_read::rank,
 };
 use crate::{
     ids::MemberNumber,
@@ -190,7 +190,7 @@ impl Coordinator {
             return Ok(());
         }
         self.slow_path.count(minted.as_ref().err().copied().or(others.err()).unwrap_or(SlowReason::Record));
-        let op = self.insert_write(Origin::Client(ticket), slot, request.clone(), required, cx);
+        let op = self.insert_write(Origin::Client(ticket), slot, request.clone(), cx);
         if let Ok((write, existed, Replacement { lsn, parts })) = minted {
             let body = parts.map(|(over, change, record)| Body::Overwrite {
                 op,

@@ -4,14 +4,13 @@
 //! is unknown only if some owner may hold one, and no later round has found out what became of it.
 
 use super::{
-    Accept, Base, ChangeOp, Stage,
+    Accept, Base, ChangeOp, IN_FLIGHT, Proposer, Stage,
     attempts::Attempt,
-    proposer::{self, reaches_majority},
+    roles::{self, reaches_majority},
 };
 use crate::{
     bug::Bug,
     coordinator::{
-        Coordinator,
         operation::{OperationKind, Origin},
         remaining_ms,
     },
@@ -33,11 +32,10 @@ impl ChangeOp {
     }
 }
 
-impl Coordinator {
+impl Proposer<'_> {
     /// Rejects a batch that has no effect so far and is not likely to be decided in time. Returns false if it has ended.
     pub(super) fn may_begin_round(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
-        let Some(operation) = self.operations.look(op) else { return false };
-        let OperationKind::Change(change) = &operation.kind else { return false };
+        let (operation, change) = self.look(op);
         // A rider may have less time than its leader: it has waited elsewhere.
         let riders = change.riders.iter().flatten().filter_map(|rider| self.operations.look(*rider));
         let is_late = riders.chain([operation]).any(|it| it.is_late(cx.now.mono_ms));
@@ -55,15 +53,13 @@ impl Coordinator {
 
     /// Rejects a batch that has no effect so far and finds no room for its proposal. Returns false if it has ended.
     pub(super) fn may_propose(&mut self, op: OpId, usage: SpaceUse, cx: &mut Context<'_>) -> bool {
-        let Some(operation) = self.operations.look(op) else { return false };
-        let OperationKind::Change(change) = &operation.kind else { return false };
+        let (operation, change) = self.look(op);
         // No client waits for a key that is only decided again, so a refusal does no harm.
         let settles = operation.origin == Origin::Nobody
             && change.riders.as_ref().is_none_or(Vec::is_empty)
             && usage == SpaceUse::CatchUp;
-        let may = settles
-            || change.is_in_doubt(cx)
-            || proposer::has_room(operation.slot, operation.level, usage, cx);
+        let may =
+            settles || change.is_in_doubt(cx) || roles::has_room(operation.slot, operation.level, usage, cx);
         if !may {
             self.end_batch(op, Outcome::Rejected(Rejected::DiskFull), cx);
         }
@@ -73,7 +69,7 @@ impl Coordinator {
     /// An owner has not agreed in the present round. `may_succeed`: those that have not answered yet would be enough. They
     /// may be frozen, so they are not awaited for long.
     pub(super) fn round_refused(&mut self, op: OpId, may_succeed: bool, cx: &mut Context<'_>) {
-        let Some(change) = self.change(op) else { return };
+        let change = self.operation(op).change();
         if !may_succeed {
             return self.round_failed(op, cx);
         }
@@ -87,7 +83,7 @@ impl Coordinator {
     }
 
     fn round_failed(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(slot) = self.slot_of(op) else { return };
+        let slot = self.operation(op).slot;
         let Some(accept) = self.abandon_round(op, cx) else { return self.back_off(op, cx) };
         let Accept { proposal, base, accepted, uncovered, needs_prepare, holders, .. } = *accept;
         if needs_prepare || uncovered.is_empty() || base.tries >= CHANGE_TRIES {
@@ -99,13 +95,13 @@ impl Coordinator {
         let reported = cx.tally(slot, Level::MAJORITY, reported.chain(&uncovered).copied());
         let is_current = base.is_current || reported >= cx.needed(slot, Level::MAJORITY.need);
         let base = Base { is_current, tries: base.tries + 1, ..base };
-        self.propose(op, proposal.write.dot.counter + 1, base, None, cx);
+        self.propose_again(op, proposal.write.dot.counter + 1, base, cx);
     }
 
     /// Gives up the present round, so that no late vote counts. Returns it if it was an accept.
     fn abandon_round(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<Box<Accept>> {
-        let slot = self.slot_of(op)?;
-        let change = self.change(op)?;
+        let operation = self.operation(op);
+        let (slot, change) = (operation.slot, operation.change());
         change.failures = change.failures.saturating_add(1);
         let Stage::Accept(mut accept) = core::mem::replace(&mut change.stage, Stage::Backoff) else {
             return None;
@@ -129,8 +125,8 @@ impl Coordinator {
     /// Begins the next round after a pause. The pause differs between servers and rounds, so that two proposers do not go on in
     /// step.
     pub(super) fn back_off(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let OperationKind::Change(change) = &mut operation.kind else { return };
+        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
+        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
         let gives_up =
             cx.config.bug.is(Bug::RefusalLeavesDoubt) || cx.config.bug.is(Bug::AllPromisesForgotten);
         if gives_up && change.riders.is_some() {
@@ -150,7 +146,7 @@ impl Coordinator {
     /// It cannot be told yet whether an earlier proposal of the batch has taken effect. The proposals that are missing for
     /// that may be on their way here.
     pub(super) fn verdict_unclear(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(change) = self.change(op) else { return };
+        let change = self.operation(op).change();
         change.failures = change.failures.saturating_add(1);
         if change.failures < UNCLEAR_TRIES { self.back_off(op, cx) } else { self.change_timed_out(op, cx) }
     }
@@ -182,8 +178,7 @@ impl Coordinator {
 
     /// The deadline of a change has passed, or it is given up.
     pub(in crate::coordinator) fn change_timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.look(op) else { return };
-        let OperationKind::Change(change) = &operation.kind else { return };
+        let (operation, change) = self.look(op);
         let is_in_doubt = match change.stage {
             // The batch may be decided already.
             Stage::Rides => {
@@ -206,49 +201,52 @@ impl Coordinator {
 
     /// Ends a change and those that ride with it. The next one of the key begins.
     fn end_batch(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
-        let Some(key) = self.operations.look(op).map(|operation| operation.key.clone()) else { return };
-        let riders = self.change(op).and_then(|change| change.riders.take());
+        let operation = self.operation(op);
+        let (key, riders) = (operation.key.clone(), operation.change().riders.take());
         for op in core::iter::once(op).chain(riders.into_iter().flatten()) {
-            self.leave_line(&key, op);
-            self.finish(op, outcome.clone(), cx);
+            self.changes.leave_line(&key, op);
+            // A rider may have ended at its own deadline.
+            if let Some(operation) = self.operations.remove(op) {
+                operation.origin.reply(outcome.clone(), cx);
+            }
         }
         // As a step: thousands of changes may wait, and each may be rejected at once.
         cx.leave(Step::NextChange(key));
     }
 
     /// A new layout is valid. Votes under the old one do not count (rule R24). A batch that may have taken effect stays here,
-    /// to find out. Every other change may have another proposer now.
-    pub(in crate::coordinator) fn change_again(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let OperationKind::Change(change) = &mut operation.kind else { return };
-        let is_led = change.riders.is_some();
-        if is_led || matches!(change.stage, Stage::Rides) {
-            operation.level = proposer::level(change.asked, operation.slot, cx);
-            operation.required = cx.needed(operation.slot, operation.level.need);
-            change.lines = Lines::default();
-            if is_led {
-                self.abandon_round(op, cx);
-                self.back_off(op, cx);
-            }
-            return;
-        }
-        self.begin_elsewhere(op, cx, Coordinator::begin);
-    }
-
-    /// Takes a change that was never proposed out of its line, and hands its request to `begin`.
-    pub(super) fn begin_elsewhere(
+    /// to find out. Any other request is returned, because it may have another proposer now.
+    pub(in crate::coordinator) fn layout_changed(
         &mut self,
         op: OpId,
         cx: &mut Context<'_>,
-        begin: impl FnOnce(&mut Coordinator, Origin, Request, &mut Context<'_>),
-    ) {
-        let Some(operation) = self.operations.remove(op) else { return };
-        let OperationKind::Change(change) = operation.kind else { return };
-        self.leave_line(&operation.key, op);
+    ) -> Option<(Origin, Request)> {
+        let operation = self.operation(op);
+        let (slot, change) = (operation.slot, operation.change());
+        let is_led = change.riders.is_some();
+        if !is_led && !matches!(change.stage, Stage::Rides) {
+            return Some(self.withdraw(op, cx));
+        }
+        change.lines = Lines::default();
+        operation.level = roles::level(change.asked, slot, cx);
+        operation.required = cx.needed(slot, operation.level.need);
+        if is_led {
+            self.abandon_round(op, cx);
+            self.back_off(op, cx);
+        }
+        None
+    }
+
+    /// Takes a request that was never proposed out of its queue, and returns it with the time that is left.
+    pub(super) fn withdraw(&mut self, op: OpId, cx: &mut Context<'_>) -> (Origin, Request) {
+        let operation = self.operations.remove(op).expect(IN_FLIGHT);
+        let OperationKind::Change(change) = operation.kind else { unreachable!("{IN_FLIGHT}") };
+        self.changes.leave_line(&operation.key, op);
         cx.leave(Step::NextChange(operation.key.clone()));
         let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
-        let request =
-            Request { key: operation.key, op: change.wanted.into_op(), level: change.asked, timeout_ms };
-        begin(self, operation.origin, request, cx);
+        (
+            operation.origin,
+            Request { key: operation.key, op: change.wanted.into_op(), level: change.asked, timeout_ms },
+        )
     }
 }

@@ -6,12 +6,11 @@
 //!
 //! This module only compares what it is told. Its verdict is final once a proposal over the same value is decided.
 
-use super::Said;
+use super::{Results, Said};
 use crate::{
     hlc::Hlc,
     ids::{Dot, MemberNumber},
     limits::ATTEMPT_LINKS,
-    message::OpId,
     task::Members,
     version::{DotSet, Mark, Record, Write},
 };
@@ -22,7 +21,7 @@ use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 pub(super) struct Attempt {
     pub(super) write: Arc<Write>,
     /// The answers to its changes, should it take effect.
-    pub(super) said: Vec<(OpId, Said)>,
+    pub(super) said: Results,
     /// The owners that have got it and have not refused it.
     pub(super) holders: Members,
 }

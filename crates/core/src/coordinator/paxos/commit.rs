@@ -1,7 +1,7 @@
 //! The third step of a change: a majority has accepted the proposal, so it is decided. It enters the records of the owners
 //! like any other write. The client is answered when as many have it as the level requires, or mostly at once (rule R36).
 
-use super::{Said, Stage};
+use super::{Results, Said};
 use crate::{
     coordinator::{
         Coordinator,
@@ -16,39 +16,19 @@ use crate::{
     request::{Ack, Basis, ChangeAnswer, Op, Outcome, Receipt, Reply, Request, WriteAnswer},
     slot::Slot,
     storage::{LoadError, Refusal},
-    task::Task,
     version::{Payload, Token, Write},
 };
-use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use alloc::sync::Arc;
 
 /// What [`Coordinator::changes_done`] needs to answer all changes in a decided write.
 struct Answers {
     origin: Origin,
-    said: Vec<(OpId, Said)>,
+    said: Results,
     answer: WriteAnswer,
     read: Request,
 }
 
 impl Coordinator {
-    /// The proposal of a change is decided.
-    pub(super) fn decided(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let (slot, key, epoch) = (operation.slot, operation.key.clone(), operation.epoch);
-        let OperationKind::Change(change) = &mut operation.kind else { return };
-        let Stage::Accept(accept) = core::mem::replace(&mut change.stage, Stage::Waits) else { return };
-        let existed = accept.base.record.plain(cx.now.wall_ms).is_some();
-        let payload = accept.proposal.write.payload.clone();
-        let first_acks = accept.accepted.iter().map(|&member| accepted(member, cx)).collect();
-        let write = WriteOp {
-            existed,
-            first_acks,
-            decided: Some(accept.proposal.write),
-            ..final_write(payload, epoch, accept.said)
-        };
-        operation.kind = OperationKind::Write(Box::new(write));
-        cx.look_up(slot, key, Task::Enter(op));
-    }
-
     /// This server's record was looked up: a decided write enters it.
     pub(crate) fn enter_decided(
         &mut self,
@@ -82,7 +62,7 @@ impl Coordinator {
         if let Some(Answers { origin, said, answer, read }) = early {
             self.changes_done(origin, said, &answer, &read, cx);
         }
-        self.next_change(&key, cx);
+        self.proposer().next_change(&key, cx);
     }
 
     /// The answer to the changes in a decided write, if they need not wait until the other owners have the write (rule
@@ -127,13 +107,13 @@ impl Coordinator {
     }
 
     /// Answers changes that have changed nothing. The next one of the key begins.
-    pub(super) fn answer_unchanged(&mut self, said: Vec<(OpId, Said)>, cx: &mut Context<'_>) {
+    pub(super) fn answer_unchanged(&mut self, said: Results, cx: &mut Context<'_>) {
         let Some(key) = said.first().and_then(|(op, _)| self.operations.look(*op)).map(|it| it.key.clone())
         else {
             return;
         };
         for (op, said) in said {
-            self.leave_line(&key, op);
+            self.changes.leave_line(&key, op);
             let Some(operation) = self.operations.remove(op) else { continue };
             let required = operation.required.min(255) as u8;
             let receipt = Receipt { epoch: operation.epoch, required, ..Default::default() };
@@ -143,14 +123,14 @@ impl Coordinator {
             let read = Request { key: operation.key, op: Op::Get, level: operation.level, timeout_ms };
             self.tell(operation.origin, said, answer, read, cx);
         }
-        self.next_change(&key, cx);
+        self.proposer().next_change(&key, cx);
     }
 
     /// The decided write of an operation. The changes in it make room for the next ones of the key.
     fn take_decided(&mut self, op: OpId) -> Option<Arc<Write>> {
         let OperationKind::Write(write) = &mut self.operations.get(op)?.kind else { return None };
         let (decided, said) = (write.decided.take()?, write.said.clone());
-        said.iter().for_each(|(change, _)| self.leave_line(&decided.key, *change));
+        said.iter().for_each(|(change, _)| self.changes.leave_line(&decided.key, *change));
         Some(decided)
     }
 
@@ -158,7 +138,7 @@ impl Coordinator {
     pub(in crate::coordinator) fn changes_done(
         &mut self,
         origin: Origin,
-        said: Vec<(OpId, Said)>,
+        said: Results,
         answer: &WriteAnswer,
         read: &Request,
         cx: &mut Context<'_>,
@@ -175,14 +155,7 @@ impl Coordinator {
     }
 
     /// Answers a change.
-    pub(super) fn tell(
-        &mut self,
-        origin: Origin,
-        said: Said,
-        answer: WriteAnswer,
-        read: Request,
-        cx: &mut Context<'_>,
-    ) {
+    fn tell(&mut self, origin: Origin, said: Said, answer: WriteAnswer, read: Request, cx: &mut Context<'_>) {
         let outcome = match said {
             Said::Text(said) => Outcome::Changed(ChangeAnswer { said, receipt: answer.receipt }),
             Said::Written(None) | Said::Done => Outcome::Written(answer),
@@ -198,11 +171,11 @@ impl Coordinator {
 }
 
 /// The acknowledgement of an owner that has accepted a proposal.
-fn accepted(member: MemberNumber, cx: &Context<'_>) -> Ack {
+pub(super) fn accepted(member: MemberNumber, cx: &Context<'_>) -> Ack {
     Ack { member, owner: true, durable: cx.answers_are_durable() }
 }
 
 /// A write whose place among the plain writes is final, with the answers to the changes in it.
-pub(super) fn final_write(payload: Payload, epoch: Epoch, said: Vec<(OpId, Said)>) -> WriteOp {
+pub(super) fn final_write(payload: Payload, epoch: Epoch, said: Results) -> WriteOp {
     WriteOp { asked: Some(epoch), said, ..WriteOp::new(Basis::Plain, payload) }
 }

@@ -83,6 +83,9 @@ pub(crate) enum Said {
     Unclear,
 }
 
+/// The requests of a batch with their results, in order.
+pub(crate) type Results = Vec<(OpId, Said)>;
+
 impl Said {
     /// The same answer, for a change that has taken effect by an earlier proposal than the decided one.
     pub(super) fn by(self, write: &Arc<Write>) -> Said {
@@ -104,7 +107,7 @@ impl From<Ended> for Said {
 #[derive(Debug)]
 pub(super) struct Applied {
     /// The answers to the changes.
-    pub(super) said: Vec<(OpId, Said)>,
+    pub(super) said: Results,
     /// The value after the last one; `None` if it stays.
     pub(super) payload: Option<Payload>,
     /// The names that clients have given to changes of the key.

@@ -22,30 +22,28 @@
 //! | `wanted` | what clients want to be done with a key, and what they are told |
 
 mod accept;
-mod alone;
 mod attempts;
-mod decided;
+mod commit;
+mod entry;
 mod hot;
 mod prepare;
-mod proposer;
+mod request;
 mod retry;
-mod wanted;
+mod roles;
 
-pub(super) use proposer::{needs_proposer, proposer, reaches_majority};
-pub(crate) use wanted::Said;
+pub(crate) use request::{Results, Said};
+pub(super) use roles::{needs_proposer, proposer, reaches_majority};
 
 use super::{
-    Coordinator, deadline_ms,
-    operation::{Operation, OperationKind, Origin},
+    deferred::Early,
+    operation::{Operation, OperationKind, Operations, Origin},
 };
 use crate::{
     bug::Bug,
-    config::Rmw,
     ids::{Lsn, MemberNumber},
-    limits::SETTLE_MS,
     message::{Lines, OpId, Vote},
     replica::Context,
-    request::{Basis, Level, Op, Outcome, Rejected, Request},
+    request::Level,
     slot::Slot,
     task::{Members, Proposal},
     version::{Record, Write},
@@ -59,7 +57,7 @@ use alloc::{
 use attempts::Attempts;
 use bytes::Bytes;
 use hot::Held;
-use wanted::Wanted;
+use request::Wanted;
 
 /// The changes of a shard, by key.
 #[derive(Debug, Default)]
@@ -150,7 +148,7 @@ struct Accept {
     proposal: Proposal,
     base: Base,
     /// The changes in it, in order, with their answers. The first one is that of this operation.
-    said: Vec<(OpId, Said)>,
+    said: Results,
     /// Whether the changes would take effect by this proposal. Otherwise it repeats what is there.
     applies: bool,
     outstanding: Members,
@@ -195,110 +193,103 @@ impl ChangeOp {
     }
 }
 
-impl Coordinator {
-    /// Begins a change, or lets the proposer of its key carry it out.
-    pub(super) fn begin_change(
-        &mut self,
-        origin: Origin,
-        slot: Slot,
-        request: Request,
-        cx: &mut Context<'_>,
-    ) {
-        let first_hand = matches!(origin, Origin::Client(_));
-        let takes_all = cx.config.bug.is(Bug::ChangedAnywhere) && cx.owns(slot);
-        if first_hand && !takes_all && proposer(&request, slot, &Members::new(), cx) != Some(cx.config.me) {
-            return self.forward(origin, slot, request, cx);
+impl Changes {
+    /// Removes a change from the line of its key.
+    fn leave_line(&mut self, key: &Bytes, op: OpId) {
+        let Some(line) = self.keys.get_mut(key) else { return };
+        if let Some(at) = line.iter().position(|other| *other == op) {
+            line.remove(at);
         }
-        if !cx.owns(slot) || cx.withholds(slot) {
-            return self.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx);
+        if line.is_empty() {
+            self.keys.remove(key);
         }
-        self.propose_here(origin, slot, request, cx);
     }
+}
 
-    /// Begins a change with this server as its proposer, which need not be an owner.
-    pub(super) fn propose_here(
+impl Operation {
+    /// The state of an operation that is known to be a read-modify-write.
+    fn change(&mut self) -> &mut ChangeOp {
+        let OperationKind::Change(change) = &mut self.kind else { unreachable!("{IN_FLIGHT}") };
+        change
+    }
+}
+
+/// Why the proposer may rely on finding an operation.
+const IN_FLIGHT: &str = "the caller has found the read-modify-write in flight";
+
+/// The Paxos proposer. It borrows only its own state, the operations, and whether missing peers are expected.
+pub(crate) struct Proposer<'a> {
+    changes: &'a mut Changes,
+    operations: &'a mut Operations,
+    early: &'a Early,
+}
+
+impl Proposer<'_> {
+    /// Queues a request behind the others of its key. `asked`: the level of the client.
+    fn begin(
         &mut self,
         origin: Origin,
-        slot: Slot,
-        request: Request,
+        (slot, key): (Slot, Bytes),
+        (wanted, asked): (Wanted, Level),
+        timeout_ms: u64,
         cx: &mut Context<'_>,
     ) {
-        if cx.config.rmw == Rmw::Available && !matches!(origin, Origin::Nobody) {
-            return self.begin_alone(origin, slot, request, cx);
-        }
-        let level = proposer::level(request.level, slot, cx);
-        let wanted = match request.op {
-            Op::Delete { basis: Basis::Plain } => {
-                Wanted::Delete { at: cx.clock.read(cx.now), strict: request.level.strict }
-            }
-            op => Wanted::of(op).expect("only changes have a proposer"),
-        };
-        // A delete may need no majority, which the record shows.
-        if !matches!(wanted, Wanted::Delete { strict: false, .. })
-            && let Err(reason) = reaches_majority(slot, level, cx)
-        {
-            return self.answer_origin(origin, Outcome::Rejected(reason), cx);
-        }
         self.changes.arrivals += 1;
-        let change = ChangeOp::new(wanted, request.level, self.changes.arrivals, Stage::Waits);
-        let op = self.operations.insert(Operation {
-            origin,
-            key: request.key.clone(),
-            slot,
-            level,
-            required: cx.needed(slot, level.need),
-            epoch: cx.layout.epoch(),
-            began_ms: cx.now.mono_ms,
-            deadline_ms: deadline_ms(request.timeout_ms, cx.now.mono_ms),
-            kind: OperationKind::Change(change),
-        });
-        let line = self.changes.keys.entry(request.key).or_default();
+        let kind = OperationKind::Change(ChangeOp::new(wanted, asked, self.changes.arrivals, Stage::Waits));
+        let level = roles::level(asked, slot, cx);
+        let op =
+            self.operations.insert(Operation::new(origin, (slot, key.clone()), level, timeout_ms, kind, cx));
+        let line = self.changes.keys.entry(key).or_default();
         line.push_back(op);
         if line.len() == 1 {
             self.start_change(op, cx);
         }
     }
 
-    /// Has a key decided again, because an accepted proposal has no proposer any more.
-    pub(crate) fn settle(&mut self, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
-        // With a full table of operations too: requests may wait for the proposal. Their number limits these.
-        if !self.changes.keys.contains_key(&key) && cx.owns(slot) && self.operations.has_spare_room() {
-            let op = Op::Rmw { change: Bytes::new() };
-            let request = Request { key, op, level: Level::MAJORITY, timeout_ms: SETTLE_MS };
-            self.begin_change(Origin::Nobody, slot, request, cx);
-        }
-    }
-
-    /// An owner has answered a proposer, or certainly has not got the question: that counts as [`Vote::Refused`].
-    pub(crate) fn voted(
+    /// An acceptor has answered the round with this number.
+    fn voted(
         &mut self,
         op: OpId,
         from: MemberNumber,
         number: u64,
         vote: Vote,
         cx: &mut Context<'_>,
-    ) {
-        let Some(change) = self.change(op) else { return };
+    ) -> Option<Results> {
+        let change = self.change(op)?;
         if change.round().is_some_and(|round| round.0 == number) {
-            self.round_answered(op, from, Some(vote), cx);
-        } else if vote != Vote::Accepted && !cx.config.bug.is(Bug::RefusalLeavesDoubt) {
+            return self.round_answered(op, from, Some(vote), cx);
+        }
+        if vote != Vote::Accepted && !cx.config.bug.is(Bug::RefusalLeavesDoubt) {
             change.attempts.refused(number, from);
         }
+        None
     }
 
-    /// `None`: the owner may have got the question of the present round, but no answer will come.
-    pub(super) fn round_answered(
+    /// `None`: the acceptor may have got the message of the present round, but no answer will come.
+    fn round_answered(
         &mut self,
         op: OpId,
         from: MemberNumber,
         vote: Option<Vote>,
         cx: &mut Context<'_>,
-    ) {
-        match self.change(op).filter(|change| change.waits_for(from)).map(|change| &change.stage) {
-            Some(Stage::Prepare(_)) => self.prepare_answered(op, from, vote.unwrap_or(Vote::Refused), cx),
-            Some(_) => self.accept_answered(op, from, vote, cx),
-            None => {}
+    ) -> Option<Results> {
+        if let Stage::Prepare(_) = self.change(op).filter(|change| change.waits_for(from))?.stage {
+            return self.prepare_answered(op, from, vote.unwrap_or(Vote::Refused), cx);
         }
+        self.accept_answered(op, from, vote, cx);
+        None
+    }
+
+    /// An operation that is known to be in flight.
+    fn operation(&mut self, op: OpId) -> &mut Operation {
+        self.operations.get_as_it_is(op).expect(IN_FLIGHT)
+    }
+
+    /// A read-modify-write that is known to be in flight.
+    fn look(&self, op: OpId) -> (&Operation, &ChangeOp) {
+        let operation = self.operations.look(op).expect(IN_FLIGHT);
+        let OperationKind::Change(change) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
+        (operation, change)
     }
 
     /// Another server has sent a write. If it is a proposal or decided, it may be computed from a proposal of this server.
@@ -329,20 +320,14 @@ impl Coordinator {
         }
     }
 
-    /// Removes a change from the line of its key.
-    fn leave_line(&mut self, key: &Bytes, op: OpId) {
-        let Some(line) = self.changes.keys.get_mut(key) else { return };
-        if let Some(at) = line.iter().position(|other| *other == op) {
-            line.remove(at);
-        }
-        if line.is_empty() {
-            self.changes.keys.remove(key);
-        }
-    }
-
     /// A decided write has ended before it entered this server's record: the next change of the key begins.
-    pub(super) fn ended_before_entering(&mut self, key: &Bytes, said: &[(OpId, Said)], cx: &mut Context<'_>) {
-        said.iter().for_each(|(change, _)| self.leave_line(key, *change));
+    pub(in crate::coordinator) fn ended_before_entering(
+        &mut self,
+        key: &Bytes,
+        said: &[(OpId, Said)],
+        cx: &mut Context<'_>,
+    ) {
+        said.iter().for_each(|(change, _)| self.changes.leave_line(key, *change));
         self.next_change(key, cx);
     }
 }

@@ -10,7 +10,6 @@
 //!
 //! Writes are never combined, because each creates a version of its own. Nor are reads that need only one answer.
 
-use super::Coordinator;
 use super::operation::Origin;
 use crate::{
     limits::{HOT_LINES, HOT_READS, OPERATIONS},
@@ -135,55 +134,35 @@ impl SharedReads {
         ReadPlace::First(Origin::Shared(id))
     }
 
-    /// A combined read has ended. Returns the reads that it served, and key, level and deadline of the next one, which
-    /// is the latest deadline of those that it serves.
-    fn ended(&mut self, id: u64) -> (Vec<WaitingRead>, Option<(Bytes, Level, u64)>) {
-        let Some(at) = self.lines.iter().position(|line| line.id == id) else { return (Vec::new(), None) };
+    /// A coalesced read has ended: answers the reads that it served. Returns the next one, which has the latest deadline
+    /// of the reads that it serves.
+    pub(super) fn answer(&mut self, id: u64, outcome: &Outcome, cx: &mut Context<'_>) -> Option<Request> {
+        let at = self.lines.iter().position(|line| line.id == id)?;
         let line = &mut self.lines[at];
-        let served = core::mem::replace(&mut line.served, core::mem::take(&mut line.waiting));
+        for waiter in core::mem::replace(&mut line.served, core::mem::take(&mut line.waiting)) {
+            waiter.origin.reply(outcome.clone(), cx);
+        }
         self.waiting -= line.served.len();
         let Some(deadline_ms) = line.served.iter().map(|waiter| waiter.deadline_ms).max() else {
             self.lines.swap_remove(at);
-            return (served, None);
+            return None;
         };
-        (served, Some((line.key.clone(), line.level, deadline_ms)))
+        let timeout_ms = deadline_ms.saturating_sub(cx.now.mono_ms).max(1);
+        Some(Request { key: line.key.clone(), op: Op::Get, level: line.level, timeout_ms })
     }
 
-    /// Removes and returns reads whose deadline has passed, with slot and level. Also starts counting reads from 0
-    /// again.
-    fn expired(&mut self, now_ms: u64) -> Vec<(Origin, Slot, Level)> {
+    /// Rejects reads whose deadline has passed, and counts reads from 0 again.
+    pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         self.heat.fill(0);
-        let mut expired = Vec::new();
+        let now_ms = cx.now.mono_ms;
+        let late = |waiter: &mut WaitingRead| waiter.deadline_ms <= now_ms;
         for line in &mut self.lines {
-            let (slot, level) = (line.slot, line.level);
-            let late = |waiter: &mut WaitingRead| waiter.deadline_ms <= now_ms;
             let before = line.waiting.len();
-            expired.extend(line.waiting.extract_if(.., late).map(|waiter| (waiter.origin, slot, level)));
+            let required = cx.needed(line.slot, line.level.need).min(255) as u8;
+            for waiter in line.waiting.extract_if(.., late).chain(line.served.extract_if(.., late)) {
+                waiter.origin.reply(Outcome::Rejected(Rejected::ReadTimeout { required, acked: 0 }), cx);
+            }
             self.waiting -= before - line.waiting.len();
-            expired.extend(line.served.extract_if(.., late).map(|waiter| (waiter.origin, slot, level)));
-        }
-        expired
-    }
-}
-
-impl Coordinator {
-    /// A combined read has ended: answers the reads that it served, and starts the next one.
-    pub(super) fn shared_answered(&mut self, id: u64, outcome: &Outcome, cx: &mut Context<'_>) {
-        let (served, next) = self.shared.ended(id);
-        for waiter in served {
-            self.answer_origin(waiter.origin, outcome.clone(), cx);
-        }
-        if let Some((key, level, deadline_ms)) = next {
-            let timeout_ms = deadline_ms.saturating_sub(cx.now.mono_ms).max(1);
-            self.begin(Origin::Shared(id), Request { key, op: Op::Get, level, timeout_ms }, cx);
-        }
-    }
-
-    /// Time passed: rejects reads whose deadline has passed.
-    pub(crate) fn tick_shared(&mut self, cx: &mut Context<'_>) {
-        for (origin, slot, level) in self.shared.expired(cx.now.mono_ms) {
-            let required = cx.needed(slot, level.need).min(255) as u8;
-            self.answer_origin(origin, Outcome::Rejected(Rejected::ReadTimeout { required, acked: 0 }), cx);
         }
     }
 }

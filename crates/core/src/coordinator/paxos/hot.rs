@@ -6,24 +6,20 @@
 //!
 //! *Deletes*: at a sloppy level, a value that no change has made is deleted by a plain write (rule R38).
 
-use super::{Base, Stage, proposer::candidates, wanted::Wanted};
+use super::{Base, IN_FLIGHT, Proposer, Stage, request::Wanted};
 use crate::{
     bug::Bug,
-    coordinator::{
-        Coordinator,
-        operation::{OperationKind, Origin, WriteOp},
-    },
+    coordinator::operation::OperationKind,
     ids::{Actor, Dot},
     limits::{CHANGE_TRIES, HELD_MS},
     message::OpId,
-    replica::{Context, Current, Fate, UNDER_ONE_PROMISE},
-    request::{Basis, Outcome, Rejected},
+    replica::{Context, Current, UNDER_ONE_PROMISE},
     slot::Slot,
-    storage::{LoadError, SpaceUse},
+    storage::LoadError,
     task::Task,
-    version::{Payload, Record},
+    version::Record,
 };
-use alloc::{boxed::Box, collections::BTreeMap, sync::Arc};
+use alloc::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 
 /// Keys for which this server holds the promises of a majority, as far as it knows.
@@ -51,12 +47,12 @@ impl Held {
     }
 }
 
-impl Coordinator {
+impl Proposer<'_> {
     /// Begins a round of the first change in the line of its key.
     pub(super) fn start_change(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
         let (slot, key) = (operation.slot, operation.key.clone());
-        let OperationKind::Change(change) = &mut operation.kind else { return };
+        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
         let may_be_plain = matches!(change.wanted, Wanted::Delete { strict: false, .. });
         let is_hot = may_be_plain || self.changes.held.keys.contains_key(&key);
         if !is_hot || change.riders.is_some() || !cx.owns(slot) {
@@ -66,74 +62,39 @@ impl Coordinator {
         cx.look_up(slot, key, Task::ChangeHot(op));
     }
 
-    /// This server's record was looked up for the first change of a key.
-    pub(crate) fn change_hot(
+    /// Proposes over this server's record if it still holds the promises, and otherwise sends a prepare. Returns the record
+    /// instead if the request is a delete that needs no vote.
+    pub(super) fn skip_prepare(
         &mut self,
         op: OpId,
         slot: Slot,
         key: &Bytes,
         current: Result<Current, LoadError>,
         cx: &mut Context<'_>,
-    ) {
-        let Some(change) = self.change(op).filter(|change| matches!(change.stage, Stage::Hot)) else {
-            return;
-        };
+    ) -> Option<Current> {
+        let change = self.change(op).filter(|change| matches!(change.stage, Stage::Hot))?;
         let may_be_plain = matches!(change.wanted, Wanted::Delete { strict: false, .. });
-        // It is held again when this change is decided. So after any failure the next one begins with a prepare.
+        // The entry returns when this request is decided. So after any failure the next one begins with a prepare.
         let held = self.changes.held.keys.remove(key);
-        let Ok(current) = current else { return self.send_prepare(op, cx) };
-        if may_be_plain && is_plain_value(key, &current.record, cx) {
-            return self.delete_plainly(op, slot, key, current, cx);
+        if may_be_plain && current.as_ref().is_ok_and(|current| is_plain_value(key, &current.record, cx)) {
+            return current.ok();
         }
-        let mut record = current.record;
-        let last = held.filter(|&(last, since_ms)| {
-            let is_last =
-                last.actor == Actor::decider(cx.layout.epoch()) && record.last_decided() == Some(last);
+        let last = held.zip(current.ok()).filter(|&((last, since_ms), ref current)| {
+            let is_last = last.actor == Actor::decider(cx.layout.epoch())
+                && current.record.last_decided() == Some(last);
             is_last && since_ms + HELD_MS > cx.now.mono_ms && cx.holds_promise(key, last.counter)
         });
-        let Some((last, _)) = last else { return self.send_prepare(op, cx) };
+        let Some(((last, _), Current { mut record, .. })) = last else {
+            self.send_prepare(op, cx);
+            return None;
+        };
         if let Some((_, retries)) = &mut record.retries {
             Arc::make_mut(retries).carry_on(false, cx.now.wall_ms);
         }
         let number = last.counter + u64::from(!cx.config.bug.is(Bug::NumberUsedTwice));
         let base = Base { record, lines: cx.shared_lines(slot), is_current: false, tries: 1 };
-        self.propose(op, number, base, None, cx);
-    }
-
-    /// Turns a delete into a plain write at the level of its client.
-    fn delete_plainly(&mut self, op: OpId, slot: Slot, key: &Bytes, current: Current, cx: &mut Context<'_>) {
-        self.leave_line(key, op);
-        let Some(level) = self.change(op).map(|change| change.asked) else { return };
-        match (self.required_to_write(level, slot, SpaceUse::Delete, cx), self.operations.get(op)) {
-            (Err(reason), _) => self.finish(op, Outcome::Rejected(reason), cx),
-            (Ok(required), Some(operation)) => {
-                (operation.level, operation.required) = (level, required);
-                self.writes += 1;
-                let write = WriteOp { arrival: self.writes, ..WriteOp::new(Basis::Plain, Payload::Delete) };
-                operation.kind = OperationKind::Write(Box::new(write));
-                cx.observe(key, current.record.mark, &current.record.seen, Fate::Latest);
-                self.mint_over_record(op, slot, key, current, cx);
-            }
-            (Ok(_), None) => {}
-        }
-        self.next_change(key, cx);
-    }
-
-    /// A change has waited for long. If it is a delete that waits for this server's disk, the next owner gets it. That one
-    /// waits for its own disk, however long it takes.
-    pub(in crate::coordinator) fn hedge_delete(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.look(op) else { return };
-        let OperationKind::Change(change) = &operation.kind else { return };
-        let (slot, me) = (operation.slot, cx.config.me);
-        let waits = matches!((&change.stage, &change.wanted), (Stage::Hot, Wanted::Delete { .. }));
-        if !waits || candidates(slot, cx).next() != Some(me) || cx.live_owners(slot) < 2 {
-            return;
-        }
-        self.hedged += 1;
-        self.begin_elsewhere(op, cx, |coordinator, origin, request, cx| match origin {
-            Origin::Client(_) => coordinator.forward_past_self(origin, slot, request, cx),
-            _ => coordinator.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx),
-        });
+        self.propose_again(op, number, base, cx);
+        None
     }
 }
 

@@ -4,15 +4,19 @@
 //! proposal and can withdraw it.
 
 use super::{
-    Accept, Base, Said, Stage,
+    Accept, Base, IN_FLIGHT, Proposer, Results, Said, Stage,
     attempts::Verdict,
+    commit::{accepted, final_write},
     prepare::{Found, known_lines, learn_lines, own},
-    proposer::voters,
-    wanted::{Applied, Wanted, apply, deletes_from, present, register},
+    request::{Applied, Wanted, apply, deletes_from, present, register},
+    roles::voters,
 };
 use crate::{
     bug::Bug,
-    coordinator::{Coordinator, operation::OperationKind, remaining_ms},
+    coordinator::{
+        operation::{OperationKind, WriteOp},
+        remaining_ms,
+    },
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
     message::{Body, Lines, OpId, Vote},
@@ -30,12 +34,11 @@ struct Batch {
     early: usize,
 }
 
-impl Coordinator {
+impl Proposer<'_> {
     /// The batch that a change leads. Before its first proposal, it takes in the changes that wait behind it.
     fn batch(&self, op: OpId, arrivals: u64, cx: &Context<'_>) -> Batch {
         let mut batch = Batch { changes: Vec::new(), early: 0 };
-        let Some(leader) = self.operations.look(op) else { return batch };
-        let OperationKind::Change(first) = &leader.kind else { return batch };
+        let (leader, first) = self.look(op);
         let line = self.changes.keys.get(&leader.key).into_iter().flatten().take(cx.config.capacity.riders);
         for &next in line {
             let Some(operation) = self.operations.look(next) else { continue };
@@ -60,7 +63,7 @@ impl Coordinator {
     }
 
     /// Applies a batch, unless an earlier proposal has done so, and proposes the result. `found`: by the prepare, if this is
-    /// the first proposal under its promise.
+    /// the first proposal under its promise. Returns the results instead if they are final without a write.
     pub(super) fn propose(
         &mut self,
         op: OpId,
@@ -68,13 +71,13 @@ impl Coordinator {
         mut base: Base,
         found: Option<Found>,
         cx: &mut Context<'_>,
-    ) {
+    ) -> Option<Results> {
         if !self.may_begin_round(op, cx) {
-            return;
+            return None;
         }
         let Batch { changes, early } = self.batch(op, found.map_or(0, |found| found.arrivals), cx);
         base.is_current |= early == changes.len();
-        let Some(change) = self.change(op) else { return };
+        let change = self.operation(op).change();
         let is_decided = found.is_some_and(|found| !found.is_open);
         let is_final = is_decided && change.attempts.are_below(base.record.last_decided());
         let watermark = base.lines.watermark;
@@ -83,7 +86,10 @@ impl Coordinator {
                 let said = attempt.said.iter().map(|(op, said)| (*op, said.clone().by(&attempt.write)));
                 (Applied { said: said.collect(), ..apply(&[], &base.record, watermark, cx) }, true)
             }
-            Verdict::Unclear => return self.verdict_unclear(op, cx),
+            Verdict::Unclear => {
+                self.verdict_unclear(op, cx);
+                return None;
+            }
             Verdict::Applied(_) | Verdict::NotApplied => {
                 if is_final {
                     change.attempts.clear();
@@ -93,7 +99,8 @@ impl Coordinator {
         };
         if applied.changes_nothing() && found.is_none() && change.riders.is_none() {
             // A hot key. What a majority has can be found out without a write.
-            return self.send_prepare(op, cx);
+            self.send_prepare(op, cx);
+            return None;
         }
         // If all who have promised have the same, that is what a majority had when it was asked. The client of a write that is
         // outdated gets the answer of a strict read, which sees to that.
@@ -102,7 +109,7 @@ impl Coordinator {
         if applied.changes_nothing() && is_final && is_agreed {
             // A change that has come later may follow a write that the owners have taken since.
             let answered = if is_repeat { applied.said.len() } else { early };
-            return self.answer_unchanged(applied.said.into_iter().take(answered).collect(), cx);
+            return Some(applied.said.into_iter().take(answered).collect());
         }
         let usage = match &applied.payload {
             Some(payload) => SpaceUse::of_write(*payload != Payload::Delete),
@@ -111,6 +118,13 @@ impl Coordinator {
         if self.may_propose(op, usage, cx) {
             self.send_accept(op, number, base, (applied, &changes), cx);
         }
+        None
+    }
+
+    /// Proposes under a promise that this server holds already.
+    pub(super) fn propose_again(&mut self, op: OpId, number: u64, base: Base, cx: &mut Context<'_>) {
+        let results = self.propose(op, number, base, None, cx);
+        assert!(results.is_none(), "only a prepare shows that a value is final");
     }
 
     /// Proposes what has become of a key.
@@ -128,9 +142,9 @@ impl Coordinator {
                 change.stage = Stage::Rides;
             }
         }
-        let Some(operation) = self.operations.get(op) else { return };
+        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
         let (slot, key) = (operation.slot, operation.key.clone());
-        let OperationKind::Change(change) = &mut operation.kind else { return };
+        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
         let applies = !applied.changes_nothing();
         let Applied { said, payload, retries, .. } = applied;
         let record = &base.record;
@@ -180,16 +194,20 @@ impl Coordinator {
 
     /// Whether a change still waits for this server's vote on the proposal with this number.
     pub(crate) fn awaits_own_vote(&mut self, op: OpId, number: u64) -> bool {
-        self.change(op).and_then(|change| change.round()).is_some_and(|round| round.0 == number)
+        let is_proposed = |accept: &Accept| accept.proposal.write.dot.counter == number;
+        self.change(op)
+            .is_some_and(|change| matches!(&change.stage, Stage::Accept(accept) if is_proposed(accept)))
     }
 
     /// Sends a proposal to the other owners. This server has accepted it, or cannot vote.
     pub(crate) fn ask_other_voters(&mut self, op: OpId, is_held_here: bool, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
         let (slot, level, required) = (operation.slot, operation.level, operation.required);
         let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
-        let OperationKind::Change(change) = &mut operation.kind else { return };
-        let Stage::Accept(accept) = &mut change.stage else { return };
+        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let Stage::Accept(accept) = &mut change.stage else {
+            unreachable!("the caller has checked the phase")
+        };
         accept.holders.extend(is_held_here.then_some(cx.config.me));
         let mut others = voters(slot, cx);
         others.retain(|member| *member != cx.config.me);
@@ -210,10 +228,12 @@ impl Coordinator {
         vote: Option<Vote>,
         cx: &mut Context<'_>,
     ) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
         let (slot, level, required) = (operation.slot, operation.level, operation.required);
-        let OperationKind::Change(change) = &mut operation.kind else { return };
-        let Stage::Accept(accept) = &mut change.stage else { return };
+        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let Stage::Accept(accept) = &mut change.stage else {
+            unreachable!("the caller has checked the phase")
+        };
         accept.outstanding.retain(|member| *member != from);
         let was_holder = accept.holders.contains(&from);
         let is_refusal = vote.as_ref().is_some_and(|vote| *vote != Vote::Accepted);
@@ -250,5 +270,26 @@ impl Coordinator {
         if !may_succeed || !accept.accepted.contains(&from) {
             self.round_refused(op, may_succeed, cx);
         }
+    }
+
+    /// The proposal of a change is decided.
+    fn decided(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
+        let (slot, key, epoch) = (operation.slot, operation.key.clone(), operation.epoch);
+        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let Stage::Accept(accept) = core::mem::replace(&mut change.stage, Stage::Waits) else {
+            unreachable!("the caller has checked the phase")
+        };
+        let existed = accept.base.record.plain(cx.now.wall_ms).is_some();
+        let payload = accept.proposal.write.payload.clone();
+        let first_acks = accept.accepted.iter().map(|&member| accepted(member, cx)).collect();
+        let write = WriteOp {
+            existed,
+            first_acks,
+            decided: Some(accept.proposal.write),
+            ..final_write(payload, epoch, accept.said)
+        };
+        operation.kind = OperationKind::Write(Box::new(write));
+        cx.look_up(slot, key, Task::Enter(op));
     }
 }

@@ -8,14 +8,20 @@
 //! Requests for the same key start in the order in which they came. Once missing peers are no longer expected, a
 //! request that too few servers can answer is refused at once.
 
-use super::operation::Origin;
-use super::{Coordinator, change::needs_proposer, deadline_ms, remaining_ms};
+use super::{
+    deadline_ms,
+    forward::{may_hand_on, whom_to_ask},
+    operation::Origin,
+    paxos::needs_proposer,
+    remaining_ms,
+    stand_in::{StandIns, coordinates_as_stand_in},
+};
 use crate::{
     hlc::Now,
     ids::MemberNumber,
     limits::{AWAIT_MS, STARTING_MS, STARTING_PROPOSER_MS},
     replica::Context,
-    request::{Op, Outcome, Rejected, Request},
+    request::{Op, Rejected, Request},
     task::Members,
 };
 use alloc::{collections::BTreeSet, vec::Vec};
@@ -23,7 +29,7 @@ use bytes::Bytes;
 
 /// A request that has not started yet.
 #[derive(Debug)]
-struct WaitingRequest {
+pub(super) struct WaitingRequest {
     origin: Origin,
     request: Request,
     /// Monotonic milliseconds.
@@ -77,66 +83,80 @@ impl Early {
     fn is_younger(&self, ms: u64, now: Now) -> bool {
         self.started_ms.is_none_or(|started_ms| now.mono_ms < started_ms + ms)
     }
-}
 
-impl Coordinator {
     /// Whether writes wait only for the confirmation of this process by other members.
-    pub(crate) fn wants_confirmation(&self) -> bool {
-        self.early.unconfirmed
+    pub(super) fn wants_confirmation(&self) -> bool {
+        self.unconfirmed
     }
 
-    /// Whether a request must wait. That is only possible for a short time after the start or the loss of a server, or
-    /// until this process is confirmed.
-    pub(super) fn is_early(&self, origin: &Origin, request: &Request, cx: &Context<'_>) -> bool {
-        let expects = self.early.is_expecting(cx.now) || !cx.config.confirmed;
-        if !expects && self.early.waiting.is_empty() {
+    /// Keeps a request until it can be served. False: too many wait already.
+    pub(super) fn push(&mut self, origin: Origin, request: Request, cx: &Context<'_>) -> bool {
+        if self.waiting.len() >= cx.config.capacity.operations {
             return false;
         }
-        matches!(origin, Origin::Client(_) | Origin::Peer(..))
-            && (self.early.keys.contains(&request.key)
-                || expects && self.lacks(origin, request, cx).is_some())
-    }
-
-    /// Keeps a request until it can be served.
-    pub(super) fn keep_early(&mut self, origin: Origin, request: Request, cx: &mut Context<'_>) {
-        if self.early.waiting.len() >= cx.config.capacity.operations {
-            return self.answer_origin(origin, Outcome::Rejected(Rejected::Overloaded), cx);
-        }
         let deadline_ms = deadline_ms(request.timeout_ms, cx.now.mono_ms);
-        self.early.keys.insert(request.key.clone());
-        self.early.waiting.push(WaitingRequest { origin, request, deadline_ms });
+        self.keys.insert(request.key.clone());
+        self.waiting.push(WaitingRequest { origin, request, deadline_ms });
+        true
     }
 
-    /// Time passed: starts requests that can be served now, and refuses those whose deadline has passed.
-    pub(crate) fn begin_early(&mut self, cx: &mut Context<'_>) {
-        self.early.unconfirmed = false;
-        if self.early.waiting.is_empty() {
-            return;
-        }
-        self.early.keys.clear();
-        for WaitingRequest { origin, mut request, deadline_ms } in core::mem::take(&mut self.early.waiting) {
-            let follows = self.early.keys.contains(&request.key);
-            let lacks = self.lacks(&origin, &request, cx).or(follows.then_some(Rejected::NotReady));
-            match lacks {
-                None => {
-                    request.timeout_ms = u64::from(remaining_ms(deadline_ms, cx.now.mono_ms));
-                    self.begin_now(origin, request, cx);
-                }
-                Some(reason) if deadline_ms <= cx.now.mono_ms => {
-                    self.answer_origin(origin, Outcome::Rejected(reason), cx);
-                }
-                Some(reason) => {
-                    self.early.unconfirmed |= reason == Rejected::NotReady && !follows;
-                    self.early.keys.insert(request.key.clone());
-                    self.early.waiting.push(WaitingRequest { origin, request, deadline_ms });
-                }
+    /// Removes all requests. Each must be passed to [`Self::retry`], in order.
+    pub(super) fn take_all(&mut self) -> Vec<WaitingRequest> {
+        self.unconfirmed = false;
+        self.keys.clear();
+        core::mem::take(&mut self.waiting)
+    }
+
+    /// Returns a request that can be served now, or its rejection after the deadline. `None`: it waits again.
+    pub(super) fn retry(
+        &mut self,
+        stand_ins: &StandIns,
+        WaitingRequest { origin, mut request, deadline_ms }: WaitingRequest,
+        cx: &Context<'_>,
+    ) -> Option<(Origin, Result<Request, Rejected>)> {
+        let follows = self.keys.contains(&request.key);
+        match self.lacks(stand_ins, &origin, &request, cx).or(follows.then_some(Rejected::NotReady)) {
+            None => {
+                request.timeout_ms = u64::from(remaining_ms(deadline_ms, cx.now.mono_ms));
+                Some((origin, Ok(request)))
+            }
+            Some(reason) if deadline_ms <= cx.now.mono_ms => Some((origin, Err(reason))),
+            Some(reason) => {
+                self.unconfirmed |= reason == Rejected::NotReady && !follows;
+                self.keys.insert(request.key.clone());
+                self.waiting.push(WaitingRequest { origin, request, deadline_ms });
+                None
             }
         }
     }
 
+    /// Whether a request must wait. That is only possible for a short time after the start or the loss of a server, or
+    /// until this process is confirmed.
+    pub(super) fn is_early(
+        &self,
+        stand_ins: &StandIns,
+        origin: &Origin,
+        request: &Request,
+        cx: &Context<'_>,
+    ) -> bool {
+        let expects = self.is_expecting(cx.now) || !cx.config.confirmed;
+        if !expects && self.waiting.is_empty() {
+            return false;
+        }
+        matches!(origin, Origin::Client(_) | Origin::Peer(..))
+            && (self.keys.contains(&request.key)
+                || expects && self.lacks(stand_ins, origin, request, cx).is_some())
+    }
+
     /// The reason for which a request would be refused now, if waiting can help. It cannot help if the level needs more
     /// owners than there are.
-    pub(super) fn lacks(&self, origin: &Origin, request: &Request, cx: &Context<'_>) -> Option<Rejected> {
+    pub(super) fn lacks(
+        &self,
+        stand_ins: &StandIns,
+        origin: &Origin,
+        request: &Request,
+        cx: &Context<'_>,
+    ) -> Option<Rejected> {
         let (slot, level, writes) = (request.slot(), request.level, request.op.is_write());
         let owners = cx.layout.owners(slot);
         let required = cx.needed(slot, level.need);
@@ -146,32 +166,28 @@ impl Coordinator {
         let live = cx.live_owners(slot);
         // Stand-ins replace owners that are down, not owners that this process has not met yet.
         let unmet = |owner: &&MemberNumber| **owner != cx.config.me && !cx.liveness.was_met(**owner);
-        let starting = self.early.is_younger(STARTING_MS, cx.now) && owners.iter().any(|owner| unmet(&owner));
+        let starting = self.is_younger(STARTING_MS, cx.now) && owners.iter().any(|owner| unmet(&owner));
         // An owner without a link to this server may still propose for the key. It would miss this server's proposals, and
         // without them it cannot tell what has become of its own (rule R39).
-        if starting
-            && self.early.is_younger(STARTING_PROPOSER_MS, cx.now)
-            && needs_proposer(request, slot, cx)
-        {
+        if starting && self.is_younger(STARTING_PROPOSER_MS, cx.now) && needs_proposer(request, slot, cx) {
             return Some(no_quorum(required, live.min(required.saturating_sub(1))));
         }
         let is_owner = owners.contains(&cx.config.me) && !cx.withholds(slot);
-        let alive = match is_owner || self.coordinates_as_stand_in(level, slot, cx) && !starting {
+        let alive = match is_owner || coordinates_as_stand_in(level, slot, cx) && !starting {
             true if starting && !level.need.is_by_dc() => live,
-            true => self.candidates(level, slot, writes, cx),
+            true => stand_ins.candidates(level, slot, writes, cx),
             false if starting && live == 0 => 0,
             false => {
-                return self
-                    .whom_to_ask(slot, level, &Members::new(), cx)
+                return whom_to_ask(slot, level, &Members::new(), cx)
                     .is_none()
                     .then(|| no_quorum(required, 0));
             }
         };
         // Waiting does not empty a disk.
-        if alive < required && self.required(level, slot, writes, cx) != Err(Rejected::DiskFull) {
+        if alive < required && stand_ins.required(level, slot, writes, cx) != Err(Rejected::DiskFull) {
             return Some(no_quorum(required, alive));
         }
-        (writes && !may_mint_now(cx) && !self.may_hand_on(origin, slot, level.need, cx))
+        (writes && !may_mint_now(cx) && !may_hand_on(origin, slot, level.need, cx))
             .then_some(Rejected::NotReady)
     }
 }

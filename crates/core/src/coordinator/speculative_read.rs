@@ -6,10 +6,10 @@
 //!
 //! One of [`LONE_READS_A_CHECK`](crate::limits::LONE_READS_A_CHECK) reads spares nobody, to repair owners that are behind.
 
-use super::Coordinator;
 use super::{
-    operation::{Operation, OperationKind},
+    operation::{Operation, OperationKind, Operations},
     remaining_ms,
+    repair_sampling::Checks,
 };
 use crate::{
     ids::MemberNumber,
@@ -42,64 +42,42 @@ impl Spared {
     pub(super) fn watch(&mut self, op: OpId, cx: &Context<'_>) {
         self.reads.push((cx.now.mono_ms, op));
     }
-}
 
-/// Owners with a lower rank are asked first. If possible these are always the same, so that many questions are sent together.
-pub(super) fn rank(owner: MemberNumber, cx: &Context<'_>) -> (bool, bool, u32) {
-    let is_doubtful = cx.liveness.is_silent(owner, SPARED_LAST_MS, cx.now) || cx.is_slow(owner);
-    (is_doubtful, !cx.is_near(owner), owner.0.wrapping_sub(cx.config.me.0))
-}
-
-impl Coordinator {
-    /// Removes those of the other owners that a read need not ask now, and returns them.
+    /// Removes the owners that a read need not ask now from `others`, and returns them.
     pub(super) fn spare(
         &mut self,
-        op: OpId,
+        (op, operation): (OpId, &Operation),
         needed: usize,
         others: &mut Members,
+        checks: &mut Checks,
         cx: &Context<'_>,
     ) -> Members {
         // While two layouts are valid, the level must be met in both; some levels need owners in each data centre.
         let any_will_do =
-            |it: &Operation| cx.record.joint_owners(it.slot).is_none() && it.level.need != Need::EachQuorum;
-        let may = self.spared.allows(cx) && self.operations.look(op).is_some_and(any_will_do);
-        if needed == 0 || others.len() <= needed || !may {
-            return Members::new();
-        }
-        if self.checks.count(cx.now.mono_ms) {
+            cx.record.joint_owners(operation.slot).is_none() && operation.level.need != Need::EachQuorum;
+        if needed == 0
+            || others.len() <= needed
+            || !self.allows(cx)
+            || !any_will_do
+            || checks.count(cx.now.mono_ms)
+        {
             return Members::new();
         }
         others.sort_unstable_by_key(|&other| rank(other, cx));
-        self.spared.watch(op, cx);
+        self.watch(op, cx);
         others.drain(needed..).collect()
     }
 
-    /// Asks the owners that a read has spared.
-    pub(super) fn ask_spared(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let OperationKind::Read(read) = &mut operation.kind else { return };
-        if read.spared.is_empty() {
-            return;
-        }
-        let mut spared = core::mem::take(&mut read.spared);
-        spared.retain(|member| cx.liveness.is_up(*member));
-        read.outstanding.extend(spared.iter().copied());
-        let (slot, key) = (operation.slot, operation.key.clone());
-        let digest = read.own.as_ref().map(|own| cx.layout.spec().digest_key.digest(slot, &key, own));
-        let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
-        cx.send_all(spared, Some(slot), left_ms, Body::Read { op, key, digest, durable: false });
-    }
-
     /// Time passed: reads that still lack an answer ask the owners that they have spared.
-    pub(super) fn ask_slow_spared(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn tick(&mut self, operations: &mut Operations, hedged: &mut u64, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
-        self.spared.attended = cx.load.serving;
-        let mut reads = core::mem::take(&mut self.spared.reads);
-        reads.retain(|&(asked_ms, op)| {
+        self.attended = cx.load.serving;
+        self.reads.retain(|&(asked_ms, op)| {
             if now_ms < asked_ms + SPARED_SILENT_MS {
-                return self.operations.look(op).is_some();
+                return operations.look(op).is_some();
             }
-            let Some(read) = self.reading(op) else { return false };
+            let Some(operation) = operations.get(op) else { return false };
+            let OperationKind::Read(read) = &operation.kind else { return false };
             if read.answered || read.spared.is_empty() {
                 return false;
             }
@@ -108,14 +86,38 @@ impl Coordinator {
                 return true;
             }
             if !silent {
-                self.spared.from_ms = now_ms + SPARE_NONE_MS;
+                self.from_ms = now_ms + SPARE_NONE_MS;
             }
-            self.hedged += 1;
-            self.ask_spared(op, cx);
+            *hedged += 1;
+            operation.ask_spared(op, cx);
             false
         });
-        self.spared.reads = reads;
     }
+}
+
+impl Operation {
+    /// Asks the owners that a read has spared.
+    pub(super) fn ask_spared(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let OperationKind::Read(read) = &mut self.kind else {
+            unreachable!("only reads keep owners in reserve")
+        };
+        if read.spared.is_empty() {
+            return;
+        }
+        let mut spared = core::mem::take(&mut read.spared);
+        spared.retain(|member| cx.liveness.is_up(*member));
+        read.outstanding.extend(spared.iter().copied());
+        let (slot, key) = (self.slot, self.key.clone());
+        let digest = read.own.as_ref().map(|own| cx.layout.spec().digest_key.digest(slot, &key, own));
+        let left_ms = remaining_ms(self.deadline_ms, cx.now.mono_ms);
+        cx.send_all(spared, Some(slot), left_ms, Body::Read { op, key, digest, durable: false });
+    }
+}
+
+/// Owners with a lower rank are asked first. If possible these are always the same, so that many questions are sent together.
+pub(super) fn rank(owner: MemberNumber, cx: &Context<'_>) -> (bool, bool, u32) {
+    let is_doubtful = cx.liveness.is_silent(owner, SPARED_LAST_MS, cx.now) || cx.is_slow(owner);
+    (is_doubtful, !cx.is_near(owner), owner.0.wrapping_sub(cx.config.me.0))
 }
 
 fn is_silent(member: MemberNumber, cx: &Context<'_>) -> bool {

@@ -1,10 +1,10 @@
 //! The first step of a change: a majority promises to accept no proposal with a lower number, and says what it has of the
 //! key.
 
-use super::{Base, Prepare, Stage, proposer::voters};
+use super::{Base, IN_FLIGHT, Prepare, Proposer, Results, Stage, roles::voters};
 use crate::{
     bug::Bug,
-    coordinator::{Coordinator, operation::OperationKind, remaining_ms},
+    coordinator::{operation::OperationKind, remaining_ms},
     ids::{Actor, Dot, MemberNumber},
     message::{Body, Lines, OpId, StampedRecord, Vote},
     replica::{Context, UNDER_ONE_PROMISE},
@@ -26,16 +26,16 @@ pub(super) struct Found {
     pub(super) arrivals: u64,
 }
 
-impl Coordinator {
+impl Proposer<'_> {
     /// Asks all owners for a promise.
     pub(super) fn send_prepare(&mut self, op: OpId, cx: &mut Context<'_>) {
         if !self.may_begin_round(op, cx) {
             return;
         }
         let now = cx.clock.read(cx.now).0 / UNDER_ONE_PROMISE;
-        let Some(operation) = self.operations.get(op) else { return };
+        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
         let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
-        let OperationKind::Change(change) = &mut operation.kind else { return };
+        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
         self.changes.highest = now.max(self.changes.highest.max(change.preempted / UNDER_ONE_PROMISE) + 1);
         let number = self.changes.highest.saturating_mul(UNDER_ONE_PROMISE);
         let lines = known_lines(slot, change.lines, cx);
@@ -64,17 +64,20 @@ impl Coordinator {
         }
     }
 
+    /// Counts an answer to the prepare. Returns the results of the batch if they are final without a write.
     pub(super) fn prepare_answered(
         &mut self,
         op: OpId,
         from: MemberNumber,
         vote: Vote,
         cx: &mut Context<'_>,
-    ) {
-        let Some(operation) = self.operations.get(op) else { return };
+    ) -> Option<Results> {
+        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
         let (slot, level, required) = (operation.slot, operation.level, operation.required);
-        let OperationKind::Change(change) = &mut operation.kind else { return };
-        let Stage::Prepare(prepare) = &mut change.stage else { return };
+        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let Stage::Prepare(prepare) = &mut change.stage else {
+            unreachable!("the caller has checked the phase")
+        };
         prepare.outstanding.retain(|member| *member != from);
         let ballot = Dot { actor: Actor::decider(cx.layout.epoch()), counter: prepare.number };
         match vote {
@@ -88,7 +91,8 @@ impl Coordinator {
                 // What the others have sent may have been collected there. All are asked again.
                 change.lines =
                     learn_lines(slot, Lines { fence: stamp.fence, watermark: stamp.watermark }, cx);
-                return self.send_prepare(op, cx);
+                self.send_prepare(op, cx);
+                return None;
             }
             Vote::Promised { record, accepted } => {
                 prepare.take(from, (slot, &operation.key), record, accepted, cx);
@@ -104,12 +108,15 @@ impl Coordinator {
         if !may_succeed || !prepare.promised.contains(&from) {
             self.round_refused(op, may_succeed, cx);
         }
+        None
     }
 
     /// A majority has promised: proposes the change, together with those that wait for it.
-    fn prepared(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(change) = self.change(op) else { return };
-        let Stage::Prepare(prepare) = core::mem::replace(&mut change.stage, Stage::Backoff) else { return };
+    fn prepared(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<Results> {
+        let change = self.operation(op).change();
+        let Stage::Prepare(prepare) = core::mem::replace(&mut change.stage, Stage::Backoff) else {
+            unreachable!("the caller has checked the phase")
+        };
         let Prepare { number, lines, arrivals, base: mut record, same, accepted, .. } = *prepare;
         if !change.attempts.is_empty() {
             for version in &record.versions {
@@ -129,7 +136,7 @@ impl Coordinator {
             Arc::make_mut(retries).carry_on(is_unclear, cx.now.wall_ms);
         }
         let base = Base { record, lines, is_current: false, tries: 1 };
-        self.propose(op, number + 1, base, Some(Found { is_agreed: same.is_some(), is_open, arrivals }), cx);
+        self.propose(op, number + 1, base, Some(Found { is_agreed: same.is_some(), is_open, arrivals }), cx)
     }
 }
 

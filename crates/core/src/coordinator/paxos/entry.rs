@@ -1,0 +1,262 @@
+//! Where a read-modify-write enters and leaves the proposer: routing, and requests that become a plain write or a read.
+//!
+//! With `rmw = available` there is no Paxos: the first owner that is up applies the request to its own record, and writes
+//! the result like a plain write. Nothing keeps another server from writing the key at the same time.
+
+use super::{
+    ChangeOp, Proposer, Results, Said, Stage,
+    commit::final_write,
+    request::{Applied, Wanted, apply},
+    roles::{self, candidates, proposer, reaches_majority},
+};
+use crate::{
+    bug::Bug,
+    config::Rmw,
+    coordinator::{
+        Coordinator,
+        mint::time_of_write,
+        operation::{Minted, Operation, OperationKind, Origin, WriteOp},
+    },
+    hlc::Hlc,
+    ids::MemberNumber,
+    limits::{CHANGE_AGAIN_MS, SETTLE_MS},
+    message::{OpId, Vote},
+    replica::{Context, Current, Fate, NotKept},
+    request::{Basis, ChangeAnswer, Level, Op, Outcome, Receipt, Rejected, Request},
+    slot::Slot,
+    storage::{LoadError, SpaceUse},
+    task::{Members, Task},
+    version::{self, Intent, MintInput, Payload, Token},
+};
+use alloc::{boxed::Box, sync::Arc};
+use bytes::Bytes;
+
+impl Coordinator {
+    /// The Paxos proposer of this shard.
+    pub(crate) fn proposer(&mut self) -> Proposer<'_> {
+        Proposer { changes: &mut self.changes, operations: &mut self.operations, early: &self.early }
+    }
+
+    /// Begins a change, or lets the proposer of its key carry it out.
+    pub(in crate::coordinator) fn begin_change(
+        &mut self,
+        origin: Origin,
+        slot: Slot,
+        request: Request,
+        cx: &mut Context<'_>,
+    ) {
+        let first_hand = matches!(origin, Origin::Client(_));
+        let takes_all = cx.config.bug.is(Bug::ChangedAnywhere) && cx.owns(slot);
+        if first_hand && !takes_all && proposer(&request, slot, &Members::new(), cx) != Some(cx.config.me) {
+            return self.forward(origin, slot, request, cx);
+        }
+        if !cx.owns(slot) || cx.withholds(slot) {
+            return self.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx);
+        }
+        self.propose_here(origin, slot, request, cx);
+    }
+
+    /// Begins a change with this server as its proposer, which need not be an owner.
+    pub(in crate::coordinator) fn propose_here(
+        &mut self,
+        origin: Origin,
+        slot: Slot,
+        request: Request,
+        cx: &mut Context<'_>,
+    ) {
+        if cx.config.rmw == Rmw::Available && !matches!(origin, Origin::Nobody) {
+            return self.begin_alone(origin, slot, request, cx);
+        }
+        let level = roles::level(request.level, slot, cx);
+        let wanted = match request.op {
+            Op::Delete { basis: Basis::Plain } => {
+                Wanted::Delete { at: cx.clock.read(cx.now), strict: request.level.strict }
+            }
+            op => Wanted::of(op).expect("only changes have a proposer"),
+        };
+        // A delete may need no majority, which the record shows.
+        if !matches!(wanted, Wanted::Delete { strict: false, .. })
+            && let Err(reason) = reaches_majority(slot, level, cx)
+        {
+            return self.answer_origin(origin, Outcome::Rejected(reason), cx);
+        }
+        self.proposer().begin(origin, (slot, request.key), (wanted, request.level), request.timeout_ms, cx);
+    }
+
+    /// Has a key decided again, because an accepted proposal has no proposer any more.
+    pub(crate) fn settle(&mut self, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
+        // With a full table of operations too: requests may wait for the proposal. Their number limits these.
+        if !self.changes.keys.contains_key(&key) && cx.owns(slot) && self.operations.has_spare_room() {
+            let op = Op::Rmw { change: Bytes::new() };
+            let request = Request { key, op, level: Level::MAJORITY, timeout_ms: SETTLE_MS };
+            self.begin_change(Origin::Nobody, slot, request, cx);
+        }
+    }
+
+    /// An acceptor has answered, or certainly has not got the message: that counts as [`Vote::Refused`].
+    pub(crate) fn voted(
+        &mut self,
+        op: OpId,
+        from: MemberNumber,
+        number: u64,
+        vote: Vote,
+        cx: &mut Context<'_>,
+    ) {
+        if let Some(results) = self.proposer().voted(op, from, number, vote, cx) {
+            self.answer_unchanged(results, cx);
+        }
+    }
+
+    /// An acceptor may have got the message of the present round, but no answer will come.
+    pub(in crate::coordinator) fn vote_lost(&mut self, op: OpId, from: MemberNumber, cx: &mut Context<'_>) {
+        if let Some(results) = self.proposer().round_answered(op, from, None, cx) {
+            self.answer_unchanged(results, cx);
+        }
+    }
+
+    /// This server's record was looked up for the first change of a key.
+    pub(crate) fn change_hot(
+        &mut self,
+        op: OpId,
+        slot: Slot,
+        key: &Bytes,
+        current: Result<Current, LoadError>,
+        cx: &mut Context<'_>,
+    ) {
+        if let Some(current) = self.proposer().skip_prepare(op, slot, key, current, cx) {
+            self.delete_plainly(op, slot, key, current, cx);
+        }
+    }
+
+    /// Turns a delete into a plain write at the level of its client.
+    fn delete_plainly(&mut self, op: OpId, slot: Slot, key: &Bytes, current: Current, cx: &mut Context<'_>) {
+        self.changes.leave_line(key, op);
+        let operation = self.operations.get(op).expect("the proposer has just found the delete");
+        let level = operation.change().asked;
+        match self.stand_ins.required_to_write(level, slot, SpaceUse::Delete, cx) {
+            Err(reason) => self.finish(op, Outcome::Rejected(reason), cx),
+            Ok(required) => {
+                (operation.level, operation.required) = (level, required);
+                self.writes += 1;
+                let write = WriteOp { arrival: self.writes, ..WriteOp::new(Basis::Plain, Payload::Delete) };
+                operation.kind = OperationKind::Write(Box::new(write));
+                cx.observe(key, current.record.mark, &current.record.seen, Fate::Latest);
+                self.mint_over_record(op, slot, key, current, cx);
+            }
+        }
+        self.proposer().next_change(key, cx);
+    }
+
+    /// A change has waited for long. If it is a delete that waits for this server's disk, the next owner gets it. That one
+    /// waits for its own disk, however long it takes.
+    pub(in crate::coordinator) fn hedge_delete(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let operation = self.operations.get(op).expect("the caller has just found it");
+        let (slot, me, change) = (operation.slot, cx.config.me, operation.change());
+        let waits = matches!((&change.stage, &change.wanted), (Stage::Hot, Wanted::Delete { .. }));
+        if !waits || candidates(slot, cx).next() != Some(me) || cx.live_owners(slot) < 2 {
+            return;
+        }
+        self.hedged += 1;
+        match self.proposer().withdraw(op, cx) {
+            (origin @ Origin::Client(_), request) => self.forward_past_self(origin, slot, request, cx),
+            (origin, _) => origin.reply(Outcome::Rejected(Rejected::NotReady), cx),
+        }
+    }
+
+    /// Begins a change at the owner that applies it.
+    fn begin_alone(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
+        if let Err(reason) = self.stand_ins.required(request.level, slot, true, cx) {
+            return self.answer_origin(origin, Outcome::Rejected(reason), cx);
+        }
+        let Some(wanted @ Wanted::Change(_)) = Wanted::of(request.op) else {
+            // Without a vote nobody can tell whether a client has seen all that is there.
+            return self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
+        };
+        let key = request.key.clone();
+        let kind = OperationKind::Change(ChangeOp::new(wanted, request.level, 0, Stage::Alone));
+        let op = self.operations.insert(Operation::new(
+            origin,
+            (slot, request.key),
+            request.level,
+            request.timeout_ms,
+            kind,
+            cx,
+        ));
+        cx.look_up(slot, key, Task::ChangeAlone(op));
+    }
+
+    /// This server's record was looked up: applies the change to it. Nobody else uses the record meanwhile.
+    pub(crate) fn change_alone(
+        &mut self,
+        op: OpId,
+        slot: Slot,
+        key: &Bytes,
+        current: Result<Current, LoadError>,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(operation) = self.operations.look(op) else { return };
+        let OperationKind::Change(change) = &operation.kind else { return };
+        let current = match current {
+            Ok(current) => current,
+            Err(LoadError::Damaged) => return self.finish(op, Outcome::Rejected(Rejected::Damaged), cx),
+            Err(LoadError::Io) => return self.finish(op, Outcome::Rejected(Rejected::Overloaded), cx),
+        };
+        let changes = [(op, change.wanted.clone())];
+        let Applied { mut said, payload, .. } = apply(&changes, &current.record, Hlc::ZERO, cx);
+        if let Some(payload) = payload {
+            return self.write_alone(op, slot, key, current, (payload, said), cx);
+        }
+        let required = operation.required.min(255) as u8;
+        let receipt = Receipt { epoch: operation.epoch, required, ..Default::default() };
+        if let Some((_, Said::Text(said))) = said.pop() {
+            self.finish(op, Outcome::Changed(ChangeAnswer { said, receipt }), cx);
+        }
+    }
+
+    /// Creates the write with the new value, and sends it to the other owners.
+    fn write_alone(
+        &mut self,
+        op: OpId,
+        slot: Slot,
+        key: &Bytes,
+        mut current: Current,
+        (payload, said): (Payload, Results),
+        cx: &mut Context<'_>,
+    ) {
+        let may_write = cx.owns(slot) && cx.config.confirmed;
+        if may_write && cx.incarnations.is_changing() {
+            self.proposer().operation(op).change().retry_ms = Some(cx.now.mono_ms + CHANGE_AGAIN_MS);
+            return self.changes.timers.push(op);
+        }
+        let clock = if may_write {
+            time_of_write(SpaceUse::of_write(payload != Payload::Delete), cx)
+        } else {
+            Err(Rejected::NotReady)
+        };
+        let clock = match clock {
+            Ok(clock) => clock,
+            Err(reason) => return self.finish(op, Outcome::Rejected(reason), cx),
+        };
+        let (before, lines, epoch) = (cx.before(slot, key, &current), cx.lines(slot), cx.layout.epoch());
+        let existed = current.record.plain(cx.now.wall_ms).is_some();
+        let intent = Intent::Plain { learned: &Token::EMPTY };
+        let (me, write) = (cx.actor(), payload.clone());
+        cx.incarnations.note_use();
+        let input = MintInput { key, me, lines: &lines, clock, intent, payload: write, epoch };
+        let kept = match version::mint(&mut current.record, input) {
+            Err(_) => Err(Rejected::BadRequest),
+            Ok(write) => match cx.keep(slot, key, &before, &current.record) {
+                Ok(lsn) => Ok(Minted { write: Arc::new(write), lsn, held: false }),
+                Err(NotKept::TooLarge) => Err(Rejected::RecordTooLarge),
+                Err(NotKept::Unsound) => Err(Rejected::Damaged),
+            },
+        };
+        let minted = match kept {
+            Ok(minted) => minted,
+            Err(reason) => return self.finish(op, Outcome::Rejected(reason), cx),
+        };
+        self.proposer().operation(op).kind =
+            OperationKind::Write(Box::new(final_write(payload, epoch, said)));
+        self.offer(op, minted, existed, None, cx);
+    }
+}

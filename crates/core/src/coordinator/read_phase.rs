@@ -1,0 +1,76 @@
+//! The first round of a strict plain write: asks a majority of the owners for the highest plain write that they know.
+//!
+//! The new write is then created above that one, so it never needs a second round: a write that still beats it is
+//! concurrent with it. It has one dot and one time from its first copy on.
+//!
+//! Together with the read repair of strict reads this is the multi-writer register of Attiya, Bar-Noy and Dolev
+//! ("Sharing memory robustly in message-passing systems", 1995; two rounds for writers as in Lynch and Shvartsman,
+//! 1997). It makes plain reads and writes linearizable at strict levels of a majority or more.
+//!
+//! Writes of one key are created in the order in which they were requested.
+
+use super::operation::{Operation, OperationKind};
+use crate::{
+    bug::Bug,
+    message::OpId,
+    replica::Context,
+    request::{Basis, Need},
+};
+use alloc::{collections::BTreeMap, vec::Vec};
+use bytes::Bytes;
+
+/// Writes that wait for the marks of a majority, by key, in the order in which they started.
+#[derive(Debug, Default)]
+pub(crate) struct Asking {
+    keys: BTreeMap<Bytes, Vec<OpId>>,
+}
+
+impl Asking {
+    /// Adds a write.
+    pub(super) fn push(&mut self, key: &Bytes, op: OpId) {
+        self.keys.entry(key.clone()).or_default().push(op);
+    }
+
+    /// Whether a write still waits for the marks of a majority.
+    pub(super) fn contains(&self, key: &Bytes, op: OpId) -> bool {
+        self.keys.get(key).is_some_and(|ops| ops.contains(&op))
+    }
+
+    /// Removes and returns a write and all that started before it. The marks that were read for the write are valid for
+    /// the others too, because that read began after they had started.
+    pub(super) fn up_to(&mut self, key: &Bytes, op: OpId) -> Vec<OpId> {
+        let Some(waiting) = self.keys.get_mut(key) else { return Vec::new() };
+        let Some(at) = waiting.iter().position(|&other| other == op) else { return Vec::new() };
+        let ready = waiting.drain(..=at).collect();
+        if waiting.is_empty() {
+            self.keys.remove(key);
+        }
+        ready
+    }
+
+    /// Removes one write.
+    pub(super) fn forget(&mut self, key: &Bytes, op: OpId) {
+        let Some(waiting) = self.keys.get_mut(key) else { return };
+        waiting.retain(|&other| other != op);
+        if waiting.is_empty() {
+            self.keys.remove(key);
+        }
+    }
+}
+
+impl Operation {
+    /// Whether a write must ask for marks before it is created: a plain one at a strict level of a majority or more.
+    pub(super) fn must_ask(&self, cx: &Context<'_>) -> bool {
+        let (epoch, level, slot, required) = (cx.layout.epoch(), self.level, self.slot, self.required);
+        let OperationKind::Write(write) = &self.kind else { return false };
+        if !level.strict
+            || write.basis != Basis::Plain
+            || write.minted.is_some()
+            || write.asked == Some(epoch)
+        {
+            return false;
+        }
+        let alone = cx.layout.owners(slot).len() == 1 || level.need == Need::LocalQuorum && required == 1;
+        !alone && cx.overlaps(slot, level.need) && !cx.config.bug.is(Bug::MarkNotAsked)
+    }
+}

@@ -1,0 +1,194 @@
+//! Relays: one copy of a write goes to each other data centre, and an owner there passes it on to the others.
+//!
+//! Links between data centres are slow and expensive. All owners answer the coordinator directly. If a relay fails, refuses
+//! or takes too long, its targets get the write directly. Getting it twice does no harm.
+//!
+//! A write is often acknowledged before other data centres have answered. If the relay fails then, its targets are up and
+//! lack the write, and nobody holds a hint for them. So the coordinator keeps the write until they have answered, for
+//! [`UNPASSED_MS`] at most. Then it sends the write to the targets that are up, and has stand-ins keep it for the others.
+//! If too many writes are pending, that happens without waiting. Anti-entropy repairs what is still missing.
+
+use super::{operation::WriteOp, stand_in::hint};
+use crate::{
+    ids::MemberNumber,
+    limits::{REPLICAS, UNPASSED_BYTES, UNPASSED_MS, UNPASSED_WRITES},
+    message::{Body, OpId},
+    replica::Context,
+    slot::Slot,
+    task::Members,
+    version::Write,
+};
+use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
+use smallvec::SmallVec;
+
+/// (relay, target) for each owner that gets a write through a relay.
+#[derive(Debug, Default)]
+pub(crate) struct Relays(SmallVec<[(MemberNumber, MemberNumber); 2]>);
+
+impl Relays {
+    /// Sends a write to owners.
+    pub(super) fn send(
+        to: Members,
+        slot: Slot,
+        left_ms: u32,
+        op: OpId,
+        write: Arc<Write>,
+        cx: &mut Context<'_>,
+    ) -> Relays {
+        let mut routes = SmallVec::<[(MemberNumber, MemberNumber); 2]>::new();
+        let mut direct = to;
+        if cx.passes_writes && !cx.has_one_dc() {
+            let far = |&member: &MemberNumber| !cx.is_near(member) && cx.liveness.is_live(member);
+            let mut far: Members = direct.iter().copied().filter(far).collect();
+            while let Some(relay) = far.first().copied() {
+                let (same, others): (Members, Members) =
+                    far.into_iter().partition(|&member| cx.is_same_dc(member, relay));
+                far = others;
+                let owners = same.into_iter().filter(|&owner| owner != relay).take(REPLICAS);
+                routes.extend(owners.map(|owner| (relay, owner)));
+            }
+        }
+        direct.retain(|member| routes.iter().all(|(relay, owner)| relay != member && owner != member));
+        let mut rest = &routes[..];
+        while let Some(&(relay, _)) = rest.first() {
+            let (same, others) = rest.split_at(rest.iter().take_while(|(other, _)| *other == relay).count());
+            rest = others;
+            let pass_to = same.iter().map(|(_, owner)| *owner).collect();
+            cx.send(relay, Some(slot), left_ms, Body::SharedWrite { op, pass_to, write: write.clone() });
+        }
+        cx.send_all(direct, Some(slot), left_ms, Body::Write { op, write });
+        Relays(routes)
+    }
+
+    /// Removes and returns the targets of one relay.
+    pub(super) fn take_targets(&mut self, member: MemberNumber) -> Members {
+        let targets =
+            self.0.iter().filter(|(relay, _)| *relay == member).map(|(_, target)| *target).collect();
+        self.0.retain(|(relay, _)| *relay != member);
+        targets
+    }
+
+    /// Removes and returns all targets.
+    pub(super) fn take_all(&mut self) -> Members {
+        self.0.drain(..).map(|(_, target)| target).collect()
+    }
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Unpassed {
+    writes: BTreeMap<OpId, PendingWrite>,
+    /// Keys and values of all these writes.
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct PendingWrite {
+    slot: Slot,
+    write: Arc<Write>,
+    /// Which owner has not answered yet, and from which other one it gets the write: (the other one, owner).
+    routes: SmallVec<[(MemberNumber, MemberNumber); 2]>,
+    /// Those that pass the write on and have not answered themselves.
+    silent_relays: Members,
+    since_ms: u64,
+}
+
+impl PendingWrite {
+    fn bytes(&self) -> usize {
+        self.write.key.len() + self.write.value_bytes()
+    }
+}
+
+impl Unpassed {
+    /// Whether there are none.
+    pub(super) fn is_empty(&self) -> bool {
+        self.writes.is_empty()
+    }
+
+    /// A member has answered a write. False if the write is not among these.
+    pub(super) fn answered(&mut self, op: OpId, from: MemberNumber) -> bool {
+        let Some(pending) = self.writes.get_mut(&op) else { return false };
+        pending.routes.retain(|(_, owner)| *owner != from);
+        pending.silent_relays.retain(|member| *member != from);
+        if pending.routes.is_empty() {
+            self.take(op);
+        }
+        true
+    }
+
+    fn take(&mut self, op: OpId) -> Option<PendingWrite> {
+        let pending = self.writes.remove(&op)?;
+        self.bytes -= pending.bytes();
+        Some(pending)
+    }
+
+    /// Removes and returns some of the writes.
+    fn take_all(&mut self, is_chosen: impl Fn(&PendingWrite) -> bool) -> Vec<(OpId, PendingWrite)> {
+        let ops: Vec<OpId> =
+            self.writes.iter().filter(|(_, pending)| is_chosen(pending)).map(|(op, _)| *op).collect();
+        ops.into_iter().filter_map(|op| Some((op, self.take(op)?))).collect()
+    }
+
+    /// A write is acknowledged: remembers it if an owner has yet to get it from another one.
+    pub(super) fn keep(&mut self, op: OpId, slot: Slot, write: &WriteOp, cx: &mut Context<'_>) {
+        let waits = |member: &MemberNumber| write.outstanding.contains(member);
+        let routes: SmallVec<_> = write.passed.0.iter().copied().filter(|(_, owner)| waits(owner)).collect();
+        let Some(minted) = write.minted.as_ref().filter(|_| !routes.is_empty()) else { return };
+        let mut silent_relays: Members = routes.iter().map(|(relay, _)| *relay).filter(waits).collect();
+        silent_relays.dedup();
+        let write = minted.write.clone();
+        let pending = PendingWrite { slot, write, routes, silent_relays, since_ms: cx.now.mono_ms };
+
+        if self.writes.len() >= UNPASSED_WRITES || self.bytes + pending.bytes() > UNPASSED_BYTES {
+            return send_directly(op, &pending, cx);
+        }
+        self.bytes += pending.bytes();
+        self.writes.insert(op, pending);
+    }
+
+    /// A member did not get the write that it should pass on.
+    pub(super) fn send_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
+        let concerns = |pending: &PendingWrite| {
+            pending.routes.iter().any(|(relay, owner)| *relay == member || *owner == member)
+        };
+        if self.writes.get(&op).is_some_and(concerns)
+            && let Some(pending) = self.take(op)
+        {
+            send_directly(op, &pending, cx);
+        }
+    }
+
+    /// A member that passes writes on is gone.
+    pub(super) fn relay_lost(&mut self, member: MemberNumber, cx: &mut Context<'_>) {
+        let by = |pending: &PendingWrite| pending.routes.iter().any(|(relay, _)| *relay == member);
+        self.take_all(by).iter().for_each(|(op, pending)| send_directly(*op, pending, cx));
+    }
+
+    /// Time passed: gives up waiting for writes to be passed on.
+    pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
+        let late = |pending: &PendingWrite| pending.since_ms + UNPASSED_MS <= cx.now.mono_ms;
+        self.take_all(late).iter().for_each(|(op, pending)| send_directly(*op, pending, cx));
+    }
+
+    /// A new layout is valid, and members refuse what was sent under the old one.
+    pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
+        self.take_all(|_| true).iter().for_each(|(op, pending)| send_directly(*op, pending, cx));
+    }
+}
+
+/// Sends a write directly to the owners that should have got it from another one. Stand-ins keep it for those that are
+/// down.
+fn send_directly(op: OpId, pending: &PendingWrite, cx: &mut Context<'_>) {
+    let PendingWrite { slot, write, routes, silent_relays, .. } = pending;
+    let owners = routes.iter().map(|(_, owner)| *owner);
+    let lacks = |member: &MemberNumber| cx.counted_owners(*slot).contains(member);
+    let (up, mut down): (Members, Members) =
+        owners.filter(lacks).partition(|&owner| cx.liveness.is_live(owner));
+    // A member that is up has got its copy, or has refused it.
+    down.extend(silent_relays.iter().copied().filter(lacks).filter(|&member| !cx.liveness.is_live(member)));
+    if !up.is_empty() {
+        // The operation has ended, so the answers change nothing.
+        cx.send_all(up, Some(*slot), 0, Body::Write { op, write: write.clone() });
+    }
+    hint(*slot, write, &down, |_| false, cx);
+}

@@ -1,0 +1,249 @@
+//! Sends operations again: to a member that was not ready, to all owners under a new layout, or as a hedged request to
+//! another server. Writes that were minted are never minted again.
+//!
+//! A server whose disk hangs still answers pings, so it does not count as down. After [`HEDGE_MS`]
+//!
+//! - a sloppy write uses stand-ins for the owners that have not answered;
+//! - a write goes directly to the owners to which another one should have passed it;
+//! - a read that waits for this server's own disk asks the other owners;
+//! - a list of keys asks other owners;
+//! - a read that was forwarded to an owner is also sent to the next one;
+//! - a write that is not created yet, because it waits for this server's own disk, is forwarded to another owner.
+//!
+//! Reads that have asked only some of the other owners ask the rest sooner; see `spare`. So does a read that was forwarded to
+//! an owner from which nothing at all is heard.
+//!
+//! A late answer is ignored, or shows that its sender is behind.
+//! A write that was forwarded to another owner stays there, because it may exist already.
+
+use super::{Again, Coordinator, operation::OperationKind};
+use crate::{
+    bug::Bug,
+    ids::MemberNumber,
+    limits::{FORWARD_SILENT_MS, HEDGE_MS},
+    message::{Body, OpId},
+    replica::Context,
+    request::{Op, Outcome, Rejected},
+};
+
+impl Coordinator {
+    /// A new layout is valid from now on, also for operations that are under way.
+    pub(crate) fn begin_all_again(&mut self, cx: &mut Context<'_>) {
+        self.unpassed.flush(cx);
+        for op in self.operations.ids() {
+            self.begin_again(op, cx);
+        }
+        self.advance_all(cx);
+    }
+
+    /// A member has applied nothing of an operation, because it has another layout or its link is full. `is_due`: the same
+    /// message may succeed with the next tick. Otherwise the operation starts again under the member's newer layout.
+    pub(crate) fn offer_later(&mut self, op: OpId, to: MemberNumber, is_due: bool, cx: &mut Context<'_>) {
+        if !self.hand_back(op, to, Again::Soon, cx) && is_due {
+            self.again.push((op, to));
+        }
+    }
+
+    /// Sends an operation again to a member that was not ready. Its id and the write stay the same.
+    pub(super) fn offer_again(&mut self, op: OpId, to: MemberNumber, cx: &mut Context<'_>) {
+        self.pass_no_more(op, to, cx);
+        let Some(operation) = self.operations.get(op) else { return self.unpassed.send_failed(op, to, cx) };
+        if operation.deadline_ms <= cx.now.mono_ms {
+            // It ends with this tick or the next one.
+            return;
+        }
+        let (slot, key, durable) = (operation.slot, operation.key.clone(), operation.level.strict);
+        let left_ms = operation.deadline_ms.saturating_sub(cx.now.mono_ms).max(1) as u32;
+        let body = match &operation.kind {
+            OperationKind::Write(write) if write.outstanding.contains(&to) => match &write.minted {
+                Some(minted) => Body::Write { op, write: minted.write.clone() },
+                None => return,
+            },
+            OperationKind::Read(read) if read.outstanding.contains(&to) => {
+                Body::Read { op, key, digest: None, durable }
+            }
+            OperationKind::Forward(forward) if forward.to.is_empty() => return self.send_on(op, cx),
+            // The refusal does not say which round it belongs to.
+            OperationKind::Change(_) => return self.vote_lost(op, to, cx),
+            OperationKind::Explain(explain) if explain.outstanding.contains(&to) => Body::Probe { op, key },
+            OperationKind::List(list) => match list.question_for(op, to) {
+                Some(question) => question,
+                None => return,
+            },
+            _ => return,
+        };
+        cx.send(to, Some(slot), left_ms, body);
+    }
+
+    fn begin_again(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let epoch = cx.layout.epoch();
+        let Some(operation) = self.operations.get(op) else { return };
+        let required = cx.needed(operation.slot, operation.level.need);
+        operation.epoch = epoch;
+        let may_create = cx.owns(operation.slot) || cx.stands_in(operation.slot);
+        match &mut operation.kind {
+            // It is decided, and will be offered to the present owners.
+            OperationKind::Write(write) if write.decided.is_some() => operation.required = required,
+            // This server may not create the write any more, so a present owner does.
+            OperationKind::Write(write) if write.minted.is_none() && !may_create => {
+                self.requeue(op, false, cx);
+            }
+            // The write is not created yet, or its second round is being prepared. It will be created under the new
+            // layout.
+            OperationKind::Write(write)
+                if write.minted.is_none() || write.acks.is_empty() && write.outstanding.is_empty() =>
+            {
+                operation.required = required;
+            }
+            OperationKind::Write(write) if cx.config.bug.is(Bug::WriteCreatedAgain) => {
+                write.minted = None;
+                self.requeue(op, false, cx);
+            }
+            OperationKind::Write(write) => {
+                operation.required = required;
+                if !cx.config.bug.is(Bug::OldAcksCount) {
+                    write.acks.clear();
+                }
+                write.hinted.clear();
+                write.beaten.clear();
+                write.contested_ms = None;
+                write.unwilling.clear();
+                let (minted, existed) = (write.minted.take(), write.existed);
+                if let (Some(op), Some(minted)) = (self.operations.rename(op), minted) {
+                    self.offer(op, minted, existed, None, cx);
+                }
+            }
+            OperationKind::Read(read) if read.answered => {
+                self.operations.remove(op);
+            }
+            OperationKind::Read(read) => {
+                operation.required = required;
+                **read = Default::default();
+                if let Some(op) = self.operations.rename(op) {
+                    self.ask(op, cx);
+                }
+            }
+            OperationKind::Forward(forward) if forward.is_queued && forward.to.is_empty() => {
+                forward.refused.clear()
+            }
+            OperationKind::Forward(forward) if forward.to.is_empty() || !forward.request.op.is_write() => {
+                if let Some((origin, request)) = self.take_forward(op, cx) {
+                    self.begin(origin, request, cx);
+                }
+            }
+            // An owner coordinates the write, and its answer will be right under any layout.
+            OperationKind::Forward(_) | OperationKind::Explain(_) => {}
+            OperationKind::List(list) => {
+                list.forget();
+                if let Some(op) = self.operations.rename(op) {
+                    self.list_on(op, cx);
+                }
+            }
+            OperationKind::Change(_) => {
+                if let Some((origin, request)) = self.proposer().layout_changed(op, cx) {
+                    self.begin(origin, request, cx);
+                }
+            }
+            OperationKind::Fast(_) => unreachable!("`get` expands it"),
+            OperationKind::Count(_) => {
+                let outcome = Outcome::Rejected(Rejected::NotReady);
+                self.finish(op, outcome, cx);
+            }
+        }
+    }
+
+    /// A member gets a write again, directly. So do the owners to which it should have passed the write.
+    pub(super) fn pass_no_more(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let OperationKind::Write(write) = &mut operation.kind else { return };
+        for owner in write.passed.take_targets(member) {
+            self.offer_again(op, owner, cx);
+        }
+    }
+
+    /// If a write was not passed on in time, the owners that lack it get it directly.
+    fn pass_late(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let OperationKind::Write(write) = &mut operation.kind else { return };
+        if write.sent_ms + HEDGE_MS > cx.now.mono_ms {
+            return;
+        }
+        for owner in write.passed.take_all() {
+            self.offer_again(op, owner, cx);
+        }
+    }
+
+    /// Notes a read that was forwarded to its first owner.
+    pub(super) fn watch_forwarded(&mut self, op: OpId, cx: &Context<'_>) {
+        if self.forwarded_reads.len() < cx.config.capacity.operations {
+            self.forwarded_reads.push((cx.now.mono_ms, op));
+        }
+    }
+
+    /// Time passed: reads that were forwarded to an owner that seems frozen go to other owners too.
+    pub(super) fn hedge_forwarded(&mut self, cx: &mut Context<'_>) {
+        let mut reads = core::mem::take(&mut self.forwarded_reads);
+        let crowded = self.operations.is_crowded();
+        reads.retain(|&(asked_ms, op)| {
+            let Some(operation) = self.operations.look(op) else { return false };
+            let OperationKind::Forward(forward) = &operation.kind else { return false };
+            let [owner] = forward.to[..] else { return false };
+            let patience_ms = FORWARD_SILENT_MS + cx.liveness.fastest_ms(owner);
+            let is_late = cx.now.mono_ms >= asked_ms + patience_ms;
+            if crowded || !is_late || !cx.liveness.is_silent(owner, FORWARD_SILENT_MS, cx.now) {
+                return true;
+            }
+            // Each owner asks `required - 1` others first, in turn after itself. So one of these does not ask the frozen one.
+            let asked = (0..operation.required).take_while(|_| self.hand_over_too(op, cx)).count();
+            self.hedged += u64::from(asked > 0);
+            false
+        });
+        self.forwarded_reads = reads;
+    }
+
+    /// Time passed: finds operations that have waited for too long.
+    pub(super) fn hedge(&mut self, cx: &mut Context<'_>) {
+        let now_ms = cx.now.mono_ms;
+        if self.hedged_ms + HEDGE_MS / 4 > now_ms {
+            return;
+        }
+        self.hedged_ms = now_ms;
+        self.stand_ins.expire(now_ms);
+        // With so many operations in flight everything is slow, and more messages would make it slower.
+        let crowded = self.operations.is_crowded();
+        for op in self.operations.ids() {
+            if self.operations.look(op).is_none_or(|operation| operation.began_ms + HEDGE_MS > now_ms) {
+                continue;
+            }
+            self.pass_late(op, cx);
+            let Some(operation) = self.operations.get(op) else { continue };
+            match &mut operation.kind {
+                OperationKind::Write(write)
+                    if !operation.level.strict && write.minted.is_some() && !write.hedged =>
+                {
+                    write.hedged = true;
+                    operation.reinforce(op, cx);
+                }
+                OperationKind::Write(write) if write.minted.is_none() && !crowded => {
+                    self.forward_parked(op, cx)
+                }
+                OperationKind::Change(_) if !crowded => self.hedge_delete(op, cx),
+                OperationKind::Read(read) if !read.asked && !crowded => {
+                    self.hedged += 1;
+                    self.ask_others(op, None, cx);
+                }
+                OperationKind::Forward(forward)
+                    if forward.request.op == Op::Get && forward.to.len() == 1 && !crowded =>
+                {
+                    self.hedged += u64::from(self.hand_over_too(op, cx));
+                }
+                OperationKind::List(list) => {
+                    if list.hedge() {
+                        self.list_on(op, cx);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+}
