@@ -140,11 +140,11 @@ pub enum Bug {
     TokenNotCompared,
     /// A decision that changes nothing replaces concurrent values by one of them.
     SiblingsDecidedAway,
-    /// Every owner applies changes that need no vote, not only the first one that is up.
+    /// Every owner applies read-modify-writes that need no vote, not only the first one that is up.
     ChangedAnywhere,
-    /// A proposer that goes on with the proposal of another one drops the names of its changes.
+    /// A proposer that goes on with the proposal of another one drops its retry tokens.
     RetriesNotAdopted,
-    /// When a key has too many names of changes, the oldest one is dropped as if it had never been there.
+    /// When a key has too many retry tokens, the oldest one is dropped as if it had never been there.
     RetryFloorStays,
     /// The answers in a proposal count although the proposal did not know a plain write.
     AnswersStay,
@@ -152,13 +152,13 @@ pub enum Bug {
     DecisionsNotAwaited,
     /// A proposer of a hot key gives a proposal the number of the one before.
     NumberUsedTwice,
-    /// A change that changes nothing is answered from promises that were given before it arrived.
+    /// A read-modify-write that changes nothing is answered from promises that were given before it arrived.
     LateChangesAnswered,
     /// Each write of a key is forwarded by itself, whatever has become of the one before.
     ForwardsOvertake,
     /// A forwarded write is created although its sender has stopped waiting.
     LateForwardsApplied,
-    /// A plain write has a second round although a change may have been computed from the first.
+    /// A plain write has a second round although a read-modify-write may have been computed from the first.
     SecondRoundUnchecked,
     /// `DEL` is a plain write of the server that gets it.
     DeleteAnywhere,
@@ -168,15 +168,15 @@ pub enum Bug {
     AllPromisesForgotten,
     /// An owner that refuses a proposal or never gets it counts as one that may hold it, and the proposer gives up.
     RefusalLeavesDoubt,
-    /// A proposer applies changes again although another one has adopted its proposal.
+    /// A proposer applies requests again although another one has adopted its proposal.
     AdoptionNotNoticed,
     /// A request is rejected if the first owner that gets it has no quorum.
     OnlyFirstOwnerAsked,
     /// A deleted record is collected although a proposal for its key is held.
     CollectedUnderProposal,
-    /// The first change after a collection ranks below the delete that some owners still have.
+    /// The first read-modify-write after a collection ranks below the delete that some owners still have.
     CollectedMarkForgotten,
-    /// The master in the routing map passes changes on to the first owner.
+    /// The master in the routing map passes read-modify-writes on to the first owner.
     MasterDoesNotPropose,
     /// On the fast path, a replica stores the coordinator's record although its own is not the one that was overwritten.
     OverwriteNotCompared,
@@ -225,7 +225,7 @@ impl Bug {
     pub const OF_DAMAGE: [Bug; 4] =
         [Bug::FillAckBeforeItsLine, Bug::FillingServes, Bug::FillKeptAboveItsLine, Bug::SalvageSkipped];
 
-    /// Bugs in the ballot for the next layout, which `core/tests/chain` catches.
+    /// Bugs in the ballot for the next layout, which `core/tests/layout_log` catches.
     pub const OF_BALLOTS: [Bug; 8] = [
         Bug::FoundVoteIgnored,
         Bug::VoteBelowPromise,
@@ -262,7 +262,7 @@ impl Bug {
         Bug::LostDiskKeepsName,
     ];
 
-    /// Other bugs in decisions about changes of values, which `core/tests/coordinator/decide.rs` catches step by step.
+    /// Other bugs in Paxos for read-modify-writes, which `core/tests/coordinator/paxos.rs` catches step by step.
     pub const OF_DECISIONS: [Bug; 6] = [
         Bug::PromiseNotKept,
         Bug::SiblingsDecidedAway,

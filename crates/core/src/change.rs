@@ -1,7 +1,7 @@
-//! Changes: requests that compute the new value of a key from the old one.
+//! Read-modify-writes: requests that compute the new value of a key from the old one.
 //!
-//! This crate does not know what a change does. The program that runs the shards passes a function that applies one, and
-//! every server must get the same result from it.
+//! This crate does not know what their bytes, the *change*, mean. The program that runs the shards passes a function
+//! that applies one, and every server must get the same result from it.
 
 use bytes::Bytes;
 use core::hash::Hasher;

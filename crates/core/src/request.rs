@@ -83,7 +83,7 @@ pub enum Basis {
     /// A causal write (`CW.SET`) replaces exactly what the token covers. [`Token::EMPTY`] replaces nothing.
     Causal(Token),
     /// A checked write (`CW.SET … IF`) takes effect only if the token covers every value that is there. The owners decide
-    /// on it like on a change. If it does not take effect, its outcome is [`Outcome::Read`], with what is there.
+    /// on it like on a read-modify-write. If it does not take effect, its outcome is [`Outcome::Read`], with what is there.
     Checked(Token),
 }
 
@@ -106,15 +106,15 @@ pub enum Op {
         /// What it deletes.
         basis: Basis,
     },
-    /// Computes the new value from the old one.
+    /// A read-modify-write: computes the new value from the old one.
     Rmw {
         /// What [`Apply`](crate::change::Apply) gets.
         change: Bytes,
     },
-    /// A change that takes effect only once, however often the client sends it with this name. If it has taken effect before
-    /// and its answer is not known any more, its outcome is [`Outcome::Written`].
+    /// A read-modify-write that takes effect only once, however often the client sends it with this token. If it has
+    /// taken effect before and its answer is not known any more, its outcome is [`Outcome::Written`].
     Once {
-        /// The name.
+        /// The retry token.
         token: RetryToken,
         /// What [`Apply`](crate::change::Apply) gets.
         change: Bytes,
@@ -172,7 +172,7 @@ pub struct ListRequest {
     pub from: Point,
     /// First and last slot of each range, ascending. Other slots are left out.
     pub ranges: Vec<(Slot, Slot)>,
-    /// About how many keys are wanted. The answer has more if a slot has more, and fewer at the end of the cell.
+    /// About how many keys the page should have. The answer has more if a slot has more, and fewer at the end of the cell.
     pub wanted: usize,
     /// How many owners of each slot must answer, as for a read.
     pub level: Level,
@@ -313,7 +313,7 @@ pub struct WriteAnswer {
     pub receipt: Receipt,
 }
 
-/// The answer to a change.
+/// The answer to a read-modify-write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChangeAnswer {
     /// What [`Apply`](crate::change::Apply) has returned for the client.
@@ -351,7 +351,7 @@ pub enum Outcome {
     Read(ReadAnswer),
     /// A write.
     Written(WriteAnswer),
-    /// A change.
+    /// A read-modify-write.
     Changed(ChangeAnswer),
     /// A number of live keys.
     Counted(u64),
@@ -373,13 +373,14 @@ pub enum Outcome {
 /// How much of its outcome a request needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Detail {
-    /// The whole [`Outcome`].
+    /// The full [`Outcome`].
     Whole,
-    /// A [`FastOutcome`] is enough. The request may still end with a whole one.
+    /// A [`FastOutcome`] is enough. The request may still end with a full one.
     ValueOnly,
 }
 
-/// A read or plain write that is done, with its record not decoded. That is enough to answer `GET` and `SET`.
+/// The outcome of a read or plain write on the fast path, with its record not decoded. That is enough to answer `GET`
+/// and `SET`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FastOutcome {
     /// The record that was read or written, in its stored form.

@@ -43,10 +43,10 @@ pub(crate) enum Step {
     Listed(OpId, Option<KeyList>),
     /// This server has answered a question of its own with this number.
     Voted(OpId, u64, Vote),
-    /// The first change of a key has ended, so the next one may begin.
-    NextChange(Bytes),
-    /// A proposal for a key was accepted long ago, and nobody seems to see to it.
-    Settle(Slot, Bytes),
+    /// The first read-modify-write of a key has ended, so the next one may begin.
+    NextRmw(Bytes),
+    /// A proposal for a key was accepted long ago, and its proposer seems to be gone.
+    Recover(Slot, Bytes),
     /// The fetch from an old owner of a slot has ended; whether this server now has all that the owner has.
     CaughtUp(Slot, MemberNumber, bool),
 }
@@ -91,11 +91,11 @@ pub(crate) enum Task {
     /// before.
     MintAside(OpId),
     /// A decided write enters the record.
-    Enter(OpId),
-    /// The coordinator applies a change alone.
-    ChangeAlone(OpId),
-    /// The coordinator proposes a change of a hot key.
-    ChangeHot(OpId),
+    Commit(OpId),
+    /// The coordinator applies a read-modify-write without Paxos.
+    RmwWithoutPaxos(OpId),
+    /// The proposer tries to skip the prepare phase.
+    SkipPrepare(OpId),
     /// A promise to a proposer, with the number of the proposal.
     Promise(Asker, u64),
     /// A proposal.

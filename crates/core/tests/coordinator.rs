@@ -4,18 +4,14 @@ mod cluster;
 
 #[path = "coordinator/anti_entropy.rs"]
 mod anti_entropy;
-#[path = "coordinator/changes.rs"]
-mod changes;
 #[path = "coordinator/dcs.rs"]
 mod dcs;
-#[path = "coordinator/decide.rs"]
-mod decide;
 #[path = "coordinator/defaults/mod.rs"]
 mod defaults;
+#[path = "coordinator/deferred.rs"]
+mod deferred;
 #[path = "coordinator/doubts.rs"]
 mod doubts;
-#[path = "coordinator/early.rs"]
-mod early;
 #[path = "coordinator/epochs.rs"]
 mod epochs;
 #[path = "coordinator/far.rs"]
@@ -36,14 +32,18 @@ mod hints;
 mod hot;
 #[path = "coordinator/large.rs"]
 mod large;
+#[path = "coordinator/layout_changes.rs"]
+mod layout_changes;
 #[path = "coordinator/layouts.rs"]
 mod layouts;
 #[path = "coordinator/lists.rs"]
 mod lists;
-#[path = "coordinator/marks.rs"]
-mod marks;
 #[path = "coordinator/overtaken.rs"]
 mod overtaken;
+#[path = "coordinator/paxos.rs"]
+mod paxos;
+#[path = "coordinator/read_phase.rs"]
+mod read_phase;
 #[path = "coordinator/rebuild.rs"]
 mod rebuild;
 #[path = "coordinator/retries.rs"]
@@ -52,8 +52,8 @@ mod retries;
 mod set_back;
 #[path = "coordinator/slow.rs"]
 mod slow;
-#[path = "coordinator/spare.rs"]
-mod spare;
+#[path = "coordinator/speculative_reads.rs"]
+mod speculative_reads;
 #[path = "coordinator/speed.rs"]
 mod speed;
 

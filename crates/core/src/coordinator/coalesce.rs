@@ -1,14 +1,14 @@
-//! Combines reads of hot keys: if reads of a key come faster than they can be answered one by one, one read at the
+//! Coalesces reads of hot keys: if reads of a key come faster than they can be answered one by one, one read at the
 //! owners serves several clients.
 //!
-//! A hot key has a queue, its [`Line`]. One read is under way for it. Reads that arrive meanwhile wait for the next
+//! A [`HotKey`] has a queue. One read is under way for it. Reads that arrive meanwhile wait for the next
 //! one, which starts when that one ends and serves all of them.
 //!
-//! A combined read starts after all reads that it serves have arrived. So each of them returns what it could have
+//! A coalesced read starts after all reads that it serves have arrived. So each of them returns what it could have
 //! returned alone, at strict levels too. Each keeps its own deadline. The number of waiting reads is limited; beyond
-//! it, reads are not combined.
+//! it, reads are not coalesced.
 //!
-//! Writes are never combined, because each creates a version of its own. Nor are reads that need only one answer.
+//! Writes are never coalesced, because each creates a version of its own. Nor are reads that need only one answer.
 
 use super::operation::Origin;
 use crate::{
@@ -23,7 +23,7 @@ use bytes::Bytes;
 /// Reads are counted in this many groups of slots.
 const BUCKETS: usize = 1024;
 
-/// A read that is served by a combined read.
+/// A read that is served by a coalesced read.
 #[derive(Debug)]
 struct WaitingRead {
     origin: Origin,
@@ -33,7 +33,7 @@ struct WaitingRead {
 
 /// The queue of a hot key, for reads at one level.
 #[derive(Debug)]
-struct Line {
+struct HotKey {
     id: u64,
     slot: Slot,
     key: Bytes,
@@ -46,49 +46,43 @@ struct Line {
 
 /// All hot keys of a shard.
 #[derive(Debug)]
-pub(crate) struct SharedReads {
+pub(crate) struct CoalescedReads {
     /// Reads since the last tick, by group of slots.
     heat: Vec<u8>,
-    lines: Vec<Line>,
-    lines_so_far: u64,
+    keys: Vec<HotKey>,
+    next_id: u64,
     /// The number of waiting reads of all keys.
     waiting: usize,
     /// Reads that were answered by another read, since the start.
     saved: u64,
 }
 
-impl Default for SharedReads {
-    fn default() -> SharedReads {
-        SharedReads {
-            heat: alloc::vec![0; BUCKETS],
-            lines: Vec::new(),
-            lines_so_far: 0,
-            waiting: 0,
-            saved: 0,
-        }
+impl Default for CoalescedReads {
+    fn default() -> CoalescedReads {
+        CoalescedReads { heat: alloc::vec![0; BUCKETS], keys: Vec::new(), next_id: 0, waiting: 0, saved: 0 }
     }
 }
 
 /// What to do with a read.
 pub(super) enum ReadPlace {
-    /// It is not combined.
+    /// It is not coalesced.
     Alone,
-    /// It is the first of a new queue and starts at once, with this origin.
+    /// It is the first of a new queue and starts now, with this origin.
     First(Origin),
     /// It waits in a queue.
     Waits,
 }
 
-impl SharedReads {
+impl CoalescedReads {
     /// Reads that were answered by another read, since the start.
     pub(crate) fn saved(&self) -> u64 {
         self.saved
     }
 
-    /// Whether the next read in this slot is certainly not combined with others.
+    /// Whether the next read in this slot is certainly not coalesced with others.
     pub(super) fn is_cool(&self, slot: Slot) -> bool {
         self.heat[usize::from(slot.number()) % BUCKETS] < HOT_READS - 1
-            && self.lines.iter().all(|line| line.slot != slot)
+            && self.keys.iter().all(|hot| hot.slot != slot)
     }
 
     /// Counts a read. Returns how many there were in its group of slots since the last tick.
@@ -110,45 +104,45 @@ impl SharedReads {
             return ReadPlace::Alone;
         }
         let heat = self.count(slot);
-        if heat < HOT_READS && self.lines.is_empty() {
+        if heat < HOT_READS && self.keys.is_empty() {
             return ReadPlace::Alone;
         }
         let waiter = WaitingRead { origin, deadline_ms };
         let here =
-            |line: &&mut Line| line.slot == slot && line.level == request.level && line.key == request.key;
-        if let Some(line) = self.lines.iter_mut().find(here) {
+            |hot: &&mut HotKey| hot.slot == slot && hot.level == request.level && hot.key == request.key;
+        if let Some(hot) = self.keys.iter_mut().find(here) {
             if self.waiting >= OPERATIONS {
                 return ReadPlace::Alone;
             }
             (self.waiting, self.saved) = (self.waiting + 1, self.saved + 1);
-            line.waiting.push(waiter);
+            hot.waiting.push(waiter);
             return ReadPlace::Waits;
         }
-        if heat < HOT_READS || self.lines.len() >= HOT_LINES {
+        if heat < HOT_READS || self.keys.len() >= HOT_LINES {
             return ReadPlace::Alone;
         }
-        self.lines_so_far += 1;
-        let id = self.lines_so_far;
+        self.next_id += 1;
+        let id = self.next_id;
         let (key, level) = (request.key.clone(), request.level);
-        self.lines.push(Line { id, slot, key, level, served: alloc::vec![waiter], waiting: Vec::new() });
-        ReadPlace::First(Origin::Shared(id))
+        self.keys.push(HotKey { id, slot, key, level, served: alloc::vec![waiter], waiting: Vec::new() });
+        ReadPlace::First(Origin::Coalesced(id))
     }
 
     /// A coalesced read has ended: answers the reads that it served. Returns the next one, which has the latest deadline
     /// of the reads that it serves.
     pub(super) fn answer(&mut self, id: u64, outcome: &Outcome, cx: &mut Context<'_>) -> Option<Request> {
-        let at = self.lines.iter().position(|line| line.id == id)?;
-        let line = &mut self.lines[at];
-        for waiter in core::mem::replace(&mut line.served, core::mem::take(&mut line.waiting)) {
+        let at = self.keys.iter().position(|hot| hot.id == id)?;
+        let hot = &mut self.keys[at];
+        for waiter in core::mem::replace(&mut hot.served, core::mem::take(&mut hot.waiting)) {
             waiter.origin.reply(outcome.clone(), cx);
         }
-        self.waiting -= line.served.len();
-        let Some(deadline_ms) = line.served.iter().map(|waiter| waiter.deadline_ms).max() else {
-            self.lines.swap_remove(at);
+        self.waiting -= hot.served.len();
+        let Some(deadline_ms) = hot.served.iter().map(|waiter| waiter.deadline_ms).max() else {
+            self.keys.swap_remove(at);
             return None;
         };
         let timeout_ms = deadline_ms.saturating_sub(cx.now.mono_ms).max(1);
-        Some(Request { key: line.key.clone(), op: Op::Get, level: line.level, timeout_ms })
+        Some(Request { key: hot.key.clone(), op: Op::Get, level: hot.level, timeout_ms })
     }
 
     /// Rejects reads whose deadline has passed, and counts reads from 0 again.
@@ -156,13 +150,13 @@ impl SharedReads {
         self.heat.fill(0);
         let now_ms = cx.now.mono_ms;
         let late = |waiter: &mut WaitingRead| waiter.deadline_ms <= now_ms;
-        for line in &mut self.lines {
-            let before = line.waiting.len();
-            let required = cx.needed(line.slot, line.level.need).min(255) as u8;
-            for waiter in line.waiting.extract_if(.., late).chain(line.served.extract_if(.., late)) {
+        for hot in &mut self.keys {
+            let before = hot.waiting.len();
+            let required = cx.needed(hot.slot, hot.level.need).min(255) as u8;
+            for waiter in hot.waiting.extract_if(.., late).chain(hot.served.extract_if(.., late)) {
                 waiter.origin.reply(Outcome::Rejected(Rejected::ReadTimeout { required, acked: 0 }), cx);
             }
-            self.waiting -= before - line.waiting.len();
+            self.waiting -= before - hot.waiting.len();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Requests that wait because this server cannot serve them yet, but probably can soon: too few other servers have
+//! Deferred requests: they wait because this server cannot serve them yet, but probably can soon: too few other servers have
 //! answered it, or it may not create writes yet.
 //!
 //! After its own start or the loss of a peer, a server expects the missing peers for [`AWAIT_MS`]. During that time it
@@ -6,11 +6,11 @@
 //! waits at its deadline is refused for the reason for which it waited. Nothing of it was applied.
 //!
 //! Requests for the same key start in the order in which they came. Once missing peers are no longer expected, a
-//! request that too few servers can answer is refused at once.
+//! request that too few servers can answer is refused immediately.
 
 use super::{
     deadline_ms,
-    forward::{may_hand_on, whom_to_ask},
+    forward::{forward_target, may_forward},
     operation::Origin,
     paxos::needs_proposer,
     remaining_ms,
@@ -38,7 +38,7 @@ pub(super) struct WaitingRequest {
 
 /// All requests that wait to be started.
 #[derive(Debug, Default)]
-pub(crate) struct Early {
+pub(crate) struct DeferredRequests {
     waiting: Vec<WaitingRequest>,
     /// The keys of the waiting requests.
     keys: BTreeSet<Bytes>,
@@ -50,7 +50,7 @@ pub(crate) struct Early {
     unconfirmed: bool,
 }
 
-impl Early {
+impl DeferredRequests {
     /// Notes when this process got its first input.
     pub(crate) fn note_start(&mut self, now: Now) {
         if self.started_ms.is_none() {
@@ -115,7 +115,7 @@ impl Early {
         cx: &Context<'_>,
     ) -> Option<(Origin, Result<Request, Rejected>)> {
         let follows = self.keys.contains(&request.key);
-        match self.lacks(stand_ins, &origin, &request, cx).or(follows.then_some(Rejected::NotReady)) {
+        match self.obstacle(stand_ins, &origin, &request, cx).or(follows.then_some(Rejected::NotReady)) {
             None => {
                 request.timeout_ms = u64::from(remaining_ms(deadline_ms, cx.now.mono_ms));
                 Some((origin, Ok(request)))
@@ -132,7 +132,7 @@ impl Early {
 
     /// Whether a request must wait. That is only possible for a short time after the start or the loss of a server, or
     /// until this process is confirmed.
-    pub(super) fn is_early(
+    pub(super) fn must_wait(
         &self,
         stand_ins: &StandIns,
         origin: &Origin,
@@ -145,12 +145,12 @@ impl Early {
         }
         matches!(origin, Origin::Client(_) | Origin::Peer(..))
             && (self.keys.contains(&request.key)
-                || expects && self.lacks(stand_ins, origin, request, cx).is_some())
+                || expects && self.obstacle(stand_ins, origin, request, cx).is_some())
     }
 
     /// The reason for which a request would be refused now, if waiting can help. It cannot help if the level needs more
     /// owners than there are.
-    pub(super) fn lacks(
+    pub(super) fn obstacle(
         &self,
         stand_ins: &StandIns,
         origin: &Origin,
@@ -178,7 +178,7 @@ impl Early {
             true => stand_ins.candidates(level, slot, writes, cx),
             false if starting && live == 0 => 0,
             false => {
-                return whom_to_ask(slot, level, &Members::new(), cx)
+                return forward_target(slot, level, &Members::new(), cx)
                     .is_none()
                     .then(|| no_quorum(required, 0));
             }
@@ -187,7 +187,7 @@ impl Early {
         if alive < required && stand_ins.required(level, slot, writes, cx) != Err(Rejected::DiskFull) {
             return Some(no_quorum(required, alive));
         }
-        (writes && !may_mint_now(cx) && !may_hand_on(origin, slot, level.need, cx))
+        (writes && !may_mint_now(cx) && !may_forward(origin, slot, level.need, cx))
             .then_some(Rejected::NotReady)
     }
 }

@@ -1,9 +1,9 @@
 //! Forwards requests to an owner, from a server that owns no replica of the slot or cannot coordinate with its own, and
-//! changes to their proposer.
+//! read-modify-writes to their proposer.
 //!
 //! A request is with only one owner at a time, so that no write is created twice. Only a read that takes long is also
-//! sent to other owners. The first answer counts, later ones are ignored. A request that an owner certainly has not applied goes
-//! to the next one. Plain and causal writes are sent through `order`.
+//! sent to other owners. The first answer counts, later ones are ignored. A request that an owner certainly has not
+//! applied goes to the next one. Plain and causal writes are sent through `order`.
 
 use super::{
     Coordinator,
@@ -29,21 +29,21 @@ use alloc::boxed::Box;
 /// When a request that a server has not applied is sent again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Again {
-    /// With the next tick. The server had no room, or another layout.
+    /// With the next tick. The server was overloaded, or has another layout.
     Soon,
-    /// At once, to another server.
+    /// Immediately, to another server.
     Elsewhere,
 }
 
 impl Coordinator {
-    /// Forwards a change to its proposer, and a read to the first healthy owner, a slow one last. If there is none and the
-    /// level of the read is sloppy, the first healthy stand-in gets it.
+    /// Forwards a read-modify-write to its proposer, and a read to the first healthy owner, a slow one last. If there
+    /// is none and the level of the read is sloppy, the first healthy stand-in gets it.
     pub(crate) fn forward(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
         let op = self.insert_forward(origin, slot, ForwardOp::new(request, false), cx);
-        self.send_on(op, cx);
+        self.forward_next(op, cx);
     }
 
-    /// Forwards a change although this server is its proposer.
+    /// Forwards a read-modify-write although this server is its proposer.
     pub(super) fn forward_past_self(
         &mut self,
         origin: Origin,
@@ -54,7 +54,7 @@ impl Coordinator {
         let mut forward = ForwardOp::new(request, false);
         forward.refused.push(cx.config.me);
         let op = self.insert_forward(origin, slot, forward, cx);
-        self.send_on(op, cx);
+        self.forward_next(op, cx);
     }
 
     pub(super) fn insert_forward(
@@ -79,40 +79,40 @@ impl Coordinator {
     }
 
     /// Sends a request that no server has to the next one. That may be this server.
-    pub(super) fn send_on(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.look(op) else { return };
+    pub(super) fn forward_next(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
         let OperationKind::Forward(forward) = &operation.kind else { return };
         if forward.is_queued {
             return self.advance(&operation.queue(), cx);
         }
         let (slot, request, me) = (operation.slot, &forward.request, cx.config.me);
-        let is_change = request.op.is_write();
-        if is_change && operation.is_late(cx.now.mono_ms) {
+        let is_rmw = request.op.is_write();
+        if is_rmw && operation.is_late(cx.now.mono_ms) {
             return self.finish(op, Outcome::Rejected(forward.reason.unwrap_or(Rejected::Overloaded)), cx);
         }
-        let next = match is_change {
+        let next = match is_rmw {
             true => proposer(request, slot, &forward.refused, cx),
-            false => whom_to_ask(slot, request.level, &forward.refused, cx),
+            false => forward_target(slot, request.level, &forward.refused, cx),
         };
         // The owners may not reach each other, although this server reaches them.
         let may_do_it = || {
-            let is_fit = if is_change { cx.config.rmw == Rmw::Linearizable } else { request.op == Op::Get };
+            let is_fit = if is_rmw { cx.config.rmw == Rmw::Linearizable } else { request.op == Op::Get };
             let has_asked = matches!(forward.reason, Some(Rejected::NoQuorum { .. }));
             is_fit && has_asked && !cx.holds(slot) && reaches_majority(slot, Level::MAJORITY, cx).is_ok()
         };
         match next.or_else(|| may_do_it().then_some(me)) {
             None => self.finish(op, Outcome::Rejected(forward.refusal(operation.required)), cx),
-            Some(next) if next != me => self.hand_over(op, next, cx),
+            Some(next) if next != me => self.forward_to(op, next, cx),
             Some(_) => match self.take_forward(op, cx) {
-                Some((origin, request)) if is_change => self.propose_here(origin, slot, request, cx),
+                Some((origin, request)) if is_rmw => self.propose_here(origin, slot, request, cx),
                 Some((origin, request)) => self.begin_read(origin, slot, request, cx),
                 None => {}
             },
         }
     }
 
-    pub(super) fn hand_over(&mut self, op: OpId, to: MemberNumber, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+    pub(super) fn forward_to(&mut self, op: OpId, to: MemberNumber, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let (slot, deadline_ms) = (operation.slot, operation.deadline_ms);
         let OperationKind::Forward(forward) = &mut operation.kind else { return };
         let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
@@ -129,15 +129,15 @@ impl Coordinator {
     }
 
     /// Also forwards a read to the next healthy owner. Returns false if there is none.
-    pub(super) fn hand_over_too(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
-        let Some(operation) = self.operations.look(op) else { return false };
+    pub(super) fn forward_to_next(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
+        let Some(operation) = self.operations.get(op) else { return false };
         let OperationKind::Forward(forward) = &operation.kind else { return false };
-        let next = whom_to_ask(operation.slot, operation.level, &forward.tried(), cx);
+        let next = forward_target(operation.slot, operation.level, &forward.tried(), cx);
         let is_live_owner = |next: &MemberNumber| {
             cx.layout.owners(operation.slot).contains(next) && cx.liveness.is_live(*next)
         };
         let Some(next) = next.filter(is_live_owner) else { return false };
-        self.hand_over(op, next, cx);
+        self.forward_to(op, next, cx);
         true
     }
 
@@ -149,7 +149,7 @@ impl Coordinator {
         outcome: Outcome,
         cx: &mut Context<'_>,
     ) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let is_owner = cx.layout.owners(operation.slot).contains(&from);
         let OperationKind::Forward(forward) = &mut operation.kind else { return };
         if !forward.to.contains(&from) {
@@ -158,12 +158,12 @@ impl Coordinator {
         let Outcome::Rejected(reason) = outcome else { return self.finish(op, outcome, cx) };
         let again = match reason {
             _ if forward.to.len() > 1 => Again::Elsewhere,
-            // An owner will have room soon. A stand-in may not, so its answer is passed on.
+            // An owner will have capacity soon. A stand-in may not, so its answer is passed on.
             Rejected::Overloaded if is_owner => Again::Soon,
             // Another owner may reach more of the others.
             Rejected::NoQuorum { .. } if !cx.config.bug.is(Bug::OnlyFirstOwnerAsked) => Again::Elsewhere,
             Rejected::NotReady => Again::Elsewhere,
-            // The next proposer may have room.
+            // The next proposer may have disk space.
             Rejected::DiskFull if !forward.is_queued => Again::Elsewhere,
             _ => return self.finish(op, outcome, cx),
         };
@@ -195,13 +195,13 @@ impl Coordinator {
         let is_queued = forward.is_queued;
         // So that late answers to the old id are ignored.
         let Some(renamed) = self.operations.rename(op) else { return true };
-        let queue = self.operations.look(renamed).filter(|_| is_queued).map(Operation::queue);
+        let queue = self.operations.get(renamed).filter(|_| is_queued).map(Operation::queue);
         match again {
             _ if queue.is_some_and(|id| !self.queues.hand_back(&id, op, renamed, again)) => {
                 self.finish(renamed, Outcome::Rejected(Rejected::Overloaded), cx);
             }
-            Again::Elsewhere => self.send_on(renamed, cx),
-            Again::Soon => self.again.extend((!is_queued).then_some((renamed, member))),
+            Again::Elsewhere => self.forward_next(renamed, cx),
+            Again::Soon => self.resends.extend((!is_queued).then_some((renamed, member))),
         }
         true
     }
@@ -209,7 +209,7 @@ impl Coordinator {
     /// The link to the server that has the request went down. A read can be sent to another one. A write may have been
     /// applied, so its outcome is unknown.
     pub(crate) fn forward_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let required = operation.required.min(255) as u8;
         let OperationKind::Forward(forward) = &operation.kind else { return };
         if forward.to.contains(&member) && forward.request.op.is_write() {
@@ -220,7 +220,7 @@ impl Coordinator {
 }
 
 /// The owner or stand-in that gets a read or plain write next.
-pub(super) fn whom_to_ask(
+pub(super) fn forward_target(
     slot: Slot,
     level: Level,
     refused: &Members,
@@ -247,16 +247,16 @@ pub(super) fn whom_to_ask(
 }
 
 /// Whether another owner may take a write at this level. One that comes from another owner is not forwarded again.
-pub(super) fn may_hand_on(origin: &Origin, slot: Slot, need: Need, cx: &Context<'_>) -> bool {
+pub(super) fn may_forward(origin: &Origin, slot: Slot, need: Need, cx: &Context<'_>) -> bool {
     let owners = cx.layout.owners(slot);
     let first_hand = match origin {
         Origin::Client(_) => true,
         Origin::Peer(from, ..) => !owners.contains(from),
         Origin::Overtaken(_)
-        | Origin::Asking(_)
-        | Origin::Shared(_)
-        | Origin::Unclear(..)
-        | Origin::Nobody => false,
+        | Origin::ReadPhase(_)
+        | Origin::Coalesced(_)
+        | Origin::Disputed(..)
+        | Origin::Recovery => false,
     };
     let takes = |&owner: &MemberNumber| cx.liveness.is_live(owner) && cx.may_coordinate(slot, need, owner);
     first_hand && owners.iter().any(takes)

@@ -1,6 +1,6 @@
 //! Lists the keys that exist, page by page and in the order of their points.
 //!
-//! Only as many owners of each slot are asked as a read at the same level needs. Each says which live keys it has, with
+//! Only as many owners of each slot are asked as a read at the same level needs. Each lists its live keys, with
 //! a digest of each record. A key exists if so many have the same record of it. All other keys that any owner names are
 //! read like any other key, which also repairs the owners that are behind. So a page shows what a read of each of its
 //! keys would have shown, and a key that exists all the time is in some page.
@@ -39,8 +39,8 @@ pub(crate) struct ListOp {
     /// The answer, while its last keys are being read.
     page: KeyPage,
     /// The keys that are being read.
-    unclear: Vec<Bytes>,
-    /// How many of them have no answer yet.
+    disputed: Vec<Bytes>,
+    /// How many of these reads are in flight.
     reading: usize,
 }
 
@@ -60,8 +60,8 @@ impl ListOp {
         request.ranges.retain(|range| range.0 <= last && range.1 >= first);
         request.ranges.iter_mut().for_each(|range| range.1 = range.1.min(last));
         let (outstanding, slow, failed) = Default::default();
-        let (lists, page, unclear, reading) = Default::default();
-        Some(ListOp { request, slots, lists, outstanding, slow, failed, page, unclear, reading })
+        let (lists, page, disputed, reading) = Default::default();
+        Some(ListOp { request, slots, lists, outstanding, slow, failed, page, disputed, reading })
     }
 
     fn question(&self, op: OpId) -> Body {
@@ -88,7 +88,7 @@ impl ListOp {
     /// Forgets all answers, because the layout has changed.
     pub(super) fn forget(&mut self) {
         (self.outstanding, self.slow, self.failed) = Default::default();
-        (self.lists, self.unclear, self.page, self.reading) = Default::default();
+        (self.lists, self.disputed, self.page, self.reading) = Default::default();
     }
 
     /// Takes a member's list, or with `None` its failure. False if no answer of the member was expected.
@@ -127,10 +127,10 @@ impl ListOp {
                 ListStep::Finish(Outcome::Rejected(Rejected::NoQuorum { required, alive }))
             }
             Sources::Known(gap) => {
-                let Compared { keys, unclear, upto } = compare(self, level, gap, cx);
+                let Compared { keys, disputed, upto } = compare(self, level, gap, cx);
                 let behind = || self.slots.last().and_then(|slot| following(*slot)).map(Point::first);
                 self.page = KeyPage { keys, next: upto.or_else(behind) };
-                (self.lists, self.reading, self.unclear) = (Vec::new(), unclear.len(), unclear);
+                (self.lists, self.reading, self.disputed) = (Vec::new(), disputed.len(), disputed);
                 let read = |key: &Bytes| Request {
                     key: key.clone(),
                     op: Op::Get,
@@ -139,7 +139,7 @@ impl ListOp {
                 };
                 match self.finished() {
                     Some(outcome) => ListStep::Finish(outcome),
-                    None => ListStep::Read(self.unclear.iter().map(read).collect()),
+                    None => ListStep::Read(self.disputed.iter().map(read).collect()),
                 }
             }
         }
@@ -149,7 +149,7 @@ impl ListOp {
     pub(super) fn key_read(&mut self, number: u16, outcome: &Outcome, cx: &Context<'_>) -> Option<Outcome> {
         match outcome {
             Outcome::Read(read) if read.record.plain(cx.now.wall_ms).is_none() => {}
-            Outcome::Read(_) => self.page.keys.push(core::mem::take(&mut self.unclear[usize::from(number)])),
+            Outcome::Read(_) => self.page.keys.push(core::mem::take(&mut self.disputed[usize::from(number)])),
             Outcome::Rejected(why) => return Some(Outcome::Rejected(*why)),
             _ => return Some(Outcome::Rejected(Rejected::Overloaded)),
         }
@@ -162,9 +162,9 @@ impl ListOp {
     }
 }
 
-/// Who can tell the keys of the slots of a page.
+/// Whether enough servers have listed the slots of a page.
 enum Sources {
-    /// These must be asked too.
+    /// These members must be asked too.
     Lacking(Members),
     /// All have been asked, and some have not answered.
     Asked,
@@ -265,7 +265,7 @@ struct Compared {
     /// Keys of which enough owners have the same record.
     keys: Vec<Bytes>,
     /// Keys that must be read.
-    unclear: Vec<Bytes>,
+    disputed: Vec<Bytes>,
     /// The result is complete before this point. `None`: in all slots of the page.
     upto: Option<Point>,
 }
@@ -287,18 +287,18 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
             }
         }
     }
-    let (mut keys, mut unclear) = (Vec::new(), Vec::new());
+    let (mut keys, mut disputed) = (Vec::new(), Vec::new());
     for ((point, key), holders) in found {
-        if keys.len() >= LIST_KEYS || unclear.len() >= LIST_READS {
+        if keys.len() >= LIST_KEYS || disputed.len() >= LIST_READS {
             upto = Some(point);
             break;
         }
         match agree(point.slot, &holders, level, cx) {
             true => keys.push(key.clone()),
-            false => unclear.push(key.clone()),
+            false => disputed.push(key.clone()),
         }
     }
-    Compared { keys, unclear, upto }
+    Compared { keys, disputed, upto }
 }
 
 /// Whether enough owners have the same record of a key.

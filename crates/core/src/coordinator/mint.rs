@@ -30,7 +30,7 @@ impl Coordinator {
         current: Current,
         cx: &mut Context<'_>,
     ) {
-        if let Some(operation) = self.operations.look(op).filter(|write| write.must_ask(cx)) {
+        if let Some(operation) = self.operations.get(op).filter(|write| write.needs_read_phase(cx)) {
             // A new layout was installed while the disk was asked. Its owners may know a higher mark.
             let queue = operation.queue();
             self.requeue(op, false, cx);
@@ -61,7 +61,7 @@ impl Coordinator {
             Err(NotKept::TooLarge) => return self.write_rejected(op, Rejected::RecordTooLarge, cx),
             Err(NotKept::Unsound) => return self.write_rejected(op, Rejected::Damaged, cx),
         };
-        self.offer(op, Minted { write: Arc::new(write), lsn, held: false }, existed, None, cx);
+        self.offer(op, Minted { write: Arc::new(write), lsn, is_hint: false }, existed, None, cx);
     }
 
     /// Creates the write of an operation over `record`, which is what `place` knows of the key: the slot, or its slot
@@ -79,20 +79,20 @@ impl Coordinator {
         // Only an owner or a stand-in creates writes (rule R2). A new layout may have been installed while the disk was
         // asked.
         let allowed = if place.keeps_hints() { cx.stands_in(place) } else { cx.owns(place) };
-        if self.operations.look(op)?.deadline_ms <= cx.now.mono_ms {
+        if self.operations.get(op)?.deadline_ms <= cx.now.mono_ms {
             // This server has stood still. Its client may have gone on to the next write of the key.
             self.timed_out(op, cx);
             return None;
         }
         let ready = allowed && !cx.incarnations.is_changing() && cx.config.confirmed;
-        let deletes = matches!(&self.operations.look(op)?.kind, OperationKind::Write(it) if it.payload == Payload::Delete);
+        let deletes = matches!(&self.operations.get(op)?.kind, OperationKind::Write(it) if it.payload == Payload::Delete);
         let clock =
             if ready { time_of_write(SpaceUse::of_write(!deletes), cx) } else { Err(Rejected::NotReady) };
         let is_second =
             |it: &Operation| matches!(&it.kind, OperationKind::Write(write) if write.minted.is_some());
         let clock = match clock {
             // The first round is applied, so a refusal would leave the outcome unknown. The operations limit such writes.
-            Err(Rejected::Overloaded) if self.operations.look(op).is_some_and(is_second) => {
+            Err(Rejected::Overloaded) if self.operations.get(op).is_some_and(is_second) => {
                 cx.clock.mint(cx.now).ok_or(Rejected::NotReady)
             }
             clock => clock,
@@ -109,7 +109,7 @@ impl Coordinator {
             }
         };
         let (epoch, bug, me) = (cx.layout.epoch(), cx.config.bug, cx.actor());
-        let OperationKind::Write(write) = &self.operations.get(op)?.kind else { return None };
+        let OperationKind::Write(write) = &self.operations.expand_mut(op)?.kind else { return None };
         let (nothing, context);
         let intent = match &write.basis {
             Basis::Plain => {
@@ -141,7 +141,7 @@ impl Coordinator {
     /// not own the slot any more. If another server has forwarded the write and this one does not own the slot,
     /// the other one must choose a present owner.
     fn may_wait_for_identity(&self, op: OpId, cx: &Context<'_>) -> bool {
-        self.operations.look(op).is_some_and(|operation| {
+        self.operations.get(op).is_some_and(|operation| {
             let is_new = matches!(&operation.kind, OperationKind::Write(write) if write.minted.is_none());
             let is_brief = cx.incarnations.is_changing() && cx.owns(operation.slot);
             is_new && (is_brief || matches!(operation.origin, Origin::Client(_)))
@@ -210,7 +210,7 @@ impl Coordinator {
         let Some(lsn) = hints.keep_own(at, &write, cx) else {
             return self.write_rejected(op, Rejected::Overloaded, cx);
         };
-        self.offer(op, Minted { write: Arc::new(write), lsn, held: true }, existed, None, cx);
+        self.offer(op, Minted { write: Arc::new(write), lsn, is_hint: true }, existed, None, cx);
     }
 }
 

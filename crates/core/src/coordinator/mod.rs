@@ -6,6 +6,19 @@
 //! owner, which coordinates it.
 //!
 //! The coordinator does not use storage directly: this server's own replica is reached through [`crate::replica`].
+//!
+//! | file | owns |
+//! |---|---|
+//! | `operation` | the table of operations in flight, and their deadlines |
+//! | `fast` | the fast path of `GET` and `SET` |
+//! | `read`, `read_repair`, `repair_sampling` | quorum reads, and the repair of replicas that are behind |
+//! | `speculative_read`, `coalesce` | reads that ask fewer owners, and reads of hot keys that share one operation |
+//! | `write`, `mint`, `read_phase`, `second_round` | quorum writes |
+//! | `stand_in`, `relay` | sloppy quorums, and one copy of a write for each other data centre |
+//! | `paxos` | read-modify-writes |
+//! | `forward`, `order`, `queue` | forwarding, and the order of a client's writes |
+//! | `deferred`, `resend` | requests that wait for peers; resending and hedging |
+//! | `queries`, `list` | counts, `explain`, and pages of keys |
 
 mod coalesce;
 mod deferred;
@@ -45,39 +58,39 @@ use crate::{
     version::RetryToken,
 };
 use alloc::vec::Vec;
-use coalesce::SharedReads;
-use deferred::{Early, may_mint_now};
-use forward::may_hand_on;
+use coalesce::CoalescedReads;
+use deferred::{DeferredRequests, may_mint_now};
+use forward::may_forward;
 use operation::{OperationKind, Operations};
-use paxos::{Changes, needs_proposer};
+use paxos::{Paxos, needs_proposer};
 use queue::Queues;
-use read_phase::Asking;
-use relay::Unpassed;
-use speculative_read::Spared;
+use read_phase::WritesInReadPhase;
+use relay::PendingRelays;
+use speculative_read::SpeculativeReads;
 use stand_in::{StandIns, coordinates_as_stand_in};
 
 /// All requests that a shard coordinates or has forwarded.
 #[derive(Debug)]
 pub(crate) struct Coordinator {
     operations: Operations,
-    asking: Asking,
-    early: Early,
-    shared: SharedReads,
-    spared: Spared,
-    /// Reads that one owner has, with the times at which it got them, in monotonic milliseconds.
+    read_phase: WritesInReadPhase,
+    deferred: DeferredRequests,
+    coalesced: CoalescedReads,
+    speculative: SpeculativeReads,
+    /// Reads forwarded to a single owner, with their send times in monotonic milliseconds, for hedging.
     forwarded_reads: Vec<(u64, OpId)>,
     queues: Queues,
-    unpassed: Unpassed,
-    changes: Changes,
+    pending_relays: PendingRelays,
+    paxos: Paxos,
     stand_ins: StandIns,
     /// When slow operations were last looked for, in monotonic milliseconds.
     hedged_ms: u64,
     /// Requests that were also sent to another server, or moved to it, because the first one was slow.
     hedged: u64,
-    checks: repair_sampling::Checks,
+    sampler: repair_sampling::RepairSampler,
     /// Messages to send again at the next tick, because the receiver was not ready.
-    again: Vec<(OpId, MemberNumber)>,
-    /// Writes that some owner has found beaten and that wait for the other owners.
+    resends: Vec<(OpId, MemberNumber)>,
+    /// Writes that an owner has reported as beaten, and that wait for the other owners.
     contested: Vec<OpId>,
     /// How many writes have begun here without the fast path.
     writes: u64,
@@ -101,19 +114,19 @@ impl Coordinator {
     pub(crate) fn new(starts: u32, capacity: usize) -> Coordinator {
         Coordinator {
             operations: Operations::new(starts, capacity),
-            asking: Asking::default(),
-            early: Early::default(),
-            shared: SharedReads::default(),
-            spared: Spared::default(),
+            read_phase: WritesInReadPhase::default(),
+            deferred: DeferredRequests::default(),
+            coalesced: CoalescedReads::default(),
+            speculative: SpeculativeReads::default(),
             forwarded_reads: Vec::new(),
             queues: Queues::default(),
-            unpassed: Unpassed::default(),
-            changes: Changes::default(),
+            pending_relays: PendingRelays::default(),
+            paxos: Paxos::default(),
             stand_ins: StandIns::default(),
             hedged_ms: 0,
             hedged: 0,
-            checks: repair_sampling::Checks::default(),
-            again: Vec::new(),
+            sampler: repair_sampling::RepairSampler::default(),
+            resends: Vec::new(),
             contested: Vec::new(),
             writes: 0,
             lists: 0,
@@ -123,28 +136,28 @@ impl Coordinator {
 
     /// Time passed. Runs before the other state machines of the shard.
     pub(crate) fn begin_tick(&mut self, cx: &mut Context<'_>) {
-        self.early.note_start(cx.now);
-        for (op, member) in core::mem::take(&mut self.again) {
-            self.offer_again(op, member, cx);
+        self.deferred.note_start(cx.now);
+        for (op, member) in core::mem::take(&mut self.resends) {
+            self.resend(op, member, cx);
         }
         self.advance_all(cx);
     }
 
     /// Time passed: starts waiting requests that can be served now, and handles slow ones and deadlines.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
-        for waiting in self.early.take_all() {
-            match self.early.retry(&self.stand_ins, waiting, cx) {
+        for waiting in self.deferred.take_all() {
+            match self.deferred.retry(&self.stand_ins, waiting, cx) {
                 Some((origin, Ok(request))) => self.begin_now(origin, request, cx),
                 Some((origin, Err(reason))) => origin.reply(Outcome::Rejected(reason), cx),
                 None => {}
             }
         }
-        self.spared.tick(&mut self.operations, &mut self.hedged, cx);
+        self.speculative.tick(&mut self.operations, &mut self.hedged, cx);
         self.hedge_forwarded(cx);
         self.hedge(cx);
-        self.shared.tick(cx);
-        self.unpassed.tick(cx);
-        self.proposer().changes_tick(cx);
+        self.coalesced.tick(cx);
+        self.pending_relays.tick(cx);
+        self.proposer().tick(cx);
         self.contested_tick(cx);
         for op in self.operations.expired(cx.now.mono_ms) {
             self.timed_out(op, cx);
@@ -153,21 +166,21 @@ impl Coordinator {
 
     /// The link to a peer went down.
     pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
-        self.early.expects(cx.now);
+        self.deferred.expects(cx.now);
         for op in self.waiting_for(peer) {
             self.member_failed(op, peer, cx);
         }
-        self.unpassed.relay_lost(peer, cx);
+        self.pending_relays.relay_lost(peer, cx);
     }
 
     /// A peer stops, and may be back soon.
     pub(crate) fn peer_stops(&mut self, cx: &Context<'_>) {
-        self.early.expects(cx.now);
+        self.deferred.expects(cx.now);
     }
 
     /// The slot of an operation.
     pub(crate) fn slot_of(&self, op: OpId) -> Option<Slot> {
-        self.operations.look(op).map(|operation| operation.slot)
+        self.operations.get(op).map(|operation| operation.slot)
     }
 
     /// Operations in flight.
@@ -182,31 +195,31 @@ impl Coordinator {
 
     /// Whether any request is under way or waits to be started.
     pub(crate) fn has_work(&self) -> bool {
-        self.operations.len() > 0 || self.early.waits() || !self.unpassed.is_empty()
+        self.operations.len() > 0 || self.deferred.waits() || !self.pending_relays.is_empty()
     }
 
     /// Whether writes wait only for the confirmation of this process by other members.
     pub(crate) fn wants_confirmation(&self) -> bool {
-        self.early.wants_confirmation()
+        self.deferred.wants_confirmation()
     }
 
-    /// Reads of hot keys that were answered by another read, and requests that another server got because one was slow.
-    pub(crate) fn saved_and_hedged(&self) -> (u64, u64) {
-        (self.shared.saved(), self.hedged)
+    /// How many reads were coalesced, and how many requests were hedged.
+    pub(crate) fn coalesced_and_hedged(&self) -> (u64, u64) {
+        (self.coalesced.saved(), self.hedged)
     }
 
     /// Starts a request, lets it wait, or rejects it before anything is applied.
     pub(crate) fn begin(&mut self, origin: Origin, request: Request, cx: &mut Context<'_>) {
         // A request may come before the first tick, also from a peer whose link is up already.
         if matches!(origin, Origin::Client(_) | Origin::Peer(..)) {
-            self.early.note_start(cx.now);
+            self.deferred.note_start(cx.now);
         }
         if let Err(reason) = self.admit(&origin, &request, cx) {
             return self.answer_origin(origin, Outcome::Rejected(reason), cx);
         }
-        if !self.early.is_early(&self.stand_ins, &origin, &request, cx) {
+        if !self.deferred.must_wait(&self.stand_ins, &origin, &request, cx) {
             self.begin_now(origin, request, cx);
-        } else if !self.early.push(origin, request, cx) {
+        } else if !self.deferred.push(origin, request, cx) {
             origin.reply(Outcome::Rejected(Rejected::Overloaded), cx);
         }
     }
@@ -218,7 +231,7 @@ impl Coordinator {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::Damaged), cx);
         }
         if needs_proposer(&request, slot, cx) {
-            return self.begin_change(origin, slot, request, cx);
+            return self.begin_rmw(origin, slot, request, cx);
         }
         let is_write = request.op.is_write();
         match place(&origin, slot, &request, cx) {
@@ -234,7 +247,7 @@ impl Coordinator {
         }
     }
 
-    /// Cheap checks that need no replica.
+    /// Admission: the checks that need no replica.
     fn admit(&self, origin: &Origin, request: &Request, cx: &Context<'_>) -> Result<(), Rejected> {
         if request.key.len() > KEY_BYTES {
             return Err(Rejected::BadRequest);
@@ -244,10 +257,10 @@ impl Coordinator {
         if required > replicas {
             return Err(Rejected::AboveReplicas { required: required as u8, replicas: replicas as u8 });
         }
-        // Forwarded requests may use only half of the room, so that this server's own clients always find some. Other
+        // Forwarded requests may use only half of the capacity, so that this server's own clients always find some. Other
         // servers offer again what was refused.
         let handed_over = matches!(origin, Origin::Peer(..)) && self.operations.is_crowded();
-        if handed_over || !self.operations.has_room() {
+        if handed_over || !self.operations.has_capacity() {
             return Err(Rejected::Overloaded);
         }
         match &request.op {
@@ -274,15 +287,15 @@ impl Coordinator {
                 self.dequeue(&operation.queue(), op, &outcome, cx);
             }
             OperationKind::Write(write) => {
-                self.asking.forget(&operation.key, op);
+                self.read_phase.forget(&operation.key, op);
                 for follower in write.followers {
                     self.write_overtaken(follower, None, cx);
                 }
                 if write.decided.is_some() {
-                    self.proposer().ended_before_entering(&operation.key, &write.said, cx);
+                    self.proposer().ended_before_commit(&operation.key, &write.results, cx);
                 }
-                for (rider, _) in write.said.into_iter().filter(|(rider, _)| *rider != op) {
-                    self.finish(rider, outcome.clone(), cx);
+                for (follower, _) in write.results.into_iter().filter(|(follower, _)| *follower != op) {
+                    self.finish(follower, outcome.clone(), cx);
                 }
             }
             OperationKind::List(_) => self.lists -= 1,
@@ -294,23 +307,23 @@ impl Coordinator {
     /// Sends an outcome to where the request came from.
     fn answer_origin(&mut self, origin: Origin, outcome: Outcome, cx: &mut Context<'_>) {
         match origin {
-            Origin::Client(_) | Origin::Peer(..) | Origin::Nobody => origin.reply(outcome, cx),
+            Origin::Client(_) | Origin::Peer(..) | Origin::Recovery => origin.reply(outcome, cx),
             Origin::Overtaken(op) => self.overtaker_read(op, &outcome, cx),
-            Origin::Asking(op) => self.marks_known(op, &outcome, cx),
-            Origin::Shared(id) => {
-                if let Some(next) = self.shared.answer(id, &outcome, cx) {
+            Origin::ReadPhase(op) => self.read_phase_ended(op, &outcome, cx),
+            Origin::Coalesced(id) => {
+                if let Some(next) = self.coalesced.answer(id, &outcome, cx) {
                     self.begin(origin, next, cx);
                 }
             }
-            Origin::Unclear(op, key) => self.unclear_read(op, key, &outcome, cx),
+            Origin::Disputed(op, key) => self.disputed_key_read(op, key, &outcome, cx),
         }
     }
 
     /// The deadline passed.
     pub(crate) fn timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let required = operation.required.min(255) as u8;
-        if self.asking.contains(&operation.key, op) {
+        if self.read_phase.contains(&operation.key, op) {
             return self.write_rejected(op, Rejected::Overloaded, cx);
         }
         match &operation.kind {
@@ -322,7 +335,7 @@ impl Coordinator {
                 self.finish(op, Outcome::Unknown { required, acked }, cx);
             }
             OperationKind::Read(_) => self.read_timed_out(op, cx),
-            OperationKind::Fast(_) => unreachable!("`get` expands it"),
+            OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
             OperationKind::Forward(forward) if forward.to.is_empty() => {
                 self.finish(op, Outcome::Rejected(Rejected::Overloaded), cx);
             }
@@ -332,7 +345,7 @@ impl Coordinator {
             OperationKind::Forward(_) => {
                 self.finish(op, Outcome::Rejected(Rejected::ReadTimeout { required, acked: 0 }), cx);
             }
-            OperationKind::Change(_) => self.proposer().change_timed_out(op, cx),
+            OperationKind::Rmw(_) => self.proposer().timed_out(op, cx),
             OperationKind::Explain(_) => self.finish_explain(op, cx),
             OperationKind::Count(_) | OperationKind::List(_) => {
                 self.finish(op, Outcome::Rejected(Rejected::ReadTimeout { required, acked: 0 }), cx);
@@ -342,15 +355,15 @@ impl Coordinator {
 
     /// A member will not answer this operation: its link went down or could not take the message.
     pub(crate) fn member_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else {
-            return self.unpassed.send_failed(op, member, cx);
+        let Some(operation) = self.operations.expand_mut(op) else {
+            return self.pending_relays.send_failed(op, member, cx);
         };
         match &operation.kind {
             OperationKind::Write(_) => self.write_failed(op, member, cx),
             OperationKind::Read(_) => self.read_failed(op, member, cx),
-            OperationKind::Fast(_) => unreachable!("`get` expands it"),
+            OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
             OperationKind::Forward(_) => self.forward_failed(op, member, cx),
-            OperationKind::Change(_) => self.vote_lost(op, member, cx),
+            OperationKind::Rmw(_) => self.vote_lost(op, member, cx),
             OperationKind::Explain(_) => self.explained(op, member, None, Default::default(), cx),
             OperationKind::Count(_) => self.count_failed(op, member, cx),
             OperationKind::List(_) => self.listed(op, member, None, cx),
@@ -364,7 +377,7 @@ impl Coordinator {
 
     /// Whether an operation waits for a member.
     pub(crate) fn waits_for(&mut self, op: OpId, member: MemberNumber) -> bool {
-        self.operations.get(op).is_some_and(|operation| operation.waits_for(member))
+        self.operations.expand_mut(op).is_some_and(|operation| operation.waits_for(member))
     }
 }
 
@@ -385,8 +398,8 @@ fn remaining_ms(deadline_ms: u64, mono_ms: u64) -> u32 {
 /// Which server coordinates a request that needs no proposer.
 fn place(origin: &Origin, slot: Slot, request: &Request, cx: &Context<'_>) -> Place {
     let need = request.level.need;
-    if request.op.is_write() && !may_mint_now(cx) && may_hand_on(origin, slot, need, cx) {
-        // Another owner may be able to create the write at once.
+    if request.op.is_write() && !may_mint_now(cx) && may_forward(origin, slot, need, cx) {
+        // Another owner may be able to mint the write without waiting.
         return Place::Elsewhere;
     }
     // Another owner coordinates while this server's copy is incomplete, or its clock is wrong or not yet compared.
@@ -402,11 +415,13 @@ fn place(origin: &Origin, slot: Slot, request: &Request, cx: &Context<'_>) -> Pl
     let stands_in = || request.op != Op::Explain && coordinates_as_stand_in(request.level, slot, cx);
     match origin {
         _ if owner || stands_in() => Place::Here,
-        Origin::Client(_) | Origin::Unclear(..) => Place::Elsewhere,
+        Origin::Client(_) | Origin::Disputed(..) => Place::Elsewhere,
         // A forwarded request is not forwarded again. The layouts of the two servers differ, and the epochs will show
         // that.
-        Origin::Peer(..) | Origin::Overtaken(_) | Origin::Asking(_) | Origin::Shared(_) | Origin::Nobody => {
-            Place::Nowhere
-        }
+        Origin::Peer(..)
+        | Origin::Overtaken(_)
+        | Origin::ReadPhase(_)
+        | Origin::Coalesced(_)
+        | Origin::Recovery => Place::Nowhere,
     }
 }

@@ -6,7 +6,7 @@ use super::{
     deadline_ms,
     fast::FastOp,
     list::ListOp,
-    paxos::{ChangeOp, Results},
+    paxos::{Results, RmwOp},
     queries::{CountOp, ExplainOp},
     queue::QueueId,
     relay::Relays,
@@ -36,14 +36,14 @@ pub(crate) enum Origin {
     /// A read for a write of this shard that was replaced before its second round: it must find out whether a majority
     /// has the later write.
     Overtaken(OpId),
-    /// A read for a strict plain write of this shard, which needs the marks of a majority before it is created.
-    Asking(OpId),
-    /// Nobody: this server has a key decided again.
-    Nobody,
-    /// A read that serves several reads of a hot key: the id of the key's `Line`.
-    Shared(u64),
-    /// A read of a key about which the owners do not agree, for a list of keys: its number among them.
-    Unclear(OpId, u16),
+    /// The read phase of a strict plain write of this shard.
+    ReadPhase(OpId),
+    /// No client: a Paxos round that completes an abandoned proposal.
+    Recovery,
+    /// A coalesced read, with the id of its hot key.
+    Coalesced(u64),
+    /// A read of a key about which the owners do not agree, for a list of keys: the key's index among the disputed ones.
+    Disputed(OpId, u16),
 }
 
 impl Origin {
@@ -59,8 +59,8 @@ impl Origin {
             Origin::Peer(member, op, slot) => {
                 cx.send(member, Some(slot), 0, Body::ForwardAck { op, outcome: Box::new(outcome) });
             }
-            Origin::Nobody => {}
-            Origin::Overtaken(_) | Origin::Asking(_) | Origin::Shared(_) | Origin::Unclear(..) => {
+            Origin::Recovery => {}
+            Origin::Overtaken(_) | Origin::ReadPhase(_) | Origin::Coalesced(_) | Origin::Disputed(..) => {
                 unreachable!("only reads have these origins, and they end in `answer_origin`")
             }
         }
@@ -90,11 +90,11 @@ pub(crate) enum OperationKind {
     Write(Box<WriteOp>),
     Read(Box<ReadOp>),
     Forward(Box<ForwardOp>),
-    Change(Box<ChangeOp>),
+    Rmw(Box<RmwOp>),
     Explain(ExplainOp),
     Count(CountOp),
     List(Box<ListOp>),
-    /// Never returned by [`Operations::get`], which turns it into a `Write` or `Read` first.
+    /// Never returned by [`Operations::expand_mut`], which turns it into a `Write` or `Read` first.
     Fast(FastOp),
 }
 
@@ -119,7 +119,7 @@ impl Operation {
         now_ms + ((self.deadline_ms - self.began_ms) / 3).min(LAST_START_MS) > self.deadline_ms
     }
 
-    /// Whether it waits for an answer of this member.
+    /// Whether the operation waits for an answer of this member.
     pub(super) fn waits_for(&self, member: MemberNumber) -> bool {
         match &self.kind {
             OperationKind::Write(write) => write.outstanding.contains(&member),
@@ -127,8 +127,8 @@ impl Operation {
                 read.outstanding.contains(&member) || read.repairing.contains(&member)
             }
             OperationKind::Forward(forward) => forward.to.contains(&member),
-            OperationKind::Fast(_) => unreachable!("`get` expands it"),
-            OperationKind::Change(change) => change.waits_for(member),
+            OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
+            OperationKind::Rmw(rmw) => rmw.waits_for(member),
             OperationKind::Explain(explain) => explain.outstanding.contains(&member),
             OperationKind::Count(count) => count.outstanding.contains(&member),
             OperationKind::List(list) => list.waits_for(member),
@@ -151,23 +151,24 @@ pub(crate) struct WriteOp {
     pub(crate) existed: bool,
     pub(crate) acks: Acks,
     pub(crate) outstanding: Members,
-    pub(crate) passed: Relays,
+    pub(crate) relays: Relays,
     /// When the write was sent, in monotonic milliseconds.
     pub(crate) sent_ms: u64,
     /// For a plain write: what replicas know that beats it, or what a majority knew before it was created.
     pub(crate) learned: Option<Token>,
     /// The layout under which a majority was asked for its marks. Such a write needs no second round.
     pub(crate) asked: Option<Epoch>,
-    /// Its number among the writes of this shard.
+    /// The write's number among the writes of this shard.
     pub(crate) arrival: u64,
     /// The owners at which a later plain write beats the first round.
     pub(crate) beaten: Members,
-    /// Since when it waits for the other owners because of that, in monotonic milliseconds.
+    /// Since when the beaten write waits for the other owners, in monotonic milliseconds.
     pub(crate) contested_ms: Option<u64>,
     pub(crate) second_round: bool,
     /// A majority was asked whether the first round is replaced for good, and it is not.
     pub(crate) has_read: bool,
-    /// The acknowledgements of the first round, once the second has begun; of a decided write, who has accepted the proposal.
+    /// The acknowledgements of the first round, once the second has begun; of a decided write, who has accepted the
+    /// proposal.
     pub(crate) first_acks: Acks,
     /// Which stand-in keeps the write for which owner: (stand-in, owner).
     pub(crate) hinted: SmallVec<[(MemberNumber, MemberNumber); 2]>,
@@ -179,8 +180,8 @@ pub(crate) struct WriteOp {
     pub(crate) followers: Vec<OpId>,
     /// The write was decided, and is not in this server's record yet.
     pub(crate) decided: Option<Arc<Write>>,
-    /// For a decided write: the changes in it, with their answers. The first one is this operation.
-    pub(crate) said: Results,
+    /// For a decided write: its read-modify-writes with their results. The first one is this operation.
+    pub(crate) results: Results,
 }
 
 impl WriteOp {
@@ -193,7 +194,7 @@ impl WriteOp {
             existed: false,
             acks: SmallVec::new(),
             outstanding: Members::new(),
-            passed: Relays::default(),
+            relays: Relays::default(),
             sent_ms: 0,
             learned: None,
             asked: None,
@@ -208,7 +209,7 @@ impl WriteOp {
             hedged: false,
             followers: Vec::new(),
             decided: None,
-            said: Vec::new(),
+            results: Vec::new(),
         }
     }
 }
@@ -219,13 +220,13 @@ pub(crate) struct Minted {
     pub(crate) write: Arc<Write>,
     /// The log position of this server's copy.
     pub(crate) lsn: Lsn,
-    /// This server's copy is a hint.
-    pub(crate) held: bool,
+    /// This server's copy is a hint, or is missing.
+    pub(crate) is_hint: bool,
 }
 
 /// What one replica answered to a read.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ReplicaRead {
     pub(crate) member: MemberNumber,
     /// `None`: a stand-in answered, from its hints. Such an answer is not used for read repair.
     pub(crate) stamp: Option<Stamp>,
@@ -242,13 +243,13 @@ pub(crate) struct Answer {
 pub(crate) struct ReadOp {
     /// This server's record, once it has been read.
     pub(crate) own: Option<Record>,
-    pub(crate) answers: SmallVec<[Answer; 3]>,
+    pub(crate) answers: SmallVec<[ReplicaRead; 3]>,
     /// Members that have not answered yet.
     pub(crate) outstanding: Members,
     /// The other replicas have been asked.
     pub(crate) asked: bool,
-    /// Owners that were not asked, because fewer are enough.
-    pub(crate) spared: Members,
+    /// Owners in reserve: not asked, because fewer are enough.
+    pub(crate) reserve: Members,
     /// Members that have not answered a repair yet.
     pub(crate) repairing: Members,
     /// Members that are known to have the join.
@@ -269,9 +270,9 @@ pub(crate) struct ForwardOp {
     pub(crate) to: Members,
     /// Servers that certainly did not apply it.
     pub(crate) refused: Members,
-    /// Why the last of them did not, or one that found no quorum.
+    /// The reason of the last refusal, or of one that found no quorum.
     pub(crate) reason: Option<Rejected>,
-    /// It is a write in a queue: see `order`.
+    /// The request is a write in a queue: see `order`.
     pub(crate) is_queued: bool,
 }
 
@@ -319,7 +320,7 @@ const TICK_SHIFT: u32 = 4;
 impl Operations {
     /// Without operations. `starts`: how many processes have started on this server's data folder.
     pub(crate) fn new(starts: u32, capacity: usize) -> Operations {
-        assert!((2..=OPERATIONS).contains(&capacity), "ids have room for so many operations");
+        assert!((2..=OPERATIONS).contains(&capacity), "ids suffice for so many operations");
         Operations {
             starts,
             capacity,
@@ -336,18 +337,18 @@ impl Operations {
         (OpId::new(self.starts, op.entry(), entry.generation) == op).then_some(op.entry() as usize)
     }
 
-    /// How many are in flight.
+    /// The number of operations in flight.
     pub(crate) fn len(&self) -> usize {
         self.entries.len() - self.free.len()
     }
 
-    /// Whether another one may begin.
-    pub(crate) fn has_room(&self) -> bool {
+    /// Whether another operation may begin.
+    pub(crate) fn has_capacity(&self) -> bool {
         self.len() < self.capacity * (ALL_OPERATIONS / OPERATIONS)
     }
 
-    /// Whether there is room for work that other operations may wait for, which therefore has some of its own.
-    pub(crate) fn has_spare_room(&self) -> bool {
+    /// Whether an operation may begin that others wait for. Such operations have extra capacity.
+    pub(crate) fn has_extra_capacity(&self) -> bool {
         self.len() < self.capacity * (ALL_OPERATIONS / OPERATIONS) + self.capacity / 2
     }
 
@@ -378,23 +379,23 @@ impl Operations {
         id
     }
 
-    /// The operation, unless it has ended. It may be fast.
-    pub(crate) fn look(&self, op: OpId) -> Option<&Operation> {
+    /// The operation, unless it has ended. It may be a [`FastOp`].
+    pub(crate) fn get(&self, op: OpId) -> Option<&Operation> {
         let index = self.index(op)?;
         self.entries[index].operation.as_ref()
     }
 
     /// The operation in its general form, unless it has ended.
-    pub(crate) fn get(&mut self, op: OpId) -> Option<&mut Operation> {
-        let operation = self.get_as_it_is(op)?;
+    pub(crate) fn expand_mut(&mut self, op: OpId) -> Option<&mut Operation> {
+        let operation = self.get_mut(op)?;
         if matches!(operation.kind, OperationKind::Fast(_)) {
             operation.expand();
         }
         Some(operation)
     }
 
-    /// The operation, unless it has ended. A fast one stays so.
-    pub(crate) fn get_as_it_is(&mut self, op: OpId) -> Option<&mut Operation> {
+    /// The operation, unless it has ended. A [`FastOp`] is not expanded.
+    pub(crate) fn get_mut(&mut self, op: OpId) -> Option<&mut Operation> {
         let index = self.index(op)?;
         self.entries[index].operation.as_mut()
     }
@@ -420,7 +421,7 @@ impl Operations {
 
     /// The forwarding of an operation, if it is one.
     pub(super) fn forward(&mut self, op: OpId) -> Option<&mut ForwardOp> {
-        match &mut self.get_as_it_is(op)?.kind {
+        match &mut self.get_mut(op)?.kind {
             OperationKind::Forward(forward) => Some(forward),
             _ => None,
         }
@@ -436,11 +437,11 @@ impl Operations {
         });
         all.take(local).filter_map(move |(id, operation)| {
             let writes = match &operation.kind {
-                OperationKind::Write(write) => write.said.is_empty(),
+                OperationKind::Write(write) => write.results.is_empty(),
                 OperationKind::Fast(fast) => fast.is_write(),
                 _ => false,
             };
-            let is_asked = operation.origin != Origin::Nobody && operation.origin.peer() == *peer;
+            let is_asked = operation.origin != Origin::Recovery && operation.origin.peer() == *peer;
             (writes && is_asked && operation.key == key).then_some(id)
         })
     }
@@ -472,7 +473,7 @@ impl Operations {
             }
             expired.extend(bucket.remove());
         }
-        expired.retain(|&op| self.get(op).is_some());
+        expired.retain(|&op| self.expand_mut(op).is_some());
         expired
     }
 }
@@ -501,9 +502,9 @@ mod tests {
         let first = operations.insert(operation(100));
         assert!(operations.remove(first).is_some());
         let second = operations.insert(operation(100));
-        assert!(operations.get(first).is_none());
+        assert!(operations.expand_mut(first).is_none());
         let renamed = operations.rename(second).unwrap();
-        assert!(operations.get(second).is_none() && operations.get(renamed).is_some());
+        assert!(operations.expand_mut(second).is_none() && operations.expand_mut(renamed).is_some());
         assert_eq!(operations.len(), 1);
     }
 
@@ -524,7 +525,7 @@ mod tests {
         let late = before.insert(operation(100));
         let mut operations = Operations::new(8, OPERATIONS);
         operations.insert(operation(100));
-        assert!(operations.get(late).is_none());
+        assert!(operations.expand_mut(late).is_none());
         assert!(operations.remove(late).is_none());
     }
 }

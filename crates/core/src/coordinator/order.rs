@@ -1,12 +1,13 @@
 //! Keeps the order of the writes of a key that come from this server's clients, or from one other server (rule R41).
 //!
 //! Writes that this server creates keep their order because lookups of one key do. Every other write is in a queue: one
-//! that is forwarded, one that could not be created and starts again, and all that come behind these. A write is forwarded only
-//! when the earlier writes that this server has created have ended, and created here only when the forwarded ones have.
+//! that is forwarded, one that could not be created and starts again, and all that come behind these. A write is
+//! forwarded only when the earlier writes that this server has created have ended, and created here only when the
+//! forwarded ones have.
 
 use super::{
     Coordinator, Place,
-    forward::{may_hand_on, whom_to_ask},
+    forward::{forward_target, may_forward},
     operation::{ForwardOp, Operation, OperationKind, Origin},
     place,
     queue::QueueId,
@@ -31,12 +32,12 @@ impl Coordinator {
         self.advance(&id, cx);
     }
 
-    /// Puts a write that is not created yet back into its queue, with all others of its key that are not. They start again with
-    /// the next tick. `elsewhere`: at another owner if possible. Returns how many there are.
+    /// Puts a write that is not created yet back into its queue, with all others of its key that are not. They start
+    /// again with the next tick. `elsewhere`: at another owner if possible. Returns how many there are.
     pub(super) fn requeue(&mut self, op: OpId, elsewhere: bool, cx: &mut Context<'_>) -> usize {
-        let Some(id) = self.operations.look(op).map(Operation::queue) else { return 0 };
-        let arrival = |op: OpId| match &self.operations.look(op)?.kind {
-            OperationKind::Write(write) if write.minted.is_none() && write.said.is_empty() => {
+        let Some(id) = self.operations.get(op).map(Operation::queue) else { return 0 };
+        let arrival = |op: OpId| match &self.operations.get(op)?.kind {
+            OperationKind::Write(write) if write.minted.is_none() && write.results.is_empty() => {
                 Some((write.arrival, op))
             }
             _ => None,
@@ -46,7 +47,7 @@ impl Coordinator {
         for &(_, op) in writes.iter().rev() {
             let Some(mut operation) = self.operations.remove(op) else { continue };
             let OperationKind::Write(write) = operation.kind else { continue };
-            self.asking.forget(&operation.key, op);
+            self.read_phase.forget(&operation.key, op);
             let op = match write.payload {
                 Payload::Value { bytes, expires_ms } => {
                     Op::Set { basis: write.basis, value: bytes, expires_ms }
@@ -67,18 +68,18 @@ impl Coordinator {
         writes.len()
     }
 
-    /// Forwards all writes of a key that wait for this server's disk, if `op` is one of them. They do not exist yet, so each is
-    /// still created only once.
+    /// Forwards all writes of a key that wait for this server's disk, if `op` is one of them. They do not exist yet, so
+    /// each is still created only once.
     pub(super) fn forward_parked(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.look(op) else { return };
+        let Some(operation) = self.operations.get(op) else { return };
         let (id, need) = (operation.queue(), operation.level.need);
-        if cx.parked_mints(id.0, &id.1).contains(&op) && may_hand_on(&operation.origin, id.0, need, cx) {
+        if cx.parked_mints(id.0, &id.1).contains(&op) && may_forward(&operation.origin, id.0, need, cx) {
             self.hedged += self.requeue(op, true, cx) as u64;
             self.advance(&id, cx);
         }
     }
 
-    /// A write has left its queue with an outcome. Those behind it go on.
+    /// A write has left its queue with an outcome. The writes behind it continue.
     pub(super) fn dequeue(&mut self, id: &QueueId, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
         for op in self.queues.remove(id, op, !matches!(outcome, Outcome::Rejected(_))) {
             if let Some(operation) = self.operations.remove(op) {
@@ -97,7 +98,7 @@ impl Coordinator {
 
     /// Starts the writes at the head of a queue, as far as their order allows.
     pub(super) fn advance(&mut self, id: &QueueId, cx: &mut Context<'_>) {
-        // Nothing that follows uses the queue, except for writes that fail at once, which a step puts back.
+        // Nothing that follows uses the queue, except for writes that fail immediately, which a step puts back.
         let Some(mut queue) = self.queues.take(id) else { return };
         let is_ordered = !cx.config.bug.is(Bug::ForwardsOvertake);
         while let Some(op) = queue.next() {
@@ -123,7 +124,7 @@ impl Coordinator {
             {
                 break;
             }
-            self.hand_over(op, to, cx);
+            self.forward_to(op, to, cx);
         }
         self.queues.put_back(id, queue);
     }
@@ -135,13 +136,13 @@ impl Coordinator {
         op: OpId,
         cx: &Context<'_>,
     ) -> Option<Result<(Option<MemberNumber>, usize), Rejected>> {
-        let operation = self.operations.look(op).expect("a write leaves its queue when it ends");
+        let operation = self.operations.get(op).expect("a write leaves its queue when it ends");
         let OperationKind::Forward(forward) = &operation.kind else { unreachable!("only these are queued") };
         let (origin, slot, request) = (&operation.origin, operation.slot, &forward.request);
         let awaited = self
-            .early
+            .deferred
             .is_expecting(cx.now)
-            .then(|| self.early.lacks(&self.stand_ins, origin, request, cx))
+            .then(|| self.deferred.obstacle(&self.stand_ins, origin, request, cx))
             .flatten();
         if operation.is_late(cx.now.mono_ms) {
             return Some(Err(awaited.or(forward.reason).unwrap_or(Rejected::Overloaded)));
@@ -150,7 +151,7 @@ impl Coordinator {
             return None;
         }
         let place = place(origin, slot, request, cx);
-        let other = || whom_to_ask(slot, request.level, &forward.refused, cx);
+        let other = || forward_target(slot, request.level, &forward.refused, cx);
         let to = match place {
             Place::Nowhere => return Some(Err(Rejected::NotReady)),
             Place::Here if !forward.refused.contains(&cx.config.me) => None,

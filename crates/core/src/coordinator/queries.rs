@@ -48,7 +48,7 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         let slot = Slot::new(cell % CELLS).expect("each cell has a slot with its number");
-        if !self.operations.has_room() {
+        if !self.operations.has_capacity() {
             return cx.out.replies.push((ticket, Outcome::Rejected(Rejected::Overloaded)));
         }
         let me = cx.config.me;
@@ -78,7 +78,7 @@ impl Coordinator {
 
     /// A member has counted its keys.
     pub(crate) fn counted(&mut self, op: OpId, from: Option<MemberNumber>, keys: u64, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let OperationKind::Count(count) = &mut operation.kind else { return };
         if let Some(from) = from
             && take(&mut count.outstanding, from)
@@ -93,7 +93,7 @@ impl Coordinator {
 
     /// A member cannot count its keys. The request is rejected, because the total would be wrong.
     pub(crate) fn count_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let required = operation.required.min(255) as u8;
         let OperationKind::Count(count) = &operation.kind else { return };
         if count.outstanding.contains(&member) {
@@ -140,7 +140,7 @@ impl Coordinator {
         probe: Probe,
         cx: &mut Context<'_>,
     ) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let OperationKind::Explain(explain) = &mut operation.kind else { return };
         if !take(&mut explain.outstanding, member) {
             return;
@@ -172,7 +172,7 @@ impl Coordinator {
     pub(crate) fn begin_list(&mut self, ticket: Ticket, request: ListRequest, cx: &mut Context<'_>) {
         let (origin, ListRequest { from, level, timeout_ms, .. }) = (Origin::Client(ticket), &request);
         let (slot, level, timeout_ms) = (from.slot, *level, *timeout_ms);
-        if self.lists >= LISTS || !self.operations.has_room() {
+        if self.lists >= LISTS || !self.operations.has_capacity() {
             return origin.reply(Outcome::Rejected(Rejected::Overloaded), cx);
         }
         let replicas = cx.layout.replicas();
@@ -188,11 +188,11 @@ impl Coordinator {
         let kind = OperationKind::List(Box::new(list));
         let operation = Operation::new(origin, (slot, Bytes::new()), level, timeout_ms, kind, cx);
         let op = self.operations.insert(Operation { required, ..operation });
-        self.list_on(op, cx);
+        self.advance_list(op, cx);
     }
 
     fn listing(&mut self, op: OpId) -> Option<&mut ListOp> {
-        match &mut self.operations.get(op)?.kind {
+        match &mut self.operations.expand_mut(op)?.kind {
             OperationKind::List(list) => Some(list),
             _ => None,
         }
@@ -207,27 +207,36 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         if self.listing(op).is_some_and(|list| list.answered(from, keys)) {
-            self.list_on(op, cx);
+            self.advance_list(op, cx);
         }
     }
 
     /// Takes the next step of a list that is in flight.
-    pub(super) fn list_on(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(Operation { kind: OperationKind::List(list), deadline_ms, .. }) = self.operations.get(op)
+    pub(super) fn advance_list(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(Operation { kind: OperationKind::List(list), deadline_ms, .. }) =
+            self.operations.expand_mut(op)
         else {
             unreachable!("every caller has just found the list")
         };
         match list.advance(op, *deadline_ms, cx) {
             ListStep::Wait => {}
             ListStep::Read(reads) => {
-                (0..).zip(reads).for_each(|(number, read)| self.begin(Origin::Unclear(op, number), read, cx));
+                (0..)
+                    .zip(reads)
+                    .for_each(|(number, read)| self.begin(Origin::Disputed(op, number), read, cx));
             }
             ListStep::Finish(outcome) => self.finish(op, outcome, cx),
         }
     }
 
     /// A key about which the owners did not agree was read.
-    pub(super) fn unclear_read(&mut self, op: OpId, number: u16, outcome: &Outcome, cx: &mut Context<'_>) {
+    pub(super) fn disputed_key_read(
+        &mut self,
+        op: OpId,
+        number: u16,
+        outcome: &Outcome,
+        cx: &mut Context<'_>,
+    ) {
         if let Some(outcome) = self.listing(op).and_then(|list| list.key_read(number, outcome, cx)) {
             self.finish(op, outcome, cx);
         }

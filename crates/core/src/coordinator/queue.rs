@@ -28,15 +28,15 @@ struct Sent {
     is_overtaken: bool,
 }
 
-/// See the module.
+/// The forwarded and the waiting writes of one key from one source, in order.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     sent: VecDeque<Sent>,
-    /// The server that has got them.
+    /// The server that has the sent writes.
     to: Option<MemberNumber>,
     large: usize,
     back: usize,
-    /// Later than those that were sent.
+    /// Unsent writes. They are later than all sent ones.
     waiting: VecDeque<OpId>,
     /// Nothing is sent before the next tick.
     is_paused: bool,
@@ -67,8 +67,8 @@ impl Queue {
         self.waiting.push_front(op);
     }
 
-    /// Notes that the next write is sent, with this many bytes of key and value. False: it could overtake an earlier one, and
-    /// must wait.
+    /// Notes that the next write is sent, with this many bytes of key and value. False: it could overtake an earlier
+    /// one, and must wait.
     pub(super) fn send(&mut self, to: MemberNumber, bytes: usize) -> bool {
         let follows =
             self.to == Some(to) && self.back == 0 && (self.large == 0 || bytes >= LARGE_MESSAGE_BYTES);

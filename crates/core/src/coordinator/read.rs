@@ -2,7 +2,7 @@
 //! record, until as many as required have answered. `read_repair` handles replicas that are behind.
 
 use super::coalesce::ReadPlace;
-use super::operation::{Answer, Operation, OperationKind, Origin, ReadOp};
+use super::operation::{Operation, OperationKind, Origin, ReadOp, ReplicaRead};
 use super::{Coordinator, deadline_ms, enough, remaining_ms, stand_in::healthy_stand_ins};
 use crate::{
     bug::Bug,
@@ -10,7 +10,7 @@ use crate::{
     ids::{Lsn, MemberNumber},
     limits::READS_AGAIN,
     message::{Body, Lines, OpId, ReadVerdict, RepairVerdict, StampedRecord},
-    replica::{Context, Current, Purpose},
+    replica::{Context, Current, RecordUse},
     request::{Ack, Acks, Need, Outcome, ReadAnswer, Receipt, Rejected, Request},
     slot::Slot,
     storage::SpaceUse,
@@ -31,7 +31,7 @@ impl Coordinator {
         let deadline_ms = deadline_ms(request.timeout_ms, cx.now.mono_ms);
         let origin = match required {
             0..=1 => origin,
-            _ => match self.shared.place(origin, slot, &request, deadline_ms) {
+            _ => match self.coalesced.place(origin, slot, &request, deadline_ms) {
                 ReadPlace::Alone => origin,
                 ReadPlace::First(line) => line,
                 ReadPlace::Waits => return,
@@ -52,7 +52,7 @@ impl Coordinator {
     /// Asks this server's own replica. The others are asked when it has answered, or has taken too long.
     pub(crate) fn ask(&mut self, op: OpId, cx: &mut Context<'_>) {
         let me = cx.config.me;
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let (slot, key) = (operation.slot, operation.key.clone());
         let owner = cx.layout.owners(slot).contains(&me);
         if !owner && (operation.level.is_owners_only() || !cx.stands_in(slot)) {
@@ -64,7 +64,7 @@ impl Coordinator {
         }
         if owner
             && !level.strict
-            && let Ok(encoded) = cx.fast_record(slot, &key, Purpose::Read)
+            && let Ok(encoded) = cx.fast_record(slot, &key, RecordUse::Read)
             && let Ok(record) = Record::decode(encoded.clone())
         {
             return self.read_own(op, record, encoded, Lsn(0), cx);
@@ -75,13 +75,13 @@ impl Coordinator {
         }
     }
 
-    /// For the read of a record: whether its level is strict, if it must see all changes that were answered before. A read
-    /// of one owner need not.
+    /// For the read of a record: whether its level is strict, if it must see all read-modify-writes that were answered
+    /// before. A read of one owner need not.
     pub(crate) fn needs_decisions(&self, task: &Task) -> Option<bool> {
         match task {
             Task::AnswerRead(.., strict) => Some(*strict),
             Task::Read(op) => {
-                let operation = self.operations.look(*op)?;
+                let operation = self.operations.get(*op)?;
                 let (strict, required) = (operation.level.strict, operation.required);
                 (strict || required > 1).then_some(strict)
             }
@@ -91,7 +91,7 @@ impl Coordinator {
 
     /// The read of an operation, if it is one.
     fn reading(&mut self, op: OpId) -> Option<&mut ReadOp> {
-        match &mut self.operations.get(op)?.kind {
+        match &mut self.operations.expand_mut(op)?.kind {
             OperationKind::Read(read) => Some(read),
             _ => None,
         }
@@ -108,15 +108,15 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         let me = cx.config.me;
-        let Some(operation) = self.operations.look(op) else { return };
+        let Some(operation) = self.operations.get(op) else { return };
         if operation.level.strict && !cx.may_answer(lsn) {
             return cx.wait(lsn, Waiter::OwnRead(op, Box::new(record), encoded));
         }
         let OperationKind::Read(read) = &operation.kind else { return };
         let alone = cx.tally(operation.slot, operation.level, iter::once(me)) >= operation.required;
         let (slot, asked) = (operation.slot, read.asked);
-        let more = !asked && (!alone || self.is_checked(cx));
-        let digest = match self.operations.look(op) {
+        let more = !asked && (!alone || self.is_sampled(cx));
+        let digest = match self.operations.get(op) {
             Some(operation) if more => {
                 Some(cx.layout.spec().digest_key.digest(slot, &operation.key, &record))
             }
@@ -127,18 +127,18 @@ impl Coordinator {
         if !take(&mut read.outstanding, me) {
             return;
         }
-        read.answers.push(Answer { member: me, stamp, encoded, record: None });
+        read.answers.push(ReplicaRead { member: me, stamp, encoded, record: None });
         read.own = Some(record);
         if more {
             self.ask_others(op, digest, cx);
         }
-        self.answer_came(op, cx);
+        self.advance_read(op, cx);
     }
 
     /// Whether a read that needs only one answer asks the other owners too, to repair those that are behind. One of
     /// [`LONE_READS_A_CHECK`](crate::limits::LONE_READS_A_CHECK) does. The client does not wait for it.
-    fn is_checked(&mut self, cx: &Context<'_>) -> bool {
-        self.checks.count_unless(cx.load.busy, cx.now.mono_ms)
+    fn is_sampled(&mut self, cx: &Context<'_>) -> bool {
+        self.sampler.count_unless(cx.load.busy, cx.now.mono_ms)
     }
 
     /// Takes the answer of this server as a stand-in, from its hints.
@@ -148,14 +148,14 @@ impl Coordinator {
         if !take(&mut read.outstanding, me) {
             return;
         }
-        read.answers.push(Answer { member: me, stamp: None, encoded: Bytes::new(), record: Some(view) });
+        read.answers.push(ReplicaRead { member: me, stamp: None, encoded: Bytes::new(), record: Some(view) });
         self.ask_others(op, None, cx);
-        self.answer_came(op, cx);
+        self.advance_read(op, cx);
     }
 
     /// Asks the other replicas, unless they have been asked.
     pub(super) fn ask_others(&mut self, op: OpId, digest: Option<u128>, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let (slot, required, deadline_ms) = (operation.slot, operation.required, operation.deadline_ms);
         let (key, level) = (operation.key.clone(), operation.level);
         let strict = level.strict;
@@ -175,12 +175,14 @@ impl Coordinator {
         if !matches!(&operation.kind, OperationKind::Read(read) if !read.asked) {
             return;
         }
-        let spared = match digest.is_some() && !strict {
-            true => self.spared.spare((op, operation), needed, &mut others, &mut self.checks, cx),
+        let reserve = match digest.is_some() && !strict {
+            true => {
+                self.speculative.take_reserve((op, operation), needed, &mut others, &mut self.sampler, cx)
+            }
             false => Members::new(),
         };
         let Some(read) = self.reading(op) else { return };
-        (read.asked, read.spared) = (true, spared);
+        (read.asked, read.reserve) = (true, reserve);
         read.outstanding.extend(others.iter().copied());
         let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
         cx.send_all(others, Some(slot), left_ms, Body::Read { op, key, digest, durable: strict });
@@ -202,17 +204,19 @@ impl Coordinator {
         let answer = match verdict {
             ReadVerdict::Refused => return self.read_failed(op, from, cx),
             ReadVerdict::Same { stamp } => {
-                Answer { member: from, stamp: Some(stamp), encoded: Bytes::new(), record: None }
+                ReplicaRead { member: from, stamp: Some(stamp), encoded: Bytes::new(), record: None }
             }
             ReadVerdict::Hints(encoded) => match Record::decode(encoded) {
                 Err(_) => return self.read_failed(op, from, cx),
-                Ok(view) => Answer { member: from, stamp: None, encoded: Bytes::new(), record: Some(view) },
+                Ok(view) => {
+                    ReplicaRead { member: from, stamp: None, encoded: Bytes::new(), record: Some(view) }
+                }
             },
             ReadVerdict::Record(stamped) => match Record::decode(stamped.record.clone()) {
                 Err(_) => return self.read_failed(op, from, cx),
                 Ok(record) => {
                     let record = Some(record);
-                    Answer { member: from, stamp: Some(stamped.stamp), encoded: stamped.record, record }
+                    ReplicaRead { member: from, stamp: Some(stamped.stamp), encoded: stamped.record, record }
                 }
             },
         };
@@ -221,7 +225,7 @@ impl Coordinator {
             return;
         }
         read.answers.push(answer);
-        self.answer_came(op, cx);
+        self.advance_read(op, cx);
     }
 
     /// A replica will not answer the read or a repair.
@@ -237,9 +241,9 @@ impl Coordinator {
             // This server's copy is damaged, so only the others can answer.
             self.ask_others(op, None, cx);
         }
-        let operation = self.operations.get(op).expect("asking more owners does not end a read");
+        let operation = self.operations.expand_mut(op).expect("asking more owners does not end a read");
         if owed {
-            operation.ask_spared(op, cx);
+            operation.ask_reserve(op, cx);
         }
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let OperationKind::Read(read) = &operation.kind else { return };
@@ -253,7 +257,7 @@ impl Coordinator {
             return self.linger(op);
         }
         if have >= required && read.joined.is_none() {
-            return self.answer_came(op, cx);
+            return self.advance_read(op, cx);
         }
         if expected < required {
             // If this server's replica refuses a repair, perhaps for lack of disk space, that is not damage.
@@ -266,11 +270,11 @@ impl Coordinator {
     }
 
     /// An answer has arrived. Continues once there are enough.
-    fn answer_came(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+    fn advance_read(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let strict = level.strict;
-        let asking = matches!(operation.origin, Origin::Asking(_));
+        let is_read_phase = matches!(operation.origin, Origin::ReadPhase(_));
         let enough = enough(required, cx);
         let Some(read) = self.reading(op) else { return };
         if read.joined.is_some() {
@@ -280,7 +284,7 @@ impl Coordinator {
         let have = cx.tally(slot, level, answered.clone());
         let expected = cx.tally(slot, level, answered.chain(read.outstanding.iter().copied()));
         if have >= enough {
-            leave_out_collectable(read);
+            drop_collectable(read);
         }
         if have < enough {
             // The others may have stopped between the first check and the answer of this server's replica.
@@ -290,8 +294,9 @@ impl Coordinator {
             }
             return;
         }
-        let nothing =
-            |answer: &Answer| answer.stamp.is_none() && answer.record.as_ref().is_some_and(Record::is_empty);
+        let nothing = |answer: &ReplicaRead| {
+            answer.stamp.is_none() && answer.record.as_ref().is_some_and(Record::is_empty)
+        };
         if read.answers.iter().all(nothing) {
             // Stand-ins without hints of the key cannot know that the key does not exist.
             if read.outstanding.is_empty() {
@@ -305,7 +310,7 @@ impl Coordinator {
             let record = read.own.take().unwrap_or_default();
             return self.read_done(op, record, cx);
         }
-        if asking {
+        if is_read_phase {
             // The write that asks is about to replace all of it, so no repair is needed.
             let record = join(read);
             return self.read_done(op, record, cx);
@@ -322,8 +327,8 @@ impl Coordinator {
         }
         // Where two owners differ, the others may be behind too.
         // Answering may have ended the read.
-        if let Some(operation) = self.operations.get(op) {
-            operation.ask_spared(op, cx);
+        if let Some(operation) = self.operations.expand_mut(op) {
+            operation.ask_reserve(op, cx);
         }
         if let Some(mut repair) = self.operations.repair(op) {
             repair.compare_all(cx);
@@ -333,7 +338,7 @@ impl Coordinator {
 
     /// Answers once as many replicas as required are known to have the join.
     fn repaired(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let Some(read) = self.reading(op) else { return };
         let present = |member: &&MemberNumber| cx.layout.owners(slot).contains(member);
@@ -348,11 +353,11 @@ impl Coordinator {
 
     /// Answers the client. The operation stays for the replicas that have not answered yet.
     fn answer_now(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let (origin, receipt) = (operation.origin, receipt(operation));
         let Some(read) = self.reading(op) else { return };
         if read.answered {
-            // The repair of this server's own replica can end at once and has already sent the answer.
+            // The repair of this server's own replica can end immediately and has already sent the answer.
             return;
         }
         read.answered = true;
@@ -377,7 +382,7 @@ impl Coordinator {
 
     /// The deadline of a read has passed.
     pub(crate) fn read_timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let required = operation.required.min(255) as u8;
         let OperationKind::Read(read) = &operation.kind else { return };
         if read.answered {
@@ -392,7 +397,7 @@ impl Coordinator {
     /// plain write: then the read starts again.
     fn late_answer(&mut self, op: OpId, cx: &mut Context<'_>) {
         let read = self.reading(op).expect("the caller has just added the answer");
-        leave_out_collectable(read);
+        drop_collectable(read);
         if read.answers.last().is_some_and(|answer| answer.stamp.is_none()) {
             // From a stand-in: its hints reach the owners by hand-off, not by read repair.
             return self.linger(op);
@@ -432,7 +437,7 @@ impl Coordinator {
     /// write wins by its time, although it may have completed before the write that was read had even begun. The next
     /// read would return it, so this one must not return the other. False: the read does not start again.
     fn read_again(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
-        let strict = self.operations.get(op).is_some_and(|operation| operation.level.strict);
+        let strict = self.operations.expand_mut(op).is_some_and(|operation| operation.level.strict);
         let Some(read) = self.reading(op) else { return false };
         if !strict || read.answered || read.again >= READS_AGAIN {
             return false;
@@ -486,7 +491,7 @@ pub(super) fn take(members: &mut Members, member: MemberNumber) -> bool {
 /// Treats a record as missing if any owner may have collected it, even if others still have it. A repair would bring
 /// back what is being collected, and the owner with the higher GC watermark would refuse a record that was read under a
 /// lower one.
-fn leave_out_collectable(read: &mut ReadOp) {
+fn drop_collectable(read: &mut ReadOp) {
     let lines = read.answers.iter().filter_map(|answer| Some(answer.stamp?.watermark));
     let Some(collect) = lines.max().filter(|collect| *collect > Hlc::ZERO) else { return };
     let goes = |record: &Record| tree::collectable_from(record).is_some_and(|from| from <= collect);
@@ -517,7 +522,8 @@ fn receipt(operation: &Operation) -> Receipt {
     let mut acks = Acks::new();
     if let OperationKind::Read(read) = &operation.kind {
         let durable = operation.level.strict;
-        let ack = |answer: &Answer| Ack { member: answer.member, owner: answer.stamp.is_some(), durable };
+        let ack =
+            |answer: &ReplicaRead| Ack { member: answer.member, owner: answer.stamp.is_some(), durable };
         acks.extend(read.answers.iter().map(ack));
     }
     Receipt { epoch: operation.epoch, required: operation.required.min(255) as u8, acks }

@@ -1,4 +1,4 @@
-//! The first round of a strict plain write: asks a majority of the owners for the highest plain write that they know.
+//! The read phase of a strict plain write: asks a majority of the owners for the highest plain write that they know.
 //!
 //! The new write is then created above that one, so it never needs a second round: a write that still beats it is
 //! concurrent with it. It has one dot and one time from its first copy on.
@@ -21,11 +21,11 @@ use bytes::Bytes;
 
 /// Writes that wait for the marks of a majority, by key, in the order in which they started.
 #[derive(Debug, Default)]
-pub(crate) struct Asking {
+pub(crate) struct WritesInReadPhase {
     keys: BTreeMap<Bytes, Vec<OpId>>,
 }
 
-impl Asking {
+impl WritesInReadPhase {
     /// Adds a write.
     pub(super) fn push(&mut self, key: &Bytes, op: OpId) {
         self.keys.entry(key.clone()).or_default().push(op);
@@ -60,7 +60,7 @@ impl Asking {
 
 impl Operation {
     /// Whether a write must ask for marks before it is created: a plain one at a strict level of a majority or more.
-    pub(super) fn must_ask(&self, cx: &Context<'_>) -> bool {
+    pub(super) fn needs_read_phase(&self, cx: &Context<'_>) -> bool {
         let (epoch, level, slot, required) = (cx.layout.epoch(), self.level, self.slot, self.required);
         let OperationKind::Write(write) = &self.kind else { return false };
         if !level.strict

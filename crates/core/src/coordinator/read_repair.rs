@@ -3,7 +3,7 @@
 //! answered before it.
 
 use super::{
-    operation::{Answer, OperationKind, Operations, ReadOp},
+    operation::{OperationKind, Operations, ReadOp, ReplicaRead},
     remaining_ms,
 };
 use crate::{
@@ -29,7 +29,7 @@ pub(super) struct ReadRepair<'a> {
 impl Operations {
     /// The repair of a read, unless the read has ended.
     pub(super) fn repair(&mut self, op: OpId) -> Option<ReadRepair<'_>> {
-        let operation = self.get(op)?;
+        let operation = self.expand_mut(op)?;
         let OperationKind::Read(read) = &mut operation.kind else { return None };
         Some(ReadRepair {
             op,
@@ -63,7 +63,7 @@ impl ReadRepair<'_> {
         let read = &mut *self.read;
         let answer = read.answers.last().expect("an answer has arrived");
         let member = answer.member;
-        let news = stamped(answer).filter(|_| !held_by_join(read, answer));
+        let news = stamped(answer).filter(|_| !is_in_join(read, answer));
         let others: Members =
             owners(read).map(|answer| answer.member).filter(|&other| other != member).collect();
         if holds(read, answer) {
@@ -135,18 +135,18 @@ impl ReadOp {
     }
 }
 
-fn record_of<'a>(read: &'a ReadOp, answer: &'a Answer) -> Option<&'a Record> {
+fn record_of<'a>(read: &'a ReadOp, answer: &'a ReplicaRead) -> Option<&'a Record> {
     answer.record.as_ref().or(read.own.as_ref())
 }
 
 /// Whether the replica that gave this answer has all that is in the join.
-fn holds(read: &ReadOp, answer: &Answer) -> bool {
+fn holds(read: &ReadOp, answer: &ReplicaRead) -> bool {
     let (Some(record), Some(joined)) = (record_of(read, answer), &read.joined) else { return false };
     joined.is_known_to(record)
 }
 
 /// Whether the join has all that is in this answer.
-fn held_by_join(read: &ReadOp, answer: &Answer) -> bool {
+fn is_in_join(read: &ReadOp, answer: &ReplicaRead) -> bool {
     let (Some(record), Some(joined)) = (record_of(read, answer), &read.joined) else { return true };
     record.is_known_to(joined)
 }
@@ -158,11 +158,11 @@ fn answers_of_others(read: &ReadOp, member: MemberNumber) -> Vec<StampedRecord> 
 }
 
 /// The answers of owners.
-fn owners(read: &ReadOp) -> impl Iterator<Item = &Answer> {
+fn owners(read: &ReadOp) -> impl Iterator<Item = &ReplicaRead> {
     read.answers.iter().filter(|answer| answer.stamp.is_some())
 }
 
 /// An owner's answer in the form in which a repair sends it.
-fn stamped(answer: &Answer) -> Option<StampedRecord> {
+fn stamped(answer: &ReplicaRead) -> Option<StampedRecord> {
     Some(StampedRecord { stamp: answer.stamp?, record: answer.encoded.clone() })
 }

@@ -74,9 +74,9 @@ impl Relays {
     }
 }
 
-/// See the module.
+/// Acknowledged writes whose relays may not have passed them on yet.
 #[derive(Debug, Default)]
-pub(super) struct Unpassed {
+pub(super) struct PendingRelays {
     writes: BTreeMap<OpId, PendingWrite>,
     /// Keys and values of all these writes.
     bytes: usize,
@@ -86,9 +86,9 @@ pub(super) struct Unpassed {
 struct PendingWrite {
     slot: Slot,
     write: Arc<Write>,
-    /// Which owner has not answered yet, and from which other one it gets the write: (the other one, owner).
+    /// (relay, target) for each target that has not answered yet.
     routes: SmallVec<[(MemberNumber, MemberNumber); 2]>,
-    /// Those that pass the write on and have not answered themselves.
+    /// Relays that have not answered themselves.
     silent_relays: Members,
     since_ms: u64,
 }
@@ -99,13 +99,13 @@ impl PendingWrite {
     }
 }
 
-impl Unpassed {
-    /// Whether there are none.
+impl PendingRelays {
+    /// Whether no write is pending.
     pub(super) fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
 
-    /// A member has answered a write. False if the write is not among these.
+    /// A member has answered a write. False if the write is not pending.
     pub(super) fn answered(&mut self, op: OpId, from: MemberNumber) -> bool {
         let Some(pending) = self.writes.get_mut(&op) else { return false };
         pending.routes.retain(|(_, owner)| *owner != from);
@@ -122,17 +122,17 @@ impl Unpassed {
         Some(pending)
     }
 
-    /// Removes and returns some of the writes.
+    /// Removes and returns the chosen writes.
     fn take_all(&mut self, is_chosen: impl Fn(&PendingWrite) -> bool) -> Vec<(OpId, PendingWrite)> {
         let ops: Vec<OpId> =
             self.writes.iter().filter(|(_, pending)| is_chosen(pending)).map(|(op, _)| *op).collect();
         ops.into_iter().filter_map(|op| Some((op, self.take(op)?))).collect()
     }
 
-    /// A write is acknowledged: remembers it if an owner has yet to get it from another one.
+    /// Keeps an acknowledged write if a target of a relay has not answered yet.
     pub(super) fn keep(&mut self, op: OpId, slot: Slot, write: &WriteOp, cx: &mut Context<'_>) {
         let waits = |member: &MemberNumber| write.outstanding.contains(member);
-        let routes: SmallVec<_> = write.passed.0.iter().copied().filter(|(_, owner)| waits(owner)).collect();
+        let routes: SmallVec<_> = write.relays.0.iter().copied().filter(|(_, owner)| waits(owner)).collect();
         let Some(minted) = write.minted.as_ref().filter(|_| !routes.is_empty()) else { return };
         let mut silent_relays: Members = routes.iter().map(|(relay, _)| *relay).filter(waits).collect();
         silent_relays.dedup();
@@ -146,7 +146,7 @@ impl Unpassed {
         self.writes.insert(op, pending);
     }
 
-    /// A member did not get the write that it should pass on.
+    /// A relay or target did not get the write.
     pub(super) fn send_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
         let concerns = |pending: &PendingWrite| {
             pending.routes.iter().any(|(relay, owner)| *relay == member || *owner == member)
@@ -158,7 +158,7 @@ impl Unpassed {
         }
     }
 
-    /// A member that passes writes on is gone.
+    /// The link to a relay went down.
     pub(super) fn relay_lost(&mut self, member: MemberNumber, cx: &mut Context<'_>) {
         let by = |pending: &PendingWrite| pending.routes.iter().any(|(relay, _)| *relay == member);
         self.take_all(by).iter().for_each(|(op, pending)| send_directly(*op, pending, cx));
@@ -176,8 +176,7 @@ impl Unpassed {
     }
 }
 
-/// Sends a write directly to the owners that should have got it from another one. Stand-ins keep it for those that are
-/// down.
+/// Sends a write directly to the targets of its relays. Stand-ins keep it for targets that are down.
 fn send_directly(op: OpId, pending: &PendingWrite, cx: &mut Context<'_>) {
     let PendingWrite { slot, write, routes, silent_relays, .. } = pending;
     let owners = routes.iter().map(|(_, owner)| *owner);

@@ -8,9 +8,9 @@ use crate::limits::{CHECKS_TOGETHER, CHECKS_TOGETHER_MS, LONE_READS_A_CHECK};
 
 const PERIOD: u32 = CHECKS_TOGETHER * LONE_READS_A_CHECK;
 
-/// See the module.
+/// Counts reads, and chooses the samples.
 #[derive(Debug, Default)]
-pub(super) struct Checks {
+pub(super) struct RepairSampler {
     /// Reads since the period began.
     reads: u32,
     began_ms: u64,
@@ -20,7 +20,7 @@ pub(super) struct Checks {
     was_busy: bool,
 }
 
-impl Checks {
+impl RepairSampler {
     /// Whether the next read is chosen.
     #[inline]
     pub(super) fn is_due(&self) -> bool {
@@ -61,9 +61,9 @@ mod tests {
     #[test]
     fn only_other_work_keeps_reads_from_being_chosen() {
         for (busy_from, expected) in [(0, 0), (5, CHECKS_TOGETHER)] {
-            let mut checks = Checks { together: true, ..Checks::default() };
+            let mut sampler = RepairSampler { together: true, ..RepairSampler::default() };
             assert_eq!(
-                (0..PERIOD).filter(|read| checks.count_unless(*read >= busy_from, 0)).count() as u32,
+                (0..PERIOD).filter(|read| sampler.count_unless(*read >= busy_from, 0)).count() as u32,
                 expected
             );
         }
@@ -71,17 +71,17 @@ mod tests {
 
     #[test]
     fn after_a_burst_the_chosen_reads_are_spread_again() {
-        let mut checks = Checks::default();
-        (0..PERIOD + CHECKS_TOGETHER).for_each(|_| _ = checks.count(0));
-        assert_eq!((0..2 * LONE_READS_A_CHECK).filter(|_| checks.count(CHECKS_TOGETHER_MS)).count(), 2);
+        let mut sampler = RepairSampler::default();
+        (0..PERIOD + CHECKS_TOGETHER).for_each(|_| _ = sampler.count(0));
+        assert_eq!((0..2 * LONE_READS_A_CHECK).filter(|_| sampler.count(CHECKS_TOGETHER_MS)).count(), 2);
     }
 
     #[test]
     fn the_share_is_the_same_at_every_rate() {
         for (reads_a_ms, distance) in [(1, LONE_READS_A_CHECK), (100, 1)] {
-            let mut checks = Checks::default();
+            let mut sampler = RepairSampler::default();
             let chosen: Vec<_> =
-                (0..5 * PERIOD).filter(|read| checks.count(u64::from(read / reads_a_ms))).collect();
+                (0..5 * PERIOD).filter(|read| sampler.count(u64::from(read / reads_a_ms))).collect();
             assert_eq!(chosen.len() as u32, 5 * PERIOD / LONE_READS_A_CHECK);
             assert_eq!(chosen[chosen.len() - 1] - chosen[chosen.len() - 2], distance);
         }

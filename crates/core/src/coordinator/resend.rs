@@ -4,14 +4,14 @@
 //! A server whose disk hangs still answers pings, so it does not count as down. After [`HEDGE_MS`]
 //!
 //! - a sloppy write uses stand-ins for the owners that have not answered;
-//! - a write goes directly to the owners to which another one should have passed it;
+//! - a write goes directly to the owners that a relay should have reached;
 //! - a read that waits for this server's own disk asks the other owners;
 //! - a list of keys asks other owners;
 //! - a read that was forwarded to an owner is also sent to the next one;
 //! - a write that is not created yet, because it waits for this server's own disk, is forwarded to another owner.
 //!
-//! Reads that have asked only some of the other owners ask the rest sooner; see `spare`. So does a read that was forwarded to
-//! an owner from which nothing at all is heard.
+//! Reads that have asked only some of the other owners ask the rest sooner; see `speculative_read`. So does a read that
+//! was forwarded to an owner from which nothing at all is heard.
 //!
 //! A late answer is ignored, or shows that its sender is behind.
 //! A write that was forwarded to another owner stays there, because it may exist already.
@@ -28,10 +28,10 @@ use crate::{
 
 impl Coordinator {
     /// A new layout is valid from now on, also for operations that are under way.
-    pub(crate) fn begin_all_again(&mut self, cx: &mut Context<'_>) {
-        self.unpassed.flush(cx);
+    pub(crate) fn restart_all(&mut self, cx: &mut Context<'_>) {
+        self.pending_relays.flush(cx);
         for op in self.operations.ids() {
-            self.begin_again(op, cx);
+            self.restart(op, cx);
         }
         self.advance_all(cx);
     }
@@ -40,16 +40,18 @@ impl Coordinator {
     /// message may succeed with the next tick. Otherwise the operation starts again under the member's newer layout.
     pub(crate) fn offer_later(&mut self, op: OpId, to: MemberNumber, is_due: bool, cx: &mut Context<'_>) {
         if !self.hand_back(op, to, Again::Soon, cx) && is_due {
-            self.again.push((op, to));
+            self.resends.push((op, to));
         }
     }
 
     /// Sends an operation again to a member that was not ready. Its id and the write stay the same.
-    pub(super) fn offer_again(&mut self, op: OpId, to: MemberNumber, cx: &mut Context<'_>) {
-        self.pass_no_more(op, to, cx);
-        let Some(operation) = self.operations.get(op) else { return self.unpassed.send_failed(op, to, cx) };
+    pub(super) fn resend(&mut self, op: OpId, to: MemberNumber, cx: &mut Context<'_>) {
+        self.bypass_relay(op, to, cx);
+        let Some(operation) = self.operations.expand_mut(op) else {
+            return self.pending_relays.send_failed(op, to, cx);
+        };
         if operation.deadline_ms <= cx.now.mono_ms {
-            // It ends with this tick or the next one.
+            // The operation ends with this tick or the next one.
             return;
         }
         let (slot, key, durable) = (operation.slot, operation.key.clone(), operation.level.strict);
@@ -62,9 +64,9 @@ impl Coordinator {
             OperationKind::Read(read) if read.outstanding.contains(&to) => {
                 Body::Read { op, key, digest: None, durable }
             }
-            OperationKind::Forward(forward) if forward.to.is_empty() => return self.send_on(op, cx),
-            // The refusal does not say which round it belongs to.
-            OperationKind::Change(_) => return self.vote_lost(op, to, cx),
+            OperationKind::Forward(forward) if forward.to.is_empty() => return self.forward_next(op, cx),
+            // The refusal does not name its round.
+            OperationKind::Rmw(_) => return self.vote_lost(op, to, cx),
             OperationKind::Explain(explain) if explain.outstanding.contains(&to) => Body::Probe { op, key },
             OperationKind::List(list) => match list.question_for(op, to) {
                 Some(question) => question,
@@ -75,14 +77,14 @@ impl Coordinator {
         cx.send(to, Some(slot), left_ms, body);
     }
 
-    fn begin_again(&mut self, op: OpId, cx: &mut Context<'_>) {
+    fn restart(&mut self, op: OpId, cx: &mut Context<'_>) {
         let epoch = cx.layout.epoch();
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let required = cx.needed(operation.slot, operation.level.need);
         operation.epoch = epoch;
         let may_create = cx.owns(operation.slot) || cx.stands_in(operation.slot);
         match &mut operation.kind {
-            // It is decided, and will be offered to the present owners.
+            // The write is decided, and will be offered to the present owners.
             OperationKind::Write(write) if write.decided.is_some() => operation.required = required,
             // This server may not create the write any more, so a present owner does.
             OperationKind::Write(write) if write.minted.is_none() && !may_create => {
@@ -136,15 +138,15 @@ impl Coordinator {
             OperationKind::List(list) => {
                 list.forget();
                 if let Some(op) = self.operations.rename(op) {
-                    self.list_on(op, cx);
+                    self.advance_list(op, cx);
                 }
             }
-            OperationKind::Change(_) => {
+            OperationKind::Rmw(_) => {
                 if let Some((origin, request)) = self.proposer().layout_changed(op, cx) {
                     self.begin(origin, request, cx);
                 }
             }
-            OperationKind::Fast(_) => unreachable!("`get` expands it"),
+            OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
             OperationKind::Count(_) => {
                 let outcome = Outcome::Rejected(Rejected::NotReady);
                 self.finish(op, outcome, cx);
@@ -152,24 +154,24 @@ impl Coordinator {
         }
     }
 
-    /// A member gets a write again, directly. So do the owners to which it should have passed the write.
-    pub(super) fn pass_no_more(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+    /// Sends a write directly to the targets of a relay that has failed.
+    pub(super) fn bypass_relay(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let OperationKind::Write(write) = &mut operation.kind else { return };
-        for owner in write.passed.take_targets(member) {
-            self.offer_again(op, owner, cx);
+        for owner in write.relays.take_targets(member) {
+            self.resend(op, owner, cx);
         }
     }
 
-    /// If a write was not passed on in time, the owners that lack it get it directly.
-    fn pass_late(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+    /// Sends a write directly to the targets of relays that take too long.
+    fn bypass_slow_relays(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let OperationKind::Write(write) = &mut operation.kind else { return };
         if write.sent_ms + HEDGE_MS > cx.now.mono_ms {
             return;
         }
-        for owner in write.passed.take_all() {
-            self.offer_again(op, owner, cx);
+        for owner in write.relays.take_all() {
+            self.resend(op, owner, cx);
         }
     }
 
@@ -185,7 +187,7 @@ impl Coordinator {
         let mut reads = core::mem::take(&mut self.forwarded_reads);
         let crowded = self.operations.is_crowded();
         reads.retain(|&(asked_ms, op)| {
-            let Some(operation) = self.operations.look(op) else { return false };
+            let Some(operation) = self.operations.get(op) else { return false };
             let OperationKind::Forward(forward) = &operation.kind else { return false };
             let [owner] = forward.to[..] else { return false };
             let patience_ms = FORWARD_SILENT_MS + cx.liveness.fastest_ms(owner);
@@ -193,8 +195,9 @@ impl Coordinator {
             if crowded || !is_late || !cx.liveness.is_silent(owner, FORWARD_SILENT_MS, cx.now) {
                 return true;
             }
-            // Each owner asks `required - 1` others first, in turn after itself. So one of these does not ask the frozen one.
-            let asked = (0..operation.required).take_while(|_| self.hand_over_too(op, cx)).count();
+            // Each owner asks `required - 1` others first, in turn after itself. So one of these does not ask the
+            // frozen one.
+            let asked = (0..operation.required).take_while(|_| self.forward_to_next(op, cx)).count();
             self.hedged += u64::from(asked > 0);
             false
         });
@@ -212,11 +215,11 @@ impl Coordinator {
         // With so many operations in flight everything is slow, and more messages would make it slower.
         let crowded = self.operations.is_crowded();
         for op in self.operations.ids() {
-            if self.operations.look(op).is_none_or(|operation| operation.began_ms + HEDGE_MS > now_ms) {
+            if self.operations.get(op).is_none_or(|operation| operation.began_ms + HEDGE_MS > now_ms) {
                 continue;
             }
-            self.pass_late(op, cx);
-            let Some(operation) = self.operations.get(op) else { continue };
+            self.bypass_slow_relays(op, cx);
+            let Some(operation) = self.operations.expand_mut(op) else { continue };
             match &mut operation.kind {
                 OperationKind::Write(write)
                     if !operation.level.strict && write.minted.is_some() && !write.hedged =>
@@ -227,7 +230,7 @@ impl Coordinator {
                 OperationKind::Write(write) if write.minted.is_none() && !crowded => {
                     self.forward_parked(op, cx)
                 }
-                OperationKind::Change(_) if !crowded => self.hedge_delete(op, cx),
+                OperationKind::Rmw(_) if !crowded => self.hedge_delete(op, cx),
                 OperationKind::Read(read) if !read.asked && !crowded => {
                     self.hedged += 1;
                     self.ask_others(op, None, cx);
@@ -235,11 +238,11 @@ impl Coordinator {
                 OperationKind::Forward(forward)
                     if forward.request.op == Op::Get && forward.to.len() == 1 && !crowded =>
                 {
-                    self.hedged += u64::from(self.hand_over_too(op, cx));
+                    self.hedged += u64::from(self.forward_to_next(op, cx));
                 }
                 OperationKind::List(list) => {
                     if list.hedge() {
-                        self.list_on(op, cx);
+                        self.advance_list(op, cx);
                     }
                 }
                 _ => {}

@@ -1,8 +1,8 @@
 //! Sloppy plain writes that some owner finds beaten by a later plain write (rule R40).
 //!
-//! The other write may have been complete before this one began, with a clock that is ahead. Then this one must be written a second
-//! time, above it. But no write may take effect twice. So there is a second round only if no change can have been computed from the
-//! first one, and if no later write of this server has replaced it.
+//! The other write may have been complete before this one began, with a clock that is ahead. Then this one must be
+//! written a second time, above it. But no write may take effect twice. So there is a second round only if no
+//! read-modify-write can have been computed from the first one, and if no later write of this server has replaced it.
 
 use super::{
     Coordinator,
@@ -21,12 +21,12 @@ use crate::{
     version::{Kind, Mark, Payload, Record, Token, Version, Write},
 };
 
-/// What the owners' answers say about the first round.
+/// The status of the first round, according to the owners' answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Verdict {
+enum FirstRound {
     /// It was the latest write at a majority. So whatever beats it is concurrent, and it is done.
     Stands,
-    /// It is beaten at so many owners that no change over it can be decided.
+    /// It is beaten at so many owners that no read-modify-write over it can be decided.
     Beaten,
     /// Neither, so far.
     Open,
@@ -37,23 +37,24 @@ fn majority(level: Level) -> Level {
     if level.need.is_by_dc() { level } else { Level::MAJORITY }
 }
 
-fn verdict(write: &WriteOp, slot: Slot, level: Level, cx: &Context<'_>) -> Verdict {
+fn first_round(write: &WriteOp, slot: Slot, level: Level, cx: &Context<'_>) -> FirstRound {
     let (level, owners) = (majority(level), cx.counted_owners(slot));
     let needed = cx.needed(slot, level.need);
     let unbeaten = owners.iter().copied().filter(|owner| !write.beaten.contains(owner));
     let has_it =
         |owner: &MemberNumber| write.acks.iter().chain(&write.first_acks).any(|ack| ack.member == *owner);
     match () {
-        () if cx.tally(slot, level, unbeaten.clone().filter(has_it)) >= needed => Verdict::Stands,
-        () if cx.tally(slot, level, unbeaten) < needed => Verdict::Beaten,
-        () => Verdict::Open,
+        () if cx.tally(slot, level, unbeaten.clone().filter(has_it)) >= needed => FirstRound::Stands,
+        () if cx.tally(slot, level, unbeaten) < needed => FirstRound::Beaten,
+        () => FirstRound::Open,
     }
 }
 
 impl Coordinator {
-    /// A write has enough acknowledgements, but some say that it is beaten. `is_patient`: it may wait for the other owners.
+    /// A write has enough acknowledgements, but some owners report it as beaten. `is_patient`: it may wait for the
+    /// other owners.
     pub(super) fn first_round_beaten(&mut self, op: OpId, is_patient: bool, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let (slot, level, me) = (operation.slot, operation.level, cx.config.me);
         let OperationKind::Write(write) = &mut operation.kind else { return };
         let Some(first) = write.minted.as_ref().filter(|_| !write.second_round).map(|it| &it.write) else {
@@ -62,25 +63,25 @@ impl Coordinator {
         let is_checked = !cx.config.bug.is(Bug::SecondRoundUnchecked);
         let fate = cx.fate_of(first);
         let answers = |owner: &MemberNumber| cx.is_live(*owner) && cx.counted_owners(slot).contains(owner);
-        match verdict(write, slot, level, cx) {
+        match first_round(write, slot, level, cx) {
             _ if !is_checked => {}
-            Verdict::Stands => return self.write_done(op, cx),
-            Verdict::Beaten => {}
-            Verdict::Open if fate == Some(Fate::Decided) => return self.write_done(op, cx),
-            Verdict::Open
+            FirstRound::Stands => return self.write_done(op, cx),
+            FirstRound::Beaten => {}
+            FirstRound::Open if fate == Some(Fate::Decided) => return self.write_done(op, cx),
+            FirstRound::Open
                 if fate == Some(Fate::Proposed) || is_patient && write.outstanding.iter().any(answers) =>
             {
                 let is_listed = write.contested_ms.is_some();
                 write.contested_ms.get_or_insert(cx.now.mono_ms);
                 return self.contested.extend((!is_listed).then_some(op));
             }
-            Verdict::Open => {
-                // This server and those at which the write is beaten accept no change over it. Other owners may have.
+            FirstRound::Open => {
+                // This server and those at which the write is beaten accept no proposal over it. Other owners may have.
                 let owners = write.beaten.iter().copied().chain(cx.owns(slot).then_some(me));
                 let is_fenced =
                     cx.tally(slot, majority(level), owners) >= cx.needed(slot, majority(level).need);
-                let is_changed = |token: &Token| token.seen.last_decided().is_some();
-                if !is_fenced && write.learned.as_ref().is_some_and(is_changed) {
+                let has_decided = |token: &Token| token.seen.last_decided().is_some();
+                if !is_fenced && write.learned.as_ref().is_some_and(has_decided) {
                     if write.acks.iter().any(|ack| !ack.owner) {
                         // Stand-ins count, so the later time wins.
                         return self.write_done(op, cx);
@@ -99,13 +100,13 @@ impl Coordinator {
         // A new id, so that late answers to the first round do not count for the second.
         let Some(op) = self.operations.rename(op) else { return };
         cx.out.events.push(Event::SecondRound);
-        self.prepare(op, slot, key, cx);
+        self.look_up_for_mint(op, slot, key, cx);
     }
 
     /// Time passed: writes that have waited long enough for the other owners go on without them.
     pub(super) fn contested_tick(&mut self, cx: &mut Context<'_>) {
         for op in core::mem::take(&mut self.contested) {
-            let Some(OperationKind::Write(write)) = self.operations.look(op).map(|it| &it.kind) else {
+            let Some(OperationKind::Write(write)) = self.operations.get(op).map(|it| &it.kind) else {
                 continue;
             };
             if write.contested_ms.is_some_and(|since_ms| cx.now.mono_ms >= since_ms + CONTESTED_MS) {
@@ -118,10 +119,10 @@ impl Coordinator {
     /// Looks at this server's record just before a write is created. True: the write has had a first round, and must not be
     /// created again now.
     pub(super) fn skips_second_round(&mut self, op: OpId, record: &Record, cx: &mut Context<'_>) -> bool {
-        let Some(operation) = self.operations.look(op) else { return false };
+        let Some(operation) = self.operations.get(op) else { return false };
         let OperationKind::Write(write) = &operation.kind else { return false };
         let Some(first) = write.minted.as_ref().map(|minted| minted.write.clone()) else { return false };
-        let is_open = verdict(write, operation.slot, operation.level, cx) == Verdict::Open
+        let is_open = first_round(write, operation.slot, operation.level, cx) == FirstRound::Open
             && !cx.config.bug.is(Bug::SecondRoundUnchecked);
         let required = operation.required.min(255) as u8;
         match (cx.fate_of(&first), heir(&first, record, cx.actor(), write.has_read)) {
@@ -143,7 +144,7 @@ impl Coordinator {
     /// majority or more, it will end above everything that beat this write, so this one is done when the other is.
     /// Otherwise a majority is asked whether a write there has replaced this one.
     pub(crate) fn write_overtaken(&mut self, op: OpId, by: Option<Dot>, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
         let level = Level { need: operation.level.need, strict: true };
         let leader = by
@@ -159,11 +160,12 @@ impl Coordinator {
         self.begin_read(Origin::Overtaken(op), slot, request, cx);
     }
 
-    /// A majority has said what it has in place of a write that was replaced. The write is done if that has seen it, is
-    /// later than all that had beaten it, or comes from a later write of this server. Otherwise it may have lost to an earlier write. Then it has a second round after
-    /// all, or, if none may follow what has replaced it, its outcome is unknown.
+    /// A majority has reported what it has in place of a write that was replaced. The write is done if that has seen
+    /// it, is later than all that had beaten it, or comes from a later write of this server. Otherwise it may have lost
+    /// to an earlier write. Then it has a second round after all, or, if none may follow what has replaced it, its
+    /// outcome is unknown.
     pub(super) fn overtaker_read(&mut self, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let required = operation.required.min(255) as u8;
         let (slot, key) = (operation.slot, operation.key.clone());
         let OperationKind::Write(write) = &mut operation.kind else { return };
@@ -184,7 +186,7 @@ impl Coordinator {
             Outcome::Read(answer) if is_replaced(&answer.record) => self.write_followed(op, cx),
             Outcome::Read(_) if !write.has_read => {
                 write.has_read = true;
-                self.prepare(op, slot, key, cx);
+                self.look_up_for_mint(op, slot, key, cx);
             }
             _ => self.finish(op, Outcome::Unknown { required, acked: 0 }, cx),
         }
@@ -192,7 +194,7 @@ impl Coordinator {
 
     /// The write that replaced this one is done, and so is this one.
     pub(super) fn write_followed(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         if let OperationKind::Write(write) = &mut operation.kind {
             write.acks = core::mem::take(&mut write.first_acks);
         }
@@ -200,9 +202,10 @@ impl Coordinator {
     }
 }
 
-/// Whether a write that had seen the plain write `first` has replaced it here, such that a second round must not follow it: a later
-/// write of this server, which may be the client's next command, or a causal write. A plain write of another server counts
-/// until a majority was read (`has_read`). A change does not: it may have seen the write without using its value.
+/// Whether a write that had seen the plain write `first` has replaced it here, such that a second round must not follow
+/// it: a later write of this server, which may be the client's next command, or a causal write. A plain write of
+/// another server counts until a majority was read (`has_read`). A read-modify-write does not: it may have seen the
+/// write without using its value.
 ///
 /// The inner dot is that of the latest write of this server.
 fn heir(first: &Write, record: &Record, me: Actor, has_read: bool) -> Option<Option<Dot>> {
@@ -212,7 +215,8 @@ fn heir(first: &Write, record: &Record, me: Actor, has_read: bool) -> Option<Opt
     }
     let counts = |it: &Version| it.kind == Kind::Causal || !has_read && !it.dot.actor.decides();
     let is_replaced = record.versions.iter().any(|it| counts(it) && it.ctx.contains(first.dot));
-    // The write is still the mark, but its value is gone: a causal write has deleted it, or has deleted what had replaced it.
+    // The write is still the mark, but its value is gone: a causal write has deleted it, or has deleted what had
+    // replaced it.
     let is_deleted = record.mark == Some((first.time, first.dot))
         && record.version(first.dot).is_none()
         && first.payload != Payload::Delete;

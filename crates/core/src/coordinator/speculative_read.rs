@@ -1,15 +1,15 @@
-//! Sloppy reads ask only as many owners as they need. The others are *spared*: they are asked
+//! Speculative reads: a sloppy read asks only as many owners as it needs, and keeps the others *in reserve*. They are asked
 //!
-//! - at once, if an owner that was asked fails or refuses, or if the answers differ;
-//! - after [`SPARED_SILENT_MS`], if nothing is heard from an owner that was asked: it may be frozen;
-//! - after [`SPARED_MS`] in any case. The owner may wait for its disk, so reads then spare nobody for [`SPARE_NONE_MS`].
+//! - immediately, if an owner that was asked fails or refuses, or if the answers differ;
+//! - after [`SPARED_SILENT_MS`], if an owner that was asked is silent: it may be frozen;
+//! - after [`SPARED_MS`] in any case. The owner may wait for its disk, so reads then ask all owners for [`SPARE_NONE_MS`].
 //!
-//! One of [`LONE_READS_A_CHECK`](crate::limits::LONE_READS_A_CHECK) reads spares nobody, to repair owners that are behind.
+//! A read that `repair_sampling` chooses asks all owners.
 
 use super::{
     operation::{Operation, OperationKind, Operations},
     remaining_ms,
-    repair_sampling::Checks,
+    repair_sampling::RepairSampler,
 };
 use crate::{
     ids::MemberNumber,
@@ -21,35 +21,35 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// The reads that have spared owners.
+/// The reads that have owners in reserve.
 #[derive(Debug, Default)]
-pub(super) struct Spared {
+pub(super) struct SpeculativeReads {
     /// With the times at which they asked, in monotonic milliseconds. Those that have ended go with the next tick.
     reads: Vec<(u64, OpId)>,
-    /// Nobody is spared before this time, in monotonic milliseconds.
+    /// Reads ask all owners before this time, in monotonic milliseconds.
     from_ms: u64,
     /// Whether the next tick comes soon. While a shard rests, ticks are too rare to notice a slow server in time.
     attended: bool,
 }
 
-impl Spared {
-    /// Whether reads may spare owners at the moment.
+impl SpeculativeReads {
+    /// Whether reads may keep owners in reserve at the moment.
     pub(super) fn allows(&self, cx: &Context<'_>) -> bool {
         self.attended && cx.now.mono_ms >= self.from_ms && self.reads.len() < cx.config.capacity.operations
     }
 
-    /// Notes a read that has spared owners.
+    /// Notes a read that has owners in reserve.
     pub(super) fn watch(&mut self, op: OpId, cx: &Context<'_>) {
         self.reads.push((cx.now.mono_ms, op));
     }
 
     /// Removes the owners that a read need not ask now from `others`, and returns them.
-    pub(super) fn spare(
+    pub(super) fn take_reserve(
         &mut self,
         (op, operation): (OpId, &Operation),
         needed: usize,
         others: &mut Members,
-        checks: &mut Checks,
+        sampler: &mut RepairSampler,
         cx: &Context<'_>,
     ) -> Members {
         // While two layouts are valid, the level must be met in both; some levels need owners in each data centre.
@@ -59,7 +59,7 @@ impl Spared {
             || others.len() <= needed
             || !self.allows(cx)
             || !any_will_do
-            || checks.count(cx.now.mono_ms)
+            || sampler.count(cx.now.mono_ms)
         {
             return Members::new();
         }
@@ -68,17 +68,17 @@ impl Spared {
         others.drain(needed..).collect()
     }
 
-    /// Time passed: reads that still lack an answer ask the owners that they have spared.
+    /// Time passed: reads that still lack an answer ask the owners that they have in reserve.
     pub(super) fn tick(&mut self, operations: &mut Operations, hedged: &mut u64, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
         self.attended = cx.load.serving;
         self.reads.retain(|&(asked_ms, op)| {
             if now_ms < asked_ms + SPARED_SILENT_MS {
-                return operations.look(op).is_some();
+                return operations.get(op).is_some();
             }
-            let Some(operation) = operations.get(op) else { return false };
+            let Some(operation) = operations.expand_mut(op) else { return false };
             let OperationKind::Read(read) = &operation.kind else { return false };
-            if read.answered || read.spared.is_empty() {
+            if read.answered || read.reserve.is_empty() {
                 return false;
             }
             let silent = read.outstanding.iter().any(|&member| is_silent(member, cx));
@@ -89,32 +89,33 @@ impl Spared {
                 self.from_ms = now_ms + SPARE_NONE_MS;
             }
             *hedged += 1;
-            operation.ask_spared(op, cx);
+            operation.ask_reserve(op, cx);
             false
         });
     }
 }
 
 impl Operation {
-    /// Asks the owners that a read has spared.
-    pub(super) fn ask_spared(&mut self, op: OpId, cx: &mut Context<'_>) {
+    /// Asks the owners that a read has in reserve.
+    pub(super) fn ask_reserve(&mut self, op: OpId, cx: &mut Context<'_>) {
         let OperationKind::Read(read) = &mut self.kind else {
             unreachable!("only reads keep owners in reserve")
         };
-        if read.spared.is_empty() {
+        if read.reserve.is_empty() {
             return;
         }
-        let mut spared = core::mem::take(&mut read.spared);
-        spared.retain(|member| cx.liveness.is_up(*member));
-        read.outstanding.extend(spared.iter().copied());
+        let mut reserve = core::mem::take(&mut read.reserve);
+        reserve.retain(|member| cx.liveness.is_up(*member));
+        read.outstanding.extend(reserve.iter().copied());
         let (slot, key) = (self.slot, self.key.clone());
         let digest = read.own.as_ref().map(|own| cx.layout.spec().digest_key.digest(slot, &key, own));
         let left_ms = remaining_ms(self.deadline_ms, cx.now.mono_ms);
-        cx.send_all(spared, Some(slot), left_ms, Body::Read { op, key, digest, durable: false });
+        cx.send_all(reserve, Some(slot), left_ms, Body::Read { op, key, digest, durable: false });
     }
 }
 
-/// Owners with a lower rank are asked first. If possible these are always the same, so that many questions are sent together.
+/// Owners with a lower rank are asked first. If possible these are always the same, so that many questions are sent
+/// together.
 pub(super) fn rank(owner: MemberNumber, cx: &Context<'_>) -> (bool, bool, u32) {
     let is_doubtful = cx.liveness.is_silent(owner, SPARED_LAST_MS, cx.now) || cx.is_slow(owner);
     (is_doubtful, !cx.is_near(owner), owner.0.wrapping_sub(cx.config.me.0))

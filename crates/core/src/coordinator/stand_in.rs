@@ -49,7 +49,7 @@ impl StandIns {
         cx.tally(slot, level, owners.chain(stand_ins.iter().copied()))
     }
 
-    /// Whether a stand-in may have room for a hint: there is an owner that is down for which it has not refused one
+    /// Whether a stand-in may take a hint: there is an owner that is down for which it has not refused one
     /// lately.
     fn would_hold(&self, stand_in: MemberNumber, slot: Slot, cx: &Context<'_>) -> bool {
         let mut down =
@@ -57,7 +57,7 @@ impl StandIns {
         self.refusals.is_empty() || down.any(|&owner| !self.refusals.contains_key(&(stand_in, owner)))
     }
 
-    /// A stand-in has no room for hints. For [`REFUSAL_MS`], writes that would need it are rejected before anything is
+    /// A stand-in has no space for hints. For [`REFUSAL_MS`], writes that would need it are rejected before anything is
     /// applied. After that it is tried again.
     pub(super) fn note_refusal(&mut self, slot: Slot, from: MemberNumber, cx: &Context<'_>) {
         if !cx.record.stand_ins(slot).contains(&from) {
@@ -89,7 +89,7 @@ impl StandIns {
         }
     }
 
-    /// The same for a write. A delete counts on owners whose disks are full, if their reserves have room.
+    /// Like [`Self::required`], for a write. A delete counts on owners with a full disk, as long as their reserves last.
     pub(super) fn required_to_write(
         &self,
         level: Level,
@@ -98,7 +98,7 @@ impl StandIns {
         cx: &Context<'_>,
     ) -> Result<usize, Rejected> {
         self.required(level, slot, true, cx).or_else(|reason| {
-            let takes = |owner: &MemberNumber| cx.is_live(*owner) && !cx.lacks_room(*owner, usage);
+            let takes = |owner: &MemberNumber| cx.is_live(*owner) && !cx.lacks_space(*owner, usage);
             let owners = cx.counted_owners(slot).iter().copied().filter(takes);
             let required = cx.needed(slot, level.need);
             if cx.tally(slot, level, owners) >= required { Ok(required) } else { Err(reason) }
@@ -124,9 +124,9 @@ impl Operation {
         let mut free: Members =
             healthy_stand_ins(slot, cx).filter(|member| !is_used(write, *member)).collect();
         free.retain(|member| *member != cx.config.me);
-        let held = |owner: &MemberNumber| write.hinted.iter().any(|(_, of)| of == owner);
-        let unheld: Members = missing.into_iter().filter(|owner| !held(owner)).collect();
-        for (stand_in, owner) in pairs(free, &unheld, cx) {
+        let has_hint = |owner: &MemberNumber| write.hinted.iter().any(|(_, of)| of == owner);
+        let without_hint: Members = missing.into_iter().filter(|owner| !has_hint(owner)).collect();
+        for (stand_in, owner) in pairs(free, &without_hint, cx) {
             write.hinted.push((stand_in, owner));
             write.outstanding.push(stand_in);
             let body = Body::Hint { op: Some(op), targets: smallvec![owner], write: body_write.clone() };
@@ -137,7 +137,7 @@ impl Operation {
 
 impl WriteOp {
     /// The write is done: asks stand-ins to keep it for owners that are down and have no hint yet. No answer is awaited.
-    pub(super) fn hint_the_rest(&self, slot: Slot, cx: &mut Context<'_>) {
+    pub(super) fn hint_down_owners(&self, slot: Slot, cx: &mut Context<'_>) {
         let Some(minted) = &self.minted else { return };
         let lacks = |owner: &MemberNumber| {
             !cx.is_live(*owner)

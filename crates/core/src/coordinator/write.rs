@@ -26,10 +26,10 @@ impl Coordinator {
         }
         let key = request.key.clone();
         let op = self.insert_write(origin, slot, request, cx);
-        if self.operations.look(op).is_some_and(|write| write.must_ask(cx)) {
-            return self.ask_marks(op, cx);
+        if self.operations.get(op).is_some_and(|write| write.needs_read_phase(cx)) {
+            return self.begin_read_phase(op, cx);
         }
-        self.prepare(op, slot, key, cx);
+        self.look_up_for_mint(op, slot, key, cx);
     }
 
     /// Adds the operation of a write.
@@ -61,33 +61,33 @@ impl Coordinator {
     }
 
     /// Asks a majority for their marks.
-    fn ask_marks(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.get(op).expect("the write has just begun");
+    fn begin_read_phase(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let operation = self.operations.expand_mut(op).expect("the write has just begun");
         let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
         // What a local quorum has written may be unknown to a majority of all owners.
         let need = if operation.level.need.is_by_dc() { operation.level.need } else { Need::Quorum };
-        self.asking.push(&key, op);
+        self.read_phase.push(&key, op);
         let timeout_ms = u64::from(remaining_ms(deadline_ms, cx.now.mono_ms));
         // A sloppy read is enough. It may return a mark that is not on disk yet and is lost in a power failure, but
         // such a mark is only higher than necessary.
         let level = Level { need, strict: false };
-        self.begin_read(Origin::Asking(op), slot, Request { key, op: Op::Get, level, timeout_ms }, cx);
+        self.begin_read(Origin::ReadPhase(op), slot, Request { key, op: Op::Get, level, timeout_ms }, cx);
     }
 
     /// The read for a majority's marks has ended.
-    pub(super) fn marks_known(&mut self, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+    pub(super) fn read_phase_ended(&mut self, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let (slot, key) = (operation.slot, operation.key.clone());
         let reason = match outcome {
             Outcome::Read(answer) => {
                 let known = answer.record.token();
-                for op in self.asking.up_to(&key, op) {
-                    let Some(operation) = self.operations.get(op) else { continue };
+                for op in self.read_phase.up_to(&key, op) {
+                    let Some(operation) = self.operations.expand_mut(op) else { continue };
                     let OperationKind::Write(write) = &mut operation.kind else {
                         unreachable!("only writes have a read phase")
                     };
                     (write.learned, write.asked) = (Some(known.clone()), Some(operation.epoch));
-                    self.prepare(op, slot, key.clone(), cx);
+                    self.look_up_for_mint(op, slot, key.clone(), cx);
                 }
                 return;
             }
@@ -96,13 +96,13 @@ impl Coordinator {
             Outcome::Rejected(reason) => *reason,
             _ => Rejected::NotReady,
         };
-        if self.asking.contains(&key, op) {
+        if self.read_phase.contains(&key, op) {
             self.write_rejected(op, reason, cx);
         }
     }
 
     /// Looks up what a write is created over: this server's record, or as a stand-in what it knows of the key.
-    pub(super) fn prepare(&mut self, op: OpId, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
+    pub(super) fn look_up_for_mint(&mut self, op: OpId, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
         let task = if cx.owns(slot) { Task::Mint(op) } else { Task::MintAside(op) };
         cx.look_up(slot, key, task);
     }
@@ -110,11 +110,11 @@ impl Coordinator {
     /// A write could not be created. In the first round nothing was applied, so it is rejected. In the second round the
     /// first write exists, so the outcome is unknown.
     pub(crate) fn write_rejected(&mut self, op: OpId, reason: Rejected, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let OperationKind::Write(write) = &operation.kind else { return };
         let required = operation.required.min(255) as u8;
         let outcome = match write.minted {
-            None if write.said.is_empty() => Outcome::Rejected(reason),
+            None if write.results.is_empty() => Outcome::Rejected(reason),
             // A second round, or a write that was decided.
             _ => Outcome::Unknown { required, acked: 0 },
         };
@@ -131,7 +131,7 @@ impl Coordinator {
         overwrite: Option<Body>,
         cx: &mut Context<'_>,
     ) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let (slot, level) = (operation.slot, operation.level);
         let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
         let OperationKind::Write(write) = &mut operation.kind else { return };
@@ -140,7 +140,7 @@ impl Coordinator {
         }
         // A new layout may have taken away the role, owner or stand-in, in which this server created the write. Then
         // its copy is where no read looks for it, and does not count.
-        let own = match minted.held {
+        let own = match minted.is_hint {
             true => !level.is_owners_only() && cx.stands_in(slot),
             false => cx.owns(slot) && !cx.withholds(slot),
         };
@@ -160,7 +160,7 @@ impl Coordinator {
             own && expected >= operation.required && cx.record.next().is_none() && !level.need.is_by_dc();
         match overwrite {
             Some(overwrite) => cx.send_all(up, Some(slot), left_ms, overwrite),
-            None => write.passed = Relays::send(up, slot, left_ms, op, sent, cx),
+            None => write.relays = Relays::send(up, slot, left_ms, op, sent, cx),
         }
         if !owners_suffice {
             operation.reinforce(op, cx);
@@ -190,14 +190,14 @@ impl Coordinator {
         verdict: WriteVerdict,
         cx: &mut Context<'_>,
     ) {
-        if self.unpassed.answered(op, from) {
+        if self.pending_relays.answered(op, from) {
             return;
         }
         match verdict {
             WriteVerdict::Taken { durable, beaten_by } => {
                 self.write_acked(op, from, durable, beaten_by, cx);
             }
-            WriteVerdict::TooOld => self.again.push((op, from)),
+            WriteVerdict::TooOld => self.resends.push((op, from)),
             WriteVerdict::Refused => self.write_failed(op, from, cx),
             WriteVerdict::NoRoom => {
                 if let Some(slot) = self.slot_of(op) {
@@ -222,7 +222,7 @@ impl Coordinator {
         {
             return;
         }
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let slot = operation.slot;
         let OperationKind::Write(write) = &mut operation.kind else { return };
         let Some(at) = write.outstanding.iter().position(|&m| m == from) else { return };
@@ -233,12 +233,12 @@ impl Coordinator {
             learn(&mut write.learned, *token);
             write.beaten.push(from);
         }
-        self.write_on(op, cx);
+        self.advance_write(op, cx);
     }
 
     /// Answers a write, or starts its second round, if it has enough acknowledgements. Ends it if it cannot get them.
-    fn write_on(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+    fn advance_write(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let OperationKind::Write(write) = &operation.kind else { return };
         if cx.tally(slot, level, acked(write, &write.acks)) < enough(required, cx) {
@@ -259,17 +259,18 @@ impl Coordinator {
         let Some(operation) = self.operations.remove(op) else { return };
         let OperationKind::Write(mut write) = operation.kind else { return };
         for follower in core::mem::take(&mut write.followers) {
-            // A receipt with owners only says that no earlier write wins, which a follower owes to this write.
+            // A receipt with only owners promises that no earlier write wins, which a follower owes to this write.
             let stand_ins = write.acks.iter().any(|ack| !ack.owner);
-            if let Some(OperationKind::Write(follower)) = self.operations.get(follower).map(|it| &mut it.kind)
+            if let Some(OperationKind::Write(follower)) =
+                self.operations.expand_mut(follower).map(|it| &mut it.kind)
                 && stand_ins
             {
                 follower.first_acks.clone_from(&write.acks);
             }
             self.write_followed(follower, cx);
         }
-        write.hint_the_rest(operation.slot, cx);
-        self.unpassed.keep(op, operation.slot, &write, cx);
+        write.hint_down_owners(operation.slot, cx);
+        self.pending_relays.keep(op, operation.slot, &write, cx);
         let Some(minted) = write.minted else { return };
         let receipt = Receipt {
             epoch: operation.epoch,
@@ -282,33 +283,33 @@ impl Coordinator {
             existed: write.existed,
             receipt,
         };
-        if !write.said.is_empty() {
+        if !write.results.is_empty() {
             let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
             let read = Request { key: operation.key, op: Op::Get, level: operation.level, timeout_ms };
-            return self.changes_done(operation.origin, write.said, &answer, &read, cx);
+            return self.answer_batch(operation.origin, write.results, &answer, &read, cx);
         }
         self.answer_origin(operation.origin, Outcome::Written(answer), cx);
     }
 
     /// A replica or stand-in will not take the write.
     pub(crate) fn write_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let OperationKind::Write(write) = &mut operation.kind else { return };
         write.outstanding.retain(|m| *m != member);
-        let held = write.hinted.len();
+        let hints = write.hinted.len();
         write.hinted.retain(|(stand_in, _)| *stand_in != member);
-        if write.hinted.len() < held {
+        if write.hinted.len() < hints {
             write.unwilling.push(member);
         }
-        self.pass_no_more(op, member, cx);
-        self.operations.get(op).expect("resending does not end a write").reinforce(op, cx);
-        self.write_on(op, cx);
+        self.bypass_relay(op, member, cx);
+        self.operations.expand_mut(op).expect("resending does not end a write").reinforce(op, cx);
+        self.advance_write(op, cx);
     }
 
     /// Ends a write that can no longer get enough acknowledgements. Some servers may have it, so the outcome is
     /// unknown.
     fn write_stuck(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else { return };
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let OperationKind::Write(write) = &operation.kind else { return };
         let outstanding = write.outstanding.iter().map(|member| stands_for(write, *member));

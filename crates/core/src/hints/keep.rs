@@ -9,7 +9,7 @@ use crate::{
     ids::{Dot, Lsn, MemberNumber},
     limits::RECORD_BYTES,
     message::{Body, OpId, ReadVerdict, WriteVerdict},
-    replica::{Context, Lookedup},
+    replica::{Context, LookupResult},
     slot::Slot,
     storage::{LoadError, Refusal},
     task::Asker,
@@ -32,7 +32,7 @@ pub(crate) struct HeldKey {
 
 impl HeldKey {
     /// Decodes the result of a lookup.
-    pub(crate) fn new(slot: Slot, key: Bytes, looked: Lookedup) -> Result<HeldKey, LoadError> {
+    pub(crate) fn new(slot: Slot, key: Bytes, looked: LookupResult) -> Result<HeldKey, LoadError> {
         let (held, lsn) = match looked? {
             Some(found) => (KeyHints::decode(found.record).map_err(|_| LoadError::Damaged)?, found.lsn),
             None => (KeyHints::default(), Lsn(0)),

@@ -24,7 +24,7 @@ use alloc::{borrow::Cow, collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use smallvec::smallvec;
 
-/// See the module.
+/// What a state machine may use while it handles one input: time, configuration, layout, replica and outbox.
 pub(crate) struct Context<'a> {
     pub(crate) now: Now,
     pub(crate) config: &'a ShardConfig,
@@ -59,7 +59,7 @@ pub(crate) struct Context<'a> {
 
 /// The state that all state machines of a shard share.
 #[derive(Debug)]
-pub(crate) struct Server {
+pub(crate) struct ShardEnv {
     pub(crate) config: ShardConfig,
     pub(crate) record: Arc<LayoutRecord>,
     pub(crate) liveness: Liveness,
@@ -80,10 +80,10 @@ pub(crate) struct Server {
     steps: Steps,
 }
 
-impl Server {
+impl ShardEnv {
     /// The state at the start of a process.
-    pub(crate) fn new(config: ShardConfig, record: Arc<LayoutRecord>) -> Server {
-        Server {
+    pub(crate) fn new(config: ShardConfig, record: Arc<LayoutRecord>) -> ShardEnv {
+        ShardEnv {
             liveness: Liveness::default(),
             reports: BTreeMap::new(),
             passes_writes: false,
@@ -278,13 +278,14 @@ impl Context<'_> {
         self.store.admits_for(if is_older { SpaceUse::Data } else { usage })
     }
 
-    /// Whether storage accepts the removal of records and slots. Only a disk that takes no log refuses that for want of room.
+    /// Whether storage accepts the removal of records and slots. Only a disk that takes no log refuses that for lack of
+    /// space.
     pub(crate) fn admits_cleanup(&self) -> bool {
         self.store.admits_for(SpaceUse::Cleanup).is_ok()
     }
 
-    /// Whether the disk is full, as this server tells its peers.
-    pub(crate) fn tells_full(&mut self) -> bool {
+    /// Whether the disk is full, as this server reports it to its peers.
+    pub(crate) fn reports_full(&mut self) -> bool {
         let is_full = self.promises_kept && self.admits() == Err(Refusal::DiskFull);
         let since_ms = &mut self.replica.full_since_ms;
         *since_ms = is_full.then(|| since_ms.unwrap_or(self.now.mono_ms));
@@ -295,17 +296,17 @@ impl Context<'_> {
     /// begun before that server could know of a full disk.
     pub(crate) fn admits_begun(&mut self, usage: SpaceUse) -> bool {
         self.admits_for(usage).is_ok()
-            || self.tells_full()
+            || self.reports_full()
                 && self.replica.full_since_ms.is_some_and(|ms| self.now.mono_ms < ms + FULL_GRACE_MS)
     }
 
-    /// Whether another server has said that its disk is full.
+    /// Whether another server has reported that its disk is full.
     pub(crate) fn is_full(&self, member: MemberNumber) -> bool {
         self.liveness.is_full(member, self.now)
     }
 
-    /// Whether another server has said that its disk has no room for this use.
-    pub(crate) fn lacks_room(&self, member: MemberNumber, usage: SpaceUse) -> bool {
+    /// Whether another server has reported that its disk has no space for this use.
+    pub(crate) fn lacks_space(&self, member: MemberNumber, usage: SpaceUse) -> bool {
         self.is_full(member) && (usage != SpaceUse::Delete || self.liveness.is_exhausted(member))
     }
 

@@ -22,7 +22,7 @@ use bytes::Bytes;
 
 /// What the fast path needs a record for.
 #[derive(Clone, Copy)]
-pub(crate) enum Purpose {
+pub(crate) enum RecordUse {
     /// This server's coordinator writes, or reads with one answer. Its guard has checked the slot.
     Local,
     /// The same for a sloppy quorum read, which must see every read-modify-write that was answered (rule R36).
@@ -47,18 +47,18 @@ impl Context<'_> {
         &mut self,
         slot: Slot,
         key: &[u8],
-        purpose: Purpose,
+        usage: RecordUse,
     ) -> Result<Bytes, SlowReason> {
-        if let Purpose::Read | Purpose::Write(_) = purpose {
+        if let RecordUse::Read | RecordUse::Write(_) = usage {
             SlowReason::NotOwner.unless(self.holds(slot))?;
             SlowReason::IncompleteSlot.unless(!self.withholds(slot))?;
         }
-        match purpose {
-            Purpose::Local => {}
-            Purpose::LocalQuorumRead | Purpose::Read => {
+        match usage {
+            RecordUse::Local => {}
+            RecordUse::LocalQuorumRead | RecordUse::Read => {
                 SlowReason::Proposal.unless(!self.awaits_decision(slot, key, false))?;
             }
-            Purpose::Write(time) => {
+            RecordUse::Write(time) => {
                 SlowReason::Proposal.unless(self.has_no_votes())?;
                 SlowReason::Backpressure.unless(self.admits().is_ok())?;
                 let meta = self.stored_lines(slot);
@@ -96,7 +96,7 @@ impl Context<'_> {
         (slot, key): (Slot, &[u8]),
         digest: u128,
     ) -> Result<(), SlowReason> {
-        let stored = self.fast_record(slot, key, Purpose::Read)?;
+        let stored = self.fast_record(slot, key, RecordUse::Read)?;
         SlowReason::Record.unless(self.fast_digest(slot, key, &stored)? == digest)?;
         let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
         self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
@@ -113,7 +113,7 @@ impl Context<'_> {
     ) -> Result<(), SlowReason> {
         // A write of this server may show that it has forgotten it. Only the slow path checks that.
         SlowReason::Record.unless(write.dot.actor != self.actor())?;
-        let stored = self.fast_record(slot, &write.key, Purpose::Write(write.time))?;
+        let stored = self.fast_record(slot, &write.key, RecordUse::Write(write.time))?;
         let before = RecordHeader::of(&stored).ok_or(SlowReason::Record)?;
         let replacement = self.overwrite(slot, write, &stored, &before, false).ok_or(SlowReason::Record)?;
         self.acknowledge(from, op, slot, replacement.lsn);
@@ -129,7 +129,7 @@ impl Context<'_> {
         (over, change, record): (&[u8], u128, &[u8]),
     ) -> Result<(), SlowReason> {
         let time = Record::time_of(record).ok_or(SlowReason::Record)?;
-        let stored = self.fast_record(slot, key, Purpose::Write(time))?;
+        let stored = self.fast_record(slot, key, RecordUse::Write(time))?;
         let is_blind = self.config.bug.is(Bug::OverwriteNotCompared) && !stored.is_empty();
         let is_same = !over.is_empty() && stored.starts_with(over) || is_blind;
         let is_lasting =

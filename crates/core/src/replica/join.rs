@@ -26,11 +26,11 @@ impl Context<'_> {
         write: &Write,
         current: Current,
     ) {
-        // Room for a decided write was taken with its proposal.
+        // Space for a decided write was reserved with its proposal.
         let usage = SpaceUse::of_write(write.has_value());
-        let has_room =
+        let has_space =
             self.admits_begun(usage) || self.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot);
-        match self.take(slot, write, current, has_room) {
+        match self.take(slot, write, current, has_space) {
             Ok((lsn, beaten_by)) => {
                 let beaten_by = beaten_by.map(Box::new);
                 let verdict = WriteVerdict::Taken { durable: self.answers_are_durable(), beaten_by };
@@ -54,7 +54,7 @@ impl Context<'_> {
         slot: Slot,
         write: &Write,
         mut current: Current,
-        has_room: bool,
+        has_space: bool,
     ) -> Result<(Lsn, Option<Token>), WriteVerdict> {
         let lines = self.lines(slot);
         if version::amnesia(&current.record, &lines, self.actor(), &write.ctx)
@@ -68,7 +68,7 @@ impl Context<'_> {
             if is_new && write.time <= lines.fence.max(lines.watermark) {
                 return Err(WriteVerdict::TooOld);
             }
-            if !has_room {
+            if !has_space {
                 return Err(WriteVerdict::Refused);
             }
             self.observe_predecessor(write, &current.record);
@@ -81,7 +81,8 @@ impl Context<'_> {
         if write.kind != version::Kind::Register {
             return Ok((lsn, None));
         }
-        // A change may have been answered whose write is not here yet. The plain write must be later than that too.
+        // A read-modify-write may have been answered whose write is not here yet. The plain write must be later than
+        // that too.
         let proposed = self.proposal_above(slot, write);
         if proposed.is_none() && current.record.mark <= Some(write.rank()) {
             return Ok((lsn, None));
@@ -101,24 +102,24 @@ impl Context<'_> {
         Ok((lsn, Some(token)))
     }
 
-    /// Notes what a write that is about to be joined says about the plain write before it.
+    /// Notes what a write that is about to be joined shows about the plain write before it.
     fn observe_predecessor(&mut self, write: &Write, record: &Record) {
         if write.dot.actor.decides() {
             self.observe(&write.key, write.cmark, &write.ctx, Fate::Decided);
-            return self.count_undone_changes(record, write.cmark, write.has_value());
+            return self.count_undone_rmws(record, write.cmark, write.has_value());
         }
-        // The client of a delete is told whether there was a value.
+        // The client of a delete learns whether there was a value.
         if !write.has_value() && write.cmark >= record.mark {
             self.observe(&write.key, write.cmark, &write.ctx, Fate::Latest);
         }
         if write.kind == version::Kind::Register {
-            self.count_undone_changes(record, Some(write.rank()), write.has_value());
+            self.count_undone_rmws(record, Some(write.rank()), write.has_value());
         }
     }
 
-    /// Counts a plain write that comes late and replaces changes that were made after it, as one that stand-ins have
-    /// acknowledged can. One that is only a moment older is concurrent with them.
-    pub(crate) fn count_undone_changes(&mut self, record: &Record, mark: Mark, has_value: bool) {
+    /// Counts a plain write that comes late and replaces read-modify-writes that were made after it, as one that
+    /// stand-ins have acknowledged can. One that is only a moment older is concurrent with them.
+    pub(crate) fn count_undone_rmws(&mut self, record: &Record, mark: Mark, has_value: bool) {
         let Some(((time, dot), (_, replaced))) = mark.zip(record.mark) else { return };
         let wins = !dot.actor.decides() && !record.seen.contains(dot) && mark > record.mark;
         let is_late = time < record.hi && time.wall_ms() + HEDGE_MS <= self.now.wall_ms;
@@ -216,7 +217,7 @@ impl Context<'_> {
                     &record.seen,
                     if is_decided { Fate::Decided } else { Fate::Latest },
                 );
-                self.count_undone_changes(&current.record, record.mark, !record.versions.is_empty());
+                self.count_undone_rmws(&current.record, record.mark, !record.versions.is_empty());
             }
             current.record.join(&record);
             changed = true;

@@ -11,7 +11,7 @@
 //! | `lines` | slot lines, and which slots are not complete |
 //! | `join` | writes and records of other servers, under the rules R4 and R5 |
 //! | `fast`, `slow_reason` | the fast path, its guard, and why requests leave it |
-//! | `votes` | proposals that this owner has accepted and that are not in its records yet |
+//! | `acceptor`, `promises` | the Paxos acceptor: promises, and accepted proposals that are not in the records yet |
 //! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
@@ -33,45 +33,45 @@ mod reader;
 mod record;
 mod slow_reason;
 
+mod acceptor;
 mod trees;
-mod votes;
 mod waiting;
 
-pub(crate) use context::{Context, Load, Server};
+pub(crate) use context::{Context, Load, ShardEnv};
 
-pub(crate) use fast::{Purpose, Replacement};
+pub(crate) use acceptor::UNDER_ONE_PROMISE;
+pub(crate) use fast::{RecordUse, Replacement};
 pub(crate) use lines::Partial;
 pub(crate) use observed::Fate;
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use record::{Current, NotKept};
 pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};
-pub(crate) use votes::UNDER_ONE_PROMISE;
-pub(crate) use waiting::{Lookedup, refusal};
+pub(crate) use waiting::{LookupResult, refusal};
 
 use crate::{config::Durability, copies::Copies, hlc::Hlc};
 use alloc::vec::Vec;
 
+use acceptor::Acceptor;
 use lines::Partials;
 use observed::Observed;
 use trees::Trees;
-use votes::Votes;
-use waiting::{Awaited, Parked, Waiting};
+use waiting::{DecisionWaiters, LogWaiters, Parked};
 
 /// The state of a shard's replica.
 #[derive(Debug)]
 pub(crate) struct Replica {
     parked: Parked,
-    waiting: Waiting,
+    waiting: LogWaiters,
     partials: Partials,
     trees: Trees,
-    votes: Votes,
-    awaited: Awaited,
+    acceptor: Acceptor,
+    awaited: DecisionWaiters,
     observed: Observed,
     /// Since when the disk is known to be full, in monotonic milliseconds.
     full_since_ms: Option<u64>,
     /// Memory for encoding the next record.
     scratch: Vec<u8>,
-    /// For the records that other owners get as a whole.
+    /// The buffer for records that the fast path sends to other owners.
     copies: Copies,
     /// The last number that [`Context::name`] has used.
     names: u32,
@@ -85,11 +85,11 @@ impl Replica {
             parked: Parked::default(),
             observed: Observed::default(),
             full_since_ms: None,
-            waiting: Waiting::new(durability),
+            waiting: LogWaiters::new(durability),
             partials: Partials::default(),
             trees: Trees::default(),
-            votes: Votes::new(clock_floor),
-            awaited: Awaited::default(),
+            acceptor: Acceptor::new(clock_floor),
+            awaited: DecisionWaiters::default(),
             scratch: Vec::new(),
             copies: Copies::default(),
             names: 0,

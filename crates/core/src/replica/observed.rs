@@ -1,7 +1,8 @@
 //! What has become of recent plain writes at this replica, where the records do not show it (rule R40).
 //!
-//! A sloppy plain write that a replica finds beaten is written a second time. That must not happen if a change or a delete
-//! was computed from its value: it would take effect twice. A record only has the winner, so this table remembers the rest.
+//! A sloppy plain write that a replica finds beaten is written a second time. That must not happen if a
+//! read-modify-write or a delete was computed from its value: it would take effect twice. A record only has the winner,
+//! so this table remembers the rest.
 //!
 //! The table is in memory and drops its oldest entries. An entry is needed only while its write is in flight.
 
@@ -23,25 +24,25 @@ pub(crate) enum Fate {
     Beaten,
     /// A proposal over its value was accepted here, and may be decided.
     Proposed,
-    /// A change of its value was decided.
+    /// A read-modify-write of its value was decided.
     Decided,
 }
 
-/// The hash of a key, and the time and dot of a plain write. A decided write names the write before it. After further decisions
-/// only the time is left, and writes of two servers may have the same.
+/// The hash of a key, and the time and dot of a plain write. A decided write names the write before it. After further
+/// decisions only the time is left, and writes of two servers may have the same.
 type Name = (u64, Hlc, Option<Dot>);
 
 #[derive(Debug)]
-struct Entry {
+struct Observation {
     fate: Fate,
     /// For a name without a dot: what the first write that was noted under it had seen. The plain write is among that.
     seen: Option<DotSet>,
 }
 
-/// See the module.
+/// The fates of recent plain writes.
 #[derive(Debug, Default)]
 pub(super) struct Observed {
-    fates: BTreeMap<Name, Entry>,
+    fates: BTreeMap<Name, Observation>,
     order: VecDeque<Name>,
 }
 
@@ -50,7 +51,7 @@ impl Observed {
         let order = &mut self.order;
         let known = self.fates.entry(name).or_insert_with(|| {
             order.push_back(name);
-            Entry { fate, seen: None }
+            Observation { fate, seen: None }
         });
         known.fate = fate.max(known.fate);
         if known.seen.is_none() && name.2.is_none() {
@@ -63,7 +64,7 @@ impl Observed {
         }
     }
 
-    /// Whether changes of another plain write with the same time were decided.
+    /// Whether read-modify-writes of another plain write with the same time were decided.
     fn has_rival(&self, hash: u64, write: &Write) -> bool {
         let names = self.fates.range((hash, write.time, None)..);
         let mut names = names.take_while(|((of, time, _), _)| (*of, *time) == (hash, write.time));
@@ -97,12 +98,12 @@ impl Context<'_> {
             .fates
             .get(&(hash, write.time, None))
             .filter(|it| it.seen.as_ref().is_none_or(may_descend));
-        let is_held = self.open_proposal(&write.key).is_some_and(|held| {
-            held.cmark.is_some_and(|(time, dot)| {
-                dot == write.dot || dot.actor.decides() && time == write.time && may_descend(&held.ctx)
+        let is_proposed = self.open_proposal(&write.key).is_some_and(|proposal| {
+            proposal.cmark.is_some_and(|(time, dot)| {
+                dot == write.dot || dot.actor.decides() && time == write.time && may_descend(&proposal.ctx)
             })
         });
-        by_dot.into_iter().chain(by_time).map(|it| it.fate).chain(is_held.then_some(Fate::Proposed)).max()
+        by_dot.into_iter().chain(by_time).map(|it| it.fate).chain(is_proposed.then_some(Fate::Proposed)).max()
     }
 
     /// Whether a proposal was computed from a plain write whose coordinator may write it a second time.

@@ -1,8 +1,8 @@
 //! The promises that an owner has given to proposers (rule R30).
 //!
-//! They are in memory only. Their numbers are times, and the clock of a new process begins above all that the last one can have
-//! promised. When the table is full, the older half goes, and its highest number counts as promised for all keys that are not
-//! listed. Proposals under way have newer numbers.
+//! They are in memory only. Their numbers are times, and the clock of a new process begins above all that the last one
+//! can have promised. When the table is full, the older half goes, and its highest number counts as promised for all
+//! keys that are not listed. Proposals under way have newer numbers.
 
 use crate::ids::MemberNumber;
 use alloc::collections::BTreeMap;
@@ -15,7 +15,7 @@ struct Generation {
     highest: u64,
 }
 
-/// See the module.
+/// The highest promised ballot of each key, in two generations.
 #[derive(Debug)]
 pub(super) struct Promises {
     newer: Generation,
@@ -50,12 +50,12 @@ impl Promises {
         Ok(())
     }
 
-    /// Whether the next promise needs room.
+    /// Whether the next promise needs [`Self::forget_older`].
     pub(super) fn is_full(&self, most: usize) -> bool {
         self.newer.keys.len() >= most / 2
     }
 
-    /// Makes room.
+    /// Drops the older generation, and raises the floor above its ballots.
     pub(super) fn forget_older(&mut self) {
         self.floor = self.floor.max(self.older.highest);
         self.older = core::mem::take(&mut self.newer);

@@ -14,7 +14,7 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use super::Lookedup;
+use super::LookupResult;
 
 /// After a delete, the memory for encoding records is kept only up to this size, in bytes.
 const SCRATCH_BYTES: usize = 256;
@@ -29,7 +29,7 @@ pub(crate) struct Current {
 
 impl Current {
     /// From the result of a lookup.
-    pub(crate) fn new(looked: Lookedup, probe: Probe) -> Result<Current, LoadError> {
+    pub(crate) fn new(looked: LookupResult, probe: Probe) -> Result<Current, LoadError> {
         let Some(found) = looked? else {
             return Ok(Current { record: Record::default(), encoded: Bytes::new(), lsn: Lsn(0), probe });
         };

@@ -1,8 +1,7 @@
 //! Keeps the digest trees of this shard's slots right. Each write changes the sums of its slot. Besides, slots are read
 //! through and counted again:
 //!
-//! - **Urgent:** a slot whose sums are not known, or whose leaves have become too full or too empty, is counted at
-//!   once.
+//! - **Urgent:** a slot whose sums are not known, or whose leaves have become too full or too empty, is counted without delay.
 //! - **Regular:** all slots are counted in turn, to find bit rot and bugs. This reads a page a second, however many
 //!   keys a slot has. It waits up to a minute if the page would close a memtable: otherwise large slots that are written
 //!   would be flushed every second.
@@ -30,7 +29,7 @@ use bytes::Bytes;
 
 /// A change of a key above the counted ones. It is added to the count if the page that is being read reaches the key.
 #[derive(Debug)]
-struct Change {
+struct PendingDelta {
     key: Bytes,
     live: i8,
     deltas: Deltas,
@@ -38,7 +37,7 @@ struct Change {
 
 /// A slot that is being counted.
 #[derive(Debug)]
-struct Count {
+struct Recount {
     slot: Slot,
     /// The page that is being read.
     job: Option<JobId>,
@@ -48,16 +47,16 @@ struct Count {
     sums: Sums,
     live: i64,
     /// Changes of keys above `after` since the page was asked for.
-    pending: Vec<Change>,
+    pending: Vec<PendingDelta>,
 }
 
-/// See the module.
+/// The recounts of a shard's digest trees.
 #[derive(Debug, Default)]
 pub(super) struct Trees {
     /// The urgent count.
-    urgent: Option<Count>,
+    urgent: Option<Recount>,
     /// The regular count.
-    regular: Option<Count>,
+    regular: Option<Recount>,
     due: BTreeSet<Slot>,
     /// The place after the last slot of the regular count.
     next: usize,
@@ -164,10 +163,10 @@ impl Context<'_> {
     }
 
     /// A count that has not read anything yet.
-    fn begin_count(&self, slot: Slot) -> Count {
+    fn begin_count(&self, slot: Slot) -> Recount {
         let depth = tree::depth_for(self.live(slot), self.store.tree_depth(slot).unwrap_or(0));
         let (sums, pending) = (Sums::default(), Vec::new());
-        Count { slot, job: None, depth, after: None, sums, live: 0, pending }
+        Recount { slot, job: None, depth, after: None, sums, live: 0, pending }
     }
 
     /// The next slot for an urgent count.
@@ -228,7 +227,7 @@ impl Context<'_> {
 
     /// Adds a page to its count. Returns false if the page was read for something else.
     pub(crate) fn counted_page(&mut self, page: &Page) -> bool {
-        let mine = |count: &mut Count| count.job == Some(page.job);
+        let mine = |count: &mut Recount| count.job == Some(page.job);
         let regular = self.replica.trees.regular.take_if(mine);
         let in_turn = regular.is_some();
         let Some(mut count) = regular.or_else(|| self.replica.trees.urgent.take_if(mine)) else {
@@ -253,7 +252,7 @@ impl Context<'_> {
         true
     }
 
-    fn count_done(&mut self, count: Count) {
+    fn count_done(&mut self, count: Recount) {
         self.replica.trees.counted += 1;
         self.replica.trees.unreadable.remove(&count.slot);
         let (slot, live) = (count.slot, count.live.max(0) as u64);
@@ -271,13 +270,13 @@ impl Context<'_> {
     }
 }
 
-impl Count {
+impl Recount {
     fn ask(&mut self, store: &mut dyn Storage) {
         let limit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES };
         self.job = Some(store.page(self.slot, self.after.clone(), limit));
     }
 
-    /// Takes a change of a record. Returns false if there is no room to remember it.
+    /// Takes a change of a record. Returns false if too many changes are pending.
     fn change(&mut self, key: &[u8], live: i8, old: Item, new: Item, hash: u64) -> bool {
         let deltas = tree::delta(old, new, hash, self.depth);
         if self.after.as_ref().is_some_and(|after| key <= &after[..]) {
@@ -287,7 +286,7 @@ impl Count {
         }
         // If no page is being read, the next one will include the change.
         if self.job.is_some() {
-            self.pending.push(Change { key: Bytes::copy_from_slice(key), live, deltas });
+            self.pending.push(PendingDelta { key: Bytes::copy_from_slice(key), live, deltas });
         }
         self.pending.len() <= SCRUB_WAITING
     }

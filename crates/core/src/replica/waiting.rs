@@ -1,6 +1,6 @@
 //! What waits: tasks for the record of a key, reads for a Paxos decision, and answers for the commit log.
 //!
-//! A task gets the record at once, or waits until the disk has returned it. Tasks for one key never overtake each
+//! A task gets the record immediately, or waits until the disk has returned it. Tasks for one key never overtake each
 //! other. An answer leaves only when the log position that it relies on is durable, as the durability setting defines
 //! it.
 
@@ -22,7 +22,7 @@ use alloc::{
 use bytes::Bytes;
 
 /// The result of a lookup.
-pub(crate) type Lookedup = Result<Option<Found>, LoadError>;
+pub(crate) type LookupResult = Result<Option<Found>, LoadError>;
 
 /// Tasks that wait for the disk.
 #[derive(Debug, Default)]
@@ -46,12 +46,12 @@ type Read = (Task, bool);
 /// Reads that wait for a Paxos decision (rule R36). A client may have its answer once a majority has accepted the proposal,
 /// and the write enters the records a moment later. Until then an acceptor must not answer reads from its record.
 #[derive(Debug, Default)]
-pub(super) struct Awaited {
+pub(super) struct DecisionWaiters {
     reads: BTreeMap<(Slot, Bytes), Vec<Read>>,
     count: usize,
 }
 
-impl Awaited {
+impl DecisionWaiters {
     /// Whether reads wait for a key.
     pub(super) fn has(&self, at: &(Slot, Bytes)) -> bool {
         self.reads.contains_key(at)
@@ -68,16 +68,16 @@ impl Replica {
 /// What waits for the commit log, in order of arrival. The log positions rise, except those of reads. So a read may
 /// wait a little longer than it must.
 #[derive(Debug)]
-pub(super) struct Waiting {
+pub(super) struct LogWaiters {
     durability: Durability,
     queue: VecDeque<(Lsn, Waiter)>,
     /// Waiters that need a sync although other answers do not. Only used with periodic durability.
     for_sync: VecDeque<(Lsn, Waiter)>,
 }
 
-impl Waiting {
-    pub(super) fn new(durability: Durability) -> Waiting {
-        Waiting { durability, queue: VecDeque::new(), for_sync: VecDeque::new() }
+impl LogWaiters {
+    pub(super) fn new(durability: Durability) -> LogWaiters {
+        LogWaiters { durability, queue: VecDeque::new(), for_sync: VecDeque::new() }
     }
 }
 
@@ -104,7 +104,7 @@ impl Context<'_> {
         slot: Slot,
         key: &Bytes,
         task: &mut Option<Task>,
-    ) -> Option<(Lookedup, Probe)> {
+    ) -> Option<(LookupResult, Probe)> {
         let parked = &mut self.replica.parked;
         // A new layout may have emptied the queue of a key whose record is still being read. New tasks must wait for
         // that too.
@@ -151,8 +151,8 @@ impl Context<'_> {
         slot: Slot,
         key: &[u8],
         others_ran: bool,
-        loaded: &Lookedup,
-    ) -> Lookedup {
+        loaded: &LookupResult,
+    ) -> LookupResult {
         match self.store.get(slot, key) {
             Lookup::Hit(found) => Ok(Some(found)),
             Lookup::Miss(_) if others_ran && loaded.is_ok() => Ok(None),

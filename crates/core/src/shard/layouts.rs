@@ -62,6 +62,6 @@ impl Machines {
         self.rebuilds.follow(before, cx);
         self.collector.forget();
         self.catch_up.enter(cx);
-        self.coordinator.begin_all_again(cx);
+        self.coordinator.restart_all(cx);
     }
 }

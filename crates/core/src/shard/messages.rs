@@ -44,15 +44,15 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
-        self.server.liveness.heard(from, now, &mut out.events);
+        self.env.liveness.heard(from, now, &mut out.events);
         match message.body {
-            Body::Pong { sent_ms, wall_ms } => self.server.liveness.answered(from, sent_ms, wall_ms, now),
-            Body::DiskFull => self.server.liveness.fills(from, false, now),
-            Body::DiskExhausted => self.server.liveness.fills(from, true, now),
-            Body::Stopping => self.server.liveness.stops(from, now, &mut out.events),
+            Body::Pong { sent_ms, wall_ms } => self.env.liveness.answered(from, sent_ms, wall_ms, now),
+            Body::DiskFull => self.env.liveness.fills(from, false, now),
+            Body::DiskExhausted => self.env.liveness.fills(from, true, now),
+            Body::Stopping => self.env.liveness.stops(from, now, &mut out.events),
             _ => {}
         }
-        self.server.clock.observe(message.time, now);
+        self.env.clock.observe(message.time, now);
         if serves(&message.body) {
             self.asked_ms = Some(now.mono_ms);
         }
@@ -68,7 +68,7 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
-        self.server.liveness.heard(from, now, &mut out.events);
+        self.env.liveness.heard(from, now, &mut out.events);
         if messages.iter().any(|message| message.looks_up().is_some()) {
             self.asked_ms = Some(now.mono_ms);
         }
@@ -144,8 +144,8 @@ impl Machines {
         }
     }
 
-    /// Whether this server takes a request that another one has forwarded at this time. A write loses the time for which it was
-    /// held up. After its deadline the client may have sent the next write of the key elsewhere.
+    /// Whether this server takes a request that another one has forwarded at this time. A write loses the time for
+    /// which it was held up. After its deadline the client may have sent the next write of the key elsewhere.
     fn takes_forwarded(
         &self,
         from: MemberNumber,
@@ -337,7 +337,7 @@ impl Machines {
             }
             Body::Drained => message.slot.into_iter().for_each(|cell| self.drain.peer_drained(from, cell)),
             Body::Ping { sent_ms } => {
-                if cx.tells_full() {
+                if cx.reports_full() {
                     let is_exhausted = cx.admits_for(SpaceUse::Delete) == Err(Refusal::DiskFull);
                     cx.send(
                         from,
@@ -352,8 +352,8 @@ impl Machines {
             Body::Pong { sent_ms, wall_ms } if cx.config.shard == 0 => {
                 cx.out.pongs.push(Pong { from, sent_ms, heard_ms: cx.now.mono_ms, wall_ms });
             }
-            Body::Gossip(said) if message.slot.is_none() => cx.out.gossip.push((from, said)),
-            Body::Chain(said) if message.slot.is_none() => cx.out.actions.push(Action::Chain(from, said)),
+            Body::Gossip(body) if message.slot.is_none() => cx.out.gossip.push((from, body)),
+            Body::Chain(body) if message.slot.is_none() => cx.out.actions.push(Action::Chain(from, body)),
             Body::Script(text) if message.slot.is_none() => cx.out.actions.push(Action::Script(text)),
             _ => {}
         }

@@ -41,7 +41,7 @@ use crate::{
     message::{Body, ChainMessage, Message},
     outbox::{Action, Event, Outbox},
     rebuild::Rebuilds,
-    replica::{Context, Load, Server},
+    replica::{Context, Load, ShardEnv},
     slot::Slot,
     storage::{Loaded, Storage},
     timekeeper::{Judgement, Standing},
@@ -62,7 +62,7 @@ pub enum LinkState {
 /// One shard.
 #[derive(Debug)]
 pub struct Shard {
-    server: Server,
+    env: ShardEnv,
     machines: Machines,
     /// When a client, or another server for one, last asked for something, in monotonic milliseconds.
     asked_ms: Option<u64>,
@@ -101,7 +101,7 @@ impl Shard {
             drain: Drain::default(),
             ready: ready::NONE,
         };
-        Shard { server: Server::new(config, record), machines, asked_ms: None }
+        Shard { env: ShardEnv::new(config, record), machines, asked_ms: None }
     }
 
     /// Handles an input, then delivers what the state machines ask of each other.
@@ -113,7 +113,7 @@ impl Shard {
         handle: impl FnOnce(&mut Machines, &mut Context<'_>) -> R,
     ) -> R {
         let load = Load { busy: self.machines.coordinator.is_busy(), serving: self.is_serving(now) };
-        let cx = &mut self.server.context(now, load, store, out);
+        let cx = &mut self.env.context(now, load, store, out);
         let result = handle(&mut self.machines, cx);
         if !cx.steps.is_empty() {
             self.machines.settle(cx);
@@ -129,12 +129,12 @@ impl Shard {
 
     /// The layout that this shard uses.
     pub fn layout(&self) -> &Arc<Layout> {
-        self.server.record.layout()
+        self.env.record.layout()
     }
 
     /// The record that is valid now.
     pub fn record(&self) -> &Arc<LayoutRecord> {
-        &self.server.record
+        &self.env.record
     }
 
     /// The disk has returned the result of a lookup or a scan.
@@ -159,7 +159,7 @@ impl Shard {
 
     /// Time passed. To be called about every 10 ms.
     pub fn on_tick(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
-        let pings = self.server.liveness.tick(now, &mut out.events);
+        let pings = self.env.liveness.tick(now, &mut out.events);
         self.input(now, store, out, |machines, cx| {
             // Pings name a slot of this shard, so that the answers come back to this shard.
             let own = (0..CELLS).find(|cell| cell % cx.config.shards == cx.config.shard).and_then(Slot::new);
@@ -199,7 +199,7 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
-        self.server.liveness.link(peer, state == LinkState::Up, now, &mut out.events);
+        self.env.liveness.link(peer, state == LinkState::Up, now, &mut out.events);
         self.machines.comparer.stir();
         if state == LinkState::Down {
             self.input(now, store, out, |machines, cx| {
@@ -262,11 +262,11 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
-        if record.epoch() <= self.server.record.epoch() {
+        if record.epoch() <= self.env.record.epoch() {
             return;
         }
-        self.server.liveness.retain(|peer| record.member(peer).is_some());
-        let before = core::mem::replace(&mut self.server.record, record);
+        self.env.liveness.retain(|peer| record.member(peer).is_some());
+        let before = core::mem::replace(&mut self.env.record, record);
         self.input(now, store, out, |machines, cx| machines.follow(&before, cx));
     }
 
@@ -275,34 +275,34 @@ impl Shard {
         self.input(now, store, out, |machines, cx| machines.rebuilds.gain_all(cx));
     }
 
-    /// A member says that it has done its part under the record of this epoch.
+    /// A member reports that it has done its part under the record of this epoch.
     pub fn on_report(&mut self, member: MemberNumber, epoch: Epoch) {
-        self.server.reports.insert(member, epoch);
+        self.env.reports.insert(member, epoch);
     }
 
     /// What gossip knows of the members' protocol levels. With a member that cannot vote, `DEL` is a plain write.
     pub fn set_protocol(&mut self, protocol: ClusterProtocol) {
-        let server = &mut self.server;
-        server.passes_writes = protocol.at_least >= ProtocolLevel::V2;
-        server.overwrites = protocol.at_least >= ProtocolLevel::V2;
-        server.promises_kept = protocol.at_least >= ProtocolLevel::V3;
-        server.decides = protocol.at_most >= ProtocolLevel::V2;
+        let env = &mut self.env;
+        env.passes_writes = protocol.at_least >= ProtocolLevel::V2;
+        env.overwrites = protocol.at_least >= ProtocolLevel::V2;
+        env.promises_kept = protocol.at_least >= ProtocolLevel::V3;
+        env.decides = protocol.at_most >= ProtocolLevel::V2;
     }
 
-    /// Whether what the last record has changed here is on disk. Until that is so on all shards, this server must not
+    /// Whether this shard has applied the last layout record durably. Until that is so on all shards, this server must not
     /// note the record as entered.
     pub fn has_entered(&self, store: &dyn Storage) -> bool {
         self.machines.rebuilds.is_marked(store.durable())
     }
 
-    /// The routing map that cluster clients get from this server. Its masters propose the changes of their slots. Without a
-    /// map the first owners do.
+    /// The routing map that cluster clients get from this server. Its masters are the Paxos proposers of their slots.
+    /// Without a map the first owners do.
     pub fn set_routing_map(&mut self, map: impl Into<Option<Arc<RoutingMap>>>) {
-        self.server.map = map.into();
+        self.env.map = map.into();
     }
 
-    /// This server stops. It refuses what others forward from now on, and finishes what is under way. The caller must hand it
-    /// no more requests of clients.
+    /// This server stops. It refuses what others forward from now on, and finishes what is under way. The caller must
+    /// hand it no more requests of clients.
     pub fn begin_stop(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
         self.input(now, store, out, |machines, cx| machines.drain.begin(cx));
     }
@@ -361,34 +361,34 @@ impl Shard {
     /// No write has been created under this incarnation yet. Damage that is found before the first write needs no new
     /// incarnation.
     pub fn begin_as_new_actor(&mut self) {
-        self.server.incarnations.begin_unused();
+        self.env.incarnations.begin_unused();
     }
 
     /// A new incarnation is durable.
     pub fn on_incarnation(&mut self, incarnation: u32) {
-        self.server.incarnations.durable(incarnation);
+        self.env.incarnations.durable(incarnation);
     }
 
     /// Other members have confirmed that this is the latest process of the server, or it has taken an incarnation that
     /// no other process can have. From now on it may create writes.
     pub fn on_confirmed(&mut self) {
-        self.server.config.confirmed = true;
+        self.env.config.confirmed = true;
     }
 
     /// A reservation of the clock is on disk.
     pub fn on_hlc_reserved(&mut self, reserved: Hlc) {
-        self.server.clock.reserve(reserved);
+        self.env.clock.reserve(reserved);
     }
 
     /// The timekeeper has a new judgement about the clocks.
     pub fn on_clocks(&mut self, judgement: Judgement) {
-        self.server.clocks = judgement;
+        self.env.clocks = judgement;
     }
 
     /// Gossip has a new verdict about a member. It affects routing, never who owns a slot or how many answers are a
     /// quorum.
     pub fn on_verdict(&mut self, member: MemberNumber, verdict: Verdict) {
-        self.server.liveness.judged(member, verdict);
+        self.env.liveness.judged(member, verdict);
     }
 
     /// Runs the server's gossip, which has no links of its own. One shard does this: it passes on the gossip messages
@@ -402,24 +402,24 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) -> GossipOut {
-        let mut said = GossipOut::default();
+        let mut effects = GossipOut::default();
         for (from, message) in core::mem::take(&mut out.gossip) {
-            gossip.on_message(from, message, now.mono_ms, &mut said);
+            gossip.on_message(from, message, now.mono_ms, &mut effects);
         }
         if tick {
-            gossip.on_tick(now.mono_ms, &|peer| self.server.liveness.answers(peer), &mut said);
+            gossip.on_tick(now.mono_ms, &|peer| self.env.liveness.answers(peer), &mut effects);
         }
-        out.events.extend(said.verdicts.iter().map(|&(member, verdict)| match verdict {
+        out.events.extend(effects.verdicts.iter().map(|&(member, verdict)| match verdict {
             Verdict::Down => Event::MemberDown(member),
             Verdict::Up => Event::MemberUp(member),
         }));
         self.input(now, store, out, |_, cx| {
-            for (to, message) in said.sends.drain(..) {
+            for (to, message) in effects.sends.drain(..) {
                 cx.send_all(to, None, 0, Body::Gossip(message));
             }
-            cx.out.actions.extend(said.pulls.drain(..).map(Action::ToldNewer));
+            cx.out.actions.extend(effects.pulls.drain(..).map(Action::ToldNewer));
         });
-        said
+        effects
     }
 
     /// Sends messages of this server's [`LayoutLog`](crate::layout_log::LayoutLog).
@@ -446,62 +446,62 @@ impl Shard {
 
     /// Whether a member seems to be up, for the routing map and for status. Always true for this server itself.
     pub fn is_live(&self, peer: MemberNumber) -> bool {
-        peer == self.server.config.me || self.server.liveness.is_live(peer)
+        peer == self.env.config.me || self.env.liveness.is_live(peer)
     }
 
     /// Whether a member in this data centre answers much later than others, so that no write should wait for it. Servers
     /// in other data centres may only have a narrow link.
     pub fn is_left_behind(&self, peer: MemberNumber, now: Now) -> bool {
-        let (layout, me) = (self.server.record.layout(), self.server.config.me);
-        self.server.liveness.is_slow(peer, now) && layout.dc(peer) == layout.dc(me)
+        let (layout, me) = (self.env.record.layout(), self.env.config.me);
+        self.env.liveness.is_slow(peer, now) && layout.dc(peer) == layout.dc(me)
     }
 
     /// Whether the clock of a member is wrong, so that others should coordinate. The member may be this server.
     pub fn is_clock_wrong(&self, member: MemberNumber) -> bool {
-        self.server.clocks.is_wrong(member, self.server.config.me)
+        self.env.clocks.is_wrong(member, self.env.config.me)
     }
 
     /// Whether writes wait only for the confirmation of this process by other members.
     pub fn wants_confirmation(&self) -> bool {
-        self.machines.coordinator.wants_confirmation() && !self.server.config.confirmed
+        self.machines.coordinator.wants_confirmation() && !self.env.config.confirmed
     }
 
     /// Whether nothing is under way that needs a tick every few milliseconds: no request, repair, rebuild, GC round or
     /// reservation. Then rare ticks are enough.
     pub fn rests(&self, now: Now) -> bool {
         let Machines { coordinator, hints, rebuilds, comparer, collector, .. } = &self.machines;
-        let waits = self.server.replica.parked() > 0 || self.server.replica.awaits_decisions();
+        let waits = self.env.replica.parked() > 0 || self.env.replica.awaits_decisions();
         let asks = coordinator.has_work() || self.machines.drain.has_work() || waits || self.is_serving(now);
         let moves = comparer.is_asking()
             || self.machines.catch_up.left() > 0
             || rebuilds.has_work()
-            || hints.are_moving(&self.server.liveness);
-        let begins = self.server.incarnations.is_changing() || self.server.clocks.standing != Standing::Right;
+            || hints.are_moving(&self.env.liveness);
+        let begins = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
         !(asks || moves || begins || collector.has_work())
     }
 
     /// Numbers for metrics.
     pub fn stats(&self) -> ShardStats {
         let Machines { coordinator, hints, rebuilds, comparer, collector, .. } = &self.machines;
-        let (shared_reads, hedged) = coordinator.saved_and_hedged();
-        let mut exchange = comparer.stats(&self.server.replica);
+        let (shared_reads, hedged) = coordinator.coalesced_and_hedged();
+        let mut exchange = comparer.stats(&self.env.replica);
         exchange.sent_bytes += collector.sent_bytes();
         ShardStats {
             operations: coordinator.len(),
-            loading: self.server.replica.parked(),
+            loading: self.env.replica.parked(),
             shared_reads,
             hedged,
             slow_path: SlowPathStats {
                 coordinator: coordinator.slow_path,
-                replica: self.server.replica.slow_path,
+                replica: self.env.replica.slow_path,
             },
-            late_reads: self.server.replica.late_reads(),
-            proposals: self.server.replica.proposals(),
+            late_reads: self.env.replica.late_reads(),
+            proposals: self.env.replica.proposals(),
             hints: hints.stats(),
             exchange,
             rebuild: rebuilds.stats(),
             collect: collector.stats(),
-            slots_to_copy: rebuilds.slots_to_copy(self.server.config.me, &self.server.record),
+            slots_to_copy: rebuilds.slots_to_copy(self.env.config.me, &self.env.record),
             slots_behind: self.machines.catch_up.left() as u64,
         }
     }

@@ -52,7 +52,7 @@ impl Shard {
         answer
     }
 
-    /// The same for a read that only wants the value. The inner `None` means that there is none.
+    /// The fast path of a read that needs only the value. The inner `None` means that there is none.
     pub fn value_at_once(
         &mut self,
         slot: Slot,

@@ -6,7 +6,7 @@ use crate::{
     ids::Lsn,
     message::{Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
     outbox::Event,
-    replica::{Context, Current, Lookedup, refusal},
+    replica::{Context, Current, LookupResult, refusal},
     request::Rejected,
     slot::Slot,
     storage::{LoadError, Page, Probe},
@@ -59,8 +59,8 @@ impl Machines {
                 Step::List(question) => self.lister.asked(question, cx),
                 Step::Listed(op, list) => self.coordinator.listed(op, cx.config.me, list, cx),
                 Step::Voted(op, number, vote) => self.coordinator.voted(op, cx.config.me, number, vote, cx),
-                Step::NextChange(key) => self.coordinator.proposer().next_change(&key, cx),
-                Step::Settle(slot, key) => self.coordinator.settle(slot, key, cx),
+                Step::NextRmw(key) => self.coordinator.proposer().begin_next(&key, cx),
+                Step::Recover(slot, key) => self.coordinator.recover(slot, key, cx),
                 Step::CaughtUp(slot, from, well) => self.catch_up.fetched(slot, from, well, cx),
             }
         }
@@ -82,7 +82,7 @@ impl Machines {
         slot: Slot,
         key: Bytes,
         task: Task,
-        looked: Lookedup,
+        looked: LookupResult,
         probe: Probe,
         cx: &mut Context<'_>,
     ) {
@@ -93,14 +93,14 @@ impl Machines {
         if is_withheld(slot, &task, cx) {
             return self.refuse_withheld(slot, task, cx);
         }
-        if let Task::Enter(op) = task {
-            return self.coordinator.enter_decided(op, slot, Current::new(looked, probe), cx);
+        if let Task::Commit(op) = task {
+            return self.coordinator.commit_decided(op, slot, Current::new(looked, probe), cx);
         }
-        if let Task::ChangeAlone(op) = task {
-            return self.coordinator.change_alone(op, slot, &key, Current::new(looked, probe), cx);
+        if let Task::RmwWithoutPaxos(op) = task {
+            return self.coordinator.rmw_without_paxos(op, slot, &key, Current::new(looked, probe), cx);
         }
-        if let Task::ChangeHot(op) = task {
-            return self.coordinator.change_hot(op, slot, &key, Current::new(looked, probe), cx);
+        if let Task::SkipPrepare(op) = task {
+            return self.coordinator.rmw_record_loaded(op, slot, &key, Current::new(looked, probe), cx);
         }
         let current = match Current::new(looked, probe) {
             Ok(current) => current,
@@ -136,14 +136,14 @@ impl Machines {
                 cx.judge_proposal(asker, slot, *proposal, current);
             }
             Task::Propose(asker, proposal) => {
-                let is_wanted =
+                let is_awaited =
                     self.coordinator.proposer().awaits_own_vote(asker.op, proposal.write.dot.counter);
-                if is_wanted && cx.judge_proposal(asker, slot, *proposal, current) {
+                if is_awaited && cx.judge_proposal(asker, slot, *proposal, current) {
                     self.coordinator.proposer().ask_other_voters(asker.op, true, cx);
                 }
             }
             // Handled above.
-            Task::Hint(_) | Task::Enter(_) | Task::ChangeAlone(_) | Task::ChangeHot(_) => {}
+            Task::Hint(_) | Task::Commit(_) | Task::RmwWithoutPaxos(_) | Task::SkipPrepare(_) => {}
         }
     }
 
@@ -159,9 +159,13 @@ impl Machines {
             Task::Rebuild(task) => self.rebuilds.refused(slot, *task, cx),
             Task::Collect(task) => self.collector.refused(*task, error, cx),
             Task::Mint(op) | Task::MintAside(op) => self.coordinator.mint_refused(op, error, cx),
-            Task::Enter(op) => self.coordinator.enter_decided(op, slot, Err(error), cx),
-            Task::ChangeAlone(op) => self.coordinator.change_alone(op, slot, &Bytes::new(), Err(error), cx),
-            Task::ChangeHot(op) => self.coordinator.change_hot(op, slot, &Bytes::new(), Err(error), cx),
+            Task::Commit(op) => self.coordinator.commit_decided(op, slot, Err(error), cx),
+            Task::RmwWithoutPaxos(op) => {
+                self.coordinator.rmw_without_paxos(op, slot, &Bytes::new(), Err(error), cx)
+            }
+            Task::SkipPrepare(op) => {
+                self.coordinator.rmw_record_loaded(op, slot, &Bytes::new(), Err(error), cx)
+            }
             Task::Promise(asker, number) => cx.cast(asker, slot, number, Vote::Refused),
             Task::Propose(asker, proposal) => cx.cast(asker, slot, proposal.write.dot.counter, Vote::Refused),
             Task::Read(op) => self.coordinator.read_failed(op, me, cx),
@@ -191,7 +195,14 @@ impl Machines {
     }
 
     /// The hints of a key were looked up.
-    fn run_hint(&mut self, slot: Slot, key: Bytes, task: HintTask, looked: Lookedup, cx: &mut Context<'_>) {
+    fn run_hint(
+        &mut self,
+        slot: Slot,
+        key: Bytes,
+        task: HintTask,
+        looked: LookupResult,
+        cx: &mut Context<'_>,
+    ) {
         let at = match HeldKey::new(slot, key, looked) {
             Ok(at) => at,
             Err(error) => return self.refuse_hint(slot, task, error, cx),
@@ -251,7 +262,7 @@ impl Machines {
                 Waiter::Answer(to, slot, body) if cx.is_void(slot, lsn) => {
                     cx.send(to, Some(slot), 0, refusal(body));
                 }
-                // A refusal would say that this server does not hold the proposal.
+                // A refusal would claim that this server does not hold the proposal.
                 Waiter::Vote(_, slot, _, Vote::Accepted) if cx.is_void(slot, lsn) => {}
                 Waiter::Vote(asker, slot, number, vote) => {
                     let vote = if cx.is_void(slot, lsn) { Vote::Refused } else { vote };

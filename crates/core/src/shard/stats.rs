@@ -12,7 +12,7 @@ pub struct ShardStats {
     pub operations: usize,
     /// Requests that wait for the disk.
     pub loading: usize,
-    /// Reads of hot keys that were answered by another read.
+    /// Reads of hot keys that were coalesced with another read.
     pub shared_reads: u64,
     /// Requests that were also sent to another server, or moved to it, because the first one was slow.
     pub hedged: u64,

@@ -2,8 +2,8 @@
 //! brings back a write.
 
 use super::{
-    changes::{Change, MOVES_MS, SLOPPY, STRICT, set},
     cluster::{Cluster, Memory, level},
+    layout_changes::{Change, MOVES_MS, SLOPPY, STRICT, set},
 };
 use clockwise_core::{
     bug::Bug,

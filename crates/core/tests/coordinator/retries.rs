@@ -2,7 +2,7 @@
 
 use super::{
     cluster::{BLIND, Cluster, Sent, level},
-    decide::{change, owners, settle_without},
+    paxos::{change, owners, settle_without},
     values,
 };
 use bytes::Bytes;

@@ -23,7 +23,7 @@ use crate::{
     ids::MemberNumber,
     limits::{KEY_BYTES, VALUE_BYTES},
     message::Body,
-    replica::{Context, Current, Purpose, Replacement, SlowReason},
+    replica::{Context, Current, RecordUse, Replacement, SlowReason},
     request::{Ack, Basis, Detail, Level, Op, ReadAnswer, Receipt, Request, Ticket, narrow},
     slot::Slot,
     storage::SpaceUse,
@@ -70,19 +70,19 @@ impl Coordinator {
         } else {
             SlowReason::Level.unless(!level.is_owners_only())?;
             SlowReason::LayoutChange.unless(cx.record.next().is_none())?;
-            SlowReason::Backpressure.unless(self.operations.has_room())?;
+            SlowReason::Backpressure.unless(self.operations.has_capacity())?;
         }
         SlowReason::Command.unless(key.len() <= KEY_BYTES)?;
         SlowReason::NotOwner.unless(cx.owns(slot))?;
         SlowReason::IncompleteSlot.unless(!cx.withholds(slot))?;
         SlowReason::NotReady
-            .unless(cx.config.confirmed && !cx.clocks.steps_back() && self.early.is_over(cx.now))?;
+            .unless(cx.config.confirmed && !cx.clocks.steps_back() && self.deferred.is_over(cx.now))?;
         match access {
-            Access::LocalRead => SlowReason::RepairSample.unless(!self.checks.is_due()),
+            Access::LocalRead => SlowReason::RepairSample.unless(!self.sampler.is_due()),
             Access::QuorumRead => {
-                SlowReason::RepairSample.unless(!self.checks.is_due())?;
-                SlowReason::Owners.unless(self.spared.allows(cx))?;
-                SlowReason::HotKey.unless(self.shared.is_cool(slot))
+                SlowReason::RepairSample.unless(!self.sampler.is_due())?;
+                SlowReason::Owners.unless(self.speculative.allows(cx))?;
+                SlowReason::HotKey.unless(self.coalesced.is_cool(slot))
             }
             Access::Write(ClientRequest { ticket, request, .. }) => {
                 SlowReason::NotReady.unless(may_mint_now(cx))?;
@@ -124,8 +124,8 @@ impl Coordinator {
     /// The stored record for a read that needs one answer.
     fn local_record(&mut self, slot: Slot, key: &[u8], level: Level, cx: &mut Context<'_>) -> Option<Bytes> {
         self.fast_guard(Access::LocalRead, (slot, key), level, cx).ok()?;
-        let stored = cx.fast_record(slot, key, Purpose::Local).ok()?;
-        self.checks.count(cx.now.mono_ms);
+        let stored = cx.fast_record(slot, key, RecordUse::Local).ok()?;
+        self.sampler.count(cx.now.mono_ms);
         Some(stored)
     }
 
@@ -156,16 +156,16 @@ impl Coordinator {
         }
         self.fast_guard(Access::QuorumRead, (slot, key), level, cx)?;
         let mut others = other_owners(client, cx)?;
-        let record = cx.fast_record(slot, key, Purpose::LocalQuorumRead)?;
+        let record = cx.fast_record(slot, key, RecordUse::LocalQuorumRead)?;
         let digest = Some(cx.fast_digest(slot, key, &record)?);
-        self.checks.count(cx.now.mono_ms);
-        self.shared.count(slot);
+        self.sampler.count(cx.now.mono_ms);
+        self.coalesced.count(slot);
         if rank(others[1], cx) < rank(others[0], cx) {
             others.reverse();
         }
         let state = FastState::Read { stamp: cx.stamp(slot) };
         let (op, left_ms) = self.operations.insert_fast(client, record, others, state, cx);
-        self.spared.watch(op, cx);
+        self.speculative.watch(op, cx);
         cx.send(others[0], Some(slot), left_ms, Body::Read { op, key: key.clone(), digest, durable: false });
         Ok(())
     }
@@ -177,7 +177,7 @@ impl Coordinator {
         self.fast_guard(Access::Write(client), (slot, key), request.level, cx)?;
         let others = other_owners(client, cx);
         SlowReason::Owners.unless(others.is_ok() || cx.live_owners(slot) >= required)?;
-        let stored = cx.fast_record(slot, key, Purpose::Local)?;
+        let stored = cx.fast_record(slot, key, RecordUse::Local)?;
         let mut minted = mint_overwrite(client, &stored, cx);
         if let (Ok((_, _, Replacement { lsn, parts })), Ok(others)) = (&mut minted, others)
             && let Some((over, change, record)) = parts.take()
@@ -199,12 +199,12 @@ impl Coordinator {
                 change,
                 record,
             });
-            self.offer(op, Minted { write: Arc::new(write), lsn, held: false }, existed, body, cx);
+            self.offer(op, Minted { write: Arc::new(write), lsn, is_hint: false }, existed, body, cx);
         } else if let Some(current) = Current::decode(stored) {
             self.mint_over_record(op, slot, key, current, cx);
         } else {
             // The lookup reports the damage.
-            self.prepare(op, slot, key.clone(), cx);
+            self.look_up_for_mint(op, slot, key.clone(), cx);
         }
         Ok(())
     }

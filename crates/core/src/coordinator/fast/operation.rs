@@ -1,15 +1,15 @@
 //! Fast operations: plain writes and reads that need two of three healthy owners. They keep the stored form of the record,
 //! allocate nothing for small values, and end with a [`FastOutcome`].
 //!
-//! Only the expected answers are handled here: "taken" for a write, "same digest" for a read. Any other answer, a slow owner,
-//! the deadline or a new layout expands the operation into a general one in the same state.
+//! Only the expected answers are handled here: "taken" for a write, "same digest" for a read. Any other answer, a slow
+//! owner, the deadline or a new layout expands the operation into a general one in the same state.
 
 use super::{ClientRequest, are_live};
 use crate::{
     bug::Bug,
     coordinator::{
         deadline_ms,
-        operation::{Answer, Minted, Operation, OperationKind, Operations, Origin, ReadOp, WriteOp},
+        operation::{Minted, Operation, OperationKind, Operations, Origin, ReadOp, ReplicaRead, WriteOp},
         remaining_ms,
     },
     ids::{Lsn, MemberNumber},
@@ -61,7 +61,7 @@ impl Operation {
                 let write = Arc::new(write.expect("this server has made the record of the write"));
                 let owes = |owner: &MemberNumber| first.is_none_or(|ack| ack.member != *owner);
                 let mut general = Box::new(WriteOp::new(Basis::Plain, write.payload.clone()));
-                general.minted = Some(Minted { write, lsn, held: false });
+                general.minted = Some(Minted { write, lsn, is_hint: false });
                 general.acks.extend(first);
                 general.outstanding.extend(others.into_iter().chain([me]).filter(owes));
                 // Only a value that does not expire is overwritten.
@@ -73,7 +73,7 @@ impl Operation {
                 // A record that cannot be decoded is no answer, and neither is "the same as yours".
                 if let Ok(own) = Record::decode(record.clone()) {
                     general.own = Some(own);
-                    general.answers.push(Answer {
+                    general.answers.push(ReplicaRead {
                         member: me,
                         stamp: Some(stamp),
                         encoded: record.clone(),
@@ -81,7 +81,7 @@ impl Operation {
                     });
                     general.outstanding.push(others[0]);
                 }
-                general.spared.push(others[1]);
+                general.reserve.push(others[1]);
                 OperationKind::Read(general)
             }
         };
@@ -161,7 +161,7 @@ impl Operations {
     }
 
     fn fast(&mut self, op: OpId) -> Option<(Ticket, &mut FastOp)> {
-        match self.get_as_it_is(op)? {
+        match self.get_mut(op)? {
             Operation { origin: Origin::Client(ticket), kind: OperationKind::Fast(fast), .. } => {
                 Some((*ticket, fast))
             }

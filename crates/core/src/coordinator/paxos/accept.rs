@@ -1,14 +1,14 @@
-//! The second step of a change: applies it to what a majority has, and proposes the result.
+//! The accept phase: applies a batch to what a majority has, and proposes the result.
 //!
-//! The proposer votes first. So with three owners one more vote decides, and if both others refuse, only the proposer holds the
-//! proposal and can withdraw it.
+//! The proposer votes first. So with three owners one more vote decides, and if both others refuse, only the proposer
+//! holds the proposal and can withdraw it.
 
 use super::{
-    Accept, Base, IN_FLIGHT, Proposer, Results, Said, Stage,
-    attempts::Verdict,
+    Accept, Base, IN_FLIGHT, Phase, Proposer, Results, RmwResult,
+    attempts::AttemptFate,
     commit::{accepted, final_write},
-    prepare::{Found, known_lines, learn_lines, own},
-    request::{Applied, Wanted, apply, deletes_from, present, register},
+    prepare::{PrepareResult, known_lines, learn_lines, own},
+    request::{Applied, RmwRequest, apply, deletes_from, present, register},
     roles::voters,
 };
 use crate::{
@@ -27,96 +27,96 @@ use crate::{
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
-/// The changes of a proposal, in order.
+/// The requests of a proposal, in order.
 struct Batch {
-    changes: Vec<(OpId, Wanted)>,
-    /// How many of them were here before the owners were asked for their promises.
+    requests: Vec<(OpId, RmwRequest)>,
+    /// How many of the requests were here before the owners were asked for their promises.
     early: usize,
 }
 
 impl Proposer<'_> {
-    /// The batch that a change leads. Before its first proposal, it takes in the changes that wait behind it.
+    /// The batch that a request leads. Before its first proposal, it takes in the requests that wait behind it.
     fn batch(&self, op: OpId, arrivals: u64, cx: &Context<'_>) -> Batch {
-        let mut batch = Batch { changes: Vec::new(), early: 0 };
-        let (leader, first) = self.look(op);
-        let line = self.changes.keys.get(&leader.key).into_iter().flatten().take(cx.config.capacity.riders);
-        for &next in line {
-            let Some(operation) = self.operations.look(next) else { continue };
-            let OperationKind::Change(change) = &operation.kind else { continue };
-            let rides = match first.riders {
-                Some(_) => matches!(change.stage, Stage::Rides),
+        let mut batch = Batch { requests: Vec::new(), early: 0 };
+        let (leader, first) = self.get(op);
+        let queue = self.paxos.queues.get(&leader.key).into_iter().flatten().take(cx.config.capacity.riders);
+        for &next in queue {
+            let Some(operation) = self.operations.get(next) else { continue };
+            let OperationKind::Rmw(rmw) = &operation.kind else { continue };
+            let is_batched = match first.followers {
+                Some(_) => matches!(rmw.phase, Phase::Batched),
                 // All are answered when as many owners have the result as the first one asks for.
                 None => {
                     operation.level == leader.level
-                        && first.wanted.takes_along(&change.wanted)
+                        && first.request.batches_with(&rmw.request)
                         && !operation.is_late(cx.now.mono_ms)
                 }
             };
-            if next != op && !rides {
+            if next != op && !is_batched {
                 break;
             }
-            batch.changes.push((next, change.wanted.clone()));
-            batch.early +=
-                usize::from(change.arrival <= arrivals || cx.config.bug.is(Bug::LateChangesAnswered));
+            batch.requests.push((next, rmw.request.clone()));
+            batch.early += usize::from(rmw.arrival <= arrivals || cx.config.bug.is(Bug::LateChangesAnswered));
         }
         batch
     }
 
-    /// Applies a batch, unless an earlier proposal has done so, and proposes the result. `found`: by the prepare, if this is
-    /// the first proposal under its promise. Returns the results instead if they are final without a write.
+    /// Applies a batch, unless an earlier proposal has done so, and proposes the result. `prepared`: by the prepare, if
+    /// this is the first proposal under its promise. Returns the results instead if they are final without a write.
     pub(super) fn propose(
         &mut self,
         op: OpId,
         number: u64,
         mut base: Base,
-        found: Option<Found>,
+        prepared: Option<PrepareResult>,
         cx: &mut Context<'_>,
     ) -> Option<Results> {
         if !self.may_begin_round(op, cx) {
             return None;
         }
-        let Batch { changes, early } = self.batch(op, found.map_or(0, |found| found.arrivals), cx);
-        base.is_current |= early == changes.len();
-        let change = self.operation(op).change();
-        let is_decided = found.is_some_and(|found| !found.is_open);
-        let is_final = is_decided && change.attempts.are_below(base.record.last_decided());
+        let Batch { requests, early } = self.batch(op, prepared.map_or(0, |prepared| prepared.arrivals), cx);
+        base.is_current |= early == requests.len();
+        let rmw = self.operation(op).rmw();
+        let is_decided = prepared.is_some_and(|prepared| !prepared.is_open);
+        let is_final = is_decided && rmw.attempts.are_below(base.record.last_decided());
         let watermark = base.lines.watermark;
-        let (applied, is_repeat) = match change.attempts.verdict(&base.record, watermark) {
-            Verdict::Applied(attempt) if !cx.config.bug.is(Bug::AdoptionNotNoticed) => {
-                let said = attempt.said.iter().map(|(op, said)| (*op, said.clone().by(&attempt.write)));
-                (Applied { said: said.collect(), ..apply(&[], &base.record, watermark, cx) }, true)
+        let (applied, is_repeat) = match rmw.attempts.fate(&base.record, watermark) {
+            AttemptFate::Applied(attempt) if !cx.config.bug.is(Bug::AdoptionNotNoticed) => {
+                let results =
+                    attempt.results.iter().map(|(op, result)| (*op, result.clone().by(&attempt.write)));
+                (Applied { results: results.collect(), ..apply(&[], &base.record, watermark, cx) }, true)
             }
-            Verdict::Unclear => {
-                self.verdict_unclear(op, cx);
+            AttemptFate::Unclear => {
+                self.fate_unclear(op, cx);
                 return None;
             }
-            Verdict::Applied(_) | Verdict::NotApplied => {
+            AttemptFate::Applied(_) | AttemptFate::NotApplied => {
                 if is_final {
-                    change.attempts.clear();
+                    rmw.attempts.clear();
                 }
-                (apply(&changes, &base.record, watermark, cx), false)
+                (apply(&requests, &base.record, watermark, cx), false)
             }
         };
-        if applied.changes_nothing() && found.is_none() && change.riders.is_none() {
+        if applied.changes_nothing() && prepared.is_none() && rmw.followers.is_none() {
             // A hot key. What a majority has can be found out without a write.
             self.send_prepare(op, cx);
             return None;
         }
-        // If all who have promised have the same, that is what a majority had when it was asked. The client of a write that is
-        // outdated gets the answer of a strict read, which sees to that.
-        let is_agreed =
-            found.is_some_and(|it| it.is_agreed) || matches!(applied.said[..], [(_, Said::Outdated)]);
+        // If all promises carry the same record, a majority had that record when it was asked. The client of an
+        // outdated write gets a strict read, which needs no such agreement.
+        let is_agreed = prepared.is_some_and(|it| it.is_agreed)
+            || matches!(applied.results[..], [(_, RmwResult::Outdated)]);
         if applied.changes_nothing() && is_final && is_agreed {
-            // A change that has come later may follow a write that the owners have taken since.
-            let answered = if is_repeat { applied.said.len() } else { early };
-            return Some(applied.said.into_iter().take(answered).collect());
+            // A request that has come later may follow a write that the owners have taken since.
+            let answered = if is_repeat { applied.results.len() } else { early };
+            return Some(applied.results.into_iter().take(answered).collect());
         }
         let usage = match &applied.payload {
             Some(payload) => SpaceUse::of_write(*payload != Payload::Delete),
             None => SpaceUse::CatchUp,
         };
         if self.may_propose(op, usage, cx) {
-            self.send_accept(op, number, base, (applied, &changes), cx);
+            self.send_accept(op, number, base, (applied, &requests), cx);
         }
         None
     }
@@ -127,35 +127,35 @@ impl Proposer<'_> {
         assert!(results.is_none(), "only a prepare shows that a value is final");
     }
 
-    /// Proposes what has become of a key.
+    /// Proposes the new value of a key.
     fn send_accept(
         &mut self,
         op: OpId,
         number: u64,
         base: Base,
-        (applied, changes): (Applied, &[(OpId, Wanted)]),
+        (applied, requests): (Applied, &[(OpId, RmwRequest)]),
         cx: &mut Context<'_>,
     ) {
         let Some(clock) = cx.clock.mint(cx.now) else { return self.back_off(op, cx) };
-        for (rider, _) in changes.iter().skip(1) {
-            if let Some(change) = self.change(*rider) {
-                change.stage = Stage::Rides;
+        for (follower, _) in requests.iter().skip(1) {
+            if let Some(rmw) = self.rmw(*follower) {
+                rmw.phase = Phase::Batched;
             }
         }
-        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
+        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
         let (slot, key) = (operation.slot, operation.key.clone());
-        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
         let applies = !applied.changes_nothing();
-        let Applied { said, payload, retries, .. } = applied;
+        let Applied { results, payload, retries, .. } = applied;
         let record = &base.record;
         let repeats = payload.is_none() && !cx.config.bug.is(Bug::SiblingsDecidedAway);
-        let deletes_from = payload.as_ref().and_then(|_| deletes_from(changes)).unwrap_or(Hlc::ZERO);
+        let deletes_from = payload.as_ref().and_then(|_| deletes_from(requests)).unwrap_or(Hlc::ZERO);
         let (ctx, payload) = match payload {
             Some(payload) => (record.seen.clone(), payload),
             None if repeats => (record.seen_beside_causal(), register(record, cx)),
             None => (record.seen.clone(), present(record, cx)),
         };
-        let (epoch, fence) = (cx.layout.epoch(), known_lines(slot, change.lines, cx).fence);
+        let (epoch, fence) = (cx.layout.epoch(), known_lines(slot, rmw.lines, cx).fence);
         let dot = Dot { actor: Actor::decider(epoch), counter: number };
         // Rule R38: like a plain delete, this one wins over earlier plain writes that no owner has yet.
         // Rule R32: without a record, it must win over a delete that some owner has not collected yet.
@@ -169,16 +169,16 @@ impl Proposer<'_> {
         let kind = Kind::Register;
         let write = Write { key: key.clone(), dot, lo, ctx, cmark, time, kind, payload, epoch, retries };
         // The client of a checked write must learn of every value that is there.
-        let is_checked = matches!(change.wanted, Wanted::Replace(..));
+        let is_checked = matches!(rmw.request, RmwRequest::Replace(..));
         let current = base.is_current && !is_checked && cx.promises_kept;
         let proposal = Proposal { watermark: base.lines.watermark, repeats, current, write: Arc::new(write) };
         let votes_here = cx.counted_owners(slot).contains(&cx.config.me);
-        change.riders = Some(changes.iter().skip(1).map(|(rider, _)| *rider).collect());
-        change.retry_ms = None;
-        change.stage = Stage::Accept(Box::new(Accept {
+        rmw.followers = Some(requests.iter().skip(1).map(|(follower, _)| *follower).collect());
+        rmw.retry_ms = None;
+        rmw.phase = Phase::Accept(Box::new(Accept {
             proposal: proposal.clone(),
             base,
-            said,
+            results,
             applies,
             outstanding: votes_here.then_some(cx.config.me).into_iter().collect(),
             accepted: Members::new(),
@@ -192,22 +192,19 @@ impl Proposer<'_> {
         }
     }
 
-    /// Whether a change still waits for this server's vote on the proposal with this number.
+    /// Whether a request still waits for this server's vote on the proposal with this number.
     pub(crate) fn awaits_own_vote(&mut self, op: OpId, number: u64) -> bool {
         let is_proposed = |accept: &Accept| accept.proposal.write.dot.counter == number;
-        self.change(op)
-            .is_some_and(|change| matches!(&change.stage, Stage::Accept(accept) if is_proposed(accept)))
+        self.rmw(op).is_some_and(|rmw| matches!(&rmw.phase, Phase::Accept(accept) if is_proposed(accept)))
     }
 
     /// Sends a proposal to the other owners. This server has accepted it, or cannot vote.
     pub(crate) fn ask_other_voters(&mut self, op: OpId, is_held_here: bool, cx: &mut Context<'_>) {
-        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
+        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
         let (slot, level, required) = (operation.slot, operation.level, operation.required);
         let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
-        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
-        let Stage::Accept(accept) = &mut change.stage else {
-            unreachable!("the caller has checked the phase")
-        };
+        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let Phase::Accept(accept) = &mut rmw.phase else { unreachable!("the caller has checked the phase") };
         accept.holders.extend(is_held_here.then_some(cx.config.me));
         let mut others = voters(slot, cx);
         others.retain(|member| *member != cx.config.me);
@@ -228,12 +225,10 @@ impl Proposer<'_> {
         vote: Option<Vote>,
         cx: &mut Context<'_>,
     ) {
-        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
+        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
         let (slot, level, required) = (operation.slot, operation.level, operation.required);
-        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
-        let Stage::Accept(accept) = &mut change.stage else {
-            unreachable!("the caller has checked the phase")
-        };
+        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let Phase::Accept(accept) = &mut rmw.phase else { unreachable!("the caller has checked the phase") };
         accept.outstanding.retain(|member| *member != from);
         let was_holder = accept.holders.contains(&from);
         let is_refusal = vote.as_ref().is_some_and(|vote| *vote != Vote::Accepted);
@@ -243,10 +238,10 @@ impl Proposer<'_> {
         match vote {
             Some(Vote::Accepted) => accept.accepted.push(from),
             Some(Vote::Uncovered(stamped)) => {
-                let Lines { fence, watermark } = known_lines(slot, change.lines, cx);
+                let Lines { fence, watermark } = known_lines(slot, rmw.lines, cx);
                 let (fence, watermark) =
                     (fence.max(stamped.stamp.fence), watermark.max(stamped.stamp.watermark));
-                change.lines = learn_lines(slot, Lines { fence, watermark }, cx);
+                rmw.lines = learn_lines(slot, Lines { fence, watermark }, cx);
                 match Record::decode(stamped.record) {
                     Ok(record) if stamped.stamp.watermark == accept.base.lines.watermark => {
                         accept.base.record.join(&record);
@@ -256,7 +251,7 @@ impl Proposer<'_> {
                 }
             }
             Some(Vote::Behind { number }) => {
-                change.preempted = change.preempted.max(number);
+                rmw.preempted = rmw.preempted.max(number);
                 accept.needs_prepare = true;
             }
             Some(Vote::Refused) if !was_holder => return self.ask_other_voters(op, false, cx),
@@ -272,12 +267,12 @@ impl Proposer<'_> {
         }
     }
 
-    /// The proposal of a change is decided.
+    /// The proposal of a request is decided.
     fn decided(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
+        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
         let (slot, key, epoch) = (operation.slot, operation.key.clone(), operation.epoch);
-        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
-        let Stage::Accept(accept) = core::mem::replace(&mut change.stage, Stage::Waits) else {
+        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let Phase::Accept(accept) = core::mem::replace(&mut rmw.phase, Phase::Queued) else {
             unreachable!("the caller has checked the phase")
         };
         let existed = accept.base.record.plain(cx.now.wall_ms).is_some();
@@ -287,9 +282,9 @@ impl Proposer<'_> {
             existed,
             first_acks,
             decided: Some(accept.proposal.write),
-            ..final_write(payload, epoch, accept.said)
+            ..final_write(payload, epoch, accept.results)
         };
         operation.kind = OperationKind::Write(Box::new(write));
-        cx.look_up(slot, key, Task::Enter(op));
+        cx.look_up(slot, key, Task::Commit(op));
     }
 }

@@ -1,12 +1,13 @@
 //! Finds out whether a proposal has taken effect although its proposer got no majority for it (rule R39).
 //!
 //! Another proposer may have adopted it. Every proposal is computed from one earlier proposal, its *parent*, so the
-//! proposals before the present value form a chain. The changes of a proposal have taken effect if it is in that chain, and if
-//! no plain write had replaced its value when the next proposal was computed.
+//! proposals before the present value form a chain. The requests of a proposal have taken effect if it is in that
+//! chain, and if no plain write had replaced its value when the next proposal was computed.
 //!
-//! This module only compares what it is told. Its verdict is final once a proposal over the same value is decided.
+//! This module only compares the proposals that it is given. Its verdict is final once a proposal over the same value
+//! is decided.
 
-use super::{Results, Said};
+use super::{Results, RmwResult};
 use crate::{
     hlc::Hlc,
     ids::{Dot, MemberNumber},
@@ -20,8 +21,8 @@ use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 #[derive(Debug)]
 pub(super) struct Attempt {
     pub(super) write: Arc<Write>,
-    /// The answers to its changes, should it take effect.
-    pub(super) said: Results,
+    /// The results of its requests, should it take effect.
+    pub(super) results: Results,
     /// The owners that have got it and have not refused it.
     pub(super) holders: Members,
 }
@@ -42,16 +43,16 @@ impl Link {
 
 /// What has become of the attempts, for a proposal over some record.
 #[derive(Debug)]
-pub(super) enum Verdict<'a> {
-    /// The record contains the effect of this one.
+pub(super) enum AttemptFate<'a> {
+    /// The record contains the effect of this attempt.
     Applied(&'a Attempt),
-    /// It contains the effect of none.
+    /// The record contains the effect of no attempt.
     NotApplied,
     /// This server has missed a proposal in the chain.
     Unclear,
 }
 
-/// The attempts of one batch of changes.
+/// The attempts of one batch of requests.
 #[derive(Debug, Default)]
 pub(super) struct Attempts {
     /// By ascending dots. Each round adds at most one, and the deadline limits the rounds.
@@ -97,24 +98,24 @@ impl Attempts {
     }
 
     /// Follows the chain back from a record, which was read under this GC watermark.
-    pub(super) fn verdict(&self, base: &Record, watermark: Hlc) -> Verdict<'_> {
-        let Some(first) = self.attempts.first() else { return Verdict::NotApplied };
+    pub(super) fn fate(&self, base: &Record, watermark: Hlc) -> AttemptFate<'_> {
+        let Some(first) = self.attempts.first() else { return AttemptFate::NotApplied };
         let mut child = Link::new(&base.seen, base.mark);
         while let Some(dot) = child.parent.filter(|dot| *dot >= first.write.dot) {
             match self.attempts.iter().find(|attempt| attempt.write.dot == dot) {
-                Some(attempt) if child.source == Some(dot) => return Verdict::Applied(attempt),
+                Some(attempt) if child.source == Some(dot) => return AttemptFate::Applied(attempt),
                 // A checked write has removed the siblings that it has seen, whatever has replaced its value.
-                Some(attempt) if matches!(attempt.said[..], [(_, Said::Written(_))]) => {
-                    return Verdict::Unclear;
+                Some(attempt) if matches!(attempt.results[..], [(_, RmwResult::Written(_))]) => {
+                    return AttemptFate::Unclear;
                 }
                 _ => {}
             }
             match self.links.get(&dot).filter(|link| link.parent < Some(dot)) {
                 Some(link) => child = *link,
-                None => return Verdict::Unclear,
+                None => return AttemptFate::Unclear,
             }
         }
         // The chain starts anew when a deleted key is collected.
-        if first.write.time <= watermark { Verdict::Unclear } else { Verdict::NotApplied }
+        if first.write.time <= watermark { AttemptFate::Unclear } else { AttemptFate::NotApplied }
     }
 }

@@ -4,9 +4,9 @@
 //! the result like a plain write. Nothing keeps another server from writing the key at the same time.
 
 use super::{
-    ChangeOp, Proposer, Results, Said, Stage,
+    Phase, Proposer, Results, RmwOp, RmwResult,
     commit::final_write,
-    request::{Applied, Wanted, apply},
+    request::{Applied, RmwRequest, apply},
     roles::{self, candidates, proposer, reaches_majority},
 };
 use crate::{
@@ -34,11 +34,11 @@ use bytes::Bytes;
 impl Coordinator {
     /// The Paxos proposer of this shard.
     pub(crate) fn proposer(&mut self) -> Proposer<'_> {
-        Proposer { changes: &mut self.changes, operations: &mut self.operations, early: &self.early }
+        Proposer { paxos: &mut self.paxos, operations: &mut self.operations, deferred: &self.deferred }
     }
 
-    /// Begins a change, or lets the proposer of its key carry it out.
-    pub(in crate::coordinator) fn begin_change(
+    /// Begins a request, or lets the proposer of its key carry it out.
+    pub(in crate::coordinator) fn begin_rmw(
         &mut self,
         origin: Origin,
         slot: Slot,
@@ -56,7 +56,7 @@ impl Coordinator {
         self.propose_here(origin, slot, request, cx);
     }
 
-    /// Begins a change with this server as its proposer, which need not be an owner.
+    /// Begins a request with this server as its proposer, which need not be an owner.
     pub(in crate::coordinator) fn propose_here(
         &mut self,
         origin: Origin,
@@ -64,32 +64,32 @@ impl Coordinator {
         request: Request,
         cx: &mut Context<'_>,
     ) {
-        if cx.config.rmw == Rmw::Available && !matches!(origin, Origin::Nobody) {
-            return self.begin_alone(origin, slot, request, cx);
+        if cx.config.rmw == Rmw::Available && !matches!(origin, Origin::Recovery) {
+            return self.begin_without_paxos(origin, slot, request, cx);
         }
         let level = roles::level(request.level, slot, cx);
-        let wanted = match request.op {
+        let rmw = match request.op {
             Op::Delete { basis: Basis::Plain } => {
-                Wanted::Delete { at: cx.clock.read(cx.now), strict: request.level.strict }
+                RmwRequest::Delete { at: cx.clock.read(cx.now), strict: request.level.strict }
             }
-            op => Wanted::of(op).expect("only changes have a proposer"),
+            op => RmwRequest::of(op).expect("only read-modify-writes have a proposer"),
         };
         // A delete may need no majority, which the record shows.
-        if !matches!(wanted, Wanted::Delete { strict: false, .. })
+        if !matches!(rmw, RmwRequest::Delete { strict: false, .. })
             && let Err(reason) = reaches_majority(slot, level, cx)
         {
             return self.answer_origin(origin, Outcome::Rejected(reason), cx);
         }
-        self.proposer().begin(origin, (slot, request.key), (wanted, request.level), request.timeout_ms, cx);
+        self.proposer().begin(origin, (slot, request.key), (rmw, request.level), request.timeout_ms, cx);
     }
 
-    /// Has a key decided again, because an accepted proposal has no proposer any more.
-    pub(crate) fn settle(&mut self, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
+    /// Completes an accepted proposal whose proposer is gone, with a Paxos round that changes nothing.
+    pub(crate) fn recover(&mut self, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
         // With a full table of operations too: requests may wait for the proposal. Their number limits these.
-        if !self.changes.keys.contains_key(&key) && cx.owns(slot) && self.operations.has_spare_room() {
+        if !self.paxos.queues.contains_key(&key) && cx.owns(slot) && self.operations.has_extra_capacity() {
             let op = Op::Rmw { change: Bytes::new() };
             let request = Request { key, op, level: Level::MAJORITY, timeout_ms: SETTLE_MS };
-            self.begin_change(Origin::Nobody, slot, request, cx);
+            self.begin_rmw(Origin::Recovery, slot, request, cx);
         }
     }
 
@@ -114,8 +114,8 @@ impl Coordinator {
         }
     }
 
-    /// This server's record was looked up for the first change of a key.
-    pub(crate) fn change_hot(
+    /// This server's record was looked up for the first request of a key.
+    pub(crate) fn rmw_record_loaded(
         &mut self,
         op: OpId,
         slot: Slot,
@@ -130,9 +130,9 @@ impl Coordinator {
 
     /// Turns a delete into a plain write at the level of its client.
     fn delete_plainly(&mut self, op: OpId, slot: Slot, key: &Bytes, current: Current, cx: &mut Context<'_>) {
-        self.changes.leave_line(key, op);
-        let operation = self.operations.get(op).expect("the proposer has just found the delete");
-        let level = operation.change().asked;
+        self.paxos.dequeue(key, op);
+        let operation = self.operations.expand_mut(op).expect("the proposer has just found the delete");
+        let level = operation.rmw().client_level;
         match self.stand_ins.required_to_write(level, slot, SpaceUse::Delete, cx) {
             Err(reason) => self.finish(op, Outcome::Rejected(reason), cx),
             Ok(required) => {
@@ -144,15 +144,15 @@ impl Coordinator {
                 self.mint_over_record(op, slot, key, current, cx);
             }
         }
-        self.proposer().next_change(key, cx);
+        self.proposer().begin_next(key, cx);
     }
 
-    /// A change has waited for long. If it is a delete that waits for this server's disk, the next owner gets it. That one
-    /// waits for its own disk, however long it takes.
+    /// Hedges a delete that has waited too long for this server's disk: the next owner gets it. That owner waits for
+    /// its own disk, however long it takes.
     pub(in crate::coordinator) fn hedge_delete(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.get(op).expect("the caller has just found it");
-        let (slot, me, change) = (operation.slot, cx.config.me, operation.change());
-        let waits = matches!((&change.stage, &change.wanted), (Stage::Hot, Wanted::Delete { .. }));
+        let operation = self.operations.expand_mut(op).expect("the caller has just found it");
+        let (slot, me, rmw) = (operation.slot, cx.config.me, operation.rmw());
+        let waits = matches!((&rmw.phase, &rmw.request), (Phase::Lookup, RmwRequest::Delete { .. }));
         if !waits || candidates(slot, cx).next() != Some(me) || cx.live_owners(slot) < 2 {
             return;
         }
@@ -163,17 +163,17 @@ impl Coordinator {
         }
     }
 
-    /// Begins a change at the owner that applies it.
-    fn begin_alone(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
+    /// Begins a request without Paxos, at the owner that applies it.
+    fn begin_without_paxos(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
         if let Err(reason) = self.stand_ins.required(request.level, slot, true, cx) {
             return self.answer_origin(origin, Outcome::Rejected(reason), cx);
         }
-        let Some(wanted @ Wanted::Change(_)) = Wanted::of(request.op) else {
+        let Some(rmw @ RmwRequest::Apply(_)) = RmwRequest::of(request.op) else {
             // Without a vote nobody can tell whether a client has seen all that is there.
             return self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
         };
         let key = request.key.clone();
-        let kind = OperationKind::Change(ChangeOp::new(wanted, request.level, 0, Stage::Alone));
+        let kind = OperationKind::Rmw(RmwOp::new(rmw, request.level, 0, Phase::WithoutPaxos));
         let op = self.operations.insert(Operation::new(
             origin,
             (slot, request.key),
@@ -182,11 +182,11 @@ impl Coordinator {
             kind,
             cx,
         ));
-        cx.look_up(slot, key, Task::ChangeAlone(op));
+        cx.look_up(slot, key, Task::RmwWithoutPaxos(op));
     }
 
-    /// This server's record was looked up: applies the change to it. Nobody else uses the record meanwhile.
-    pub(crate) fn change_alone(
+    /// This server's record was looked up: applies the request to it. Nobody else uses the record meanwhile.
+    pub(crate) fn rmw_without_paxos(
         &mut self,
         op: OpId,
         slot: Slot,
@@ -194,39 +194,39 @@ impl Coordinator {
         current: Result<Current, LoadError>,
         cx: &mut Context<'_>,
     ) {
-        let Some(operation) = self.operations.look(op) else { return };
-        let OperationKind::Change(change) = &operation.kind else { return };
+        let Some(operation) = self.operations.get(op) else { return };
+        let OperationKind::Rmw(rmw) = &operation.kind else { return };
         let current = match current {
             Ok(current) => current,
             Err(LoadError::Damaged) => return self.finish(op, Outcome::Rejected(Rejected::Damaged), cx),
             Err(LoadError::Io) => return self.finish(op, Outcome::Rejected(Rejected::Overloaded), cx),
         };
-        let changes = [(op, change.wanted.clone())];
-        let Applied { mut said, payload, .. } = apply(&changes, &current.record, Hlc::ZERO, cx);
+        let requests = [(op, rmw.request.clone())];
+        let Applied { mut results, payload, .. } = apply(&requests, &current.record, Hlc::ZERO, cx);
         if let Some(payload) = payload {
-            return self.write_alone(op, slot, key, current, (payload, said), cx);
+            return self.write_without_paxos(op, slot, key, current, (payload, results), cx);
         }
         let required = operation.required.min(255) as u8;
         let receipt = Receipt { epoch: operation.epoch, required, ..Default::default() };
-        if let Some((_, Said::Text(said))) = said.pop() {
-            self.finish(op, Outcome::Changed(ChangeAnswer { said, receipt }), cx);
+        if let Some((_, RmwResult::Reply(reply))) = results.pop() {
+            self.finish(op, Outcome::Changed(ChangeAnswer { said: reply, receipt }), cx);
         }
     }
 
     /// Creates the write with the new value, and sends it to the other owners.
-    fn write_alone(
+    fn write_without_paxos(
         &mut self,
         op: OpId,
         slot: Slot,
         key: &Bytes,
         mut current: Current,
-        (payload, said): (Payload, Results),
+        (payload, results): (Payload, Results),
         cx: &mut Context<'_>,
     ) {
         let may_write = cx.owns(slot) && cx.config.confirmed;
         if may_write && cx.incarnations.is_changing() {
-            self.proposer().operation(op).change().retry_ms = Some(cx.now.mono_ms + CHANGE_AGAIN_MS);
-            return self.changes.timers.push(op);
+            self.proposer().operation(op).rmw().retry_ms = Some(cx.now.mono_ms + CHANGE_AGAIN_MS);
+            return self.paxos.timers.push(op);
         }
         let clock = if may_write {
             time_of_write(SpaceUse::of_write(payload != Payload::Delete), cx)
@@ -246,7 +246,7 @@ impl Coordinator {
         let kept = match version::mint(&mut current.record, input) {
             Err(_) => Err(Rejected::BadRequest),
             Ok(write) => match cx.keep(slot, key, &before, &current.record) {
-                Ok(lsn) => Ok(Minted { write: Arc::new(write), lsn, held: false }),
+                Ok(lsn) => Ok(Minted { write: Arc::new(write), lsn, is_hint: false }),
                 Err(NotKept::TooLarge) => Err(Rejected::RecordTooLarge),
                 Err(NotKept::Unsound) => Err(Rejected::Damaged),
             },
@@ -256,7 +256,7 @@ impl Coordinator {
             Err(reason) => return self.finish(op, Outcome::Rejected(reason), cx),
         };
         self.proposer().operation(op).kind =
-            OperationKind::Write(Box::new(final_write(payload, epoch, said)));
+            OperationKind::Write(Box::new(final_write(payload, epoch, results)));
         self.offer(op, minted, existed, None, cx);
     }
 }

@@ -1,12 +1,12 @@
-//! Changes that begin with this server's record instead of a prepare.
+//! Requests that begin with this server's record instead of a prepare.
 //!
-//! *Hot keys*: a proposer whose last write of a key was decided still holds the promises for it. So it proposes the next change
-//! at once (rule R35). The owners check such a proposal like any other. If another server has got promises meanwhile, or a plain
-//! write has come that this server does not know, they refuse it.
+//! *Hot keys*: a proposer whose last write of a key was decided still holds the promises for it. So it proposes the
+//! next request without a prepare (rule R35). The owners check such a proposal like any other. If another server has
+//! got promises meanwhile, or a plain write has come that this server does not know, they refuse it.
 //!
-//! *Deletes*: at a sloppy level, a value that no change has made is deleted by a plain write (rule R38).
+//! *Deletes*: at a sloppy level, a value that no request has made is deleted by a plain write (rule R38).
 
-use super::{Base, IN_FLIGHT, Proposer, Stage, request::Wanted};
+use super::{Base, IN_FLIGHT, Phase, Proposer, request::RmwRequest};
 use crate::{
     bug::Bug,
     coordinator::operation::OperationKind,
@@ -24,14 +24,14 @@ use bytes::Bytes;
 
 /// Keys for which this server holds the promises of a majority, as far as it knows.
 #[derive(Debug, Default)]
-pub(super) struct Held {
+pub(super) struct HotKeys {
     /// The last write that was decided, and when, in monotonic milliseconds.
     keys: BTreeMap<Bytes, (Dot, u64)>,
     /// When old entries were last removed, in monotonic milliseconds.
     swept_ms: u64,
 }
 
-impl Held {
+impl HotKeys {
     /// A write was decided under promises that this server holds, and is in its record.
     pub(super) fn insert(&mut self, key: &Bytes, decided: Dot, cx: &Context<'_>) {
         let (now_ms, most) = (cx.now.mono_ms, cx.config.capacity.held_keys);
@@ -39,7 +39,7 @@ impl Held {
             self.keys.retain(|_, (_, since_ms)| *since_ms + HELD_MS > now_ms);
             self.swept_ms = now_ms;
         }
-        // The next change must have enough numbers for all its tries.
+        // The next request must have enough numbers for all its tries.
         let left = UNDER_ONE_PROMISE - 1 - decided.counter % UNDER_ONE_PROMISE;
         if self.keys.len() < most && left > u64::from(CHANGE_TRIES) {
             self.keys.insert(key.clone(), (decided, now_ms));
@@ -48,18 +48,18 @@ impl Held {
 }
 
 impl Proposer<'_> {
-    /// Begins a round of the first change in the line of its key.
-    pub(super) fn start_change(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
+    /// Begins a round of the first request in the queue of its key.
+    pub(super) fn begin_round(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
         let (slot, key) = (operation.slot, operation.key.clone());
-        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
-        let may_be_plain = matches!(change.wanted, Wanted::Delete { strict: false, .. });
-        let is_hot = may_be_plain || self.changes.held.keys.contains_key(&key);
-        if !is_hot || change.riders.is_some() || !cx.owns(slot) {
+        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let may_be_plain = matches!(rmw.request, RmwRequest::Delete { strict: false, .. });
+        let is_hot = may_be_plain || self.paxos.hot.keys.contains_key(&key);
+        if !is_hot || rmw.followers.is_some() || !cx.owns(slot) {
             return self.send_prepare(op, cx);
         }
-        change.stage = Stage::Hot;
-        cx.look_up(slot, key, Task::ChangeHot(op));
+        rmw.phase = Phase::Lookup;
+        cx.look_up(slot, key, Task::SkipPrepare(op));
     }
 
     /// Proposes over this server's record if it still holds the promises, and otherwise sends a prepare. Returns the record
@@ -72,10 +72,10 @@ impl Proposer<'_> {
         current: Result<Current, LoadError>,
         cx: &mut Context<'_>,
     ) -> Option<Current> {
-        let change = self.change(op).filter(|change| matches!(change.stage, Stage::Hot))?;
-        let may_be_plain = matches!(change.wanted, Wanted::Delete { strict: false, .. });
+        let rmw = self.rmw(op).filter(|rmw| matches!(rmw.phase, Phase::Lookup))?;
+        let may_be_plain = matches!(rmw.request, RmwRequest::Delete { strict: false, .. });
         // The entry returns when this request is decided. So after any failure the next one begins with a prepare.
-        let held = self.changes.held.keys.remove(key);
+        let held = self.paxos.hot.keys.remove(key);
         if may_be_plain && current.as_ref().is_ok_and(|current| is_plain_value(key, &current.record, cx)) {
             return current.ok();
         }
@@ -98,7 +98,7 @@ impl Proposer<'_> {
     }
 }
 
-/// Whether a key has a value, and no change has made that value or may be about to replace it.
+/// Whether a key has a value, and no request has made that value or may be about to replace it.
 fn is_plain_value(key: &Bytes, record: &Record, cx: &Context<'_>) -> bool {
     let mut live = record.versions.iter().filter(|version| !version.expired(cx.now.wall_ms)).peekable();
     let is_plain = live.peek().is_some() && live.all(|version| !version.dot.actor.decides());

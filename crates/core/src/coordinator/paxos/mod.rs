@@ -1,25 +1,25 @@
-//! Changes: one server computes the new value of a key from the old one, and a majority of the owners decides on it (rules
-//! R30 to R38). This is CASPaxos (Rystsov, 2018) with a rule that makes it safe beside plain writes.
+//! Paxos for read-modify-writes: one server computes the new value of a key from the old one, and a majority of the owners
+//! decides on it (rules R30 to R38). This is CASPaxos (Rystsov, 2018) with a rule that makes it safe beside plain writes.
 //!
-//! 1. *Prepare*: the proposer asks the owners for a promise and for what they have of the key.
-//! 2. *Accept*: it applies the change, and proposes the result as a write that nobody reads yet.
-//! 3. When a majority has accepted it, the write is decided. From then on it is like any other write of this server: all
-//!    owners get it. The client is answered when as many as its level requires have it, or mostly at once (rule R36).
+//! 1. *Prepare*: the proposer asks the owners for a promise and for their records.
+//! 2. *Accept*: it applies the request, and proposes the result as a write that nobody reads yet.
+//! 3. *Commit*: once a majority has accepted it, the write is decided, and all owners get it like any other write. The
+//!    client is answered when as many as its level requires have it, or mostly earlier (rule R36).
 //!
-//! Changes of one key wait for each other. Those that have come meanwhile are applied one after another in one proposal.
-//! The first of them *leads* the batch, and the others *ride* with it. A batch stays together until it has an outcome.
+//! The requests of one key wait in a queue. Those that wait are applied one after another in one proposal. The first one
+//! *leads* the batch, and the others are its *followers*. A batch stays together until it has an outcome.
 //!
-//! With `rmw = available` there are no votes: see `alone`.
+//! [`Paxos`] is the state and [`Proposer`] the protocol. The acceptor is in `replica::acceptor`.
 //!
 //! | file | owns |
 //! |---|---|
-//! | `proposer` | which server proposes |
-//! | `alone` | changes that one owner applies without asking the others |
-//! | `hot` | changes that need no prepare, and deletes that need no vote |
-//! | `prepare`, `accept`, `decided` | the three steps |
-//! | `retry` | what follows a round that has failed, a new layout, or the deadline |
+//! | `entry` | how requests reach the proposer or leave it, and `rmw = available` |
+//! | `roles` | which server proposes, and which ones vote |
+//! | `request` | what clients ask to be done with a key, and their results |
+//! | `prepare`, `accept`, `commit` | the three phases |
+//! | `hot` | requests that need no prepare, and deletes that need no vote |
+//! | `retry` | what follows a failed round, a new layout, or the deadline |
 //! | `attempts` | whether a proposal without a majority has taken effect all the same |
-//! | `wanted` | what clients want to be done with a key, and what they are told |
 
 mod accept;
 mod attempts;
@@ -31,11 +31,11 @@ mod request;
 mod retry;
 mod roles;
 
-pub(crate) use request::{Results, Said};
+pub(crate) use request::{Results, RmwResult};
 pub(super) use roles::{needs_proposer, proposer, reaches_majority};
 
 use super::{
-    deferred::Early,
+    deferred::DeferredRequests,
     operation::{Operation, OperationKind, Operations, Origin},
 };
 use crate::{
@@ -56,34 +56,34 @@ use alloc::{
 };
 use attempts::Attempts;
 use bytes::Bytes;
-use hot::Held;
-use request::Wanted;
+use hot::HotKeys;
+use request::RmwRequest;
 
-/// The changes of a shard, by key.
+/// The proposer's state in one shard.
 #[derive(Debug, Default)]
-pub(crate) struct Changes {
-    /// In the order in which they came. The first one is under way.
-    keys: BTreeMap<Bytes, VecDeque<OpId>>,
-    /// Changes that have set [`ChangeOp::retry_ms`].
+pub(crate) struct Paxos {
+    /// The requests of each key, in order of arrival. The first one is under way.
+    queues: BTreeMap<Bytes, VecDeque<OpId>>,
+    /// Requests that have set [`RmwOp::retry_ms`].
     timers: Vec<OpId>,
     /// The highest ballot that this server has used, without the part that counts proposals.
     highest: u64,
-    /// How many changes have arrived.
+    /// How many requests have arrived.
     arrivals: u64,
-    held: Held,
+    hot: HotKeys,
 }
 
-/// A change under way.
+/// A read-modify-write in flight.
 #[derive(Debug)]
-pub(crate) struct ChangeOp {
-    wanted: Wanted,
+pub(crate) struct RmwOp {
+    request: RmwRequest,
     /// The level that the client has asked for. That of the operation is at least a strict majority.
-    asked: Level,
-    /// Its number among [`Changes::arrivals`].
+    client_level: Level,
+    /// The request's number among [`Paxos::arrivals`].
     arrival: u64,
-    stage: Stage,
-    /// The changes that ride with this one, from its first proposal on.
-    riders: Option<Vec<OpId>>,
+    phase: Phase,
+    /// The other requests in this one's batch, from its first proposal on.
+    followers: Option<Vec<OpId>>,
     attempts: Attempts,
     /// The highest slot lines that owners have reported.
     lines: Lines,
@@ -98,28 +98,28 @@ pub(crate) struct ChangeOp {
 }
 
 #[derive(Debug)]
-enum Stage {
-    /// This server looks up its record, to apply the change alone.
-    Alone,
+enum Phase {
+    /// This server looks up its record, to apply the request without Paxos.
+    WithoutPaxos,
     /// This server looks up its record, to go on without a prepare.
-    Hot,
-    /// An earlier change of the key is under way.
-    Waits,
-    /// The first change of the key has taken this one into its batch.
-    Rides,
+    Lookup,
+    /// An earlier request of the key is under way.
+    Queued,
+    /// The first request of the key has taken this one into its batch.
+    Batched,
     /// A round has failed. The next one begins after a pause.
     Backoff,
     Prepare(Box<Prepare>),
     Accept(Box<Accept>),
 }
 
-/// The first step.
+/// The prepare phase.
 #[derive(Debug)]
 struct Prepare {
     number: u64,
     /// The slot lines under which the owners answer.
     lines: Lines,
-    /// Changes up to this arrival were here before the owners were asked.
+    /// Requests up to this arrival were here before the owners were asked.
     arrivals: u64,
     outstanding: Members,
     promised: Members,
@@ -136,20 +136,20 @@ struct Prepare {
 struct Base {
     record: Record,
     lines: Lines,
-    /// A majority has reported its records after all changes of the batch had arrived (rule R37).
+    /// A majority has reported its records after all requests of the batch had arrived (rule R37).
     is_current: bool,
     /// Proposals of the batch under the same promise, this one included.
     tries: u8,
 }
 
-/// The second step.
+/// The accept phase.
 #[derive(Debug)]
 struct Accept {
     proposal: Proposal,
     base: Base,
-    /// The changes in it, in order, with their answers. The first one is that of this operation.
-    said: Results,
-    /// Whether the changes would take effect by this proposal. Otherwise it repeats what is there.
+    /// The requests in the proposal with their results. The first one is this operation.
+    results: Results,
+    /// Whether the requests would take effect by this proposal. Otherwise it repeats what is there.
     applies: bool,
     outstanding: Members,
     accepted: Members,
@@ -161,14 +161,14 @@ struct Accept {
     needs_prepare: bool,
 }
 
-impl ChangeOp {
-    fn new(wanted: Wanted, asked: Level, arrival: u64, stage: Stage) -> Box<ChangeOp> {
-        Box::new(ChangeOp {
-            wanted,
-            asked,
+impl RmwOp {
+    fn new(request: RmwRequest, client_level: Level, arrival: u64, phase: Phase) -> Box<RmwOp> {
+        Box::new(RmwOp {
+            request,
+            client_level,
             arrival,
-            stage,
-            riders: None,
+            phase,
+            followers: None,
             attempts: Attempts::default(),
             lines: Lines::default(),
             preempted: 0,
@@ -178,39 +178,39 @@ impl ChangeOp {
         })
     }
 
-    /// Whether it waits for an answer of this member.
+    /// Whether the request waits for an answer of this member.
     pub(super) fn waits_for(&self, member: MemberNumber) -> bool {
         self.round().is_some_and(|(_, outstanding)| outstanding.contains(&member))
     }
 
     /// The number of the present round, and who has not answered it.
     fn round(&self) -> Option<(u64, &Members)> {
-        match &self.stage {
-            Stage::Alone | Stage::Hot | Stage::Waits | Stage::Rides | Stage::Backoff => None,
-            Stage::Prepare(prepare) => Some((prepare.number, &prepare.outstanding)),
-            Stage::Accept(accept) => Some((accept.proposal.write.dot.counter, &accept.outstanding)),
+        match &self.phase {
+            Phase::WithoutPaxos | Phase::Lookup | Phase::Queued | Phase::Batched | Phase::Backoff => None,
+            Phase::Prepare(prepare) => Some((prepare.number, &prepare.outstanding)),
+            Phase::Accept(accept) => Some((accept.proposal.write.dot.counter, &accept.outstanding)),
         }
     }
 }
 
-impl Changes {
-    /// Removes a change from the line of its key.
-    fn leave_line(&mut self, key: &Bytes, op: OpId) {
-        let Some(line) = self.keys.get_mut(key) else { return };
-        if let Some(at) = line.iter().position(|other| *other == op) {
-            line.remove(at);
+impl Paxos {
+    /// Removes a request from the queue of its key.
+    fn dequeue(&mut self, key: &Bytes, op: OpId) {
+        let Some(queue) = self.queues.get_mut(key) else { return };
+        if let Some(at) = queue.iter().position(|other| *other == op) {
+            queue.remove(at);
         }
-        if line.is_empty() {
-            self.keys.remove(key);
+        if queue.is_empty() {
+            self.queues.remove(key);
         }
     }
 }
 
 impl Operation {
     /// The state of an operation that is known to be a read-modify-write.
-    fn change(&mut self) -> &mut ChangeOp {
-        let OperationKind::Change(change) = &mut self.kind else { unreachable!("{IN_FLIGHT}") };
-        change
+    fn rmw(&mut self) -> &mut RmwOp {
+        let OperationKind::Rmw(rmw) = &mut self.kind else { unreachable!("{IN_FLIGHT}") };
+        rmw
     }
 }
 
@@ -219,30 +219,30 @@ const IN_FLIGHT: &str = "the caller has found the read-modify-write in flight";
 
 /// The Paxos proposer. It borrows only its own state, the operations, and whether missing peers are expected.
 pub(crate) struct Proposer<'a> {
-    changes: &'a mut Changes,
+    paxos: &'a mut Paxos,
     operations: &'a mut Operations,
-    early: &'a Early,
+    deferred: &'a DeferredRequests,
 }
 
 impl Proposer<'_> {
-    /// Queues a request behind the others of its key. `asked`: the level of the client.
+    /// Queues a request behind the others of its key. `client_level`: the level of the client.
     fn begin(
         &mut self,
         origin: Origin,
         (slot, key): (Slot, Bytes),
-        (wanted, asked): (Wanted, Level),
+        (request, client_level): (RmwRequest, Level),
         timeout_ms: u64,
         cx: &mut Context<'_>,
     ) {
-        self.changes.arrivals += 1;
-        let kind = OperationKind::Change(ChangeOp::new(wanted, asked, self.changes.arrivals, Stage::Waits));
-        let level = roles::level(asked, slot, cx);
+        self.paxos.arrivals += 1;
+        let kind = OperationKind::Rmw(RmwOp::new(request, client_level, self.paxos.arrivals, Phase::Queued));
+        let level = roles::level(client_level, slot, cx);
         let op =
             self.operations.insert(Operation::new(origin, (slot, key.clone()), level, timeout_ms, kind, cx));
-        let line = self.changes.keys.entry(key).or_default();
-        line.push_back(op);
-        if line.len() == 1 {
-            self.start_change(op, cx);
+        let queue = self.paxos.queues.entry(key).or_default();
+        queue.push_back(op);
+        if queue.len() == 1 {
+            self.begin_round(op, cx);
         }
     }
 
@@ -255,12 +255,12 @@ impl Proposer<'_> {
         vote: Vote,
         cx: &mut Context<'_>,
     ) -> Option<Results> {
-        let change = self.change(op)?;
-        if change.round().is_some_and(|round| round.0 == number) {
+        let rmw = self.rmw(op)?;
+        if rmw.round().is_some_and(|round| round.0 == number) {
             return self.round_answered(op, from, Some(vote), cx);
         }
         if vote != Vote::Accepted && !cx.config.bug.is(Bug::RefusalLeavesDoubt) {
-            change.attempts.refused(number, from);
+            rmw.attempts.refused(number, from);
         }
         None
     }
@@ -273,7 +273,7 @@ impl Proposer<'_> {
         vote: Option<Vote>,
         cx: &mut Context<'_>,
     ) -> Option<Results> {
-        if let Stage::Prepare(_) = self.change(op).filter(|change| change.waits_for(from))?.stage {
+        if let Phase::Prepare(_) = self.rmw(op).filter(|rmw| rmw.waits_for(from))?.phase {
             return self.prepare_answered(op, from, vote.unwrap_or(Vote::Refused), cx);
         }
         self.accept_answered(op, from, vote, cx);
@@ -282,14 +282,14 @@ impl Proposer<'_> {
 
     /// An operation that is known to be in flight.
     fn operation(&mut self, op: OpId) -> &mut Operation {
-        self.operations.get_as_it_is(op).expect(IN_FLIGHT)
+        self.operations.get_mut(op).expect(IN_FLIGHT)
     }
 
     /// A read-modify-write that is known to be in flight.
-    fn look(&self, op: OpId) -> (&Operation, &ChangeOp) {
-        let operation = self.operations.look(op).expect(IN_FLIGHT);
-        let OperationKind::Change(change) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
-        (operation, change)
+    fn get(&self, op: OpId) -> (&Operation, &RmwOp) {
+        let operation = self.operations.get(op).expect(IN_FLIGHT);
+        let OperationKind::Rmw(rmw) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
+        (operation, rmw)
     }
 
     /// Another server has sent a write. If it is a proposal or decided, it may be computed from a proposal of this server.
@@ -297,37 +297,37 @@ impl Proposer<'_> {
         if !write.dot.actor.decides() {
             return;
         }
-        let leader = self.changes.keys.get(&write.key).and_then(|line| line.front().copied());
-        if let Some(change) = leader.and_then(|op| self.change(op)).filter(|change| change.riders.is_some()) {
-            change.attempts.note(write.dot, &write.ctx, write.cmark);
+        let leader = self.paxos.queues.get(&write.key).and_then(|queue| queue.front().copied());
+        if let Some(rmw) = leader.and_then(|op| self.rmw(op)).filter(|rmw| rmw.followers.is_some()) {
+            rmw.attempts.note(write.dot, &write.ctx, write.cmark);
         }
     }
 
-    /// The change of an operation, if it is one.
-    fn change(&mut self, op: OpId) -> Option<&mut ChangeOp> {
-        match &mut self.operations.get_as_it_is(op)?.kind {
-            OperationKind::Change(change) => Some(change),
+    /// The read-modify-write of an operation. `None` for a late answer or timer.
+    fn rmw(&mut self, op: OpId) -> Option<&mut RmwOp> {
+        match &mut self.operations.get_mut(op)?.kind {
+            OperationKind::Rmw(rmw) => Some(rmw),
             _ => None,
         }
     }
 
-    /// Begins the next change of a key.
-    pub(crate) fn next_change(&mut self, key: &Bytes, cx: &mut Context<'_>) {
-        if let Some(&next) = self.changes.keys.get(key).and_then(|line| line.front())
-            && self.change(next).is_some_and(|change| matches!(change.stage, Stage::Waits))
+    /// Begins the next request of a key.
+    pub(crate) fn begin_next(&mut self, key: &Bytes, cx: &mut Context<'_>) {
+        if let Some(&next) = self.paxos.queues.get(key).and_then(|queue| queue.front())
+            && self.rmw(next).is_some_and(|rmw| matches!(rmw.phase, Phase::Queued))
         {
-            self.start_change(next, cx);
+            self.begin_round(next, cx);
         }
     }
 
-    /// A decided write has ended before it entered this server's record: the next change of the key begins.
-    pub(in crate::coordinator) fn ended_before_entering(
+    /// A decided write has ended before it entered this server's record: the next request of the key begins.
+    pub(in crate::coordinator) fn ended_before_commit(
         &mut self,
         key: &Bytes,
-        said: &[(OpId, Said)],
+        results: &[(OpId, RmwResult)],
         cx: &mut Context<'_>,
     ) {
-        said.iter().for_each(|(change, _)| self.changes.leave_line(key, *change));
-        self.next_change(key, cx);
+        results.iter().for_each(|(op, _)| self.paxos.dequeue(key, *op));
+        self.begin_next(key, cx);
     }
 }

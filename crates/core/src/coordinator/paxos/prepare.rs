@@ -1,7 +1,6 @@
-//! The first step of a change: a majority promises to accept no proposal with a lower number, and says what it has of the
-//! key.
+//! The prepare phase: a majority promises to accept no proposal with a lower ballot, and returns its records of the key.
 
-use super::{Base, IN_FLIGHT, Prepare, Proposer, Results, Stage, roles::voters};
+use super::{Base, IN_FLIGHT, Phase, Prepare, Proposer, Results, roles::voters};
 use crate::{
     bug::Bug,
     coordinator::{operation::OperationKind, remaining_ms},
@@ -15,14 +14,14 @@ use crate::{
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
 
-/// What else a prepare has found, besides the value.
+/// What a prepare has found besides the value.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Found {
-    /// All who have promised have the same record.
+pub(super) struct PrepareResult {
+    /// All promises carry the same record.
     pub(super) is_agreed: bool,
     /// The value comes from a proposal that may not be decided.
     pub(super) is_open: bool,
-    /// Changes up to this arrival were here before the owners were asked.
+    /// Requests up to this arrival were here before the owners were asked.
     pub(super) arrivals: u64,
 }
 
@@ -33,22 +32,22 @@ impl Proposer<'_> {
             return;
         }
         let now = cx.clock.read(cx.now).0 / UNDER_ONE_PROMISE;
-        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
+        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
         let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
-        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
-        self.changes.highest = now.max(self.changes.highest.max(change.preempted / UNDER_ONE_PROMISE) + 1);
-        let number = self.changes.highest.saturating_mul(UNDER_ONE_PROMISE);
-        let lines = known_lines(slot, change.lines, cx);
+        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        self.paxos.highest = now.max(self.paxos.highest.max(rmw.preempted / UNDER_ONE_PROMISE) + 1);
+        let number = self.paxos.highest.saturating_mul(UNDER_ONE_PROMISE);
+        let lines = known_lines(slot, rmw.lines, cx);
         let mut outstanding = voters(slot, cx);
         if cx.tally(slot, operation.level, outstanding.iter().copied()) < operation.required {
-            change.failures = change.failures.saturating_add(1);
+            rmw.failures = rmw.failures.saturating_add(1);
             return self.back_off(op, cx);
         }
-        change.retry_ms = None;
-        change.stage = Stage::Prepare(Box::new(Prepare {
+        rmw.retry_ms = None;
+        rmw.phase = Phase::Prepare(Box::new(Prepare {
             number,
             lines,
-            arrivals: self.changes.arrivals,
+            arrivals: self.paxos.arrivals,
             outstanding: outstanding.clone(),
             promised: Members::new(),
             base: Record::default(),
@@ -72,10 +71,10 @@ impl Proposer<'_> {
         vote: Vote,
         cx: &mut Context<'_>,
     ) -> Option<Results> {
-        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
+        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
         let (slot, level, required) = (operation.slot, operation.level, operation.required);
-        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
-        let Stage::Prepare(prepare) = &mut change.stage else {
+        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let Phase::Prepare(prepare) = &mut rmw.phase else {
             unreachable!("the caller has checked the phase")
         };
         prepare.outstanding.retain(|member| *member != from);
@@ -83,21 +82,20 @@ impl Proposer<'_> {
         match vote {
             // An owner accepts a proposal without having promised its number.
             Vote::Promised { accepted: Some(write), .. } if write.dot >= ballot => {
-                change.preempted = change.preempted.max(write.dot.counter);
+                rmw.preempted = rmw.preempted.max(write.dot.counter);
             }
             Vote::Promised { record: StampedRecord { stamp, .. }, .. }
                 if stamp.watermark > prepare.lines.watermark && stamp.epoch == cx.layout.epoch() =>
             {
                 // What the others have sent may have been collected there. All are asked again.
-                change.lines =
-                    learn_lines(slot, Lines { fence: stamp.fence, watermark: stamp.watermark }, cx);
+                rmw.lines = learn_lines(slot, Lines { fence: stamp.fence, watermark: stamp.watermark }, cx);
                 self.send_prepare(op, cx);
                 return None;
             }
             Vote::Promised { record, accepted } => {
                 prepare.take(from, (slot, &operation.key), record, accepted, cx);
             }
-            Vote::Behind { number } => change.preempted = change.preempted.max(number),
+            Vote::Behind { number } => rmw.preempted = rmw.preempted.max(number),
             Vote::Accepted | Vote::Uncovered(_) | Vote::Refused => {}
         }
         if cx.tally(slot, level, prepare.promised.iter().copied()) >= required {
@@ -111,19 +109,19 @@ impl Proposer<'_> {
         None
     }
 
-    /// A majority has promised: proposes the change, together with those that wait for it.
+    /// A majority has promised: proposes the request, together with those that wait for it.
     fn prepared(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<Results> {
-        let change = self.operation(op).change();
-        let Stage::Prepare(prepare) = core::mem::replace(&mut change.stage, Stage::Backoff) else {
+        let rmw = self.operation(op).rmw();
+        let Phase::Prepare(prepare) = core::mem::replace(&mut rmw.phase, Phase::Backoff) else {
             unreachable!("the caller has checked the phase")
         };
         let Prepare { number, lines, arrivals, base: mut record, same, accepted, .. } = *prepare;
-        if !change.attempts.is_empty() {
+        if !rmw.attempts.is_empty() {
             for version in &record.versions {
-                change.attempts.note(version.dot, &version.ctx, version.cmark.flatten());
+                rmw.attempts.note(version.dot, &version.ctx, version.cmark.flatten());
             }
             if let Some(write) = &accepted {
-                change.attempts.note(write.dot, &write.ctx, write.cmark);
+                rmw.attempts.note(write.dot, &write.ctx, write.cmark);
             }
         }
         // A proposal that nobody has in a record may have been decided. It is the present value, unless a later decision
@@ -136,7 +134,13 @@ impl Proposer<'_> {
             Arc::make_mut(retries).carry_on(is_unclear, cx.now.wall_ms);
         }
         let base = Base { record, lines, is_current: false, tries: 1 };
-        self.propose(op, number + 1, base, Some(Found { is_agreed: same.is_some(), is_open, arrivals }), cx)
+        self.propose(
+            op,
+            number + 1,
+            base,
+            Some(PrepareResult { is_agreed: same.is_some(), is_open, arrivals }),
+            cx,
+        )
     }
 }
 
@@ -167,7 +171,7 @@ impl Prepare {
 }
 
 /// Takes in the proposal that an owner has accepted last. `is_open`: no record has it, so it may have been decided or not.
-/// Otherwise it was decided, and its names of changes may be missing in the records. Returns whether the answers to its changes
+/// Otherwise it was decided, and its retry tokens may be missing in the records. Returns whether the answers to its requests
 /// are unclear, because it does not know a write that may have come before them.
 fn adopt(write: &Write, is_open: bool, base: &mut Record, cx: &Context<'_>) -> bool {
     let knows_all = base.seen.is_subset(&write.delta().seen) || cx.config.bug.is(Bug::AnswersStay);
@@ -196,7 +200,7 @@ pub(super) fn learn_lines(slot: Slot, reported: Lines, cx: &mut Context<'_>) -> 
     reported
 }
 
-/// This server, as one that asks itself.
+/// This server as the sender of a message to its own acceptor.
 pub(super) fn own(op: OpId, cx: &Context<'_>) -> Asker {
     Asker { from: cx.config.me, op, until_ms: u64::MAX }
 }

@@ -1,4 +1,4 @@
-//! What clients want to be done with the value of a key, what becomes of it, and what they are told.
+//! Read-modify-write requests, how they are applied to a record, and their results.
 
 use crate::{
     bug::Bug,
@@ -15,39 +15,41 @@ use crate::{
 use alloc::{sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
 
-/// What a client wants.
+/// What a read-modify-write does.
 #[derive(Clone, Debug)]
-pub(super) enum Wanted {
-    /// The program applies this. Empty: the value stays, and is decided again.
-    Change(Bytes),
-    /// This takes the place of all values, if the token covers them.
+pub(super) enum RmwRequest {
+    /// The program applies these bytes. Empty: the value stays, and is decided again.
+    Apply(Bytes),
+    /// The payload replaces all values, if the token covers them.
     Replace(Token, Payload),
-    /// The program applies this, unless the change with this name has taken effect before.
+    /// The program applies these bytes, unless a request with this retry token has taken effect before.
     Once(RetryToken, Bytes),
     /// `DEL`, with the time at which it has reached the proposer.
     Delete { at: Hlc, strict: bool },
 }
 
-impl Wanted {
+impl RmwRequest {
     /// `None` if a request needs no decision.
-    pub(super) fn of(op: Op) -> Option<Wanted> {
+    pub(super) fn of(op: Op) -> Option<RmwRequest> {
         match op {
-            Op::Rmw { change } => Some(Wanted::Change(change)),
-            Op::Once { token, change } => Some(Wanted::Once(token, change)),
+            Op::Rmw { change } => Some(RmwRequest::Apply(change)),
+            Op::Once { token, change } => Some(RmwRequest::Once(token, change)),
             Op::Set { basis: Basis::Checked(token), value, expires_ms } => {
-                Some(Wanted::Replace(token, Payload::Value { bytes: value, expires_ms }))
+                Some(RmwRequest::Replace(token, Payload::Value { bytes: value, expires_ms }))
             }
-            Op::Delete { basis: Basis::Checked(token) } => Some(Wanted::Replace(token, Payload::Delete)),
+            Op::Delete { basis: Basis::Checked(token) } => Some(RmwRequest::Replace(token, Payload::Delete)),
             _ => None,
         }
     }
 
-    /// Whether another change may be in the same proposal behind this one. The client of a checked write must learn exactly
+    /// Whether another request may be in the same proposal behind this one. The client of a checked write must learn exactly
     /// what it has replaced, and a delete has a place of its own among plain writes.
-    pub(super) fn takes_along(&self, other: &Wanted) -> bool {
+    pub(super) fn batches_with(&self, other: &RmwRequest) -> bool {
         match (self, other) {
-            (Wanted::Change(_) | Wanted::Once(..), Wanted::Change(_) | Wanted::Once(..)) => true,
-            (Wanted::Delete { strict, .. }, Wanted::Delete { strict: other, .. }) => strict == other,
+            (RmwRequest::Apply(_) | RmwRequest::Once(..), RmwRequest::Apply(_) | RmwRequest::Once(..)) => {
+                true
+            }
+            (RmwRequest::Delete { strict, .. }, RmwRequest::Delete { strict: other, .. }) => strict == other,
             _ => false,
         }
     }
@@ -55,75 +57,80 @@ impl Wanted {
     /// The same request again.
     pub(super) fn into_op(self) -> Op {
         match self {
-            Wanted::Change(change) => Op::Rmw { change },
-            Wanted::Once(token, change) => Op::Once { token, change },
-            Wanted::Replace(token, Payload::Value { bytes, expires_ms }) => {
+            RmwRequest::Apply(change) => Op::Rmw { change },
+            RmwRequest::Once(token, change) => Op::Once { token, change },
+            RmwRequest::Replace(token, Payload::Value { bytes, expires_ms }) => {
                 Op::Set { basis: Basis::Checked(token), value: bytes, expires_ms }
             }
-            Wanted::Replace(token, Payload::Delete) => Op::Delete { basis: Basis::Checked(token) },
-            Wanted::Delete { .. } => Op::Delete { basis: Basis::Plain },
+            RmwRequest::Replace(token, Payload::Delete) => Op::Delete { basis: Basis::Checked(token) },
+            RmwRequest::Delete { .. } => Op::Delete { basis: Basis::Plain },
         }
     }
 }
 
-/// What the client of a change is told.
+/// The result of a read-modify-write, for its client.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Said {
-    /// What the program has returned for it.
-    Text(Bytes),
+pub(crate) enum RmwResult {
+    /// The reply that the program has computed.
+    Reply(Bytes),
     /// The checked write took effect: by the decided write, or by this earlier one.
     Written(Option<Arc<Write>>),
     /// The key is deleted. Whether it had a value.
     Deleted(bool),
     /// The checked write took no effect, because there is more than its token covers. The client gets what is there.
     Outdated,
-    /// The change has taken effect before, but its answer is not known any more.
+    /// The request has taken effect before, but its answer is not known any more.
     Done,
-    /// The change may have taken effect before.
+    /// The request may have taken effect before.
     Unclear,
 }
 
 /// The requests of a batch with their results, in order.
-pub(crate) type Results = Vec<(OpId, Said)>;
+pub(crate) type Results = Vec<(OpId, RmwResult)>;
 
-impl Said {
-    /// The same answer, for a change that has taken effect by an earlier proposal than the decided one.
-    pub(super) fn by(self, write: &Arc<Write>) -> Said {
-        if self == Said::Written(None) { Said::Written(Some(Arc::clone(write))) } else { self }
+impl RmwResult {
+    /// The same answer, for a request that has taken effect by an earlier proposal than the decided one.
+    pub(super) fn by(self, write: &Arc<Write>) -> RmwResult {
+        if self == RmwResult::Written(None) { RmwResult::Written(Some(Arc::clone(write))) } else { self }
     }
 }
 
-impl From<Ended> for Said {
-    fn from(ended: Ended) -> Said {
+impl From<Ended> for RmwResult {
+    fn from(ended: Ended) -> RmwResult {
         match ended {
-            Ended::Said(answer) => Said::Text(answer),
-            Ended::Done => Said::Done,
-            Ended::Unclear => Said::Unclear,
+            Ended::Said(answer) => RmwResult::Reply(answer),
+            Ended::Done => RmwResult::Done,
+            Ended::Unclear => RmwResult::Unclear,
         }
     }
 }
 
-/// What becomes of a key by changes.
+/// The effect of a batch on a key.
 #[derive(Debug)]
 pub(super) struct Applied {
-    /// The answers to the changes.
-    pub(super) said: Results,
-    /// The value after the last one; `None` if it stays.
+    /// The result of each request.
+    pub(super) results: Results,
+    /// The value after the last request; `None` if it stays.
     pub(super) payload: Option<Payload>,
-    /// The names that clients have given to changes of the key.
+    /// The retry tokens of the key.
     pub(super) retries: Option<Arc<Retries>>,
-    /// One of the names is new.
-    pub(super) has_new_name: bool,
+    /// One of the retry tokens is new.
+    pub(super) has_new_token: bool,
 }
 
 impl Applied {
-    fn alone(op: OpId, said: Said, payload: Option<Payload>, retries: Option<Arc<Retries>>) -> Applied {
-        Applied { said: vec![(op, said)], payload, retries, has_new_name: false }
+    fn alone(
+        op: OpId,
+        results: RmwResult,
+        payload: Option<Payload>,
+        retries: Option<Arc<Retries>>,
+    ) -> Applied {
+        Applied { results: vec![(op, results)], payload, retries, has_new_token: false }
     }
 
     /// Whether there is nothing to write.
     pub(super) fn changes_nothing(&self) -> bool {
-        self.payload.is_none() && !self.has_new_name
+        self.payload.is_none() && !self.has_new_token
     }
 }
 
@@ -133,10 +140,15 @@ fn has_seen_all(token: &Token, record: &Record, cx: &Context<'_>) -> bool {
     there.all(|version| token.seen.contains(version.dot)) || cx.config.bug.is(Bug::TokenNotCompared)
 }
 
-/// Applies changes one after another, to what was read under this GC watermark.
-pub(super) fn apply(changes: &[(OpId, Wanted)], base: &Record, watermark: Hlc, cx: &Context<'_>) -> Applied {
-    let mut applied = apply_each(changes, base, watermark, cx);
-    // Clients that watch the key must not take a write that repeats the value for a change.
+/// Applies requests one after another, to what was read under this GC watermark.
+pub(super) fn apply(
+    requests: &[(OpId, RmwRequest)],
+    base: &Record,
+    watermark: Hlc,
+    cx: &Context<'_>,
+) -> Applied {
+    let mut applied = apply_each(requests, base, watermark, cx);
+    // Clients that watch the key must not take a write that repeats the value for a modification.
     let repeated = (applied.payload.is_none() && cx.promises_kept).then(|| Repeated::of(base));
     if repeated != applied.retries.as_ref().and_then(|retries| retries.repeated) {
         let retries = Arc::make_mut(applied.retries.get_or_insert_default());
@@ -145,46 +157,46 @@ pub(super) fn apply(changes: &[(OpId, Wanted)], base: &Record, watermark: Hlc, c
     applied
 }
 
-fn apply_each(changes: &[(OpId, Wanted)], base: &Record, watermark: Hlc, cx: &Context<'_>) -> Applied {
+fn apply_each(requests: &[(OpId, RmwRequest)], base: &Record, watermark: Hlc, cx: &Context<'_>) -> Applied {
     let wall_ms = cx.now.wall_ms;
-    let mut value = base.plain(wall_ms).and_then(valued);
+    let mut value = base.plain(wall_ms).and_then(entry_of);
     let mut retries = base.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
-    let (mut changed, mut has_new_name) = (false, false);
-    let mut said = Vec::with_capacity(changes.len());
-    for (op, wanted) in changes {
-        let change = match wanted {
-            Wanted::Change(change) if change.is_empty() => {
-                said.push((*op, Said::Text(Bytes::new())));
+    let (mut changed, mut has_new_token) = (false, false);
+    let mut results = Vec::with_capacity(requests.len());
+    for (op, request) in requests {
+        let change = match request {
+            RmwRequest::Apply(change) if change.is_empty() => {
+                results.push((*op, RmwResult::Reply(Bytes::new())));
                 continue;
             }
             // Owners do not know the writes that stand-ins hold. So at a sloppy level there is always something to delete.
-            Wanted::Delete { strict, .. } => {
+            RmwRequest::Delete { strict, .. } => {
                 changed |= value.is_some() || !strict;
-                said.push((*op, Said::Deleted(value.take().is_some())));
+                results.push((*op, RmwResult::Deleted(value.take().is_some())));
                 continue;
             }
-            Wanted::Change(change) => change,
-            Wanted::Once(token, change) => match look(retries.as_deref(), *token, watermark) {
+            RmwRequest::Apply(change) => change,
+            RmwRequest::Once(token, change) => match look_up_token(retries.as_deref(), *token, watermark) {
                 Known::New => change,
                 Known::Before(ended) => {
-                    said.push((*op, ended.into()));
+                    results.push((*op, ended.into()));
                     continue;
                 }
                 Known::Forgotten => {
-                    said.push((*op, Said::Unclear));
+                    results.push((*op, RmwResult::Unclear));
                     continue;
                 }
             },
-            // It is always alone.
-            Wanted::Replace(token, payload) => {
+            // A checked write is never batched.
+            RmwRequest::Replace(token, payload) => {
                 return match has_seen_all(token, base, cx) {
-                    true => Applied::alone(*op, Said::Written(None), Some(payload.clone()), retries),
-                    false => Applied::alone(*op, Said::Outdated, None, retries),
+                    true => Applied::alone(*op, RmwResult::Written(None), Some(payload.clone()), retries),
+                    false => Applied::alone(*op, RmwResult::Outdated, None, retries),
                 };
             }
         };
         let result = (cx.config.apply)(change, value.as_ref(), wall_ms);
-        if let Wanted::Once(token, _) = wanted {
+        if let RmwRequest::Once(token, _) = request {
             let retries = Arc::make_mut(retries.get_or_insert_default());
             let floor = retries.floor;
             retries.by_use |= cx.promises_kept;
@@ -192,9 +204,9 @@ fn apply_each(changes: &[(OpId, Wanted)], base: &Record, watermark: Hlc, cx: &Co
             if cx.config.bug.is(Bug::RetryFloorStays) {
                 retries.floor = floor;
             }
-            has_new_name = true;
+            has_new_token = true;
         }
-        said.push((*op, Said::Text(result.said)));
+        results.push((*op, RmwResult::Reply(result.said)));
         match result.effect {
             Effect::None => continue,
             Effect::Set(new) => value = Some(new),
@@ -202,20 +214,20 @@ fn apply_each(changes: &[(OpId, Wanted)], base: &Record, watermark: Hlc, cx: &Co
         }
         changed = true;
     }
-    Applied { said, payload: changed.then(|| payload(value)), retries, has_new_name }
+    Applied { results, payload: changed.then(|| payload(value)), retries, has_new_token }
 }
 
 /// For a batch of deletes: plain writes before this time lose to them.
-pub(super) fn deletes_from(changes: &[(OpId, Wanted)]) -> Option<Hlc> {
-    changes
+pub(super) fn deletes_from(requests: &[(OpId, RmwRequest)]) -> Option<Hlc> {
+    requests
         .iter()
-        .filter_map(|(_, wanted)| if let Wanted::Delete { at, .. } = wanted { Some(*at) } else { None })
+        .filter_map(|(_, request)| if let RmwRequest::Delete { at, .. } = request { Some(*at) } else { None })
         .max()
 }
 
-/// What is known of a change. A record goes an hour after the last use of a name, and not before the GC watermark has come
-/// there.
-fn look(retries: Option<&Retries>, token: RetryToken, watermark: Hlc) -> Known {
+/// Looks up a retry token. A record is collected an hour after the last use of a token, and not before the GC watermark
+/// has reached that time.
+fn look_up_token(retries: Option<&Retries>, token: RetryToken, watermark: Hlc) -> Known {
     let is_old = RetryToken::made_ms(token.name) + RETRY_MS <= watermark.wall_ms();
     let is_listed = retries.is_some_and(|retries| retries.remembers(token.name));
     match retries.map_or(Known::New, |retries| retries.look(token)) {
@@ -226,16 +238,16 @@ fn look(retries: Option<&Retries>, token: RetryToken, watermark: Hlc) -> Known {
 
 /// A write of the value that `GET` returns.
 pub(super) fn present(base: &Record, cx: &Context<'_>) -> Payload {
-    payload(base.plain(cx.now.wall_ms).and_then(valued))
+    payload(base.plain(cx.now.wall_ms).and_then(entry_of))
 }
 
 /// A write of the plain value, whatever causal versions there are.
 pub(super) fn register(base: &Record, cx: &Context<'_>) -> Payload {
     let is_there = |it: &&Version| it.kind == Kind::Register && !it.expired(cx.now.wall_ms);
-    payload(base.versions.iter().find(is_there).and_then(valued))
+    payload(base.versions.iter().find(is_there).and_then(entry_of))
 }
 
-fn valued(version: &Version) -> Option<Entry> {
+fn entry_of(version: &Version) -> Option<Entry> {
     match &version.value {
         Value::Bytes(bytes) => Some(Entry { bytes: bytes.clone(), expires_ms: version.expires_ms }),
         Value::Freed => None,

@@ -1,10 +1,10 @@
-//! What follows a round of a change that has failed, a new layout, or the deadline.
+//! What follows a round of a request that has failed, a new layout, or the deadline.
 //!
-//! A change is tried again until its time runs short. It is rejected if no owner holds a proposal with its effect. Its outcome
-//! is unknown only if some owner may hold one, and no later round has found out what became of it.
+//! A request is tried again until its time runs short. It is rejected if no owner holds a proposal with its effect. Its
+//! outcome is unknown only if some owner may hold one, and no later round has found out what became of it.
 
 use super::{
-    Accept, Base, ChangeOp, IN_FLIGHT, Proposer, Stage,
+    Accept, Base, IN_FLIGHT, Phase, Proposer, RmwOp,
     attempts::Attempt,
     roles::{self, reaches_majority},
 };
@@ -24,10 +24,10 @@ use crate::{
 };
 use alloc::{boxed::Box, vec::Vec};
 
-impl ChangeOp {
+impl RmwOp {
     /// Whether a proposal with the effect of the batch may be at some owner.
     fn is_in_doubt(&self, cx: &Context<'_>) -> bool {
-        let is_held = matches!(&self.stage, Stage::Accept(it) if it.applies && !it.holders.is_empty());
+        let is_held = matches!(&self.phase, Phase::Accept(it) if it.applies && !it.holders.is_empty());
         is_held || !self.attempts.is_empty() || !cx.may_answer(self.withdrawn)
     }
 }
@@ -35,14 +35,14 @@ impl ChangeOp {
 impl Proposer<'_> {
     /// Rejects a batch that has no effect so far and is not likely to be decided in time. Returns false if it has ended.
     pub(super) fn may_begin_round(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
-        let (operation, change) = self.look(op);
-        // A rider may have less time than its leader: it has waited elsewhere.
-        let riders = change.riders.iter().flatten().filter_map(|rider| self.operations.look(*rider));
-        let is_late = riders.chain([operation]).any(|it| it.is_late(cx.now.mono_ms));
+        let (operation, rmw) = self.get(op);
+        // A follower may have less time than its leader: it has waited elsewhere.
+        let followers = rmw.followers.iter().flatten().filter_map(|follower| self.operations.get(*follower));
+        let is_late = followers.chain([operation]).any(|it| it.is_late(cx.now.mono_ms));
         let reason = match reaches_majority(operation.slot, operation.level, cx) {
-            _ if change.is_in_doubt(cx) => return true,
+            _ if rmw.is_in_doubt(cx) => return true,
             // A server that has just been lost may be back soon.
-            Err(_) if change.failures > 0 && !is_late && self.early.is_expecting(cx.now) => return true,
+            Err(_) if rmw.failures > 0 && !is_late && self.deferred.is_expecting(cx.now) => return true,
             Err(reason) => reason,
             Ok(()) if is_late => Rejected::Overloaded,
             Ok(()) => return true,
@@ -51,15 +51,15 @@ impl Proposer<'_> {
         false
     }
 
-    /// Rejects a batch that has no effect so far and finds no room for its proposal. Returns false if it has ended.
+    /// Rejects a batch that has no effect so far and finds no disk space for its proposal. Returns false if it has ended.
     pub(super) fn may_propose(&mut self, op: OpId, usage: SpaceUse, cx: &mut Context<'_>) -> bool {
-        let (operation, change) = self.look(op);
+        let (operation, rmw) = self.get(op);
         // No client waits for a key that is only decided again, so a refusal does no harm.
-        let settles = operation.origin == Origin::Nobody
-            && change.riders.as_ref().is_none_or(Vec::is_empty)
+        let settles = operation.origin == Origin::Recovery
+            && rmw.followers.as_ref().is_none_or(Vec::is_empty)
             && usage == SpaceUse::CatchUp;
         let may =
-            settles || change.is_in_doubt(cx) || roles::has_room(operation.slot, operation.level, usage, cx);
+            settles || rmw.is_in_doubt(cx) || roles::has_space(operation.slot, operation.level, usage, cx);
         if !may {
             self.end_batch(op, Outcome::Rejected(Rejected::DiskFull), cx);
         }
@@ -69,16 +69,16 @@ impl Proposer<'_> {
     /// An owner has not agreed in the present round. `may_succeed`: those that have not answered yet would be enough. They
     /// may be frozen, so they are not awaited for long.
     pub(super) fn round_refused(&mut self, op: OpId, may_succeed: bool, cx: &mut Context<'_>) {
-        let change = self.operation(op).change();
+        let rmw = self.operation(op).rmw();
         if !may_succeed {
             return self.round_failed(op, cx);
         }
-        let outstanding = change.round().into_iter().flat_map(|(_, outstanding)| outstanding);
+        let outstanding = rmw.round().into_iter().flat_map(|(_, outstanding)| outstanding);
         let trip_ms = outstanding.map(|member| cx.liveness.fastest_ms(*member)).max().unwrap_or(0);
-        if change.retry_ms.is_none() {
-            let patience_ms = CHANGE_PATIENCE_MS << change.failures.min(3);
-            change.retry_ms = Some(cx.now.mono_ms + patience_ms + trip_ms);
-            self.changes.timers.push(op);
+        if rmw.retry_ms.is_none() {
+            let patience_ms = CHANGE_PATIENCE_MS << rmw.failures.min(3);
+            rmw.retry_ms = Some(cx.now.mono_ms + patience_ms + trip_ms);
+            self.paxos.timers.push(op);
         }
     }
 
@@ -101,96 +101,98 @@ impl Proposer<'_> {
     /// Gives up the present round, so that no late vote counts. Returns it if it was an accept.
     fn abandon_round(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<Box<Accept>> {
         let operation = self.operation(op);
-        let (slot, change) = (operation.slot, operation.change());
-        change.failures = change.failures.saturating_add(1);
-        let Stage::Accept(mut accept) = core::mem::replace(&mut change.stage, Stage::Backoff) else {
+        let (slot, rmw) = (operation.slot, operation.rmw());
+        rmw.failures = rmw.failures.saturating_add(1);
+        let Phase::Accept(mut accept) = core::mem::replace(&mut rmw.phase, Phase::Backoff) else {
             return None;
         };
         let write = &accept.proposal.write;
         let is_only_here = accept.holders[..] == [cx.config.me];
         match is_only_here.then(|| cx.withdraw_proposal(slot, write)).flatten() {
-            Some(lsn) => change.withdrawn = lsn,
+            Some(lsn) => rmw.withdrawn = lsn,
             None if accept.holders.is_empty() => {}
             None => {
-                change.attempts.note(write.dot, &write.ctx, write.cmark);
+                rmw.attempts.note(write.dot, &write.ctx, write.cmark);
                 if accept.applies {
-                    let (said, holders) = (core::mem::take(&mut accept.said), accept.holders.clone());
-                    change.attempts.push(Attempt { write: write.clone(), said, holders });
+                    let (results, holders) = (core::mem::take(&mut accept.results), accept.holders.clone());
+                    rmw.attempts.push(Attempt { write: write.clone(), results, holders });
                 }
             }
         }
         Some(accept)
     }
 
-    /// Begins the next round after a pause. The pause differs between servers and rounds, so that two proposers do not go on in
-    /// step.
+    /// Begins the next round after a pause. The pause differs between servers and rounds, so that two proposers do not
+    /// go on in step.
     pub(super) fn back_off(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.get_as_it_is(op).expect(IN_FLIGHT);
-        let OperationKind::Change(change) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
+        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
         let gives_up =
             cx.config.bug.is(Bug::RefusalLeavesDoubt) || cx.config.bug.is(Bug::AllPromisesForgotten);
-        if gives_up && change.riders.is_some() {
-            return self.change_timed_out(op, cx);
+        if gives_up && rmw.followers.is_some() {
+            return self.timed_out(op, cx);
         }
-        let is_alone = change.riders.as_ref().is_none_or(Vec::is_empty);
-        if operation.origin == Origin::Nobody && is_alone && change.preempted > 0 && change.failures > 1 {
-            // Another server sees to the key.
+        let has_no_followers = rmw.followers.as_ref().is_none_or(Vec::is_empty);
+        if operation.origin == Origin::Recovery && has_no_followers && rmw.preempted > 0 && rmw.failures > 1 {
+            // Another proposer is completing the proposal.
             return self.end_batch(op, Outcome::Rejected(Rejected::Overloaded), cx);
         }
-        let seed = u64::from(cx.config.me.0) << 48 ^ cx.now.mono_ms << 8 ^ u64::from(change.failures);
-        change.stage = Stage::Backoff;
-        change.retry_ms = Some(cx.now.mono_ms + CHANGE_AGAIN_MS * (1 + Random::new(seed).below(4) as u64));
-        self.changes.timers.push(op);
+        let seed = u64::from(cx.config.me.0) << 48 ^ cx.now.mono_ms << 8 ^ u64::from(rmw.failures);
+        rmw.phase = Phase::Backoff;
+        rmw.retry_ms = Some(cx.now.mono_ms + CHANGE_AGAIN_MS * (1 + Random::new(seed).below(4) as u64));
+        self.paxos.timers.push(op);
     }
 
-    /// It cannot be told yet whether an earlier proposal of the batch has taken effect. The proposals that are missing for
+    /// It is not known yet whether an earlier proposal of the batch has taken effect. The proposals that are missing for
     /// that may be on their way here.
-    pub(super) fn verdict_unclear(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let change = self.operation(op).change();
-        change.failures = change.failures.saturating_add(1);
-        if change.failures < UNCLEAR_TRIES { self.back_off(op, cx) } else { self.change_timed_out(op, cx) }
+    pub(super) fn fate_unclear(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let rmw = self.operation(op).rmw();
+        rmw.failures = rmw.failures.saturating_add(1);
+        if rmw.failures < UNCLEAR_TRIES { self.back_off(op, cx) } else { self.timed_out(op, cx) }
     }
 
-    /// Time passed.
-    pub(in crate::coordinator) fn changes_tick(&mut self, cx: &mut Context<'_>) {
-        let mut timers = core::mem::take(&mut self.changes.timers);
+    /// Begins the rounds whose backoff has ended, and gives up rounds that take too long.
+    pub(in crate::coordinator) fn tick(&mut self, cx: &mut Context<'_>) {
+        let mut timers = core::mem::take(&mut self.paxos.timers);
         timers.sort_unstable();
         timers.dedup();
         for op in timers {
-            let Some(operation) = self.operations.get_as_it_is(op) else { continue };
-            let OperationKind::Change(change) = &mut operation.kind else { continue };
-            let Some(retry_ms) = change.retry_ms else { continue };
+            let Some(operation) = self.operations.get_mut(op) else { continue };
+            let OperationKind::Rmw(rmw) = &mut operation.kind else { continue };
+            let Some(retry_ms) = rmw.retry_ms else { continue };
             // The next round may answer without a proposal, or end in a plain write.
-            let is_unsafe = matches!(change.stage, Stage::Backoff) && !cx.may_answer(change.withdrawn);
+            let is_unsafe = matches!(rmw.phase, Phase::Backoff) && !cx.may_answer(rmw.withdrawn);
             if retry_ms > cx.now.mono_ms || is_unsafe {
-                self.changes.timers.push(op);
+                self.paxos.timers.push(op);
                 continue;
             }
-            change.retry_ms = None;
-            match change.stage {
-                Stage::Alone => cx.look_up(operation.slot, operation.key.clone(), Task::ChangeAlone(op)),
-                Stage::Backoff => self.start_change(op, cx),
-                Stage::Prepare(_) | Stage::Accept(_) => self.round_failed(op, cx),
-                Stage::Hot | Stage::Waits | Stage::Rides => {}
+            rmw.retry_ms = None;
+            match rmw.phase {
+                Phase::WithoutPaxos => {
+                    cx.look_up(operation.slot, operation.key.clone(), Task::RmwWithoutPaxos(op))
+                }
+                Phase::Backoff => self.begin_round(op, cx),
+                Phase::Prepare(_) | Phase::Accept(_) => self.round_failed(op, cx),
+                Phase::Lookup | Phase::Queued | Phase::Batched => {}
             }
         }
     }
 
-    /// The deadline of a change has passed, or it is given up.
-    pub(in crate::coordinator) fn change_timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let (operation, change) = self.look(op);
-        let is_in_doubt = match change.stage {
+    /// The deadline of a request has passed, or it is given up.
+    pub(in crate::coordinator) fn timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let (operation, rmw) = self.get(op);
+        let is_in_doubt = match rmw.phase {
             // The batch may be decided already.
-            Stage::Rides => {
-                let leader = self.changes.keys.get(&operation.key).and_then(|line| line.front());
+            Phase::Batched => {
+                let leader = self.paxos.queues.get(&operation.key).and_then(|queue| queue.front());
                 let leader =
-                    leader.and_then(|leader| self.operations.look(*leader)).map(|leader| &leader.kind);
-                !matches!(leader, Some(OperationKind::Change(it))
-                    if it.riders.as_ref().is_some_and(|riders| riders.contains(&op))
-                        && !matches!(it.stage, Stage::Accept(_))
+                    leader.and_then(|leader| self.operations.get(*leader)).map(|leader| &leader.kind);
+                !matches!(leader, Some(OperationKind::Rmw(it))
+                    if it.followers.as_ref().is_some_and(|followers| followers.contains(&op))
+                        && !matches!(it.phase, Phase::Accept(_))
                         && !it.is_in_doubt(cx))
             }
-            _ => change.is_in_doubt(cx),
+            _ => rmw.is_in_doubt(cx),
         };
         let outcome = match is_in_doubt {
             true => Outcome::Unknown { required: operation.required.min(255) as u8, acked: 0 },
@@ -199,36 +201,36 @@ impl Proposer<'_> {
         self.end_batch(op, outcome, cx);
     }
 
-    /// Ends a change and those that ride with it. The next one of the key begins.
+    /// Ends a request and its followers. The next request of the key begins.
     fn end_batch(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
         let operation = self.operation(op);
-        let (key, riders) = (operation.key.clone(), operation.change().riders.take());
-        for op in core::iter::once(op).chain(riders.into_iter().flatten()) {
-            self.changes.leave_line(&key, op);
-            // A rider may have ended at its own deadline.
+        let (key, followers) = (operation.key.clone(), operation.rmw().followers.take());
+        for op in core::iter::once(op).chain(followers.into_iter().flatten()) {
+            self.paxos.dequeue(&key, op);
+            // A follower may have ended at its own deadline.
             if let Some(operation) = self.operations.remove(op) {
                 operation.origin.reply(outcome.clone(), cx);
             }
         }
-        // As a step: thousands of changes may wait, and each may be rejected at once.
-        cx.leave(Step::NextChange(key));
+        // As a step: thousands of requests may wait, and each may be rejected immediately.
+        cx.leave(Step::NextRmw(key));
     }
 
-    /// A new layout is valid. Votes under the old one do not count (rule R24). A batch that may have taken effect stays here,
-    /// to find out. Any other request is returned, because it may have another proposer now.
+    /// A new layout is valid. Votes under the old one do not count (rule R24). A batch that may have taken effect stays
+    /// here, to find out. Any other request is returned, because it may have another proposer now.
     pub(in crate::coordinator) fn layout_changed(
         &mut self,
         op: OpId,
         cx: &mut Context<'_>,
     ) -> Option<(Origin, Request)> {
         let operation = self.operation(op);
-        let (slot, change) = (operation.slot, operation.change());
-        let is_led = change.riders.is_some();
-        if !is_led && !matches!(change.stage, Stage::Rides) {
+        let (slot, rmw) = (operation.slot, operation.rmw());
+        let is_led = rmw.followers.is_some();
+        if !is_led && !matches!(rmw.phase, Phase::Batched) {
             return Some(self.withdraw(op, cx));
         }
-        change.lines = Lines::default();
-        operation.level = roles::level(change.asked, slot, cx);
+        rmw.lines = Lines::default();
+        operation.level = roles::level(rmw.client_level, slot, cx);
         operation.required = cx.needed(slot, operation.level.need);
         if is_led {
             self.abandon_round(op, cx);
@@ -240,13 +242,13 @@ impl Proposer<'_> {
     /// Takes a request that was never proposed out of its queue, and returns it with the time that is left.
     pub(super) fn withdraw(&mut self, op: OpId, cx: &mut Context<'_>) -> (Origin, Request) {
         let operation = self.operations.remove(op).expect(IN_FLIGHT);
-        let OperationKind::Change(change) = operation.kind else { unreachable!("{IN_FLIGHT}") };
-        self.changes.leave_line(&operation.key, op);
-        cx.leave(Step::NextChange(operation.key.clone()));
+        let OperationKind::Rmw(rmw) = operation.kind else { unreachable!("{IN_FLIGHT}") };
+        self.paxos.dequeue(&operation.key, op);
+        cx.leave(Step::NextRmw(operation.key.clone()));
         let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
         (
             operation.origin,
-            Request { key: operation.key, op: change.wanted.into_op(), level: change.asked, timeout_ms },
+            Request { key: operation.key, op: rmw.request.into_op(), level: rmw.client_level, timeout_ms },
         )
     }
 }

@@ -1,4 +1,4 @@
-//! Chooses the proposer of a change, and the owners that vote on it.
+//! Chooses the proposer of a read-modify-write, and the owners that vote on it.
 //!
 //! Any server may propose. Two proposers of one key are safe, but preempt each other, so all servers try to choose the same.
 //! The first choice is the slot's master in the routing map: cluster clients send their requests there.
@@ -28,14 +28,15 @@ pub(in crate::coordinator) fn needs_proposer(request: &Request, slot: Slot, cx: 
 /// The owners in the order in which they propose.
 pub(super) fn candidates<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<Item = MemberNumber> + 'a {
     let owners = cx.layout.owners(slot);
-    // Each data centre has a map of its own. And two servers may have different maps for a moment, which only votes make safe.
+    // Each data centre has a map of its own. And two servers may have different maps for a moment, which only votes
+    // make safe.
     let follows_map = cx.layout.has_one_dc() && cx.config.rmw == Rmw::Linearizable;
     let map = cx.map.filter(|_| follows_map && !cx.config.bug.is(Bug::MasterDoesNotPropose));
     let master = map.map(|map| map.row(slot).master).filter(|master| owners.contains(master));
     master.into_iter().chain(owners.iter().copied().filter(move |owner| Some(*owner) != master))
 }
 
-/// The owner that carries out a change: the first one that is fit for it and has not refused it.
+/// The owner that carries out a request: the first one that is fit for it and has not refused it.
 pub(in crate::coordinator) fn proposer(
     request: &Request,
     slot: Slot,
@@ -48,7 +49,7 @@ pub(in crate::coordinator) fn proposer(
         true => !cx.withholds(slot) && cx.config.confirmed,
         false => cx.is_right(*owner),
     };
-    // Servers often disagree on who is slow. Without votes that would lose changes, and a plain delete would count twice.
+    // Servers often disagree on who is slow. Without votes that would lose requests, and a plain delete would count twice.
     let lags = |owner: MemberNumber| match (cx.config.rmw, &request.op) {
         (Rmw::Available, _) => false,
         (Rmw::Linearizable, Op::Delete { basis: Basis::Plain }) => cx.liveness.is_stalled(owner, cx.now),
@@ -65,13 +66,13 @@ pub(in crate::coordinator) fn proposer(
         .or_else(|| owners().find(|owner| *owner != me && cx.liveness.is_live(*owner)))
 }
 
-/// Changes need a majority of all owners at least, in each layout that is valid. Stand-ins do not vote.
-pub(super) fn level(asked: Level, slot: Slot, cx: &Context<'_>) -> Level {
+/// Requests need a majority of all owners at least, in each layout that is valid. Stand-ins do not vote.
+pub(super) fn level(client_level: Level, slot: Slot, cx: &Context<'_>) -> Level {
     let next = cx.record.next().map_or(0, |next| next.layout.owners(slot).len());
     let owners = cx.layout.owners(slot).len().max(next);
-    let need = match asked.need {
-        Need::All | Need::EachQuorum => asked.need,
-        Need::Count(count) if 2 * usize::from(count) > owners => asked.need,
+    let need = match client_level.need {
+        Need::All | Need::EachQuorum => client_level.need,
+        Need::Count(count) if 2 * usize::from(count) > owners => client_level.need,
         Need::One | Need::Quorum | Need::LocalQuorum | Need::Count(_) => Need::Quorum,
     };
     Level { need, strict: true }
@@ -100,12 +101,12 @@ fn is_full(member: MemberNumber, cx: &Context<'_>) -> bool {
     if member == cx.config.me { cx.admits() == Err(Refusal::DiskFull) } else { cx.is_full(member) }
 }
 
-/// Whether enough owners have room for a proposal. An owner that proposes must be among them: it cannot withdraw a proposal that
-/// others hold.
-pub(super) fn has_room(slot: Slot, level: Level, usage: SpaceUse, cx: &Context<'_>) -> bool {
+/// Whether enough owners have disk space for a proposal. An owner that proposes must be among them: it cannot withdraw
+/// a proposal that others hold.
+pub(super) fn has_space(slot: Slot, level: Level, usage: SpaceUse, cx: &Context<'_>) -> bool {
     let owners = cx.counted_owners(slot);
-    let with_room = owners.iter().copied().filter(|owner| !cx.lacks_room(*owner, usage));
-    cx.tally(slot, level, with_room) >= cx.needed(slot, level.need)
+    let with_space = owners.iter().copied().filter(|owner| !cx.lacks_space(*owner, usage));
+    cx.tally(slot, level, with_space) >= cx.needed(slot, level.need)
         && !(owners.contains(&cx.config.me) && cx.admits_for(usage) == Err(Refusal::DiskFull))
 }
 

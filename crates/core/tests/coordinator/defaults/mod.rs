@@ -8,7 +8,7 @@ mod plain;
 
 use super::{
     cluster::{Cluster, level},
-    decide::{change, owners, said, settle_without},
+    paxos::{change, owners, said, settle_without},
 };
 use bytes::Bytes;
 use clockwise_core::{

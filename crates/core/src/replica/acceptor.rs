@@ -1,4 +1,4 @@
-//! The votes of an owner on changes of keys (rules R30 to R33).
+//! The Paxos acceptor: an owner's promises and votes on read-modify-writes (rules R30 to R33).
 //!
 //! A proposal that this owner has accepted is not in its record: nobody reads it, and no repair spreads it. It enters the
 //! record when a majority has accepted it. Until then it is stored beside the hints of the slot, because like a hint it is
@@ -40,19 +40,19 @@ struct Accepted {
     accepted_ms: u64,
     /// When it was accepted, or when this server has last had the key decided again.
     since_ms: u64,
-    /// The record knows that it was decided, and lacks only its names of changes.
+    /// The record knows that it was decided, and lacks only its retry tokens.
     known: bool,
     /// The key may have been decided under an earlier layout in a way that only the voters know.
     unsettled: bool,
-    /// It was computed from a proposal that the record does not have, and whose changes may have been answered.
+    /// It was computed from a proposal that the record does not have, and whose requests may have been answered.
     adopts: bool,
     /// For a proposal of this server that no promise has named: what it has replaced. It may be withdrawn.
     replaced: Option<Option<Box<Accepted>>>,
 }
 
-/// The votes of a shard.
+/// The acceptor's state in one shard.
 #[derive(Debug)]
-pub(super) struct Votes {
+pub(super) struct Acceptor {
     promises: Promises,
     accepted: BTreeMap<(Slot, Bytes), Accepted>,
     /// Slots whose stored proposals were not read since the start. `None`: it is not known yet which slots have some.
@@ -63,9 +63,9 @@ pub(super) struct Votes {
     barred: BTreeSet<Slot>,
 }
 
-impl Votes {
-    pub(super) fn new(clock_floor: Hlc) -> Votes {
-        Votes {
+impl Acceptor {
+    pub(super) fn new(clock_floor: Hlc) -> Acceptor {
+        Acceptor {
             promises: Promises::above(clock_floor.0),
             accepted: BTreeMap::new(),
             unread: None,
@@ -82,24 +82,24 @@ impl Votes {
 impl Replica {
     /// Accepted proposals whose decision the records do not know yet.
     pub(crate) fn proposals(&self) -> usize {
-        self.votes.accepted.values().filter(|accepted| !accepted.known).count()
+        self.acceptor.accepted.values().filter(|accepted| !accepted.known).count()
     }
 }
 
 impl Context<'_> {
-    /// Whether this server may vote on changes of keys in a slot.
+    /// Whether this server may vote on keys in a slot.
     fn may_vote(&self, slot: Slot) -> bool {
-        let votes = &self.replica.votes;
+        let acceptor = &self.replica.acceptor;
         self.config.confirmed
             && self.counted_owners(slot).contains(&self.config.me)
             && !self.withholds(slot)
-            && votes.unread.as_ref().is_some_and(|unread| !unread.contains(&slot))
-            && !votes.barred.contains(&slot)
+            && acceptor.unread.as_ref().is_some_and(|unread| !unread.contains(&slot))
+            && !acceptor.barred.contains(&slot)
     }
 
     /// Whether no higher promise was given here since this server got the one for the proposal with this number.
     pub(crate) fn holds_promise(&self, key: &Bytes, number: u64) -> bool {
-        let (promised, to) = self.replica.votes.promises.of(key);
+        let (promised, to) = self.replica.acceptor.promises.of(key);
         to == Some(self.config.me) && promised / UNDER_ONE_PROMISE == number / UNDER_ONE_PROMISE
     }
 
@@ -111,7 +111,7 @@ impl Context<'_> {
         }
         // Rule R5: raise the slot lines first, then read.
         self.raise_lines(slot, lines);
-        let (promises, most) = (&mut self.replica.votes.promises, self.config.capacity.promises);
+        let (promises, most) = (&mut self.replica.acceptor.promises, self.config.capacity.promises);
         if self.config.bug.is(Bug::AllPromisesForgotten) && promises.is_full(most) {
             promises.forget_older();
             promises.forget_older();
@@ -125,7 +125,7 @@ impl Context<'_> {
 
     /// The record for a promise was read.
     pub(crate) fn promised(&mut self, asker: Asker, slot: Slot, key: &Bytes, number: u64, current: Current) {
-        let (highest, _) = self.replica.votes.promises.of(key);
+        let (highest, _) = self.replica.acceptor.promises.of(key);
         let decided = current.record.seen.top(Actor::decider(self.layout.epoch()));
         if highest > number || decided >= number {
             return self.vote((asker, slot, number), Lsn(0), Vote::Behind { number: highest.max(decided) });
@@ -134,7 +134,7 @@ impl Context<'_> {
             // The record may have learned the decision while the stored proposal was not read yet.
             self.settle_vote(slot, key, &current.record);
         }
-        let accepted = self.replica.votes.accepted.get_mut(&(slot, key.clone()));
+        let accepted = self.replica.acceptor.accepted.get_mut(&(slot, key.clone()));
         let lsn = accepted.as_ref().map_or(current.lsn, |accepted| accepted.lsn.max(current.lsn));
         let accepted = accepted.map(|accepted| {
             accepted.replaced = None;
@@ -167,8 +167,8 @@ impl Context<'_> {
     fn judge(&mut self, from: MemberNumber, slot: Slot, proposal: Proposal, current: Current) -> (Lsn, Vote) {
         let write = &proposal.write;
         let (at, number) = ((slot, write.key.clone()), write.dot.counter);
-        let (promised, _) = self.replica.votes.promises.of(&write.key);
-        let before = self.replica.votes.accepted.get(&at).map(|it| (it.write.dot, it.lsn));
+        let (promised, _) = self.replica.acceptor.promises.of(&write.key);
+        let before = self.replica.acceptor.accepted.get(&at).map(|it| (it.write.dot, it.lsn));
         let known = before.map_or(0, |(dot, _)| if dot.actor == write.dot.actor { dot.counter } else { 0 });
         let decided = current.record.seen.top(write.dot.actor);
         if let Some((_, lsn)) = before.filter(|(dot, _)| *dot == write.dot) {
@@ -190,7 +190,7 @@ impl Context<'_> {
             return (Lsn(0), Vote::Uncovered(record));
         }
         // The operations of this server limit its own proposals. One that repeats a value may empty the table of another
-        // owner, so there is more room for it.
+        // owner, so there is more capacity for it.
         let capacity = self.config.capacity;
         let most = capacity.proposals
             + if proposal.repeats { capacity.proposals + 4 * capacity.operations } else { 0 };
@@ -199,18 +199,18 @@ impl Context<'_> {
             SpaceUse::Data if proposal.repeats => SpaceUse::CatchUp,
             usage => usage,
         };
-        let has_room = match is_own {
+        let has_space = match is_own {
             true => self.admits_for(usage).is_ok(),
             false => {
-                (before.is_some() || self.replica.votes.accepted.len() < most) && self.admits_begun(usage)
+                (before.is_some() || self.replica.acceptor.accepted.len() < most) && self.admits_begun(usage)
             }
         };
-        if !has_room {
+        if !has_space {
             return (Lsn(0), Vote::Refused);
         }
         let lsn = self.store_proposal(slot, &write.key, Some(write), i8::from(before.is_none()));
         let replaced =
-            self.replica.votes.accepted.remove(&at).map(|it| Box::new(Accepted { replaced: None, ..it }));
+            self.replica.acceptor.accepted.remove(&at).map(|it| Box::new(Accepted { replaced: None, ..it }));
         self.observe(&write.key, write.cmark.filter(|_| !is_own), &write.ctx, Fate::Proposed);
         let (unsettled, now_ms) = (replaced.as_ref().is_some_and(|it| it.unsettled), self.now.mono_ms);
         let adopts = write.ctx.last_decided() > current.record.last_decided();
@@ -225,7 +225,7 @@ impl Context<'_> {
             adopts,
             replaced,
         };
-        self.replica.votes.accepted.insert(at, accepted);
+        self.replica.acceptor.accepted.insert(at, accepted);
         (lsn, Vote::Accepted)
     }
 
@@ -252,32 +252,33 @@ impl Context<'_> {
             || is_overwritten()
     }
 
-    /// Takes back a proposal of this server that no other owner has got or accepted. Returns the log position from which on it
-    /// is gone. `None`: another proposer may know it.
+    /// Takes back a proposal of this server that no other owner has got or accepted. Returns the log position from
+    /// which on it is gone. `None`: another proposer may know it.
     pub(crate) fn withdraw_proposal(&mut self, slot: Slot, write: &Write) -> Option<Lsn> {
         let at = (slot, write.key.clone());
-        let held = self.replica.votes.accepted.get_mut(&at).filter(|held| held.write.dot == write.dot)?;
-        let Some(replaced) = held.replaced.take()? else {
-            self.replica.votes.accepted.remove(&at);
+        let accepted =
+            self.replica.acceptor.accepted.get_mut(&at).filter(|accepted| accepted.write.dot == write.dot)?;
+        let Some(replaced) = accepted.replaced.take()? else {
+            self.replica.acceptor.accepted.remove(&at);
             return Some(self.store_proposal(slot, &write.key, None, -1));
         };
-        let unsettled = held.unsettled;
+        let unsettled = accepted.unsettled;
         let lsn = self.store_proposal(slot, &write.key, Some(&replaced.write), 0);
-        self.replica.votes.accepted.insert(at, Accepted { lsn, unsettled, ..*replaced });
+        self.replica.acceptor.accepted.insert(at, Accepted { lsn, unsettled, ..*replaced });
         Some(lsn)
     }
 
     /// The accepted proposal for a key, if the record does not know its fate.
     pub(crate) fn open_proposal(&self, key: &Bytes) -> Option<&Write> {
-        let accepted = Some(&self.replica.votes.accepted).filter(|accepted| !accepted.is_empty())?;
+        let accepted = Some(&self.replica.acceptor.accepted).filter(|accepted| !accepted.is_empty())?;
         accepted.get(&(Slot::of(key), key.clone())).filter(|it| !it.known).map(|it| &*it.write)
     }
 
     /// Whether a proposal for a key may be stored here.
     pub(crate) fn may_hold_proposal(&self, slot: Slot, key: &Bytes) -> bool {
-        let votes = &self.replica.votes;
-        votes.unread.as_ref().is_none_or(|unread| unread.contains(&slot))
-            || votes.accepted.contains_key(&(slot, key.clone()))
+        let acceptor = &self.replica.acceptor;
+        acceptor.unread.as_ref().is_none_or(|unread| unread.contains(&slot))
+            || acceptor.accepted.contains_key(&(slot, key.clone()))
     }
 
     /// Gives a vote to the server that has asked for it, once answers may rely on `lsn`.
@@ -316,51 +317,51 @@ impl Context<'_> {
     }
 
     /// A record has changed. An accepted proposal ends when the record knows it or a later decision. A record that has only
-    /// learned from another write that it was replaced lacks its names of changes.
+    /// learned from another write that it was replaced lacks its retry tokens.
     pub(super) fn settle_vote(&mut self, slot: Slot, key: &[u8], record: &Record) {
         let at = (slot, Bytes::copy_from_slice(key));
-        let Some(accepted) = self.replica.votes.accepted.get_mut(&at) else { return };
+        let Some(accepted) = self.replica.acceptor.accepted.get_mut(&at) else { return };
         let epoch = Actor::decider(self.layout.epoch());
         accepted.unsettled &= record.seen.top(epoch) == 0;
         let (dot, last) = (accepted.write.dot, record.last_decided());
-        let has_names = !record.lacks_retries(&accepted.write);
+        let has_tokens = !record.lacks_retries(&accepted.write);
         // Of two layouts the later one has the later decisions.
         let later = last > Some(dot);
         accepted.known = last >= Some(dot);
         if !accepted.known {
             return;
         }
-        if later || has_names {
-            self.replica.votes.accepted.remove(&at);
+        if later || has_tokens {
+            self.replica.acceptor.accepted.remove(&at);
             self.store_proposal(slot, key, None, -1);
         }
         self.decision_known(&at);
     }
 
-    /// Whether a change of this key may have been answered although this server's record does not have it (rule R36). A
-    /// proposer answers none of its own changes before its record has it. Where a read need not be strict, that counts only until a
-    /// majority would have decided the key again.
+    /// Whether a read-modify-write of this key may have been answered although this server's record does not have it
+    /// (rule R36). A proposer answers none of its own requests before its record has it. Where a read need not be
+    /// strict, that counts only until a majority would have decided the key again.
     #[inline]
     pub(super) fn may_be_decided(&self, slot: Slot, key: &[u8], strict: bool) -> bool {
-        let votes = &self.replica.votes;
+        let acceptor = &self.replica.acceptor;
         let recent = |since_ms: u64| strict || self.now.mono_ms < since_ms + SETTLE_MS;
-        let Some(unread) = &votes.unread else { return self.live(slot.hints()) > 0 };
-        if unread.is_empty() && votes.accepted.is_empty() {
+        let Some(unread) = &acceptor.unread else { return self.live(slot.hints()) > 0 };
+        if unread.is_empty() && acceptor.accepted.is_empty() {
             return false;
         }
         // Few slots have proposals, so the key is rarely copied.
-        let first = votes.accepted.range((slot, Bytes::new())..).next();
+        let first = acceptor.accepted.range((slot, Bytes::new())..).next();
         let key = &if first.is_some_and(|((of, _), _)| *of == slot) {
             Bytes::copy_from_slice(key)
         } else {
             Bytes::new()
         };
-        let accepted = votes.accepted.get(&(slot, key.clone()));
+        let accepted = acceptor.accepted.get(&(slot, key.clone()));
         let is_open = accepted.is_some_and(|it| {
             let is_unanswered = !it.adopts && self.holds_promise(key, it.write.dot.counter);
             !it.known && recent(it.accepted_ms) && !is_unanswered
         });
-        is_open || unread.contains(&slot) && recent(votes.began_ms)
+        is_open || unread.contains(&slot) && recent(acceptor.began_ms)
     }
 
     /// The time that a plain write must exceed, if it loses to a proposal that this server has accepted.
@@ -368,31 +369,31 @@ impl Context<'_> {
         if self.has_no_votes() {
             return None;
         }
-        let accepted = self.replica.votes.accepted.get(&(slot, write.key.clone()))?;
+        let accepted = self.replica.acceptor.accepted.get(&(slot, write.key.clone()))?;
         let rank = accepted.write.rank();
         (rank > write.rank()).then_some(rank.0)
     }
 
     /// Whether no accepted proposal has to be looked for.
     pub(crate) fn has_no_votes(&self) -> bool {
-        self.replica.votes.accepted.is_empty()
+        self.replica.acceptor.accepted.is_empty()
     }
 
     /// The time of the oldest accepted proposal in a slot. A GC round must not close that time.
     pub(crate) fn oldest_proposal(&self, slot: Slot) -> Option<Hlc> {
-        self.replica.votes.of_slot(slot).map(|(_, accepted)| accepted.write.time).min()
+        self.replica.acceptor.of_slot(slot).map(|(_, accepted)| accepted.write.time).min()
     }
 
     /// Whether a key of the slot may have been decided under an earlier layout without being in this server's record.
     /// Until that is settled, no new owner can rely on what this server has.
     pub(crate) fn has_unsettled(&self, slot: Slot) -> bool {
-        !self.has_no_votes() && self.replica.votes.of_slot(slot).any(|(_, accepted)| accepted.unsettled)
+        !self.has_no_votes() && self.replica.acceptor.of_slot(slot).any(|(_, accepted)| accepted.unsettled)
     }
 
     /// These slots may have stored proposals from before the start.
     pub(crate) fn begin_votes(&mut self, slots: &BTreeSet<Slot>) {
-        self.replica.votes.unread = Some(slots.clone());
-        self.replica.votes.began_ms = self.now.mono_ms;
+        self.replica.acceptor.unread = Some(slots.clone());
+        self.replica.acceptor.began_ms = self.now.mono_ms;
     }
 
     /// A page of a slot for hints was read after the start.
@@ -401,7 +402,7 @@ impl Context<'_> {
         for (_, record) in page.records.iter().filter(|(_, record)| record.first() == Some(&FORMAT)) {
             let mut reader = crate::varint::Reader::new(record.slice(1..));
             let Ok(write) = Write::decode(&mut reader).map(Arc::new) else {
-                self.replica.votes.barred.insert(slot);
+                self.replica.acceptor.barred.insert(slot);
                 continue;
             };
             let at = (slot, write.key.clone());
@@ -417,29 +418,29 @@ impl Context<'_> {
                 adopts: true,
                 replaced: None,
             };
-            self.replica.votes.accepted.entry(at).or_insert(accepted);
+            self.replica.acceptor.accepted.entry(at).or_insert(accepted);
         }
         if page.result.is_err() {
-            self.replica.votes.barred.insert(slot);
+            self.replica.acceptor.barred.insert(slot);
         }
     }
 
     /// All stored proposals of a slot were read.
     pub(crate) fn votes_read(&mut self, slot: Slot) {
-        if let Some(unread) = &mut self.replica.votes.unread {
+        if let Some(unread) = &mut self.replica.acceptor.unread {
             unread.remove(&slot);
         }
     }
 
     /// A new layout is valid. What this server has accepted in slots that it has lost goes with them.
     pub(crate) fn follow_votes(&mut self) {
-        self.replica.votes.barred.clear();
-        let lost = self.replica.votes.accepted.keys().filter(|(slot, _)| !self.holds(*slot));
+        self.replica.acceptor.barred.clear();
+        let lost = self.replica.acceptor.accepted.keys().filter(|(slot, _)| !self.holds(*slot));
         for (slot, key) in lost.cloned().collect::<Vec<_>>() {
             self.store_proposal(slot, &key, None, -1);
-            self.replica.votes.accepted.remove(&(slot, key));
+            self.replica.acceptor.accepted.remove(&(slot, key));
         }
-        self.replica.votes.accepted.values_mut().for_each(|accepted| accepted.unsettled = true);
+        self.replica.acceptor.accepted.values_mut().for_each(|accepted| accepted.unsettled = true);
     }
 
     /// Time passed: has proposals decided whose proposer seems to be gone.
@@ -449,7 +450,7 @@ impl Context<'_> {
         }
         let now_ms = self.now.mono_ms;
         let mut due = Vec::new();
-        for (at, accepted) in &mut self.replica.votes.accepted {
+        for (at, accepted) in &mut self.replica.acceptor.accepted {
             // The owners try one after another, so that they do not compete.
             let owners = self.layout.owners(at.0);
             let turn = owners.iter().position(|owner| *owner == self.config.me).unwrap_or(owners.len());
@@ -459,6 +460,6 @@ impl Context<'_> {
                 due.push(at.clone());
             }
         }
-        due.into_iter().for_each(|(slot, key)| self.leave(Step::Settle(slot, key)));
+        due.into_iter().for_each(|(slot, key)| self.leave(Step::Recover(slot, key)));
     }
 }

@@ -102,7 +102,7 @@ fn a_process_that_is_not_confirmed_forwards_writes_to_another_owner() {
 fn a_forwarded_write_waits_for_owners_before_the_first_tick() {
     let mut cluster = Cluster::new(4, 3, Bug::None);
     cluster.pass(10_000);
-    let owners = super::decide::owners(&cluster, "k");
+    let owners = super::paxos::owners(&cluster, "k");
     let stand_in = (1..=4).find(|number| !owners.contains(number)).unwrap();
     owners.iter().for_each(|owner| cluster.stop(*owner));
     let start = |cluster: &mut Cluster, number: u32, peer: u32| {
@@ -125,13 +125,13 @@ fn a_new_process_proposes_when_it_has_met_all_owners_or_has_waited_for_them() {
     for third_comes in [true, false] {
         let mut cluster = first_of_three();
         comes(&mut cluster, 2);
-        let ticket = cluster.begin(1, "k", super::decide::change("+1"), Level::DEFAULT);
+        let ticket = cluster.begin(1, "k", super::paxos::change("+1"), Level::DEFAULT);
         cluster.pass(100);
         assert!(cluster.replies.is_empty(), "{:?}", cluster.replies);
         if third_comes {
             comes(&mut cluster, 3);
         }
         cluster.pass(if third_comes { 50 } else { STARTING_PROPOSER_MS });
-        assert_eq!(super::decide::said(&cluster, ticket), "1");
+        assert_eq!(super::paxos::said(&cluster, ticket), "1");
     }
 }
