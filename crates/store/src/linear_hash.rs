@@ -11,7 +11,7 @@ const MEAN: usize = 832;
 /// With fewer entries than this in each part on average, parts are joined again.
 const FEW: usize = MEAN / 4;
 
-/// The hash table.
+/// A hash table with incremental resizing.
 pub(crate) struct LinearHashTable<T> {
     /// At least one part. Those from the middle of the next power of two on have the entries whose next hash bit is
     /// set.

@@ -20,15 +20,15 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-mod apart;
 pub(crate) mod batch;
 mod erase;
+mod prepare;
 pub(crate) mod recover;
 mod scan;
 mod segment;
 
-pub use apart::Preparing;
 pub use batch::LogBatch;
+pub use prepare::Preparing;
 
 /// Tells the log that the tables of a cell durably contain its changes up to a position.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,7 +65,7 @@ pub struct Log {
     next: Arc<Mutex<NextSegment>>,
     /// Whether the last sync had so much to write that preparing the next segment is not worth it.
     in_bulk: bool,
-    /// Whether writes wait for syncs. Otherwise it is not worth it either.
+    /// Whether writes wait for syncs. If not, preparing the next segment is not worth it.
     syncs_are_awaited: bool,
     /// Segments before the current one, oldest first.
     old: VecDeque<Kept>,
@@ -113,7 +113,7 @@ pub struct Syncing {
     written: Vec<Lsn>,
 }
 
-/// How far one shard's changes have come.
+/// The last positions of one shard that are appended, written and synced.
 #[derive(Clone, Copy, Default)]
 struct Positions {
     appended: Lsn,
@@ -225,8 +225,8 @@ impl Log {
         self.stats.batches += 1;
     }
 
-    /// Writes what was appended to the file. Nothing is synced, except a segment that is full. After an error the log
-    /// stays failed, unless the error says that it waits.
+    /// Writes what was appended to the file. Nothing is synced, except a segment that is full. An
+    /// error is permanent unless [`LogError::waits`] is set.
     pub fn write(&mut self) -> Result<(), LogError> {
         self.unless_failed(|log| {
             loop {
@@ -268,8 +268,8 @@ impl Log {
         written
     }
 
-    /// Writes a batch without a sync, if that takes only a write to the current segment. For callers that answer as
-    /// soon as the operating system has the batch.
+    /// The fast path of periodic durability: writes a batch without a sync, if that takes only one
+    /// write to the current segment.
     pub fn write_at_once(&mut self, batch: LogBatch) -> AtOnce {
         let waiting = !self.pending.is_empty() || !self.frames.is_empty();
         if waiting || self.failed.is_some() || !self.has_room(&batch) {
@@ -285,8 +285,7 @@ impl Log {
         }
     }
 
-    /// Writes and syncs what was appended. After an error nothing more is synced, unless the error says that the log
-    /// waits.
+    /// Writes and syncs what was appended. An error is permanent unless [`LogError::waits`] is set.
     pub fn sync(&mut self) -> Result<(), LogError> {
         let syncing = self.begin_sync()?;
         self.prepare()?;
@@ -338,9 +337,9 @@ impl Log {
         })
     }
 
-    /// Writes a note that the last batch was synced, unless something follows that batch already: every batch says this
-    /// of the batches before it. If nothing says that a batch was synced, damage to it looks like a torn tail. The note
-    /// itself needs no sync.
+    /// Writes a marker that the last batch was synced, unless a later frame already records that.
+    /// Without such a marker, damage to the batch would look like a torn tail. The marker itself
+    /// needs no sync.
     pub fn note_sync(&mut self) -> Result<(), LogError> {
         self.unless_failed(|log| {
             let is_new = log.current.end > segment::HEADER_BYTES && log.current.synced == log.current.end;
@@ -435,7 +434,8 @@ impl Log {
             .map_err(LogError::unless_it_waits("making the file of a segment"))?;
         let Some(mut blank) = next.blank.take() else { return Ok(()) };
         if let Err(error) = self.begin_segment(&mut blank, frame_bytes) {
-            // The prepared part is used when there is room. Removing the files that wait to be reused makes some.
+            // Keeps the prepared part for the next attempt, and frees space by removing the files
+            // that wait for reuse.
             next.blank = Some(blank);
             self.remove_spares(0);
             return Err(error);

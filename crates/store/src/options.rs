@@ -35,10 +35,11 @@ pub type RecordTime = fn(Slot, &[u8]) -> Option<u64>;
 /// Syncs a file.
 pub type SyncPart = fn(&dyn DiskFile) -> io::Result<()>;
 
-/// The log may grow to this many times the size of the memtables, ...
+/// The log may grow to this many times the size of the memtables.
 const LOG_PER_MEMTABLES: u64 = 2;
-/// ... but at least and at most to these sizes. With a long log, cells with few changes are flushed less often. A short
-/// one frees its files early, and overwriting blocks that exist costs a disk far less than writing new ones.
+/// The bounds of that size. With a long log, cells with few changes are flushed less often. A short
+/// log frees its files early, and overwriting existing blocks costs a disk far less than writing
+/// new ones.
 const LOG_BYTES: (u64, u64) = (128 << 20, 512 << 20);
 
 /// Settings of the engine. Sizes are for the whole server.
@@ -68,9 +69,9 @@ pub struct Options {
     pub flat_index_bytes: usize,
     /// Bits for each key in new Bloom filters.
     pub bloom_bits_per_key: u32,
-    /// Writes are refused when less than this many bytes of the disk are free ...
+    /// Writes are refused when less than this many bytes of the disk are free.
     pub reserve_bytes: u64,
-    /// ... or less than this share of the disk, in percent.
+    /// Writes are also refused when less than this share of the disk is free, in percent.
     pub reserve_percent: u64,
     /// `reserve_bytes` counts for at most this share of the disk, in percent, so that small disks can be used too.
     pub reserve_bytes_percent: u64,

@@ -11,7 +11,7 @@ use clockwise_core::limits::{CELLS, STORED_SLOTS};
 /// From this many fences on, the list has places by slot. Fewer fences are found about as fast by binary search alone.
 const BY_SLOT_FENCES: usize = 256;
 
-/// The list.
+/// The fences of one index, with their search keys.
 #[derive(Default)]
 pub(super) struct Fences {
     /// The prefix that all keys share behind the slot, judged by the fences.

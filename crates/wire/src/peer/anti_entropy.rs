@@ -1,4 +1,4 @@
-//! The steps of an anti-entropy exchange. The first field of each step is the session of the server that asks.
+//! The messages of an anti-entropy exchange. The first field of each is the requester's session.
 
 use super::{
     field::{Field, Variants, fields, variants},

@@ -26,7 +26,7 @@ const OVERWRITE: u8 = 2;
 const READ: u8 = 3;
 const SAME: u8 = 4;
 
-/// Appends integers with all their bytes. One check for room is enough for all of them.
+/// Appends fixed-size integers, with one check of the buffer's capacity for all of them.
 macro_rules! put {
     ($out:expr, $($number:expr),*) => {{
         let (mut bytes, mut end) = ([0; 32], 0);
@@ -124,7 +124,7 @@ impl Batch {
     }
 }
 
-/// Removes an integer with all its bytes from the front, or returns `None` from the function.
+/// Removes a fixed-size integer from the front, or returns `None` from the function.
 macro_rules! take {
     ($rest:expr, $type:ty) => {
         <$type>::from_le_bytes(*$rest.split_off(..size_of::<$type>())?.first_chunk()?)

@@ -17,7 +17,7 @@ use clockwise_core::{
 };
 use core::{marker::PhantomData, ops::Deref};
 
-/// An integer with all its bytes, in little-endian order. Integers without this wrapper are varints.
+/// A fixed-size integer in little-endian order. Integers without this wrapper are varints.
 pub(super) struct Fixed<T>(PhantomData<T>);
 
 /// A byte string: its length, at most `LIMIT`, then the bytes.

@@ -1,6 +1,5 @@
-//! What other threads than the log thread may do: shards add frames behind the last one of the current segment, and a
-//! thread prepares the next segment without locking the log. All other changes of the log, and errors, are left to the
-//! log thread.
+//! Prepares the next segment on another thread, without locking the log. All other changes of the
+//! log, and errors, are left to the log thread.
 
 use super::{Log, NextSegment};
 use crate::{
@@ -34,7 +33,7 @@ impl Preparing {
     pub fn run(&self) -> io::Result<()> {
         let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(blank) = &mut next.blank else {
-            // That is enough for one step. While much is written, no more is done.
+            // Creating the file is a whole step. Under bulk writes the preparation ends here.
             return next.make(&*self.disk, self.length);
         };
         let before = blank.ready;
