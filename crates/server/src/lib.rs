@@ -3,24 +3,26 @@
 //! This is the only crate that uses tokio, the network and the machine's clock. It takes no decision that belongs to
 //! `core`.
 //!
+//! A module imports only modules of earlier rows.
+//!
 //! | module | owns |
 //! |---|---|
-//! | [`server`] | a server's threads and what they share, from start to stop |
-//! | `shard` | one thread that owns cells, client connections and links |
-//! | `log` | the thread of the commit log, and the threads that run the engine's jobs |
-//! | `redis` | the Redis listener: client connections |
-//! | `peer` | links between servers |
-//! | [`http`] | the HTTP listener: keys, health and metrics |
-//! | `shown` | what clients see of a version, in both protocols |
-//! | [`folder`] | the data folder: its lock, the identity and the layout, durable before they are used |
+//! | `limits` | the limits of the data path |
+//! | [`stderr`], [`signals`], [`arenas`], `process`, `sched_policy`, `sockets` | the process and its threads, as the system sees them |
+//! | `version_view` | what clients see of a version, in both protocols |
 //! | [`settings`] | flags, environment, file and defaults, made into one checked value |
-//! | `autoscale` | adds and removes servers as the load demands |
-//! | [`signals`] | how the process reacts to signals |
 //! | [`logging`] | structured logs |
-//! | `stderr` | writes to standard error without holding up other threads |
-//! | `policy` | whether busy threads preempt others |
-//! | `arenas` | how many heaps the allocator keeps |
-//! | `limits` | every limit of the data path |
+//! | [`folder`] | the data folder: its lock, the identity and the layout, durable before they are used |
+//! | `shared` | what all threads share: mailboxes, queues, metrics, the published layout |
+//! | `status` | health checks and status reports, read from `shared` |
+//! | `disk` | the threads of the commit log and of the engine's jobs |
+//! | `control` | the thread that writes the folder's records: layouts, incarnations, clock reservations |
+//! | `transport` | buffers and sockets |
+//! | `driver` | `core` and the storage engine of one shard, and admission of requests |
+//! | `peer`, `redis`, [`http`] | links between servers, and the two client protocols |
+//! | `shard` | one thread that owns cells, client connections and links |
+//! | [`server`] | start and stop of all threads, and the handle on a running server |
+//! | [`autoscale`] | adds and removes servers as the load demands |
 #![forbid(unsafe_code)]
 
 pub mod arenas;

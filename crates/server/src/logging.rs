@@ -27,7 +27,7 @@ pub fn start(log: &LogSettings) -> Result<(), SettingsError> {
         .map_err(|error| SettingsError(format!("--log-level `{}`: {error}", log.filter)))?;
     let builder = fmt()
         .with_max_level(LevelFilter::TRACE)
-        .with_writer(|| stderr::Lines)
+        .with_writer(|| stderr::LogWriter)
         .log_internal_errors(false)
         .with_target(true);
     let started = match log.format {

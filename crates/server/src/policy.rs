@@ -16,7 +16,7 @@ use clockwise_kernel::Policy;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
-/// See the module.
+/// The scheduling policy of one thread, and the measurements that choose it.
 #[derive(Debug)]
 pub(crate) struct ThreadPolicy {
     /// `None`: the policy is left as it is.
@@ -74,8 +74,8 @@ impl ThreadPolicy {
 
     /// Changes the policy if that is due. To be called after every wake-up.
     pub(crate) fn adapt(&mut self, now_ms: u64) {
-        if let Some(wanted) = self.look(now_ms, used_us) {
-            self.present = (Policy::of_thread() == self.present && wanted.apply().is_ok()).then_some(wanted);
+        if let Some(next) = self.next_policy(now_ms, used_us) {
+            self.present = (Policy::of_thread() == self.present && next.apply().is_ok()).then_some(next);
         }
     }
 
@@ -87,7 +87,7 @@ impl ThreadPolicy {
     }
 
     /// The policy to change to.
-    fn look(&mut self, now_ms: u64, used_us: impl FnOnce() -> u64) -> Option<Policy> {
+    fn next_policy(&mut self, now_ms: u64, used_us: impl FnOnce() -> u64) -> Option<Policy> {
         let passed_ms = now_ms.saturating_sub(self.looked_ms);
         let present = self.present.filter(|_| passed_ms >= POLICY_LOOK_MS)?;
         let has_requests = self.requests > 0;
@@ -111,7 +111,7 @@ impl ThreadPolicy {
         let tries = matches!(self.single_looks, 1 | 4)
             || self.single_looks % POLICY_TRY_LOOKS == POLICY_TRY_LOOKS / 2;
         let batches = (are_batched || tries) && runs_often && now_ms >= self.normal_until_ms;
-        Some(if batches { Policy::Batch } else { Policy::Normal }).filter(|wanted| *wanted != present)
+        Some(if batches { Policy::Batch } else { Policy::Normal }).filter(|next| *next != present)
     }
 }
 
@@ -137,7 +137,7 @@ mod tests {
             (0..sockets.div_ceil(64))
                 .for_each(|_| policy.note_batch(sockets.min(64), began_ms + passed_us / 1_000));
             used_us += 5 * sockets as u64;
-            policy.present = policy.look(began_ms + passed_us / 1_000, || used_us).or(policy.present);
+            policy.present = policy.next_policy(began_ms + passed_us / 1_000, || used_us).or(policy.present);
         }
         batch_us / 60_000
     }
@@ -149,7 +149,7 @@ mod tests {
             share(policy, |batches| if batches { (4_000, waited) } else { (200, 4) });
             let began_ms = policy.looked_ms;
             for now_ms in began_ms..began_ms + 3 * POLICY_LOOK_MS {
-                policy.look(now_ms, || 0);
+                policy.next_policy(now_ms, || 0);
                 policy.sleep_for();
                 policy.note_batch(slept, now_ms);
             }

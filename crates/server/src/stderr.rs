@@ -86,9 +86,9 @@ pub fn flush() {
 }
 
 /// Takes whole lines and never fails.
-pub(crate) struct Lines;
+pub(crate) struct LogWriter;
 
-impl Write for Lines {
+impl Write for LogWriter {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         queue().push(text.to_vec());
         Ok(text.len())
@@ -114,51 +114,51 @@ impl Queue {
 struct Writer<W> {
     out: W,
     /// How many dropped lines were reported.
-    told: u64,
-    told_at: Option<Instant>,
+    reported: u64,
+    reported_at: Option<Instant>,
     /// A write ended within a line.
     in_line: bool,
 }
 
 impl<W: Write> Writer<W> {
     fn new(out: W) -> Writer<W> {
-        Writer { out, told: 0, told_at: None, in_line: false }
+        Writer { out, reported: 0, reported_at: None, in_line: false }
     }
 
     fn run(&mut self, items: &Receiver<StderrItem>, counts: &Counts) {
         loop {
-            let untold = counts.dropped.load(Relaxed) > self.told;
-            let wait = if untold { Duration::from_millis(RETRY_MS) } else { Duration::MAX };
+            let unreported = counts.dropped.load(Relaxed) > self.reported;
+            let wait = if unreported { Duration::from_millis(RETRY_MS) } else { Duration::MAX };
             match items.recv_timeout(wait) {
                 Ok(StderrItem::Text(text)) => {
-                    self.tell(counts);
+                    self.report_dropped(counts);
                     if self.write(&text).is_err() {
                         counts.dropped.fetch_add(1, Relaxed);
                     }
                     counts.waiting_bytes.fetch_sub(text.len() + LINE_BYTES, Relaxed);
                 }
                 Ok(StderrItem::Mark(written)) => {
-                    self.tell(counts);
+                    self.report_dropped(counts);
                     // The waiting thread may have given up.
                     let _ = written.try_send(());
                 }
-                Err(RecvTimeoutError::Timeout) => self.tell(counts),
+                Err(RecvTimeoutError::Timeout) => self.report_dropped(counts),
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }
     }
 
     /// Writes how many lines were dropped since the last report.
-    fn tell(&mut self, counts: &Counts) {
+    fn report_dropped(&mut self, counts: &Counts) {
         let dropped = counts.dropped.load(Relaxed);
         let every = Duration::from_millis(NOTICE_EVERY_MS);
-        if dropped == self.told || self.told_at.is_some_and(|at| at.elapsed() < every) {
+        if dropped == self.reported || self.reported_at.is_some_and(|at| at.elapsed() < every) {
             return;
         }
         let notice = *NOTICE.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.write(notice(dropped - self.told).as_bytes()).is_ok() {
-            self.told = dropped;
-            self.told_at = Some(Instant::now());
+        if self.write(notice(dropped - self.reported).as_bytes()).is_ok() {
+            self.reported = dropped;
+            self.reported_at = Some(Instant::now());
         }
     }
 

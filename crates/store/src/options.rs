@@ -157,7 +157,7 @@ impl Options {
     }
 
     /// How many bytes of the disk must stay free. With less it accepts no writes.
-    pub(crate) fn reserve(&self, space: Space) -> u64 {
+    pub fn reserve(&self, space: Space) -> u64 {
         let share = |percent| (space.total_bytes / 100).saturating_mul(percent);
         let bytes = match self.reserve_bytes_percent {
             100.. => self.reserve_bytes,

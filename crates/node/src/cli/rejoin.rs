@@ -58,7 +58,7 @@ impl Rejoin {
         }
         folder::may_rejoin(&self.data).map_err(explained)?;
         let record = lost.renew()?;
-        let addresses = KnownAddresses { said: lost.addresses, told: Vec::new() };
+        let addresses = KnownAddresses { announced: lost.addresses, given: Vec::new() };
         folder::rejoin(&self.data, &record, number, starts, &addresses).map_err(explained)?;
         let filled = Slot::all().filter(|slot| record.holders(*slot).contains(&number)).count() - sole_slots;
         out::done(format!(

@@ -47,7 +47,7 @@ impl Backups {
     }
 
     /// Time passed: frees the space of a backup whose reader has died.
-    pub(super) fn tend(&mut self, shared: &Shared, folder: &Folder) {
+    pub(super) fn poll(&mut self, shared: &Shared, folder: &Folder) {
         if matches!(self, Backups::Kept)
             && kept::is_claimed(&shared.settings.data_dir)
             && self.remove(shared, folder).is_ok()
@@ -66,33 +66,33 @@ impl Backups {
     }
 
     /// A client asks for a backup, or has copied it and releases it.
-    pub(crate) fn asked(&mut self, shared: &Arc<Shared>, folder: &Folder, release: bool, to: ReplyTo) {
+    pub(crate) fn on_request(&mut self, shared: &Arc<Shared>, folder: &Folder, release: bool, to: ReplyTo) {
         if let Err(error) = self.remove(shared, folder) {
             let why = match error.kind() {
                 io::ErrorKind::ResourceBusy => BACKUP_UNDER_WAY.to_owned(),
                 _ => format!("the folder `{BACKUP}` in the data folder cannot be removed: {error}"),
             };
-            return to.say(shared, Err(why));
+            return to.send(shared, Err(why));
         }
         if release {
-            return to.say(shared, Ok("{}".to_owned()));
+            return to.send(shared, Ok("{}".to_owned()));
         }
         if folder.record.is_none() {
-            return to.say(shared, Err("this server belongs to no cluster: it has no data".to_owned()));
+            return to.send(shared, Err("this server belongs to no cluster: it has no data".to_owned()));
         }
         let (for_thread, disk) = (Arc::clone(shared), Arc::clone(&folder.disk));
         let started = thread::Builder::new().name("backup".to_owned()).spawn(move || {
             let result = make(&for_thread, &*disk);
-            for_thread.control.send_surely(Control::BackupMade { result, to });
+            for_thread.control.send_blocking(Control::BackupMade { result, to });
         });
         match started {
             Ok(_) => *self = Backups::Making,
-            Err(error) => to.say(shared, Err(format!("the backup cannot be made: {error}"))),
+            Err(error) => to.send(shared, Err(format!("the backup cannot be made: {error}"))),
         }
     }
 
     /// The shards have done their part.
-    pub(super) fn made(&mut self, shared: &Shared, folder: &Folder, result: io::Result<u64>, to: ReplyTo) {
+    pub(super) fn on_made(&mut self, shared: &Shared, folder: &Folder, result: io::Result<u64>, to: ReplyTo) {
         *self = Backups::Kept;
         let result = result.and_then(|bytes| {
             kept::complete(folder)?;
@@ -112,7 +112,7 @@ impl Backups {
             let _ = self.remove(shared, folder);
         }
         let text = result.map(|made| made.to_string());
-        to.say(shared, text.map_err(|error| format!("the backup could not be made: {error}")));
+        to.send(shared, text.map_err(|error| format!("the backup could not be made: {error}")));
     }
 }
 

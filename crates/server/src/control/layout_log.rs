@@ -1,4 +1,4 @@
-//! The chain of layouts on this server, as part of the control thread: makes votes and records durable, has all shards
+//! The layout log on this server, as part of the control thread: makes votes and records durable, has all shards
 //! work under a new record, and passes messages between the chain and its peers.
 
 use crate::{
@@ -18,27 +18,27 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// See the module.
+/// Runs the layout log of `core` against the data folder.
 #[derive(Debug, Default)]
-pub(super) struct ChainKeeper {
+pub(super) struct LayoutLogHost {
     /// `None` until the server has a layout.
     chain: Option<LayoutLog>,
     /// The epoch of the record that the shards are changing to.
     entering: Option<Epoch>,
     /// When this server has entered a record without itself.
     left: Option<Instant>,
-    /// When an operator or a peer last said something about the layout.
-    asked: Option<Instant>,
+    /// When the last proposal or message about the layout arrived.
+    active_at: Option<Instant>,
 }
 
 /// A ballot may go on for this long without a message, and needs ticks meanwhile.
-const ATTENDS: Duration = Duration::from_secs(60);
+const BALLOT_ACTIVITY: Duration = Duration::from_secs(60);
 
 /// For this long at least after it has left, a server still passes requests on to the others.
-const LEAVES: Duration = Duration::from_millis(LINK_LEAVES_MS / 2);
+const LEAVE_GRACE: Duration = Duration::from_millis(LINK_LEAVES_MS / 2);
 
-impl ChainKeeper {
-    /// Takes what is on disk.
+impl LayoutLogHost {
+    /// Rebuilds the state machine from the record and the vote on disk.
     fn begin(&mut self, shared: &Shared, folder: &Folder) {
         self.entering = None;
         self.chain = folder.record.clone().and_then(|newest| {
@@ -69,7 +69,7 @@ impl ChainKeeper {
             folder.save_layout_record(&newest)?;
         }
         match folder.layout_record(Epoch(newest.epoch().0 + 1)) {
-            Some(record) => self.with(shared, folder, |chain, now_ms, stored| {
+            Some(record) => self.step(shared, folder, |chain, now_ms, stored| {
                 chain.on_message(MemberNumber(0), ChainMessage::Records(vec![record]), now_ms, stored)
             }),
             None => Ok(()),
@@ -79,6 +79,7 @@ impl ChainKeeper {
     /// A cluster has made this server, which belonged to none, a member.
     pub(crate) fn join(&mut self, record: Bytes, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
         let record = LayoutRecord::decode(record).ok().map(Arc::new);
+        // A peer may send any bytes, or send them twice.
         let Some(record) = record.filter(|it| it.by_node(shared.node).is_some()) else { return Ok(()) };
         if folder.record.is_some() || self.entering.is_some() {
             return Ok(());
@@ -92,9 +93,9 @@ impl ChainKeeper {
         Ok(())
     }
 
-    /// A member says that this server has left the cluster. If that is news, it serves nothing from now on, and no process
+    /// A member reports that this server has left the cluster. If that is news, the server serves nothing from now on, and no process
     /// starts on its folder again.
-    pub(super) fn told_left(
+    pub(super) fn on_left(
         &mut self,
         by: MemberNumber,
         shared: &Shared,
@@ -117,8 +118,8 @@ impl ChainKeeper {
         shared: &Shared,
         folder: &mut Folder,
     ) -> io::Result<()> {
-        self.asked = Some(Instant::now());
-        self.with(shared, folder, |chain, now_ms, stored| chain.on_message(from, message, now_ms, stored))
+        self.active_at = Some(Instant::now());
+        self.step(shared, folder, |chain, now_ms, stored| chain.on_message(from, message, now_ms, stored))
     }
 
     /// A peer works under a newer layout.
@@ -128,51 +129,50 @@ impl ChainKeeper {
         shared: &Shared,
         folder: &mut Folder,
     ) -> io::Result<()> {
-        self.asked = Some(Instant::now());
-        self.with(shared, folder, |chain, now_ms, _| chain.told_newer(from, now_ms))
+        self.active_at = Some(Instant::now());
+        self.step(shared, folder, |chain, now_ms, _| chain.told_newer(from, now_ms))
     }
 
-    /// An operator wants to change the layout. The inner result says why the change cannot be proposed.
+    /// An operator wants to change the layout. The inner result tells why the change cannot be proposed.
     pub(crate) fn change(
         &mut self,
         change: LayoutChange,
         shared: &Shared,
         folder: &mut Folder,
     ) -> io::Result<Result<(), String>> {
-        self.asked = Some(Instant::now());
-        let mut told = Err("this server follows no layout".to_owned());
-        self.with(shared, folder, |chain, now_ms, _| {
+        self.active_at = Some(Instant::now());
+        let mut reply = Err("this server follows no layout".to_owned());
+        self.step(shared, folder, |chain, now_ms, _| {
             let proposed = chain.change(change, now_ms);
-            told = proposed.as_ref().map(|_| ()).map_err(ToString::to_string);
+            reply = proposed.as_ref().map(|_| ()).map_err(ToString::to_string);
             proposed.unwrap_or_default()
         })?;
-        Ok(told)
+        Ok(reply)
     }
 
-    /// Whether no change of the layout is under way or proposed, so that [`ChainKeeper::tend`] may come rarely.
-    pub(crate) fn rests(&self) -> bool {
+    /// Whether no change of the layout is under way or proposed, so that [`LayoutLogHost::poll`] may come rarely.
+    pub(crate) fn is_idle(&self) -> bool {
         let is_stable =
             self.chain.as_ref().is_some_and(|chain| chain.newest().next().is_none() && !chain.has_left());
-        is_stable && self.entering.is_none() && self.asked.is_none_or(|at| at.elapsed() > ATTENDS)
+        is_stable && self.entering.is_none() && self.active_at.is_none_or(|at| at.elapsed() > BALLOT_ACTIVITY)
     }
 
     /// Time passed, or a shard has changed to a new layout.
-    pub(super) fn tend(&mut self, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
-        let entered = self.entering.filter(|epoch| shared.all_shards_are_at(*epoch));
-        if let Some((epoch, record)) = entered.and_then(|epoch| Some((epoch, shared.record()?))) {
-            folder.enter(record)?;
+    pub(super) fn poll(&mut self, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
+        let newest = || shared.record().expect("a record is published before the shards enter it");
+        if let Some(epoch) = self.entering.filter(|epoch| shared.all_shards_are_at(*epoch)) {
+            folder.enter(newest())?;
             self.entering = None;
             shared.note_entered(epoch);
             match &self.chain {
-                Some(_) => self.with(shared, folder, |chain, _, _| chain.entered())?,
+                Some(_) => self.step(shared, folder, |chain, _, _| chain.entered())?,
                 // This is the first record of a new member.
                 None => self.start(shared, folder)?,
             }
-            if let Some(record) = shared.record() {
-                let members = record.layout().spec().members.len();
-                tracing::info!(epoch = epoch.0, stage = ?record.stage(), members, "layout installed");
-                shared.mailboxes[0].post(ShardMessage::Entered(record));
-            }
+            let record = newest();
+            let members = record.layout().spec().members.len();
+            tracing::info!(epoch = epoch.0, stage = ?record.stage(), members, "layout installed");
+            shared.mailboxes[0].post(ShardMessage::Entered(record));
         }
         if let Some(chain) = &mut self.chain {
             shared.reports().into_iter().for_each(|(member, epoch)| chain.reported_ready(member, epoch));
@@ -180,7 +180,7 @@ impl ChainKeeper {
         let is_member = shared.record().is_none_or(|record| record.by_node(shared.node).is_some());
         if !is_member && self.entering.is_none() {
             let may_stop = self.chain.as_ref().is_none_or(|chain| chain.may_stop());
-            let is_over = self.left.get_or_insert_with(Instant::now).elapsed() > LEAVES;
+            let is_over = self.left.get_or_insert_with(Instant::now).elapsed() > LEAVE_GRACE;
             if is_over && may_stop && !shared.lifecycle.stopping() {
                 folder.mark_left()?;
                 tracing::info!("this server has left the cluster: the others have its data, and it stops");
@@ -188,11 +188,11 @@ impl ChainKeeper {
                 return Ok(());
             }
         }
-        self.with(shared, folder, |chain, now_ms, _| chain.on_tick(now_ms))
+        self.step(shared, folder, |chain, now_ms, _| chain.on_tick(now_ms))
     }
 
     /// Gives the chain an input and carries out what it asks for.
-    fn with(
+    fn step(
         &mut self,
         shared: &Shared,
         folder: &mut Folder,
@@ -201,7 +201,7 @@ impl ChainKeeper {
         let now_ms = shared.clock.read().now.mono_ms;
         let Some(chain) = &mut self.chain else { return Ok(()) };
         let out = input(chain, now_ms, &|epoch| folder.layout_record(epoch));
-        let done = self.carry_out(out, shared, folder);
+        let done = self.apply_effects(out, shared, folder);
         if done.is_err() {
             // The chain must not rely on a vote or record that is not on disk.
             self.begin(shared, folder);
@@ -209,7 +209,7 @@ impl ChainKeeper {
         done
     }
 
-    fn carry_out(&mut self, out: LayoutLogOut, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
+    fn apply_effects(&mut self, out: LayoutLogOut, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
         if let Some(vote) = out.vote {
             folder.save_vote(&vote)?;
         }

@@ -1,6 +1,6 @@
 //! Durable changes outside the storage engine: layouts, incarnations, clock reservations. One thread owns the data
-//! folder's records, so that each change is on disk before any shard learns of it. If the disk has no room, the change
-//! is tried again until there is some, and nothing relies on it before.
+//! folder's records, so that each change is on disk before any shard learns of it. If the disk is full, the change
+//! is retried until it succeeds, and nothing relies on it before.
 
 mod backup;
 mod heap;
@@ -17,8 +17,8 @@ use clockwise_core::{
     hlc::Hlc, layout::Layout, layout_log::LayoutRecord, limits::HLC_RESERVE_MS, outbox::Forgets,
 };
 use clockwise_store::takes_nothing;
-use heap::Heap;
-use layout_log::ChainKeeper;
+use heap::HeapTrimmer;
+use layout_log::LayoutLogHost;
 use std::{
     io,
     mem::discriminant,
@@ -30,10 +30,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Pause before a step is tried again for which the disk had no room.
-const AGAIN: Duration = Duration::from_millis(500);
+/// Pause before a step is retried after a full disk.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The longest sleep while nothing is under way. The next reservation of the clock wakes the thread earlier.
-const REST: Duration = Duration::from_millis(HLC_RESERVE_MS);
+const IDLE_WAIT: Duration = Duration::from_millis(HLC_RESERVE_MS);
 
 /// Starts the thread. It returns the folder when it ends.
 pub(crate) fn start_control_thread(
@@ -45,47 +45,47 @@ pub(crate) fn start_control_thread(
     thread::Builder::new().name("control".to_owned()).spawn(move || {
         let _guard = shared.watch("the control thread");
         let backups = Backups::begin(&shared, &folder);
-        let mut keeper = Keeper {
+        let mut control = ControlThread {
             shared,
             folder,
             backups,
-            chain: ChainKeeper::default(),
-            put_off: Vec::new(),
-            disk_takes_nothing: false,
+            chain: LayoutLogHost::default(),
+            retries: Vec::new(),
+            disk_full: false,
         };
-        keeper.begin_chain();
-        let mut heap = Heap::new(Instant::now());
+        control.start_chain();
+        let mut heap = HeapTrimmer::new(Instant::now());
         loop {
-            let rests = keeper.put_off.is_empty() && keeper.chain.rests();
-            match steps.recv_timeout(if rests { REST } else { AGAIN }) {
+            let is_idle = control.retries.is_empty() && control.chain.is_idle();
+            match steps.recv_timeout(if is_idle { IDLE_WAIT } else { RETRY_PAUSE }) {
                 Ok(Control::End) | Err(RecvTimeoutError::Disconnected) => break,
-                Ok(step) => keeper.step(step),
+                Ok(step) => control.step(step),
                 Err(RecvTimeoutError::Timeout) => {}
             }
-            keeper.try_again();
-            keeper.tend_chain();
-            keeper.backups.tend(&keeper.shared, &keeper.folder);
-            heap.tend(&keeper.shared.metrics);
+            control.retry_due();
+            control.poll_chain();
+            control.backups.poll(&control.shared, &control.folder);
+            heap.poll(&control.shared.metrics);
         }
-        keeper.folder
+        control.folder
     })
 }
 
-struct Keeper {
+struct ControlThread {
     shared: Arc<Shared>,
     folder: Folder,
     backups: Backups,
-    chain: ChainKeeper,
-    /// Steps for which the disk had no room, at most one of each kind, and when each is tried again.
-    put_off: Vec<(Instant, Control)>,
-    /// The last step found no room on the disk, and that was logged.
-    disk_takes_nothing: bool,
+    chain: LayoutLogHost,
+    /// Steps that failed on a full disk, at most one of each kind, with the time of the retry.
+    retries: Vec<(Instant, Control)>,
+    /// The last step failed on a full disk, and that was logged.
+    disk_full: bool,
 }
 
 impl Control {
-    /// A copy of the step, if it must be tried again when the disk has room. There is none for a layout whose requester
+    /// A copy of the step, if it must be retried after a full disk. There is none for a layout whose requester
     /// gets the error instead, nor for an outdated folder, on which the server stops in any case.
-    fn again(&self) -> Option<Control> {
+    fn retry(&self) -> Option<Control> {
         match self {
             Control::Incarnation(incarnation, why) => Some(Control::Incarnation(*incarnation, *why)),
             Control::LoneIncarnation(incarnation) => Some(Control::LoneIncarnation(*incarnation)),
@@ -94,7 +94,7 @@ impl Control {
             Control::CopyLimit => Some(Control::CopyLimit),
             Control::ScalePause => Some(Control::ScalePause),
             Control::ReserveClock(up_to) => Some(Control::ReserveClock(*up_to)),
-            // Its operator or peer sends it again.
+            // The operator or the peer repeats the request.
             Control::ChangeLayout(_)
             | Control::Chain(..)
             | Control::ToldNewer(_)
@@ -110,13 +110,13 @@ impl Control {
     }
 }
 
-impl Keeper {
+impl ControlThread {
     fn step(&mut self, step: Control) {
         // A later step of the same kind replaces earlier ones.
         let kind = discriminant(&step);
-        self.put_off.retain(|(_, earlier)| discriminant(earlier) != kind);
-        let again = step.again();
-        let (doing, result) = match step {
+        self.retries.retain(|(_, earlier)| discriminant(earlier) != kind);
+        let retry = step.retry();
+        let (action, result) = match step {
             Control::Layout { layout, asker } => {
                 let result = self.install(layout, matches!(asker, InstallRequester::Client { .. }));
                 let io = match &result {
@@ -138,13 +138,13 @@ impl Keeper {
                 let result = self.chain.told_newer(from, &self.shared, &mut self.folder);
                 ("take part in a change of the layout", result)
             }
-            // The control thread looks after every step.
+            // Only wakes the thread, which polls the layout log after every step.
             Control::Entered => return,
             Control::Invited(record) => {
                 ("become a member", self.chain.join(record, &self.shared, &mut self.folder))
             }
             Control::Left(by) => {
-                ("leave the cluster", self.chain.told_left(by, &self.shared, &mut self.folder))
+                ("leave the cluster", self.chain.on_left(by, &self.shared, &mut self.folder))
             }
             Control::Incarnation(incarnation, why) => {
                 ("take an incarnation", self.take_incarnation(incarnation, why))
@@ -165,10 +165,10 @@ impl Keeper {
                 ("keep the pause of scaling", self.folder.save_scaling_paused(paused))
             }
             Control::Backup { release, to } => {
-                return self.backups.asked(&self.shared, &self.folder, release, to);
+                return self.backups.on_request(&self.shared, &self.folder, release, to);
             }
             Control::BackupMade { result, to } => {
-                return self.backups.made(&self.shared, &self.folder, result, to);
+                return self.backups.on_made(&self.shared, &self.folder, result, to);
             }
             Control::Addresses(known) => match self.folder.save_addresses(&known) {
                 Err(error) if !takes_nothing(error.kind()) => {
@@ -179,42 +179,41 @@ impl Keeper {
                 result => ("write down the addresses of the other servers", result),
             },
             Control::ReserveClock(up_to) => ("reserve the clock", self.reserve_clock(up_to)),
-            Control::End => return,
+            Control::End => unreachable!("the loop of the thread ends on it"),
         };
-        self.settle(doing, result, again);
+        self.handle_result(action, result, retry);
     }
 
-    /// Goes on after a step: tries it again if the disk had no room, and ends the server after other errors.
-    fn settle(&mut self, doing: &str, result: io::Result<()>, again: Option<Control>) {
+    /// Schedules a retry if the disk was full, and stops the server after other errors.
+    fn handle_result(&mut self, action: &str, result: io::Result<()>, retry: Option<Control>) {
         match result {
-            Ok(()) => self.disk_takes_nothing = false,
+            Ok(()) => self.disk_full = false,
             Err(error) if takes_nothing(error.kind()) => {
-                if !std::mem::replace(&mut self.disk_takes_nothing, true) {
-                    tracing::error!(%error, "cannot {doing}: it is tried again until the disk takes it");
+                if !std::mem::replace(&mut self.disk_full, true) {
+                    tracing::error!(%error, "cannot {action}: it is tried again until the disk takes it");
                 }
-                if let Some(again) = again {
-                    self.put_off.push((Instant::now() + AGAIN, again));
+                if let Some(retry) = retry {
+                    self.retries.push((Instant::now() + RETRY_PAUSE, retry));
                 }
             }
-            Err(error) => self.shared.lifecycle.fail(format!("cannot {doing}: {error}")),
+            Err(error) => self.shared.lifecycle.fail(format!("cannot {action}: {error}")),
         }
     }
 
-    fn begin_chain(&mut self) {
+    fn start_chain(&mut self) {
         let result = self.chain.start(&self.shared, &mut self.folder);
-        self.settle("take part in a change of the layout", result, None);
+        self.handle_result("take part in a change of the layout", result, None);
     }
 
-    fn tend_chain(&mut self) {
-        if let Err(error) = self.chain.tend(&self.shared, &mut self.folder) {
-            self.settle("take part in a change of the layout", Err(error), None);
+    fn poll_chain(&mut self) {
+        if let Err(error) = self.chain.poll(&self.shared, &mut self.folder) {
+            self.handle_result("take part in a change of the layout", Err(error), None);
         }
     }
 
-    /// Tries again what is due.
-    fn try_again(&mut self) {
+    fn retry_due(&mut self) {
         let now = Instant::now();
-        let due: Vec<_> = self.put_off.extract_if(.., |(at, _)| *at <= now).collect();
+        let due: Vec<_> = self.retries.extract_if(.., |(at, _)| *at <= now).collect();
         due.into_iter().for_each(|(_, step)| self.step(step));
     }
 
@@ -260,7 +259,7 @@ impl Keeper {
         self.shared.set_record(Arc::clone(&record));
         self.shared.confirm_if_enough();
         self.shared.tell_all(|| ShardMessage::Record(Arc::clone(&record)));
-        self.begin_chain();
+        self.start_chain();
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! Changes of the layout that somebody wants, on their way to the control thread.
+//! Checks a proposed layout change on the control thread, and answers the proposer.
 
 use crate::shared::{Proposal, Shared};
 use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::LayoutChange};
@@ -12,20 +12,20 @@ impl Proposal {
         shared: &Shared,
         propose: impl FnOnce(LayoutChange) -> io::Result<Result<(), String>>,
     ) -> io::Result<()> {
-        let told = |result: &io::Result<Result<(), String>>| match result {
-            Ok(told) => told.clone(),
+        let to_answer = |result: &io::Result<Result<(), String>>| match result {
+            Ok(answer) => answer.clone(),
             Err(error) => Err(error.to_string()),
         };
         let result = match self {
             Proposal::Thread(change, reply) => {
                 let result = propose(change);
                 // The thread may have given up.
-                let _ = reply.try_send(told(&result));
+                let _ = reply.try_send(to_answer(&result));
                 result
             }
             Proposal::Client(command, to) => {
-                let result = read(command, shared).map_or_else(|why| Ok(Err(why)), propose);
-                to.say(shared, told(&result).map(|()| "OK".to_owned()));
+                let result = decode(command, shared).map_or_else(|why| Ok(Err(why)), propose);
+                to.send(shared, to_answer(&result).map(|()| "OK".to_owned()));
                 result
             }
         };
@@ -34,20 +34,20 @@ impl Proposal {
 }
 
 /// Fails unless the versions of all members but the dead ones know the change.
-fn all_can(shared: &Shared, dead: &[MemberNumber]) -> Result<(), String> {
+fn check_versions(shared: &Shared, dead: &[MemberNumber]) -> Result<(), String> {
     let record = shared.record();
     let counts = |member| {
         !dead.contains(&member) && record.as_ref().is_some_and(|record| record.member(member).is_some())
     };
-    shared.membership().may_change_layout(&counts, &|member| runs(shared, member))
+    shared.membership().may_change_layout(&counts, &|member| is_running(shared, member))
 }
 
-fn runs(shared: &Shared, member: MemberNumber) -> bool {
+fn is_running(shared: &Shared, member: MemberNumber) -> bool {
     let own = shared.record().and_then(|record| Some(record.by_node(shared.node)?.number));
     own == Some(member) || shared.topology().is_some_and(|topology| topology.is_live(member))
 }
 
-fn read(command: ChangeCommand, shared: &Shared) -> Result<LayoutChange, String> {
+fn decode(command: ChangeCommand, shared: &Shared) -> Result<LayoutChange, String> {
     match command {
         ChangeCommand::Begin { on, layout, dead } => {
             let layout = Layout::decode(layout).map_err(|_| "the layout is malformed".to_owned())?;
@@ -58,12 +58,12 @@ fn read(command: ChangeCommand, shared: &Shared) -> Result<LayoutChange, String>
             if let Some(number) = dead.iter().find(unknown) {
                 return Err(format!("{number} is named as dead, but stays a member"));
             }
-            all_can(shared, &dead)?;
+            check_versions(shared, &dead)?;
             Ok(LayoutChange::Begin { on, wanted: layout.spec().clone(), dead })
         }
         ChangeCommand::Abort { on } => Ok(LayoutChange::GiveUp { on }),
         ChangeCommand::Recover { on, lost } => {
-            if let Some(member) = lost.iter().find(|member| runs(shared, **member)) {
+            if let Some(member) = lost.iter().find(|member| is_running(shared, **member)) {
                 return Err(format!("{member} runs: it is not lost"));
             }
             let members = shared.record().map(|record| record.members()).unwrap_or_default();
@@ -75,10 +75,10 @@ fn read(command: ChangeCommand, shared: &Shared) -> Result<LayoutChange, String>
         }
         ChangeCommand::Renew { on, member, node } => {
             // A server whose id is taken away serves nothing any more.
-            if runs(shared, member) {
+            if is_running(shared, member) {
                 return Err(format!("{member} runs: its disk is not lost"));
             }
-            all_can(shared, &[member])?;
+            check_versions(shared, &[member])?;
             Ok(LayoutChange::Renew { on, member, node })
         }
         ChangeCommand::Pace { .. } | ChangeCommand::Status => Err("this proposes no change".to_owned()),

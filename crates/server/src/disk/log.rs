@@ -45,12 +45,12 @@ pub(crate) fn start_log_thread(shared: &Arc<Shared>, mut log: Log) -> io::Result
     thread::Builder::new().name("log".to_owned()).spawn(move || {
         let _guard = shared.watch("the log thread");
         let queue = Arc::clone(&shared.log);
-        let told = vec![Lsn(0); shared.mailboxes.len()];
+        let reported_durable = vec![Lsn(0); shared.mailboxes.len()];
         let mut writer = LogWriter {
             shared: Arc::clone(&shared),
             queue: Arc::clone(&queue),
-            told_written: told.clone(),
-            told,
+            reported_written: reported_durable.clone(),
+            reported_durable,
             unwritten_bytes: 0,
             unsynced: false,
             synced_at: Instant::now(),
@@ -77,9 +77,9 @@ struct LogWriter {
     shared: Arc<Shared>,
     queue: Arc<LogQueue>,
     /// The position up to which each shard was told that its log is durable.
-    told: Vec<Lsn>,
+    reported_durable: Vec<Lsn>,
     /// The position up to which each shard was told that its log is written.
-    told_written: Vec<Lsn>,
+    reported_written: Vec<Lsn>,
     /// Bytes that were appended but not written yet.
     unwritten_bytes: usize,
     /// There are written bytes that are not synced.
@@ -125,10 +125,10 @@ impl LogWriter {
                 continue;
             }
             match self.write_and_sync().and_then(|()| self.maintain()) {
-                Err(error) if error.waits => self.wait_for_room(&error),
+                Err(error) if error.waits => self.stall(&error),
                 other => {
                     other?;
-                    self.go_on();
+                    self.resume();
                 }
             }
         }
@@ -144,7 +144,7 @@ impl LogWriter {
     fn write_and_sync(&mut self) -> Result<(), LogError> {
         // Shards write nothing while batches wait, so the answer holds until they are written.
         self.take_sync(self.is_syncing() && self.with_log(|log| log.needs_segment()))?;
-        let shards = self.told.len();
+        let shards = self.reported_durable.len();
         let written: Vec<Lsn> = self.with_log(|log| {
             log.write()?;
             Ok((0..shards).map(|shard| log.written(shard)).collect())
@@ -158,11 +158,11 @@ impl LogWriter {
         }
         if self.shared.settings.durability == Durability::Periodic {
             // This also repeats positions that the shards know because they wrote the log themselves.
-            for ((mailbox, written), told) in
-                self.shared.mailboxes.iter().zip(written).zip(&mut self.told_written)
+            for ((mailbox, written), reported_durable) in
+                self.shared.mailboxes.iter().zip(written).zip(&mut self.reported_written)
             {
-                if written > *told {
-                    *told = written;
+                if written > *reported_durable {
+                    *reported_durable = written;
                     mailbox.post(ShardMessage::Written(written));
                 }
             }
@@ -197,10 +197,10 @@ impl LogWriter {
         self.synced_at = Instant::now();
         self.note_at = Some(self.synced_at + QUIET);
         self.shared.metrics.log_syncs.record(took);
-        for (shard, told) in self.told.iter_mut().enumerate() {
-            let synced = self.queue.log().as_ref().map_or(Lsn(0), |log| log.synced(shard));
-            if synced > *told {
-                *told = synced;
+        for (shard, reported_durable) in self.reported_durable.iter_mut().enumerate() {
+            let synced = self.queue.log().as_ref().expect("only this thread closes it").synced(shard);
+            if synced > *reported_durable {
+                *reported_durable = synced;
                 self.shared.mailboxes[shard].post(ShardMessage::Durable(synced));
             }
         }
@@ -268,7 +268,7 @@ impl LogWriter {
     }
 
     /// The disk accepted nothing. Everything is kept, and tried again in a moment.
-    fn wait_for_room(&mut self, error: &LogError) {
+    fn stall(&mut self, error: &LogError) {
         if self.retry_at.is_none() {
             tracing::error!(%error, "writes are refused until the disk takes them; reads go on");
             self.queue.set_stalled(true);
@@ -276,7 +276,7 @@ impl LogWriter {
         self.retry_at = Some(Instant::now() + Duration::from_millis(LOG_RETRY_MS));
     }
 
-    fn go_on(&mut self) {
+    fn resume(&mut self) {
         if self.retry_at.take().is_some() {
             tracing::info!("the disk takes the commit log again");
             self.queue.set_stalled(false);

@@ -12,7 +12,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-/// See the module. Dropping this ends the thread and waits for its end.
+/// The handle of the thread that prepares segments. Dropping this ends the thread and waits for its end.
 pub(super) struct Preparer {
     wake: Option<SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -57,7 +57,7 @@ fn prepare(queue: &LogQueue) -> Result<(), LogError> {
         let Some(preparing) = begun else { return Ok(()) };
         let result = preparing.run();
         let failed = result.is_err();
-        queue.log().as_mut().map_or(Ok(()), |log| log.end_preparing(result))?;
+        queue.log().as_mut().expect("this thread ends before the log is closed").end_preparing(result)?;
         if failed {
             return Ok(());
         }

@@ -27,7 +27,7 @@ pub(super) fn sync(syncing: Syncing) -> Synced {
     Synced { syncing, result, took: began.elapsed() }
 }
 
-/// See the module. The thread ends when this is dropped.
+/// The handle of the sync thread. The thread ends when this is dropped.
 pub(super) struct Syncer {
     begun: SyncSender<Syncing>,
     ended: Receiver<Synced>,

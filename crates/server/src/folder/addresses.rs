@@ -13,28 +13,28 @@ use std::collections::BTreeMap;
 /// First byte of the stored form.
 const FORMAT: u8 = 1;
 
-/// See the module.
+/// Where the other members were last known to be.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KnownAddresses {
     /// The addresses that each member last announced.
-    pub said: BTreeMap<MemberNumber, Addresses>,
+    pub announced: BTreeMap<MemberNumber, Addresses>,
     /// Peer addresses that operators named, the latest first.
-    pub told: Vec<String>,
+    pub given: Vec<String>,
 }
 
 impl KnownAddresses {
     /// The stored form.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = vec![FORMAT];
-        put_u64(&mut out, self.said.len() as u64);
-        for (member, Addresses { peer, cluster, plain, http }) in &self.said {
+        put_u64(&mut out, self.announced.len() as u64);
+        for (member, Addresses { peer, cluster, plain, http }) in &self.announced {
             put_u64(&mut out, u64::from(member.0));
             for address in [peer, cluster, plain, http] {
                 put_bytes(&mut out, address.as_bytes());
             }
         }
-        put_u64(&mut out, self.told.len() as u64);
-        self.told.iter().for_each(|address| put_bytes(&mut out, address.as_bytes()));
+        put_u64(&mut out, self.given.len() as u64);
+        self.given.iter().for_each(|address| put_bytes(&mut out, address.as_bytes()));
         out
     }
 
@@ -47,16 +47,16 @@ impl KnownAddresses {
         let mut known = KnownAddresses::default();
         for _ in 0..count(&mut reader)? {
             let member = MemberNumber(reader.u32()?);
-            let said = Addresses {
+            let announced = Addresses {
                 peer: address(&mut reader)?,
                 cluster: address(&mut reader)?,
                 plain: address(&mut reader)?,
                 http: address(&mut reader)?,
             };
-            known.said.insert(member, said);
+            known.announced.insert(member, announced);
         }
         for _ in 0..count(&mut reader)? {
-            known.told.push(address(&mut reader)?);
+            known.given.push(address(&mut reader)?);
         }
         reader.end()?;
         Ok(known)
@@ -81,10 +81,12 @@ mod tests {
 
     #[test]
     fn stored_addresses_are_read_back_and_garbage_is_refused() {
-        let said =
+        let announced =
             Addresses { peer: "a:1".into(), cluster: "a:2".into(), plain: String::new(), http: "b".into() };
-        let known =
-            KnownAddresses { said: [(MemberNumber(300), said)].into(), told: vec!["seed:9001".to_owned()] };
+        let known = KnownAddresses {
+            announced: [(MemberNumber(300), announced)].into(),
+            given: vec!["seed:9001".to_owned()],
+        };
         let bytes = known.encode();
         assert_eq!(bytes, b"\x01\x01\xac\x02\x03a:1\x03a:2\x00\x01b\x01\x09seed:9001");
         assert_eq!(KnownAddresses::decode(bytes.clone().into()), Ok(known));

@@ -3,7 +3,7 @@
 
 use super::{
     IDENTITY, LAYOUT, LAYOUT_RECORDS, VOTE, WITNESS,
-    contents::{CONTENTS, Contents},
+    contents::{CONTENTS, DataSummary},
     format, layout_record,
 };
 use clockwise_core::{
@@ -34,7 +34,7 @@ pub fn check(disk: &dyn Disk) -> Result<Checked, String> {
     let mut found = CheckReport::default();
     records(disk, &mut found)?;
     // Backups of older versions have no list of their files.
-    let contents = record(disk, CONTENTS, &mut found, Contents::decode)?;
+    let contents = record(disk, CONTENTS, &mut found, DataSummary::decode)?;
     let mut report = clockwise_store::check::check(disk).map_err(|error| error.to_string())?;
     report.damage.splice(..0, found.damage);
     if let Some(contents) = contents {

@@ -16,12 +16,12 @@ const VERSION: u8 = 1;
 
 /// Length and SHA-256 of files, by their paths.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Contents(BTreeMap<String, (u64, [u8; 32])>);
+pub(super) struct DataSummary(BTreeMap<String, (u64, [u8; 32])>);
 
-impl Contents {
+impl DataSummary {
     /// Reads the files of the storage engine.
-    pub(super) fn of_engine(disk: &dyn Disk) -> io::Result<Contents> {
-        let mut contents = Contents::default();
+    pub(super) fn of_engine(disk: &dyn Disk) -> io::Result<DataSummary> {
+        let mut contents = DataSummary::default();
         for dir in ENGINE_FOLDERS {
             let names = match disk.list(dir) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -57,7 +57,7 @@ impl Contents {
 
     /// Reads a backup that should have these contents. Returns each file that differs, and how.
     pub(super) fn compare_backup(&self, disk: &dyn Disk) -> io::Result<Vec<(String, &'static str)>> {
-        let mut found = Contents::of_engine(disk)?;
+        let mut found = DataSummary::of_engine(disk)?;
         for name in disk.list("")?.iter().filter(|name| self.0.contains_key(*name)) {
             found.add(disk, name)?;
         }
@@ -65,7 +65,7 @@ impl Contents {
     }
 
     /// Each file that is not in `found` as it is here, and how it differs.
-    pub(super) fn differences(&self, found: &Contents) -> Vec<(String, &'static str)> {
+    pub(super) fn differences(&self, found: &DataSummary) -> Vec<(String, &'static str)> {
         let changed = self.0.iter().filter_map(|(path, file)| match found.0.get(path) {
             None => Some((path.clone(), "the file is missing")),
             Some(other) if other != file => Some((path.clone(), "the file differs from what was copied")),
@@ -86,12 +86,12 @@ impl Contents {
         out
     }
 
-    pub(super) fn decode(bytes: Bytes) -> Result<Contents, Malformed> {
+    pub(super) fn decode(bytes: Bytes) -> Result<DataSummary, Malformed> {
         let mut reader = Reader::new(bytes);
         if reader.u8()? != VERSION {
             return Err(Malformed);
         }
-        let mut contents = Contents::default();
+        let mut contents = DataSummary::default();
         for _ in 0..reader.u64()? {
             let path = String::from_utf8(reader.bytes()?.to_vec()).map_err(|_| Malformed)?;
             contents.0.insert(path, (reader.u64()?, reader.array()?));
@@ -103,7 +103,7 @@ impl Contents {
 
 #[cfg(test)]
 mod tests {
-    use super::Contents;
+    use super::DataSummary;
     use clockwise_admin::hex::hex;
     use clockwise_store::{Disk, SimDisk};
 
@@ -112,14 +112,14 @@ mod tests {
         let disk = SimDisk::new(1);
         disk.create_dir("log").unwrap();
         disk.create("log/a").unwrap().write_at(b"abc", 0).unwrap();
-        let contents = Contents::of_engine(&disk).unwrap();
+        let contents = DataSummary::of_engine(&disk).unwrap();
         let bytes = contents.encode();
         // The digest is the example of FIPS 180-2 for "abc".
         let golden = "0101056c6f672f6103ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         assert_eq!(hex(&bytes), golden);
-        assert_eq!(Contents::decode(bytes.clone().into()).unwrap(), contents);
+        assert_eq!(DataSummary::decode(bytes.clone().into()).unwrap(), contents);
         for length in 0..bytes.len() {
-            assert!(Contents::decode(bytes[..length].to_vec().into()).is_err(), "{length}");
+            assert!(DataSummary::decode(bytes[..length].to_vec().into()).is_err(), "{length}");
         }
     }
 }

@@ -14,7 +14,7 @@ use std::{
 /// The name of the folder inside the data folder.
 pub(crate) const BACKUP: &str = "backup";
 const LOCK: &str = "LOCK";
-/// An empty file by which a reader says that it needs the folder only while it holds the lock.
+/// An empty file by which a reader declares that it needs the folder only while it holds the lock.
 const CLAIMED: &str = "claimed";
 
 /// Completes the folder: adds the server's layout and identity to the data that the engine has put there.

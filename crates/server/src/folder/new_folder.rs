@@ -6,7 +6,7 @@
 use super::{
     BootError, Copied, IDENTITY, LAYOUT, LAYOUT_RECORDS,
     backup::is_complete,
-    contents::{CONTENTS, Contents, ENGINE_FOLDERS},
+    contents::{CONTENTS, DataSummary, ENGINE_FOLDERS},
     format, layout_record, now,
 };
 use bytes::Bytes;
@@ -31,7 +31,7 @@ pub struct NewFolder {
     disk: Arc<dyn Disk>,
     existed: bool,
     finished: bool,
-    contents: Contents,
+    contents: DataSummary,
 }
 
 impl NewFolder {
@@ -45,7 +45,7 @@ impl NewFolder {
             }
             _ => return Err(BootError::Taken { path }),
         };
-        Ok(NewFolder { path, disk, existed, finished: false, contents: Contents::default() })
+        Ok(NewFolder { path, disk, existed, finished: false, contents: DataSummary::default() })
     }
 
     /// Where it is.
@@ -55,10 +55,10 @@ impl NewFolder {
 
     /// Copies the files of the storage engine. Returns the number of bytes.
     pub fn fill(&mut self, from: &Copied) -> Result<u64, BootError> {
-        let wanted = Contents::of_engine(&from.disk).map_err(self.failed("read its source"))?;
+        let source_data = DataSummary::of_engine(&from.disk).map_err(self.failed("read its source"))?;
         let bytes = checkpoint::copy(&from.disk, &*self.disk).map_err(self.failed("copy the data"))?;
-        self.contents = Contents::of_engine(&*self.disk).map_err(self.failed("read the data again"))?;
-        match wanted.differences(&self.contents).first() {
+        self.contents = DataSummary::of_engine(&*self.disk).map_err(self.failed("read the data again"))?;
+        match source_data.differences(&self.contents).first() {
             None => Ok(bytes),
             Some((path, how)) => {
                 Err(self.failed("copy the data")(io::Error::other(format!("{path}: {how}"))))

@@ -2,10 +2,10 @@
 
 use axum::http::{HeaderMap, header};
 
-/// Whether the client names `other` with a higher weight than `usual`. A type that is not named has the weight 0, which
+/// Whether the client names `other` with a higher weight than `default`. A type that is not named has the weight 0, which
 /// means "not acceptable".
-pub(super) fn prefers(headers: &HeaderMap, other: &str, usual: &str) -> bool {
-    weight(headers, other) > weight(headers, usual)
+pub(super) fn prefers(headers: &HeaderMap, other: &str, default: &str) -> bool {
+    weight(headers, other) > weight(headers, default)
 }
 
 fn weight(headers: &HeaderMap, name: &str) -> f32 {

@@ -2,9 +2,9 @@
 //! key it counts as a client instead, so that clients never take all places.
 
 use super::{
-    Keys,
+    KeyService,
     idle::HeadTimer,
-    readers::{Answers, Reader},
+    readers::{ClientProgress, Responses},
     stall::StallLimit,
 };
 use crate::{
@@ -25,14 +25,14 @@ use tokio::{
     sync::{OwnedSemaphorePermit, watch},
 };
 
-/// How a connection counts. Every request carries it.
+/// Which limit a connection counts against, and its progress. Every request carries it.
 #[derive(Debug)]
-pub(super) struct Standing {
+pub(super) struct ConnectionState {
     socket: RawFd,
     counts: Mutex<Counts>,
-    pub(super) reader: Arc<Reader>,
-    /// Those of all connections.
-    pub(super) answers: Arc<Answers>,
+    pub(super) reader: Arc<ClientProgress>,
+    /// The responses of all connections.
+    pub(super) responses: Arc<Responses>,
 }
 
 /// What is given back when the connection ends.
@@ -42,13 +42,13 @@ enum Counts {
     Client { _client: Held },
 }
 
-impl Standing {
+impl ConnectionState {
     fn is_client(&self) -> bool {
         matches!(*self.counts.lock().unwrap_or_else(PoisonError::into_inner), Counts::Client { .. })
     }
 
     /// Counts the connection as a client from now on. False if there are too many clients.
-    pub(super) fn become_client(&self, keys: &dyn Keys) -> bool {
+    pub(super) fn become_client(&self, keys: &dyn KeyService) -> bool {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         if let Counts::Client { .. } = *counts {
             return true;
@@ -64,18 +64,22 @@ pub(super) async fn serve(
     stream: TcpStream,
     place: OwnedSemaphorePermit,
     router: Router,
-    answers: Arc<Answers>,
+    responses: Arc<Responses>,
     mut stopped: watch::Receiver<bool>,
 ) -> bool {
     let counts = Mutex::new(Counts::Place { _place: place });
-    let reader = Arc::new(Reader::default());
-    let standing =
-        Arc::new(Standing { socket: stream.as_raw_fd(), counts, reader: Arc::clone(&reader), answers });
-    let idler = Arc::clone(&standing);
+    let reader = Arc::new(ClientProgress::default());
+    let state = Arc::new(ConnectionState {
+        socket: stream.as_raw_fd(),
+        counts,
+        reader: Arc::clone(&reader),
+        responses,
+    });
+    let idler = Arc::clone(&state);
     let idle = move || idler.is_client().then_some(Duration::from_millis(HTTP_IDLE_MS));
     let routes = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
-        request.extensions_mut().insert(Arc::clone(&standing));
+        request.extensions_mut().insert(Arc::clone(&state));
         hyper::service::Service::call(&routes, request)
     });
     let connection = http1::Builder::new()
@@ -88,7 +92,7 @@ pub(super) async fn serve(
     let mut connection = pin!(connection);
     let ended = tokio::select! {
         ended = &mut connection => ended,
-        () = reader.must_go() => Ok(()),
+        () = reader.evicted() => Ok(()),
         _ = stopped.changed() => {
             connection.as_mut().graceful_shutdown();
             connection.await

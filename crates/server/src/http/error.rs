@@ -53,7 +53,8 @@ impl ErrorBody {
 
     /// The response with this body and the fields of `more`.
     pub(super) fn with_more(self, status: StatusCode, more: &impl Serialize) -> Response {
-        let json = serde_json::to_string(&Body { error: &self, more }).expect("strings and numbers are JSON");
+        let json = serde_json::to_string(&ExtendedError { error: &self, more })
+            .expect("strings and numbers are JSON");
         let id = HeaderValue::from_str(&self.request_id).expect("an id is hex digits");
         let mut response = (status, json).into_response();
         let headers = response.headers_mut();
@@ -64,7 +65,7 @@ impl ErrorBody {
 }
 
 #[derive(Serialize)]
-struct Body<'a, M> {
+struct ExtendedError<'a, M> {
     #[serde(flatten)]
     error: &'a ErrorBody,
     #[serde(flatten)]

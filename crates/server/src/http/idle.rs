@@ -1,7 +1,7 @@
 //! The time limit for the head of a request. Hyper has one limit for the pause before a request and for its head. This
 //! timer lets a connection be idle for longer, and starts hyper's limit with the first byte of the head.
 
-use super::readers::Reader;
+use super::readers::ClientProgress;
 use hyper::rt::{Sleep, Timer};
 use std::{
     pin::Pin,
@@ -13,7 +13,7 @@ use tokio::time;
 
 /// The timer of one connection.
 pub(super) struct HeadTimer<F> {
-    pub(super) reader: Arc<Reader>,
+    pub(super) reader: Arc<ClientProgress>,
     /// How long the connection may be idle now. `None`: the pause counts as part of the head.
     pub(super) idle: F,
 }
@@ -39,7 +39,7 @@ struct HeadLimit {
     sleep: Pin<Box<time::Sleep>>,
     /// While the connection is idle: how many bytes it had received.
     idle_at: Option<u64>,
-    reader: Arc<Reader>,
+    reader: Arc<ClientProgress>,
     head: Duration,
 }
 
@@ -66,7 +66,7 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
             let (head, long) = (Duration::from_millis(1), Duration::from_secs(600));
-            let reader = Arc::new(Reader::default());
+            let reader = Arc::new(ClientProgress::default());
             reader.sent(100);
             let limit = |idle| HeadTimer { reader: Arc::clone(&reader), idle: move || idle }.sleep(head);
             assert!(time::timeout(long / 20, limit(None)).await.is_ok());

@@ -1,6 +1,6 @@
 //! The socket of the HTTP listener, and its thread.
 
-use super::{Served, connection, readers::Answers, routes};
+use super::{Served, connection, readers::Responses, routes};
 use crate::{
     limits::{ACCEPT_PAUSE_MS, HTTP_CONNECTIONS, HTTP_DRAIN_MS},
     shared::{Files, Refused},
@@ -57,7 +57,7 @@ async fn accept(
 ) {
     let files = Files::now();
     let router = routes::router(Arc::clone(&served));
-    let answers = Arc::new(Answers::default());
+    let responses = Arc::new(Responses::default());
     let places = Arc::new(Semaphore::new(files.share(HTTP_CONNECTIONS)));
     // Every connection has a clone, so that the end of the last one can be seen.
     let (open, mut all_closed) = tokio::sync::mpsc::channel::<()>(1);
@@ -80,7 +80,7 @@ async fn accept(
             }
         };
         let (open, served) = (open.clone(), Arc::clone(&served));
-        let ended = connection::serve(stream, place, router.clone(), Arc::clone(&answers), stopped.clone());
+        let ended = connection::serve(stream, place, router.clone(), Arc::clone(&responses), stopped.clone());
         tokio::spawn(async move {
             if ended.await {
                 served.count_slow_client();

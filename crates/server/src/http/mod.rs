@@ -14,12 +14,12 @@ mod idle;
 mod keys;
 mod listener;
 mod members;
+mod metrics;
 mod numbers;
 mod plain_text;
 mod process;
 mod readers;
 mod routes;
-mod served;
 mod stall;
 
 #[cfg(test)]
@@ -29,7 +29,7 @@ pub use crate::shared::Held;
 pub use error::ErrorBody;
 pub use exposition::{Family, Sample, Value};
 pub use listener::HttpListener;
-pub(crate) use served::families;
+pub(crate) use metrics::families;
 
 use crate::settings::Settings;
 use clockwise_core::{
@@ -48,7 +48,7 @@ pub enum Check {
     Ready,
     /// Every slot has a quorum of owners that can serve: a question about the cluster.
     Quorum,
-    /// The same, if owners with a full disk do not count.
+    /// Like `Quorum`, but owners with a full disk do not count.
     WriteQuorum,
     /// Requests would succeed without this server.
     SafeToStop,
@@ -65,14 +65,14 @@ pub trait Served: Send + Sync + 'static {
     /// A client was disconnected because it did not read its answer, or too slowly.
     fn count_slow_client(&self);
     /// What serves requests for keys; else why there is nothing yet.
-    fn keys(&self) -> Result<&dyn Keys, String>;
+    fn keys(&self) -> Result<&dyn KeyService, String>;
 }
 
-/// An answer that comes later.
-pub type Later<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+/// A future that a trait object can return.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// What requests for keys need from the server.
-pub trait Keys: Send + Sync {
+pub trait KeyService: Send + Sync {
     /// The password, and the defaults of requests.
     fn settings(&self) -> &Settings;
     /// The layout; its key seals contexts.
@@ -83,9 +83,14 @@ pub trait Keys: Send + Sync {
     fn lacks_level(&self, level: Level) -> Option<MemberNumber>;
     /// Counts a connection as a client. `None`: there are too many.
     fn count_client(&self, socket: RawFd) -> Option<Held>;
-    /// Counts bytes as memory of clients. Waits until there is room for them.
-    fn hold(&self, bytes: usize) -> Later<'_, Held>;
-    /// Sends a request to the shard that owns the key. `deadline_ms`: the deadline that the client has set, if any. `held`:
+    /// Counts bytes as memory of clients. Waits until they are free.
+    fn hold(&self, bytes: usize) -> BoxFuture<'_, Held>;
+    /// Sends a request to the shard that owns the key. `deadline_ms`: the deadline that the client has set, if any. `guard`:
     /// the memory of the value.
-    fn request(&self, request: Request, deadline_ms: Option<u64>, held: Option<Held>) -> Later<'_, Outcome>;
+    fn request(
+        &self,
+        request: Request,
+        deadline_ms: Option<u64>,
+        guard: Option<Held>,
+    ) -> BoxFuture<'_, Outcome>;
 }

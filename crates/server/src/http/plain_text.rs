@@ -12,7 +12,7 @@ use std::fmt::{self, Write};
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Whether a client prefers this format to the newer one.
-pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
+pub(super) fn is_requested(headers: &HeaderMap) -> bool {
     accept::prefers(headers, "text/plain", "application/openmetrics-text")
 }
 
@@ -79,12 +79,15 @@ mod tests {
 
     #[test]
     fn only_who_asks_for_nothing_newer_gets_it() {
-        let is_wanted = |accept: &str| {
-            is_wanted(&HeaderMap::from_iter([(axum::http::header::ACCEPT, accept.parse().unwrap())]))
+        let is_requested = |accept: &str| {
+            is_requested(&HeaderMap::from_iter([(axum::http::header::ACCEPT, accept.parse().unwrap())]))
         };
-        assert!(is_wanted("text/plain") && is_wanted("text/html, TEXT/plain;version=0.0.4;q=0.5, */*;q=0.1"));
-        assert!(!is_wanted("") && !is_wanted("*/*"));
-        assert!(!is_wanted(
+        assert!(
+            is_requested("text/plain")
+                && is_requested("text/html, TEXT/plain;version=0.0.4;q=0.5, */*;q=0.1")
+        );
+        assert!(!is_requested("") && !is_requested("*/*"));
+        assert!(!is_requested(
             "application/openmetrics-text;version=1.0.0;q=0.8,text/plain;version=0.0.4;q=0.5"
         ));
     }

@@ -1,4 +1,4 @@
-//! How fast clients read their answers. An answer holds memory until its client has read it, and all answers share a
+//! Backpressure for HTTP responses. An answer holds memory until its client has read it, and all answers share a
 //! limited amount. While a request waits for memory, connections that read too slowly are closed, the slowest first, until
 //! there is enough.
 //!
@@ -19,16 +19,16 @@ use tokio::{sync::Notify, time::sleep};
 
 /// The client of one connection.
 #[derive(Debug, Default)]
-pub(super) struct Reader {
+pub(super) struct ClientProgress {
     /// Bytes that its socket has taken.
     taken: AtomicU64,
-    /// Bytes that it has sent.
+    /// Bytes that the client has sent.
     received: AtomicU64,
     is_slow: AtomicBool,
     cut: Notify,
 }
 
-impl Reader {
+impl ClientProgress {
     /// The socket has taken more bytes.
     pub(super) fn took(&self, bytes: usize) {
         self.taken.fetch_add(bytes as u64, Relaxed);
@@ -43,8 +43,8 @@ impl Reader {
         self.received.load(Relaxed)
     }
 
-    /// Its connection is closed because it does not read, or too slowly.
-    pub(super) fn cut_off(&self) {
+    /// Closes the connection, because the client does not read, or too slowly.
+    pub(super) fn evict(&self) {
         self.is_slow.store(true, Relaxed);
         self.cut.notify_one();
     }
@@ -54,26 +54,26 @@ impl Reader {
     }
 
     /// Ends when the connection must be closed.
-    pub(super) async fn must_go(&self) {
+    pub(super) async fn evicted(&self) {
         self.cut.notified().await;
     }
 }
 
 /// The answers of all connections that hold memory, and the requests that wait for some.
 #[derive(Debug, Default)]
-pub(super) struct Answers(Mutex<Now>);
+pub(super) struct Responses(Mutex<InFlight>);
 
 #[derive(Debug, Default)]
-struct Now {
-    under_way: BTreeMap<u64, Answer>,
+struct InFlight {
+    in_flight: BTreeMap<u64, PendingResponse>,
     last: u64,
     /// Bytes that requests wait for.
-    wanted: usize,
+    needed_bytes: usize,
 }
 
 #[derive(Debug)]
-struct Answer {
-    reader: Arc<Reader>,
+struct PendingResponse {
+    reader: Arc<ClientProgress>,
     bytes: usize,
     /// What the socket will have taken when the answer is complete.
     end: u64,
@@ -83,64 +83,68 @@ struct Answer {
 
 /// An answer that holds memory until this is dropped.
 #[derive(Debug)]
-pub(super) struct UnderWay {
-    all: Arc<Answers>,
+pub(super) struct ResponseGuard {
+    all: Arc<Responses>,
     number: u64,
 }
 
 /// A request that waits for memory.
-struct Waiting<'a> {
-    all: &'a Answers,
+struct MemoryWait<'a> {
+    all: &'a Responses,
     bytes: usize,
 }
 
-impl Answers {
+impl Responses {
     /// A client gets an answer with so many bytes.
-    pub(super) fn begin(self: &Arc<Self>, reader: &Arc<Reader>, bytes: usize) -> UnderWay {
-        UnderWay { number: self.now().begin(reader, bytes, Instant::now()), all: Arc::clone(self) }
+    pub(super) fn begin(self: &Arc<Self>, reader: &Arc<ClientProgress>, bytes: usize) -> ResponseGuard {
+        ResponseGuard { number: self.lock().begin(reader, bytes, Instant::now()), all: Arc::clone(self) }
     }
 
     /// Closes slow connections for as long as it is polled, so that so many bytes become free.
-    pub(super) async fn make_room(&self, bytes: usize) -> Infallible {
-        self.now().wanted += bytes;
-        let _waiting = Waiting { all: self, bytes };
+    pub(super) async fn evict_slow_clients(&self, bytes: usize) -> Infallible {
+        self.lock().needed_bytes += bytes;
+        let _waiting = MemoryWait { all: self, bytes };
         loop {
-            self.now().look(Instant::now());
+            self.lock().evict_slowest(Instant::now());
             sleep(Duration::from_millis(HTTP_LOOK_MS)).await;
         }
     }
 
-    fn now(&self) -> MutexGuard<'_, Now> {
+    fn lock(&self) -> MutexGuard<'_, InFlight> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for ResponseGuard {
     fn drop(&mut self) {
-        self.all.now().under_way.remove(&self.number);
+        self.all.lock().in_flight.remove(&self.number);
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for MemoryWait<'_> {
     fn drop(&mut self) {
-        self.all.now().wanted -= self.bytes;
+        self.all.lock().needed_bytes -= self.bytes;
     }
 }
 
-impl Now {
-    fn begin(&mut self, reader: &Arc<Reader>, bytes: usize, now: Instant) -> u64 {
+impl InFlight {
+    fn begin(&mut self, reader: &Arc<ClientProgress>, bytes: usize, now: Instant) -> u64 {
         let taken = reader.taken.load(Relaxed);
-        let answer =
-            Answer { reader: Arc::clone(reader), bytes, end: taken + bytes as u64, seen: (now, taken) };
+        let answer = PendingResponse {
+            reader: Arc::clone(reader),
+            bytes,
+            end: taken + bytes as u64,
+            seen: (now, taken),
+        };
         self.last += 1;
-        self.under_way.insert(self.last, answer);
+        self.in_flight.insert(self.last, answer);
         self.last
     }
 
-    /// Measures the pace of all, and closes the slowest ones until there is room for the requests that wait.
-    fn look(&mut self, now: Instant) {
+    /// Measures the pace of all, and closes the slowest ones until enough memory is free for the waiting requests.
+    fn evict_slowest(&mut self, now: Instant) {
         let mut slow: Vec<(u64, u64)> = Vec::new();
-        for (number, answer) in &mut self.under_way {
+        for (number, answer) in &mut self.in_flight {
             if let Some(rest_ms) = answer.measure(now).filter(|rest_ms| *rest_ms > HTTP_REST_MS) {
                 slow.push((rest_ms, *number));
             }
@@ -148,20 +152,20 @@ impl Now {
         slow.sort_unstable_by_key(|(rest_ms, number)| (std::cmp::Reverse(*rest_ms), *number));
         let mut freed = 0;
         for (_, number) in slow {
-            if freed >= self.wanted {
+            if freed >= self.needed_bytes {
                 return;
             }
-            if let Some(answer) = self.under_way.remove(&number) {
+            if let Some(answer) = self.in_flight.remove(&number) {
                 freed += answer.bytes;
-                answer.reader.cut_off();
+                answer.reader.evict();
             }
         }
     }
 }
 
-impl Answer {
+impl PendingResponse {
     /// How long the client will need for the rest, in milliseconds. `None` if that was measured a moment ago, or so long
-    /// ago that it says nothing about the present pace.
+    /// ago that it does not show the present pace.
     fn measure(&mut self, now: Instant) -> Option<u64> {
         let (at, before) = self.seen;
         let passed_ms = now.saturating_duration_since(at).as_millis() as u64;
@@ -184,8 +188,8 @@ mod tests {
 
     #[test]
     fn the_slowest_are_closed_until_there_is_room() {
-        let (mut answers, begun) = (Now::default(), Instant::now());
-        let readers: Vec<Arc<Reader>> = (0..5).map(|_| Arc::default()).collect();
+        let (mut answers, begun) = (InFlight::default(), Instant::now());
+        let readers: Vec<Arc<ClientProgress>> = (0..5).map(|_| Arc::default()).collect();
         readers.iter().for_each(|reader| {
             reader.took(MIB);
             answers.begin(reader, 4 * MIB, begun);
@@ -195,17 +199,17 @@ mod tests {
         // The last one has got everything, and the one before is quick enough.
         let read = |bytes: [usize; 5]| readers.iter().zip(bytes).for_each(|(reader, it)| reader.took(it));
         read([1_000, 0, 2_000, 2 * MIB, 4 * MIB]);
-        answers.look(after(1));
+        answers.evict_slowest(after(1));
         assert_eq!(slow(), [false; 5], "nobody waits for memory");
-        answers.wanted = 5 * MIB;
-        answers.look(after(1));
+        answers.needed_bytes = 5 * MIB;
+        answers.evict_slowest(after(1));
         assert_eq!(slow(), [false; 5], "the pace was measured just now");
         read([1_000, 0, 2_000, MIB, 0]);
-        answers.look(after(2));
+        answers.evict_slowest(after(2));
         assert_eq!(slow(), [true, true, false, false, false], "two of them have enough");
-        answers.look(after(9));
+        answers.evict_slowest(after(9));
         assert_eq!(slow(), [true, true, false, false, false], "the present pace is not known");
-        answers.look(after(10));
+        answers.evict_slowest(after(10));
         assert_eq!(slow(), [true, true, true, true, false], "one that was quick has stopped reading");
     }
 }

@@ -11,9 +11,9 @@ use axum::{
 };
 use std::sync::Arc;
 
-type Server = Arc<dyn Served>;
+type Backend = Arc<dyn Served>;
 
-pub(super) fn router(served: Server) -> Router {
+pub(super) fn router(served: Backend) -> Router {
     Router::new()
         .route("/health/live", get(live))
         .route("/health/ready", get(ready))
@@ -47,11 +47,11 @@ async fn every_request(request: Request, next: Next) -> Response {
     response
 }
 
-async fn live(State(served): State<Server>) -> Response {
+async fn live(State(served): State<Backend>) -> Response {
     verdict(served.check(Check::Live), "not_live", r#"{"status":"live"}"#)
 }
 
-async fn ready(State(served): State<Server>) -> Response {
+async fn ready(State(served): State<Backend>) -> Response {
     // Still ready, because reads go on.
     let full = r#"{"status":"ready","writes":"refused: the disk is full"}"#;
     verdict(
@@ -61,7 +61,7 @@ async fn ready(State(served): State<Server>) -> Response {
     )
 }
 
-async fn quorum(State(served): State<Server>) -> Response {
+async fn quorum(State(served): State<Backend>) -> Response {
     let full = r#"{"status":"quorum","writes":"refused: the disks of too many owners are full"}"#;
     match served.check(Check::WriteQuorum) {
         Ok(()) => json(r#"{"status":"quorum"}"#),
@@ -69,7 +69,7 @@ async fn quorum(State(served): State<Server>) -> Response {
     }
 }
 
-async fn safe_to_stop(State(served): State<Server>) -> Response {
+async fn safe_to_stop(State(served): State<Backend>) -> Response {
     verdict(served.check(Check::SafeToStop), "not_safe_to_stop", r#"{"status":"safe_to_stop"}"#)
 }
 
@@ -81,9 +81,9 @@ fn verdict(answer: Result<(), String>, code: &str, yes: &'static str) -> Respons
 }
 
 /// The metrics in OpenMetrics, unless the client accepts only the older text format.
-async fn metrics(State(served): State<Server>, headers: HeaderMap) -> Response {
+async fn metrics(State(served): State<Backend>, headers: HeaderMap) -> Response {
     let families = served.families();
-    let (kind, text) = if plain_text::is_wanted(&headers) {
+    let (kind, text) = if plain_text::is_requested(&headers) {
         (plain_text::CONTENT_TYPE, plain_text::encode(&families))
     } else {
         (exposition::CONTENT_TYPE, exposition::encode(families))

@@ -1,6 +1,6 @@
 //! A socket whose other side must read: if it accepts nothing for too long, writing fails. Counts the bytes of both directions.
 
-use super::readers::Reader;
+use super::readers::ClientProgress;
 use crate::limits::HTTP_STALLED_MS;
 use std::{
     io::{self, IoSlice},
@@ -15,17 +15,17 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-/// See the module.
+/// A socket with a time limit for blocked writes.
 #[derive(Debug)]
 pub(super) struct StallLimit {
     stream: TcpStream,
-    reader: Arc<Reader>,
+    reader: Arc<ClientProgress>,
     /// Runs while the socket accepts nothing.
     stalled: Option<Pin<Box<Sleep>>>,
 }
 
 impl StallLimit {
-    pub(super) fn new(stream: TcpStream, reader: Arc<Reader>) -> StallLimit {
+    pub(super) fn new(stream: TcpStream, reader: Arc<ClientProgress>) -> StallLimit {
         StallLimit { stream, reader, stalled: None }
     }
 
@@ -39,7 +39,7 @@ impl StallLimit {
         }
         let limit = || Box::pin(sleep(Duration::from_millis(HTTP_STALLED_MS)));
         ready!(self.stalled.get_or_insert_with(limit).as_mut().poll(cx));
-        self.reader.cut_off();
+        self.reader.evict();
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not read its answer")))
     }
 }

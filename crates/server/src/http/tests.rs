@@ -1,6 +1,6 @@
 //! The listener over real sockets.
 
-use super::{Check, ErrorBody, Family, HttpListener, Keys, Sample, Served, Value};
+use super::{Check, ErrorBody, Family, HttpListener, KeyService, Sample, Served, Value};
 use crate::server::ServerHandle;
 use std::{
     io::{Read, Write},
@@ -50,7 +50,7 @@ impl Served for Pretend {
 
     fn count_slow_client(&self) {}
 
-    fn keys(&self) -> Result<&dyn Keys, String> {
+    fn keys(&self) -> Result<&dyn KeyService, String> {
         Err("no key is served".to_owned())
     }
 }

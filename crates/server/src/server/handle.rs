@@ -1,27 +1,40 @@
 //! A running server, as the rest of the process sees it.
 
+use super::served::HttpMemory;
 use crate::{
     limits::PROVIDER_SEEDS,
-    shared::{Control, Exit, InstallError, InstallRequester, Proposal, Shared, scaling},
-    status::{change, health, snapshot, status},
+    settings::Settings,
+    shared::{
+        Control, Exit, ExternalRequest, Held, InstallError, InstallRequester, Proposal, ShardMessage, Shared,
+        scaling,
+    },
+    status::{health, snapshot, status},
 };
 use bytes::Bytes;
-use clockwise_admin::view::{ChangeView, MetricsSnapshot, ScaleView, StatusView};
-use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::LayoutChange, scale::View};
+use clockwise_admin::view::{MetricsSnapshot, ScaleView, StatusView};
+use clockwise_core::{
+    ids::MemberNumber,
+    layout::Layout,
+    layout_log::LayoutChange,
+    request::{Outcome, Rejected, Request},
+    scale::View,
+};
 use std::{sync::Arc, time::Duration};
+use tokio::sync::oneshot;
 
 /// Longest wait for a layout to become durable.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// See the module. Cloning is cheap. Dropping handles does not stop the server.
+/// A running server. Cloning is cheap. Dropping handles does not stop the server.
 #[derive(Clone, Debug)]
 pub struct ServerHandle {
     pub(super) shared: Arc<Shared>,
+    pub(super) http_memory: HttpMemory,
 }
 
 impl ServerHandle {
     pub(super) fn new(shared: Arc<Shared>) -> ServerHandle {
-        ServerHandle { shared }
+        ServerHandle { http_memory: HttpMemory::new(shared.settings.client_memory_bytes), shared }
     }
 
     /// How this server sees itself and the cluster.
@@ -59,14 +72,39 @@ impl ServerHandle {
         health::safe_to_stop(&self.shared)
     }
 
-    /// Whether this server refuses writes because of its disk.
-    pub(crate) fn disk_full(&self) -> bool {
-        self.shared.metrics.disk_full()
+    /// Sends a request to the shard that owns the key. Works on any thread and runtime.
+    pub async fn request(&self, request: Request) -> Outcome {
+        let deadline_ms = Some(request.timeout_ms);
+        self.submit(request, deadline_ms, None).await
     }
 
-    /// How far a change of the layout has come.
-    pub(crate) fn change(&self) -> ChangeView {
-        change(&self.shared)
+    /// `deadline_ms` is the deadline that the client has set. Without one, a write may wait longer for admission.
+    pub(super) async fn submit(
+        &self,
+        request: Request,
+        deadline_ms: Option<u64>,
+        held: Option<Held>,
+    ) -> Outcome {
+        let shared = &self.shared;
+        let shard = request.slot().cell() % shared.shards;
+        let is_write = request.op.is_write();
+        let (reply, outcome) = oneshot::channel();
+        let message = ShardMessage::External(Box::new(ExternalRequest { request, deadline_ms, reply, held }));
+        if shared.mailboxes[usize::from(shard)].request(message).is_err() {
+            let stops = shared.lifecycle.stopping();
+            return Outcome::Rejected(if stops { Rejected::NotReady } else { Rejected::Overloaded });
+        }
+        match outcome.await {
+            Ok(outcome) => outcome,
+            // The server stopped during the request.
+            Err(_) if is_write => Outcome::Unknown { required: 1, acked: 0 },
+            Err(_) => Outcome::Rejected(Rejected::NotReady),
+        }
+    }
+
+    /// The settings of this server.
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.shared.settings
     }
 
     /// Makes an encoded layout durable and adopts it. Installing the same layout again is allowed. Blocks until it is
@@ -113,11 +151,6 @@ impl ServerHandle {
     /// Publishes how automatic scaling stands, and whether this server acts.
     pub(crate) fn publish_scaling(&self, view: ScaleView, acts: bool) {
         self.shared.scaling.publish(view, acts);
-    }
-
-    /// How automatic scaling stands, as `CW.SCALE STATUS` answers it.
-    pub(crate) fn scaling(&self) -> ScaleView {
-        scaling::scaling(&self.shared)
     }
 
     /// Remembers what automatic scaling has decided or done.

@@ -1,4 +1,4 @@
-//! A server: its threads and what they share, from start to stop.
+//! Starts and stops the threads of a server, and gives the rest of the process a handle on them.
 //!
 //! | thread | owns |
 //! |---|---|
@@ -6,11 +6,9 @@
 //! | `log` | the commit log (`disk`) |
 //! | `read-N`, `compaction` | nothing; they run jobs (`disk`) |
 //! | `control` | the data folder's records (`control`) |
-//! | `supervisor` | the order in which all of them end ([`handle`]) |
+//! | `supervisor` | the order in which all of them end (`start`) |
 
 mod handle;
-mod keys;
-mod listeners;
 mod served;
 mod start;
 

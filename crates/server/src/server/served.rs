@@ -1,20 +1,24 @@
-//! What the HTTP listener gets from a server.
+//! What the HTTP listener gets from a server, within the limits that HTTP clients share with Redis clients.
 
 use super::ServerHandle;
 use crate::{
-    http::{self, Check, Family, Keys, Later, Served},
+    http::{self, BoxFuture, Check, Family, KeyService, Served},
+    limits::{HTTP_MEMORY_PART, UNCOUNTED_BYTES},
     settings::Settings,
-    shared::Held,
+    shared::{Held, Shared, scaling},
+    status::change,
 };
 use clockwise_core::{
+    gossip::ProtocolLevel,
     ids::MemberNumber,
     layout::Layout,
     request::{Level, Outcome, Request},
 };
 use std::{
     os::fd::RawFd,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
 };
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The listener opens before the server has read its data: until then the server is alive, but not ready.
 impl Served for OnceLock<ServerHandle> {
@@ -27,7 +31,7 @@ impl Served for OnceLock<ServerHandle> {
     }
 
     fn disk_full(&self) -> bool {
-        self.get().is_some_and(ServerHandle::disk_full)
+        self.get().is_some_and(Served::disk_full)
     }
 
     fn families(&self) -> Vec<Family> {
@@ -40,7 +44,7 @@ impl Served for OnceLock<ServerHandle> {
         }
     }
 
-    fn keys(&self) -> Result<&dyn Keys, String> {
+    fn keys(&self) -> Result<&dyn KeyService, String> {
         Ok(self.get().ok_or(RECOVERING)?)
     }
 }
@@ -59,48 +63,106 @@ impl Served for ServerHandle {
     }
 
     fn disk_full(&self) -> bool {
-        ServerHandle::disk_full(self)
+        self.shared.metrics.disk_full()
     }
 
     fn families(&self) -> Vec<Family> {
-        http::families(&self.status(), &self.change(), &self.scaling(), &self.settings().data_dir)
+        http::families(
+            &self.status(),
+            &change(&self.shared),
+            &scaling::scaling(&self.shared),
+            &self.settings().data_dir,
+        )
     }
 
     fn count_slow_client(&self) {
-        self.count_slow_http_client();
+        self.shared.metrics.http_slow_clients.fetch_add(1, Relaxed);
     }
 
-    fn keys(&self) -> Result<&dyn Keys, String> {
+    fn keys(&self) -> Result<&dyn KeyService, String> {
         Ok(self)
     }
 }
 
-impl Keys for ServerHandle {
+impl KeyService for ServerHandle {
     fn settings(&self) -> &Settings {
-        ServerHandle::settings(self)
+        &self.shared.settings
     }
 
     fn layout(&self) -> Option<Arc<Layout>> {
-        ServerHandle::layout(self)
+        self.shared.layout()
     }
 
     fn wall_ms(&self) -> u64 {
-        ServerHandle::wall_ms(self)
+        self.shared.clock.read().now.wall_ms
     }
 
     fn lacks_level(&self, level: Level) -> Option<MemberNumber> {
-        ServerHandle::lacks_level(self, level)
+        level.need.is_by_dc().then(|| self.shared.membership().first_below(ProtocolLevel::V2)).flatten()
     }
 
     fn count_client(&self, socket: RawFd) -> Option<Held> {
-        Some(Box::new(ServerHandle::count_client(self, socket)?))
+        self.shared.admit_client(socket).then(|| Box::new(AdmittedClient(Arc::clone(&self.shared))) as Held)
     }
 
-    fn hold(&self, bytes: usize) -> Later<'_, Held> {
-        Box::pin(async move { Box::new(ServerHandle::hold(self, bytes).await) as Held })
+    fn hold(&self, bytes: usize) -> BoxFuture<'_, Held> {
+        // As for Redis clients, small amounts are not counted.
+        let bytes = if bytes < UNCOUNTED_BYTES { 0 } else { bytes };
+        Box::pin(async move {
+            let _permit = self.http_memory.acquire(bytes).await;
+            self.shared.client_memory.change(0, bytes);
+            Box::new(CountedMemory { shared: Arc::clone(&self.shared), bytes, _permit }) as Held
+        })
     }
 
-    fn request(&self, request: Request, deadline_ms: Option<u64>, held: Option<Held>) -> Later<'_, Outcome> {
-        Box::pin(self.request_by(request, deadline_ms, held))
+    fn request(
+        &self,
+        request: Request,
+        deadline_ms: Option<u64>,
+        memory: Option<Held>,
+    ) -> BoxFuture<'_, Outcome> {
+        Box::pin(self.submit(request, deadline_ms, memory))
+    }
+}
+
+/// The part of the client memory that HTTP clients may use, counted in KiB.
+#[derive(Clone, Debug)]
+pub(super) struct HttpMemory {
+    free: Arc<Semaphore>,
+    total_kib: u32,
+}
+
+impl HttpMemory {
+    pub(super) fn new(client_memory_bytes: usize) -> HttpMemory {
+        let total_kib = u32::try_from(client_memory_bytes / HTTP_MEMORY_PART / 1024).unwrap_or(u32::MAX);
+        HttpMemory { free: Arc::new(Semaphore::new(total_kib as usize)), total_kib }
+    }
+
+    /// Waits until `bytes` are free, or all of the memory if it is smaller.
+    async fn acquire(&self, bytes: usize) -> OwnedSemaphorePermit {
+        let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).min(self.total_kib);
+        Arc::clone(&self.free).acquire_many_owned(kib).await.expect("the semaphore is never closed")
+    }
+}
+
+/// A connection that counts as a client until this is dropped.
+struct AdmittedClient(Arc<Shared>);
+
+impl Drop for AdmittedClient {
+    fn drop(&mut self) {
+        self.0.clients.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Bytes that count as client memory until this is dropped.
+struct CountedMemory {
+    shared: Arc<Shared>,
+    bytes: usize,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Drop for CountedMemory {
+    fn drop(&mut self) {
+        self.shared.client_memory.change(self.bytes, 0);
     }
 }

@@ -5,15 +5,16 @@ use crate::{
     control::start_control_thread,
     disk::{start_job_threads, start_log_thread, sync_and_rest},
     folder::Folder,
-    settings::Settings,
+    settings::{Listen, Settings},
     shard::{Listeners, start_shard},
     shared::{ControlLine, Exit, ShardMessage, Shared, Standing, StartState},
 };
 use clockwise_core::{slot::Slot, version::Record, witness::Process};
 use clockwise_store::{OpenError, Opened, Options, RecoveryReport};
+use socket2::{Domain, Protocol, Socket, Type};
 use std::{
     fmt, io,
-    net::SocketAddr,
+    net::{SocketAddr, TcpListener},
     sync::Arc,
     thread::{self, JoinHandle},
 };
@@ -151,22 +152,11 @@ fn report_recovery(report: &RecoveryReport) {
 fn open(settings: &Settings, folder: &Folder) -> Result<Opened, StartError> {
     let mut seed = [0; 8];
     getrandom::fill(&mut seed).map_err(|error| StartError::Machine(io::Error::other(error.to_string())))?;
-    let engine = Options::with_memory(settings.memory_bytes);
-    // If the setting names a reserve, only that counts.
-    let (reserve_bytes, reserve_percent, reserve_bytes_percent) = match settings.disk_reserve_bytes {
-        Some(bytes) => (bytes, 0, 100),
-        None => (engine.reserve_bytes, engine.reserve_percent, engine.reserve_bytes_percent),
-    };
     let options = Options {
-        shards: settings.shards.clamp(1, crate::limits::SHARDS),
-        reserve_bytes,
-        reserve_percent,
-        reserve_bytes_percent,
-        compression: settings.compression,
         hash_seed: u64::from_le_bytes(seed),
         record_time,
         sync_part: sync_and_rest,
-        ..engine
+        ..settings.store_options()
     };
     clockwise_store::open(Arc::clone(&folder.disk), options).map_err(StartError::Open)
 }
@@ -222,4 +212,29 @@ fn supervise(shared: &Arc<Shared>, threads: Threads) {
     };
     tracing::info!(?exit, "stopped");
     shared.lifecycle.end(exit);
+}
+
+/// Connections that the kernel queues until they are accepted.
+const BACKLOG: i32 = 1_024;
+
+impl Listeners {
+    /// Binds the sockets of the data path. This comes first, so that a port in use does not leave a server half started.
+    pub fn bind(listen: &Listen) -> Result<Listeners, StartError> {
+        let at = |name, address| bind(address).map_err(|error| StartError::Bind { name, address, error });
+        Ok(Listeners {
+            peer: at("peer", listen.peer)?,
+            cluster: at("cluster", listen.cluster)?,
+            plain: at("plain", listen.plain)?,
+        })
+    }
+}
+
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    // A restarted server must not wait until the connections of its last process have timed out.
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
 }

@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, path::Path};
 const FILE_BYTES: u64 = 1 << 20;
 
 /// The keys that the file sets.
-type Keys = BTreeMap<String, IgnoredAny>;
+type FileKeys = BTreeMap<String, IgnoredAny>;
 
 /// The settings that flags and environment variables give. Only those that are given replace the ones of the file.
 pub struct Flags(ArgMatches);
@@ -45,7 +45,7 @@ impl FromArgMatches for Flags {
 pub fn load(flags: Flags, file: Option<&Path>) -> Result<Checked, SettingsError> {
     let (mut settings, keys) = match file {
         Some(path) => read(path)?,
-        None => (Settings::default(), Keys::new()),
+        None => (Settings::default(), FileKeys::new()),
     };
     // A secret can be given as text or as a file. If a flag gives either, both are dropped from the configuration
     // file's settings.
@@ -63,7 +63,7 @@ pub fn load(flags: Flags, file: Option<&Path>) -> Result<Checked, SettingsError>
 }
 
 /// A refusal begins with the flag of its setting. If the value came from a variable or the file, this names that instead.
-fn as_given(why: &str, flags: &ArgMatches, file: Option<(&Path, &Keys)>) -> Option<String> {
+fn as_given(why: &str, flags: &ArgMatches, file: Option<(&Path, &FileKeys)>) -> Option<String> {
     let why = why.strip_prefix("--")?;
     let (long, rest) = why.split_at(why.find([' ', ':'])?);
     let known = Settings::augment_args(Command::new("start"));
@@ -78,7 +78,7 @@ fn as_given(why: &str, flags: &ArgMatches, file: Option<(&Path, &Keys)>) -> Opti
     }
 }
 
-fn read(path: &Path) -> Result<(Settings, Keys), SettingsError> {
+fn read(path: &Path) -> Result<(Settings, FileKeys), SettingsError> {
     let text = read_text(path, FILE_BYTES)
         .map_err(|why| SettingsError(format!("cannot read {}: {why}", path.display())))?;
     let refused = |error| {

@@ -46,9 +46,9 @@ use clockwise_core::{
     scale::Policy,
     shard::{Durability, Rmw},
 };
-use clockwise_store::Compression;
 #[cfg(doc)]
 use clockwise_store::Options;
+use clockwise_store::{Compression, Options};
 use given::{parse_bool, parse_ip, parse_node, parse_size, parse_socket};
 use serde::Deserialize;
 use std::{
@@ -437,6 +437,20 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The options of the storage engine that follow from the settings.
+    pub(crate) fn store_options(&self) -> Options {
+        let shards = self.shards.clamp(1, crate::limits::SHARDS);
+        let options =
+            Options { shards, compression: self.compression, ..Options::with_memory(self.memory_bytes) };
+        match self.disk_reserve_bytes {
+            // A reserve that the operator has set does not depend on the size of the disk.
+            Some(reserve_bytes) => {
+                Options { reserve_bytes, reserve_percent: 0, reserve_bytes_percent: 100, ..options }
+            }
+            None => options,
+        }
+    }
+
     /// Whether a client may use this password. Without a configured one any is right, as in Redis. The time does not
     /// depend on how much of it is right.
     pub(crate) fn is_password(&self, given: &[u8]) -> bool {

@@ -45,7 +45,7 @@ pub(crate) struct Awaited {
 }
 
 impl Shared {
-    /// Notes what a peer said after it proved its identity. `dialled` is the address at which it was reached, if this
+    /// Notes what a peer announced after it proved its identity. `dialled` is the address at which it was reached, if this
     /// server dialled.
     pub(crate) fn learn(
         &self,

@@ -11,7 +11,7 @@ use std::sync::{
     },
 };
 
-/// See the module.
+/// State that all Redis connections of a server share.
 #[derive(Debug, Default)]
 pub(crate) struct Admin {
     pub(crate) slow_log: SlowLog,

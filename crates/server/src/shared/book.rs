@@ -29,7 +29,7 @@ struct PeerEntry {
     /// Its addresses in the layout.
     listed: Addresses,
     /// The addresses that it announced, perhaps to an earlier process of this server.
-    said: Option<Addresses>,
+    announced: Option<Addresses>,
     /// Where it answered when another member was dialled. This is tried next.
     found: Option<String>,
     /// Where it last proved its identity, if that is not the address that it announces.
@@ -49,7 +49,7 @@ struct Book {
     /// Addresses from `--seeds`.
     seeds: Vec<String>,
     /// Addresses from `clockwise meet`, to this process or an earlier one.
-    told: Vec<String>,
+    given: Vec<String>,
     /// The next address to try, as an index into [`Book::elsewhere`].
     next: usize,
     /// Addresses have changed and must be stored.
@@ -63,14 +63,15 @@ pub(crate) struct PeerBook(Mutex<Book>);
 impl PeerBook {
     /// Starts with the server's settings and with the addresses that earlier processes stored.
     pub(crate) fn new(own: &Addresses, seeds: &[String], kept: KnownAddresses) -> PeerBook {
-        let said = kept.said.into_iter();
-        let entries =
-            said.map(|(peer, said)| (peer, PeerEntry { said: Some(said), ..PeerEntry::default() })).collect();
+        let announced = kept.announced.into_iter();
+        let entries = announced
+            .map(|(peer, announced)| (peer, PeerEntry { announced: Some(announced), ..PeerEntry::default() }))
+            .collect();
         PeerBook(Mutex::new(Book {
             entries,
             own: own.peer.clone(),
             seeds: seeds.to_vec(),
-            told: kept.told,
+            given: kept.given,
             ..Book::default()
         }))
     }
@@ -88,7 +89,7 @@ impl PeerBook {
         }
     }
 
-    /// Notes what a peer said in its handshake, and where it was dialled, if this server dialled. Returns true if its
+    /// Notes what a peer announced in its handshake, and where it was dialled, if this server dialled. Returns true if its
     /// number of shards is new.
     pub(crate) fn learn(
         &self,
@@ -125,9 +126,9 @@ impl PeerBook {
     /// Notes addresses that an operator named, at which peers may be.
     pub(crate) fn tell(&self, addresses: &[String]) {
         let mut book = self.lock();
-        let earlier = std::mem::take(&mut book.told);
+        let earlier = std::mem::take(&mut book.given);
         let kept = earlier.into_iter().filter(|address| !addresses.contains(address));
-        book.told = addresses.iter().cloned().chain(kept).take(SEEDS).collect();
+        book.given = addresses.iter().cloned().chain(kept).take(SEEDS).collect();
         (book.unsaved, book.next) = (true, 0);
     }
 
@@ -137,8 +138,9 @@ impl PeerBook {
         if !std::mem::take(&mut book.unsaved) {
             return None;
         }
-        let said = book.entries.iter().filter_map(|(&peer, entry)| Some((peer, entry.said.clone()?)));
-        Some(KnownAddresses { said: said.collect(), told: book.told.clone() })
+        let announced =
+            book.entries.iter().filter_map(|(&peer, entry)| Some((peer, entry.announced.clone()?)));
+        Some(KnownAddresses { announced: announced.collect(), given: book.given.clone() })
     }
 
     /// The addresses could not be stored: [`PeerBook::unsaved`] returns them again.
@@ -150,7 +152,7 @@ impl PeerBook {
     pub(crate) fn addresses(&self, peer: MemberNumber) -> Option<Addresses> {
         let book = self.lock();
         let entry = book.entries.get(&peer)?;
-        Some(entry.said.as_ref().unwrap_or(&entry.listed).clone())
+        Some(entry.announced.as_ref().unwrap_or(&entry.listed).clone())
     }
 
     /// Where to dial a peer in this attempt, counted from 1: alternately at its own addresses and at those of others.
@@ -193,8 +195,8 @@ impl PeerBook {
 impl Book {
     fn hear(&mut self, peer: MemberNumber, addresses: &Addresses) {
         let Some(entry) = self.entries.get_mut(&peer).filter(|_| !addresses.peer.is_empty()) else { return };
-        if entry.said.as_ref() != Some(addresses) {
-            entry.said = Some(addresses.clone());
+        if entry.announced.as_ref() != Some(addresses) {
+            entry.announced = Some(addresses.clone());
             self.unsaved = true;
         }
     }
@@ -203,12 +205,14 @@ impl Book {
     /// in use now.
     fn elsewhere(&self, own: &[String]) -> Vec<String> {
         let taken = |address: &String| {
-            let said = |entry: &PeerEntry| entry.said.as_ref().is_some_and(|said| said.peer == *address);
-            self.entries.values().any(|entry| entry.met && said(entry))
+            let announced = |entry: &PeerEntry| {
+                entry.announced.as_ref().is_some_and(|announced| announced.peer == *address)
+            };
+            self.entries.values().any(|entry| entry.met && announced(entry))
         };
         let places = self.entries.values().flat_map(PeerEntry::places).filter(|address| !taken(address));
         let mut found: Vec<String> = Vec::new();
-        for address in self.told.iter().chain(&self.seeds).cloned().chain(places) {
+        for address in self.given.iter().chain(&self.seeds).cloned().chain(places) {
             if address != self.own && !own.contains(&address) && !found.contains(&address) {
                 found.push(address);
             }
@@ -220,9 +224,9 @@ impl Book {
 impl PeerEntry {
     /// Where this peer should be, beginning with the most likely address.
     fn places(&self) -> Vec<String> {
-        let said = self.said.as_ref().map(|said| &said.peer);
+        let announced = self.announced.as_ref().map(|announced| &announced.peer);
         let mut places: Vec<String> = Vec::with_capacity(3);
-        for place in said.into_iter().chain(&self.reached).chain([&self.listed.peer]) {
+        for place in announced.into_iter().chain(&self.reached).chain([&self.listed.peer]) {
             if !place.is_empty() && !places.contains(place) {
                 places.push(place.clone());
             }

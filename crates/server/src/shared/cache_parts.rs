@@ -13,7 +13,7 @@ const LEAST_PER_INDEX: usize = 2;
 /// Each move transfers an equal share divided by this.
 const STEP_PART: usize = 8;
 /// Memory moves only if one shard has this many times as many misses as the other.
-const WORTH: u64 = 2;
+const MISS_RATIO: u64 = 2;
 
 #[derive(Debug, Default)]
 struct Parts {
@@ -26,7 +26,7 @@ struct Parts {
     reports: u32,
 }
 
-/// See the module.
+/// The cache size of each shard.
 #[derive(Debug)]
 pub(crate) struct CacheParts {
     parts: Mutex<Parts>,
@@ -72,11 +72,11 @@ impl Parts {
         let step = equal / STEP_PART;
         let least = |shard: usize| (equal / LEAST_PART).max(LEAST_PER_INDEX * self.index_bytes[shard]);
         let gives = |shard: &usize| self.bytes[*shard] >= least(*shard) + step;
-        let Some(poor) = (0..shards).max_by_key(|&shard| missed[shard]) else { return };
-        let Some(rich) = (0..shards).filter(gives).min_by_key(|&shard| missed[shard]) else { return };
-        if step > 0 && missed[poor] > (missed[rich] + 1) * WORTH {
-            self.bytes[rich] -= step;
-            self.bytes[poor] += step;
+        let receiver = (0..shards).max_by_key(|&shard| missed[shard]).expect("a server has a shard");
+        let Some(donor) = (0..shards).filter(gives).min_by_key(|&shard| missed[shard]) else { return };
+        if step > 0 && missed[receiver] > (missed[donor] + 1) * MISS_RATIO {
+            self.bytes[donor] -= step;
+            self.bytes[receiver] += step;
         }
     }
 }

@@ -1,14 +1,13 @@
 //! Counts the memory that all clients use together. Each protocol enforces the limit on its own connections.
 
-use crate::limits::{GATHER_FIRST, GATHER_PATIENCE_MS, HTTP_MEMORY_PART, SHARDS};
+use crate::limits::{GATHER_FIRST, GATHER_PATIENCE_MS, SHARDS};
 use clockwise_core::limits::VALUE_BYTES;
 use std::sync::{
     Arc,
     atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
 };
-use tokio::sync::Semaphore;
 
-/// See the module.
+/// The memory budget of all clients.
 #[derive(Debug)]
 pub(crate) struct ClientMemory {
     pub(crate) most: usize,
@@ -121,22 +120,5 @@ impl SetAside {
 impl Drop for SetAside {
     fn drop(&mut self) {
         self.all.fetch_sub(self.values, Relaxed);
-    }
-}
-
-/// The unit in which client memory is divided among HTTP clients, in bytes.
-pub(crate) const UNIT_BYTES: usize = 1024;
-
-/// The part of the client memory that HTTP clients may hold.
-#[derive(Debug)]
-pub(crate) struct HttpMemory {
-    pub(crate) free: Arc<Semaphore>,
-    pub(crate) units: usize,
-}
-
-impl HttpMemory {
-    pub(crate) fn new(client_memory_bytes: usize) -> HttpMemory {
-        let units = (client_memory_bytes / HTTP_MEMORY_PART / UNIT_BYTES).min(u32::MAX as usize);
-        HttpMemory { free: Arc::new(Semaphore::new(units)), units }
     }
 }

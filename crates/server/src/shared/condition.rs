@@ -3,7 +3,7 @@
 
 use clockwise_core::slot::Slot;
 
-/// See the module.
+/// What a server reports about its ability to serve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Condition {
     /// It has just started, and takes no writes yet.

@@ -21,7 +21,7 @@ use std::{
 /// Steps that may wait at the same time. Shards ask for few of them; the rest comes from clients.
 const WAITING: usize = 256;
 
-/// Who wants to have a layout installed.
+/// Where the result of installing a layout goes.
 #[derive(Debug)]
 pub(crate) enum InstallRequester {
     /// A thread that waits.
@@ -50,7 +50,7 @@ pub(crate) enum Control {
     Entered,
     /// A cluster has made this server a member: the record of its layout.
     Invited(Bytes),
-    /// A member says that this server has left the cluster.
+    /// A member reports that this server has left the cluster.
     Left(MemberNumber),
     /// Take an incarnation, for this reason.
     Incarnation(u32, Forgets),
@@ -70,14 +70,14 @@ pub(crate) enum Control {
     Backup {
         /// Remove it.
         release: bool,
-        /// Who wants it.
+        /// Where the answer goes.
         to: ReplyTo,
     },
     /// All shards have preserved their data for a backup, or have failed to.
     BackupMade {
         /// The number of bytes.
         result: io::Result<u64>,
-        /// Who wants it.
+        /// Where the answer goes.
         to: ReplyTo,
     },
     /// Reserve the clock.
@@ -148,10 +148,12 @@ impl ControlLine {
         std::sync::mpsc::sync_channel(WAITING)
     }
 
-    /// Asks for a step without waiting. False: there is no room, or the thread has ended.
+    /// Asks for a step without waiting. False: the queue is full, or the thread has ended.
     pub(crate) fn send(&self, control: Control) -> bool {
         let known = match &control {
-            Control::Incarnation(wanted, _) => self.incarnation.fetch_max(*wanted, Relaxed) >= *wanted,
+            Control::Incarnation(incarnation, _) => {
+                self.incarnation.fetch_max(*incarnation, Relaxed) >= *incarnation
+            }
             Control::ReserveClock(up_to) => self.reserve.fetch_max(up_to.0, Relaxed) >= up_to.0,
             Control::Layout { .. }
             | Control::ChangeLayout(_)
@@ -173,19 +175,19 @@ impl ControlLine {
         known || self.steps.try_send(control).is_ok()
     }
 
-    /// Asks for a step, and waits for room: for threads that may.
-    pub(crate) fn send_surely(&self, control: Control) {
+    /// Asks for a step, and blocks while the queue is full. Not for shards.
+    pub(crate) fn send_blocking(&self, control: Control) {
         // The thread may have ended. Then nobody waits for the step any more.
         let _ = self.steps.send(control);
     }
 
     /// Ends the thread after all waiting steps.
     pub(crate) fn end(&self) {
-        self.send_surely(Control::End);
+        self.send_blocking(Control::End);
     }
 }
 
-/// A wanted change, and who gets the answer: the proposal has begun, or why it cannot.
+/// A layout change to propose, and who gets the answer: the proposal has begun, or why it cannot.
 #[derive(Debug)]
 pub(crate) enum Proposal {
     /// By a thread that waits.
@@ -204,7 +206,7 @@ pub(crate) struct ReplyTo {
 
 impl ReplyTo {
     /// Sends the answer, or why nothing was done.
-    pub(crate) fn say(self, shared: &Shared, result: Result<String, String>) {
+    pub(crate) fn send(self, shared: &Shared, result: Result<String, String>) {
         let ReplyTo { shard, connection, seq } = self;
         shared.mailboxes[usize::from(shard)].post(ShardMessage::Answer { connection, seq, result });
     }

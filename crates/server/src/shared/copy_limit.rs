@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 /// Bytes a second for all shards together; 0 pauses, `None` is no limit.
 pub(crate) type BytesPerSecond = Option<u64>;
 
-/// See the module.
+/// The rate limit for copying slots.
 #[derive(Debug, Default)]
 pub(crate) struct CopyLimit(Mutex<Limits>);
 

@@ -18,13 +18,13 @@ use std::{
 /// The most files that the largest server opens for itself.
 const OWN_FILES: u64 = (OPEN_TABLES + PEER_FILES + SHARDS * 8 + 64) as u64;
 
-/// See the module.
+/// The budget of open files.
 #[derive(Debug)]
 pub(crate) struct Files {
     /// Files that may be open at a time.
     limit: u64,
     /// Which refusals were logged, by [`Refused`].
-    said: [AtomicBool; 3],
+    logged: [AtomicBool; 3],
 }
 
 /// Whose connection was not accepted.
@@ -73,7 +73,7 @@ impl Files {
     /// The files within the current limit.
     pub(crate) fn now() -> Files {
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        Files { limit, said: Default::default() }
+        Files { limit, logged: Default::default() }
     }
 
     /// Files that are reserved for the server.
@@ -108,7 +108,7 @@ impl Files {
     /// Logs that a connection could not be accepted. Only once, because it happens ten times a second while files are
     /// short.
     pub(crate) fn refused(&self, whose: Refused, error: &io::Error) {
-        if !self.said[whose as usize].swap(true, Relaxed) {
+        if !self.logged[whose as usize].swap(true, Relaxed) {
             tracing::warn!(%error, ?whose, limit = self.limit, "a connection could not be accepted; this is said once");
         }
     }
@@ -120,10 +120,10 @@ mod tests {
 
     #[test]
     fn under_a_low_limit_half_of_the_files_are_reserved_for_the_server() {
-        let few = Files { limit: 256, said: Default::default() };
+        let few = Files { limit: 256, logged: Default::default() };
         assert!(few.allow_client(127) && !few.allow_client(128) && !few.allow_client(-1));
         assert_eq!((few.share(256), few.share(4)), (32, 4));
-        let many = Files { limit: 20_000, said: Default::default() };
+        let many = Files { limit: 20_000, logged: Default::default() };
         assert!(many.allow_client((20_000 - OWN_FILES) as i32 - 1));
         assert!(!many.allow_client((20_000 - OWN_FILES) as i32));
     }

@@ -16,11 +16,11 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-/// See the module. Times are monotonic milliseconds.
+/// The latest health reports of shards and peers. Times are monotonic milliseconds.
 #[derive(Debug)]
 pub(crate) struct Board {
     shards: Vec<ShardReport>,
-    heard: Mutex<Heard>,
+    peer_reports: Mutex<PeerReports>,
     /// When this process got its newest record of the layout.
     record_ms: AtomicU64,
 }
@@ -31,7 +31,7 @@ struct ShardReport {
     ticked_ms: AtomicU64,
     /// Its incomplete slots, as an encoded [`Condition`].
     incomplete: AtomicU64,
-    /// When they are counted again; 0 while there are none.
+    /// When the incomplete slots are counted again; 0 while there are none.
     count_due_ms: AtomicU64,
 }
 
@@ -40,15 +40,15 @@ struct ShardReport {
 pub(crate) struct Peer {
     pub(crate) member: MemberNumber,
     pub(crate) answers: bool,
-    /// Which of its processes has said the rest; 0 if none has.
+    /// The member's process that reported the other fields; 0 if none has.
     pub(crate) process: u32,
     pub(crate) epoch: Epoch,
-    /// `None` if its version says nothing.
+    /// `None` if the member's version reports none.
     pub(crate) condition: Option<u64>,
 }
 
 #[derive(Debug, Default)]
-struct Heard {
+struct PeerReports {
     peers: Vec<Peer>,
     lag: Option<Lag>,
 }
@@ -58,7 +58,7 @@ struct Heard {
 pub(crate) struct Lag {
     pub(crate) own: Epoch,
     pub(crate) newest: Epoch,
-    /// Since when that is so, without a step of this server.
+    /// Since when this server has been behind without reaching a newer epoch.
     pub(crate) since_ms: u64,
 }
 
@@ -66,13 +66,13 @@ impl Board {
     pub(crate) fn new(shards: u16) -> Board {
         Board {
             shards: (0..shards).map(|_| ShardReport::default()).collect(),
-            heard: Mutex::default(),
+            peer_reports: Mutex::default(),
             record_ms: AtomicU64::new(0),
         }
     }
 
-    fn heard(&self) -> MutexGuard<'_, Heard> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    fn peer_reports(&self) -> MutexGuard<'_, PeerReports> {
+        self.peer_reports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn note_tick(&self, shard: u16, now_ms: u64) {
@@ -87,7 +87,7 @@ impl Board {
         })
     }
 
-    /// Takes the incomplete slots of a shard; `owns` says which of them count. The first and the last one show at once.
+    /// Takes the incomplete slots of a shard; `owns` selects those that count. The first and the last one show at once.
     /// In between they are counted once a second, because there may be thousands.
     pub(crate) fn note_incomplete(
         &self,
@@ -116,20 +116,20 @@ impl Board {
 
     /// Takes all other members. `own`: the epoch under which this server works.
     pub(crate) fn note_peers(&self, peers: impl Iterator<Item = Peer>, own: Epoch, now_ms: u64) {
-        let mut heard = self.heard();
-        heard.peers.clear();
-        heard.peers.extend(peers);
-        let newest = heard.peers.iter().filter(|peer| peer.answers).map(|peer| peer.epoch).max();
-        let since_ms = heard.lag.filter(|lag| lag.own == own).map_or(now_ms, |lag| lag.since_ms);
-        heard.lag = newest.filter(|newest| *newest > own).map(|newest| Lag { own, newest, since_ms });
+        let mut peer_reports = self.peer_reports();
+        peer_reports.peers.clear();
+        peer_reports.peers.extend(peers);
+        let newest = peer_reports.peers.iter().filter(|peer| peer.answers).map(|peer| peer.epoch).max();
+        let since_ms = peer_reports.lag.filter(|lag| lag.own == own).map_or(now_ms, |lag| lag.since_ms);
+        peer_reports.lag = newest.filter(|newest| *newest > own).map(|newest| Lag { own, newest, since_ms });
     }
 
     pub(crate) fn peers(&self) -> Vec<Peer> {
-        self.heard().peers.clone()
+        self.peer_reports().peers.clone()
     }
 
     pub(crate) fn lag(&self) -> Option<Lag> {
-        self.heard().lag
+        self.peer_reports().lag
     }
 
     pub(crate) fn note_record(&self, now_ms: u64) {
@@ -151,7 +151,7 @@ impl Board {
         })
     }
 
-    /// The same as a number for gossip.
+    /// The condition as a number for gossip.
     pub(crate) fn gossiped(&self, shared: &Shared, now_ms: u64) -> u64 {
         self.condition(shared, now_ms).map_or(Condition::UNKNOWN, Condition::encode)
     }

@@ -13,7 +13,7 @@ use std::sync::{Mutex, PoisonError};
 /// incarnation that no other process can have.
 const CONFIRM_MS: u64 = 3_000;
 /// The same limit while a write waits for nothing else.
-const CONFIRM_WANTED_MS: u64 = 400;
+const CONFIRM_URGENT_MS: u64 = 400;
 
 /// What is known about a peer's process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -168,16 +168,16 @@ impl Shared {
         self.standing.known().confirmed_ms
     }
 
-    /// Takes an incarnation that no other process can have, if this process was not confirmed in time. `wanted`: a
+    /// Takes an incarnation that no other process can have, if this process was not confirmed in time. `is_urgent`: a
     /// write waits for it.
-    pub(crate) fn confirm_alone(&self, now: Now, wanted: bool) {
+    pub(crate) fn confirm_alone(&self, now: Now, is_urgent: bool) {
         let mut known = self.standing.known();
         // A server that was told that its data is old waits until a peer accepts it as current.
         let in_doubt = known.doubts.is_own() && !known.knows_all_are_old();
         if known.confirmed_ms.is_some() || self.layout().is_none() || in_doubt {
             return;
         }
-        let patience_ms = if wanted { CONFIRM_WANTED_MS } else { CONFIRM_MS };
+        let patience_ms = if is_urgent { CONFIRM_URGENT_MS } else { CONFIRM_MS };
         if now.mono_ms < *known.waits_since_ms.get_or_insert(now.mono_ms) + patience_ms {
             return;
         }

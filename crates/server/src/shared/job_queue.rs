@@ -62,17 +62,17 @@ impl JobQueue {
         while let Some(first) = jobs.first() {
             let lane = first.kind().lane();
             let mut waiting = self.lanes[lane as usize].lock();
-            let (mut wanted, mut taken_along, mut last) = (0, 0, None);
+            let (mut needed, mut taken_along, mut last) = (0, 0, None);
             for job in jobs.extract_if(.., |job| job.kind().lane() == lane) {
                 let kind = job.kind();
                 if last == Some(kind) && taken_along + 1 < kind.at_once() {
                     taken_along += 1;
                 } else {
-                    (wanted, taken_along, last) = (wanted + 1, 0, Some(kind));
+                    (needed, taken_along, last) = (needed + 1, 0, Some(kind));
                 }
                 waiting.jobs.push_back((shard, job));
             }
-            let still = waiting.idle.len().saturating_sub(wanted);
+            let still = waiting.idle.len().saturating_sub(needed);
             let woken = waiting.idle.split_off(still);
             drop(waiting);
             woken.iter().for_each(Thread::unpark);

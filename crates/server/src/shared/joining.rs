@@ -10,16 +10,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A new server that has said nothing for so long does not wait any more. Seeds that do not answer delay the server.
+/// A new server that is silent for this long counts as gone. Seeds that do not answer delay the server.
 const FORGOTTEN: Duration = Duration::from_millis(10 * JOIN_AGAIN_MS);
 
-/// See the module.
+/// New servers that wait for this cluster, or the cluster for which this new server waits.
 #[derive(Debug, Default)]
 pub(crate) struct Joining {
-    /// New servers that have told this member that they wait: their cluster ports, and when they said so last.
+    /// New servers that have told this member that they wait: their cluster ports, and the time of their last announcement.
     waiting: Mutex<BTreeMap<NodeId, (String, Instant)>>,
     /// The cluster for which this new server waits, and the cluster port of a member.
-    wanted: Mutex<Option<([u8; 16], String)>>,
+    target: Mutex<Option<([u8; 16], String)>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -27,7 +27,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Joining {
-    /// A new server says that it waits.
+    /// A new server announces that it waits.
     pub(crate) fn waits(&self, node: NodeId, addresses: Addresses) {
         let mut waiting = lock(&self.waiting);
         waiting.retain(|_, (_, since)| since.elapsed() < FORGOTTEN);
@@ -38,24 +38,24 @@ impl Joining {
 
     /// This new server has told a member of this cluster that it waits, or found none. Returns whether that is news.
     pub(crate) fn wants(&self, cluster: Option<([u8; 16], String)>) -> bool {
-        let mut wanted = lock(&self.wanted);
-        let id = |wanted: &Option<([u8; 16], String)>| wanted.as_ref().map(|(id, _)| *id);
-        let is_news = id(&wanted) != id(&cluster);
-        *wanted = cluster;
+        let mut target = lock(&self.target);
+        let id = |target: &Option<([u8; 16], String)>| target.as_ref().map(|(id, _)| *id);
+        let is_news = id(&target) != id(&cluster);
+        *target = cluster;
         is_news
     }
 
     /// Whether this new server waits for another cluster than this one.
     pub(crate) fn wants_another(&self, cluster: &[u8; 16]) -> bool {
-        lock(&self.wanted).as_ref().is_some_and(|(wanted, _)| wanted != cluster)
+        lock(&self.target).as_ref().is_some_and(|(target, _)| target != cluster)
     }
 }
 
 impl Shared {
     /// The cluster port of a member of the cluster for which this new server waits. `None` once it is a member.
     pub(crate) fn joins(&self) -> Option<String> {
-        let wanted = lock(&self.joining.wanted);
-        wanted.as_ref().filter(|_| self.record().is_none()).map(|(_, member)| member.clone())
+        let target = lock(&self.joining.target);
+        target.as_ref().filter(|_| self.record().is_none()).map(|(_, member)| member.clone())
     }
 
     /// The cluster ports of new servers that wait, by their node ids.

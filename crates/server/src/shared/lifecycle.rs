@@ -24,7 +24,7 @@ struct Phase {
     exit: Option<Exit>,
 }
 
-/// See the module.
+/// The phase of the server, on which threads can wait.
 #[derive(Debug, Default)]
 pub(crate) struct Lifecycle {
     phase: Mutex<Phase>,

@@ -92,11 +92,11 @@ impl LogQueue {
             return None;
         };
         let log = guard.as_mut()?;
-        let wanted_sync = log.wants_sync();
+        let needed_sync = log.wants_sync();
         let message = match log.write_at_once(batch) {
             AtOnce::Written(batch) => {
                 let (written, look) =
-                    (log.written(shard), log.wants_preparing() || !wanted_sync && log.wants_sync());
+                    (log.written(shard), log.wants_preparing() || !needed_sync && log.wants_sync());
                 drop(guard);
                 if !self.unsynced.swap(true, Relaxed) || look {
                     self.post(LogMessage::Touched);

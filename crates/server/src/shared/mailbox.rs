@@ -55,8 +55,8 @@ impl<L> Mailbox<L> {
     /// Adds as many requests as there is room for. The others stay in `batch`.
     pub(crate) fn requests(&self, batch: &mut Vec<L>) {
         let mut messages = self.lock();
-        let room = if messages.takes_requests { self.capacity.saturating_sub(messages.requests) } else { 0 };
-        let taken = batch.len().min(room);
+        let free = if messages.takes_requests { self.capacity.saturating_sub(messages.requests) } else { 0 };
+        let taken = batch.len().min(free);
         if taken > 0 {
             messages.requests += taken;
             self.deliver(messages, |waiting| waiting.extend(batch.drain(..taken)));

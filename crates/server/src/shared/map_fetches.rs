@@ -34,7 +34,7 @@ pub(crate) struct Fetch {
     pub(crate) warned: u64,
 }
 
-/// See the module.
+/// The last map that each program has fetched.
 #[derive(Debug, Default)]
 pub(crate) struct Fetches(Mutex<HashMap<Program, Fetch>>);
 

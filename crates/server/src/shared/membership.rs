@@ -16,7 +16,7 @@ const STATES: [&str; 3] = ["up", "stale", "down"];
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MembershipView {
     members: Vec<(MemberNumber, MemberState, GossipView)>,
-    /// What each member says for automatic scaling, this server included.
+    /// What each member reports for automatic scaling, this server included.
     reports: Vec<(MemberNumber, ScaleReport)>,
     /// The protocol level of each member, this server included. `None`: gossip has not heard from it since the start.
     levels: Vec<(MemberNumber, Option<ProtocolLevel>)>,
@@ -26,7 +26,7 @@ pub(crate) struct MembershipView {
 
 impl MembershipView {
     pub(crate) fn of(gossip: &Gossip, now_ms: u64) -> MembershipView {
-        let members = gossip.views(now_ms).map(|view| (view.member, view.state, shown(view))).collect();
+        let members = gossip.views(now_ms).map(|view| (view.member, view.state, gossip_view(view))).collect();
         let level = |member| gossip.contents(member).map(|contents| contents.protocol());
         let levels: Vec<_> = gossip.reports().map(|(member, _)| (member, level(member))).collect();
         let lowest = |unknown| {
@@ -39,10 +39,10 @@ impl MembershipView {
         MembershipView { members, reports, levels, protocol, stalls: gossip.stalls() }
     }
 
-    /// What a member, or this server, says for automatic scaling. Nothing, if it has not been heard.
+    /// What a member, or this server, reports for automatic scaling. Empty if it has not been heard.
     pub(crate) fn report(&self, number: MemberNumber) -> ScaleReport {
-        let said = self.reports.iter().find(|(member, _)| *member == number);
-        said.map(|(_, report)| *report).unwrap_or_default()
+        let entry = self.reports.iter().find(|(member, _)| *member == number);
+        entry.map(|(_, report)| *report).unwrap_or_default()
     }
 
     /// The lowest protocol level among the members.
@@ -118,7 +118,7 @@ impl MembershipView {
         STATES.iter().map(|&name| (name, count(name) as u64)).collect()
     }
 
-    /// Milliseconds since the last news of each.
+    /// Milliseconds since the last heartbeat of each member.
     pub(crate) fn ages(&self) -> Vec<(String, u64)> {
         self.members.iter().map(|(member, _, status)| (member.to_string(), status.heartbeat_age_ms)).collect()
     }
@@ -128,7 +128,7 @@ impl MembershipView {
     }
 }
 
-fn shown(view: MemberView) -> GossipView {
+fn gossip_view(view: MemberView) -> GossipView {
     let load = |at: usize| view.contents.as_ref().and_then(|contents| contents.load.get(at).copied());
     GossipView {
         state: STATES[view.state as usize].to_owned(),

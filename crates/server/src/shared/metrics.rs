@@ -3,27 +3,27 @@
 //! This module holds the counters, [`gauges`] how the shards stand, [`table`] the name, type and help text of every
 //! number of a shard, and [`snapshot`] all numbers at one moment.
 
+mod counter;
 mod gauges;
 mod labels;
 mod snapshot;
 mod table;
+mod traffic;
 
-pub(crate) use gauges::Load;
+pub(crate) use gauges::ServerLoad;
 pub(crate) use labels::{COUNTED, counted_request, is_write};
 pub(crate) use table::{Metric, NUMBERS};
 
-use super::{
-    counter::{Counter, Histogram},
-    traffic::{ServerTraffic, ShardTraffic},
-};
 use clockwise_admin::view::Numbers;
 use clockwise_core::outbox::Event;
 use clockwise_store::{LogStats, RecoveryReport};
+use counter::{Counter, Histogram};
 use gauges::Gauges;
 use std::{
     sync::{Arc, Mutex, OnceLock, PoisonError, atomic::AtomicU64},
     time::Duration,
 };
+use traffic::{ServerTraffic, ShardTraffic};
 
 /// How often a command ended in which way. [`CommandCounts`] explains the fields.
 #[derive(Debug, Default)]

@@ -9,7 +9,6 @@ pub(crate) mod clock;
 pub(crate) mod condition;
 mod control;
 mod copy_limit;
-mod counter;
 mod crossing;
 mod crowding;
 mod files;
@@ -31,12 +30,11 @@ pub(crate) mod scaling;
 mod scripts;
 mod slow_log;
 mod topology;
-mod traffic;
 
 pub(crate) use addresses::look_up_own_name;
 pub(crate) use admin::Permits;
 pub(crate) use book::{DialTarget, SECRETS_DIFFER};
-pub(crate) use client_memory::{ClientMemory, HttpMemory, SetAside, UNIT_BYTES};
+pub(crate) use client_memory::{ClientMemory, SetAside};
 pub use control::InstallError;
 pub(crate) use control::{Control, ControlLine, InstallRequester, Proposal, ReplyTo};
 pub(crate) use crossing::{Crossed, Crossing, wait_for_gates};
@@ -83,6 +81,7 @@ use metrics::Metrics;
 use scaling::Scaling;
 use std::{
     collections::BTreeMap,
+    os::fd::RawFd,
     sync::{
         Arc, Mutex, PoisonError, RwLock,
         atomic::{
@@ -137,7 +136,6 @@ pub(crate) struct Shared {
     pub(crate) clients: AtomicUsize,
     pub(crate) client_memory: ClientMemory,
     pub(crate) admin: Admin,
-    pub(crate) http_memory: HttpMemory,
     next_client: AtomicU64,
     next_session: AtomicU64,
     start: RwLock<StartState>,
@@ -173,8 +171,8 @@ impl Shared {
         addresses: KnownAddresses,
         control: std::sync::mpsc::SyncSender<Control>,
     ) -> Shared {
-        let shards = u16::try_from(settings.shards.clamp(1, crate::limits::SHARDS)).expect("at most 16");
-        let cache_bytes = Options::with_memory(settings.memory_bytes).cache_bytes;
+        let Options { shards, cache_bytes, .. } = settings.store_options();
+        let shards = u16::try_from(shards).expect("at most 16");
         Shared {
             node,
             shards,
@@ -200,7 +198,6 @@ impl Shared {
             clients: AtomicUsize::new(0),
             client_memory: ClientMemory::new(settings.client_memory_bytes),
             admin: Admin::default(),
-            http_memory: HttpMemory::new(settings.client_memory_bytes),
             next_client: AtomicU64::new(1),
             next_session: AtomicU64::new(0),
             start: RwLock::new(start),
@@ -316,6 +313,17 @@ impl Shared {
 
     pub(crate) fn set_membership(&self, view: MembershipView) {
         *self.membership.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(view);
+    }
+
+    /// Admission of a Redis or HTTP connection: counts it as a client, or as refused if connections or files are short.
+    pub(crate) fn admit_client(&self, socket: RawFd) -> bool {
+        if self.clients.load(Relaxed) >= self.settings.max_connections || !self.files.allow_client(socket) {
+            self.metrics.refused_clients.fetch_add(1, Relaxed);
+            return false;
+        }
+        self.clients.fetch_add(1, Relaxed);
+        self.metrics.traffic.accepted.fetch_add(1, Relaxed);
+        true
     }
 
     /// A number for a client connection.

@@ -4,9 +4,10 @@
 //! A share of 1,000 permille means that there is no more: the shards use all CPU time that they can get, indexes and filters
 //! take all memory for caches, or the data fills the disk up to the reserve.
 
-use super::metrics::Load;
+use super::metrics::ServerLoad;
 use crate::{process::cpu_s, settings::machine_millicores};
 use clockwise_core::scale::{self, Meter, Sample};
+use clockwise_store::Options;
 
 /// Time between two measurements.
 const EVERY_MS: u64 = 900;
@@ -15,13 +16,13 @@ const QUOTA_EVERY_MS: u64 = 30_000;
 
 /// What was read last.
 #[derive(Clone, Copy, Debug)]
-struct Before {
+struct Totals {
     at_ms: u64,
     cpu_s: f64,
     operations: u64,
 }
 
-/// See the module.
+/// Measures the use of CPU, memory and disk.
 #[derive(Debug)]
 pub(crate) struct OwnLoad {
     shards: u16,
@@ -29,7 +30,7 @@ pub(crate) struct OwnLoad {
     millicores: u64,
     /// Memory for caches, indexes and filters.
     cache_bytes: u64,
-    before: Option<Before>,
+    before: Option<Totals>,
     meter: Meter,
 }
 
@@ -39,18 +40,18 @@ impl OwnLoad {
         OwnLoad {
             shards,
             millicores: usable_millicores(shards),
-            cache_bytes: memory_bytes as u64 / 5 * 2,
+            cache_bytes: Options::with_memory(memory_bytes).cache_bytes as u64,
             before: None,
             meter: Meter::new(cool_down_ms),
         }
     }
 
     /// Measures again if it is time. `now_ms` is monotonic.
-    pub(crate) fn measure(&mut self, load: &Load, now_ms: u64) {
+    pub(crate) fn measure(&mut self, load: &ServerLoad, now_ms: u64) {
         if self.before.is_some_and(|before| now_ms < before.at_ms + EVERY_MS) {
             return;
         }
-        let now = Before { at_ms: now_ms, cpu_s: cpu_s(), operations: load.operations };
+        let now = Totals { at_ms: now_ms, cpu_s: cpu_s(), operations: load.operations };
         if let Some(before) = self.before.replace(now) {
             if before.at_ms / QUOTA_EVERY_MS != now_ms / QUOTA_EVERY_MS {
                 self.millicores = usable_millicores(self.shards);
@@ -59,15 +60,15 @@ impl OwnLoad {
         }
     }
 
-    fn sample(&self, before: Before, now: Before, load: &Load) -> Sample {
+    fn sample(&self, before: Totals, now: Totals, load: &ServerLoad) -> Sample {
         let passed_ms = now.at_ms - before.at_ms;
         let busy_ms = ((now.cpu_s - before.cpu_s) * 1_000.0).max(0.0) as u64;
         let operations = now.operations.saturating_sub(before.operations);
-        let room_bytes = load.disk_free_bytes.saturating_sub(load.disk_reserve_bytes);
+        let usable_bytes = load.disk_free_bytes.saturating_sub(load.disk_reserve_bytes);
         Sample {
             cpu_permille: permille(busy_ms * 1_000, passed_ms * self.millicores),
             memory_permille: permille(load.index_bytes, self.cache_bytes),
-            disk_permille: permille(load.kept_bytes, load.kept_bytes + room_bytes),
+            disk_permille: permille(load.kept_bytes, load.kept_bytes + usable_bytes),
             operations: u32::try_from(operations * 1_000 / passed_ms).unwrap_or(u32::MAX),
         }
     }
@@ -89,31 +90,31 @@ fn permille(part: u64, whole: u64) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Before, OwnLoad};
-    use crate::shared::metrics::Load;
+    use super::{OwnLoad, Totals};
+    use crate::shared::metrics::ServerLoad;
 
     #[test]
     fn shares_are_those_of_what_the_server_can_use() {
         let own = OwnLoad { millicores: 2_000, ..OwnLoad::new(1, 500, 60_000) };
-        let load = Load {
+        let load = ServerLoad {
             kept_bytes: 300,
             disk_free_bytes: 800,
             disk_reserve_bytes: 100,
             index_bytes: 50,
-            ..Load::default()
+            ..ServerLoad::default()
         };
-        let before = Before { at_ms: 5_000, cpu_s: 1.0, operations: 100 };
-        let sample = own.sample(before, Before { at_ms: 7_000, cpu_s: 2.0, operations: 1_100 }, &load);
+        let before = Totals { at_ms: 5_000, cpu_s: 1.0, operations: 100 };
+        let sample = own.sample(before, Totals { at_ms: 7_000, cpu_s: 2.0, operations: 1_100 }, &load);
         assert_eq!((sample.cpu_permille, sample.operations), (250, 500));
         assert_eq!((sample.memory_permille, sample.disk_permille), (250, 300));
         // Half a core, and throttled all the time.
         let half = OwnLoad { millicores: 500, ..OwnLoad::new(1, 500, 60_000) };
         assert_eq!(
-            half.sample(before, Before { at_ms: 7_000, cpu_s: 2.0, ..before }, &load).cpu_permille,
+            half.sample(before, Totals { at_ms: 7_000, cpu_s: 2.0, ..before }, &load).cpu_permille,
             1_000
         );
         // A full disk, with next to nothing of it used by other programs.
-        let full = Load { disk_free_bytes: 90, ..load };
-        assert_eq!(own.sample(before, Before { at_ms: 6_000, ..before }, &full).disk_permille, 1_000);
+        let full = ServerLoad { disk_free_bytes: 90, ..load };
+        assert_eq!(own.sample(before, Totals { at_ms: 6_000, ..before }, &full).disk_permille, 1_000);
     }
 }

@@ -20,26 +20,26 @@ use std::{
 /// Events that are remembered.
 const EVENTS: usize = 50;
 
-/// See the module.
+/// The state of automatic scaling that other threads read.
 #[derive(Debug, Default)]
 pub(crate) struct Scaling {
     paused: AtomicBool,
     can_act: AtomicBool,
     acts: AtomicBool,
-    now: Mutex<Now>,
+    state: Mutex<State>,
 }
 
-/// What the scaler has said last, and before.
+/// The scaler's latest view and its recent events.
 #[derive(Debug, Default)]
-struct Now {
+struct State {
     view: ScaleView,
     /// When, in monotonic milliseconds, and what.
     events: VecDeque<(u64, String)>,
 }
 
 impl Scaling {
-    fn now(&self) -> MutexGuard<'_, Now> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What the other servers are told.
@@ -57,15 +57,15 @@ impl Scaling {
         self.paused.load(Relaxed)
     }
 
-    /// The scaler says how it stands.
+    /// Stores the scaler's latest view.
     pub(crate) fn publish(&self, view: ScaleView, acts: bool) {
         self.can_act.store(view.can_act, Relaxed);
         self.acts.store(acts, Relaxed);
-        self.now().view = view;
+        self.state().view = view;
     }
 
     pub(crate) fn note(&self, text: String, now_ms: u64) {
-        let events = &mut self.now().events;
+        let events = &mut self.state().events;
         if events.len() >= EVENTS {
             events.pop_front();
         }
@@ -76,19 +76,19 @@ impl Scaling {
 /// The answer to `CW.SCALE STATUS`.
 pub(crate) fn scaling(shared: &Shared) -> ScaleView {
     let now_ms = shared.clock.read().now.mono_ms;
-    let now = shared.scaling.now();
+    let state = shared.scaling.state();
     let event = |(at_ms, text): &(u64, String)| ScaleEvent {
         age_ms: now_ms.saturating_sub(*at_ms),
         text: text.clone(),
     };
-    let events = now.events.iter().map(event).collect();
-    ScaleView { paused: shared.scaling.is_paused(), events, ..now.view.clone() }
+    let events = state.events.iter().map(event).collect();
+    ScaleView { paused: shared.scaling.is_paused(), events, ..state.view.clone() }
 }
 
 /// Pauses scaling, or ends the pause, and keeps that for the next start.
 pub(crate) fn pause_scaling(shared: &Shared, paused: bool) {
     shared.scaling.pause(paused);
-    // If the control thread has no room, a restart forgets it.
+    // If the control queue is full, the pause does not survive a restart.
     let _kept = shared.control.send(Control::ScalePause);
 }
 

@@ -13,7 +13,7 @@ use std::{
     },
 };
 
-/// See the module.
+/// The latest slow commands.
 #[derive(Debug)]
 pub(crate) struct SlowLog {
     /// Commands that took this long are noted, in microseconds. Negative: none.

@@ -33,7 +33,7 @@ pub(crate) struct MapKeeper {
     /// The thread that computes the next one.
     next: Option<JoinHandle<Topology>>,
     live: Vec<MemberNumber>,
-    /// Those of them whose clocks are wrong. They keep their copies, but the map does not name them.
+    /// Live members whose clocks are wrong. They keep their copies, but the map does not name them.
     wrong: Vec<MemberNumber>,
     /// When the first check was, in monotonic milliseconds.
     began_ms: Option<u64>,
@@ -113,7 +113,7 @@ impl MapKeeper {
         };
         let next = thread::Builder::new().name("map".to_owned()).spawn(compute).ok();
         if next.is_none() {
-            // The system has no room for a thread. The next tick tries again.
+            // The system refused the thread. The next tick tries again.
             self.epoch = Epoch(0);
         }
         next

@@ -7,9 +7,9 @@ use clockwise_core::{
     ids::MemberNumber,
     layout_log::{LayoutRecord, Stage},
 };
-use clockwise_store::Options;
+use clockwise_store::Space;
 
-/// See the module.
+/// The progress of the current layout change.
 pub(crate) fn change(shared: &Shared) -> ChangeView {
     let limits = ChangeView {
         stage: "stable".to_owned(),
@@ -55,13 +55,8 @@ pub(crate) fn change(shared: &Shared) -> ChangeView {
 /// Free bytes of the disk above the reserve. A new server has no numbers of its engines yet, so the disk is asked.
 fn room_bytes(shared: &Shared) -> Option<u64> {
     let disk = capacity(&shared.settings.data_dir);
-    let reserve_bytes = shared.settings.disk_reserve_bytes.unwrap_or_else(|| {
-        let (default, percent) = (Options::default(), disk.disk_bytes / 100);
-        default
-            .reserve_bytes
-            .min(percent * default.reserve_bytes_percent)
-            .max(percent * default.reserve_percent)
-    });
+    let space = Space { total_bytes: disk.disk_bytes, available_bytes: disk.disk_free_bytes };
+    let reserve_bytes = shared.settings.store_options().reserve(space);
     (disk.disk_bytes > 0).then(|| disk.disk_free_bytes.saturating_sub(reserve_bytes))
 }
 
@@ -81,11 +76,11 @@ fn work(shared: &Shared, record: &LayoutRecord, me: MemberNumber, slots: u64) ->
     // Before the shards have counted, nothing of this stage is done.
     let all = if record.stage() == Stage::Copy { (slots, 0) } else { (0, slots) };
     let (slots_to_copy, slots_behind) = shared.metrics.slots_to_move(record.epoch()).unwrap_or(all);
-    let held = shared.metrics.hints_held().into_values().filter(|_| record.leaves(me));
-    let (hints, hint_bytes) = held.fold((0, 0), |all, held| (all.0 + held.hints, all.1 + held.bytes));
+    let queues = shared.metrics.hints_by_target().into_values().filter(|_| record.leaves(me));
+    let (hints, hint_bytes) = queues.fold((0, 0), |all, queue| (all.0 + queue.hints, all.1 + queue.bytes));
     let copied = slots.saturating_sub(slots_to_copy);
     let has = u64::from(record.layout().slots_owned(me)) + copied;
-    let per_slot = shared.metrics.held_bytes().checked_div(has).or_else(|| others_per_slot(shared, record));
+    let per_slot = shared.metrics.data_bytes().checked_div(has).or_else(|| others_per_slot(shared, record));
     let bytes = |slots: u64| Some(per_slot?.saturating_mul(slots));
     WorkView {
         slots_to_copy,

@@ -1,6 +1,6 @@
 //! The answers of the health checks: yes, or the reason why not.
 
-use super::owners::{Obstacle, Owners, Purpose};
+use super::owners::{Obstacle, Owners, QuorumFor};
 use crate::{
     limits::{DRAIN_MS, LAYOUT_LAG_MS, MEET_MS, SETTLE_MS, SHARD_HUNG_MS, SHARD_STALL_MS},
     shared::{SECRETS_DIFFER, Shared},
@@ -29,8 +29,8 @@ pub(crate) fn ready(shared: &Shared) -> Result<(), String> {
         return Err(no_layout(shared));
     }
     clock_ready(shared)?;
-    works(shared)?;
-    shut_out(shared).map_or(Ok(()), Err)?;
+    check_self(shared)?;
+    secret_mismatch(shared).map_or(Ok(()), Err)?;
     let Some(since_ms) = shared.confirmed_ms() else {
         return Err(UNCONFIRMED.to_owned());
     };
@@ -51,12 +51,12 @@ pub(crate) fn is_loading(shared: &Shared) -> bool {
 
 /// Whether every slot has a quorum of owners that can serve.
 pub(crate) fn quorum(shared: &Shared) -> Result<(), String> {
-    lack(shared, Purpose::Reads).map_or(Ok(()), |lack| Err(lack.why))
+    shortfall(shared, QuorumFor::Reads).map_or(Ok(()), |shortfall| Err(shortfall.why))
 }
 
-/// The same, if owners with a full disk do not count.
+/// Whether every slot has a quorum of owners that can serve and whose disks are not full.
 pub(crate) fn write_quorum(shared: &Shared) -> Result<(), String> {
-    lack(shared, Purpose::Writes).map_or(Ok(()), |lack| Err(lack.why))
+    shortfall(shared, QuorumFor::Writes).map_or(Ok(()), |shortfall| Err(shortfall.why))
 }
 
 /// Why requests at quorum are not served yet.
@@ -69,14 +69,14 @@ pub(crate) fn waits_for(shared: &Shared, health: &HealthView) -> Option<String> 
 pub(crate) fn safe_to_stop(shared: &Shared) -> Result<(), String> {
     // A server outside of a cluster owns nothing.
     let Some(record) = shared.record() else { return Ok(()) };
-    let topology = shared.topology().ok_or_else(|| unmet(shared))?;
-    // What it knows of the others may be out of date.
-    works(shared)?;
+    let topology = shared.topology().ok_or_else(|| no_routing_map(shared))?;
+    // A stalled or lagging server has an outdated view of the others.
+    check_self(shared)?;
     if record.next().is_some() {
         return Err("a change of the cluster is under way: see `clockwise cluster status`".to_owned());
     }
     let replicas = record.layout().replicas();
-    let owners = Owners::now(shared, record, &topology, Purpose::Stop);
+    let owners = Owners::now(shared, record, &topology, QuorumFor::Stop);
     let settings = &shared.settings;
     let mut needs = vec![(Need::Quorum, "no quorum")];
     for (level, lacks) in [
@@ -92,10 +92,14 @@ pub(crate) fn safe_to_stop(shared: &Shared) -> Result<(), String> {
             return Err(format!("without this server {slots} slots would have {lacks}: {why}"));
         }
     }
-    match shared.metrics.hints_held().into_values().find(|held| held.hints > 0 && owners.answers(held.target))
+    match shared
+        .metrics
+        .hints_by_target()
+        .into_values()
+        .find(|queue| queue.hints > 0 && owners.answers(queue.target))
     {
-        Some(held) => {
-            Err(format!("this server is still delivering {} writes to {}", held.hints, held.target))
+        Some(queue) => {
+            Err(format!("this server is still delivering {} writes to {}", queue.hints, queue.target))
         }
         None => Ok(()),
     }
@@ -104,15 +108,16 @@ pub(crate) fn safe_to_stop(shared: &Shared) -> Result<(), String> {
 /// All answers, with their numbers.
 pub(crate) fn view(shared: &Shared) -> HealthView {
     let (board, now_ms) = (&shared.health, shared.clock.read().now.mono_ms);
-    let [reads, writes] = [Purpose::Reads, Purpose::Writes].map(|purpose| lack(shared, purpose));
+    let [reads, writes] =
+        [QuorumFor::Reads, QuorumFor::Writes].map(|quorum_for| shortfall(shared, quorum_for));
     let changes = shared.record().is_some_and(|record| record.next().is_some());
     HealthView {
         not_ready: ready(shared).err(),
         not_safe_to_stop: safe_to_stop(shared).err(),
-        slots_without_quorum: reads.as_ref().map_or(0, |lack| lack.slots),
-        slots_without_write_quorum: writes.as_ref().map_or(0, |lack| lack.slots),
-        no_quorum: reads.map(|lack| lack.why),
-        no_write_quorum: writes.map(|lack| lack.why),
+        slots_without_quorum: reads.as_ref().map_or(0, |shortfall| shortfall.slots),
+        slots_without_write_quorum: writes.as_ref().map_or(0, |shortfall| shortfall.slots),
+        no_quorum: reads.map(|shortfall| shortfall.why),
+        no_write_quorum: writes.map(|shortfall| shortfall.why),
         incomplete_slots: board.condition(shared, now_ms).map_or(0, |own| own.incomplete.count.into()),
         tick_ages_ms: board.tick_ages_ms(now_ms).collect(),
         layout_lag_ms: board.lag().map_or(0, |lag| now_ms.saturating_sub(lag.since_ms)),
@@ -121,16 +126,16 @@ pub(crate) fn view(shared: &Shared) -> HealthView {
 }
 
 /// Slots without a quorum.
-struct Lack {
+struct Shortfall {
     slots: u64,
     why: String,
 }
 
-fn lack(shared: &Shared, purpose: Purpose) -> Option<Lack> {
-    let all = |why| Some(Lack { slots: SLOTS.into(), why });
+fn shortfall(shared: &Shared, quorum_for: QuorumFor) -> Option<Shortfall> {
+    let all = |why| Some(Shortfall { slots: SLOTS.into(), why });
     let Some(record) = shared.record() else { return all(no_layout(shared)) };
-    let Some(topology) = shared.topology() else { return all(unmet(shared)) };
-    if let Err(why) = works(shared) {
+    let Some(topology) = shared.topology() else { return all(no_routing_map(shared)) };
+    if let Err(why) = check_self(shared) {
         return all(why);
     }
     // With several replicas the other owners have the data.
@@ -140,19 +145,19 @@ fn lack(shared: &Shared, purpose: Purpose) -> Option<Lack> {
             "{damaged} slots are damaged on the disk and have no other replica: restore a backup, or accept the loss with \
              `clockwise force-complete`"
         );
-        return Some(Lack { slots: damaged, why });
+        return Some(Shortfall { slots: damaged, why });
     }
-    let owners = Owners::now(shared, record, &topology, purpose);
+    let owners = Owners::now(shared, record, &topology, quorum_for);
     let slots = owners.slots_short_of(Need::Quorum);
     (slots > 0).then(|| {
-        let can = if purpose == Purpose::Reads { "answer" } else { "take writes" };
+        let can = if quorum_for == QuorumFor::Reads { "answer" } else { "take writes" };
         let why = obstacles(shared, &owners).unwrap_or_default();
-        Lack { slots, why: format!("{slots} slots have no quorum of owners that {can}: {why}") }
+        Shortfall { slots, why: format!("{slots} slots have no quorum of owners that {can}: {why}") }
     })
 }
 
 /// Whether requests get through this server itself: its shards run, and the others take its layout.
-fn works(shared: &Shared) -> Result<(), String> {
+fn check_self(shared: &Shared) -> Result<(), String> {
     shards_run(shared, SHARD_STALL_MS)?;
     let now_ms = shared.clock.read().now.mono_ms;
     // Every step of a change reaches some members a moment later. One that has just started has missed it.
@@ -174,8 +179,8 @@ fn shards_run(shared: &Shared, limit_ms: u64) -> Result<(), String> {
     }
 }
 
-/// Why a server has no quorum although others run: it has another secret than they. Its clients are better off there.
-fn shut_out(shared: &Shared) -> Option<String> {
+/// Why a server has no quorum although others run: its cluster secret differs. Its clients should use the other servers.
+fn secret_mismatch(shared: &Shared) -> Option<String> {
     let silent = shared.health.peers().into_iter().filter(|peer| !peer.answers);
     let mut troubles = silent.filter_map(|peer| shared.book.trouble(peer.member));
     troubles.any(|why| why.contains(SECRETS_DIFFER)).then(|| quorum(shared).err()).flatten()
@@ -220,7 +225,7 @@ fn unknown_version(shared: &Shared) -> Option<String> {
 }
 
 /// Why there is no routing map yet.
-fn unmet(shared: &Shared) -> String {
+fn no_routing_map(shared: &Shared) -> String {
     let layout = shared.layout();
     let members = layout.iter().flat_map(|layout| &layout.spec().members).map(|member| member.number);
     let unreached = unreached(shared, members).map(|why| format!(": {why}")).unwrap_or_default();

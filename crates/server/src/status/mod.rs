@@ -92,14 +92,15 @@ fn waits(shared: &Shared) -> Vec<WaitView> {
 
 fn hints(shared: &Shared) -> Vec<HintsView> {
     let wall_ms = shared.clock.read().now.wall_ms;
-    let held = shared.metrics.hints_held().into_values();
-    held.map(|held| HintsView {
-        member: held.target.to_string(),
-        hints: held.hints,
-        bytes: held.bytes,
-        oldest_age_ms: held.oldest.map_or(0, |oldest| wall_ms.saturating_sub(oldest.wall_ms())),
-    })
-    .collect()
+    let queues = shared.metrics.hints_by_target().into_values();
+    queues
+        .map(|queue| HintsView {
+            member: queue.target.to_string(),
+            hints: queue.hints,
+            bytes: queue.bytes,
+            oldest_age_ms: queue.oldest.map_or(0, |oldest| wall_ms.saturating_sub(oldest.wall_ms())),
+        })
+        .collect()
 }
 
 fn load(load: &ResourceLoad) -> LoadView {
@@ -131,7 +132,7 @@ fn members(shared: &Shared) -> Vec<MemberView> {
     members
         .map(|member| {
             let own = member.node == shared.node;
-            let said = if own {
+            let announced = if own {
                 Some(shared.settings.advertise.clone())
             } else {
                 shared.book.addresses(member.number)
@@ -147,7 +148,7 @@ fn members(shared: &Shared) -> Vec<MemberView> {
                     false => clocks.iter().find(|(of, _)| *of == member.number).map(|(_, off_ms)| *off_ms),
                 },
                 gossip: membership.member(member.number).cloned(),
-                addresses: said.unwrap_or_else(|| member.addresses.clone()).into(),
+                addresses: announced.unwrap_or_else(|| member.addresses.clone()).into(),
                 dc: member.dc.clone(),
                 rack: member.rack.clone(),
                 weight: member.weight,

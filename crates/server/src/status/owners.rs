@@ -35,7 +35,7 @@ pub(super) enum Obstacle {
 
 /// What owners are needed for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Purpose {
+pub(crate) enum QuorumFor {
     Reads,
     /// Reads and writes.
     Writes,
@@ -56,7 +56,7 @@ impl Owners {
         shared: &Shared,
         record: Arc<LayoutRecord>,
         topology: &Topology,
-        purpose: Purpose,
+        quorum_for: QuorumFor,
     ) -> Owners {
         let now_ms = shared.clock.read().now.mono_ms;
         let me = record.by_node(shared.node).map(|member| member.number);
@@ -65,14 +65,14 @@ impl Owners {
         let peers = shared.health.peers();
         let obstacle = |member: MemberNumber| {
             if Some(member) == me {
-                let own = || of_condition(shared.health.condition(shared, now_ms), purpose);
-                return if purpose == Purpose::Stop { Some(Obstacle::Stopped) } else { own() };
+                let own = || of_condition(shared.health.condition(shared, now_ms), quorum_for);
+                return if quorum_for == QuorumFor::Stop { Some(Obstacle::Stopped) } else { own() };
             }
             // The routing map waits until a member that has come back stays.
             let is_away = topology.layout.member(member).is_some() && !topology.is_live(member);
             match peers.binary_search_by_key(&member, |peer| peer.member) {
                 _ if is_away => Some(Obstacle::Silent),
-                Ok(at) => of_peer(&peers[at], shared.starts_met(member), due, purpose),
+                Ok(at) => of_peer(&peers[at], shared.starts_met(member), due, quorum_for),
                 Err(_) => Some(Obstacle::Unheard),
             }
         };
@@ -125,7 +125,7 @@ impl Owners {
 }
 
 /// `met`: the latest process of the member that has connected. `due`: the epoch that it must have.
-fn of_peer(peer: &Peer, met: u32, due: Option<Epoch>, purpose: Purpose) -> Option<Obstacle> {
+fn of_peer(peer: &Peer, met: u32, due: Option<Epoch>, quorum_for: QuorumFor) -> Option<Obstacle> {
     if !peer.answers {
         return Some(Obstacle::Silent);
     }
@@ -136,15 +136,15 @@ fn of_peer(peer: &Peer, met: u32, due: Option<Epoch>, purpose: Purpose) -> Optio
     if due.is_some_and(|due| peer.epoch < due) {
         return Some(Obstacle::OldLayout(peer.epoch));
     }
-    of_condition(Condition::decode(peer.condition?), purpose)
+    of_condition(Condition::decode(peer.condition?), quorum_for)
 }
 
-fn of_condition(condition: Option<Condition>, purpose: Purpose) -> Option<Obstacle> {
+fn of_condition(condition: Option<Condition>, quorum_for: QuorumFor) -> Option<Obstacle> {
     match condition {
         None => Some(Obstacle::Unheard),
         Some(it) if it.stalled => Some(Obstacle::Stalled),
-        Some(it) if it.disk_full && purpose != Purpose::Reads => Some(Obstacle::DiskFull),
-        Some(it) if it.starting && purpose == Purpose::Stop => Some(Obstacle::Starting),
+        Some(it) if it.disk_full && quorum_for != QuorumFor::Reads => Some(Obstacle::DiskFull),
+        Some(it) if it.starting && quorum_for == QuorumFor::Stop => Some(Obstacle::Starting),
         Some(it) => (it.incomplete.count > 0).then_some(Obstacle::Incomplete(it.incomplete)),
     }
 }
@@ -245,20 +245,20 @@ mod tests {
         let stalled = says(Condition { stalled: true, ..Condition::default() });
         let full = says(Condition { disk_full: true, ..Condition::default() });
         let starting = says(Condition { starting: true, ..Condition::default() });
-        for (peer, met, due, purpose, expected) in [
-            (well, 2, Some(4), Purpose::Stop, None),
-            (well, 3, Some(4), Purpose::Reads, Some(Obstacle::Unheard)),
-            (well, 2, Some(5), Purpose::Reads, Some(Obstacle::OldLayout(Epoch(4)))),
-            (Peer { answers: false, ..well }, 2, None, Purpose::Reads, Some(Obstacle::Silent)),
-            (Peer { condition: Some(0), ..well }, 2, None, Purpose::Reads, Some(Obstacle::Unheard)),
-            (Peer { condition: None, ..well }, 2, None, Purpose::Stop, None),
-            (stalled, 2, None, Purpose::Reads, Some(Obstacle::Stalled)),
-            (full, 2, None, Purpose::Reads, None),
-            (full, 2, None, Purpose::Writes, Some(Obstacle::DiskFull)),
-            (starting, 2, None, Purpose::Writes, None),
-            (starting, 2, None, Purpose::Stop, Some(Obstacle::Starting)),
+        for (peer, met, due, quorum_for, expected) in [
+            (well, 2, Some(4), QuorumFor::Stop, None),
+            (well, 3, Some(4), QuorumFor::Reads, Some(Obstacle::Unheard)),
+            (well, 2, Some(5), QuorumFor::Reads, Some(Obstacle::OldLayout(Epoch(4)))),
+            (Peer { answers: false, ..well }, 2, None, QuorumFor::Reads, Some(Obstacle::Silent)),
+            (Peer { condition: Some(0), ..well }, 2, None, QuorumFor::Reads, Some(Obstacle::Unheard)),
+            (Peer { condition: None, ..well }, 2, None, QuorumFor::Stop, None),
+            (stalled, 2, None, QuorumFor::Reads, Some(Obstacle::Stalled)),
+            (full, 2, None, QuorumFor::Reads, None),
+            (full, 2, None, QuorumFor::Writes, Some(Obstacle::DiskFull)),
+            (starting, 2, None, QuorumFor::Writes, None),
+            (starting, 2, None, QuorumFor::Stop, Some(Obstacle::Starting)),
         ] {
-            assert_eq!(of_peer(&peer, met, due.map(Epoch), purpose), expected, "{peer:?} {purpose:?}");
+            assert_eq!(of_peer(&peer, met, due.map(Epoch), quorum_for), expected, "{peer:?} {quorum_for:?}");
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Answers to reads and writes that were done: the value as it is, or JSON. Context and receipt are in headers too.
 
 use super::{
-    CONTEXT, Failure, Keys, RECEIPT,
-    contents::{Contents, ReceiptView, WrittenView},
-    memory,
+    CONTEXT, Failure, KeyService, RECEIPT,
+    contents::{KeyView, ReceiptView, WrittenView},
+    reserve_memory,
 };
 use crate::{
-    http::{ErrorBody, accept, connection::Standing, readers::UnderWay},
+    http::{ErrorBody, accept, connection::ConnectionState, readers::ResponseGuard},
     limits::{HTTP_ASIDE_BYTES, UNCOUNTED_BYTES},
     shared::Held,
     shown::{Viewer, bytes_of},
@@ -36,14 +36,14 @@ pub(super) enum Form {
 
 impl Form {
     /// JSON only for clients that name it, and prefer it to raw bytes.
-    pub(super) fn wanted(headers: &HeaderMap) -> Form {
+    pub(super) fn requested(headers: &HeaderMap) -> Form {
         let json = accept::prefers(headers, "application/json", "application/octet-stream");
         if json { Form::Json } else { Form::Raw }
     }
 }
 
 /// What a read has found, and what is needed to show it.
-struct Found {
+struct ReadResult {
     read: ReadAnswer,
     layout: Option<Arc<Layout>>,
     clock_threshold: usize,
@@ -53,13 +53,13 @@ struct Found {
 
 /// The answer to a read. A client that wants the bytes alone gets them only if there is exactly one value.
 pub(super) async fn read(
-    keys: &dyn Keys,
-    standing: &Standing,
+    keys: &dyn KeyService,
+    state: &ConnectionState,
     key: &[u8],
     read: ReadAnswer,
     form: Form,
 ) -> Result<Response, Failure> {
-    let found = Found {
+    let found = ReadResult {
         context: seal(keys, &read.record.token(), key),
         read,
         layout: keys.layout(),
@@ -68,7 +68,7 @@ pub(super) async fn read(
     };
     let bytes = found.bytes(form);
     // This comes before the answer is made, so that few large ones are made at a time.
-    let held = memory::hold(keys, standing, bytes).await?;
+    let guard = reserve_memory(keys, state, bytes).await?;
     let response = if bytes < HTTP_ASIDE_BYTES || found.is_raw(form) {
         found.response(form)
     } else {
@@ -76,10 +76,10 @@ pub(super) async fn read(
         let made = spawn_blocking(move || found.response(form)).await;
         made.map_err(|_| Failure::not_ready("the server is stopping"))?
     };
-    Ok(holding(held, standing, response).await)
+    Ok(with_guard(guard, state, response).await)
 }
 
-impl Found {
+impl ReadResult {
     fn viewer(&self) -> Viewer<'_> {
         let layout = self.layout.as_deref();
         Viewer { layout, clock_threshold: self.clock_threshold, wall_ms: self.wall_ms }
@@ -100,7 +100,7 @@ impl Found {
     fn response(&self, form: Form) -> Response {
         let (viewer, context) = (self.viewer(), self.context.as_deref());
         let live = viewer.live(&self.read.record);
-        let contents = || Contents::of(&self.read, &live, &viewer, context);
+        let contents = || KeyView::of(&self.read, &live, &viewer, context);
         let response = match (live.as_slice(), form) {
             ([], _) => ErrorBody::rejected("no_value", "the key has no value")
                 .with_more(StatusCode::NOT_FOUND, &contents()),
@@ -125,7 +125,7 @@ impl Found {
 }
 
 /// The answer to a write.
-pub(super) fn written(keys: &dyn Keys, key: &[u8], written: &WriteAnswer, form: Form) -> Response {
+pub(super) fn written(keys: &dyn KeyService, key: &[u8], written: &WriteAnswer, form: Form) -> Response {
     let context = seal(keys, &written.reply.token(), key);
     let response = match form {
         Form::Raw => StatusCode::NO_CONTENT.into_response(),
@@ -137,7 +137,7 @@ pub(super) fn written(keys: &dyn Keys, key: &[u8], written: &WriteAnswer, form: 
 }
 
 /// The context as text. `None` if it is too long.
-fn seal(keys: &dyn Keys, token: &Token, key: &[u8]) -> Option<String> {
+fn seal(keys: &dyn KeyService, token: &Token, key: &[u8]) -> Option<String> {
     let layout = keys.layout()?;
     token.seal(&layout.spec().token_key, key).ok().map(|sealed| context::to_text(&sealed))
 }
@@ -165,26 +165,26 @@ fn with_headers(mut response: Response, context: Option<&str>, receipt: &Receipt
 }
 
 /// The response, which holds its memory until the body is sent.
-async fn holding(held: Held, standing: &Standing, response: Response) -> Response {
+async fn with_guard(guard: Held, state: &ConnectionState, response: Response) -> Response {
     let (head, body) = response.into_parts();
     let bytes = to_bytes(body, usize::MAX).await.expect("the body is in memory");
-    // Less than that holds nothing.
-    let under_way =
-        (bytes.len() >= UNCOUNTED_BYTES).then(|| standing.answers.begin(&standing.reader, bytes.len()));
+    // Smaller responses are not counted as memory.
+    let in_flight =
+        (bytes.len() >= UNCOUNTED_BYTES).then(|| state.responses.begin(&state.reader, bytes.len()));
     Response::from_parts(
         head,
-        Bytes::from_owner(HeldBytes { bytes, _held: held, _under_way: under_way }).into(),
+        Bytes::from_owner(GuardedBytes { bytes, _guard: guard, _in_flight: in_flight }).into(),
     )
 }
 
 /// Bytes that hold memory of clients.
-struct HeldBytes {
+struct GuardedBytes {
     bytes: Bytes,
-    _held: Held,
-    _under_way: Option<UnderWay>,
+    _guard: Held,
+    _in_flight: Option<ResponseGuard>,
 }
 
-impl AsRef<[u8]> for HeldBytes {
+impl AsRef<[u8]> for GuardedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 /// All that is known of a key.
 #[derive(Serialize)]
-pub(super) struct Contents<'a> {
+pub(super) struct KeyView<'a> {
     context: Option<&'a str>,
     values: Vec<ValueView<'a>>,
     tombstone: bool,
@@ -50,15 +50,15 @@ pub(super) struct WrittenView<'a> {
     pub(super) receipt: ReceiptView,
 }
 
-impl<'a> Contents<'a> {
+impl<'a> KeyView<'a> {
     /// `live`: the versions of the record that have not expired.
     pub(super) fn of(
         read: &'a ReadAnswer,
         live: &[&'a Version],
         viewer: &Viewer<'_>,
         context: Option<&'a str>,
-    ) -> Contents<'a> {
-        Contents {
+    ) -> KeyView<'a> {
+        KeyView {
             context,
             values: live.iter().map(|version| ValueView::of(viewer.show(version))).collect(),
             tombstone: live.is_empty() && !read.record.is_empty(),

@@ -15,7 +15,7 @@ use clockwise_core::{
     request::{Outcome, Rejected},
 };
 
-/// See the module.
+/// An error response: status, code, and whether the write was applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Failure {
     pub(super) status: StatusCode,

@@ -1,8 +1,8 @@
 //! The body of a request: the value to write.
 
-use super::{Failure, Keys, memory};
+use super::{Failure, KeyService, reserve_memory};
 use crate::{
-    http::connection::Standing,
+    http::connection::ConnectionState,
     limits::{HTTP_DROPPED_BYTES, HTTP_VALUE_MS, LINGER_MS},
     shared::Held,
 };
@@ -15,7 +15,7 @@ use clockwise_core::limits::VALUE_BYTES;
 use std::{future::poll_fn, pin::Pin, time::Duration};
 use tokio::time::timeout;
 
-/// See the module.
+/// A request body that has not been read yet.
 #[derive(Debug)]
 pub(super) struct Input {
     body: Body,
@@ -32,22 +32,22 @@ impl Input {
     /// Reads the value. Its memory counts as that of clients until the result is dropped.
     pub(super) async fn value(
         &mut self,
-        keys: &dyn Keys,
-        standing: &Standing,
+        keys: &dyn KeyService,
+        state: &ConnectionState,
     ) -> Result<(Bytes, Held), Failure> {
         let announced = self.body.size_hint().exact();
         if announced.is_some_and(|bytes| bytes > VALUE_BYTES as u64) {
             return Err(too_long());
         }
         let most = announced.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(VALUE_BYTES);
-        let held = memory::hold(keys, standing, most).await?;
+        let guard = reserve_memory(keys, state, most).await?;
         self.leaves_rest = false;
         let value = timeout(Duration::from_millis(HTTP_VALUE_MS), self.read()).await;
         let value = value.unwrap_or_else(|_| {
             self.leaves_rest = true;
             Err(Failure::too_slow())
         });
-        Ok((value?, held))
+        Ok((value?, guard))
     }
 
     async fn read(&mut self) -> Result<Bytes, Failure> {

@@ -4,14 +4,31 @@ mod answer;
 mod contents;
 mod failure;
 mod input;
-mod memory;
 mod password;
 mod target;
+
+/// Counts bytes as memory of clients until the result is dropped. Waits while there is none, and meanwhile has connections
+/// closed that read their answers too slowly.
+async fn reserve_memory(
+    keys: &dyn KeyService,
+    state: &ConnectionState,
+    bytes: usize,
+) -> Result<Held, Failure> {
+    let guard = async {
+        tokio::select! {
+            biased;
+            guard = keys.hold(bytes) => guard,
+            never = state.responses.evict_slow_clients(bytes) => match never {},
+        }
+    };
+    timeout(Duration::from_millis(SLOWED_MS), guard).await.map_err(|_| Failure::no_memory())
+}
 
 #[cfg(test)]
 mod tests;
 
-use super::{Keys, Served, connection::Standing};
+use super::{KeyService, Served, connection::ConnectionState};
+use crate::{limits::SLOWED_MS, shared::Held};
 use answer::Form;
 use axum::{
     Router,
@@ -28,8 +45,9 @@ use clockwise_core::{
 use clockwise_wire::context;
 use failure::Failure;
 use input::Input;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use target::{Target, Verb};
+use tokio::time::timeout;
 
 /// The path before the key.
 pub(super) const PATH: &str = "/v1/kv/";
@@ -65,8 +83,8 @@ pub(super) fn discard(request: Request) {
 async fn answer(served: &dyn Served, head: &Parts, input: &mut Input) -> Result<Response, Failure> {
     let keys = served.keys().map_err(Failure::not_ready)?;
     password::check(keys.settings(), &head.headers)?;
-    let standing = head.extensions.get::<Arc<Standing>>().expect("every connection adds its own");
-    if !standing.become_client(keys) {
+    let state = head.extensions.get::<Arc<ConnectionState>>().expect("every connection adds its own");
+    if !state.become_client(keys) {
         return Err(Failure::too_many_clients());
     }
     let verb = match head.method {
@@ -80,15 +98,15 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut Input) -> Result<
     if let Some(member) = keys.lacks_level(level) {
         return Err(Failure::old_member(member));
     }
-    let form = Form::wanted(&head.headers);
-    let mut held = None;
+    let form = Form::requested(&head.headers);
+    let mut guard = None;
     let op = match verb {
         Verb::Get => Op::Get,
         Verb::Put => {
             refuse_conditions(&head.headers)?;
             let basis = basis(keys, &key, &head.headers)?;
-            let (value, memory) = input.value(keys, standing).await?;
-            held = Some(memory);
+            let (value, memory) = input.value(keys, state).await?;
+            guard = Some(memory);
             Op::Set { basis, value, expires_ms: expiry.map(|expiry| expiry.at_ms(keys.wall_ms())) }
         }
         Verb::Delete => {
@@ -98,16 +116,16 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut Input) -> Result<
     };
     let timeout_ms = wish.timeout_ms.unwrap_or(settings.timeout_ms);
     let request = KeyRequest { key: key.clone(), op, level, timeout_ms };
-    let outcome = keys.request(request, wish.timeout_ms, held).await;
+    let outcome = keys.request(request, wish.timeout_ms, guard).await;
     match outcome {
-        Outcome::Read(read) => answer::read(keys, standing, &key, read, form).await,
+        Outcome::Read(read) => answer::read(keys, state, &key, read, form).await,
         Outcome::Written(written) => Ok(answer::written(keys, &key, &written, form)),
         other => Err(Failure::of(&other)),
     }
 }
 
 /// A write with a context is causal, one without is plain.
-fn basis(keys: &dyn Keys, key: &[u8], headers: &HeaderMap) -> Result<Basis, Failure> {
+fn basis(keys: &dyn KeyService, key: &[u8], headers: &HeaderMap) -> Result<Basis, Failure> {
     let mut given = headers.get_all(CONTEXT).iter();
     let Some(text) = given.next() else { return Ok(Basis::Plain) };
     if given.next().is_some() {

@@ -1,10 +1,11 @@
-//! What the URL of a request says: key, level, deadline, time to live.
+//! Parses the URL of a request: key, level, deadline, time to live.
 
 use super::{Failure, PATH, without_code};
 use axum::http::Uri;
 use bytes::Bytes;
 use clockwise_core::limits::KEY_BYTES;
 use clockwise_wire::command::{Expiry, Wish, read_need, read_timeout_ms};
+use percent_encoding::percent_decode_str;
 
 /// What is to be done with the key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -14,7 +15,7 @@ pub(super) enum Verb {
     Delete,
 }
 
-/// See the module.
+/// The key and the options of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Target {
     pub(super) key: Bytes,
@@ -69,10 +70,10 @@ pub(super) fn read(uri: &Uri, verb: Verb) -> Result<Target, Failure> {
 
 impl Target {
     fn set(&mut self, name: &str, value: &[u8]) -> Result<(), String> {
-        let said = |error| without_code(&error).to_owned();
+        let message = |error| without_code(&error).to_owned();
         match name {
-            "r" | "w" => self.wish.need = Some(read_need(value).map_err(said)?),
-            "timeout_ms" => self.wish.timeout_ms = Some(read_timeout_ms(value).map_err(said)?),
+            "r" | "w" => self.wish.need = Some(read_need(value).map_err(message)?),
+            "timeout_ms" => self.wish.timeout_ms = Some(read_timeout_ms(value).map_err(message)?),
             "ttl_ms" => {
                 self.expiry =
                     Some(Expiry::after_ms(value).ok_or("expected a number of milliseconds, at least 1")?);
@@ -91,18 +92,8 @@ impl Target {
 
 /// Replaces each `%XX` by its byte. `None` if a `%` is followed by anything else.
 fn decode(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'%' => {
-                let mut digit = || char::from(rest.next()?).to_digit(16);
-                u8::try_from(digit()? * 16 + digit()?).ok()?
-            }
-            byte => byte,
-        });
-    }
-    Some(bytes)
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    text.split('%').skip(1).all(is_escape).then(|| percent_decode_str(text).collect())
 }
 
 #[cfg(test)]
@@ -154,8 +145,8 @@ mod tests {
             ("ttl_ms=0", Verb::Put, "at least 1"),
             ("ttl_ms=-5", Verb::Put, "at least 1"),
         ] {
-            let said = of(&format!("/v1/kv/k?{query}"), verb).unwrap_err();
-            assert!(said.contains(why), "{query}: {said}");
+            let message = of(&format!("/v1/kv/k?{query}"), verb).unwrap_err();
+            assert!(message.contains(why), "{query}: {message}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Requests for keys over real sockets, answered by a server that says what it is told to.
 
 use crate::{
-    http::{Check, ErrorBody, Family, HttpListener, Keys, Later, Served, tests::ask},
+    http::{BoxFuture, Check, ErrorBody, Family, HttpListener, KeyService, Served, tests::ask},
     settings::Settings,
     shared::Held,
 };
@@ -36,7 +36,7 @@ static LARGE: [u8; 300_000] = [b'x'; 300_000];
 static HUGE: [u8; 32 << 20] = [0; 32 << 20];
 
 /// Answers every request with the next outcome, and keeps what was asked.
-struct Pretend {
+struct FakeServer {
     settings: Settings,
     layout: Arc<Layout>,
     outcomes: Mutex<Vec<Outcome>>,
@@ -44,14 +44,14 @@ struct Pretend {
     /// The memory that was asked for, in bytes.
     held: Mutex<Vec<usize>>,
     /// How many more clients may connect.
-    room: AtomicUsize,
+    free_connections: AtomicUsize,
     /// How many answers may hold memory.
     memory: Arc<Semaphore>,
     /// Clients that were disconnected because they were slow.
     slow: AtomicUsize,
 }
 
-impl Served for Pretend {
+impl Served for FakeServer {
     fn check(&self, _check: Check) -> Result<(), String> {
         Ok(())
     }
@@ -68,12 +68,12 @@ impl Served for Pretend {
         self.slow.fetch_add(1, SeqCst);
     }
 
-    fn keys(&self) -> Result<&dyn Keys, String> {
+    fn keys(&self) -> Result<&dyn KeyService, String> {
         Ok(self)
     }
 }
 
-impl Keys for Pretend {
+impl KeyService for FakeServer {
     fn settings(&self) -> &Settings {
         &self.settings
     }
@@ -91,15 +91,23 @@ impl Keys for Pretend {
     }
 
     fn count_client(&self, _socket: RawFd) -> Option<Held> {
-        self.room.fetch_update(SeqCst, SeqCst, |room| room.checked_sub(1)).ok().map(|_| Box::new(()) as Held)
+        self.free_connections
+            .fetch_update(SeqCst, SeqCst, |free_connections| free_connections.checked_sub(1))
+            .ok()
+            .map(|_| Box::new(()) as Held)
     }
 
-    fn hold(&self, bytes: usize) -> Later<'_, Held> {
+    fn hold(&self, bytes: usize) -> BoxFuture<'_, Held> {
         self.held.lock().unwrap().push(bytes);
         Box::pin(async { Box::new(Arc::clone(&self.memory).acquire_owned().await.unwrap()) as Held })
     }
 
-    fn request(&self, request: Request, deadline_ms: Option<u64>, _held: Option<Held>) -> Later<'_, Outcome> {
+    fn request(
+        &self,
+        request: Request,
+        deadline_ms: Option<u64>,
+        _held: Option<Held>,
+    ) -> BoxFuture<'_, Outcome> {
         self.asked.lock().unwrap().push((request, deadline_ms));
         let outcome = self.outcomes.lock().unwrap().remove(0);
         Box::pin(async move { outcome })
@@ -109,18 +117,18 @@ impl Keys for Pretend {
 struct Test {
     listener: HttpListener,
     address: SocketAddr,
-    server: Arc<Pretend>,
+    server: Arc<FakeServer>,
 }
 
 impl Test {
     fn new(password: Option<&str>, outcomes: Vec<Outcome>) -> Test {
-        let server = Arc::new(Pretend {
+        let server = Arc::new(FakeServer {
             settings: Settings { password: password.map(str::to_owned), ..Settings::default() },
             layout: layout(),
             outcomes: Mutex::new(outcomes),
             asked: Mutex::default(),
             held: Mutex::default(),
-            room: AtomicUsize::new(1_000),
+            free_connections: AtomicUsize::new(1_000),
             memory: Arc::new(Semaphore::new(2)),
             slow: AtomicUsize::default(),
         });
@@ -398,7 +406,7 @@ fn a_refusal_does_not_wait_for_the_body() {
 #[test]
 fn too_many_clients_leave_room_for_health_checks() {
     let test = Test::new(None, vec![found(&[b"v"]), found(&[b"v"])]);
-    test.server.room.store(1, SeqCst);
+    test.server.free_connections.store(1, SeqCst);
     let mut first = TcpStream::connect(test.address).unwrap();
     for _ in 0..2 {
         first.write_all(b"GET /v1/kv/k HTTP/1.1\r\nHost: t\r\n\r\n").unwrap();

@@ -83,7 +83,7 @@ fn announced_and_named_addresses_are_kept_for_the_next_process() {
     first.tell(&["x".to_owned(), "y".to_owned()]);
     first.tell(&["y".to_owned(), "z".to_owned()]);
     let kept = first.unsaved().unwrap();
-    assert_eq!(kept.told, ["y", "z", "x"]);
+    assert_eq!(kept.given, ["y", "z", "x"]);
     assert_eq!(first.unsaved(), None, "once");
     first.hear(B, &at("b2"));
     assert_eq!(first.unsaved(), None, "no news");

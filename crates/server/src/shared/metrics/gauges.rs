@@ -1,4 +1,4 @@
-//! How the shards stand, as of about a second ago, and what the server derives from it.
+//! The gauges of the shards, about a second old, and the totals that the server derives from them.
 
 use super::{Metrics, ShardMetrics};
 use clockwise_core::{
@@ -27,14 +27,14 @@ pub(super) struct Gauges {
 
 /// How much this server holds and has done. Gossip tells other servers about it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Load {
+pub(crate) struct ServerLoad {
     /// Bytes of tables.
     pub(crate) kept_bytes: u64,
     /// Free bytes of the disk.
     pub(crate) disk_free_bytes: u64,
     /// Keys with a live version.
     pub(crate) live_keys: u64,
-    /// Writes held for other servers.
+    /// Hints for other servers.
     pub(crate) hints: u64,
     /// Bytes of the disk that stay free.
     pub(crate) disk_reserve_bytes: u64,
@@ -65,13 +65,13 @@ impl ShardMetrics {
 }
 
 impl Metrics {
-    pub(crate) fn load(&self) -> Load {
-        let mut load = Load::default();
+    pub(crate) fn load(&self) -> ServerLoad {
+        let mut load = ServerLoad::default();
         for shard in &self.shards {
             let gauges = shard.gauges();
             load.kept_bytes += gauges.engine.table_bytes;
             load.live_keys += gauges.live_keys;
-            load.hints += gauges.hints_for.iter().map(|held| held.hints).sum::<u64>();
+            load.hints += gauges.hints_for.iter().map(|queue| queue.hints).sum::<u64>();
             load.index_bytes += gauges.engine.index_bytes;
             load.operations += shard.reads.count() + shard.writes.count();
             // All shards share one disk.
@@ -91,24 +91,24 @@ impl Metrics {
     }
 
     /// Bytes of all data, on the disk and in memory.
-    pub(crate) fn held_bytes(&self) -> u64 {
+    pub(crate) fn data_bytes(&self) -> u64 {
         let engines = self.shards.iter().map(|shard| shard.gauges().engine);
         engines.map(|it| it.table_bytes + it.active_bytes + it.frozen_bytes).sum()
     }
 
-    /// Hints held for each server that is down, over all shards.
-    pub(crate) fn hints_held(&self) -> BTreeMap<MemberNumber, HintsFor> {
-        let mut held: BTreeMap<MemberNumber, HintsFor> = BTreeMap::new();
+    /// The hints for each server that is down, over all shards.
+    pub(crate) fn hints_by_target(&self) -> BTreeMap<MemberNumber, HintsFor> {
+        let mut totals: BTreeMap<MemberNumber, HintsFor> = BTreeMap::new();
         for shard in &self.shards {
             for &more in &shard.gauges().hints_for {
                 let entry = HintsFor { target: more.target, hints: 0, bytes: 0, oldest: more.oldest };
-                let all = held.entry(more.target).or_insert(entry);
+                let all = totals.entry(more.target).or_insert(entry);
                 all.hints += more.hints;
                 all.bytes += more.bytes;
                 all.oldest = all.oldest.min(more.oldest).or(all.oldest).or(more.oldest);
             }
         }
-        held
+        totals
     }
 
     /// Upper bound for the age of the oldest write that an owner lacks, in milliseconds: another owner for which this
@@ -116,8 +116,8 @@ impl Metrics {
     pub(crate) fn oldest_unreplicated_ms(&self, wall_ms: u64) -> u64 {
         let ages = self.shards.iter().map(|shard| {
             let stats = shard.gauges().shard;
-            let held_ms = stats.hints.oldest.map_or(0, |oldest| wall_ms.saturating_sub(oldest.wall_ms()));
-            held_ms.max(stats.exchange.oldest_lack_ms)
+            let hint_age_ms = stats.hints.oldest.map_or(0, |oldest| wall_ms.saturating_sub(oldest.wall_ms()));
+            hint_age_ms.max(stats.exchange.oldest_lack_ms)
         });
         ages.max().unwrap_or(0)
     }

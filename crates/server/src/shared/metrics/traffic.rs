@@ -1,6 +1,6 @@
 //! Statistics about clients for `INFO`: connections, keys that were found, errors, and rates per second.
 
-use super::{counter::Counter, metrics::Metrics};
+use super::{Metrics, counter::Counter};
 use clockwise_admin::view::{Rates, Traffic};
 use std::{
     collections::BTreeMap,
@@ -53,12 +53,12 @@ pub(crate) struct ServerTraffic {
     pub(crate) accepted: AtomicU64,
     /// The last counts of all keys and of keys that expire, for the plain port and for the cluster port.
     keys: [[AtomicU64; 2]; 2],
-    last: Mutex<Last>,
+    last: Mutex<Measurement>,
 }
 
 /// The totals at the last measurement, and the rates since the one before it.
 #[derive(Clone, Copy, Debug, Default)]
-struct Last {
+struct Measurement {
     at_ms: u64,
     totals: Rates,
     rates: Rates,
@@ -83,7 +83,7 @@ impl Metrics {
             bytes_in: rate(totals.bytes_in, last.totals.bytes_in),
             bytes_out: rate(totals.bytes_out, last.totals.bytes_out),
         };
-        *last = Last { at_ms: now_ms, totals, rates };
+        *last = Measurement { at_ms: now_ms, totals, rates };
     }
 
     /// The last counts of all keys and of keys that expire, for this port.
