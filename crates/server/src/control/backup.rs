@@ -119,7 +119,7 @@ impl Backups {
 /// Has every shard preserve its data as of now. Returns the number of bytes.
 fn make(shared: &Shared, disk: &dyn Disk) -> io::Result<u64> {
     let (sender, parts) = mpsc::channel();
-    shared.tell_all(|| ShardMessage::Checkpoint(sender.clone()));
+    shared.mailboxes.broadcast(|| ShardMessage::Checkpoint(sender.clone()));
     drop(sender);
     // All shards are waited for, also when one has failed: a late one would write into the folder of the next backup.
     let part = |_| parts.recv_timeout(Duration::from_millis(BACKUP_MS)).map_err(|_| too_late());

@@ -63,7 +63,7 @@ impl LayoutLogHost {
     pub(crate) fn start(&mut self, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
         self.begin(shared, folder);
         let Some(newest) = self.chain.as_ref().map(|chain| Arc::clone(chain.newest())) else { return Ok(()) };
-        shared.note_entered(newest.epoch());
+        shared.layouts.note_entered(newest.epoch());
         if folder.layout_record(newest.epoch()).is_none() {
             // Folders of the first release have only the layout itself. Other servers may ask for its record.
             folder.save_layout_record(&newest)?;
@@ -88,8 +88,8 @@ impl LayoutLogHost {
         tracing::info!(epoch = record.epoch().0, "this server becomes a member of a cluster");
         self.entering = Some(record.epoch());
         shared.set_record(Arc::clone(&record));
-        shared.confirm_if_enough();
-        shared.tell_all(|| ShardMessage::Joined(Arc::clone(&record)));
+        shared.identity.confirm_if_enough();
+        shared.mailboxes.broadcast(|| ShardMessage::Joined(Arc::clone(&record)));
         Ok(())
     }
 
@@ -106,7 +106,7 @@ impl LayoutLogHost {
             return Ok(());
         }
         folder.mark_left()?;
-        shared.end_left();
+        shared.lifecycle.end_left();
         Ok(())
     }
 
@@ -160,10 +160,10 @@ impl LayoutLogHost {
     /// Time passed, or a shard has changed to a new layout.
     pub(super) fn poll(&mut self, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
         let newest = || shared.record().expect("a record is published before the shards enter it");
-        if let Some(epoch) = self.entering.filter(|epoch| shared.all_shards_are_at(*epoch)) {
+        if let Some(epoch) = self.entering.filter(|epoch| shared.layouts.all_shards_are_at(*epoch)) {
             folder.enter(newest())?;
             self.entering = None;
-            shared.note_entered(epoch);
+            shared.layouts.note_entered(epoch);
             match &self.chain {
                 Some(_) => self.step(shared, folder, |chain, _, _| chain.entered())?,
                 // This is the first record of a new member.
@@ -175,7 +175,11 @@ impl LayoutLogHost {
             shared.mailboxes[0].post(ShardMessage::Entered(record));
         }
         if let Some(chain) = &mut self.chain {
-            shared.reports().into_iter().for_each(|(member, epoch)| chain.reported_ready(member, epoch));
+            shared
+                .layouts
+                .reports()
+                .into_iter()
+                .for_each(|(member, epoch)| chain.reported_ready(member, epoch));
         }
         let is_member = shared.record().is_none_or(|record| record.by_node(shared.node).is_some());
         if !is_member && self.entering.is_none() {
@@ -217,7 +221,7 @@ impl LayoutLogHost {
             folder.save_layout_record(&record)?;
             self.entering = Some(record.epoch());
             shared.set_record(Arc::clone(&record));
-            shared.tell_all(|| ShardMessage::Record(Arc::clone(&record)));
+            shared.mailboxes.broadcast(|| ShardMessage::Record(Arc::clone(&record)));
         }
         if let Some(member) = out.conflict {
             tracing::error!(%member, "this member has another layout of the same epoch: stop it and find out why");

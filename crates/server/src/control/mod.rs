@@ -43,7 +43,7 @@ pub(crate) fn start_control_thread(
 ) -> io::Result<JoinHandle<Folder>> {
     let shared = Arc::clone(shared);
     thread::Builder::new().name("control".to_owned()).spawn(move || {
-        let _guard = shared.watch("the control thread");
+        let _guard = shared.panic_guard("the control thread");
         let backups = Backups::begin(&shared, &folder);
         let mut control = ControlThread {
             shared,
@@ -152,7 +152,7 @@ impl ControlThread {
             Control::LoneIncarnation(incarnation) => ("take an incarnation", self.go_alone(incarnation)),
             Control::Outlived => {
                 let result = self.folder.mark_outlived();
-                self.shared.end_outlived();
+                self.shared.lifecycle.end_outlived();
                 ("note that the folder is old", result)
             }
             Control::Witness(bytes) => ("remember a peer", self.folder.save_witness(&bytes)),
@@ -257,8 +257,8 @@ impl ControlThread {
         self.folder.save_first(&record).map_err(|error| InstallError::Io(error.kind(), error.to_string()))?;
         tracing::info!(epoch = layout.epoch().0, members = layout.spec().members.len(), "layout installed");
         self.shared.set_record(Arc::clone(&record));
-        self.shared.confirm_if_enough();
-        self.shared.tell_all(|| ShardMessage::Record(Arc::clone(&record)));
+        self.shared.identity.confirm_if_enough();
+        self.shared.mailboxes.broadcast(|| ShardMessage::Record(Arc::clone(&record)));
         self.start_chain();
         Ok(())
     }
@@ -280,10 +280,10 @@ impl ControlThread {
                     "slots have moved to other servers, as the layout says: new incarnation"
                 ),
             }
-            self.shared.set_start_state(|start| start.incarnation = incarnation);
+            self.shared.identity.set_start_state(|start| start.incarnation = incarnation);
         }
         let incarnation = self.folder.identity.incarnation;
-        self.shared.tell_all(|| ShardMessage::Incarnation(incarnation));
+        self.shared.mailboxes.broadcast(|| ShardMessage::Incarnation(incarnation));
         Ok(())
     }
 
@@ -295,9 +295,9 @@ impl ControlThread {
             "too few of the other servers answer to confirm this process: new incarnation"
         );
         let incarnation = self.folder.identity.incarnation;
-        self.shared.set_start_state(|start| start.incarnation = incarnation);
-        self.shared.tell_all(|| ShardMessage::Incarnation(incarnation));
-        self.shared.confirmed_alone();
+        self.shared.identity.set_start_state(|start| start.incarnation = incarnation);
+        self.shared.mailboxes.broadcast(|| ShardMessage::Incarnation(incarnation));
+        self.shared.identity.confirmed_alone();
         Ok(())
     }
 
@@ -308,8 +308,8 @@ impl ControlThread {
             self.folder.keep_spare();
         }
         let reserved = self.folder.identity.reserved;
-        self.shared.set_start_state(|start| start.clock_reserved = reserved);
-        self.shared.tell_all(|| ShardMessage::ClockReserved(reserved));
+        self.shared.identity.set_start_state(|start| start.clock_reserved = reserved);
+        self.shared.mailboxes.broadcast(|| ShardMessage::ClockReserved(reserved));
         Ok(())
     }
 }

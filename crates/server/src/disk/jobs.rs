@@ -49,7 +49,7 @@ pub(crate) fn start_job_threads(
             let (shared, disk) = (Arc::clone(shared), Arc::clone(disk));
             let thread = thread::Builder::new().name(format!("{name}-{number}"));
             threads.push(thread.spawn(move || {
-                let _guard = shared.watch("a job thread");
+                let _guard = shared.panic_guard("a job thread");
                 run_lane(&shared, &*disk, lane);
             })?);
         }

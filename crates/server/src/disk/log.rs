@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     limits::LOG_RETRY_MS,
-    policy::ThreadPolicy,
+    sched_policy::ThreadPolicy,
     shared::{LogMessage, LogQueue, ShardMessage, Shared},
 };
 use clockwise_core::{ids::Lsn, shard::Durability};
@@ -43,7 +43,7 @@ pub(crate) fn start_log_thread(shared: &Arc<Shared>, mut log: Log) -> io::Result
     let preparer = Preparer::start(&shared)?;
     let syncer = is_periodic.then(|| Syncer::start(&shared)).transpose()?;
     thread::Builder::new().name("log".to_owned()).spawn(move || {
-        let _guard = shared.watch("the log thread");
+        let _guard = shared.panic_guard("the log thread");
         let queue = Arc::clone(&shared.log);
         let reported_durable = vec![Lsn(0); shared.mailboxes.len()];
         let mut writer = LogWriter {
@@ -230,7 +230,7 @@ impl LogWriter {
         if self.next_erasure().is_some_and(|at| at <= now && is_synced(at)) {
             self.forgotten = None;
             if self.with_log(Log::turn_over)? {
-                self.shared.mailboxes.iter().for_each(|mailbox| mailbox.post(ShardMessage::Flush));
+                self.shared.mailboxes.broadcast(|| ShardMessage::Flush);
             } else {
                 // Tries again later, when there is space.
                 noted = true;

@@ -23,7 +23,7 @@ impl Preparer {
         let (wake, woken) = sync_channel(1);
         let shared = Arc::clone(shared);
         let thread = thread::Builder::new().name("log-next".to_owned()).spawn(move || {
-            let _guard = shared.watch("the thread that prepares the log");
+            let _guard = shared.panic_guard("the thread that prepares the log");
             for () in woken {
                 if let Err(error) = prepare(&shared.log) {
                     shared.lifecycle.fail(error.to_string());

@@ -48,7 +48,7 @@ impl Syncer {
         let ((begun, to_do), (done, ended)) = (sync_channel(1), sync_channel(1));
         let shared = Arc::clone(shared);
         thread::Builder::new().name("log-sync".to_owned()).spawn(move || {
-            let _guard = shared.watch("the thread that syncs the log");
+            let _guard = shared.panic_guard("the thread that syncs the log");
             for syncing in to_do {
                 if done.send(sync(syncing)).is_ok() {
                     shared.log.post(LogMessage::Touched);

@@ -87,7 +87,7 @@ impl Driver {
                     continue;
                 }
                 Action::Ready(epoch) => {
-                    self.shared.shard_is_ready(self.id, epoch);
+                    self.shared.layouts.shard_is_ready(self.id, epoch);
                     continue;
                 }
                 Action::TakeIncarnation(incarnation, why) => (Control::Incarnation(incarnation, why), false),

@@ -22,7 +22,7 @@ impl Driver {
             Some(core) => core.on_record(record, now, &mut self.store, &mut self.outbox),
             None => {
                 let Some(me) = me else { return };
-                let start = self.shared.start_state();
+                let start = self.shared.identity.start_state();
                 let config = ShardConfig {
                     me,
                     incarnation: start.incarnation,
@@ -32,7 +32,7 @@ impl Driver {
                     durability: self.shared.settings.durability,
                     clock_floor: start.clock_floor,
                     clock_reserved: start.clock_reserved,
-                    confirmed: self.shared.is_confirmed(),
+                    confirmed: self.shared.identity.is_confirmed(),
                     hints: self.shared.hint_budget(),
                     far_bytes_per_s: (self.shared.settings.dc_copy_limit)
                         .map(|bytes| (bytes / u64::from(self.shared.shards)).max(1)),
@@ -75,7 +75,7 @@ impl Driver {
         let epoch = core.record().epoch();
         if self.entered != epoch && core.has_entered(&self.store) {
             self.entered = epoch;
-            self.shared.shard_is_at(self.id, epoch);
+            self.shared.layouts.shard_is_at(self.id, epoch);
         }
     }
 

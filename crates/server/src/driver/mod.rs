@@ -140,7 +140,7 @@ impl Driver {
         let Some(core) = &mut self.core else { return };
         core.on_tick(self.reading.now, &mut self.store, &mut self.outbox);
         if core.wants_confirmation() {
-            self.shared.confirm_alone(self.reading.now, true);
+            self.shared.identity.confirm_alone(self.reading.now, true);
         }
     }
 

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     limits::{HTTP_HEAD_BYTES, HTTP_HEAD_MS, HTTP_IDLE_MS},
-    shared::Held,
+    shared::ResourceGuard,
 };
 use axum::{Router, extract::Request};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
@@ -39,7 +39,7 @@ pub(super) struct ConnectionState {
 #[derive(Debug)]
 enum Counts {
     Place { _place: OwnedSemaphorePermit },
-    Client { _client: Held },
+    Client { _client: ResourceGuard },
 }
 
 impl ConnectionState {

@@ -25,7 +25,7 @@ mod stall;
 #[cfg(test)]
 mod tests;
 
-pub use crate::shared::Held;
+pub use crate::shared::ResourceGuard;
 pub use error::ErrorBody;
 pub use exposition::{Family, Sample, Value};
 pub use listener::HttpListener;
@@ -82,15 +82,15 @@ pub trait KeyService: Send + Sync {
     /// A member whose version does not know this level.
     fn lacks_level(&self, level: Level) -> Option<MemberNumber>;
     /// Counts a connection as a client. `None`: there are too many.
-    fn count_client(&self, socket: RawFd) -> Option<Held>;
+    fn count_client(&self, socket: RawFd) -> Option<ResourceGuard>;
     /// Counts bytes as memory of clients. Waits until they are free.
-    fn hold(&self, bytes: usize) -> BoxFuture<'_, Held>;
+    fn hold(&self, bytes: usize) -> BoxFuture<'_, ResourceGuard>;
     /// Sends a request to the shard that owns the key. `deadline_ms`: the deadline that the client has set, if any. `guard`:
     /// the memory of the value.
     fn request(
         &self,
         request: Request,
         deadline_ms: Option<u64>,
-        guard: Option<Held>,
+        guard: Option<ResourceGuard>,
     ) -> BoxFuture<'_, Outcome>;
 }

@@ -79,7 +79,7 @@ pub(crate) fn follow(shard: &LinksRef) {
     }
     for (peer, remote_shard) in needed {
         // A new member does not know where the others are.
-        let is_new = record.epoch() > Epoch(1) && shared.starts_met(peer) == 0;
+        let is_new = record.epoch() > Epoch(1) && shared.identity.starts_met(peer) == 0;
         let dials = is_new || record.member(peer).is_some_and(|member| shared.node < member.node);
         let Some(place) = links.place(peer, remote_shard) else { continue };
         if !std::mem::replace(&mut place.dialing, true) {
@@ -101,7 +101,8 @@ async fn keep_connected(
     let (mut attempt, mut pause_ms, mut logged) = (0, REDIAL_FIRST_MS, BTreeSet::new());
     // The side that should not dial first waits after every loss, but not for long if it was away itself.
     let mut patient = !dials;
-    let mut patience_ms = if shared.start_state().starts > 1 { DIAL_AFTER_START_MS } else { DIAL_BACK_MS };
+    let mut patience_ms =
+        if shared.identity.start_state().starts > 1 { DIAL_AFTER_START_MS } else { DIAL_BACK_MS };
     loop {
         let is_needed =
             shard.borrow_mut().place(peer, remote_shard).is_some_and(|p| Rc::ptr_eq(&p.changed, &changed));
@@ -186,7 +187,7 @@ async fn connect(
     let record = shared.record().ok_or("there is no layout")?;
     let DialTarget { address, at_home } =
         shared.book.dial_address(peer, attempt).ok_or("it is not a member")?;
-    let session = shared.next_session();
+    let session = shared.identity.next_session();
     let mut at = None;
     let shake = async {
         let mut stream = TcpStream::connect(&places(&address, attempt).await?[..]).await?;

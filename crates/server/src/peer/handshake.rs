@@ -120,9 +120,9 @@ pub(super) async fn dial(
     if theirs.cluster == NO_CLUSTER {
         let is_new = record.member(peer).is_some_and(|member| member.node == theirs.node);
         // A member that was never met may still be waiting for the end of `init`.
-        if is_new && shared.starts_met(peer) == 0 && record.epoch() > Epoch(1) {
+        if is_new && shared.identity.starts_met(peer) == 0 && record.epoch() > Epoch(1) {
             invite(stream, shared, record, (&ours, &theirs)).await?;
-        } else if at_home && shared.starts_met(peer) > 0 {
+        } else if at_home && shared.identity.starts_met(peer) > 0 {
             let proof = mac(shared, Side::Awaiting(peer), &ours, &theirs);
             send(stream, &Handshake::Awaited(peer, proof)).await?;
         }
@@ -137,7 +137,7 @@ pub(super) async fn dial(
     if (theirs.shard, theirs.to_shard) != (to_shard, shard) {
         return refuse(stream, "the answer is for other shards".to_owned()).await;
     }
-    match shared.judge(peer, theirs.process) {
+    match shared.identity.judge(peer, theirs.process) {
         Judged::Current => {}
         Judged::Outlived => return outlived(stream, shared, &ours, &theirs, peer).await,
         Judged::Doubted => {
@@ -146,7 +146,7 @@ pub(super) async fn dial(
                 Handshake::Welcome(proof)
                     if matches(&proof, &mac(shared, Side::Acceptor, &ours, &theirs)) =>
                 {
-                    shared.met(peer, theirs.process);
+                    shared.identity.met(peer, theirs.process);
                     Err(Refusal::Ours(in_doubt(peer)))
                 }
                 other => Err(unexpected(&other)),
@@ -156,14 +156,14 @@ pub(super) async fn dial(
     send(stream, &Handshake::Proof(mac(shared, Side::Dialer, &ours, &theirs))).await?;
     match next(stream, &mut input).await? {
         Handshake::Welcome(proof) if matches(&proof, &mac(shared, Side::Acceptor, &ours, &theirs)) => {
-            shared.met(peer, theirs.process);
+            shared.identity.met(peer, theirs.process);
             Ok(Proven { peer, hello: theirs, input })
         }
         Handshake::Outlived(proof) if matches(&proof, &mac(shared, Side::Witness, &ours, &theirs)) => {
             Err(Refusal::Outlived)
         }
         Handshake::Doubted(proof) if matches(&proof, &mac(shared, Side::Doubter, &ours, &theirs)) => {
-            shared.doubted();
+            shared.identity.doubted();
             Err(Refusal::Theirs(in_doubt("this server")))
         }
         Handshake::Left(proof) if matches(&proof, &mac(shared, Side::Remaining, &ours, &theirs)) => {
@@ -243,7 +243,7 @@ pub(super) async fn accept(stream: &mut TcpStream, shared: &Shared) -> Result<Pr
             return Err(Refusal::Outlived);
         }
         Handshake::Doubted(proof) if matches(&proof, &mac(shared, Side::Doubter, &theirs, &ours)) => {
-            shared.doubted();
+            shared.identity.doubted();
             send(stream, &Handshake::Welcome(mac(shared, Side::Acceptor, &theirs, &ours))).await?;
             return Err(Refusal::Theirs(in_doubt("this server")));
         }
@@ -257,7 +257,7 @@ pub(super) async fn accept(stream: &mut TcpStream, shared: &Shared) -> Result<Pr
         Some(Former::Replaced) => return outlived(stream, shared, &theirs, &ours, peer).await,
         None => {}
     }
-    match shared.met(peer, theirs.process) {
+    match shared.identity.met(peer, theirs.process) {
         Judged::Current => {}
         Judged::Outlived => return outlived(stream, shared, &theirs, &ours, peer).await,
         Judged::Doubted => {
@@ -359,7 +359,7 @@ fn own_hello(
         shard,
         to_shard,
         purpose: LinkPurpose::Foreground,
-        process: shared.process(),
+        process: shared.identity.process(),
         session,
         nonce,
         addresses: shared.settings.advertise.clone(),
@@ -385,7 +385,8 @@ fn former(shared: &Shared, record: &LayoutRecord, theirs: &Hello) -> Option<(Mem
         return Some((number, Former::Left));
     }
     // If this server does not know the newest record yet, the unknown node id may be that of the new folder.
-    matches!(shared.judge(number, theirs.process), Judged::Outlived).then_some((number, Former::Replaced))
+    matches!(shared.identity.judge(number, theirs.process), Judged::Outlived)
+        .then_some((number, Former::Replaced))
 }
 
 /// Checks that the other side is a member of this cluster, and returns its number.

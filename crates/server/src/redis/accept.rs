@@ -32,17 +32,16 @@ pub(crate) async fn accept(shard: ClientsRef, listener: TcpListener, port: Port)
         if shared.lifecycle.stopping() {
             return;
         }
-        let has_files = shared.files.allow_client(stream.as_raw_fd());
-        if !has_files || shared.clients.load(Relaxed) >= shared.settings.max_connections {
-            shared.metrics.refused_clients.fetch_add(1, Relaxed);
+        if !shared.admit_client(stream.as_raw_fd()) {
             // The text is that of Redis. If the client has already disconnected, it does not matter.
             let _ = stream.try_write(format!("-{TOO_MANY}\r\n").as_bytes());
             continue;
         }
         // This fails only if the client has already disconnected.
-        let Ok(stream) = sockets::prepare(&stream).and_then(|()| stream.into_std()) else { continue };
-        shared.clients.fetch_add(1, Relaxed);
-        shared.metrics.traffic.accepted.fetch_add(1, Relaxed);
+        let Ok(stream) = sockets::prepare(&stream).and_then(|()| stream.into_std()) else {
+            shared.clients.release();
+            continue;
+        };
         turn = (turn + 1) % shared.mailboxes.len();
         if turn == 0 {
             welcome(&shard, stream, port);

@@ -90,7 +90,7 @@ impl Handler<'_> {
             }
             Command::ForceComplete { slots } => {
                 let slots: Option<std::sync::Arc<[_]>> = slots.map(Into::into);
-                self.driver.shared.tell_all(|| ShardMessage::ForceComplete(slots.clone()));
+                self.driver.shared.mailboxes.broadcast(|| ShardMessage::ForceComplete(slots.clone()));
                 self.reply(|writer| writer.ok());
             }
             other => self.administer(other),
@@ -213,7 +213,7 @@ impl Handler<'_> {
             }
             ChangeCommand::Pace { bytes_per_s } => {
                 self.driver.shared.copy_limit.set(bytes_per_s);
-                self.driver.shared.tell_all(|| ShardMessage::CopyLimit);
+                self.driver.shared.mailboxes.broadcast(|| ShardMessage::CopyLimit);
                 // If the control thread has no room, a restart lifts the limit.
                 let _kept = self.driver.shared.control.send(Control::CopyLimit);
                 self.reply(|writer| writer.ok());

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     limits::CLIENT_READ_BYTES,
     shared::{clock::Reading, metrics::ShardMetrics},
-    shown::{ShownVersion, Viewer, bytes_of, rest_ms},
+    version_view::{VersionView, Viewer, bytes_of, rest_ms},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -150,7 +150,7 @@ impl RenderContext<'_> {
         Viewer { layout: self.layout, clock_threshold: self.clock_threshold, wall_ms }
     }
 
-    fn show<'a>(&self, version: &'a Version) -> ShownVersion<'a> {
+    fn show<'a>(&self, version: &'a Version) -> VersionView<'a> {
         let shown = self.viewer().show(version);
         if shown.clock_is_cut {
             self.metrics.clock_cuts.one();
@@ -344,7 +344,7 @@ fn versions(key: &[u8], read: &ReadAnswer, stage: &RenderContext<'_>, writer: &m
 }
 
 /// Two fields: `dot` and `kind`.
-fn name_and_kind(shown: &ShownVersion<'_>, writer: &mut ReplyWriter<'_>) {
+fn name_and_kind(shown: &VersionView<'_>, writer: &mut ReplyWriter<'_>) {
     field("dot", writer);
     writer.bulk(shown.dot.as_bytes());
     field("kind", writer);
@@ -352,7 +352,7 @@ fn name_and_kind(shown: &ShownVersion<'_>, writer: &mut ReplyWriter<'_>) {
 }
 
 /// Three fields: `clock`, `time`, `ttl_ms`.
-fn clock_and_time(shown: &ShownVersion<'_>, writer: &mut ReplyWriter<'_>) {
+fn clock_and_time(shown: &VersionView<'_>, writer: &mut ReplyWriter<'_>) {
     field("clock", writer);
     writer.bulk(shown.clock.as_bytes());
     field("time", writer);

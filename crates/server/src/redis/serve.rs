@@ -23,7 +23,6 @@ use clockwise_wire::resp::RequestParser;
 use std::{
     future::poll_fn,
     io,
-    sync::atomic::Ordering::Relaxed,
     task::Poll,
     time::{Duration, Instant},
 };
@@ -41,13 +40,13 @@ pub(crate) fn welcome(shard: &ClientsRef, stream: std::net::TcpStream, port: Por
         TcpStream::from_std(stream).and_then(|stream| Ok((stream.peer_addr()?, stream)))
     else {
         // The client has already disconnected.
-        shared.clients.fetch_sub(1, Relaxed);
+        shared.clients.release();
         return;
     };
     let transport = Transport::new(stream);
     let input = ClientInput::new(transport.clone());
     let client = Connection::new(
-        shared.next_client(),
+        shared.clients.next_id(),
         port,
         remote,
         transport,
@@ -98,7 +97,7 @@ impl ConnectionTask {
             clients.connections.remove(self.connection).expect("only its own task removes a connection");
         client.output.shut_down();
         client.release(&driver.shared.client_memory);
-        driver.shared.clients.fetch_sub(1, Relaxed);
+        driver.shared.clients.release();
         driver.metrics.clients.set(clients.connections.len() as u64);
     }
 

@@ -118,6 +118,6 @@ impl Handler<'_> {
         let list = ClientList::new(purpose.clone(), self.driver.shared.shards);
         let seq = self.begin(PendingWork::ClientList(Box::new(list)));
         let call = ClientListQuery { shard: self.driver.id, connection: self.connection, seq, purpose };
-        self.driver.shared.tell_all(|| ShardMessage::ListClients(Box::new(call.clone())));
+        self.driver.shared.mailboxes.broadcast(|| ShardMessage::ListClients(Box::new(call.clone())));
     }
 }

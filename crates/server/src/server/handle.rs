@@ -5,8 +5,8 @@ use crate::{
     limits::PROVIDER_SEEDS,
     settings::Settings,
     shared::{
-        Control, Exit, ExternalRequest, Held, InstallError, InstallRequester, Proposal, ShardMessage, Shared,
-        scaling,
+        Control, Exit, ExternalRequest, InstallError, InstallRequester, Proposal, ResourceGuard,
+        ShardMessage, Shared, scaling,
     },
     status::{health, snapshot, status},
 };
@@ -83,7 +83,7 @@ impl ServerHandle {
         &self,
         request: Request,
         deadline_ms: Option<u64>,
-        held: Option<Held>,
+        held: Option<ResourceGuard>,
     ) -> Outcome {
         let shared = &self.shared;
         let shard = request.slot().cell() % shared.shards;

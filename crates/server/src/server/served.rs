@@ -5,7 +5,7 @@ use crate::{
     http::{self, BoxFuture, Check, Family, KeyService, Served},
     limits::{HTTP_MEMORY_PART, UNCOUNTED_BYTES},
     settings::Settings,
-    shared::{Held, Shared, scaling},
+    shared::{ResourceGuard, Shared, scaling},
     status::change,
 };
 use clockwise_core::{
@@ -101,17 +101,19 @@ impl KeyService for ServerHandle {
         level.need.is_by_dc().then(|| self.shared.membership().first_below(ProtocolLevel::V2)).flatten()
     }
 
-    fn count_client(&self, socket: RawFd) -> Option<Held> {
-        self.shared.admit_client(socket).then(|| Box::new(AdmittedClient(Arc::clone(&self.shared))) as Held)
+    fn count_client(&self, socket: RawFd) -> Option<ResourceGuard> {
+        self.shared
+            .admit_client(socket)
+            .then(|| Box::new(AdmittedClient(Arc::clone(&self.shared))) as ResourceGuard)
     }
 
-    fn hold(&self, bytes: usize) -> BoxFuture<'_, Held> {
+    fn hold(&self, bytes: usize) -> BoxFuture<'_, ResourceGuard> {
         // As for Redis clients, small amounts are not counted.
         let bytes = if bytes < UNCOUNTED_BYTES { 0 } else { bytes };
         Box::pin(async move {
             let _permit = self.http_memory.acquire(bytes).await;
             self.shared.client_memory.change(0, bytes);
-            Box::new(CountedMemory { shared: Arc::clone(&self.shared), bytes, _permit }) as Held
+            Box::new(CountedMemory { shared: Arc::clone(&self.shared), bytes, _permit }) as ResourceGuard
         })
     }
 
@@ -119,7 +121,7 @@ impl KeyService for ServerHandle {
         &self,
         request: Request,
         deadline_ms: Option<u64>,
-        memory: Option<Held>,
+        memory: Option<ResourceGuard>,
     ) -> BoxFuture<'_, Outcome> {
         Box::pin(self.submit(request, deadline_ms, memory))
     }
@@ -150,7 +152,7 @@ struct AdmittedClient(Arc<Shared>);
 
 impl Drop for AdmittedClient {
     fn drop(&mut self) {
-        self.0.clients.fetch_sub(1, Relaxed);
+        self.0.clients.release();
     }
 }
 

@@ -7,7 +7,7 @@ use crate::{
     folder::Folder,
     settings::{Listen, Settings},
     shard::{Listeners, start_shard},
-    shared::{ControlLine, Exit, ShardMessage, Shared, Standing, StartState},
+    shared::{ControlQueue, Exit, ShardMessage, Shared, StartState},
 };
 use clockwise_core::{slot::Slot, version::Record, witness::Process};
 use clockwise_store::{OpenError, Opened, Options, RecoveryReport};
@@ -88,21 +88,28 @@ impl Server {
             clock_floor: folder.clock_floor,
             clock_reserved: folder.identity.reserved,
         };
-        let (control, steps) = ControlLine::open();
-        let standing = Standing::new(process(&folder).map_err(StartError::Machine)?, folder.witness.clone());
+        let (control, steps) = ControlQueue::open();
+        let (process, witness) = (process(&folder).map_err(StartError::Machine)?, folder.witness.clone());
         let addresses = std::mem::take(&mut folder.addresses);
-        let shared =
-            Arc::new(Shared::new(settings, folder.identity.node, start, standing, addresses, control));
+        let shared = Arc::new(Shared::new(
+            settings,
+            folder.identity.node,
+            start,
+            process,
+            witness,
+            addresses,
+            control,
+        ));
         shared.copy_limit.restore(&folder.copy_limit());
         shared.scaling.pause(folder.scaling_is_paused());
         shared.metrics.recovered(&opened.report);
         // An earlier process may have begun to work under a later record, and told others so.
         for record in folder.records() {
             shared.set_record(Arc::clone(&record));
-            shared.tell_all(|| ShardMessage::Record(Arc::clone(&record)));
+            shared.mailboxes.broadcast(|| ShardMessage::Record(Arc::clone(&record)));
         }
         if shared.record().is_some() {
-            shared.confirm_if_enough();
+            shared.identity.confirm_if_enough();
         }
         let threads =
             start_threads(&shared, opened, folder, listeners, steps).map_err(StartError::Machine)?;
@@ -189,7 +196,7 @@ fn start_threads(
 /// control thread, after which the folder is marked as cleanly stopped.
 fn supervise(shared: &Arc<Shared>, threads: Threads) {
     shared.lifecycle.wait_for_stop();
-    shared.tell_all(|| ShardMessage::Stop);
+    shared.mailboxes.broadcast(|| ShardMessage::Stop);
     let joined = |handle: JoinHandle<()>| {
         // A panic was reported by the thread's guard.
         let _ = handle.join();

@@ -13,7 +13,7 @@ pub(super) fn judge_clocks(driver: &mut Driver) {
     let before = driver.shared.clock.judgement();
     let Some(judgement) = driver.judge_clocks() else { return };
     log_judgement(driver, &before, &judgement);
-    driver.shared.tell_all(|| ShardMessage::Clocks(judgement.clone()));
+    driver.shared.mailboxes.broadcast(|| ShardMessage::Clocks(judgement.clone()));
 }
 
 fn log_judgement(driver: &Driver, before: &Judgement, now: &Judgement) {

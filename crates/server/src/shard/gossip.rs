@@ -3,7 +3,7 @@
 
 use crate::{
     driver::Driver,
-    shared::{MapKeeper, MembershipView, OwnLoad, ShardMessage, Shared, health::Peer},
+    shared::{MapUpdater, MembershipView, OwnLoad, ShardMessage, Shared, health::Peer},
 };
 use clockwise_core::{
     gossip::{Gossip, GossipConfig, GossipOut, Membership, ProtocolLevel, Verdict},
@@ -19,7 +19,7 @@ pub(super) struct GossipHost {
     /// How much of the machine the server uses.
     own_load: OwnLoad,
     /// Decides when there is a new routing map.
-    map: MapKeeper,
+    map: MapUpdater,
     /// Whether the versions of all members have been known once.
     knows_versions: bool,
 }
@@ -28,7 +28,7 @@ impl GossipHost {
     pub(super) fn new(shared: &Shared) -> GossipHost {
         let own_load =
             OwnLoad::new(shared.shards, shared.settings.memory_bytes, shared.settings.autoscale_cool_down_ms);
-        GossipHost { gossip: None, own_load, map: MapKeeper::default(), knows_versions: false }
+        GossipHost { gossip: None, own_load, map: MapUpdater::default(), knows_versions: false }
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -63,7 +63,7 @@ impl GossipHost {
         let now_ms = driver.reading.now.mono_ms;
         let own = core.layout().by_node(driver.shared.node);
         if driver.id == 0
-            && let Some(topology) = self.map.look(
+            && let Some(topology) = self.map.poll(
                 core.layout(),
                 own.map_or(&driver.shared.settings.dc, |member| &member.dc),
                 &|peer| core.is_live(peer),
@@ -72,8 +72,6 @@ impl GossipHost {
                 now_ms,
             )
         {
-            let live: Vec<String> = topology.live.iter().map(ToString::to_string).collect();
-            tracing::info!(live = live.join(" "), rows = topology.map.rows.len(), "new routing map");
             driver.shared.set_topology(Arc::new(topology));
         }
     }
@@ -95,7 +93,7 @@ impl GossipHost {
         let settings = &driver.shared.settings;
         let config = GossipConfig {
             me,
-            starts: driver.shared.start_state().starts,
+            starts: driver.shared.identity.start_state().starts,
             interval_ms: settings.gossip_interval_ms,
             down_after_ms: settings.down_after_ms,
             addresses: settings.advertise.clone(),
@@ -138,14 +136,14 @@ impl GossipHost {
         for member in changed {
             let contents = self.gossip.as_ref().and_then(|gossip| gossip.contents(member));
             if let Some(contents) = contents {
-                driver.shared.note_ready(member, contents.ready());
+                driver.shared.layouts.note_ready(member, contents.ready());
                 driver.shared.book.hear(member, &contents.addresses);
                 driver.shared.keep_addresses();
             }
         }
         for &(member, verdict) in &verdicts {
             self.log_verdict(driver, member, verdict);
-            driver.shared.tell_all(|| ShardMessage::Verdict(member, verdict));
+            driver.shared.mailboxes.broadcast(|| ShardMessage::Verdict(member, verdict));
         }
         if !verdicts.is_empty() {
             self.publish_membership(driver);
@@ -204,7 +202,7 @@ impl GossipHost {
         driver.core_mut().expect("checked above").set_protocol(protocol);
         self.knows_versions = protocol.at_least >= ProtocolLevel::V3 || protocol.at_most < ProtocolLevel::V3;
         if self.knows_versions && self.gossip.is_some() {
-            driver.shared.tell_all(|| ShardMessage::VersionsKnown);
+            driver.shared.mailboxes.broadcast(|| ShardMessage::VersionsKnown);
         }
     }
 }

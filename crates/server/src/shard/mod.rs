@@ -15,8 +15,8 @@ mod ticker;
 use crate::{
     driver::{Driver, DriverRef},
     peer::{Links, LinksRef},
-    policy::ThreadPolicy,
     redis::{Clients, ClientsRef, watch_loop},
+    sched_policy::ThreadPolicy,
     shared::{ConnectionId, Shared},
     transport::Ring,
 };
@@ -110,7 +110,7 @@ pub(crate) fn start_shard(
     let shared = Arc::clone(shared);
     let thread = thread::Builder::new().name(format!("shard-{id}"));
     thread.stack_size(crate::limits::SHARD_STACK_BYTES).spawn(move || {
-        let _guard = shared.watch("a shard thread");
+        let _guard = shared.panic_guard("a shard thread");
         let runtime = match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
             Ok(runtime) => runtime,
             Err(error) => return shared.lifecycle.fail(format!("a shard's runtime cannot start: {error}")),

@@ -135,7 +135,7 @@ impl EventLoop<'_> {
         }
         self.ticker.published_ms = now_ms.max(1);
         if driver.id == 0 {
-            driver.shared.confirm_alone(driver.reading.now, false);
+            driver.shared.identity.confirm_alone(driver.reading.now, false);
             driver.shared.metrics.measure_rates(now_ms);
         }
         let (up, needed) = self.links.count();

@@ -15,19 +15,19 @@ const AGAIN: Duration = Duration::from_secs(2);
 
 /// What is known about this server's own address.
 #[derive(Debug, Default)]
-pub(super) struct OwnPlace {
+pub(super) struct OwnAddress {
     /// Set if a cluster misses a member at this address, while this server belongs to no cluster.
     awaited: Mutex<Option<Awaited>>,
     /// Why other servers cannot use the name that this server advertises.
     unresolved: Mutex<Option<String>>,
 }
 
-impl OwnPlace {
+impl OwnAddress {
     /// An advertised name counts as unresolved until it has been looked up.
-    pub(crate) fn new(advertised: &Addresses) -> OwnPlace {
+    pub(crate) fn new(advertised: &Addresses) -> OwnAddress {
         let is_name = advertised.peer.parse::<SocketAddr>().is_err();
         let unresolved = is_name.then(|| format!("{} is being looked up", advertised.peer));
-        OwnPlace { unresolved: Mutex::new(unresolved), ..OwnPlace::default() }
+        OwnAddress { unresolved: Mutex::new(unresolved), ..OwnAddress::default() }
     }
 }
 
@@ -55,7 +55,7 @@ impl Shared {
         dialled: Option<String>,
     ) {
         if self.book.learn(peer, addresses, shards, dialled) {
-            self.tell_all(|| ShardMessage::PeerShards);
+            self.mailboxes.broadcast(|| ShardMessage::PeerShards);
         }
         self.keep_addresses();
     }
@@ -72,7 +72,7 @@ impl Shared {
     /// Notes that a cluster has met a member at this address before, where it now finds an empty data folder.
     pub(crate) fn awaited_as(&self, member: MemberNumber, by: Addresses) {
         let new = Awaited { member, by: by.cluster };
-        let mut awaited = lock(&self.own_place.awaited);
+        let mut awaited = lock(&self.own_address.awaited);
         let is_news = awaited.as_ref().is_none_or(|known| known.member != member);
         *awaited = Some(new);
         drop(awaited);
@@ -83,7 +83,7 @@ impl Shared {
 
     /// Advice for the case that the data folder of a member was lost. `None` if no member is missed here.
     pub(crate) fn rejoin_advice(&self) -> Option<String> {
-        let awaited = lock(&self.own_place.awaited);
+        let awaited = lock(&self.own_address.awaited);
         let Awaited { member, by } = awaited.as_ref()?;
         let data = self.settings.data_dir.display().to_string();
         // Quoted for a shell.
@@ -100,7 +100,7 @@ impl Shared {
 
     /// Why other servers cannot use the name that this server advertises. `None` if it has an address.
     pub(crate) fn unresolved(&self) -> Option<String> {
-        lock(&self.own_place.unresolved).clone()
+        lock(&self.own_address.unresolved).clone()
     }
 }
 
@@ -111,7 +111,7 @@ pub(crate) async fn look_up_own_name(shared: Arc<Shared>) {
         let name = &shared.settings.advertise.peer;
         match resolve(name).await {
             Ok(_) => {
-                *lock(&shared.own_place.unresolved) = None;
+                *lock(&shared.own_address.unresolved) = None;
                 if warned {
                     tracing::info!(name, "the advertised name has an address now");
                 }
@@ -123,7 +123,7 @@ pub(crate) async fn look_up_own_name(shared: Arc<Shared>) {
                 if !std::mem::replace(&mut warned, true) {
                     tracing::warn!("{why}");
                 }
-                *lock(&shared.own_place.unresolved) = Some(why);
+                *lock(&shared.own_address.unresolved) = Some(why);
             }
         }
         sleep(AGAIN).await;

@@ -12,7 +12,8 @@ use crate::{
 };
 use clockwise_core::{ids::MemberNumber, layout::Addresses, layout_log::LayoutRecord};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, SocketAddr},
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
@@ -240,3 +241,19 @@ pub(crate) const SECRETS_DIFFER: &str = "the cluster secrets differ";
 
 #[cfg(test)]
 mod tests;
+
+/// Why connections on the peer port were refused. Each reason is logged once per address, up to a limit.
+#[derive(Debug, Default)]
+pub(crate) struct Refusals(Mutex<BTreeSet<(IpAddr, String)>>);
+
+impl Refusals {
+    /// The number of reasons that are remembered. After that, refusals are not logged.
+    const REMEMBERED: usize = 256;
+
+    pub(crate) fn log_once(&self, from: SocketAddr, why: &str) {
+        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if seen.len() < Refusals::REMEMBERED && seen.insert((from.ip(), why.to_owned())) {
+            tracing::warn!(%from, why, "a peer's connection is refused; the same again will not be logged");
+        }
+    }
+}

@@ -1,4 +1,4 @@
-//! Counts the memory that all clients use together. Each protocol enforces the limit on its own connections.
+//! Counts clients and the memory that they use together. Each protocol enforces the limit on its own connections.
 
 use crate::limits::{GATHER_FIRST, GATHER_PATIENCE_MS, SHARDS};
 use clockwise_core::limits::VALUE_BYTES;
@@ -120,5 +120,32 @@ impl SetAside {
 impl Drop for SetAside {
     fn drop(&mut self) {
         self.all.fetch_sub(self.values, Relaxed);
+    }
+}
+
+/// The number of client connections, and their ids. [`super::Shared::admit_client`] adds to it.
+#[derive(Debug, Default)]
+pub(crate) struct ClientCount {
+    open: AtomicUsize,
+    last_id: AtomicU64,
+}
+
+impl ClientCount {
+    pub(crate) fn open(&self) -> usize {
+        self.open.load(Relaxed)
+    }
+
+    pub(super) fn add(&self) {
+        self.open.fetch_add(1, Relaxed);
+    }
+
+    /// An admitted connection has closed.
+    pub(crate) fn release(&self) {
+        self.open.fetch_sub(1, Relaxed);
+    }
+
+    /// The id for a new connection, from 1 up.
+    pub(crate) fn next_id(&self) -> u64 {
+        self.last_id.fetch_add(1, Relaxed) + 1
     }
 }

@@ -132,15 +132,15 @@ impl std::error::Error for InstallError {}
 /// The channel to the control thread. A step that every shard asks for at about the same time, or again with every
 /// tick, is passed on only once.
 #[derive(Debug)]
-pub(crate) struct ControlLine {
+pub(crate) struct ControlQueue {
     steps: SyncSender<Control>,
     incarnation: AtomicU32,
     reserve: AtomicU64,
 }
 
-impl ControlLine {
-    pub(crate) fn new(sender: SyncSender<Control>) -> ControlLine {
-        ControlLine { steps: sender, incarnation: AtomicU32::new(0), reserve: AtomicU64::new(0) }
+impl ControlQueue {
+    pub(crate) fn new(sender: SyncSender<Control>) -> ControlQueue {
+        ControlQueue { steps: sender, incarnation: AtomicU32::new(0), reserve: AtomicU64::new(0) }
     }
 
     /// Both ends of a new channel.

@@ -18,7 +18,7 @@ use std::sync::{
 
 /// The latest health reports of shards and peers. Times are monotonic milliseconds.
 #[derive(Debug)]
-pub(crate) struct Board {
+pub(crate) struct HealthBoard {
     shards: Vec<ShardReport>,
     peer_reports: Mutex<PeerReports>,
     /// When this process got its newest record of the layout.
@@ -62,9 +62,9 @@ pub(crate) struct Lag {
     pub(crate) since_ms: u64,
 }
 
-impl Board {
-    pub(crate) fn new(shards: u16) -> Board {
-        Board {
+impl HealthBoard {
+    pub(crate) fn new(shards: u16) -> HealthBoard {
+        HealthBoard {
             shards: (0..shards).map(|_| ShardReport::default()).collect(),
             peer_reports: Mutex::default(),
             record_ms: AtomicU64::new(0),
@@ -145,7 +145,8 @@ impl Board {
     pub(crate) fn condition(&self, shared: &Shared, now_ms: u64) -> Option<Condition> {
         Some(Condition {
             incomplete: self.incomplete()?,
-            starting: !shared.is_confirmed() || shared.clock.judgement().standing == Standing::Unknown,
+            starting: !shared.identity.is_confirmed()
+                || shared.clock.judgement().standing == Standing::Unknown,
             stalled: self.tick_ages_ms(now_ms).any(|age_ms| age_ms >= SHARD_STALL_MS),
             disk_full: shared.metrics.disk_full(),
         })
@@ -163,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_shard_that_stops_ticking_is_seen() {
-        let board = Board::new(3);
+        let board = HealthBoard::new(3);
         board.note_tick(0, 1_000);
         board.note_tick(1, 8_900);
         assert_eq!(board.tick_ages_ms(9_000).collect::<Vec<_>>(), [8_000, 100, 0]);
@@ -171,7 +172,7 @@ mod tests {
 
     #[test]
     fn the_first_and_the_last_incomplete_slot_show_at_once() {
-        let board = Board::new(2);
+        let board = HealthBoard::new(2);
         let note = |shard, slots: usize, now_ms| {
             let slots: Vec<Slot> = Slot::of_cell(shard).take(slots).collect();
             board.note_incomplete(shard, slots.into_iter(), |slot| slot.number() > 0, now_ms);
@@ -187,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_lag_lasts_until_this_server_takes_a_step() {
-        let board = Board::new(1);
+        let board = HealthBoard::new(1);
         let lag = |answers, theirs, own, now_ms| {
             let peer =
                 Peer { member: MemberNumber(2), answers, process: 1, epoch: Epoch(theirs), condition: None };

@@ -1,13 +1,18 @@
 //! Whether this process may create writes, and which processes of others it has met: applies the rules of
 //! `core::witness` with threads and files.
 
-use super::{Shared, control::Control, message::ShardMessage};
+use super::{
+    ControlQueue, Layouts, Mailboxes, Published, clock::Clock, control::Control, message::ShardMessage,
+};
 use clockwise_core::{
-    hlc::Now,
+    hlc::{Hlc, Now},
     ids::MemberNumber,
     witness::{Confirmation, Doubts, Met, Process, Witness, lone_incarnation},
 };
-use std::sync::{Mutex, PoisonError};
+use std::sync::{
+    Arc, Mutex, MutexGuard, PoisonError,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
 
 /// How long a process with a layout waits until a majority of the others confirms it, in milliseconds. Then it takes an
 /// incarnation that no other process can have.
@@ -26,11 +31,31 @@ pub(crate) enum Judged {
     Doubted,
 }
 
-/// See the module.
-#[derive(Debug, Default)]
-pub(crate) struct Standing {
+/// The durable state of this start of the server.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StartState {
+    pub(crate) incarnation: u32,
+    /// No earlier process had this incarnation.
+    pub(crate) fresh: bool,
+    /// How many processes have started on this folder.
+    pub(crate) starts: u32,
+    /// No write gets a time at or below this.
+    pub(crate) clock_floor: Hlc,
+    /// Writes may get times up to this.
+    pub(crate) clock_reserved: Hlc,
+}
+
+/// The identity of this process, and what it knows of the processes of the other members.
+#[derive(Debug)]
+pub(crate) struct Identity {
     process: Process,
+    start: Published<StartState>,
+    next_session: AtomicU64,
     known: Mutex<KnownProcesses>,
+    layouts: Arc<Layouts>,
+    clock: Arc<Clock>,
+    mailboxes: Mailboxes,
+    control: Arc<ControlQueue>,
 }
 
 #[derive(Debug, Default)]
@@ -47,16 +72,6 @@ struct KnownProcesses {
     confirmed_ms: Option<u64>,
     /// Since when this process waits to be confirmed, in monotonic milliseconds.
     waits_since_ms: Option<u64>,
-}
-
-impl Standing {
-    pub(crate) fn new(process: Process, witness: Witness) -> Standing {
-        Standing { process, known: Mutex::new(KnownProcesses { witness, ..KnownProcesses::default() }) }
-    }
-
-    fn known(&self) -> std::sync::MutexGuard<'_, KnownProcesses> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl KnownProcesses {
@@ -79,34 +94,69 @@ impl KnownProcesses {
     }
 }
 
-impl Shared {
+impl Identity {
+    pub(super) fn new(
+        process: Process,
+        start: StartState,
+        witness: Witness,
+        layouts: Arc<Layouts>,
+        clock: Arc<Clock>,
+        mailboxes: Mailboxes,
+        control: Arc<ControlQueue>,
+    ) -> Identity {
+        let known = Mutex::new(KnownProcesses { witness, ..KnownProcesses::default() });
+        Identity {
+            process,
+            start: Published::new(start),
+            next_session: AtomicU64::new(0),
+            known,
+            layouts,
+            clock,
+            mailboxes,
+            control,
+        }
+    }
+
+    fn known(&self) -> MutexGuard<'_, KnownProcesses> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The durable state of this start.
+    pub(crate) fn start_state(&self) -> StartState {
+        self.start.get()
+    }
+
+    pub(crate) fn set_start_state(&self, change: impl FnOnce(&mut StartState)) {
+        self.start.update(change);
+    }
+
+    /// A number for a session with a peer. It is higher than all earlier ones, even those of earlier starts, whatever
+    /// the clocks say. The highest bit puts it above the numbers of earlier versions, which were made from the wall
+    /// clock.
+    pub(crate) fn next_session(&self) -> u64 {
+        (1 << 63) + (u64::from(self.start_state().starts) << 31) + self.next_session.fetch_add(1, Relaxed)
+    }
+
     /// The identity of this process.
     pub(crate) fn process(&self) -> Process {
-        self.standing.process
+        self.process
     }
 
     /// The number of starts of a peer's latest process that was met; 0 if none was.
     pub(crate) fn starts_met(&self, peer: MemberNumber) -> u32 {
-        self.standing.known().witness.latest(peer).map_or(0, |start| start.starts)
-    }
-
-    /// The other members. Empty without a layout.
-    fn others(&self) -> Vec<MemberNumber> {
-        let layout = self.layout();
-        let members = layout.iter().flat_map(|layout| &layout.spec().members);
-        members.filter(|member| member.node != self.node).map(|member| member.number).collect()
+        self.known().witness.latest(peer).map_or(0, |start| start.starts)
     }
 
     /// What is known about a peer's process.
     pub(crate) fn judge(&self, peer: MemberNumber, process: Process) -> Judged {
-        self.standing.known().judge(peer, process, &self.others())
+        self.known().judge(peer, process, &self.layouts.others().unwrap_or_default())
     }
 
     /// Judges a peer that has proven its identity. If it may take part, it has also confirmed this process, because it
     /// went on with the handshake.
     pub(crate) fn met(&self, peer: MemberNumber, process: Process) -> Judged {
-        let others = self.others();
-        let mut known = self.standing.known();
+        let others = self.layouts.others().unwrap_or_default();
+        let mut known = self.known();
         let judged = known.judge(peer, process, &others);
         match judged {
             Judged::Outlived => return judged,
@@ -126,7 +176,7 @@ impl Shared {
             (known.set_back, known.accepts) = (true, true);
         }
         if met != Met::Same {
-            // If the control thread has no room, the next meeting tries again.
+            // If the control queue is full, the next meeting tries again.
             self.control.send(Control::Witness(known.witness.encode()));
         }
         known.confirmation.add(peer);
@@ -138,23 +188,22 @@ impl Shared {
 
     /// Notes that a peer has met a later process of this server, but that perhaps the whole cluster was restored.
     pub(crate) fn doubted(&self) {
-        let mut known = self.standing.known();
+        let mut known = self.known();
         known.doubts.doubted();
         known.set_back = true;
     }
 
     /// Lets all shards create writes once enough others have met this process.
     pub(crate) fn confirm_if_enough(&self) {
-        let Some(layout) = self.layout() else { return };
-        let others = layout.spec().members.iter().filter(|member| member.node != self.node);
-        let mut known = self.standing.known();
-        if known.confirmed_ms.is_none() && known.confirmation.is_enough(others.map(|member| member.number)) {
+        let Some(others) = self.layouts.others() else { return };
+        let mut known = self.known();
+        if known.confirmed_ms.is_none() && known.confirmation.is_enough(others.into_iter()) {
             if known.set_back {
                 return self.take_lone_incarnation(&mut known, self.clock.read().now);
             }
             known.confirmed_ms = Some(self.clock.read().now.mono_ms);
             drop(known);
-            self.tell_all(|| ShardMessage::Confirmed);
+            self.mailboxes.broadcast(|| ShardMessage::Confirmed);
         }
     }
 
@@ -165,16 +214,16 @@ impl Shared {
 
     /// Since when shards may create writes, in monotonic milliseconds. `None` if they may not.
     pub(crate) fn confirmed_ms(&self) -> Option<u64> {
-        self.standing.known().confirmed_ms
+        self.known().confirmed_ms
     }
 
     /// Takes an incarnation that no other process can have, if this process was not confirmed in time. `is_urgent`: a
     /// write waits for it.
     pub(crate) fn confirm_alone(&self, now: Now, is_urgent: bool) {
-        let mut known = self.standing.known();
+        let mut known = self.known();
         // A server that was told that its data is old waits until a peer accepts it as current.
         let in_doubt = known.doubts.is_own() && !known.knows_all_are_old();
-        if known.confirmed_ms.is_some() || self.layout().is_none() || in_doubt {
+        if known.confirmed_ms.is_some() || self.layouts.record().is_none() || in_doubt {
             return;
         }
         let patience_ms = if is_urgent { CONFIRM_URGENT_MS } else { CONFIRM_MS };
@@ -187,45 +236,14 @@ impl Shared {
     fn take_lone_incarnation(&self, known: &mut KnownProcesses, now: Now) {
         let incarnation = lone_incarnation(self.start_state().incarnation, now.wall_ms);
         if self.control.send(Control::LoneIncarnation(incarnation)) {
-            // If that takes too long, it is requested again.
+            // If the control thread takes too long, the incarnation is requested again.
             known.waits_since_ms = Some(now.mono_ms);
         }
     }
 
     /// The incarnation that no other process can have is durable: shards may create writes.
     pub(crate) fn confirmed_alone(&self) {
-        self.standing.known().confirmed_ms = Some(self.clock.read().now.mono_ms);
-        self.tell_all(|| ShardMessage::Confirmed);
-    }
-
-    /// Marks the data folder as outdated and stops, because a peer has met a later process of this server.
-    pub(crate) fn outlived(&self) {
-        if !self.control.send(Control::Outlived) {
-            self.end_outlived();
-        }
-    }
-
-    /// Stops to serve, because a member says that this server has left the cluster.
-    pub(crate) fn left(&self, by: MemberNumber) {
-        // If there is no room, the next attempt to reach a member says so again.
-        self.control.send(Control::Left(by));
-    }
-
-    /// Ends the server, because it has left the cluster.
-    pub(crate) fn end_left(&self) {
-        self.lifecycle.fail(
-            "this server has left the cluster and serves nothing any more. Keep its data folder until `clockwise status` says \
-             that the others are complete"
-                .to_owned(),
-        );
-    }
-
-    /// Stops the server, because a later process of it was met.
-    pub(crate) fn end_outlived(&self) {
-        self.lifecycle.fail(
-            "another server has met a later process of this one: the data folder is a copy, or was set back to an \
-             older state. Its data must not be served again: `clockwise rejoin` makes an empty folder that the others fill"
-                .to_owned(),
-        );
+        self.known().confirmed_ms = Some(self.clock.read().now.mono_ms);
+        self.mailboxes.broadcast(|| ShardMessage::Confirmed);
     }
 }

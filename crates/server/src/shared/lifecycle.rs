@@ -58,6 +58,24 @@ impl Lifecycle {
         self.changed.notify_all();
     }
 
+    /// Ends the server, because it has left the cluster.
+    pub(crate) fn end_left(&self) {
+        self.fail(
+            "this server has left the cluster and serves nothing any more. Keep its data folder until `clockwise status` says \
+             that the others are complete"
+                .to_owned(),
+        );
+    }
+
+    /// Stops the server, because a later process of it was met.
+    pub(crate) fn end_outlived(&self) {
+        self.fail(
+            "another server has met a later process of this one: the data folder is a copy, or was set back to an \
+             older state. Its data must not be served again: `clockwise rejoin` makes an empty folder that the others fill"
+                .to_owned(),
+        );
+    }
+
     /// Whether a stop was asked for.
     pub(crate) fn stopping(&self) -> bool {
         self.stopping.load(Relaxed)

@@ -1,8 +1,11 @@
 //! The mailbox in which messages wait for a shard.
 
+use super::message::ShardMessage;
+use crate::limits::MAILBOX_REQUESTS;
 use std::{
     fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
+    ops::Deref,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 use tokio::sync::Notify;
 
@@ -118,6 +121,29 @@ impl<L> Mailbox<L> {
         let mut messages = self.lock();
         (messages.takes_requests, messages.closed) = (false, true);
         messages.waiting.clear();
+    }
+}
+
+/// The mailboxes of all shards, by shard number.
+#[derive(Clone, Debug)]
+pub(crate) struct Mailboxes(Arc<[Mailbox<ShardMessage>]>);
+
+impl Mailboxes {
+    pub(super) fn new(shards: u16) -> Mailboxes {
+        Mailboxes((0..shards).map(|_| Mailbox::new(MAILBOX_REQUESTS)).collect())
+    }
+
+    /// Posts a message to every shard.
+    pub(crate) fn broadcast(&self, message: impl Fn() -> ShardMessage) {
+        self.iter().for_each(|mailbox| mailbox.post(message()));
+    }
+}
+
+impl Deref for Mailboxes {
+    type Target = [Mailbox<ShardMessage>];
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
     }
 }
 

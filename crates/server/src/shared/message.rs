@@ -208,7 +208,7 @@ pub(crate) struct Handover {
 }
 
 /// Something that counts until it is dropped.
-pub type Held = Box<dyn Any + Send + Sync>;
+pub type ResourceGuard = Box<dyn Any + Send + Sync>;
 
 /// A request, and where its outcome goes.
 #[derive(Debug)]
@@ -218,7 +218,7 @@ pub(crate) struct ExternalRequest {
     pub(crate) deadline_ms: Option<u64>,
     pub(crate) reply: oneshot::Sender<Outcome>,
     /// The memory of the value counts as that of clients until the request starts.
-    pub(crate) held: Option<Held>,
+    pub(crate) held: Option<ResourceGuard>,
 }
 
 /// Lines by the numbers of their connections; empty lines for connections that were killed or unblocked.

@@ -26,7 +26,7 @@ pub(crate) struct Topology {
 
 /// Decides when there is a new map. To compute one takes milliseconds, so another thread does that.
 #[derive(Debug, Default)]
-pub(crate) struct MapKeeper {
+pub(crate) struct MapUpdater {
     epoch: Epoch,
     /// The last map and its layout. It stays as it is while a change of the layout is only prepared.
     last: Option<(Arc<Layout>, Arc<RoutingMap>)>,
@@ -41,10 +41,10 @@ pub(crate) struct MapKeeper {
     left: BTreeMap<MemberNumber, Option<u64>>,
 }
 
-impl MapKeeper {
+impl MapUpdater {
     /// Returns a new map for the clients of this data centre when it is ready. If something has changed, computes the
     /// next one.
-    pub(crate) fn look(
+    pub(crate) fn poll(
         &mut self,
         layout: &Arc<Layout>,
         dc: &str,
@@ -66,6 +66,8 @@ impl MapKeeper {
     }
 
     fn show(&mut self, topology: Topology) -> Topology {
+        let live: Vec<String> = topology.live.iter().map(ToString::to_string).collect();
+        tracing::info!(live = live.join(" "), rows = topology.map.rows.len(), "new routing map");
         self.last = Some((Arc::clone(&topology.layout), Arc::clone(&topology.map)));
         topology
     }
@@ -166,14 +168,14 @@ mod tests {
     }
 
     fn look_until_ready(
-        keeper: &mut MapKeeper,
+        keeper: &mut MapUpdater,
         layout: &Arc<Layout>,
         is_live: &dyn Fn(MemberNumber) -> bool,
         is_clock_wrong: &dyn Fn(MemberNumber) -> bool,
         now_ms: u64,
     ) -> Option<Topology> {
         loop {
-            let found = keeper.look(layout, "", is_live, is_clock_wrong, now_ms);
+            let found = keeper.poll(layout, "", is_live, is_clock_wrong, now_ms);
             if found.is_some() || keeper.next.is_none() {
                 return found;
             }
@@ -183,8 +185,8 @@ mod tests {
 
     #[test]
     fn a_suspect_leaves_at_once_and_returns_only_when_it_has_answered_for_a_while() {
-        let (layout, mut keeper) = (layout(), MapKeeper::default());
-        let mut look = |down: &[u32], now_ms| {
+        let (layout, mut keeper) = (layout(), MapUpdater::default());
+        let mut poll = |down: &[u32], now_ms| {
             let topology = look_until_ready(
                 &mut keeper,
                 &layout,
@@ -194,22 +196,22 @@ mod tests {
             )?;
             Some(topology.live.iter().map(|number| number.0).collect::<Vec<_>>())
         };
-        assert_eq!(look(&[2, 3], 5), None, "the first map waits for all");
-        assert_eq!(look(&[2, 3], 5 + MAP_RETURN_MS), Some(vec![1]), "but not forever");
-        assert_eq!(look(&[3], 2_000), Some(vec![1, 2]), "a member that has never left is named at once");
-        assert_eq!(look(&[], 2_010), Some(vec![1, 2, 3]));
-        assert_eq!(look(&[2], 2_020), Some(vec![1, 3]));
-        assert_eq!(look(&[], 2_030), None);
-        assert_eq!(look(&[2], 2_900), None, "flapping changes nothing");
-        assert_eq!(look(&[], 2_910), None);
-        assert_eq!(look(&[], 2_909 + MAP_RETURN_MS), None);
-        assert_eq!(look(&[], 2_910 + MAP_RETURN_MS), Some(vec![1, 2, 3]));
+        assert_eq!(poll(&[2, 3], 5), None, "the first map waits for all");
+        assert_eq!(poll(&[2, 3], 5 + MAP_RETURN_MS), Some(vec![1]), "but not forever");
+        assert_eq!(poll(&[3], 2_000), Some(vec![1, 2]), "a member that has never left is named at once");
+        assert_eq!(poll(&[], 2_010), Some(vec![1, 2, 3]));
+        assert_eq!(poll(&[2], 2_020), Some(vec![1, 3]));
+        assert_eq!(poll(&[], 2_030), None);
+        assert_eq!(poll(&[2], 2_900), None, "flapping changes nothing");
+        assert_eq!(poll(&[], 2_910), None);
+        assert_eq!(poll(&[], 2_909 + MAP_RETURN_MS), None);
+        assert_eq!(poll(&[], 2_910 + MAP_RETURN_MS), Some(vec![1, 2, 3]));
     }
 
     #[test]
     fn a_server_whose_clock_is_wrong_is_not_named_though_it_answers() {
-        let (layout, mut keeper) = (layout(), MapKeeper::default());
-        let mut look = |wrong: &[u32], now_ms| {
+        let (layout, mut keeper) = (layout(), MapUpdater::default());
+        let mut poll = |wrong: &[u32], now_ms| {
             let topology = look_until_ready(
                 &mut keeper,
                 &layout,
@@ -223,9 +225,9 @@ mod tests {
                 (1..=3).filter(|&number| named(MemberNumber(number))).collect::<Vec<_>>(),
             ))
         };
-        assert_eq!(look(&[], 5), Some((3, vec![1, 2, 3])));
-        assert_eq!(look(&[2], 10), Some((3, vec![1, 3])));
-        assert_eq!(look(&[2], 20), None);
-        assert_eq!(look(&[], 30), Some((3, vec![1, 2, 3])), "and back at once");
+        assert_eq!(poll(&[], 5), Some((3, vec![1, 2, 3])));
+        assert_eq!(poll(&[2], 10), Some((3, vec![1, 3])));
+        assert_eq!(poll(&[2], 20), None);
+        assert_eq!(poll(&[], 30), Some((3, vec![1, 2, 3])), "and back at once");
     }
 }

@@ -22,7 +22,7 @@ pub(crate) fn change(shared: &Shared) -> ChangeView {
         ..ChangeView::default()
     };
     let Some(record) = shared.record() else { return limits };
-    let reports = shared.reports();
+    let reports = shared.layouts.reports();
     let is_ready = |member: &MemberNumber| {
         !record.awaited().contains(member) || reports.get(member) == Some(&record.epoch())
     };

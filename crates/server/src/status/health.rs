@@ -31,7 +31,7 @@ pub(crate) fn ready(shared: &Shared) -> Result<(), String> {
     clock_ready(shared)?;
     check_self(shared)?;
     secret_mismatch(shared).map_or(Ok(()), Err)?;
-    let Some(since_ms) = shared.confirmed_ms() else {
+    let Some(since_ms) = shared.identity.confirmed_ms() else {
         return Err(UNCONFIRMED.to_owned());
     };
     if !shared.lifecycle.was_ready() {
@@ -61,7 +61,7 @@ pub(crate) fn write_quorum(shared: &Shared) -> Result<(), String> {
 
 /// Why requests at quorum are not served yet.
 pub(crate) fn waits_for(shared: &Shared, health: &HealthView) -> Option<String> {
-    let unconfirmed = || (!shared.is_confirmed()).then(|| UNCONFIRMED.to_owned());
+    let unconfirmed = || (!shared.identity.is_confirmed()).then(|| UNCONFIRMED.to_owned());
     health.no_quorum.clone().or_else(unconfirmed).or_else(|| unknown_version(shared))
 }
 
@@ -209,7 +209,8 @@ fn clock_ready(shared: &Shared) -> Result<(), String> {
 
 /// Why this server does not take writes yet: it has just started and has not compared its clock.
 fn clock_waits(shared: &Shared) -> Option<String> {
-    let reserved = shared.start_state().clock_reserved >= Hlc::from_wall_ms(shared.clock.read().now.wall_ms);
+    let reserved =
+        shared.identity.start_state().clock_reserved >= Hlc::from_wall_ms(shared.clock.read().now.wall_ms);
     let known = shared.clock.judgement().standing != Standing::Unknown;
     (!known || !reserved)
         .then(|| "its clock has not been compared with those of the other servers yet".to_owned())

@@ -18,7 +18,7 @@ use clockwise_core::{
     scale::{Resource, ResourceLoad},
     timekeeper::Standing,
 };
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::sync::Arc;
 
 /// The answer to `CW.IDENTIFY`.
 pub(crate) fn identify(shared: &Shared) -> Identified {
@@ -55,7 +55,7 @@ pub(crate) fn snapshot(shared: &Shared) -> MetricsSnapshot {
         gossip_stalls: membership.stalls(),
         oldest_unreplicated_ms: shared.metrics.oldest_unreplicated_ms(shared.clock.read().now.wall_ms),
         log_backlog_bytes: shared.log.backlog_bytes() as u64,
-        clients: shared.clients.load(Relaxed) as u64,
+        clients: shared.clients.open() as u64,
         owned_slots: shared.topology().map_or(0, |topology| u64::from(topology.map.owned_slots)),
         ..counted
     }
@@ -67,7 +67,7 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
     let health = health::view(shared);
     StatusView {
         identity: identify(shared),
-        incarnation: shared.start_state().incarnation,
+        incarnation: shared.identity.start_state().incarnation,
         durability: durability_text(shared.settings.durability).to_owned(),
         shards: shared.shards,
         uptime_ms: shared.clock.read().now.mono_ms,
@@ -153,7 +153,11 @@ fn members(shared: &Shared) -> Vec<MemberView> {
                 rack: member.rack.clone(),
                 weight: member.weight,
                 slots: slots(member.number),
-                starts: if own { shared.start_state().starts } else { shared.starts_met(member.number) },
+                starts: if own {
+                    shared.identity.start_state().starts
+                } else {
+                    shared.identity.starts_met(member.number)
+                },
                 load: membership.report(member.number).load.as_ref().map(load),
             }
         })

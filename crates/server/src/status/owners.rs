@@ -72,7 +72,7 @@ impl Owners {
             let is_away = topology.layout.member(member).is_some() && !topology.is_live(member);
             match peers.binary_search_by_key(&member, |peer| peer.member) {
                 _ if is_away => Some(Obstacle::Silent),
-                Ok(at) => of_peer(&peers[at], shared.starts_met(member), due, quorum_for),
+                Ok(at) => of_peer(&peers[at], shared.identity.starts_met(member), due, quorum_for),
                 Err(_) => Some(Obstacle::Unheard),
             }
         };

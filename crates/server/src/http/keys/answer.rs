@@ -8,8 +8,8 @@ use super::{
 use crate::{
     http::{ErrorBody, accept, connection::ConnectionState, readers::ResponseGuard},
     limits::{HTTP_ASIDE_BYTES, UNCOUNTED_BYTES},
-    shared::Held,
-    shown::{Viewer, bytes_of},
+    shared::ResourceGuard,
+    version_view::{Viewer, bytes_of},
 };
 use axum::{
     body::{Body, to_bytes},
@@ -165,7 +165,7 @@ fn with_headers(mut response: Response, context: Option<&str>, receipt: &Receipt
 }
 
 /// The response, which holds its memory until the body is sent.
-async fn with_guard(guard: Held, state: &ConnectionState, response: Response) -> Response {
+async fn with_guard(guard: ResourceGuard, state: &ConnectionState, response: Response) -> Response {
     let (head, body) = response.into_parts();
     let bytes = to_bytes(body, usize::MAX).await.expect("the body is in memory");
     // Smaller responses are not counted as memory.
@@ -180,7 +180,7 @@ async fn with_guard(guard: Held, state: &ConnectionState, response: Response) ->
 /// Bytes that hold memory of clients.
 struct GuardedBytes {
     bytes: Bytes,
-    _guard: Held,
+    _guard: ResourceGuard,
     _in_flight: Option<ResponseGuard>,
 }
 

@@ -1,6 +1,6 @@
 //! Answers as JSON, with the fields of `CW.GET` and `CW.SET`.
 
-use crate::shown::{ShownVersion, Viewer};
+use crate::version_view::{VersionView, Viewer};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_core::{
     request::{Ack, ReadAnswer, Receipt},
@@ -80,7 +80,7 @@ impl ReceiptView {
 }
 
 impl<'a> ValueView<'a> {
-    fn of(shown: ShownVersion<'a>) -> ValueView<'a> {
+    fn of(shown: VersionView<'a>) -> ValueView<'a> {
         let bytes = shown.value.unwrap_or_default();
         ValueView {
             value: std::str::from_utf8(bytes).ok(),

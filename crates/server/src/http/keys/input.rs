@@ -4,7 +4,7 @@ use super::{Failure, KeyService, reserve_memory};
 use crate::{
     http::connection::ConnectionState,
     limits::{HTTP_DROPPED_BYTES, HTTP_VALUE_MS, LINGER_MS},
-    shared::Held,
+    shared::ResourceGuard,
 };
 use axum::{
     body::{Body, HttpBody},
@@ -34,7 +34,7 @@ impl Input {
         &mut self,
         keys: &dyn KeyService,
         state: &ConnectionState,
-    ) -> Result<(Bytes, Held), Failure> {
+    ) -> Result<(Bytes, ResourceGuard), Failure> {
         let announced = self.body.size_hint().exact();
         if announced.is_some_and(|bytes| bytes > VALUE_BYTES as u64) {
             return Err(too_long());

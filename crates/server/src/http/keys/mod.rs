@@ -13,7 +13,7 @@ async fn reserve_memory(
     keys: &dyn KeyService,
     state: &ConnectionState,
     bytes: usize,
-) -> Result<Held, Failure> {
+) -> Result<ResourceGuard, Failure> {
     let guard = async {
         tokio::select! {
             biased;
@@ -28,7 +28,7 @@ async fn reserve_memory(
 mod tests;
 
 use super::{KeyService, Served, connection::ConnectionState};
-use crate::{limits::SLOWED_MS, shared::Held};
+use crate::{limits::SLOWED_MS, shared::ResourceGuard};
 use answer::Form;
 use axum::{
     Router,

@@ -3,7 +3,7 @@
 use crate::{
     http::{BoxFuture, Check, ErrorBody, Family, HttpListener, KeyService, Served, tests::ask},
     settings::Settings,
-    shared::Held,
+    shared::ResourceGuard,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -90,23 +90,23 @@ impl KeyService for FakeServer {
         level.need.is_by_dc().then_some(MemberNumber(2))
     }
 
-    fn count_client(&self, _socket: RawFd) -> Option<Held> {
+    fn count_client(&self, _socket: RawFd) -> Option<ResourceGuard> {
         self.free_connections
             .fetch_update(SeqCst, SeqCst, |free_connections| free_connections.checked_sub(1))
             .ok()
-            .map(|_| Box::new(()) as Held)
+            .map(|_| Box::new(()) as ResourceGuard)
     }
 
-    fn hold(&self, bytes: usize) -> BoxFuture<'_, Held> {
+    fn hold(&self, bytes: usize) -> BoxFuture<'_, ResourceGuard> {
         self.held.lock().unwrap().push(bytes);
-        Box::pin(async { Box::new(Arc::clone(&self.memory).acquire_owned().await.unwrap()) as Held })
+        Box::pin(async { Box::new(Arc::clone(&self.memory).acquire_owned().await.unwrap()) as ResourceGuard })
     }
 
     fn request(
         &self,
         request: Request,
         deadline_ms: Option<u64>,
-        _held: Option<Held>,
+        _held: Option<ResourceGuard>,
     ) -> BoxFuture<'_, Outcome> {
         self.asked.lock().unwrap().push((request, deadline_ms));
         let outcome = self.outcomes.lock().unwrap().remove(0);

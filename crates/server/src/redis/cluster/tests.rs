@@ -3,7 +3,7 @@
 use super::{entry_of, info, nodes, split};
 use crate::{
     settings::Settings,
-    shared::{Control, Shared, Standing, StartState, Topology},
+    shared::{Control, Shared, StartState, Topology},
 };
 use clockwise_core::{
     hlc::Hlc,
@@ -57,7 +57,8 @@ fn topology_in(down: u32, dc: fn(u32) -> &'static str) -> (Shared, Topology) {
         settings,
         NodeId([1; 20]),
         start,
-        Standing::default(),
+        Default::default(),
+        Default::default(),
         crate::folder::KnownAddresses::default(),
         control,
     );

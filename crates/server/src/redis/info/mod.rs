@@ -195,7 +195,7 @@ fn clockwise(driver: &Driver) -> Lines {
         ("epoch", epoch.to_string()),
         ("members", members.to_string()),
         ("live_members", driver.shared.topology().map_or(0, |topology| topology.live.len()).to_string()),
-        ("incarnation", driver.shared.start_state().incarnation.to_string()),
+        ("incarnation", driver.shared.identity.start_state().incarnation.to_string()),
         ("shards", driver.shared.shards.to_string()),
         ("durability", durability.to_owned()),
         ("ready", u8::from(health::ready(&driver.shared).is_ok()).to_string()),

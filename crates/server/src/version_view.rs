@@ -18,7 +18,7 @@ pub(crate) struct Viewer<'a> {
 
 /// One version, as clients see it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ShownVersion<'a> {
+pub(crate) struct VersionView<'a> {
     /// `None`: it has expired, and its bytes were freed.
     pub(crate) value: Option<&'a [u8]>,
     /// The name of its write, printed like its pair in the clock.
@@ -34,10 +34,10 @@ pub(crate) struct ShownVersion<'a> {
 
 impl Viewer<'_> {
     /// The fields of a version.
-    pub(crate) fn show<'a>(&self, version: &'a Version) -> ShownVersion<'a> {
+    pub(crate) fn show<'a>(&self, version: &'a Version) -> VersionView<'a> {
         let retired = |actor: Actor| self.layout.is_some_and(|layout| layout.member(actor.member).is_none());
         let clock = print_clock(version, self.clock_threshold, &retired);
-        ShownVersion {
+        VersionView {
             value: bytes_of(version),
             dot: format!("[{},{}]", version.dot.actor, version.dot.counter),
             kind: match version.kind {
