@@ -25,6 +25,7 @@ pub fn start(log: &LogSettings) -> Result<(), SettingsError> {
         .filter
         .parse()
         .map_err(|error| SettingsError(format!("--log-level `{}`: {error}", log.filter)))?;
+    let filter = with_released_paths(&filter);
     let builder = fmt()
         .with_max_level(LevelFilter::TRACE)
         .with_writer(|| stderr::LogWriter)
@@ -45,7 +46,37 @@ pub fn start(log: &LogSettings) -> Result<(), SettingsError> {
     Ok(())
 }
 
-/// The line that says why other lines are missing.
+/// Modules that log, each with the path under which release 5ee39405 logged the same events. Filters name those paths.
+const RELEASED_PATHS: &[(&str, &str)] = &[
+    ("clockwise::control", "clockwise::server::control"),
+    ("clockwise::control::backup", "clockwise::server::backup"),
+    ("clockwise::control::layout_log", "clockwise::server::chain"),
+    ("clockwise::disk::log", "clockwise::log::thread"),
+    ("clockwise::driver", "clockwise::shard::state"),
+    ("clockwise::shard::gossip", "clockwise::shard::membership"),
+    ("clockwise::shared::addresses", "clockwise::server::addresses"),
+    ("clockwise::shared::book", "clockwise::server::shared"),
+    ("clockwise::shared::files", "clockwise::server::files"),
+    ("clockwise::shared::identity", "clockwise::server::identity"),
+    ("clockwise::shared::lifecycle", "clockwise::server::lifecycle"),
+    ("clockwise::shared::topology", "clockwise::shard::state"),
+    ("clockwise::transport", "clockwise::shard::output"),
+    ("clockwise_script::lua::log", "clockwise_script::lua::native"),
+];
+
+/// Gives each of [`RELEASED_PATHS`] the level of the longest directive that matches one of its two paths.
+fn with_released_paths(filter: &Targets) -> Targets {
+    let level = |path: &str, released: &str| {
+        let matching =
+            filter.iter().filter(|(prefix, _)| path.starts_with(prefix) || released.starts_with(prefix));
+        let longest = matching.max_by_key(|(prefix, _)| prefix.len());
+        longest.map(|(_, level)| level).or(filter.default_level()).unwrap_or(LevelFilter::OFF)
+    };
+    let levels = RELEASED_PATHS.iter().map(|&(path, released)| (path, level(path, released)));
+    filter.clone().with_targets(levels)
+}
+
+/// The line that explains why other lines are missing.
 const DROPPED: &str = "log lines were dropped: they could not be written, or were not read in time";
 
 // Written by hand, because the filter may leave out what this module logs.
@@ -78,4 +109,53 @@ fn log_panics() {
         tracing::error!(thread = name, backtrace, "{}", info.to_string().replace('\n', " "));
         stderr::flush();
     }));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::path::Path;
+    use tracing::Level;
+
+    #[test]
+    fn released_filters_select_the_same_events() {
+        for text in [
+            "info",
+            "clockwise=debug",
+            "clockwise::server=debug",
+            "warn,clockwise::shard=debug,clockwise::log=off",
+            "debug,clockwise::server::control=error",
+            "clockwise::server=debug,clockwise::server::chain=off,clockwise::shard::membership=info",
+            "error,clockwise::peer=debug,clockwise_script::lua::native=info",
+        ] {
+            let filter: Targets = text.parse().unwrap();
+            let expanded = with_released_paths(&filter);
+            let unmoved = [("clockwise::peer::dial", "clockwise::peer::dial")];
+            for (path, released) in RELEASED_PATHS.iter().chain(&unmoved) {
+                for level in [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG] {
+                    assert_eq!(
+                        expanded.would_enable(path, &level),
+                        filter.would_enable(released, &level),
+                        "{text}: {path}"
+                    );
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn present_paths_are_filters_too() {
+        let filter = with_released_paths(&"warn,clockwise::control=debug".parse().unwrap());
+        assert!(filter.would_enable("clockwise::control::backup", &Level::DEBUG));
+        assert!(!filter.would_enable("clockwise::disk::log", &Level::INFO));
+    }
+
+    #[test]
+    fn the_table_names_modules_that_exist() {
+        for (path, _) in RELEASED_PATHS {
+            let file = path.replace("clockwise::", "src/").replace("clockwise_script::", "../script/src/");
+            let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(file.replace("::", "/"));
+            assert!(file.is_dir() || file.with_extension("rs").is_file(), "{path} has moved");
+        }
+    }
 }
