@@ -2,7 +2,7 @@
 //!
 //! No error of this module contains a password.
 
-use crate::error::{Result, bail, err};
+use crate::error::{Result, bail, ensure, err};
 use std::{borrow::Cow, fmt};
 
 /// The addresses that one word names, and the password that its URLs contain.
@@ -28,9 +28,7 @@ impl ServerList {
         let discreet = |text: &str| parse_server(text).map_err(|_| err!(Invalid, "{URL_EXAMPLE}"));
         let host = if text.contains(['@', '?']) { discreet } else { parse_server };
         let all = ServerList::join(items(text).into_iter().map(|item| parse_item(item, host)))?;
-        if all.servers.is_empty() {
-            bail!(Invalid, "{NOT_AN_ADDRESS}");
-        }
+        ensure!(!all.servers.is_empty(), Invalid, "{NOT_AN_ADDRESS}");
         Ok(all)
     }
 
@@ -79,18 +77,12 @@ fn parse_item(item: &str, host: fn(&str) -> Result<String>) -> Result<ServerList
         _ => bail!(Invalid, "commands use the cluster port or the plain port: {URL_EXAMPLE}"),
     }
     let (login, place) = rest.rsplit_once('@').unwrap_or(("", rest));
-    if place.contains('?') {
-        bail!(Invalid, "options after `?` are not supported: {URL_EXAMPLE}");
-    }
+    ensure!(!place.contains('?'), Invalid, "options after `?` are not supported: {URL_EXAMPLE}");
     let (place, database) = place.split_once('/').unwrap_or((place, ""));
-    if !matches!(database, "" | "0") {
-        bail!(Invalid, "there is only the database 0");
-    }
+    ensure!(matches!(database, "" | "0"), Invalid, "there is only the database 0");
     // Without a colon it is the password alone, as for redis-cli.
     let (user, password) = login.split_once(':').unwrap_or(("", login));
-    if !matches!(user, "" | "default") {
-        bail!(Invalid, "there is only the user `default`");
-    }
+    ensure!(matches!(user, "" | "default"), Invalid, "there is only the user `default`");
     let password = Some(percent_decoded(password)?).filter(|password| !password.is_empty());
     Ok(ServerList { servers: vec![host(place)?], password })
 }
@@ -118,13 +110,9 @@ fn percent_decoded(text: &str) -> Result<String> {
 /// Reads one `HOST:PORT`, and says what is wrong with anything else.
 pub fn parse_server(text: &str) -> Result<String> {
     let text = text.trim();
-    if text.contains(['@', '?', ',']) {
-        bail!(Invalid, "{NOT_AN_ADDRESS}");
-    }
+    ensure!(!text.contains(['@', '?', ',']), Invalid, "{NOT_AN_ADDRESS}");
     let host = text.rsplit("://").next().unwrap_or(text).split('/').next().unwrap_or(text);
-    if host != text {
-        bail!(Invalid, "give host and port alone, without `://` and `/`: {host}");
-    }
+    ensure!(host == text, Invalid, "give host and port alone, without `://` and `/`: {host}");
     let (name, port) = match text.rsplit_once(':') {
         Some((name, port)) if !name.ends_with(':') && (!name.contains(':') || name.ends_with(']')) => {
             (name, port)

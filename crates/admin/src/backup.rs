@@ -1,7 +1,7 @@
 //! Has a running server write a checkpoint: its data of one instant, in a folder that stays unchanged. Copies nothing.
 
 use crate::{
-    client::{Client, ClientError, connect},
+    client::{Client, connect},
     error::{Result, bail, err},
     view::{BACKUP_UNDER_WAY, Identified, MemberView, Mismatch, StatusView},
 };
@@ -75,9 +75,7 @@ pub fn checkpoint(client: &mut Client, on_wait: impl FnOnce()) -> Result<(Identi
     loop {
         let before = client.identify()?;
         match client.json(&[b"CW.BACKUP"]) {
-            Err(ClientError::Refused(why))
-                if why.contains(BACKUP_UNDER_WAY) && began.elapsed() < OTHER_BACKUP =>
-            {
+            Err(error) if error.message.contains(BACKUP_UNDER_WAY) && began.elapsed() < OTHER_BACKUP => {
                 if let Some(on_wait) = on_wait.take() {
                     on_wait();
                 }

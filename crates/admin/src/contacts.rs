@@ -1,8 +1,8 @@
 //! Connections to servers that the operator names one by one, and their introduction to each other.
 
 use crate::{
-    client::{Client, ClientError, connect},
-    error::{Error, Result, bail, err},
+    client::{Client, connect},
+    error::{Error, Result, bail, ensure},
     view::{Identified, StatusView},
 };
 use clockwise_core::{ids::NodeId, layout_log::LayoutRecord};
@@ -36,11 +36,8 @@ impl Contact {
 }
 
 /// Puts the server's address before a refusal. Other errors name the server already.
-pub(crate) fn naming(server: &str, error: ClientError) -> Error {
-    match error {
-        ClientError::Refused(_) => err!(Refused, "{server}: {error}"),
-        _ => error.into(),
-    }
+pub(crate) fn naming(server: &str, error: Error) -> Error {
+    if error.reply().is_some() { error.context(server) } else { error }
 }
 
 /// Introduces members of one cluster to each other, and waits until they are connected. Returns their number.
@@ -85,7 +82,7 @@ fn check_members(contacts: &[Contact]) -> Result<()> {
 }
 
 /// Tells each server the peer addresses of the others. The error comes with the server that has failed.
-pub(crate) fn introduce(contacts: &mut [Contact]) -> Result<(), (String, ClientError)> {
+pub(crate) fn introduce(contacts: &mut [Contact]) -> Result<(), (String, Error)> {
     let peers: Vec<Vec<String>> = contacts.iter().map(peer_addresses).collect();
     for (at, contact) in contacts.iter_mut().enumerate() {
         let others = peers.iter().enumerate().filter(|(other, _)| *other != at);
@@ -95,7 +92,7 @@ pub(crate) fn introduce(contacts: &mut [Contact]) -> Result<(), (String, ClientE
             Ok(_) => {}
             Err(_) if command.len() == 1 => {}
             // Older versions do not have this command. They use the addresses of the layout only.
-            Err(ClientError::Refused(text)) if text.starts_with("ERR unknown command") => {}
+            Err(error) if error.reply().is_some_and(|reply| reply.starts_with("ERR unknown command")) => {}
             Err(error) => return Err((contact.server.clone(), error)),
         }
     }
@@ -118,11 +115,8 @@ pub(crate) fn wait_for_each(
 ) -> Result<()> {
     let end = Instant::now() + TIMEOUT;
     for Contact { server, client, .. } in contacts {
-        let failed = |error| err!(Unavailable, "{context}: {error}");
-        while let Some(why) = waits_for(&client.status().map_err(failed)?) {
-            if Instant::now() > end {
-                bail!(TimedOut, "{context}: {server}: {why}");
-            }
+        while let Some(why) = waits_for(&client.status().map_err(|error| error.context(context))?) {
+            ensure!(Instant::now() <= end, TimedOut, "{context}: {server}: {why}");
             sleep(POLL);
         }
     }

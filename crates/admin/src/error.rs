@@ -15,16 +15,16 @@ pub struct Error {
 }
 
 /// What the caller can do about an error.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ErrorKind {
     /// The request is wrong, or does not fit the cluster. Change it.
     Invalid,
     /// There is no such cluster or member.
     NotFound,
-    /// A server or a majority does not answer. Try again when it is back.
+    /// A server or a majority does not answer. A write in progress may have been applied.
     Unavailable,
-    /// A server answered with an error.
-    Refused,
+    /// A server answered with this error reply, which begins with its code.
+    Refused(String),
     /// Another server answers at the address.
     WrongServer,
     /// A server runs a version that does not fit. Upgrade it, or this program.
@@ -37,6 +37,18 @@ pub enum ErrorKind {
     DataLoss,
     /// This machine has failed.
     Local,
+}
+
+impl Error {
+    /// The error reply of a server, if that is the cause.
+    pub fn reply(&self) -> Option<&str> {
+        if let ErrorKind::Refused(reply) = &self.kind { Some(reply) } else { None }
+    }
+
+    /// Puts words before the message.
+    pub(crate) fn context(self, context: &str) -> Error {
+        Error { message: format!("{context}: {}", self.message), ..self }
+    }
 }
 
 impl fmt::Display for Error {
@@ -59,4 +71,13 @@ macro_rules! bail {
     ($($error:tt)+) => { return Err($crate::error::err!($($error)+).into()) };
 }
 
-pub(crate) use {bail, err};
+/// Returns the error that [`err`] makes unless the condition holds.
+macro_rules! ensure {
+    ($condition:expr, $($error:tt)+) => {
+        if !$condition {
+            $crate::error::bail!($($error)+);
+        }
+    };
+}
+
+pub(crate) use {bail, ensure, err};

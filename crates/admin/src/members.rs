@@ -4,7 +4,7 @@
 //! counts as not answering.
 
 use crate::{
-    client::{Client, ClientError, connect},
+    client::{Client, connect},
     error::{Error, Result, bail, err},
     hex::hex,
     names::find_member,
@@ -84,27 +84,23 @@ impl Members {
     }
 
     /// Connects to a member.
-    pub(crate) fn connect(&self, member: MemberNumber) -> Result<(Client, Identified), ClientError> {
-        let gone = || ClientError::WrongServer(format!("{member} is no member any more"));
+    pub(crate) fn connect(&self, member: MemberNumber) -> Result<(Client, Identified)> {
+        let gone = || err!(WrongServer, "{member} is no member any more");
         let node = self.record.member(member).ok_or_else(gone)?.node;
         self.connect_at(self.address(member), Some(node))
     }
 
     /// Connects to the server with this node id, or without one to any server of the cluster.
-    pub(crate) fn connect_at(
-        &self,
-        address: &str,
-        node: Option<NodeId>,
-    ) -> Result<(Client, Identified), ClientError> {
+    pub(crate) fn connect_at(&self, address: &str, node: Option<NodeId>) -> Result<(Client, Identified)> {
         let (client, found) = identify(address, self.password.as_deref())?;
         match stranger(&self.record, node, &found) {
-            Some(who) => Err(ClientError::WrongServer(format!("another server answers at {address}: {who}"))),
+            Some(who) => bail!(WrongServer, "another server answers at {address}: {who}"),
             None => Ok((client, found)),
         }
     }
 
     /// Asks every member of the current and the next layout.
-    pub fn each<T: Send>(&self, ask: impl Fn(&mut Client) -> Result<T, ClientError> + Sync) -> Answers<T> {
+    pub fn each<T: Send>(&self, ask: impl Fn(&mut Client) -> Result<T> + Sync) -> Answers<T> {
         let everyone: Vec<MemberNumber> = self.record.everyone().iter().map(|member| member.number).collect();
         self.some(&everyone, ask)
     }
@@ -113,9 +109,9 @@ impl Members {
     pub(crate) fn some<T: Send>(
         &self,
         members: &[MemberNumber],
-        ask: impl Fn(&mut Client) -> Result<T, ClientError> + Sync,
+        ask: impl Fn(&mut Client) -> Result<T> + Sync,
     ) -> Answers<T> {
-        let answers = in_parallel(members, |member| Ok(ask(&mut self.connect(*member)?.0)?));
+        let answers = in_parallel(members, |member| ask(&mut self.connect(*member)?.0));
         members.iter().copied().zip(answers).collect()
     }
 
@@ -163,7 +159,7 @@ pub(crate) fn new_servers(views: &Answers<ChangeView>) -> BTreeSet<String> {
     views.values().flatten().flat_map(|view| view.new_servers.iter().cloned()).collect()
 }
 
-fn identify(address: &str, password: Option<&str>) -> Result<(Client, Identified), ClientError> {
+fn identify(address: &str, password: Option<&str>) -> Result<(Client, Identified)> {
     Client::connect(address, password, TIMEOUT)?.identified()
 }
 

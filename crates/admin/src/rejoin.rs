@@ -7,8 +7,8 @@
 use crate::{
     address::without_password,
     change::propose::renew,
-    client::{Client, ClientError, connect},
-    error::{Result, bail, err},
+    client::{Client, connect},
+    error::{ErrorKind, Result, bail, ensure, err},
     members::{Answers, Members, failures},
     names::find_member,
     random::{draw, os_random},
@@ -51,7 +51,7 @@ impl LostMember {
     /// cluster answers there, or if it has no such member.
     pub fn find(server: &str, password: Option<String>, member: &str) -> Result<LostMember> {
         let mut client = match connect(server, password.as_deref()) {
-            Err(error @ ClientError::Unreachable { .. }) => bail!(NotFound, "{error}"),
+            Err(error) if error.kind == ErrorKind::Unavailable => bail!(NotFound, "{error}"),
             client => client?,
         };
         let status = client.status()?;
@@ -118,9 +118,7 @@ fn newest_record(name: &str, answers: &Answers<StatusView>) -> Result<LayoutReco
         let why = failures(answers).next().map(|(_, why)| format!(": {why}")).unwrap_or_default();
         bail!(Unavailable, "{answered} of the {all} other members answer; more than half must{why}");
     }
-    if is_seen(name, answers) {
-        bail!(Invalid, "{name} answers to others: its folder is not lost");
-    }
+    ensure!(!is_seen(name, answers), Invalid, "{name} answers to others: its folder is not lost");
     let records = answers.values().flatten().filter_map(|view| view.identity.decode_record());
     let newest = records.max_by_key(LayoutRecord::epoch);
     newest.ok_or_else(|| err!(Incompatible, "no member gave a layout that this version can read"))

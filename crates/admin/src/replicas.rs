@@ -1,7 +1,7 @@
 //! The number of copies of every key, in all or for each data centre. Does no I/O.
 
 use crate::{
-    error::{Error, Result, bail, err},
+    error::{Error, Result, bail, ensure, err},
     names::one_form,
 };
 use clockwise_core::{
@@ -58,9 +58,7 @@ impl FromStr for Replicas {
                     .map_err(|_| err!(Invalid, "`{part}`: copies are a whole number from 0 to {REPLICAS}"))?,
             ));
         }
-        if parts.is_empty() {
-            bail!(Invalid, "write a number, or one for each data centre, like {EXAMPLE}");
-        }
+        ensure!(!parts.is_empty(), Invalid, "write a number, or one for each data centre, like {EXAMPLE}");
         in_all(parts.iter().map(|(_, number)| u64::from(*number)).sum())?;
         Ok(Replicas::ByDc(parts))
     }

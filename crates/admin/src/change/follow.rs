@@ -1,6 +1,9 @@
 //! Follows a change until it ends or stands still.
 
-use super::{obstacle::Obstacle, progress::ChangeProgress, propose::leads_to};
+use super::{
+    progress::{ChangeProgress, Obstacle},
+    propose::leads_to,
+};
 use crate::{
     error::{Error, bail},
     members::Members,

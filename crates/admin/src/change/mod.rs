@@ -5,8 +5,6 @@
 
 mod facts;
 mod follow;
-mod moves;
-mod obstacle;
 mod plan;
 mod possible;
 mod progress;
@@ -20,10 +18,8 @@ mod warnings;
 mod tests;
 
 pub use follow::follow;
-pub use moves::Move;
-pub use obstacle::Obstacle;
-pub use plan::{ChangePlan, Share, plan};
-pub use progress::{ChangeProgress, MemberProgress};
+pub use plan::{ChangePlan, Move, Share, plan};
+pub use progress::{ChangeProgress, MemberProgress, Obstacle};
 pub use recover::{Recovery, slot_ranges};
 pub use request::{ChangeRequest, WAITING};
 pub use target_layout::TargetLayout;

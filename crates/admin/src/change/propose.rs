@@ -2,8 +2,8 @@
 
 use super::target_layout::TargetLayout;
 use crate::{
-    client::{Client, ClientError},
-    error::{Result, bail, err},
+    client::Client,
+    error::{Error, ErrorKind, Result, bail, ensure, err},
     hex::hex,
     members::{Answers, Members},
     view::AGAIN_SOON,
@@ -36,38 +36,32 @@ fn has_contents(layout: &Layout, target: &LayoutSpec) -> bool {
 
 /// Whether a change to this layout is under way or complete.
 pub(super) fn leads_to(record: &LayoutRecord, target: &LayoutSpec) -> bool {
-    record
-        .next()
-        .map_or_else(|| has_contents(record.layout(), target), |next| has_contents(&next.layout, target))
+    has_contents(record.next().map_or(record.layout(), |next| &next.layout), target)
 }
 
 /// Has the members decide that a planned change begins.
 pub fn begin(members: &mut Members, target: &TargetLayout) -> Result<()> {
     let (views, on) = (members.refresh(), target.spec.epoch);
-    if members.record.epoch() != on {
-        return if leads_to(&members.record, &target.spec) {
-            Ok(())
-        } else {
-            Err(err!(Conflict, "{PLAN_AGAIN}"))
-        };
-    }
-    prepare_new(members, target, views.values().flatten().filter_map(|view| view.pace).min())?;
-    let layout = Layout::new(target.spec.clone()).map_err(|error| err!(Invalid, "{error}"))?;
-    let mut command = change_command("BEGIN", on, [hex(&layout.encode())]);
-    if !target.dead.is_empty() {
-        command.push("DEAD".to_owned());
-        command.extend(target.dead.iter().map(|member| member.0.to_string()));
-    }
-    let end = Instant::now() + DECISION;
-    while let Err(why) = submit(members, &command) {
-        // Servers that have just started do not know all others yet.
-        if !why.message.ends_with(AGAIN_SOON) || Instant::now() > end {
-            return Err(why);
+    if members.record.epoch() == on {
+        prepare_new(members, target, views.values().flatten().filter_map(|view| view.pace).min())?;
+        let layout = Layout::new(target.spec.clone()).map_err(|error| err!(Invalid, "{error}"))?;
+        let mut command = change_command("BEGIN", on, [hex(&layout.encode())]);
+        if !target.dead.is_empty() {
+            command.push("DEAD".to_owned());
+            command.extend(target.dead.iter().map(|member| member.0.to_string()));
         }
-        sleep(POLL);
+        let end = Instant::now() + DECISION;
+        while let Err(why) = submit(members, &command) {
+            // Servers that have just started do not know all others yet.
+            if !why.message.ends_with(AGAIN_SOON) || Instant::now() > end {
+                return Err(why);
+            }
+            sleep(POLL);
+        }
+        await_decision(members, on)?;
     }
-    await_decision(members, on)?;
-    if leads_to(&members.record, &target.spec) { Ok(()) } else { Err(err!(Conflict, "{PLAN_AGAIN}")) }
+    ensure!(leads_to(&members.record, &target.spec), Conflict, "{PLAN_AGAIN}");
+    Ok(())
 }
 
 /// Has the others decide the node id of the folder that replaces the lost one of a member.
@@ -83,9 +77,7 @@ pub(crate) fn renew(members: &mut Members, member: MemberNumber, node: NodeId) -
             Some(current) if current.node == node => return Ok(()),
             // Another record was decided first.
             Some(_) if Instant::now() > end => {
-                return Err(decided
-                    .err()
-                    .unwrap_or_else(|| err!(Conflict, "the cluster changes: try again")));
+                return decided.and(Err(err!(Conflict, "the cluster changes: try again")));
             }
             Some(_) => sleep(POLL),
         }
@@ -96,24 +88,18 @@ pub(crate) fn renew(members: &mut Members, member: MemberNumber, node: NodeId) -
 fn prepare_new(members: &Members, target: &TargetLayout, pace: Option<u64>) -> Result<()> {
     let is_new = |member: &&Member| members.record.member(member.number).is_none();
     for member in target.spec.members.iter().filter(is_new) {
-        let connected = members.connect_at(&member.addresses.cluster, Some(member.node));
-        let paced = match (connected, pace) {
-            (Err(ClientError::WrongServer(why)), _) => {
-                bail!(
-                    WrongServer,
-                    "the new server {} is not the one of the plan: {why}; plan again",
-                    member.number
-                );
-            }
-            (connected, Some(pace)) => {
-                connected.and_then(|(mut client, _)| send_pace(&mut client, Some(pace)))
-            }
-            // The members may reach an advertised address that this machine does not.
-            (_, None) => continue,
-        };
-        paced.map_err(|error| {
-            err!(Unavailable, "the new server {} does not take the limit on copying: {error}", member.number)
-        })?;
+        let (number, connected) =
+            (member.number, members.connect_at(&member.addresses.cluster, Some(member.node)));
+        if let Some(why) = connected.as_ref().err().filter(|error| error.kind == ErrorKind::WrongServer) {
+            bail!(WrongServer, "the new server {number} is not the one of the plan: {why}; plan again");
+        }
+        // Without a pace no connection is needed: the members may reach an address that this machine does not.
+        if pace.is_some() {
+            let context = format!("the new server {number} does not take the limit on copying");
+            connected
+                .and_then(|(mut client, _)| send_pace(&mut client, pace))
+                .map_err(|error| error.context(&context))?;
+        }
     }
     Ok(())
 }
@@ -130,21 +116,17 @@ pub fn abort(members: &mut Members) -> Result<()> {
         // If the next stage was decided first, the next round gives up that stage.
         let decided = submitted.and_then(|()| await_decision(members, on));
         members.refresh();
-        match members.record.stage() {
-            Stage::Stable
-                if has_contents(members.record.layout(), &before) && members.record.epoch() > on =>
-            {
-                return Ok(());
-            }
-            Stage::Stable if has_contents(members.record.layout(), &after) => {
-                bail!(Conflict, "the change was complete before it could be given up");
-            }
-            _ if !leads_to(&members.record, &after) => bail!(Conflict, "{PLAN_AGAIN}"),
-            _ if Instant::now() > end => {
-                return Err(decided.err().unwrap_or_else(|| err!(TimedOut, "the change goes on: try again")));
-            }
-            _ => sleep(POLL),
+        let record = &members.record;
+        let ended_with = |layout| record.stage() == Stage::Stable && has_contents(record.layout(), layout);
+        if ended_with(&before) && record.epoch() > on {
+            return Ok(());
         }
+        ensure!(!ended_with(&after), Conflict, "the change was complete before it could be given up");
+        ensure!(leads_to(record, &after), Conflict, "{PLAN_AGAIN}");
+        if Instant::now() > end {
+            return decided.and(Err(err!(TimedOut, "the change goes on: try again")));
+        }
+        sleep(POLL);
     }
 }
 
@@ -169,10 +151,9 @@ pub fn set_pace(members: &mut Members, change: PaceChange) -> Answers<Option<u64
     })
 }
 
-fn send_pace(client: &mut Client, pace: Option<u64>) -> Result<(), ClientError> {
-    client
-        .call_words(&["CW.CHANGE", "PACE", &pace.map_or("NONE".to_owned(), |bytes| bytes.to_string())])
-        .map(drop)
+fn send_pace(client: &mut Client, pace: Option<u64>) -> Result<()> {
+    let pace = pace.map_or("NONE".to_owned(), |bytes| bytes.to_string());
+    client.call_words(&["CW.CHANGE", "PACE", &pace]).map(drop)
 }
 
 /// The words of a proposal for the record after epoch `on`.
@@ -187,21 +168,19 @@ fn submit(members: &Members, command: &[String]) -> Result<()> {
     let entry = (members.entry.as_str(), members.connect_at(&members.entry, None));
     let mut refusal = None;
     for (address, connected) in std::iter::once(entry).chain(others) {
-        match connected.and_then(|(mut client, _)| client.call_words(command)) {
-            Ok(_) => return Ok(()),
+        let Err(error) = connected.and_then(|(mut client, _)| client.call_words(command)) else {
+            return Ok(());
+        };
+        refusal = match error.reply() {
             // Newer servers name all members that run such a version.
-            Err(ClientError::Refused(text)) if text.contains("unknown command") => {
-                refusal.get_or_insert(err!(
-                    Incompatible,
-                    "{address} runs a version that cannot do this: upgrade it"
-                ));
-            }
+            Some(reply) if reply.contains("unknown command") => refusal
+                .or(Some(err!(Incompatible, "{address} runs a version that cannot do this: upgrade it"))),
             // The server may be behind, or no member. Another member may accept the proposal.
-            Err(ClientError::Refused(text)) => {
-                refusal = Some(err!(Refused, "{}", text.strip_prefix("ERR ").unwrap_or(&text)));
+            Some(reply) => {
+                Some(Error { message: reply.strip_prefix("ERR ").unwrap_or(reply).to_owned(), ..error })
             }
-            Err(error) => _ = refusal.get_or_insert(error.into()),
-        }
+            None => refusal.or(Some(error)),
+        };
     }
     Err(refusal.expect("the first server was tried"))
 }
@@ -214,7 +193,7 @@ pub(super) fn await_decision(members: &mut Members, on: Epoch) -> Result<()> {
             bail!(
                 TimedOut,
                 "more than half of the members must agree, and they have not yet: see `clockwise status`. The \
-                        change may still begin"
+                 change may still begin"
             );
         }
         sleep(POLL);

@@ -3,7 +3,7 @@
 use super::{facts::ClusterFacts, request::ChangeRequest};
 use crate::{
     address::without_password,
-    error::{Result, bail, err},
+    error::{Result, bail, ensure, err},
     names::{MOST_LISTED, find_member, listed},
     random::{FillRandom, draw},
     replicas::{ReplicaCounts, counts_after_change},
@@ -36,7 +36,7 @@ pub(super) fn target_layout(
         bail!(
             Conflict,
             "a change is under way already: see `clockwise cluster status`. Wait until it is complete, or give \
-                    it up with `clockwise cluster abort`"
+             it up with `clockwise cluster abort`"
         );
     }
     if request.is_empty() {
@@ -55,16 +55,12 @@ pub(super) fn target_layout(
     }
     draft.adjust(request)?;
     let Draft { members, left, .. } = draft;
-    if members.is_empty() {
-        bail!(Invalid, "no server would be left");
-    }
+    ensure!(!members.is_empty(), Invalid, "no server would be left");
     let members: Vec<Member> = members.into_values().collect();
     let ReplicaCounts { replicas, by_dc } =
         counts_after_change(present, &members, request.replicas.as_ref())?;
     let spec = LayoutSpec { replicas, replicas_by_dc: by_dc, members, ..present.clone() };
-    if spec == *present {
-        bail!(Invalid, "this changes nothing: the cluster is like that already");
-    }
+    ensure!(spec != *present, Invalid, "this changes nothing: the cluster is like that already");
     Ok(TargetLayout { spec, dead: left.into_iter().filter(|number| !facts.is_up(*number)).collect() })
 }
 
@@ -109,11 +105,9 @@ impl<'a> Draft<'a> {
     /// Gives a new server a number above all that members have ever had.
     fn enter(&mut self, server: &str) -> Result<(MemberNumber, NodeId, &'a Identified)> {
         let (name, (node, identified)) =
-            self.servers.get_key_value(server).ok_or_else(|| err!(Invalid, "{server} was not asked"))?;
+            self.servers.get_key_value(server).expect("the facts have all new servers of the request");
         self.highest = MemberNumber(self.highest.0 + 1);
-        if self.numbers.insert(name, self.highest).is_some() {
-            bail!(Invalid, "{server} is named twice");
-        }
+        ensure!(self.numbers.insert(name, self.highest).is_none(), Invalid, "{server} is named twice");
         Ok((self.highest, *node, identified))
     }
 
@@ -141,12 +135,12 @@ impl<'a> Draft<'a> {
         for (name, weight) in &request.weight {
             let member = self.named(name)?;
             member.weight = *weight;
-            once(set.insert((member.number, "weight")), name, "--weight")?;
+            ensure!(set.insert((member.number, "weight")), Invalid, "--weight names {name} twice");
         }
         for (name, rack) in &request.rack {
             let member = self.named(name)?;
             member.rack.clone_from(rack);
-            once(set.insert((member.number, "rack")), name, "--rack")?;
+            ensure!(set.insert((member.number, "rack")), Invalid, "--rack names {name} twice");
         }
         Ok(())
     }
@@ -161,10 +155,6 @@ impl<'a> Draft<'a> {
             .get_mut(&number)
             .ok_or_else(|| err!(Invalid, "{number} leaves: it needs no weight and no rack"))
     }
-}
-
-fn once(first: bool, name: &str, flag: &str) -> Result<()> {
-    if first { Ok(()) } else { Err(err!(Invalid, "{flag} names {name} twice")) }
 }
 
 /// The member with this name, such as `s3`.
@@ -182,8 +172,8 @@ fn joining<'a>(
     present: &LayoutSpec,
 ) -> Result<BTreeMap<&'a str, (NodeId, &'a Identified)>> {
     let mut servers: BTreeMap<&str, (NodeId, &Identified)> = BTreeMap::new();
-    for (server, identified) in &facts.new {
-        let node = identified.node_id(server)?;
+    for (at, (server, identified)) in facts.new.iter().enumerate() {
+        let node = identified.node_id(server, &facts.new[..at])?;
         if let Some(member) = present.members.iter().find(|member| member.node == node) {
             bail!(Invalid, "{server} is {} already", member.number);
         }
@@ -193,20 +183,7 @@ fn joining<'a>(
                 "{server} belongs to cluster {cluster}, or did before it was removed: start it with an empty data folder"
             );
         }
-        if let Some(why) = &identified.unresolved {
-            bail!(Invalid, "{server}: {why}");
-        }
-        let same_place = |other: &str| other == identified.addresses.peer;
-        if let Some((other, _)) = servers.iter().find(|(_, (other, _))| *other == node) {
-            bail!(Invalid, "{other} and {server} are one and the same server: give each once");
-        }
-        if let Some((other, _)) = servers.iter().find(|(_, (_, other))| same_place(&other.addresses.peer)) {
-            bail!(
-                Invalid,
-                "{other} and {server} both say that others reach them at {}: start each with its own --advertise-host",
-                identified.addresses.peer
-            );
-        }
+        identified.check_reachable(server, &facts.new[..at])?;
         servers.insert(server, (node, identified));
     }
     Ok(servers)

@@ -2,7 +2,7 @@
 
 use super::{
     facts::ClusterFacts,
-    moves::{Move, received},
+    plan::{Move, received},
 };
 use crate::{
     amounts::size,

@@ -1,10 +1,12 @@
 //! Connects to one server of a list. The servers must belong to one cluster.
 
-use super::{Client, ClientError};
-use crate::view::Identified;
+use super::{Client, unreachable};
+use crate::{
+    error::{Result, bail, err},
+    view::Identified,
+};
 use std::{
     cmp::Reverse,
-    io,
     sync::mpsc,
     thread,
     time::{Duration, Instant},
@@ -18,7 +20,7 @@ const ANSWER_MS: u64 = clockwise_core::limits::MAX_TIMEOUT_MS + 2_000;
 const GRACE: Duration = Duration::from_millis(300);
 
 /// Connects to a server, or to one of several that are separated by commas.
-pub fn connect(server: &str, password: Option<&str>) -> Result<Client, ClientError> {
+pub fn connect(server: &str, password: Option<&str>) -> Result<Client> {
     let client = match server.contains(',') {
         true => choose(server, identify_all(server, password))?,
         false => Client::connect(server, password, Duration::from_millis(CONNECT_MS))?,
@@ -26,7 +28,7 @@ pub fn connect(server: &str, password: Option<&str>) -> Result<Client, ClientErr
     client.wait_up_to(Duration::from_millis(ANSWER_MS))
 }
 
-type Greeting = Result<(Client, Identified), ClientError>;
+type Greeting = Result<(Client, Identified)>;
 
 /// Asks all servers of a list who they are, at the same time. Returns the answers in the order of the list.
 fn identify_all(list: &str, password: Option<&str>) -> Vec<Greeting> {
@@ -40,7 +42,7 @@ fn identify_all(list: &str, password: Option<&str>) -> Vec<Greeting> {
             let _ = send.send((at, client.and_then(Client::identified)));
         };
         if let Err(error) = thread::Builder::new().spawn(ask) {
-            answers.push((at, Err(ClientError::Unreachable { address: address.to_owned(), error })));
+            answers.push((at, Err(unreachable(address, &error))));
         }
     }
     drop(send);
@@ -62,7 +64,7 @@ fn identify_all(list: &str, password: Option<&str>) -> Vec<Greeting> {
 
 /// The first server with the newest layout. Fails if the servers belong to several clusters: which of them a command
 /// changes must not depend on who is up.
-fn choose(list: &str, answers: Vec<Greeting>) -> Result<Client, ClientError> {
+fn choose(list: &str, answers: Vec<Greeting>) -> Result<Client> {
     let mut members = answers
         .iter()
         .flatten()
@@ -70,23 +72,22 @@ fn choose(list: &str, answers: Vec<Greeting>) -> Result<Client, ClientError> {
     if let Some((first, one)) = members.next()
         && let Some((second, other)) = members.find(|(_, cluster)| *cluster != one)
     {
-        return Err(ClientError::WrongServer(format!(
+        bail!(
+            WrongServer,
             "{} belongs to cluster {one} and {} to cluster {other}: give --server the servers of one cluster",
             first.address(),
             second.address()
-        )));
+        );
     }
     let (mut up, mut reasons, mut refusal) = (Vec::new(), Vec::new(), None);
     for answer in answers {
         match answer {
             Ok(server) => up.push(server),
-            Err(error @ ClientError::Refused(_)) => refusal = refusal.or(Some(error)),
+            Err(error) if error.reply().is_some() => refusal = refusal.or(Some(error)),
             Err(error) => reasons.push(error.to_string()),
         }
     }
     let best = up.into_iter().min_by_key(|(_, identified)| Reverse(identified.epoch));
-    best.map(|(client, _)| client).ok_or_else(|| {
-        let error = io::Error::other(format!("none of these servers answers: {}", reasons.join("; ")));
-        refusal.unwrap_or(ClientError::Unreachable { address: list.to_owned(), error })
-    })
+    let none = || err!(Unavailable, "{list}: none of these servers answers: {}", reasons.join("; "));
+    best.map(|(client, _)| client).ok_or_else(|| refusal.unwrap_or_else(none))
 }

@@ -32,7 +32,6 @@ pub fn is_safe_to_stop(http: &str, timeout: Duration) -> io::Result<Result<(), S
 
 fn ask(http: &str, path: &str, timeout: Duration) -> io::Result<Result<(), String>> {
     let mut stream = open_socket(http, timeout)?;
-    stream.set_read_timeout(Some(timeout))?;
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.take(ANSWER_BYTES).read_to_string(&mut answer)?;

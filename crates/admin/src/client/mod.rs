@@ -14,7 +14,7 @@ pub use health::{has_quorum, is_ready, is_safe_to_stop};
 pub use json::to_json;
 
 use crate::{
-    error::{Error, ErrorKind},
+    error::{Error, ErrorKind, Result, err},
     view::{ChangeView, Identified, StatusView},
 };
 use bytes::BytesMut;
@@ -39,43 +39,17 @@ pub struct Client {
     input: BytesMut,
 }
 
-/// Why a command failed.
-#[derive(Debug)]
-pub enum ClientError {
-    /// No connection, or it broke. A write in progress may have been applied.
-    Unreachable {
-        /// Address of the server.
-        address: String,
-        /// The error of the connection.
-        error: io::Error,
-    },
-    /// An error reply; the text begins with its code.
-    Refused(String),
-    /// An answer that this version does not understand.
-    Strange {
-        /// Address of the server.
-        address: String,
-        /// What is wrong with the answer.
-        why: String,
-    },
-    /// The wrong server answers. The text says which.
-    WrongServer(String),
-}
-
 impl Client {
     /// Connects, and authenticates if there is a password. Each step takes up to `timeout`.
-    pub fn connect(address: &str, password: Option<&str>, timeout: Duration) -> Result<Client, ClientError> {
-        let unreachable = |error| ClientError::Unreachable { address: address.to_owned(), error };
-        let stream = open_socket(address, timeout).map_err(unreachable)?;
-        stream.set_nodelay(true).map_err(unreachable)?;
-        stream.set_read_timeout(Some(timeout)).map_err(unreachable)?;
-        stream.set_write_timeout(Some(timeout)).map_err(unreachable)?;
-        let mut client = Client {
-            address: address.to_owned(),
-            stream,
-            parser: ReplyParser::new(),
-            input: BytesMut::new(),
+    pub fn connect(address: &str, password: Option<&str>, timeout: Duration) -> Result<Client> {
+        let open = || {
+            let stream = open_socket(address, timeout)?;
+            stream.set_nodelay(true)?;
+            stream.set_write_timeout(Some(timeout)).map(|()| stream)
         };
+        let stream = open().map_err(|error| unreachable(address, &error))?;
+        let (address, parser, input) = (address.to_owned(), ReplyParser::new(), BytesMut::new());
+        let mut client = Client { address, stream, parser, input };
         match password {
             Some(password) => client.call(&[b"HELLO", b"3", b"AUTH", b"default", password.as_bytes()])?,
             None => client.call(&[b"HELLO", b"3"])?,
@@ -89,53 +63,48 @@ impl Client {
     }
 
     /// Asks the server who it is. The answer holds for all commands on this connection.
-    pub fn identified(mut self) -> Result<(Client, Identified), ClientError> {
+    pub fn identified(mut self) -> Result<(Client, Identified)> {
         self.identify().map(|identified| (self, identified))
     }
 
     /// Sends `CW.IDENTIFY`.
-    pub fn identify(&mut self) -> Result<Identified, ClientError> {
+    pub fn identify(&mut self) -> Result<Identified> {
         self.json(&[b"CW.IDENTIFY"])
     }
 
     /// Sends `CW.STATUS`.
-    pub fn status(&mut self) -> Result<StatusView, ClientError> {
+    pub fn status(&mut self) -> Result<StatusView> {
         self.json(&[b"CW.STATUS"])
     }
 
     /// Sends `CW.CHANGE STATUS`.
-    pub fn change_status(&mut self) -> Result<ChangeView, ClientError> {
+    pub fn change_status(&mut self) -> Result<ChangeView> {
         self.json(&[b"CW.CHANGE", b"STATUS"])
     }
 
     /// Like [`call`](Client::call), for a command of text.
-    pub fn call_words(&mut self, words: &[impl AsRef<str>]) -> Result<Reply, ClientError> {
+    pub fn call_words(&mut self, words: &[impl AsRef<str>]) -> Result<Reply> {
         self.call(&words.iter().map(|word| word.as_ref().as_bytes()).collect::<Vec<_>>())
     }
 
     /// Changes how long to wait for an answer.
-    pub fn wait_up_to(self, timeout: Duration) -> Result<Client, ClientError> {
+    pub fn wait_up_to(self, timeout: Duration) -> Result<Client> {
         self.stream.set_read_timeout(Some(timeout)).map_err(|error| self.broken(error))?;
         Ok(self)
     }
 
-    /// Sends a command and waits for its answer. An error reply is [`ClientError::Refused`].
-    pub fn call(&mut self, arguments: &[&[u8]]) -> Result<Reply, ClientError> {
+    /// Sends a command and waits for its answer. An error reply is [`ErrorKind::Refused`].
+    pub fn call(&mut self, arguments: &[&[u8]]) -> Result<Reply> {
         let mut command = Vec::new();
         encode_command(&mut command, arguments);
         self.stream.write_all(&command).map_err(|error| self.broken(error))?;
         loop {
-            let address = &self.address;
-            let strange = |why| ClientError::Strange { address: address.clone(), why };
             if self.input.starts_with(b"HTTP/") {
-                return Err(strange(
-                    "this is its HTTP port; the cluster port is 1000 below, unless set otherwise".to_owned(),
-                ));
+                return Err(self
+                    .strange("this is its HTTP port; the cluster port is 1000 below, unless set otherwise"));
             }
-            match self.parser.next(&mut self.input).map_err(|error| strange(error.to_string()))? {
-                Some(Reply::Error(text)) => {
-                    return Err(ClientError::Refused(String::from_utf8_lossy(&text).into_owned()));
-                }
+            match self.parser.next(&mut self.input).map_err(|error| self.strange(error))? {
+                Some(Reply::Error(text)) => return Err(refused(String::from_utf8_lossy(&text).into_owned())),
                 Some(Reply::Push(_)) => continue,
                 Some(reply) => return Ok(reply),
                 None => self.fill()?,
@@ -144,14 +113,13 @@ impl Client {
     }
 
     /// Sends a command whose answer is JSON.
-    pub fn json<T: DeserializeOwned>(&mut self, arguments: &[&[u8]]) -> Result<T, ClientError> {
+    pub fn json<T: DeserializeOwned>(&mut self, arguments: &[&[u8]]) -> Result<T> {
         let reply = self.call(arguments)?;
-        let strange = |why| ClientError::Strange { address: self.address.clone(), why };
-        let text = reply.as_bytes().ok_or_else(|| strange("a text was expected".to_owned()))?;
-        serde_json::from_slice(text).map_err(|error| strange(error.to_string()))
+        let text = reply.as_bytes().ok_or_else(|| self.strange("a text was expected"))?;
+        serde_json::from_slice(text).map_err(|error| self.strange(error))
     }
 
-    fn fill(&mut self) -> Result<(), ClientError> {
+    fn fill(&mut self) -> Result<()> {
         let mut chunk = [0; READ_BYTES];
         match self.stream.read(&mut chunk) {
             Ok(0) => Err(self.broken(io::Error::new(io::ErrorKind::UnexpectedEof, "the server hung up"))),
@@ -167,8 +135,12 @@ impl Client {
         }
     }
 
-    fn broken(&self, error: io::Error) -> ClientError {
-        ClientError::Unreachable { address: self.address.clone(), error }
+    fn broken(&self, error: io::Error) -> Error {
+        unreachable(&self.address, &error)
+    }
+
+    fn strange(&self, why: impl fmt::Display) -> Error {
+        err!(Incompatible, "{} gave an answer that this version does not understand: {why}", self.address)
     }
 }
 
@@ -182,71 +154,39 @@ fn open_socket(address: &str, timeout: Duration) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for candidate in address.to_socket_addrs()? {
         match TcpStream::connect_timeout(&candidate, timeout) {
-            Ok(stream) => return Ok(stream),
+            Ok(stream) => return stream.set_read_timeout(Some(timeout)).map(|()| stream),
             Err(error) => last = error,
         }
     }
     Err(last)
 }
 
-impl fmt::Display for ClientError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ClientError::Unreachable { address, error } => {
-                write!(f, "{address}: {error}")?;
-                match error.kind() {
-                    io::ErrorKind::ConnectionRefused => f.write_str(": no server listens there"),
-                    io::ErrorKind::UnexpectedEof
-                    | io::ErrorKind::ConnectionReset
-                    | io::ErrorKind::BrokenPipe => f.write_str(
-                        ": it stopped, or this is its port for other servers and not its cluster port",
-                    ),
-                    _ => Ok(()),
-                }
-            }
-            ClientError::WrongServer(why) => f.write_str(why),
-            // The rest of this reply is about `HELLO`, which the user has not typed.
-            ClientError::Refused(text) if text.starts_with("NOAUTH HELLO") => {
-                write!(f, "NOAUTH {GIVE_PASSWORD}")
-            }
-            ClientError::Refused(text) => {
-                f.write_str(text)?;
-                advice(text).map_or(Ok(()), |advice| write!(f, ". {advice}"))
-            }
-            ClientError::Strange { address, why } => {
-                write!(f, "{address} gave an answer that this version does not understand: {why}")
-            }
+fn unreachable(address: &str, error: &io::Error) -> Error {
+    let advice = match error.kind() {
+        io::ErrorKind::ConnectionRefused => ": no server listens there",
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
+            ": it stopped, or this is its port for other servers and not its cluster port"
         }
-    }
+        _ => "",
+    };
+    err!(Unavailable, "{address}: {error}{advice}")
 }
 
-const GIVE_PASSWORD: &str = "This server has a password: give it with --password-file FILE";
-
-/// Advice for the user about an error reply, by its code.
-fn advice(refusal: &str) -> Option<&'static str> {
-    Some(match refusal.split(' ').next().unwrap_or_default() {
-        "NOAUTH" => GIVE_PASSWORD,
-        "WRONGPASS" => "See --password-file: the server has another password",
-        "TRYAGAIN" => "`clockwise status` shows which servers are down",
-        "UNKNOWN" => "Read the key to see whether the write was applied",
-        "DISKFULL" => "Make room on the disks, or see --disk-reserve of `clockwise start`",
-        "ERR" if refusal.contains("unknown command 'CW.") || refusal.contains("unknown command 'cw.") => {
-            "This is no server of Clockwise, or an older one"
+/// An error reply, with advice for the user.
+fn refused(reply: String) -> Error {
+    const GIVE_PASSWORD: &str = "This server has a password: give it with --password-file FILE";
+    let message = match reply.split(' ').next().unwrap_or_default() {
+        // The rest of this reply is about `HELLO`, which the user has not typed.
+        "NOAUTH" if reply.starts_with("NOAUTH HELLO") => format!("NOAUTH {GIVE_PASSWORD}"),
+        "NOAUTH" => format!("{reply}. {GIVE_PASSWORD}"),
+        "WRONGPASS" => format!("{reply}. See --password-file: the server has another password"),
+        "TRYAGAIN" => format!("{reply}. `clockwise status` shows which servers are down"),
+        "UNKNOWN" => format!("{reply}. Read the key to see whether the write was applied"),
+        "DISKFULL" => format!("{reply}. Make room on the disks, or see --disk-reserve of `clockwise start`"),
+        "ERR" if reply.contains("unknown command 'CW.") || reply.contains("unknown command 'cw.") => {
+            format!("{reply}. This is no server of Clockwise, or an older one")
         }
-        _ => return None,
-    })
-}
-
-impl std::error::Error for ClientError {}
-
-impl From<ClientError> for Error {
-    fn from(error: ClientError) -> Error {
-        let kind = match error {
-            ClientError::Unreachable { .. } => ErrorKind::Unavailable,
-            ClientError::Refused(_) => ErrorKind::Refused,
-            ClientError::Strange { .. } => ErrorKind::Incompatible,
-            ClientError::WrongServer(_) => ErrorKind::WrongServer,
-        };
-        Error { kind, message: error.to_string() }
-    }
+        _ => reply.clone(),
+    };
+    Error { kind: ErrorKind::Refused(reply), message }
 }

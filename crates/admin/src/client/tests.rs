@@ -1,6 +1,7 @@
 //! The client against a server of a few lines.
 
-use super::{Client, ClientError, to_json};
+use super::{Client, refused, to_json};
+use crate::error::ErrorKind;
 use serde_json::json;
 use std::{
     io::{Read, Write},
@@ -37,11 +38,11 @@ fn answers_errors_and_json_are_told_apart() {
         "*2\r\n:1\r\n$1\r\n\u{7f}\r\n",
     ]);
     let mut client = Client::connect(&address, Some("secret"), SECOND).unwrap();
-    assert!(matches!(client.call(&[b"X"]), Err(ClientError::Refused(text)) if text == "ERR no"));
+    assert_eq!(client.call(&[b"X"]).unwrap_err().reply(), Some("ERR no"));
     assert_eq!(client.json::<serde_json::Value>(&[b"Y"]).unwrap(), json!({ "a": 7 }));
     assert_eq!(to_json(&client.call(&[b"Z"]).unwrap()), json!([1, "\u{7f}"]));
     let gone = client.call(&[b"Z"]).unwrap_err();
-    assert!(matches!(gone, ClientError::Unreachable { .. }), "{gone}");
+    assert_eq!(gone.kind, ErrorKind::Unavailable, "{gone}");
 }
 
 #[test]
@@ -53,7 +54,7 @@ fn silence_ends_in_time() {
 
 #[test]
 fn errors_say_what_helps() {
-    let refusal = |text: &str| ClientError::Refused(text.to_owned()).to_string();
+    let refusal = |text: &str| refused(text.to_owned()).to_string();
     assert!(refusal("NOAUTH HELLO must be called").contains("--password-file"));
     assert_eq!(refusal("ERR syntax error"), "ERR syntax error");
     for (address, word) in [

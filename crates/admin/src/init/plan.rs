@@ -30,12 +30,8 @@ pub(super) fn plan(
     random: FillRandom<'_>,
 ) -> Result<FirstLayout> {
     let mut nodes = Vec::new();
-    for (server, identified) in servers {
-        let node = identified.node_id(server)?;
-        if let Some(twice) = nodes.iter().position(|earlier| *earlier == node) {
-            bail!(Invalid, "{} and {server} are one and the same server: give each once", servers[twice].0);
-        }
-        nodes.push(node);
+    for (at, (server, identified)) in servers.iter().enumerate() {
+        nodes.push(identified.node_id(server, &servers[..at])?);
     }
     let missing: Vec<usize> = (0..servers.len()).filter(|&at| servers[at].1.cluster.is_none()).collect();
     let layout = match servers.iter().find(|(_, identified)| identified.cluster.is_some()) {
@@ -88,16 +84,7 @@ fn check_free(servers: &[(String, Identified)]) -> Result<()> {
                  {server} without --seeds"
             );
         }
-        if let Some(why) = &identified.unresolved {
-            bail!(Invalid, "{server}: {why}");
-        }
-        let peer = &identified.addresses.peer;
-        if let Some((other, _)) = servers[..at].iter().find(|(_, other)| other.addresses.peer == *peer) {
-            bail!(
-                Invalid,
-                "{other} and {server} both say that others reach them at {peer}: start each with its own --advertise-host"
-            );
-        }
+        identified.check_reachable(server, &servers[..at])?;
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! The answer to `CW.IDENTIFY`, and the check that it comes from the right server.
 
 use crate::{
-    error::{Result, err},
+    error::{Result, bail, err},
     hex::unhex,
 };
 use clockwise_core::{
@@ -88,10 +88,26 @@ impl Identified {
         LayoutRecord::decode(unhex(self.record.as_deref()?)?.into()).ok()
     }
 
-    /// Its node id. `server` names it in the error.
-    pub(crate) fn node_id(&self, server: &str) -> Result<NodeId> {
+    /// Its node id. Fails if this is one of the `earlier` servers under another address.
+    pub(crate) fn node_id(&self, server: &str, earlier: &[(String, Identified)]) -> Result<NodeId> {
+        if let Some((other, _)) = earlier.iter().find(|(_, other)| other.node == self.node) {
+            bail!(Invalid, "{other} and {server} are one and the same server: give each once");
+        }
         NodeId::parse(&self.node)
             .ok_or_else(|| err!(Incompatible, "{server} gave `{}` as its node id", self.node))
+    }
+
+    /// Fails if others cannot resolve its advertised address, or if one of the `earlier` servers advertises it too.
+    pub(crate) fn check_reachable(&self, server: &str, earlier: &[(String, Identified)]) -> Result<()> {
+        if let Some(why) = &self.unresolved {
+            bail!(Invalid, "{server}: {why}");
+        }
+        let peer = &self.addresses.peer;
+        let Some((other, _)) = earlier.iter().find(|(_, other)| other.addresses.peer == *peer) else {
+            return Ok(());
+        };
+        let advice = "start each with its own --advertise-host";
+        bail!(Invalid, "{other} and {server} both say that others reach them at {peer}: {advice}")
     }
 
     /// The member that this server becomes.

@@ -3,21 +3,19 @@
 //! Fields that an older server does not send have defaults. Unknown fields of a newer server are ignored.
 
 mod change;
-mod health;
 mod identity;
 mod metrics;
 mod scale;
 mod status;
 
 pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
-pub use health::HealthView;
 pub(crate) use identity::Mismatch;
 pub use identity::{Capacity, Identified, ServerAddresses};
 pub use metrics::{
     CommandCounts, HistogramSnapshot, MetricsSnapshot, Numbers, Part, Rates, ShardNumbers, Traffic,
 };
 pub use scale::{ScaleEvent, ScaleLoad, ScaleView};
-pub use status::{ClockView, GossipView, HintsView, LoadView, MemberView, StatusView, WaitView};
+pub use status::{ClockView, GossipView, HealthView, HintsView, LoadView, MemberView, StatusView, WaitView};
 
 /// The refusal of `CW.BACKUP` while another backup uses the server's snapshot.
 pub const BACKUP_UNDER_WAY: &str = "a backup is being made already: wait until it is done";

@@ -13,7 +13,7 @@ use clockwise::{
     stderr,
 };
 use std::{
-    io::{self, Read},
+    io,
     net::TcpListener,
     path::PathBuf,
     process::ExitCode,
@@ -121,22 +121,10 @@ impl Start {
 /// Stops the server when standard input ends.
 fn stop_at_eof(server: ServerHandle) -> io::Result<()> {
     let wait = move || {
-        wait_for_eof();
+        // An error ends the input too.
+        let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
         tracing::info!("stopping: standard input ended");
         server.shutdown();
     };
     thread::Builder::new().name("stdin".to_owned()).spawn(wait).map(drop)
-}
-
-fn wait_for_eof() {
-    let mut stdin = io::stdin().lock();
-    let mut chunk = [0; 256];
-    loop {
-        match stdin.read(&mut chunk) {
-            Ok(0) => return,
-            Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(_) => return,
-        }
-    }
 }

@@ -88,30 +88,10 @@ fn page(server: &str, survey: &Survey) -> String {
             "a change of the cluster is under way: see `clockwise cluster status`\n",
         );
     }
-    let head = [
-        "server",
-        "state",
-        "seen by",
-        "missed by",
-        "heartbeat",
-        "cluster port",
-        "plain port",
-        "dc",
-        "rack",
-        "weight",
-        "slots",
-        "epoch",
-        "life",
-        "shards",
-        "keys",
-        "clients",
-        "durability",
-        "up",
-        "version",
-        "owned slots",
-    ];
-    let mut rows = vec![head.map(str::to_owned).to_vec()];
-    rows.extend(survey.servers.iter().map(|server| row(server, survey)));
+    let cells: Vec<_> = survey.servers.iter().map(|server| row(server, survey)).collect();
+    let mut rows =
+        Vec::from_iter(cells.first().map(|row| row.iter().map(|(head, _)| (*head).to_owned()).collect()));
+    rows.extend(cells.into_iter().map(|row| row.into_iter().map(|(_, cell)| cell).collect::<Vec<_>>()));
     let same = take_same(&mut rows);
     text.push_str(&columns(&rows));
     text.push_str(&same);
@@ -134,7 +114,9 @@ const MOSTLY_SAME: [&str; 8] =
 fn take_same(rows: &mut [Vec<String>]) -> String {
     let mut same = Vec::new();
     for name in MOSTLY_SAME {
-        let Some(at) = rows[0].iter().position(|head| head == name) else { continue };
+        let Some(at) = rows.first().and_then(|heads| heads.iter().position(|head| head == name)) else {
+            continue;
+        };
         let mut known = rows[1..].iter().map(|row| &row[at]).filter(|cell| *cell != "?");
         let Some(first) = known.next().cloned() else { continue };
         if known.all(|cell| *cell == first) {
@@ -254,7 +236,8 @@ fn gc(name: &str, view: &StatusView) -> String {
     format!("\n{name}: deletes of {slots} slots wait to be collected, the oldest for {oldest}{members}")
 }
 
-fn row(server: &Surveyed, survey: &Survey) -> Vec<String> {
+/// The cells of a server, each with the head of its column.
+fn row(server: &Surveyed, survey: &Survey) -> Vec<(&'static str, String)> {
     let Surveyed { member, joins, answer } = server;
     let owned = survey.record.as_ref().and_then(|record| {
         Some(record.layout().slots_owned(find_member(record.everyone(), &member.member)?))
@@ -262,26 +245,26 @@ fn row(server: &Surveyed, survey: &Survey) -> Vec<String> {
     let own =
         |part: fn(&StatusView) -> String| answer.as_ref().map_or("?".to_owned(), |reply| part(&reply.view));
     vec![
-        member.member.clone(),
-        if *joins { "joining" } else { member.state() }.to_owned(),
-        if *joins { "-".to_owned() } else { witnesses(&member.member, survey) },
-        missing(member, survey),
-        member.gossip.as_ref().map_or("-".to_owned(), |gossip| age(gossip.heartbeat_age_ms)),
-        member.addresses.cluster.clone(),
-        member.addresses.plain.clone(),
-        member.dc.clone(),
-        member.rack.clone(),
-        member.weight.to_string(),
-        member.slots.to_string(),
-        own(|view| view.identity.epoch.to_string()),
-        own(|view| view.incarnation.to_string()),
-        own(|view| view.shards.to_string()),
-        own(|view| view.metrics.total(Part::Own, "live_keys").to_string()),
-        own(|view| view.metrics.clients.to_string()),
-        own(|view| view.durability.clone()),
-        own(|view| span(view.uptime_ms)),
-        own(|view| view.identity.version.clone()),
-        owned.map_or("?".to_owned(), |slots| slots.to_string()),
+        ("server", member.member.clone()),
+        ("state", if *joins { "joining" } else { member.state() }.to_owned()),
+        ("seen by", if *joins { "-".to_owned() } else { witnesses(&member.member, survey) }),
+        ("missed by", missing(member, survey)),
+        ("heartbeat", member.gossip.as_ref().map_or("-".to_owned(), |gossip| age(gossip.heartbeat_age_ms))),
+        ("cluster port", member.addresses.cluster.clone()),
+        ("plain port", member.addresses.plain.clone()),
+        ("dc", member.dc.clone()),
+        ("rack", member.rack.clone()),
+        ("weight", member.weight.to_string()),
+        ("slots", member.slots.to_string()),
+        ("epoch", own(|view| view.identity.epoch.to_string())),
+        ("life", own(|view| view.incarnation.to_string())),
+        ("shards", own(|view| view.shards.to_string())),
+        ("keys", own(|view| view.metrics.total(Part::Own, "live_keys").to_string())),
+        ("clients", own(|view| view.metrics.clients.to_string())),
+        ("durability", own(|view| view.durability.clone())),
+        ("up", own(|view| span(view.uptime_ms))),
+        ("version", own(|view| view.identity.version.clone())),
+        ("owned slots", owned.map_or("?".to_owned(), |slots| slots.to_string())),
     ]
 }
 

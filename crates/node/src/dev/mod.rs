@@ -102,13 +102,7 @@ impl Dev {
             let plan = DevPlan::new(&place, shape, &self)?;
             plan.check_ports().map(|()| (shape, plan))
         });
-        let (shape, plan) = match planned {
-            Ok(planned) => planned,
-            Err(error) => {
-                place.undo();
-                return Err(error.into());
-            }
-        };
+        let (shape, plan) = planned.inspect_err(|_| place.undo())?;
         place.keep(shape, plan.password())?;
         if self.autoscale {
             place.make_provider(&plan.program)?;
@@ -118,17 +112,13 @@ impl Dev {
             // The receiver is gone only when all servers have stopped.
             let _ = send.send(());
         })?;
-        let mut cluster = DevCluster::start(&plan, self.verbose)?;
-        if let Err(error) = cluster.become_ready(&stop) {
-            cluster.stop();
-            return Err(error.into());
-        }
+        let mut cluster = DevCluster::start(&plan, self.verbose, stop)?;
+        cluster.become_ready()?;
         if cluster.stopping {
-            cluster.stop();
             return Ok(ExitCode::SUCCESS);
         }
         // The servers run even if this text cannot be printed.
         let _ = out::line(plan.welcome(&cluster.pids(), began.elapsed(), self.verbose));
-        Ok(if cluster.watch(self.restart, &stop) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        Ok(if cluster.watch(self.restart) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }

@@ -7,15 +7,14 @@ use std::{
     fs::{self, File},
     io::{self, Read},
     path::{Path, PathBuf},
-    process::ExitCode,
     thread,
     time::Duration,
 };
 
 /// Longest request or answer, in bytes.
 const ORDER_BYTES: u64 = 64 * 1024;
-/// Pause between two checks for the answer, in milliseconds.
-const POLL_MS: u64 = 50;
+/// Pause between two checks for the answer.
+const POLL: Duration = Duration::from_millis(50);
 
 /// Flags of `dev-provider`.
 #[derive(Args)]
@@ -38,16 +37,13 @@ impl DevProvider {
             if File::open(self.folder.join("dev.lock"))?.try_lock().is_ok() {
                 return Err("`clockwise dev` does not run any more".into());
             }
-            thread::sleep(Duration::from_millis(POLL_MS));
+            thread::sleep(POLL);
         }
         let text = fs::read_to_string(&answer)?;
         fs::remove_file(&answer)?;
         match text.strip_prefix("error: ") {
             Some(why) => Err(why.to_owned().into()),
-            None => {
-                out::line(text)?;
-                Ok(ExitCode::SUCCESS)
-            }
+            None => out::done(text),
         }
     }
 }

@@ -45,7 +45,7 @@ impl DevFolder {
     }
 
     /// Removes the folder again if this process created it and no cluster was started.
-    pub(super) fn undo(self) {
+    pub(super) fn undo(&self) {
         if self.is_new {
             // If this fails, only an empty folder is left.
             let _ = fs::remove_file(self.path.join("dev.lock")).and_then(|()| fs::remove_dir(&self.path));

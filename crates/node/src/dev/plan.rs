@@ -6,10 +6,10 @@ use super::{
     process::find,
     shape::{SERVERS, Shape},
 };
-use clap::Args;
+use clap::{Args, ValueEnum};
 use clockwise::{
     folder,
-    settings::{DurabilityName, Listen, Settings, default_shards},
+    settings::{Listen, Settings, default_shards},
 };
 use std::{
     ffi::OsString,
@@ -145,17 +145,13 @@ fn flags(
     has_password: bool,
 ) -> io::Result<Vec<OsString>> {
     let shards = dev.shards.unwrap_or_else(|| default_shards(usize::from(shape.servers)));
-    let durability = match dev.durability {
-        DurabilityName::Sync => "sync",
-        DurabilityName::Periodic => "periodic",
-    };
     let mut own: Vec<(&str, OsString)> = Vec::new();
     let mut flag = |name, value: OsString| own.push((name, value));
     flag("--data", folder.into());
     flag("--port", listen.cluster.port().to_string().into());
     flag("--cluster-secret-file", place.secret_file().into());
     flag("--shards", shards.to_string().into());
-    flag("--durability", durability.into());
+    flag("--durability", dev.durability.to_possible_value().expect("no value is hidden").get_name().into());
     if let Some(dc) = shape.data_centre(number) {
         flag("--dc", dc.into());
     }

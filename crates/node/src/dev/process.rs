@@ -15,12 +15,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A server that takes longer to stop is killed, in milliseconds.
-pub(super) const STOP_MS: u64 = 10_000;
-/// Pause between two checks of a server that is expected to change, in milliseconds.
-pub(super) const POLL_MS: u64 = 10;
-/// Timeout of each request in the search for a running server, in milliseconds.
-const FIND_MS: u64 = 500;
+/// A server that takes longer to stop is killed.
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause between two checks of a server that is expected to change.
+pub(super) const POLL: Duration = Duration::from_millis(10);
+/// Timeout of each request in the search for a running server.
+const FIND_TIMEOUT: Duration = Duration::from_millis(500);
 /// How much of a log is shown when its server does not start, in bytes.
 const TAIL_BYTES: u64 = 2_000;
 
@@ -54,12 +54,11 @@ impl ServerProcess {
         let mut command = Command::new(program);
         command.args(&member.flags).arg("--stop-on-stdin-eof").stdin(Stdio::piped()).stdout(Stdio::null());
         // These settings are already among the flags.
-        std::env::vars_os()
-            .filter(|(name, _)| name.to_string_lossy().starts_with("CLOCKWISE_"))
-            .filter(|(name, _)| name != "CLOCKWISE_CANARY")
-            .for_each(|(name, _)| {
+        for (name, _) in std::env::vars_os() {
+            if name.to_string_lossy().starts_with("CLOCKWISE_") && name != "CLOCKWISE_CANARY" {
                 command.env_remove(name);
-            });
+            }
+        }
         // Ctrl-C in a terminal must reach only this process, which then stops the servers cleanly.
         command.process_group(0);
         if verbose {
@@ -137,13 +136,19 @@ impl ServerProcess {
     /// Stops the server, and kills it if that takes too long.
     pub(super) fn end(&mut self) {
         self.ask_to_stop();
-        let began = Instant::now();
-        while !self.has_ended() {
-            if began.elapsed() > Duration::from_millis(STOP_MS) {
-                self.kill();
-            }
-            thread::sleep(Duration::from_millis(POLL_MS));
+        let mut deadline = Instant::now() + STOP_TIMEOUT;
+        while !self.ends_by(deadline) {
+            self.kill();
+            deadline += STOP_TIMEOUT;
         }
+    }
+
+    /// Waits for its end until the deadline.
+    pub(super) fn ends_by(&mut self, deadline: Instant) -> bool {
+        while !self.has_ended() && Instant::now() < deadline {
+            thread::sleep(POLL);
+        }
+        self.has_ended()
     }
 
     /// Kills the server, and waits for the process if it was started here.
@@ -179,7 +184,7 @@ fn tail(path: &Path) -> io::Result<String> {
 /// The process that serves a member's folder on its port, if there is one. It may have been started in a shell.
 pub(super) fn find(member: &ServerSpec, password: Option<&str>) -> Option<Pid> {
     let address = member.listen.cluster.to_string();
-    let mut client = Client::connect(&address, password, Duration::from_millis(FIND_MS)).ok()?;
+    let mut client = Client::connect(&address, password, FIND_TIMEOUT).ok()?;
     let folder = client.call(&[b"CONFIG", b"GET", b"dir"]).ok()?;
     let folder = folder.field(b"dir")?.as_bytes()?.to_vec();
     // The same folder may have several paths.

@@ -1,30 +1,30 @@
 //! Gives a server an empty data folder if its own is lost or outdated. The other servers then rebuild its data.
 
 use super::{
-    cluster::{DevCluster, REQUEST_MS, address, run},
+    cluster::{DevCluster, address, connect},
     plan::ServerSpec,
     process::ServerProcess,
 };
+use crate::out::CommandResult;
 use clockwise::{folder, stderr};
-use clockwise_admin::{client::Client, view::Identified};
+use clockwise_admin::view::Identified;
 use clockwise_core::ids::NodeId;
 use std::{
     fs, io,
     process::{Command, Stdio},
-    sync::mpsc::Receiver,
     thread,
     time::{Duration, Instant},
 };
 
-/// Longest wait until `clockwise rejoin` succeeds, in milliseconds. It needs the other servers to be connected.
-const AGREE_MS: u64 = 15_000;
-/// Pause between two attempts, in milliseconds.
-const AGAIN_MS: u64 = 200;
+/// Longest wait until `clockwise rejoin` succeeds. It needs the other servers to be connected.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(15);
+/// Pause between two attempts.
+const RETRY: Duration = Duration::from_millis(200);
 
 impl DevCluster<'_> {
     /// Positions of the servers that lost their data folder: they started on an empty one, with a node id that is not in
     /// the layout of the others. Members that automatic scaling has added, and whose folders are gone, are started first.
-    pub(super) fn lost(&mut self, identified: &[Option<Identified>]) -> Result<Vec<usize>, String> {
+    pub(super) fn lost(&mut self, identified: &[Option<Identified>]) -> CommandResult<Vec<usize>> {
         let layout = identified.iter().flatten().find_map(Identified::decode_layout);
         // Without a cluster there is no data to lose.
         let Some(layout) = layout else { return Ok(Vec::new()) };
@@ -34,7 +34,7 @@ impl DevCluster<'_> {
         };
         let is_lost = |at: usize, identity: &Identified| {
             let is_member = NodeId::parse(&identity.node).is_some_and(|node| layout.by_node(node).is_some());
-            // One that automatic scaling has started may be new.
+            // A server that automatic scaling has started may be new.
             let had_data = at < self.plan.members.len() || has_address(&self.servers[at].member);
             identity.cluster.is_none() && !is_member && had_data
         };
@@ -43,47 +43,45 @@ impl DevCluster<'_> {
         let mut lost: Vec<usize> =
             answers.filter(|(at, identity)| is_lost(*at, identity)).map(|(at, _)| at).collect();
         let is_gone = |member: &&ServerSpec| !member.folder.exists() && has_address(member);
-        for member in self.plan.spares.iter().filter(is_gone) {
+        let plan = self.plan;
+        for member in plan.spares.iter().filter(is_gone) {
             lost.push(self.servers.len());
-            let server = run(self.plan, member, self.verbose).map_err(|error| error.to_string())?;
-            self.servers.push(server);
+            self.run(member)?;
         }
         Ok(lost)
     }
 
     /// Stops a server whose data is lost or outdated, runs `clockwise rejoin` for it, and starts it again.
-    pub(super) fn refill(&mut self, at: usize, stop: &Receiver<()>) -> Result<(), String> {
+    pub(super) fn refill(&mut self, at: usize) -> CommandResult<()> {
         let server = &mut self.servers[at];
         server.end();
         let member = server.member.clone();
         clear(&member)?;
         let began = Instant::now();
         while let Err(why) = self.rejoin(at, &member) {
-            if stop.try_recv().is_ok() {
+            if self.signals.try_recv().is_ok() {
                 self.stopping = true;
                 return Ok(());
             }
-            if began.elapsed() > Duration::from_millis(AGREE_MS) {
+            if began.elapsed() > REJOIN_TIMEOUT {
                 return Err(why);
             }
-            thread::sleep(Duration::from_millis(AGAIN_MS));
+            thread::sleep(RETRY);
         }
-        let started = ServerProcess::start(&self.plan.program, &member, self.verbose);
-        self.servers[at] = started.map_err(|error| error.to_string())?;
+        self.servers[at] = ServerProcess::start(&self.plan.program, &member, self.verbose)?;
         Ok(())
     }
 
     /// Runs `clockwise rejoin` for a member, through one of the other servers.
-    fn rejoin(&mut self, at: usize, member: &ServerSpec) -> Result<(), String> {
-        let other = self.servers.iter_mut().find_map(|other| (!other.has_ended()).then(|| address(other)));
-        let other = other.ok_or("no other server runs")?;
-        let status = Client::connect(&other, self.plan.password(), Duration::from_millis(REQUEST_MS))
-            .and_then(|mut client| client.status())
-            .map_err(|error| error.to_string())?;
+    fn rejoin(&mut self, at: usize, member: &ServerSpec) -> CommandResult<()> {
+        let other =
+            self.servers.iter_mut().position(|other| !other.has_ended()).ok_or("no other server runs")?;
+        let (status, other) =
+            (connect(self.plan, &self.servers[other])?.status()?, address(&self.servers[other]));
         let own = member.listen.cluster.to_string();
         let named = status.members.iter().find(|other| other.addresses.cluster == own);
         if named.is_none() && at >= self.plan.members.len() && !status.members.is_empty() {
-            // It was never a member, so that it starts as a new server again.
+            // It was never a member, so it starts as a new server again.
             return Ok(());
         }
         let named = named.ok_or("the others know no server at its address")?;
@@ -92,16 +90,16 @@ impl DevCluster<'_> {
         if let Some((_, file)) = &self.plan.password {
             command.arg("--password-file").arg(file).env_remove("CLOCKWISE_PASSWORD");
         }
-        let done = command.stdin(Stdio::null()).output().map_err(|error| error.to_string())?;
+        let done = command.stdin(Stdio::null()).output()?;
         if done.status.success() {
             return Ok(());
         }
-        Err(String::from_utf8_lossy(&done.stderr).trim().trim_start_matches("clockwise: ").to_owned())
+        Err(String::from_utf8_lossy(&done.stderr).trim().trim_start_matches("clockwise: ").into())
     }
 }
 
 /// Makes way for an empty folder. Outdated data is moved aside, never deleted.
-fn clear(member: &ServerSpec) -> Result<(), String> {
+fn clear(member: &ServerSpec) -> CommandResult<()> {
     let (number, path) = (member.number, &member.folder);
     let done = if folder::is_outlived(path) {
         let mut names = (1..).map(|copy| path.with_file_name(format!("server{number}-old-{copy}")));
@@ -113,11 +111,13 @@ fn clear(member: &ServerSpec) -> Result<(), String> {
         fs::rename(path, kept)
     } else {
         stderr::say(&format!("server {number} has lost its data: the others fill it again"));
-        // The server said that it belongs to no cluster, so this folder has never held data.
+        // The server belongs to no cluster, so this folder has never held data.
         fs::remove_dir_all(path)
     };
     match done {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(format!("{}: {error}", path.display())),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(format!("{}: {error}", path.display()).into())
+        }
         _ => Ok(()),
     }
 }

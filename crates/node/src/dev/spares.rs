@@ -7,6 +7,7 @@ use super::{
     plan::ServerSpec,
     process::ServerProcess,
 };
+use crate::out::CommandResult;
 use clockwise::stderr;
 use serde::Deserialize;
 use serde_json::json;
@@ -27,7 +28,7 @@ impl DevCluster<'_> {
         let order = self.orders.as_ref().map_or(Ok(None), Orders::next);
         let done = order.and_then(|order| {
             let Some((name, request)) = order else { return Ok(()) };
-            let answer = self.execute(&request);
+            let answer = self.execute(&request).map_err(|error| error.to_string());
             self.orders.as_ref().map_or(Ok(()), |orders| orders.answer(&name, answer))
         });
         if let Err(error) = done {
@@ -35,7 +36,7 @@ impl DevCluster<'_> {
         }
     }
 
-    fn execute(&mut self, request: &str) -> Result<String, String> {
+    fn execute(&mut self, request: &str) -> CommandResult<String> {
         match serde_json::from_str(request).map_err(|error| format!("{request}: {error}"))? {
             ProviderRequest::Start { count, seeds } => self.add(count, &seeds),
             ProviderRequest::MayStop { candidate } => Ok(self.may_stop(&candidate)),
@@ -47,7 +48,7 @@ impl DevCluster<'_> {
     }
 
     /// Starts new servers, fewer than `count` if too few spares are free.
-    fn add(&mut self, count: usize, seeds: &[String]) -> Result<String, String> {
+    fn add(&mut self, count: usize, seeds: &[String]) -> CommandResult<String> {
         let is_free =
             |member: &&ServerSpec| self.servers.iter().all(|server| server.member.number != member.number);
         let free: Vec<ServerSpec> = self.plan.spares.iter().filter(is_free).take(count).cloned().collect();
@@ -62,12 +63,14 @@ impl DevCluster<'_> {
                     started.push(address(&server));
                     self.servers.push(server);
                 }
-                Err(error) if started.is_empty() => return Err(format!("server {}: {error}", member.number)),
+                Err(error) if started.is_empty() => {
+                    return Err(format!("server {}: {error}", member.number).into());
+                }
                 Err(_) => break,
             }
         }
         match started.is_empty() {
-            true => Err("all servers run already that `dev` has room for".to_owned()),
+            true => Err("all servers run already that `dev` has room for".into()),
             false => Ok(json!({ "servers": started }).to_string()),
         }
     }
@@ -83,7 +86,7 @@ impl DevCluster<'_> {
     }
 
     /// Ends a server that has left the cluster, or was started for nothing, and removes its data.
-    fn remove(&mut self, name: &str) -> Result<(), String> {
+    fn remove(&mut self, name: &str) -> CommandResult<()> {
         let first = self.plan.members.len();
         let Some(at) = self.servers[first..].iter().position(|server| address(server) == name) else {
             // It is gone already, or `dev` must go on with it.
@@ -92,7 +95,7 @@ impl DevCluster<'_> {
         let mut server = self.servers.remove(first + at);
         server.end();
         stderr::say(&format!("server {} is not needed any more", server.member.number));
-        clear(&server.member).map_err(|error| format!("{}: {error}", server.member.folder.display()))
+        Ok(clear(&server.member).map_err(|error| format!("{}: {error}", server.member.folder.display()))?)
     }
 }
 

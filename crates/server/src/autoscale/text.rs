@@ -4,6 +4,7 @@ use clockwise_core::{
     ids::MemberNumber,
     scale::{Decision, Direction, More, Need, Pressure, Resource, Stay, Task, Trouble},
 };
+use std::mem::{Discriminant, discriminant};
 
 /// A decision in one word.
 pub(super) fn word(decision: &Decision) -> &'static str {
@@ -68,24 +69,23 @@ pub(super) fn reason(decision: &Decision, dc: &dyn Fn(u16) -> String) -> String 
 
 /// Changes when a decision has another reason, and not with every number in it. Has the server that is the reason, and
 /// the number of servers to add.
-pub(super) type ReasonKey = (u8, Option<MemberNumber>, u16);
+pub(super) type ReasonKey = (Cause, Option<MemberNumber>, u16);
+
+/// The variant of a decision and of its reason.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Cause {
+    Grow(Discriminant<Need>),
+    Shrink,
+    Resting(Direction),
+    Stay(Discriminant<Stay>),
+}
 
 pub(super) fn reason_key(decision: &Decision) -> ReasonKey {
     let kind = match decision {
-        Decision::Grow { need: Need::Load(_), .. } => 0,
-        Decision::Grow { need: Need::TooFew { .. }, .. } => 1,
-        Decision::Shrink { .. } => 2,
-        Decision::Stay(why) => match why {
-            Stay::Paused(_) => 3,
-            Stay::Changing => 4,
-            Stay::Down(_) => 5,
-            Stay::Unmeasured(_) => 6,
-            Stay::Resting { then: Direction::Grow, .. } => 7,
-            Stay::Resting { then: Direction::Shrink, .. } => 8,
-            Stay::AtMost(_) => 9,
-            Stay::AtLeast(_) => 10,
-            Stay::Fits { .. } => 11,
-        },
+        Decision::Grow { need, .. } => Cause::Grow(discriminant(need)),
+        Decision::Shrink { .. } => Cause::Shrink,
+        Decision::Stay(Stay::Resting { then, .. }) => Cause::Resting(*then),
+        Decision::Stay(why) => Cause::Stay(discriminant(why)),
     };
     let server = match decision {
         Decision::Shrink { server, .. } => Some(*server),

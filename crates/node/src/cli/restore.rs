@@ -5,21 +5,16 @@
 //! owners compare their slots and fetch what they are missing (`core::rebuild::keep`). Copies that are damaged, or that
 //! may lack acknowledged writes because the layout changed between them, are refused.
 
-mod copies;
-
-pub(super) use copies::{copies_in, is_copy, local_folder};
-
 use crate::out::{self, CommandResult};
 use clap::Args;
-use clockwise::folder::{Copied, NewFolder, damage};
+use clockwise::folder::{Copied, NewFolder, damage, is_unfinished};
 use clockwise_admin::{
     hex::hex,
-    restore::{NewAddress, RestorePlan, RestoreRequest, plan},
+    restore::{CopyFacts, NewAddress, RestorePlan, RestoreRequest, plan},
 };
-use copies::{facts, open_all};
 use std::{
-    io,
-    path::{Path, PathBuf},
+    fs, io,
+    path::{Component, Path, PathBuf},
     process::ExitCode,
 };
 
@@ -153,4 +148,62 @@ pub(super) fn restorable(folder: &Path) -> Result<(), String> {
     plan(&facts(&open_all(&[folder.to_path_buf()])?), &RestoreRequest::default())
         .map(drop)
         .map_err(|error| error.message)
+}
+
+/// Refuses `s3://bucket` and `host:/folder`, which the system would take for a folder with a colon in its name.
+pub(super) fn local_folder(path: &Path) -> Result<(), String> {
+    match path.components().next() {
+        Some(Component::Normal(first)) if first.as_encoded_bytes().ends_with(b":") => Err(format!(
+            "`{}//…` is no folder on this machine, and Clockwise reaches no remote storage. Name a local folder, and move \
+             it with another tool",
+            first.display()
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Whether the folder is a backup or a data folder, finished or not.
+pub(super) fn is_copy(path: &Path) -> bool {
+    path.join("format").exists() || is_unfinished(path)
+}
+
+/// The folder itself if it is a copy, otherwise the copies in it.
+pub(super) fn copies_in(path: &Path) -> Result<Vec<PathBuf>, String> {
+    if is_copy(path) {
+        return Ok(vec![path.to_path_buf()]);
+    }
+    let entries = fs::read_dir(path).map_err(|error| {
+        local_folder(path).err().unwrap_or_else(|| format!("{} cannot be read: {error}", path.display()))
+    })?;
+    let mut found: Vec<PathBuf> =
+        entries.flatten().map(|entry| entry.path()).filter(|path| is_copy(path)).collect();
+    found.sort();
+    if found.is_empty() {
+        return Err(format!("{} is no copy of a server's data, and has none in it", path.display()));
+    }
+    Ok(found)
+}
+
+/// Opens all copies that are, or are in, these folders.
+fn open_all(paths: &[PathBuf]) -> Result<Vec<Copied>, String> {
+    let mut copies = Vec::new();
+    for path in paths {
+        for path in copies_in(path)? {
+            copies.push(Copied::open(&path).map_err(|error| error.to_string())?);
+        }
+    }
+    Ok(copies)
+}
+
+/// What a plan needs to know of the copies.
+fn facts(copies: &[Copied]) -> Vec<CopyFacts<'_>> {
+    let facts = copies.iter().map(|copy| CopyFacts {
+        path: copy.path(),
+        member: copy.member().number,
+        layout: copy.layout(),
+        entering: copy.entering.as_deref(),
+        highest_number: copy.record.highest_number(),
+        incomplete: &copy.incomplete,
+    });
+    facts.collect()
 }
