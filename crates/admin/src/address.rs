@@ -89,22 +89,10 @@ fn parse_item(item: &str, host: fn(&str) -> Result<String>) -> Result<ServerList
 
 /// Replaces `%40` by `@`. A `%` without two hex digits stays, as in the libraries of Redis clients.
 fn percent_decoded(text: &str) -> Result<String> {
-    let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
-    let digit = |byte: Option<&u8>| char::from(*byte?).to_digit(16);
-    while let Some((&first, after)) = rest.split_first() {
-        match (first, digit(after.first()), digit(after.get(1))) {
-            (b'%', Some(high), Some(low)) => {
-                bytes.push((high * 16 + low) as u8);
-                rest = &after[2..];
-            }
-            _ => {
-                bytes.push(first);
-                rest = after;
-            }
-        }
-    }
-    String::from_utf8(bytes)
-        .map_err(|_| err!(Invalid, "the password in the URL is not UTF-8: write `%` as %25"))
+    let decoded = percent_encoding::percent_decode_str(text).decode_utf8();
+    Ok(decoded
+        .map_err(|_| err!(Invalid, "the password in the URL is not UTF-8: write `%` as %25"))?
+        .into_owned())
 }
 
 /// Reads one `HOST:PORT`, and says what is wrong with anything else.

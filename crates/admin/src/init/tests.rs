@@ -1,6 +1,6 @@
 //! Plans for new servers, after an interrupted and a complete `init`, and for servers of other clusters.
 
-use super::plan::{FirstLayout, plan, too_few_servers};
+use super::{FirstLayout, plan, too_few_servers};
 use crate::{
     fixtures::{addresses, counting, identified},
     hex::hex,

@@ -119,11 +119,8 @@ impl Get {
         }
         let values = reply.field(b"values").and_then(Reply::as_elements).unwrap_or_default();
         if self.raw && values.len() > 1 {
-            return Err(format!(
-                "the key has {} concurrent values; leave --raw out to see them",
-                values.len()
-            )
-            .into());
+            let count = values.len();
+            return Err(format!("the key has {count} concurrent values; leave --raw out to see them").into());
         }
         let Some(value) = values.first() else { return Ok(ExitCode::from(NO_VALUE)) };
         if self.raw
@@ -147,15 +144,11 @@ impl Put {
             }
         };
         let mut client = self.server.connect()?;
-        let ttl = self.ttl_ms.map(|ttl| ttl.to_string());
         let causal = self.causal || self.context.is_some();
-        let mut rest = Vec::new();
-        if let Some(ttl) = ttl {
-            rest.extend(["PX".to_owned(), ttl]);
-        }
+        let mut rest = Vec::from_iter(option("PX", self.ttl_ms));
         if causal {
             self.request.options("W", self.w, &mut rest);
-            rest.extend(self.context.into_iter().flat_map(|token| ["CONTEXT".to_owned(), token]));
+            rest.extend(option("CONTEXT", self.context));
         } else {
             self.request.session(&mut client, self.w)?;
         }
@@ -191,20 +184,17 @@ impl Del {
 impl RequestFlags {
     /// Adds level and deadline as options of a `CW.` command.
     fn options(&self, letter: &str, need: Option<String>, command: &mut Vec<String>) {
-        command.extend(need.into_iter().flat_map(|need| [letter.to_owned(), need]));
+        command.extend(option(letter, need));
         command.extend(self.level.map(|level| level.word().to_owned()));
-        let timeout = self.timeout_ms.map(|ms| ["TIMEOUT".to_owned(), ms.to_string()]);
-        command.extend(timeout.into_iter().flatten());
+        command.extend(option("TIMEOUT", self.timeout_ms));
     }
 
     /// Sets level and deadline as defaults of the connection, because the Redis commands do not have these options.
     fn session(&self, client: &mut Client, need: Option<String>) -> CommandResult<()> {
         let mut command = vec!["CW.SESSION".to_owned()];
-        command.extend(need.into_iter().flat_map(|need| ["W".to_owned(), need]));
-        let level = self.level.map(|level| ["LEVEL".to_owned(), level.word().to_owned()]);
-        command.extend(level.into_iter().flatten());
-        let timeout = self.timeout_ms.map(|ms| ["TIMEOUT".to_owned(), ms.to_string()]);
-        command.extend(timeout.into_iter().flatten());
+        command.extend(option("W", need));
+        command.extend(option("LEVEL", self.level.map(Strictness::word)));
+        command.extend(option("TIMEOUT", self.timeout_ms));
         if command.len() > 1 {
             client.call_words(&command)?;
         }
@@ -219,6 +209,11 @@ impl Strictness {
             Strictness::Sloppy => "SLOPPY",
         }
     }
+}
+
+/// The name and the value of an option, if it has a value.
+fn option(name: &str, value: Option<impl ToString>) -> impl Iterator<Item = String> {
+    value.map(|value| [name.to_owned(), value.to_string()]).into_iter().flatten()
 }
 
 /// Prints `OK`, and the context if the answer has one.

@@ -12,7 +12,6 @@ mod plan;
 mod process;
 mod refill;
 mod shape;
-mod spares;
 mod watch;
 mod welcome;
 

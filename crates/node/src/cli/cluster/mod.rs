@@ -6,7 +6,6 @@
 mod flags;
 mod pages;
 mod recover;
-mod screen;
 mod stored;
 
 #[cfg(test)]
@@ -26,9 +25,8 @@ use clockwise_admin::{
     members::{Members, failures},
 };
 use flags::{ChangeFlags, parse_pace};
-use pages::{plan_page, progress_line};
+use pages::{Style, plan_page, progress_line, watch};
 use recover::Recover;
-use screen::{Style, watch};
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
