@@ -39,9 +39,9 @@ pub enum Bug {
     StandInsCountAtStrictLevels,
     /// A hint is removed when it is sent, not when its owner has it on disk.
     HintDroppedWhenSent,
-    /// Removing a hint does not record its counter and time in the slot lines.
+    /// Removing a hint does not record its counter and time in the slot metadata.
     HintLeavesNoLines,
-    /// A stand-in creates writes without looking at the slot lines.
+    /// A stand-in creates writes without looking at the slot metadata.
     StandInForgetsUsed,
     /// A hint replaces earlier hints of the same key even if it does not include them.
     HintsReplaceEachOther,
@@ -62,7 +62,7 @@ pub enum Bug {
     FloorIgnoresHints,
     /// An owner confirms a GC round before the records that it has fetched are on its disk.
     ConfirmBeforeSync,
-    /// Collecting a record does not record its counter in the slot lines.
+    /// Collecting a record does not record its counter in the slot metadata.
     CollectForgetsUsed,
     /// The context of a write is cut to two ranges of dots.
     PrunedToTwo,

@@ -9,7 +9,7 @@
 
 use crate::{
     bug::Bug,
-    gc::Collector,
+    gc::GarbageCollector,
     ids::{Lsn, MemberNumber},
     layout_log::Stage,
     limits::{
@@ -82,7 +82,7 @@ impl CatchUp {
     }
 
     /// Time passed: compares groups, and fetches slots that differ.
-    pub(crate) fn tick(&mut self, collector: &mut Collector, cx: &mut Context<'_>) {
+    pub(crate) fn tick(&mut self, gc: &mut GarbageCollector, cx: &mut Context<'_>) {
         if !self.begun {
             self.enter(cx);
         }
@@ -116,7 +116,7 @@ impl CatchUp {
         for (slot, owner) in due.map(|(&with, _)| with).take(free).collect::<Vec<_>>() {
             self.differ.remove(&(slot, owner));
             self.open.insert((slot, owner));
-            collector.catch_up(slot, owner, cx);
+            gc.catch_up(slot, owner, cx);
         }
         if now_ms >= self.looked_ms + CATCH_UP_LOOK_MS {
             self.looked_ms = now_ms;
@@ -180,7 +180,7 @@ impl CatchUp {
         });
         if let (true, Some(slot)) = (self.slots.is_empty(), last) {
             // This position covers all records that are here now.
-            self.fetched = cx.mark_slot(slot, &cx.lines(slot), false);
+            self.fetched = cx.mark_slot(slot, &cx.slot_meta(slot), false);
         }
     }
 

@@ -74,10 +74,10 @@ pub struct Capacity {
     pub promises: usize,
     /// At least 1; see [`limits::PROPOSALS`].
     pub proposals: usize,
-    /// See [`limits::HELD_KEYS`].
-    pub held_keys: usize,
-    /// At least 1; see [`limits::CHANGE_RIDERS`].
-    pub riders: usize,
+    /// See [`limits::PREPARED_KEYS`].
+    pub prepared_keys: usize,
+    /// At least 1; see [`limits::RMW_BATCH`].
+    pub rmw_batch: usize,
 }
 
 impl Default for Capacity {
@@ -86,8 +86,8 @@ impl Default for Capacity {
             operations: limits::OPERATIONS,
             promises: limits::PROMISES,
             proposals: limits::PROPOSALS,
-            held_keys: limits::HELD_KEYS,
-            riders: limits::CHANGE_RIDERS,
+            prepared_keys: limits::PREPARED_KEYS,
+            rmw_batch: limits::RMW_BATCH,
         }
     }
 }

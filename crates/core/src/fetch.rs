@@ -10,11 +10,11 @@
 use crate::{
     hlc::Hlc,
     limits::EXCHANGE_RECORDS,
-    message::{Exchange, Lines, RepairVerdict, Stamp, StampedRecord},
+    message::{Exchange, RepairVerdict, Stamp, StampedRecord, Watermarks},
     replica::{Context, Current},
     slot::Slot,
     storage::{LoadError, SpaceUse},
-    task::{CollectTask, ExchangeTask, FetchTask, Task},
+    task::{ExchangeTask, FetchTask, GcTask, Task},
     tree::{self, Sum},
 };
 use alloc::{
@@ -87,20 +87,20 @@ impl Fetch {
     /// The question for the sums.
     pub(crate) fn ask_sums(&mut self, cx: &Context<'_>) -> Exchange {
         self.asked = true;
-        let lines = cx.shared_lines(self.slot);
-        Exchange::Sums { session: self.session, lines, watch: self.strict.is_some() }
+        let watermarks = cx.watermarks(self.slot);
+        Exchange::Sums { session: self.session, watermarks, watch: self.strict.is_some() }
     }
 
     /// Raises this server's watermarks to the peer's, and returns the names of the differing sums;
     /// `None` if either side does not know its sums.
     pub(crate) fn differing(
         &self,
-        lines: Lines,
+        watermarks: Watermarks,
         theirs: Option<Vec<Sum>>,
         cx: &mut Context<'_>,
     ) -> Option<Vec<u64>> {
-        cx.raise_lines(self.slot, lines);
-        let watermark = cx.lines(self.slot).watermark;
+        cx.raise_watermarks(self.slot, watermarks);
+        let watermark = cx.slot_meta(self.slot).watermark;
         Some(tree::differing(&cx.sums(self.slot)?, &theirs?, watermark))
     }
 
@@ -139,7 +139,7 @@ impl Fetch {
 
     fn look_up(&self, key: Bytes, task: FetchTask, cx: &mut Context<'_>) {
         let task = match self.strict {
-            Some(_) => Task::Collect(Box::new(CollectTask::Fetch(self.session, task))),
+            Some(_) => Task::Gc(Box::new(GcTask::Fetch(self.session, task))),
             None => Task::Exchange(Box::new(ExchangeTask::Fetch(self.session, task))),
         };
         cx.look_up(self.slot, key, task);
@@ -174,7 +174,7 @@ impl Fetch {
         let keys: Vec<Bytes> = self.to_request.drain(..count).collect();
         self.awaited = keys.iter().cloned().collect();
         self.asked = true;
-        Some(Exchange::Want { session: self.session, lines: cx.shared_lines(self.slot), keys })
+        Some(Exchange::Want { session: self.session, watermarks: cx.watermarks(self.slot), keys })
     }
 }
 

@@ -9,7 +9,7 @@
 //! replica, sends messages to the other owners of the slot, and replies when enough of them have answered. At those
 //! owners `shard` routes the messages to `replica`, and the answers back to the coordinator.
 //!
-//! `Coordinator`, `Hints`, `Rebuilds`, [`anti_entropy`] and `Collector` each own their state. Each gets a
+//! `Coordinator`, `Hints`, `Rebuilds`, [`anti_entropy`] and `GarbageCollector` each own their state. Each gets a
 //! `replica::Context` with every input: time, layout, storage and outbox. What one of them needs from another, it
 //! leaves as a `task::Step`, which `shard` delivers.
 //!
@@ -26,7 +26,7 @@
 //! | `drain` | the orderly stop of a server |
 //! | [`gc`] | GC rounds, and the removal of deleted and expired records |
 //! | `task` | what state machines ask of each other, and what waits for the disk |
-//! | `pace` | a token bucket for received bytes |
+//! | `rate_limit` | a token bucket for received bytes |
 //! | [`version`] | concurrent versions of a key: dots, records, joins, new writes, tokens |
 //! | [`tree`] | the digest tree of a slot |
 //! | [`layout`] | members, the ring, the owners of each slot, the routing map for clients |
@@ -80,9 +80,9 @@ mod lister;
 mod liveness;
 pub mod message;
 pub mod outbox;
-mod pace;
 pub mod point;
 mod random;
+mod rate_limit;
 pub mod rebuild;
 mod replica;
 pub mod request;

@@ -49,24 +49,24 @@ pub const HINT_REST_MS: u64 = 500;
 pub const HEDGE_MS: u64 = 250;
 /// An acknowledged write is kept this long while a relay in another data centre passes it on, in
 /// milliseconds.
-pub const UNPASSED_MS: u64 = 1_000;
+pub const RELAY_MS: u64 = 1_000;
 /// Most writes that a shard keeps for pending relays.
-pub const UNPASSED_WRITES: usize = 8_192;
+pub const RELAY_WRITES: usize = 8_192;
 /// Most bytes of keys and values that a shard keeps for pending relays.
-pub const UNPASSED_BYTES: usize = 16 * 1024 * 1024;
+pub const RELAY_BYTES: usize = 16 * 1024 * 1024;
 /// A forwarded read is hedged if its first owner is silent for this long, in milliseconds. That
 /// leaves the first owner time to ask a second one.
 pub const FORWARD_SILENT_MS: u64 = 20;
 /// A read that has asked only some owners asks the rest if an asked owner is silent for this long,
 /// in milliseconds.
-pub const SPARED_SILENT_MS: u64 = 5;
+pub const HEDGE_READ_SILENT_MS: u64 = 5;
 /// Such a read asks the remaining owners after this time in any case, in milliseconds.
-pub const SPARED_MS: u64 = 50;
+pub const HEDGE_READ_MS: u64 = 50;
 /// After a read had to ask the remaining owners, all reads ask all owners for this long, in
 /// milliseconds.
-pub const SPARE_NONE_MS: u64 = 5_000;
+pub const ASK_ALL_MS: u64 = 5_000;
 /// An owner from which nothing was heard for this long is asked last, in milliseconds.
-pub const SPARED_LAST_MS: u64 = 20;
+pub const ASK_LAST_MS: u64 = 20;
 /// A stand-in that has refused hints for an owner is not asked again for this long, in
 /// milliseconds.
 pub const REFUSAL_MS: u64 = 1_000;
@@ -132,7 +132,7 @@ pub const EXCHANGE_SERVED: usize = 32;
 pub const EXCHANGE_SUMS: usize = 2_000;
 /// The sums of a slot with more than a page of keys are compared this often before keys are listed. Only sums that
 /// differ every time are listed.
-pub const EXCHANGE_LOOKS: u8 = 4;
+pub const EXCHANGE_COMPARISONS: u8 = 4;
 /// Keys in one list.
 pub const EXCHANGE_KEYS: usize = 512;
 /// A list of keys, or an answer with records, ends once it has this many bytes.
@@ -162,7 +162,7 @@ pub const EXCHANGE_SAVED_BYTES: usize = 1024 * 1024;
 /// wait so long that its exchange times out.
 pub const EXCHANGE_DEBT_BYTES: usize = 1024 * 1024;
 /// A slot whose sums are not known is compared key by key with each other owner, at most this often, in milliseconds.
-pub const EXCHANGE_WHOLE_MS: u64 = 60_000;
+pub const EXCHANGE_FULL_SCAN_MS: u64 = 60_000;
 /// Slots that a shard salvages or rebuilds at a time.
 pub const REBUILD_WINDOW: usize = 64;
 /// [`REBUILD_WINDOW`] while the shard is busy.
@@ -212,11 +212,11 @@ pub const ROUND_MARGIN_MS: u64 = 2_000;
 /// GC rounds that a shard coordinates at a time; a quarter of it while the shard is busy.
 pub const ROUNDS: usize = 256;
 /// GC rounds of other coordinators that a shard takes part in at a time.
-pub const ROUND_NOTES: usize = 2_048;
+pub const ROUND_PARTICIPATIONS: usize = 2_048;
 /// A GC round that has not ended after this is void, in milliseconds.
 pub const ROUND_TIMEOUT_MS: u64 = 10_000;
 /// Back-off of the first owner in the preference list after a failed round, in milliseconds.
-pub const ROUND_REST_MS: u64 = 1_000;
+pub const ROUND_BACKOFF_MS: u64 = 1_000;
 /// Additional back-off of each later owner, in milliseconds: more than a shard needs to scan all
 /// slots once.
 pub const ROUND_TURN_MS: u64 = 4_000;
@@ -232,25 +232,25 @@ pub const ROUND_FETCH_MS: u64 = 5_000;
 /// of the slot.
 pub const ROUND_WATCHED: usize = 128;
 /// Slots that GC checks for garbage per tick.
-pub const COLLECT_LOOKS: usize = 256;
+pub const GC_TICK_SLOTS: usize = 256;
 /// Least pause between two sweeps of a slot, in milliseconds.
-pub const COLLECT_REST_MS: u64 = 5_000;
+pub const SWEEP_PAUSE_MS: u64 = 5_000;
 /// The pause grows by a millisecond for this many records that a sweep has read in vain.
-pub const COLLECT_RECORDS_A_MS: u64 = 10;
+pub const SWEEP_RECORDS_PER_PAUSE_MS: u64 = 10;
 /// Records that a sweep may read per collected record before the rest count as read in vain.
-pub const COLLECT_READS_A_KEY: usize = 32;
+pub const SWEEP_READS_PER_KEY: usize = 32;
 /// Slots that a shard sweeps concurrently; an eighth of it while the shard is busy.
 pub const SWEEPS: usize = 64;
 /// Records that sweeps read per tick; an eighth of it while the shard is busy.
-pub const COLLECT_TICK_RECORDS: usize = 2_000;
+pub const SWEEP_TICK_RECORDS: usize = 2_000;
 /// What a page of a sweep is charged, in records.
-pub const COLLECT_PAGE_RECORDS: usize = 30;
+pub const SWEEP_PAGE_RECORDS: usize = 30;
 /// GC candidates that are collected per tick; half as many while the shard is busy.
-pub const COLLECT_TICK_KEYS: usize = 500;
+pub const GC_TICK_KEYS: usize = 500;
 /// A server's memory for GC candidates, in bytes.
-pub const COLLECT_LISTED_BYTES: usize = 16 * 1024 * 1024;
+pub const GC_CANDIDATE_BYTES: usize = 16 * 1024 * 1024;
 /// A key becomes a GC candidate only if it is collectable within this time, in milliseconds.
-pub const COLLECT_LISTED_MS: u64 = 300_000;
+pub const GC_CANDIDATE_MS: u64 = 300_000;
 /// Most keys in one list.
 pub const LIST_KEYS: usize = 4_096;
 /// Most bytes of keys in one list. The rest is left for the next list.
@@ -278,15 +278,15 @@ pub const OPERATIONS: usize = 16_384;
 /// compared with all replicas. Further requests are refused before anything is applied.
 pub const ALL_OPERATIONS: usize = 2 * OPERATIONS;
 /// Most read-modify-writes of a key that are batched into one proposal.
-pub const CHANGE_RIDERS: usize = 128;
+pub const RMW_BATCH: usize = 128;
 /// How often a read-modify-write is recomputed because others have written the key meanwhile.
-pub const CHANGE_TRIES: u8 = 8;
+pub const RMW_TRIES: u8 = 8;
 /// Back-off of duelling proposers, in milliseconds: one retries after this time, others after up to
 /// four times as long.
-pub const CHANGE_AGAIN_MS: u64 = 10;
+pub const PAXOS_BACKOFF_MS: u64 = 10;
 /// After one acceptor has refused a Paxos round, the others are awaited for this long, in
 /// milliseconds. The time doubles with each of the first three failed rounds.
-pub const CHANGE_PATIENCE_MS: u64 = 50;
+pub const PAXOS_PATIENCE_MS: u64 = 50;
 /// Proposals of other servers that a proposer remembers, to find out whether one of its own has taken effect.
 pub const ATTEMPT_LINKS: usize = 4_096;
 /// If a proposer cannot tell after this many failed rounds whether its proposal took effect, the
@@ -315,10 +315,10 @@ pub const RETRY_MS: u64 = 3_600_000;
 /// A retry token may come from a clock that is this far ahead, in milliseconds.
 pub const RETRY_AHEAD_MS: u64 = 60_000;
 /// Keys of a shard for which a proposer keeps its promises, to skip the prepare phase.
-pub const HELD_KEYS: usize = 1_024;
+pub const PREPARED_KEYS: usize = 1_024;
 /// A proposer prepares again if its promises were unused for this long, in milliseconds. Another
 /// proposer may have taken over while this one was unreachable.
-pub const HELD_MS: u64 = 1_000;
+pub const PREPARED_MS: u64 = 1_000;
 /// Keys of a shard for which promises to proposers are remembered one by one.
 pub const PROMISES: usize = 65_536;
 /// Most proposals that a shard has accepted and that are not decided as far as it knows.
@@ -336,13 +336,13 @@ pub const HOT_READS: u8 = 32;
 /// Size of a buffer that short-lived copies of records share, in bytes.
 pub const COPIES_BYTES: usize = 4 * 1024;
 /// Keys of a shard whose reads are coalesced at a time.
-pub const HOT_LINES: usize = 64;
+pub const COALESCED_KEYS: usize = 64;
 /// One of this many reads asks all owners although it need not, to sample for read repair.
-pub const LONE_READS_A_CHECK: u32 = 256;
+pub const REPAIR_SAMPLE_READS: u32 = 256;
 /// Sampled reads come in bursts of this many.
-pub const CHECKS_TOGETHER: u32 = 16;
+pub const REPAIR_SAMPLE_BURST: u32 = 16;
 /// Sampled reads form a burst only if they would all be due within this time, in milliseconds.
-pub const CHECKS_TOGETHER_MS: u64 = 500;
+pub const REPAIR_SAMPLE_BURST_MS: u64 = 500;
 /// A strict read starts again at most this often because its read repair has found something newer.
 pub const READS_AGAIN: u8 = 16;
 /// Default timeout of a request, in milliseconds. It is below the default socket timeouts of common clients, which
@@ -452,9 +452,9 @@ pub const SCALE_LATE_KEEP_MS: u64 = 300_000;
 /// The provider may stop a server this long after it has left, in milliseconds. The server ends by itself before.
 pub const SCALE_LEAVE_MS: u64 = 10_000;
 /// Back-off after the first failure, in milliseconds. It doubles with each further failure.
-pub const SCALE_AGAIN_MS: u64 = 60_000;
+pub const SCALE_BACKOFF_MS: u64 = 60_000;
 /// How often the back-off doubles at most.
-pub const SCALE_AGAIN_DOUBLINGS: u32 = 6;
+pub const SCALE_BACKOFF_DOUBLINGS: u32 = 6;
 /// The provider is asked this often to stop a server.
 pub const SCALE_STOPS: u32 = 5;
 /// Most servers that are started and not yet members, and most that the provider has yet to stop.
@@ -492,11 +492,11 @@ const _: () = assert!(
 );
 const _: () =
     assert!(EXCHANGE_WINDOW * 4 <= EXCHANGE_FAR_WINDOW && EXCHANGE_FAR_DEBT_BYTES < EXCHANGE_DEBT_BYTES);
-const _: () = assert!(SLOTS as u64 / COLLECT_LOOKS as u64 * 10 + ROUND_REST_MS < ROUND_TURN_MS);
+const _: () = assert!(SLOTS as u64 / GC_TICK_SLOTS as u64 * 10 + ROUND_BACKOFF_MS < ROUND_TURN_MS);
 const _: () = assert!(ROUND_FETCH_MS < ROUND_TIMEOUT_MS && ROUND_TIMEOUT_MS < ROUND_SILENCE_MS);
 const _: () = assert!(ROUND_MARGIN_MS > 2 * CLOCK_SKEW_MS && ROUND_MARGIN_MS <= HLC_RESERVE_MS);
 const _: () = assert!(DEFAULT_TIMEOUT_MS <= MAX_TIMEOUT_MS && SILENT_MS < DEFAULT_TIMEOUT_MS);
-const _: () = assert!(HEDGE_MS < UNPASSED_MS && UNPASSED_BYTES > VALUE_BYTES + KEY_BYTES);
+const _: () = assert!(HEDGE_MS < RELAY_MS && RELAY_BYTES > VALUE_BYTES + KEY_BYTES);
 const _: () = assert!(HEDGE_MS * 4 < DEFAULT_TIMEOUT_MS && DEFAULT_TIMEOUT_MS < 2_000);
 const _: () = assert!(TREE_DEPTH_LEAST < TREE_DEPTH && TREE_MERGE_KEYS * 2 < TREE_SPLIT_KEYS);
 const _: () = assert!(GOSSIP_INTERVALS * GOSSIP_INTERVAL_MS < DOWN_AFTER_MS && SILENT_MS < DOWN_AFTER_MS);

@@ -17,7 +17,7 @@ use crate::{
     replica::Context,
     slot::Slot,
     storage::{JobId, Page, PageEnd, PageLimit},
-    task::{Asker, ListQuestion, Step},
+    task::{ListQuestion, Requester, Step},
     version::Record,
 };
 use alloc::{
@@ -130,7 +130,7 @@ impl Lister {
     pub(crate) fn listed_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
         let Some((number, slot)) = self.pages.remove(&page.job) else { return false };
         let Some(list) = self.lists.get_mut(&number) else { return true };
-        if list.question.asker.until_ms <= cx.now.mono_ms {
+        if list.question.requester.until_ms <= cx.now.mono_ms {
             // Nobody waits for the answer any more.
             self.lists.remove(&number);
         } else if page.result.is_err() || cx.withholds(slot) {
@@ -152,7 +152,7 @@ impl Lister {
         while self.lists.len() < LISTS_SERVED
             && let Some(question) = self.waiting.pop_front()
         {
-            if question.asker.until_ms > cx.now.mono_ms {
+            if question.requester.until_ms > cx.now.mono_ms {
                 self.begin(question, cx);
             }
         }
@@ -239,7 +239,7 @@ fn source(slot: Slot, cx: &Context<'_>) -> KeySource {
 
 /// Answers a coordinator. `None` refuses the request because the queue is full.
 fn answer(question: &ListQuestion, list: Option<KeyList>, cx: &mut Context<'_>) {
-    let Asker { from, op, .. } = question.asker;
+    let Requester { from, op, .. } = question.requester;
     match from == cx.config.me {
         true => cx.leave(Step::Listed(op, list)),
         false => cx.send(from, Some(question.from.slot), 0, Body::ListAck { op, list }),

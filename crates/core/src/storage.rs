@@ -161,7 +161,7 @@ pub enum Mutation<'a> {
         sums: &'a [Sum],
     },
     /// Replaces the slot metadata.
-    Lines(&'a [u8]),
+    SlotMeta(&'a [u8]),
     /// Removes all records of the slot, with its sums and its number of live keys. The slot
     /// metadata stays.
     DropSlot,

@@ -4,7 +4,7 @@
 use crate::{
     hlc::Hlc,
     ids::{Dot, Lsn, MemberNumber},
-    message::{Body, Delivered, KeyList, Lines, OpId, RepairVerdict, StampedRecord, Vote},
+    message::{Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks},
     point::Point,
     slot::Slot,
     version::{Record, SlotMeta, Write},
@@ -33,8 +33,8 @@ pub(crate) enum Step {
     Expires(Slot, Box<[u8]>, Hlc),
     /// The GC watermark of a slot has risen.
     Collects(Slot, Hlc),
-    /// The slot lines of another owner show that this server's copy of the slot is outdated.
-    SetBack(Slot, Lines),
+    /// The watermarks of another owner show that this server's copy of the slot is outdated.
+    SetBack(Slot, Watermarks),
     /// Hints for this owner may be delivered.
     Deliver(MemberNumber),
     /// The coordinator needs a list of this server's keys.
@@ -53,14 +53,14 @@ pub(crate) enum Step {
 
 /// An operation of another server that waits for an answer.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asker {
+pub(crate) struct Requester {
     pub(crate) from: MemberNumber,
     pub(crate) op: OpId,
     /// The answer is useless after this, in monotonic milliseconds of this server.
     pub(crate) until_ms: u64,
 }
 
-/// A write that takes effect once a majority has accepted it: see [`Body::Propose`].
+/// A write that takes effect once a majority has accepted it: see [`Body::Accept`].
 #[derive(Clone, Debug)]
 pub(crate) struct Proposal {
     pub(crate) watermark: Hlc,
@@ -73,7 +73,7 @@ pub(crate) struct Proposal {
 #[derive(Clone, Debug)]
 pub(crate) struct ListQuestion {
     /// The coordinator, which may be that of this shard.
-    pub(crate) asker: Asker,
+    pub(crate) requester: Requester,
     /// Only keys from here on, in slots of the same cell.
     pub(crate) from: Point,
     /// First and last slot of each range. Other slots are left out.
@@ -97,9 +97,9 @@ pub(crate) enum Task {
     /// The proposer tries to skip the prepare phase.
     SkipPrepare(OpId),
     /// A promise to a proposer, with the number of the proposal.
-    Promise(Asker, u64),
+    Promise(Requester, u64),
     /// A proposal.
-    Propose(Asker, Box<Proposal>),
+    Propose(Requester, Box<Proposal>),
     /// The coordinator reads.
     Read(OpId),
     /// The coordinator repairs this server's replica.
@@ -109,17 +109,17 @@ pub(crate) enum Task {
     /// A write from another server.
     TakeWrite(MemberNumber, OpId, Arc<Write>),
     /// A read from another server: the digest of its own record, and whether only data on disk may be returned.
-    AnswerRead(Asker, Option<u128>, bool),
+    AnswerRead(Requester, Option<u128>, bool),
     /// A read repair from another server.
     TakeRepair(MemberNumber, Option<OpId>, Vec<StampedRecord>),
     /// An `explain` from another server.
-    AnswerProbe(Asker),
+    AnswerProbe(Requester),
     /// A part of an anti-entropy exchange.
     Exchange(Box<ExchangeTask>),
     /// A part of a rebuild.
     Rebuild(Box<RebuildTask>),
     /// A part of a GC round or of a collection.
-    Collect(Box<CollectTask>),
+    Gc(Box<GcTask>),
     /// A hint for this server: from which stand-in, in which delivery, at which place in it.
     TakeHint(MemberNumber, OpId, usize, Arc<Write>),
     /// A task for the hints of the key.
@@ -128,14 +128,14 @@ pub(crate) enum Task {
 
 impl Task {
     /// The other server that asked for this, and its operation; `None` for tasks of this server.
-    pub(crate) fn asker(&self) -> Option<(MemberNumber, Option<OpId>)> {
+    pub(crate) fn requester(&self) -> Option<(MemberNumber, Option<OpId>)> {
         match self {
             Task::TakeWrite(from, op, _) | Task::TakeHint(from, op, ..) => Some((*from, Some(*op))),
-            Task::AnswerRead(asker, ..)
-            | Task::AnswerProbe(asker)
-            | Task::Promise(asker, _)
-            | Task::Propose(asker, ..) => Some((asker.from, Some(asker.op))),
-            Task::Hint(task) => task.asker(),
+            Task::AnswerRead(requester, ..)
+            | Task::AnswerProbe(requester)
+            | Task::Promise(requester, _)
+            | Task::Propose(requester, ..) => Some((requester.from, Some(requester.op))),
+            Task::Hint(task) => task.requester(),
             Task::TakeRepair(from, op, _) => Some((*from, *op)),
             _ => None,
         }
@@ -144,15 +144,15 @@ impl Task {
     /// Whether the task only answers a server that has stopped waiting. Writes, hints and repairs are never late: they
     /// are useful even without an answer.
     pub(crate) fn is_late(&self, now_ms: u64) -> bool {
-        let asker = match self {
-            Task::AnswerRead(asker, ..) | Task::AnswerProbe(asker) => asker,
+        let requester = match self {
+            Task::AnswerRead(requester, ..) | Task::AnswerProbe(requester) => requester,
             Task::Hint(task) => match &**task {
-                HintTask::AnswerRead(asker) => asker,
+                HintTask::AnswerRead(requester) => requester,
                 _ => return false,
             },
             _ => return false,
         };
-        asker.until_ms <= now_ms
+        requester.until_ms <= now_ms
     }
 }
 
@@ -185,7 +185,7 @@ pub(crate) enum RebuildTask {
 
 /// A part of a GC round or of a collection that needs the record of a key.
 #[derive(Debug)]
-pub(crate) enum CollectTask {
+pub(crate) enum GcTask {
     /// A part of the fetch in this session.
     Fetch(u64, FetchTask),
     /// Removes the record, if that is allowed.
@@ -197,13 +197,13 @@ pub(crate) enum CollectTask {
 pub(crate) enum HintTask {
     /// Keeps a write from another server as a hint for these owners.
     Keep(MemberNumber, Option<OpId>, Targets, Arc<Write>),
-    /// The coordinator creates a write as a stand-in. The slot lines cover what this server has created as an owner
+    /// The coordinator creates a write as a stand-in. The slot metadata covers what this server has created as an owner
     /// before.
     Mint(OpId, SlotMeta),
     /// The coordinator reads as a stand-in.
     Read(OpId),
     /// A read from another server.
-    AnswerRead(Asker),
+    AnswerRead(Requester),
     /// An owner has this write, so its hint can go.
     Delivered(Dot, MemberNumber),
     /// The targets of the hints have changed with the layout.
@@ -213,10 +213,10 @@ pub(crate) enum HintTask {
 }
 
 impl HintTask {
-    fn asker(&self) -> Option<(MemberNumber, Option<OpId>)> {
+    fn requester(&self) -> Option<(MemberNumber, Option<OpId>)> {
         match self {
             HintTask::Keep(from, op, ..) => Some((*from, *op)),
-            HintTask::AnswerRead(asker) => Some((asker.from, Some(asker.op))),
+            HintTask::AnswerRead(requester) => Some((requester.from, Some(requester.op))),
             HintTask::Buffer(BufferTask::Take(from, op, _)) => Some((*from, Some(*op))),
             _ => None,
         }
@@ -246,7 +246,7 @@ pub(crate) enum Waiter {
     /// An answer to another server.
     Answer(MemberNumber, Slot, Body),
     /// A vote for a proposer, with the slot and the number in the question.
-    Vote(Asker, Slot, u64, Vote),
+    Vote(Requester, Slot, u64, Vote),
     /// The confirmation of a GC round: slot, coordinator, round.
     Confirm(Slot, MemberNumber, u64),
     /// The answer to a delivery of hints.

@@ -21,7 +21,7 @@ pub const FRAME_BYTES: usize = 1024 * 1024 * 1024;
 /// Most tables of one cell that a manifest may list.
 pub const TABLES: usize = 4_096;
 /// Longest slot metadata, in bytes.
-pub const LINES_BYTES: usize = 32 * 1024;
+pub const SLOT_META_BYTES: usize = 32 * 1024;
 /// Most shards of a server. Each needs a cell.
 pub const SHARDS: usize = CELLS as usize;
 /// How many bytes merges and flushes write between two syncs. Syncs of the commit log wait behind these, so none may
@@ -76,7 +76,7 @@ pub const SLOT_SUMS: usize = 3_000;
 
 /// The most bytes of a manifest: slot metadata and sums of all slots of a cell, two keys of each table, and what belongs
 /// to these.
-const MANIFEST_BYTES: usize = (STORED_SLOTS / CELLS) as usize * (LINES_BYTES + SLOT_SUMS * 26 + 32)
+const MANIFEST_BYTES: usize = (STORED_SLOTS / CELLS) as usize * (SLOT_META_BYTES + SLOT_SUMS * 26 + 32)
     + TABLES * (2 * KEY_BYTES + 128)
     + 128;
 

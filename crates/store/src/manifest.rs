@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// Version byte of the format.
 pub const VERSION: u8 = 3;
 /// Bits of the byte that follows a slot's live count.
-const HAS_LINES: u8 = 1;
+const HAS_SLOT_META: u8 = 1;
 const HAS_DROP: u8 = 2;
 const HAS_SUMS: u8 = 4;
 const SUMS_UNKNOWN: u8 = 8;
@@ -48,7 +48,7 @@ pub struct SlotInfo {
     /// The sum of the live counts of its changes. It is below zero only if damage has lost changes.
     pub live: i64,
     /// Its slot metadata.
-    pub lines: Option<Bytes>,
+    pub slot_meta: Option<Bytes>,
     /// Entries that were written before this position are dropped; 0 if none are.
     pub dropped: Lsn,
     /// Its sums; `None` if they are not known.
@@ -100,9 +100,9 @@ impl Manifest {
                 Some(sums) if sums.is_empty() => 0,
                 Some(_) => HAS_SUMS,
             };
-            out.push(has_drop | has_sums | if info.lines.is_some() { HAS_LINES } else { 0 });
-            if let Some(lines) = &info.lines {
-                put_bytes(&mut out, lines);
+            out.push(has_drop | has_sums | if info.slot_meta.is_some() { HAS_SLOT_META } else { 0 });
+            if let Some(slot_meta) = &info.slot_meta {
+                put_bytes(&mut out, slot_meta);
             }
             if info.dropped.0 > 0 {
                 put_u64(&mut out, info.dropped.0);
@@ -133,12 +133,12 @@ impl Manifest {
             let zigzag = reader.u64()?;
             let live = (zigzag >> 1) as i64 ^ -((zigzag & 1) as i64);
             let has = reader.u8()?;
-            if has & !(HAS_LINES | HAS_DROP | HAS_SUMS | SUMS_UNKNOWN) != 0
+            if has & !(HAS_SLOT_META | HAS_DROP | HAS_SUMS | SUMS_UNKNOWN) != 0
                 || has & HAS_SUMS != 0 && has & SUMS_UNKNOWN != 0
             {
                 return Err(Malformed);
             }
-            let lines = match has & HAS_LINES {
+            let slot_meta = match has & HAS_SLOT_META {
                 0 => None,
                 _ => Some(Bytes::copy_from_slice(&reader.bytes()?)),
             };
@@ -148,7 +148,7 @@ impl Manifest {
                 HAS_SUMS => Some(get_sums(&mut reader)?.into()),
                 _ => None,
             };
-            manifest.slots.push(SlotInfo { slot, live, lines, dropped, sums });
+            manifest.slots.push(SlotInfo { slot, live, slot_meta, dropped, sums });
         }
         reader.end()?;
         Ok(manifest)

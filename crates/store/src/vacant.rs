@@ -11,12 +11,12 @@ use std::{io, sync::Arc};
 pub fn vacant(
     disk: Arc<dyn Disk>,
     options: Options,
-    lines: impl Iterator<Item = (Slot, Vec<u8>)>,
+    slot_meta: impl Iterator<Item = (Slot, Vec<u8>)>,
 ) -> Result<(), OpenError> {
     let mut opened = open(disk, options)?;
     let shards = opened.engines.len();
-    for (slot, lines) in lines {
-        opened.engines[usize::from(slot.cell()) % shards].apply(slot, &[Mutation::Lines(&lines)]);
+    for (slot, slot_meta) in slot_meta {
+        opened.engines[usize::from(slot.cell()) % shards].apply(slot, &[Mutation::SlotMeta(&slot_meta)]);
     }
     for engine in &mut opened.engines {
         if let Some(batch) = engine.take_batch() {
@@ -34,17 +34,17 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn it_opens_with_its_lines_after_a_power_cut() {
+    fn it_opens_with_its_slot_meta_after_a_power_cut() {
         let disk = SimDisk::new(1);
-        let lines = |slot: &Slot| (*slot, slot.number().to_le_bytes().to_vec());
+        let slot_meta = |slot: &Slot| (*slot, slot.number().to_le_bytes().to_vec());
         let some = || Slot::all().filter(|slot| slot.number() % 3 == 1);
-        vacant(Arc::new(disk.clone()), Options::default(), some().map(|slot| lines(&slot))).unwrap();
+        vacant(Arc::new(disk.clone()), Options::default(), some().map(|slot| slot_meta(&slot))).unwrap();
         disk.power_loss();
         let opened = open(Arc::new(disk), Options { shards: 2, ..Options::default() }).unwrap();
         assert!(opened.report.clean && !opened.report.created, "{:?}", opened.report);
         for slot in Slot::all() {
             let found = opened.engines[usize::from(slot.cell()) % 2].lines(slot);
-            let expected = (slot.number() % 3 == 1).then(|| lines(&slot).1);
+            let expected = (slot.number() % 3 == 1).then(|| slot_meta(&slot).1);
             assert_eq!(found.map(|found| found.to_vec()), expected, "{slot:?}");
         }
     }

@@ -5,7 +5,7 @@ mod messages;
 
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
-    anti_entropy::{Exchange, Lines},
+    anti_entropy::{Exchange, Watermarks},
     gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
     hlc::Hlc,
     ids::{Epoch, MemberNumber, NodeId},
@@ -319,8 +319,8 @@ fn golden_frames() {
     ];
     assert_eq!(bytes[22..bytes.len() - 4], tail.concat());
     let sums = Some(vec![Sum { name: 17, value: 3 }]);
-    let lines = Lines { fence: Hlc(2), watermark: Hlc(1) };
-    let answer = Body::Exchange(Exchange::SlotSums { session: 300, lines, sums });
+    let watermarks = Watermarks { fence: Hlc(2), watermark: Hlc(1) };
+    let answer = Body::Exchange(Exchange::SlotSums { session: 300, watermarks, sums });
     let bytes = frame(&Message { body: answer, slot: Slot::new(12182), deadline_ms: 0, ..ping() });
     let tail = [
         &[0x96, 0x2f, 0, 3, 0][..],
@@ -336,17 +336,17 @@ fn golden_frames() {
 /// Every step of a GC round once.
 fn golden_rounds() {
     let (round, incarnation, root) = (300, 2, Some(3));
-    let lines = Lines { fence: Hlc(2), watermark: Hlc(1) };
+    let watermarks = Watermarks { fence: Hlc(2), watermark: Hlc(1) };
     let incarnations = vec![(MemberNumber(5), 2)];
     let steps = [
         RoundStep::Ask { round },
         RoundStep::Floor { round, incarnation, floor: Some(Hlc(9)) },
         RoundStep::Pull { round, upto: Hlc(9), watermark: Hlc(1), incarnations },
-        RoundStep::Pulled { round, incarnation, lines, root: None },
-        RoundStep::Push { round, lines, root },
+        RoundStep::Pulled { round, incarnation, watermarks, root: None },
+        RoundStep::Push { round, watermarks, root },
         RoundStep::Confirm { round, incarnation },
         RoundStep::Void { round },
-        RoundStep::Fact { lines },
+        RoundStep::Fact { watermarks },
     ];
     let slot = Slot::new(12182).expect("a slot");
     let body = Body::Rounds(steps.into_iter().map(|step| (slot, step)).collect());

@@ -88,7 +88,7 @@ pub(super) fn fit(copies: &[CopyFacts<'_>], layout: &Layout) -> Fit {
                 () if copy.incomplete.contains(&slot) => continue,
                 // Its latest writes may be in no other copy, and this state keeps them.
                 () if copy.holds(slot) => SlotState::SetBack,
-                () => SlotState::Rebuilding { lined: false },
+                () => SlotState::Rebuilding { has_watermarks: false },
             };
             fit.fetches.entry(copy.member).or_default().push((slot, state));
         }

@@ -109,7 +109,7 @@ fn a_copy_fetches_the_slots_that_it_never_held_and_used_numbers_stay_used() {
     let planned =
         plan(&[copy(1, &four), copy(2, &three), copy(3, &three)], &RestoreRequest::default()).unwrap();
     let gained = Slot::all().filter(|slot| !four.owners(*slot).contains(&MemberNumber(1)));
-    let gained: Vec<_> = gained.map(|slot| (slot, SlotState::Rebuilding { lined: false })).collect();
+    let gained: Vec<_> = gained.map(|slot| (slot, SlotState::Rebuilding { has_watermarks: false })).collect();
     assert_eq!(planned.fetches(MemberNumber(1)), gained);
     assert!(planned.fetches(MemberNumber(2)).is_empty());
     assert_eq!((members(&planned), planned.record.highest_number()), (vec![1, 2, 3], MemberNumber(4)));

@@ -11,7 +11,7 @@ use super::{
     responder::groups,
     shared_slots::{SharedSlots, group},
     slot::SlotComparison,
-    stats::ExchangeStats,
+    stats::AntiEntropyStats,
     window::Window,
 };
 use crate::{
@@ -87,7 +87,7 @@ pub(crate) struct Initiator {
     pub(super) lacking: BTreeMap<(MemberNumber, Slot), u64>,
     /// When slots without known sums were last compared key by key.
     pub(super) full_scans: BTreeMap<(MemberNumber, Slot), u64>,
-    pub(super) stats: ExchangeStats,
+    pub(super) stats: AntiEntropyStats,
 }
 
 impl Initiator {
@@ -107,7 +107,7 @@ impl Initiator {
     }
 
     /// Copies may differ from now on, so the next comparison begins soon.
-    pub(crate) fn stir(&mut self) {
+    pub(crate) fn expect_differences(&mut self) {
         self.quiet = 0;
         self.next_ms = self.next_ms.min(self.now_ms + EXCHANGE_PAUSE_MS);
     }
@@ -120,7 +120,7 @@ impl Initiator {
 
     /// The layout has changed, so all comparisons start again.
     pub(crate) fn forget(&mut self) {
-        self.stir();
+        self.expect_differences();
         self.session = None;
         self.round.clear();
         self.urgent.clear();
@@ -195,7 +195,7 @@ impl AntiEntropy {
         if slot.keeps_hints() || !cx.holds(slot) || !own || cx.is_partial(slot) {
             return;
         }
-        self.initiator.stir();
+        self.initiator.expect_differences();
         self.initiator.urgent.extend(cx.other_owners(slot).into_iter().map(|owner| (owner, slot)));
     }
 
@@ -353,8 +353,8 @@ impl AntiEntropy {
             (Exchange::SlotRoots { group, roots, .. }, _, Some(cell)) => {
                 self.slots_differ(from, cell, group, &roots, cx);
             }
-            (Exchange::SlotSums { lines, sums, .. }, Some(slot), _) => {
-                self.sums_answered(from, slot, lines, sums, cx);
+            (Exchange::SlotSums { watermarks, sums, .. }, Some(slot), _) => {
+                self.sums_answered(from, slot, watermarks, sums, cx);
             }
             (answer @ (Exchange::KeyList { .. } | Exchange::Records { .. }), Some(slot), _) => {
                 self.fetch_answered(slot, answer, cx);

@@ -35,8 +35,8 @@ mod slot;
 mod stats;
 mod window;
 
-pub use crate::message::{Exchange, Lines};
-pub use stats::ExchangeStats;
+pub use crate::message::{Exchange, Watermarks};
+pub use stats::AntiEntropyStats;
 
 use crate::{
     replica::{Context, Current},
@@ -73,8 +73,8 @@ impl AntiEntropy {
     }
 
     /// Copies may differ from now on, so the next comparison begins soon.
-    pub(crate) fn stir(&mut self) {
-        self.initiator.stir();
+    pub(crate) fn expect_differences(&mut self) {
+        self.initiator.expect_differences();
     }
 
     /// A record of the slot was joined with that of another owner.

@@ -15,7 +15,7 @@ use crate::{
         EXCHANGE_BYTES, EXCHANGE_KEYS, EXCHANGE_RECORDS, EXCHANGE_SERVED, EXCHANGE_SUMS, ROUND_WATCHED,
         SCRUB_BYTES, SCRUB_RECORDS,
     },
-    message::{Body, Exchange, Lines, Stamp},
+    message::{Body, Exchange, Stamp, Watermarks},
     replica::Context,
     slot::Slot,
     storage::{JobId, Page, PageEnd, PageLimit},
@@ -119,7 +119,7 @@ impl AntiEntropy {
                 let groups = groups(self.shared_with(slot.cell(), from).served, slot.cell(), cx);
                 let own = groups.iter().fold(0u128, |sum, root| sum.wrapping_add(*root));
                 if own != root {
-                    self.initiator.stir();
+                    self.initiator.expect_differences();
                 }
                 let groups = if own == root { Vec::new() } else { groups.to_vec() };
                 self.reply(requester, Exchange::Groups { session, groups }, cx);
@@ -137,21 +137,21 @@ impl AntiEntropy {
             _ if cx.withholds(slot) || cx.has_unsettled(slot) => {
                 self.reply(requester, Exchange::Incomplete { session }, cx);
             }
-            Exchange::Sums { lines, watch, .. } => {
+            Exchange::Sums { watermarks, watch, .. } => {
                 if watch {
                     self.responder.watch(requester);
                 }
-                cx.raise_lines(slot, lines);
-                let lines = cx.shared_lines(slot);
+                cx.raise_watermarks(slot, watermarks);
+                let watermarks = cx.watermarks(slot);
                 let sums = cx.sums(slot).filter(|sums| sums.len() <= EXCHANGE_SUMS).map(Cow::into_owned);
-                self.reply(requester, Exchange::SlotSums { session, lines, sums }, cx);
+                self.reply(requester, Exchange::SlotSums { session, watermarks, sums }, cx);
             }
             _ if self.responder.is_full() => self.reply(requester, Exchange::Busy { session }, cx),
             Exchange::Keys { names, after, above, .. } => {
                 let listing = KeyListing { requester, names, above, keys: Vec::new(), bytes: 0, pages: 0 };
                 self.read_next_page(listing, after, cx);
             }
-            Exchange::Want { lines, keys, .. } => self.look_up_records(requester, lines, keys, cx),
+            Exchange::Want { watermarks, keys, .. } => self.look_up_records(requester, watermarks, keys, cx),
             _ => {}
         }
     }
@@ -215,12 +215,12 @@ impl AntiEntropy {
     fn look_up_records(
         &mut self,
         requester: Requester,
-        lines: Lines,
+        watermarks: Watermarks,
         keys: Vec<Bytes>,
         cx: &mut Context<'_>,
     ) {
         // Rule R5: raise the watermarks first, then read.
-        cx.raise_lines(requester.slot, lines);
+        cx.raise_watermarks(requester.slot, watermarks);
         let stamp = cx.stamp(requester.slot);
         self.responder.lists += 1;
         let list = self.responder.lists;

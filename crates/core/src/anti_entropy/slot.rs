@@ -5,8 +5,8 @@ use super::{AntiEntropy, initiator::Initiator};
 use crate::{
     fetch::{Fetch, FetchResult},
     ids::MemberNumber,
-    limits::{EXCHANGE_LOOKS, EXCHANGE_SUMS, EXCHANGE_WHOLE_MS, SCRUB_RECORDS},
-    message::{Exchange, Lines},
+    limits::{EXCHANGE_COMPARISONS, EXCHANGE_FULL_SCAN_MS, EXCHANGE_SUMS, SCRUB_RECORDS},
+    message::{Exchange, Watermarks},
     replica::Context,
     slot::Slot,
     tree::Sum,
@@ -60,12 +60,12 @@ impl AntiEntropy {
         &mut self,
         peer: MemberNumber,
         slot: Slot,
-        lines: Lines,
+        watermarks: Watermarks,
         theirs: Option<Vec<Sum>>,
         cx: &mut Context<'_>,
     ) {
         let Some(work) = self.work(slot) else { return };
-        match work.fetch.differing(lines, theirs, cx) {
+        match work.fetch.differing(watermarks, theirs, cx) {
             Some(names) if names.len() <= EXCHANGE_SUMS => {
                 work.comparisons += 1;
                 match work.comparisons {
@@ -77,7 +77,7 @@ impl AntiEntropy {
                     self.initiator.lacking.remove(&(peer, slot));
                     return self.end_slot(slot);
                 }
-                if cx.live(slot) > SCRUB_RECORDS as u64 && work.comparisons < EXCHANGE_LOOKS {
+                if cx.live(slot) > SCRUB_RECORDS as u64 && work.comparisons < EXCHANGE_COMPARISONS {
                     // Listing the keys means reading the whole slot. That is not worth it for writes that are under
                     // way.
                     let ask = work.fetch.ask_sums(cx);
@@ -90,7 +90,7 @@ impl AntiEntropy {
                 // The last comparison key by key has fetched what there was. The sums show the rest once they are
                 // known.
                 self.initiator.known_diffs.remove(&(peer, slot));
-                if last.is_some_and(|last| cx.now.mono_ms < last + EXCHANGE_WHOLE_MS) {
+                if last.is_some_and(|last| cx.now.mono_ms < last + EXCHANGE_FULL_SCAN_MS) {
                     return self.end_slot(slot);
                 }
                 self.initiator.full_scans.insert((peer, slot), cx.now.mono_ms);

@@ -6,7 +6,7 @@ use alloc::collections::BTreeMap;
 
 /// What a shard's exchanges have done, and which differences they know.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct ExchangeStats {
+pub struct AntiEntropyStats {
     /// Comparisons with another owner that were finished.
     pub sessions: u64,
     /// Comparisons that were given up.
@@ -43,12 +43,12 @@ pub struct ExchangeStats {
 
 impl AntiEntropy {
     /// The current figures.
-    pub(crate) fn stats(&self, replica: &Replica) -> ExchangeStats {
+    pub(crate) fn stats(&self, replica: &Replica) -> AntiEntropyStats {
         let initiator = &self.initiator;
         let now_ms = initiator.now_ms;
         let (slots_counted, trees_repaired, to_count) = replica.counts();
         let oldest = initiator.known_diffs.values().min();
-        ExchangeStats {
+        AntiEntropyStats {
             slots_in_doubt: initiator.known_diffs.len() as u64,
             oldest_doubt_ms: oldest.map_or(0, |since| now_ms.saturating_sub(*since)),
             round_age_ms: self.rounds().values().copied().max().unwrap_or(0),

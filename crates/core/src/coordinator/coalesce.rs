@@ -12,7 +12,7 @@
 
 use super::operation::Origin;
 use crate::{
-    limits::{HOT_LINES, HOT_READS, OPERATIONS},
+    limits::{COALESCED_KEYS, HOT_READS, OPERATIONS},
     replica::Context,
     request::{Level, Op, Outcome, Rejected, Request},
     slot::Slot,
@@ -118,7 +118,7 @@ impl CoalescedReads {
             hot.waiting.push(waiter);
             return ReadPlace::Waits;
         }
-        if heat < HOT_READS || self.keys.len() >= HOT_LINES {
+        if heat < HOT_READS || self.keys.len() >= COALESCED_KEYS {
             return ReadPlace::Alone;
         }
         self.next_id += 1;

@@ -17,7 +17,7 @@ use crate::{
     replica::Context,
     request::{KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request},
     slot::Slot,
-    task::{Asker, ListQuestion, Members, Step},
+    task::{ListQuestion, Members, Requester, Step},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
@@ -113,8 +113,8 @@ impl ListOp {
             Sources::Lacking(members) => {
                 self.outstanding.extend(members.iter().copied());
                 if members.contains(&cx.config.me) {
-                    let asker = Asker { from: cx.config.me, op, until_ms: deadline_ms };
-                    cx.leave(Step::List(ListQuestion { asker, from, ranges: ranges.clone(), wanted }));
+                    let requester = Requester { from: cx.config.me, op, until_ms: deadline_ms };
+                    cx.leave(Step::List(ListQuestion { requester, from, ranges: ranges.clone(), wanted }));
                 }
                 let others = members.into_iter().filter(|member| *member != cx.config.me).collect();
                 cx.send_all(others, Some(from.slot), left_ms, self.question(op));

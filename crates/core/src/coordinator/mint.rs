@@ -6,7 +6,7 @@ use super::{
     operation::{Minted, Operation, OperationKind, Origin},
 };
 use crate::{
-    hints::{HeldKey, Hints},
+    hints::{Hints, StoredHints},
     hlc::Hlc,
     message::OpId,
     outbox::Forgets,
@@ -52,8 +52,8 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         let before = cx.before(slot, key, &current);
-        let lines = cx.lines(slot);
-        let Some((write, existed)) = self.mint_over(op, slot, &lines, key, &mut current.record, cx) else {
+        let meta = cx.slot_meta(slot);
+        let Some((write, existed)) = self.mint_over(op, slot, &meta, key, &mut current.record, cx) else {
             return;
         };
         let lsn = match cx.keep(slot, key, &before, &current.record) {
@@ -71,7 +71,7 @@ impl Coordinator {
         &mut self,
         op: OpId,
         place: Slot,
-        lines: &SlotMeta,
+        meta: &SlotMeta,
         key: &Bytes,
         record: &mut version::Record,
         cx: &mut Context<'_>,
@@ -123,7 +123,7 @@ impl Coordinator {
         };
         let payload = write.payload.clone();
         let (existed, is_empty) = (record.plain(cx.now.wall_ms).is_some(), record.versions.is_empty());
-        let input = MintInput { key, me, lines, clock, intent, payload, epoch };
+        let input = MintInput { key, me, meta, clock, intent, payload, epoch };
         cx.incarnations.note_use();
         match version::mint(record, input) {
             Ok(mut write) => {
@@ -169,7 +169,7 @@ impl Coordinator {
         self.write_rejected(op, reason, cx);
     }
 
-    /// The first step of a stand-in: takes over the slot lines from its time as an owner, and looks up the hints of the
+    /// The first step of a stand-in: takes over the slot metadata from its time as an owner, and looks up the hints of the
     /// key.
     pub(crate) fn mint_aside(
         &mut self,
@@ -180,7 +180,7 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         // A record from its time as an owner may still be stored here, and the present owners may have all of it.
-        let mut past = cx.stored_lines(slot);
+        let mut past = cx.stored_meta(slot);
         if !current.record.is_empty() {
             past.handed_over(cx.actor(), &current.record);
         }
@@ -192,18 +192,18 @@ impl Coordinator {
         &mut self,
         op: OpId,
         past: &SlotMeta,
-        at: &HeldKey,
+        at: &StoredHints,
         hints: &mut Hints,
         cx: &mut Context<'_>,
     ) {
-        let Some(lines) = hints.lines_to_mint(at.slot, past, cx) else {
+        let Some(meta) = hints.meta_to_mint(at.slot, past, cx) else {
             return self.write_rejected(op, Rejected::NotReady, cx);
         };
         let mut view = at.held.view();
         if self.skips_second_round(op, &view, cx) {
             return;
         }
-        let Some((write, existed)) = self.mint_over(op, at.slot.hints(), &lines, &at.key, &mut view, cx)
+        let Some((write, existed)) = self.mint_over(op, at.slot.hints(), &meta, &at.key, &mut view, cx)
         else {
             return;
         };

@@ -9,7 +9,7 @@ use crate::{
     hlc::Hlc,
     ids::{Lsn, MemberNumber},
     limits::READS_AGAIN,
-    message::{Body, Lines, OpId, ReadVerdict, RepairVerdict, StampedRecord},
+    message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, Watermarks},
     replica::{Context, Current, RecordUse},
     request::{Ack, Acks, Need, Outcome, ReadAnswer, Receipt, Rejected, Request},
     slot::Slot,
@@ -136,7 +136,7 @@ impl Coordinator {
     }
 
     /// Whether a read that needs only one answer asks the other owners too, to repair those that are behind. One of
-    /// [`LONE_READS_A_CHECK`](crate::limits::LONE_READS_A_CHECK) does. The client does not wait for it.
+    /// [`REPAIR_SAMPLE_READS`](crate::limits::REPAIR_SAMPLE_READS) does. The client does not wait for it.
     fn is_sampled(&mut self, cx: &Context<'_>) -> bool {
         self.sampler.count_unless(cx.load.busy, cx.now.mono_ms)
     }
@@ -471,7 +471,7 @@ impl Coordinator {
             // Its write fence or GC watermark is above those under which the records were read.
             RepairVerdict::Again { fence, watermark } => {
                 let Some(repair) = self.operations.repair(op) else { return };
-                repair.raise_lines(Lines { fence, watermark }, cx);
+                repair.raise_watermarks(Watermarks { fence, watermark }, cx);
                 if !self.read_again(op, cx) {
                     self.read_failed(op, from, cx);
                 }
@@ -492,8 +492,8 @@ pub(super) fn take(members: &mut Members, member: MemberNumber) -> bool {
 /// back what is being collected, and the owner with the higher GC watermark would refuse a record that was read under a
 /// lower one.
 fn drop_collectable(read: &mut ReadOp) {
-    let lines = read.answers.iter().filter_map(|answer| Some(answer.stamp?.watermark));
-    let Some(collect) = lines.max().filter(|collect| *collect > Hlc::ZERO) else { return };
+    let watermarks = read.answers.iter().filter_map(|answer| Some(answer.stamp?.watermark));
+    let Some(collect) = watermarks.max().filter(|collect| *collect > Hlc::ZERO) else { return };
     let goes = |record: &Record| tree::collectable_from(record).is_some_and(|from| from <= collect);
     let own_goes = read.own.as_ref().is_some_and(goes);
     for answer in read.answers.iter_mut().filter(|answer| answer.stamp.is_some()) {

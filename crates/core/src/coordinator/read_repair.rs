@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     ids::MemberNumber,
-    message::{Body, Lines, OpId, RoundStep, StampedRecord},
+    message::{Body, OpId, RoundStep, StampedRecord, Watermarks},
     replica::Context,
     slot::Slot,
     task::{Members, Task},
@@ -97,22 +97,22 @@ impl ReadRepair<'_> {
 
     /// Raises the write fence and GC watermark of all owners that have answered to the highest known ones (rule R5). That
     /// cannot wait, because records that were read under the lower ones have just been refused.
-    pub(super) fn raise_lines(&self, lines: Lines, cx: &mut Context<'_>) {
+    pub(super) fn raise_watermarks(&self, watermarks: Watermarks, cx: &mut Context<'_>) {
         let stamps = || self.read.answers.iter().filter_map(|answer| Some((answer.member, answer.stamp?)));
-        let lines = stamps().fold(lines, |lines, (_, stamp)| Lines {
-            fence: lines.fence.max(stamp.fence),
-            watermark: lines.watermark.max(stamp.watermark),
+        let watermarks = stamps().fold(watermarks, |watermarks, (_, stamp)| Watermarks {
+            fence: watermarks.fence.max(stamp.fence),
+            watermark: watermarks.watermark.max(stamp.watermark),
         });
-        for (member, _) in
-            stamps().filter(|(_, stamp)| stamp.fence < lines.fence || stamp.watermark < lines.watermark)
+        for (member, _) in stamps()
+            .filter(|(_, stamp)| stamp.fence < watermarks.fence || stamp.watermark < watermarks.watermark)
         {
             match member == cx.config.me {
-                true => cx.raise_lines(self.slot, lines),
+                true => cx.raise_watermarks(self.slot, watermarks),
                 false => cx.send(
                     member,
                     Some(self.slot),
                     0,
-                    Body::Rounds(vec![(self.slot, RoundStep::Fact { lines })]),
+                    Body::Rounds(vec![(self.slot, RoundStep::Fact { watermarks })]),
                 ),
             }
         }

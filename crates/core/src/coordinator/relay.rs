@@ -5,13 +5,13 @@
 //!
 //! A write is often acknowledged before other data centres have answered. If the relay fails then, its targets are up and
 //! lack the write, and nobody holds a hint for them. So the coordinator keeps the write until they have answered, for
-//! [`UNPASSED_MS`] at most. Then it sends the write to the targets that are up, and has stand-ins keep it for the others.
+//! [`RELAY_MS`] at most. Then it sends the write to the targets that are up, and has stand-ins keep it for the others.
 //! If too many writes are pending, that happens without waiting. Anti-entropy repairs what is still missing.
 
 use super::{operation::WriteOp, stand_in::hint};
 use crate::{
     ids::MemberNumber,
-    limits::{REPLICAS, UNPASSED_BYTES, UNPASSED_MS, UNPASSED_WRITES},
+    limits::{RELAY_BYTES, RELAY_MS, RELAY_WRITES, REPLICAS},
     message::{Body, OpId},
     replica::Context,
     slot::Slot,
@@ -139,7 +139,7 @@ impl PendingRelays {
         let write = minted.write.clone();
         let pending = PendingWrite { slot, write, routes, silent_relays, since_ms: cx.now.mono_ms };
 
-        if self.writes.len() >= UNPASSED_WRITES || self.bytes + pending.bytes() > UNPASSED_BYTES {
+        if self.writes.len() >= RELAY_WRITES || self.bytes + pending.bytes() > RELAY_BYTES {
             return send_directly(op, &pending, cx);
         }
         self.bytes += pending.bytes();
@@ -166,7 +166,7 @@ impl PendingRelays {
 
     /// Time passed: gives up waiting for writes to be passed on.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
-        let late = |pending: &PendingWrite| pending.since_ms + UNPASSED_MS <= cx.now.mono_ms;
+        let late = |pending: &PendingWrite| pending.since_ms + RELAY_MS <= cx.now.mono_ms;
         self.take_all(late).iter().for_each(|(op, pending)| send_directly(*op, pending, cx));
     }
 

@@ -1,12 +1,12 @@
 //! Chooses the reads that ask all owners although they need not, to repair those that are behind: one of
-//! [`LONE_READS_A_CHECK`].
+//! [`REPAIR_SAMPLE_READS`].
 //!
 //! Each such read wakes the other owners, which costs as much as dozens of reads from memory. So at a high rate of reads the
 //! chosen ones follow each other, and their messages travel together.
 
-use crate::limits::{CHECKS_TOGETHER, CHECKS_TOGETHER_MS, LONE_READS_A_CHECK};
+use crate::limits::{REPAIR_SAMPLE_BURST, REPAIR_SAMPLE_BURST_MS, REPAIR_SAMPLE_READS};
 
-const PERIOD: u32 = CHECKS_TOGETHER * LONE_READS_A_CHECK;
+const PERIOD: u32 = REPAIR_SAMPLE_BURST * REPAIR_SAMPLE_READS;
 
 /// Counts reads, and chooses the samples.
 #[derive(Debug, Default)]
@@ -25,9 +25,9 @@ impl RepairSampler {
     #[inline]
     pub(super) fn is_due(&self) -> bool {
         if self.together {
-            self.reads < CHECKS_TOGETHER
+            self.reads < REPAIR_SAMPLE_BURST
         } else {
-            (self.reads + 1).is_multiple_of(LONE_READS_A_CHECK)
+            (self.reads + 1).is_multiple_of(REPAIR_SAMPLE_READS)
         }
     }
 
@@ -36,7 +36,7 @@ impl RepairSampler {
     pub(super) fn count(&mut self, now_ms: u64) -> bool {
         let is_due = self.is_due();
         self.reads += 1;
-        let is_fast = now_ms < self.began_ms + CHECKS_TOGETHER_MS;
+        let is_fast = now_ms < self.began_ms + REPAIR_SAMPLE_BURST_MS;
         self.together &= is_fast;
         if self.reads == PERIOD {
             (self.together, self.reads, self.began_ms) = (is_fast, 0, now_ms);
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn only_other_work_keeps_reads_from_being_chosen() {
-        for (busy_from, expected) in [(0, 0), (5, CHECKS_TOGETHER)] {
+        for (busy_from, expected) in [(0, 0), (5, REPAIR_SAMPLE_BURST)] {
             let mut sampler = RepairSampler { together: true, ..RepairSampler::default() };
             assert_eq!(
                 (0..PERIOD).filter(|read| sampler.count_unless(*read >= busy_from, 0)).count() as u32,
@@ -72,17 +72,17 @@ mod tests {
     #[test]
     fn after_a_burst_the_chosen_reads_are_spread_again() {
         let mut sampler = RepairSampler::default();
-        (0..PERIOD + CHECKS_TOGETHER).for_each(|_| _ = sampler.count(0));
-        assert_eq!((0..2 * LONE_READS_A_CHECK).filter(|_| sampler.count(CHECKS_TOGETHER_MS)).count(), 2);
+        (0..PERIOD + REPAIR_SAMPLE_BURST).for_each(|_| _ = sampler.count(0));
+        assert_eq!((0..2 * REPAIR_SAMPLE_READS).filter(|_| sampler.count(REPAIR_SAMPLE_BURST_MS)).count(), 2);
     }
 
     #[test]
     fn the_share_is_the_same_at_every_rate() {
-        for (reads_a_ms, distance) in [(1, LONE_READS_A_CHECK), (100, 1)] {
+        for (reads_a_ms, distance) in [(1, REPAIR_SAMPLE_READS), (100, 1)] {
             let mut sampler = RepairSampler::default();
             let chosen: Vec<_> =
                 (0..5 * PERIOD).filter(|read| sampler.count(u64::from(read / reads_a_ms))).collect();
-            assert_eq!(chosen.len() as u32, 5 * PERIOD / LONE_READS_A_CHECK);
+            assert_eq!(chosen.len() as u32, 5 * PERIOD / REPAIR_SAMPLE_READS);
             assert_eq!(chosen[chosen.len() - 1] - chosen[chosen.len() - 2], distance);
         }
     }

@@ -1,8 +1,8 @@
 //! Speculative reads: a sloppy read asks only as many owners as it needs, and keeps the others *in reserve*. They are asked
 //!
 //! - immediately, if an owner that was asked fails or refuses, or if the answers differ;
-//! - after [`SPARED_SILENT_MS`], if an owner that was asked is silent: it may be frozen;
-//! - after [`SPARED_MS`] in any case. The owner may wait for its disk, so reads then ask all owners for [`SPARE_NONE_MS`].
+//! - after [`HEDGE_READ_SILENT_MS`], if an owner that was asked is silent: it may be frozen;
+//! - after [`HEDGE_READ_MS`] in any case. The owner may wait for its disk, so reads then ask all owners for [`ASK_ALL_MS`].
 //!
 //! A read that `repair_sampling` chooses asks all owners.
 
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     ids::MemberNumber,
-    limits::{SPARE_NONE_MS, SPARED_LAST_MS, SPARED_MS, SPARED_SILENT_MS},
+    limits::{ASK_ALL_MS, ASK_LAST_MS, HEDGE_READ_MS, HEDGE_READ_SILENT_MS},
     message::{Body, OpId},
     replica::Context,
     request::Need,
@@ -73,7 +73,7 @@ impl SpeculativeReads {
         let now_ms = cx.now.mono_ms;
         self.attended = cx.load.serving;
         self.reads.retain(|&(asked_ms, op)| {
-            if now_ms < asked_ms + SPARED_SILENT_MS {
+            if now_ms < asked_ms + HEDGE_READ_SILENT_MS {
                 return operations.get(op).is_some();
             }
             let Some(operation) = operations.expand_mut(op) else { return false };
@@ -82,11 +82,11 @@ impl SpeculativeReads {
                 return false;
             }
             let silent = read.outstanding.iter().any(|&member| is_silent(member, cx));
-            if !silent && now_ms < asked_ms + SPARED_MS {
+            if !silent && now_ms < asked_ms + HEDGE_READ_MS {
                 return true;
             }
             if !silent {
-                self.from_ms = now_ms + SPARE_NONE_MS;
+                self.from_ms = now_ms + ASK_ALL_MS;
             }
             *hedged += 1;
             operation.ask_reserve(op, cx);
@@ -117,10 +117,10 @@ impl Operation {
 /// Owners with a lower rank are asked first. If possible these are always the same, so that many questions are sent
 /// together.
 pub(super) fn rank(owner: MemberNumber, cx: &Context<'_>) -> (bool, bool, u32) {
-    let is_doubtful = cx.liveness.is_silent(owner, SPARED_LAST_MS, cx.now) || cx.is_slow(owner);
+    let is_doubtful = cx.liveness.is_silent(owner, ASK_LAST_MS, cx.now) || cx.is_slow(owner);
     (is_doubtful, !cx.is_near(owner), owner.0.wrapping_sub(cx.config.me.0))
 }
 
 fn is_silent(member: MemberNumber, cx: &Context<'_>) -> bool {
-    cx.liveness.is_silent(member, SPARED_SILENT_MS, cx.now)
+    cx.liveness.is_silent(member, HEDGE_READ_SILENT_MS, cx.now)
 }

@@ -1,23 +1,23 @@
 //! Decides which slots need a GC round, and which have records to collect. Each tick looks at a few slots, cell by
 //! cell. The coordinator of a round is the first healthy owner in the preference list.
 
-use super::Collector;
+use super::GarbageCollector;
 use crate::{
     bug::Bug,
     hints::Hints,
     hlc::Hlc,
-    limits::{COLLECT_LOOKS, ROUND_MARGIN_MS, ROUND_SILENCE_MS, ROUNDS},
+    limits::{GC_TICK_SLOTS, ROUND_MARGIN_MS, ROUND_SILENCE_MS, ROUNDS},
     replica::Context,
     slot::Slot,
     tree,
 };
 use alloc::vec::Vec;
 
-impl Collector {
+impl GarbageCollector {
     /// Scans the next slots: begins GC rounds, and starts to collect where the GC watermark allows
     /// it.
     pub(super) fn scan_slots(&mut self, hints: &mut Hints, cx: &mut Context<'_>) {
-        let end = self.scan_from + COLLECT_LOOKS;
+        let end = self.scan_from + GC_TICK_SLOTS;
         // Most slots have no deleted or expiring records, and are skipped.
         let special = cx.special_slots(self.scan_from);
         let slots: Vec<Slot> = special.take_while(|(place, _)| *place < end).map(|(_, slot)| slot).collect();
@@ -54,7 +54,7 @@ impl Collector {
         let past = Hlc::from_wall_ms(now.wall_ms().saturating_sub(ROUND_MARGIN_MS));
         let watermark = match cx.config.bug.is(Bug::CollectEarly) {
             true => past,
-            false => cx.lines(slot).watermark,
+            false => cx.slot_meta(slot).watermark,
         };
         if first <= watermark {
             self.collect_slot(slot, watermark, cx);

@@ -1,6 +1,6 @@
 //! Fetches for GC rounds and for layout changes, a few at a time. A failed fetch voids its round.
 
-use super::Collector;
+use super::GarbageCollector;
 use crate::{
     fetch::{Fetch, FetchResult},
     hlc::Hlc,
@@ -10,7 +10,7 @@ use crate::{
     replica::{Context, Current},
     slot::Slot,
     storage::{LoadError, SpaceUse},
-    task::{CollectTask, FetchTask, Step},
+    task::{FetchTask, GcTask, Step},
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -47,7 +47,7 @@ pub(super) struct RoundFetch {
     fetch: Fetch,
 }
 
-impl Collector {
+impl GarbageCollector {
     /// Begins a fetch, or queues it while too many others are under way.
     pub(super) fn fetch(&mut self, spec: FetchSpec, cx: &mut Context<'_>) {
         if self.fetches.len() >= ROUND_FETCHES {
@@ -142,8 +142,8 @@ impl Collector {
             return self.end_fetch(session, false, cx);
         }
         match answer {
-            Exchange::SlotSums { lines, sums, .. } => {
-                let names = fetch.differing(lines, sums, cx);
+            Exchange::SlotSums { watermarks, sums, .. } => {
+                let names = fetch.differing(watermarks, sums, cx);
                 if names.as_ref().is_some_and(Vec::is_empty) {
                     return self.end_fetch(session, true, cx);
                 }
@@ -180,8 +180,8 @@ impl Collector {
     }
 
     /// This server's record of a key could not be read.
-    pub(crate) fn refused(&mut self, task: CollectTask, error: LoadError, cx: &mut Context<'_>) {
-        if let CollectTask::Fetch(session, task) = task {
+    pub(crate) fn refused(&mut self, task: GcTask, error: LoadError, cx: &mut Context<'_>) {
+        if let GcTask::Fetch(session, task) = task {
             self.fetch_task_ended(session, task.refused(error), cx);
         }
     }

@@ -5,18 +5,18 @@
 //! Each record is checked again just before it is removed. The same batch stores in the slot how far this server's own
 //! counters went. A record with a version that does not expire is never removed.
 
-use super::Collector;
+use super::GarbageCollector;
 use crate::{
     bug::Bug,
     hlc::Hlc,
     limits::{
-        COLLECT_LISTED_BYTES, COLLECT_PAGE_RECORDS, COLLECT_READS_A_KEY, COLLECT_RECORDS_A_MS,
-        COLLECT_REST_MS, COLLECT_TICK_KEYS, COLLECT_TICK_RECORDS, SCRUB_BYTES, SCRUB_RECORDS, SWEEPS,
+        GC_CANDIDATE_BYTES, GC_TICK_KEYS, SCRUB_BYTES, SCRUB_RECORDS, SWEEP_PAGE_RECORDS, SWEEP_PAUSE_MS,
+        SWEEP_READS_PER_KEY, SWEEP_RECORDS_PER_PAUSE_MS, SWEEP_TICK_RECORDS, SWEEPS,
     },
     replica::{Context, Current},
     slot::Slot,
     storage::{JobId, Page, PageEnd, PageLimit},
-    task::{CollectTask, Task},
+    task::{GcTask, Task},
     tree,
     version::Record,
 };
@@ -37,7 +37,7 @@ pub(super) struct Sweep {
     collectable: usize,
 }
 
-impl Collector {
+impl GarbageCollector {
     /// Starts to collect in a slot: removes its candidates, or sweeps it if none is due.
     pub(super) fn collect_slot(&mut self, slot: Slot, watermark: Hlc, cx: &Context<'_>) {
         let busy = cx.load.busy;
@@ -45,7 +45,7 @@ impl Collector {
             return;
         }
         if self.candidates.has_before(slot, watermark) {
-            return self.collect_listed(slot, watermark);
+            return self.collect_candidates(slot, watermark);
         }
         let most = if busy { SWEEPS / 8 } else { SWEEPS };
         let backs_off = self.swept.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
@@ -61,7 +61,7 @@ impl Collector {
     }
 
     /// The GC watermark of a slot has risen: schedules the candidates that it has reached.
-    pub(crate) fn collect_listed(&mut self, slot: Slot, watermark: Hlc) {
+    pub(crate) fn collect_candidates(&mut self, slot: Slot, watermark: Hlc) {
         if self.candidates.has_before(slot, watermark) {
             self.collecting.insert(slot);
         }
@@ -70,18 +70,18 @@ impl Collector {
     /// Time passed: removes some records and asks for some pages, fewer while the server is busy.
     pub(super) fn advance_sweeps(&mut self, cx: &mut Context<'_>) {
         let busy = cx.load.busy;
-        let grant = (if busy { COLLECT_TICK_RECORDS / 8 } else { COLLECT_TICK_RECORDS }) as i64;
+        let grant = (if busy { SWEEP_TICK_RECORDS / 8 } else { SWEEP_TICK_RECORDS }) as i64;
         self.budget = (self.budget + grant).min(grant);
         if self.collecting.is_empty() && self.sweeps.is_empty() || !cx.admits_cleanup() {
             return;
         }
-        self.forget_candidates(if busy { COLLECT_TICK_KEYS / 2 } else { COLLECT_TICK_KEYS }, cx);
+        self.forget_candidates(if busy { GC_TICK_KEYS / 2 } else { GC_TICK_KEYS }, cx);
         let waiting = self.sweeps.iter().filter(|(_, sweep)| sweep.job.is_none());
         for slot in waiting.map(|(&slot, _)| slot).collect::<Vec<_>>() {
             if self.budget <= 0 {
                 break;
             }
-            self.budget -= COLLECT_PAGE_RECORDS as i64;
+            self.budget -= SWEEP_PAGE_RECORDS as i64;
             let limit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES };
             if let Some(sweep) = self.sweeps.get_mut(&slot) {
                 sweep.job = Some(cx.page(slot, sweep.after.clone(), limit));
@@ -99,7 +99,7 @@ impl Collector {
                 && let Some(key) = self.candidates.take(slot, watermark)
             {
                 left -= 1;
-                cx.look_up(slot, key, Task::Collect(Box::new(CollectTask::Forget)));
+                cx.look_up(slot, key, Task::Gc(Box::new(GcTask::Forget)));
             }
             if !self.candidates.has_before(slot, watermark) {
                 self.collecting.remove(&slot);
@@ -120,7 +120,7 @@ impl Collector {
             let Some(from) = tree::collectable_from(&record) else { continue };
             if from <= watermark {
                 collectable += 1;
-                cx.look_up(slot, key.clone(), Task::Collect(Box::new(CollectTask::Forget)));
+                cx.look_up(slot, key.clone(), Task::Gc(Box::new(GcTask::Forget)));
             } else if lists && cx.expires_soon(from) {
                 self.candidates.add(slot, key[..].into(), from, candidate_bytes(cx));
             }
@@ -134,8 +134,8 @@ impl Collector {
             (Ok(PageEnd::More), Some((last, _))) => sweep.after = Some(last.clone()),
             _ => {
                 // A large slot with little to collect is read less often.
-                let in_vain = sweep.read.saturating_sub(sweep.collectable * COLLECT_READS_A_KEY) as u64;
-                let backoff_ms = COLLECT_REST_MS + in_vain / COLLECT_RECORDS_A_MS;
+                let in_vain = sweep.read.saturating_sub(sweep.collectable * SWEEP_READS_PER_KEY) as u64;
+                let backoff_ms = SWEEP_PAUSE_MS + in_vain / SWEEP_RECORDS_PER_PAUSE_MS;
                 self.sweeps.remove(&slot);
                 self.counters.sweeps += 1;
                 self.swept.insert(slot, cx.now.mono_ms + backoff_ms);
@@ -149,13 +149,13 @@ impl Collector {
         &mut self,
         slot: Slot,
         key: &Bytes,
-        task: CollectTask,
+        task: GcTask,
         current: Current,
         cx: &mut Context<'_>,
     ) {
         match task {
-            CollectTask::Forget => self.forget_record(slot, key, &current, cx),
-            CollectTask::Fetch(session, task) => self.fetch_task(session, (slot, key), task, current, cx),
+            GcTask::Forget => self.forget_record(slot, key, &current, cx),
+            GcTask::Fetch(session, task) => self.fetch_task(session, (slot, key), task, current, cx),
         }
     }
 
@@ -174,13 +174,13 @@ impl Collector {
 fn gc_watermark(slot: Slot, cx: &Context<'_>) -> Hlc {
     match cx.config.bug.is(Bug::CollectEarly) {
         true => cx.clock.read(cx.now),
-        false => cx.lines(slot).watermark,
+        false => cx.slot_meta(slot).watermark,
     }
 }
 
 /// Each shard's memory for candidates, in bytes.
 fn candidate_bytes(cx: &Context<'_>) -> usize {
-    COLLECT_LISTED_BYTES / usize::from(cx.config.shards)
+    GC_CANDIDATE_BYTES / usize::from(cx.config.shards)
 }
 
 /// Whether a record may be removed: all its versions have expired, no write can arrive any more that the record would

@@ -33,7 +33,7 @@ mod participant;
 mod round;
 mod stats;
 
-pub use stats::CollectStats;
+pub use stats::GcStats;
 
 use crate::{
     hints::Hints,
@@ -56,7 +56,7 @@ use stats::Wait;
 
 /// The GC rounds and collections of a shard.
 #[derive(Debug, Default)]
-pub(crate) struct Collector {
+pub(crate) struct GarbageCollector {
     /// Rounds that this server coordinates.
     rounds: BTreeMap<Slot, Round>,
     /// Rounds of other coordinators in which this server takes part.
@@ -84,7 +84,7 @@ pub(crate) struct Collector {
     counters: stats::Counters,
 }
 
-impl Collector {
+impl GarbageCollector {
     /// Whether something is being collected.
     pub(crate) fn has_work(&self) -> bool {
         let rounds = !self.rounds.is_empty() || !self.participations.is_empty() || !self.outgoing.is_empty();
@@ -175,15 +175,17 @@ impl Collector {
             RoundStep::Pull { round, upto, watermark, incarnations } => {
                 self.pull_asked(from, slot, round, (upto, watermark), &incarnations, cx);
             }
-            RoundStep::Pulled { round, incarnation, lines, root } => {
-                self.pull_answered(from, slot, round, incarnation, lines, root, cx);
+            RoundStep::Pulled { round, incarnation, watermarks, root } => {
+                self.pull_answered(from, slot, round, incarnation, watermarks, root, cx);
             }
-            RoundStep::Push { round, lines, root } => self.push_asked(from, slot, round, lines, root, cx),
+            RoundStep::Push { round, watermarks, root } => {
+                self.push_asked(from, slot, round, watermarks, root, cx)
+            }
             RoundStep::Confirm { round, incarnation } => self.confirmed(from, slot, round, incarnation, cx),
             RoundStep::Void { round } => self.round_refused(from, slot, round, cx),
-            RoundStep::Fact { lines } => {
+            RoundStep::Fact { watermarks } => {
                 if cx.holds(slot) && cx.is_complete(slot) {
-                    cx.raise_lines(slot, lines);
+                    cx.raise_watermarks(slot, watermarks);
                 }
             }
         }

@@ -6,15 +6,15 @@
 //! times out. Anything unexpected voids the round, above all a new incarnation of this server.
 
 use super::{
-    Collector,
+    GarbageCollector,
     fetch::{FetchPurpose, FetchSpec},
 };
 use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::MemberNumber,
-    limits::{ROUND_NOTES, ROUND_TIMEOUT_MS},
-    message::{Lines, RoundStep},
+    limits::{ROUND_PARTICIPATIONS, ROUND_TIMEOUT_MS},
+    message::{RoundStep, Watermarks},
     replica::Context,
     slot::Slot,
     task::Waiter,
@@ -34,7 +34,7 @@ pub(super) struct Participation {
     pushed: bool,
 }
 
-impl Collector {
+impl GarbageCollector {
     /// Time passed: forgets rounds that have not ended in time.
     pub(super) fn expire_participations(&mut self, cx: &Context<'_>) {
         let now_ms = cx.now.mono_ms;
@@ -84,7 +84,8 @@ impl Collector {
         }
         // A write fence ahead of this server's clock would refuse present writes.
         let ahead = upto.max(watermark) > cx.clock.read(cx.now);
-        let full = self.participations.len() >= ROUND_NOTES && !self.participations.contains_key(&slot);
+        let full =
+            self.participations.len() >= ROUND_PARTICIPATIONS && !self.participations.contains_key(&slot);
         let is_listed = cx.incarnations.accept(coordinator, coordinator_incarnation)
             && self.takes_part(slot, own_incarnation, cx);
         // An undecided proposal may still become a write below the round's fence.
@@ -92,7 +93,7 @@ impl Collector {
         if ahead || full || cx.clocks.leapt || !is_listed || self.has_round(slot) || undecided {
             return self.refuse_round(coordinator, slot, round, cx);
         }
-        cx.raise_lines(slot, Lines { fence: upto.max(watermark), watermark });
+        cx.raise_watermarks(slot, Watermarks { fence: upto.max(watermark), watermark });
         let began_ms = cx.now.mono_ms;
         let part = Participation {
             coordinator,
@@ -104,11 +105,11 @@ impl Collector {
             pushed: false,
         };
         self.participations.insert(slot, part);
-        let (lines, root) = (cx.shared_lines(slot), cx.known_root(slot));
+        let (watermarks, root) = (cx.watermarks(slot), cx.known_root(slot));
         self.queue_step(
             coordinator,
             slot,
-            RoundStep::Pulled { round, incarnation: own_incarnation, lines, root },
+            RoundStep::Pulled { round, incarnation: own_incarnation, watermarks, root },
             cx,
         );
     }
@@ -118,7 +119,7 @@ impl Collector {
         coordinator: MemberNumber,
         slot: Slot,
         round: u64,
-        lines: Lines,
+        watermarks: Watermarks,
         root: Option<u128>,
         cx: &mut Context<'_>,
     ) {
@@ -134,7 +135,7 @@ impl Collector {
         if !self.takes_part(slot, own_incarnation, cx) {
             return self.pushed(slot, coordinator, round, false, cx);
         }
-        cx.raise_lines(slot, lines);
+        cx.raise_watermarks(slot, watermarks);
         if root.is_some() && root == cx.known_root(slot) {
             return self.pushed(slot, coordinator, round, true, cx);
         }
@@ -177,7 +178,7 @@ impl Collector {
             return self.refuse_round(coordinator, slot, round, cx);
         }
         // This position covers the fetched records, all older records, and the write fence.
-        let lsn = cx.mark_slot(slot, &cx.lines(slot), false);
+        let lsn = cx.mark_slot(slot, &cx.slot_meta(slot), false);
         if lsn <= cx.durable() || cx.config.bug.is(Bug::ConfirmBeforeSync) {
             return self.confirm(slot, coordinator, round, cx);
         }

@@ -6,7 +6,7 @@
 //! confirmed in their listed incarnations and this server's own log is synced. Anything else voids the round.
 
 use super::{
-    Collector,
+    GarbageCollector,
     fetch::{FetchPurpose, FetchSpec},
     stats::Wait,
 };
@@ -15,8 +15,8 @@ use crate::{
     hints::Hints,
     hlc::Hlc,
     ids::{Epoch, Lsn, MemberNumber},
-    limits::{ROUND_MARGIN_MS, ROUND_REST_MS, ROUND_TIMEOUT_MS, ROUND_TURN_MS},
-    message::{Lines, RoundStep},
+    limits::{ROUND_BACKOFF_MS, ROUND_MARGIN_MS, ROUND_TIMEOUT_MS, ROUND_TURN_MS},
+    message::{RoundStep, Watermarks},
     replica::Context,
     slot::Slot,
     task::Members,
@@ -57,7 +57,7 @@ pub(super) struct Round {
     lsn: Lsn,
 }
 
-impl Collector {
+impl GarbageCollector {
     /// Whether this server coordinates a round of the slot.
     pub(super) fn has_round(&self, slot: Slot) -> bool {
         self.rounds.contains_key(&slot)
@@ -130,7 +130,7 @@ impl Collector {
         slot: Slot,
         round: u64,
         incarnation: u32,
-        lines: Lines,
+        watermarks: Watermarks,
         root: Option<u128>,
         cx: &mut Context<'_>,
     ) {
@@ -143,7 +143,7 @@ impl Collector {
         if !it.incarnations.contains(&(from, incarnation)) || !cx.incarnations.accept(from, incarnation) {
             return self.void_round(slot, cx);
         }
-        cx.raise_lines(slot, lines);
+        cx.raise_watermarks(slot, watermarks);
         if root.is_some() && root == cx.known_root(slot) {
             return self.pulled(slot, from, round, true, cx);
         }
@@ -228,7 +228,7 @@ impl Collector {
     /// rounds for ever.
     fn back_off(&mut self, slot: Slot, cx: &Context<'_>) {
         let place = cx.record.holders(slot).iter().position(|owner| *owner == cx.config.me);
-        let backoff_ms = ROUND_REST_MS + ROUND_TURN_MS * place.unwrap_or(0) as u64;
+        let backoff_ms = ROUND_BACKOFF_MS + ROUND_TURN_MS * place.unwrap_or(0) as u64;
         self.backoffs.insert(slot, cx.now.mono_ms + backoff_ms);
     }
 
@@ -283,8 +283,8 @@ impl Collector {
         if undecided || !all_take_part || !cx.admits_cleanup() || !cx.is_complete(slot) {
             return self.void_round(slot, cx);
         }
-        let watermark = cx.lines(slot).watermark;
-        cx.raise_lines(slot, Lines { fence: upto.max(watermark), watermark });
+        let watermark = cx.slot_meta(slot).watermark;
+        cx.raise_watermarks(slot, Watermarks { fence: upto.max(watermark), watermark });
         for member in left {
             self.queue_step(
                 member,
@@ -298,15 +298,15 @@ impl Collector {
 
     fn begin_push(&mut self, slot: Slot, cx: &mut Context<'_>) {
         // This position covers the write fence and all local records, fetched or not.
-        let lsn = cx.mark_slot(slot, &cx.lines(slot), false);
-        let (lines, root) = (cx.shared_lines(slot), cx.known_root(slot));
+        let lsn = cx.mark_slot(slot, &cx.slot_meta(slot), false);
+        let (watermarks, root) = (cx.watermarks(slot), cx.known_root(slot));
         let me = cx.config.me;
         let it = self.rounds.get_mut(&slot).expect("only a running round advances");
         (it.lsn, it.phase) = (lsn, RoundPhase::Pushing);
         it.left = it.incarnations.iter().map(|(member, _)| *member).filter(|&member| member != me).collect();
         let (round, left) = (it.round, it.left.clone());
         for member in left {
-            self.queue_step(member, slot, RoundStep::Push { round, lines, root }, cx);
+            self.queue_step(member, slot, RoundStep::Push { round, watermarks, root }, cx);
         }
         self.advance_round(slot, cx);
     }
@@ -318,13 +318,13 @@ impl Collector {
             return self.void_round(slot, cx);
         }
         let it = self.rounds.remove(&slot).expect("only a running round advances");
-        let lines = Lines { fence: it.upto, watermark: it.upto };
-        cx.raise_lines(slot, lines);
+        let watermarks = Watermarks { fence: it.upto, watermark: it.upto };
+        cx.raise_watermarks(slot, watermarks);
         self.counters.done += 1;
         self.waits.remove(&slot);
         self.backoffs.remove(&slot);
         for (member, _) in it.incarnations.into_iter().filter(|(member, _)| *member != incarnation.0) {
-            self.queue_step(member, slot, RoundStep::Fact { lines }, cx);
+            self.queue_step(member, slot, RoundStep::Fact { watermarks }, cx);
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Counters of garbage collection, and the members for which it waits.
 
-use super::Collector;
+use super::GarbageCollector;
 use crate::{hlc::Hlc, ids::MemberNumber, task::Members};
 use alloc::collections::BTreeMap;
 
 /// What a shard has collected, and what waits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct CollectStats {
+pub struct GcStats {
     /// Rounds begun as the coordinator.
     pub rounds_begun: u64,
     /// Begun rounds that raised the GC watermark.
@@ -87,11 +87,11 @@ impl Counters {
     }
 }
 
-impl Collector {
+impl GarbageCollector {
     /// Numbers of rounds and collections.
-    pub(crate) fn stats(&self) -> CollectStats {
+    pub(crate) fn stats(&self) -> GcStats {
         let counters = &self.counters;
-        CollectStats {
+        GcStats {
             rounds_begun: counters.begun,
             rounds_done: counters.done,
             rounds_void: counters.void,

@@ -12,7 +12,7 @@ use crate::{
     replica::{Context, LookupResult},
     slot::Slot,
     storage::{LoadError, Refusal},
-    task::Asker,
+    task::Requester,
     version::{Kind, SlotMeta, Write},
 };
 use alloc::{boxed::Box, vec::Vec};
@@ -21,7 +21,7 @@ use smallvec::smallvec;
 
 /// The hints for a key, as they were looked up.
 #[derive(Clone, Debug)]
-pub(crate) struct HeldKey {
+pub(crate) struct StoredHints {
     /// The slot of the key, not the slot under which the hints are stored.
     pub(crate) slot: Slot,
     pub(crate) key: Bytes,
@@ -30,14 +30,14 @@ pub(crate) struct HeldKey {
     pub(crate) lsn: Lsn,
 }
 
-impl HeldKey {
+impl StoredHints {
     /// Decodes the result of a lookup.
-    pub(crate) fn new(slot: Slot, key: Bytes, looked: LookupResult) -> Result<HeldKey, LoadError> {
+    pub(crate) fn new(slot: Slot, key: Bytes, looked: LookupResult) -> Result<StoredHints, LoadError> {
         let (held, lsn) = match looked? {
             Some(found) => (KeyHints::decode(found.record).map_err(|_| LoadError::Damaged)?, found.lsn),
             None => (KeyHints::default(), Lsn(0)),
         };
-        Ok(HeldKey { slot, key, held, lsn })
+        Ok(StoredHints { slot, key, held, lsn })
     }
 
     /// A copy of the hints, to be modified.
@@ -64,7 +64,7 @@ impl Hints {
         op: Option<OpId>,
         targets: &Targets,
         write: &Write,
-        at: &HeldKey,
+        at: &StoredHints,
         cx: &mut Context<'_>,
     ) {
         let known = at.held.hints.iter().any(|hint| {
@@ -117,31 +117,31 @@ impl Hints {
     }
 
     /// Answers another server's read with the join of the hints.
-    pub(crate) fn answer_read(&self, asker: Asker, at: &HeldKey, cx: &mut Context<'_>) {
+    pub(crate) fn answer_read(&self, requester: Requester, at: &StoredHints, cx: &mut Context<'_>) {
         let mut record = Vec::new();
         at.held.view().encode(&mut record);
-        let body = Body::ReadAck { op: asker.op, verdict: ReadVerdict::Hints(record.into()) };
-        cx.answer(asker.from, at.slot, at.lsn, body);
+        let body = Body::ReadAck { op: requester.op, verdict: ReadVerdict::Hints(record.into()) };
+        cx.answer(requester.from, at.slot, at.lsn, body);
     }
 
     /// The slot metadata with which this server mints a write as a stand-in. It includes `past`,
     /// the metadata from this server's time as an owner. `None`: the hints of the slot are not all
     /// counted yet.
-    pub(crate) fn lines_to_mint(&self, slot: Slot, past: &SlotMeta, cx: &Context<'_>) -> Option<SlotMeta> {
+    pub(crate) fn meta_to_mint(&self, slot: Slot, past: &SlotMeta, cx: &Context<'_>) -> Option<SlotMeta> {
         if !self.ledger.knows(slot) {
             return None;
         }
-        let mut lines = cx.lines(slot.hints()).beside(cx.actor(), past);
+        let mut meta = cx.slot_meta(slot.hints()).beside(cx.actor(), past);
         if cx.config.bug.is(Bug::StandInForgetsUsed) {
-            lines = SlotMeta::default();
+            meta = SlotMeta::default();
         }
-        lines.time_floor = lines.time_floor.max(self.promised(slot, cx));
-        Some(lines)
+        meta.time_floor = meta.time_floor.max(self.promised(slot, cx));
+        Some(meta)
     }
 
     /// Stores a write that this server has minted as a stand-in. `None`: the hint budget is used
     /// up.
-    pub(crate) fn keep_own(&mut self, at: &HeldKey, write: &Write, cx: &mut Context<'_>) -> Option<Lsn> {
+    pub(crate) fn keep_own(&mut self, at: &StoredHints, write: &Write, cx: &mut Context<'_>) -> Option<Lsn> {
         let owners = cx.counted_owners(at.slot);
         let mut targets: Targets = owners.iter().copied().filter(|&owner| !cx.is_live(owner)).collect();
         if targets.is_empty() {
@@ -158,7 +158,7 @@ impl Hints {
 
     /// Buffers a write for this server itself, while its slot is rebuilt. Returns the log position
     /// of the hint, or `None` if admission fails.
-    pub(crate) fn buffer(&mut self, at: &HeldKey, write: &Write, cx: &mut Context<'_>) -> Option<Lsn> {
+    pub(crate) fn buffer(&mut self, at: &StoredHints, write: &Write, cx: &mut Context<'_>) -> Option<Lsn> {
         let targets: Targets = smallvec![cx.config.me];
         let known = |hint: &Hint| hint.write.dot == write.dot && hint.targets.contains(&cx.config.me);
         if at.held.hints.iter().any(known) {
@@ -175,7 +175,13 @@ impl Hints {
     }
 
     /// Drops the hint for an owner that has the write.
-    pub(crate) fn delivered(&mut self, at: &HeldKey, dot: Dot, target: MemberNumber, cx: &mut Context<'_>) {
+    pub(crate) fn delivered(
+        &mut self,
+        at: &StoredHints,
+        dot: Dot,
+        target: MemberNumber,
+        cx: &mut Context<'_>,
+    ) {
         if matches!(cx.admits(), Err(Refusal::Backlog | Refusal::Failed)) {
             // The hint stays, is delivered once more, and is dropped then.
             return;
@@ -195,7 +201,7 @@ impl Hints {
 
     /// Directs hints for servers that no longer own the slot to its present owners, and adds the targets that a change
     /// of the layout brings.
-    pub(crate) fn retarget(&mut self, at: &HeldKey, cx: &mut Context<'_>) {
+    pub(crate) fn retarget(&mut self, at: &StoredHints, cx: &mut Context<'_>) {
         let mut after = at.held.clone();
         let turned = after.retarget(cx.counted_owners(at.slot));
         if after.widen(&self.added_targets(at.slot, cx), self.moves_until()) || turned {
@@ -205,7 +211,7 @@ impl Hints {
 
     /// Stores the hints for a key. `None`: they are too large. The same batch raises the slot
     /// metadata above all dropped hints.
-    fn hold(&mut self, at: &HeldKey, after: &KeyHints, cx: &mut Context<'_>) -> Option<Lsn> {
+    fn hold(&mut self, at: &StoredHints, after: &KeyHints, cx: &mut Context<'_>) -> Option<Lsn> {
         let (place, before) = (at.slot.hints(), &at.held);
         let mut encoded = Vec::new();
         after.encode(&mut encoded);
@@ -213,18 +219,18 @@ impl Hints {
             return None;
         }
         let live = i8::from(!after.hints.is_empty()) - i8::from(!before.hints.is_empty());
-        let (old, me) = (cx.lines(place), cx.actor());
-        let mut lines = old;
+        let (old, me) = (cx.slot_meta(place), cx.actor());
+        let mut meta = old;
         let gone = |hint: &&Hint| !after.hints.iter().any(|other| other.write.dot == hint.write.dot);
         let forgets = cx.config.bug.is(Bug::HintLeavesNoLines);
         for hint in before.hints.iter().filter(|_| !forgets).filter(gone) {
-            lines.handed_over(me, &hint.write.delta());
+            meta.handed_over(me, &hint.write.delta());
         }
         let own = after.hints.iter().map(|hint| hint.write.dot).filter(|dot| dot.actor == me);
         if let Some(counter) = own.map(|dot| dot.counter).max() {
-            lines.held(me, counter);
+            meta.held(me, counter);
         }
-        let lsn = cx.keep_hints(place, &at.key, (&encoded, live), &old, &lines);
+        let lsn = cx.keep_hints(place, &at.key, (&encoded, live), &old, &meta);
         self.ledger.change(at.slot, before, after);
         Some(lsn)
     }

@@ -27,7 +27,7 @@ mod receive;
 mod replay;
 
 pub use crate::config::HintBudget;
-pub(crate) use keep::HeldKey;
+pub(crate) use keep::StoredHints;
 pub(crate) use key_hints::KeyHints;
 pub use ledger::{HintStats, HintsFor};
 

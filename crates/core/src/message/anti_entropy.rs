@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 /// Write fence and GC watermark of a slot at one owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Lines {
+pub struct Watermarks {
     /// The write fence.
     pub fence: Hlc,
     /// The GC watermark.
@@ -56,7 +56,7 @@ pub enum Exchange {
         /// The session.
         session: u64,
         /// The requester's write fence and GC watermark.
-        lines: Lines,
+        watermarks: Watermarks,
         /// The requester wants to fetch everything that differs. So the answering owner notes whether a repair changes the
         /// slot meanwhile.
         watch: bool,
@@ -66,7 +66,7 @@ pub enum Exchange {
         /// The session.
         session: u64,
         /// Write fence and GC watermark of the owner that answers.
-        lines: Lines,
+        watermarks: Watermarks,
         /// Its sums; `None` if they are not known or too many.
         sums: Option<Vec<Sum>>,
     },
@@ -96,7 +96,7 @@ pub enum Exchange {
         /// The session.
         session: u64,
         /// The requester's write fence and GC watermark.
-        lines: Lines,
+        watermarks: Watermarks,
         /// The keys.
         keys: Vec<Bytes>,
     },
@@ -114,7 +114,7 @@ pub enum Exchange {
         /// Identifies the question.
         session: u64,
         /// The requester's write fence and GC watermark.
-        lines: Lines,
+        watermarks: Watermarks,
         /// Only keys above this one.
         after: Option<Bytes>,
     },

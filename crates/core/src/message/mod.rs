@@ -12,7 +12,7 @@ mod layout_log;
 mod rounds;
 mod vote;
 
-pub use anti_entropy::{Exchange, Lines};
+pub use anti_entropy::{Exchange, Watermarks};
 pub use borrowed::{BodyRef, MessageRef};
 pub use gossip::{
     Beat, ClusterProtocol, GossipEntry, GossipMessage, GossipState, MemberProgress, ProtocolLevel, Suspicion,
@@ -91,7 +91,7 @@ impl Message {
     #[inline]
     pub fn looks_up(&self) -> Option<(&[u8], bool)> {
         match &self.body {
-            Body::Read { key, .. } | Body::Promise { key, .. } => Some((key, false)),
+            Body::Read { key, .. } | Body::Prepare { key, .. } => Some((key, false)),
             Body::Overwrite { key, .. } => Some((key, true)),
             Body::Write { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => {
                 Some((&write.key, true))
@@ -397,18 +397,18 @@ pub enum Body {
         list: Option<KeyList>,
     },
     /// Paxos prepare: asks for the promise to accept no lower proposal for the key.
-    Promise {
+    Prepare {
         /// The operation.
         op: OpId,
         /// The number of the first proposal under the promise, less 1.
         number: u64,
         /// The proposer's watermarks for the slot.
-        lines: Lines,
+        watermarks: Watermarks,
         /// The key.
         key: Bytes,
     },
     /// Paxos accept: a write that takes effect once a majority has accepted it.
-    Propose {
+    Accept {
         /// The operation.
         op: OpId,
         /// The GC watermark under which the write was computed.

@@ -1,6 +1,6 @@
 //! Messages of GC rounds (rule R7). Each step is about one slot. Steps for slots of the same cell are sent together.
 
-use super::Lines;
+use super::Watermarks;
 use crate::{hlc::Hlc, ids::MemberNumber};
 use alloc::vec::Vec;
 
@@ -42,7 +42,7 @@ pub enum RoundStep {
         /// The sender's incarnation.
         incarnation: u32,
         /// Its write fence and GC watermark, which it has raised.
-        lines: Lines,
+        watermarks: Watermarks,
         /// The root of its digest tree at its GC watermark; `None` if its sums are not known.
         root: Option<u128>,
     },
@@ -51,7 +51,7 @@ pub enum RoundStep {
         /// The round.
         round: u64,
         /// The coordinator's write fence and GC watermark.
-        lines: Lines,
+        watermarks: Watermarks,
         /// The root of its digest tree at its GC watermark; `None` if its sums are not known.
         root: Option<u128>,
     },
@@ -71,6 +71,6 @@ pub enum RoundStep {
     /// was refused.
     Fact {
         /// Write fence and GC watermark.
-        lines: Lines,
+        watermarks: Watermarks,
     },
 }

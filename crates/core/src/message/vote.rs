@@ -17,7 +17,7 @@ pub enum Vote {
     /// The proposal is accepted, and on the acceptor's disk.
     Accepted,
     /// The acceptor has promised a higher number to another proposer.
-    Behind {
+    Preempted {
         /// The promised number.
         number: u64,
     },

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     bug::Bug,
-    hints::{HeldKey, Hints, KeyHints},
+    hints::{Hints, KeyHints, StoredHints},
     ids::{Lsn, MemberNumber},
     message::{Body, OpId, WriteVerdict},
     replica::{Context, Current, Cursor, Progress},
@@ -31,7 +31,7 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 #[derive(Debug)]
 pub(super) struct Absorbing {
     pub(super) round: u64,
-    pub(super) lined: bool,
+    pub(super) has_watermarks: bool,
     cursor: Cursor,
     reading: bool,
     /// The whole buffer was read.
@@ -72,8 +72,8 @@ impl Rebuilds {
     fn buffers(&self, slot: Slot, cx: &Context<'_>) -> bool {
         let early = cx.config.bug.is(Bug::FillAckBeforeItsLine);
         match self.slots.get(&slot).map(|work| &work.phase) {
-            Some(Phase::Rebuilding(rebuilding)) => rebuilding.lined || early,
-            Some(Phase::Absorbing(absorbing)) => absorbing.lined || early,
+            Some(Phase::Rebuilding(rebuilding)) => rebuilding.has_watermarks || early,
+            Some(Phase::Absorbing(absorbing)) => absorbing.has_watermarks || early,
             _ => false,
         }
     }
@@ -83,7 +83,7 @@ impl Rebuilds {
         &mut self,
         slot: Slot,
         task: BufferTask,
-        at: Option<&HeldKey>,
+        at: Option<&StoredHints>,
         hints: &mut Hints,
         cx: &mut Context<'_>,
     ) {
@@ -93,9 +93,9 @@ impl Rebuilds {
                     // The slot has become complete since the lookup began.
                     return cx.look_up(slot, write.key.clone(), Task::TakeWrite(from, op, write));
                 }
-                let lines = cx.stored_lines(slot);
+                let meta = cx.stored_meta(slot);
                 let verdict = match at.filter(|_| self.buffers(slot, cx)) {
-                    Some(_) if write.time <= lines.fence.max(lines.watermark) => WriteVerdict::TooOld,
+                    Some(_) if write.time <= meta.fence.max(meta.watermark) => WriteVerdict::TooOld,
                     Some(at) => match self.hold(at, &write, hints, cx) {
                         Some(lsn) => {
                             let durable = cx.answers_are_durable();
@@ -114,7 +114,7 @@ impl Rebuilds {
                 self.kept(slot, held.is_some(), cx);
             }
             BufferTask::Adopt(round, from, write) => {
-                let closed = write.time <= cx.stored_lines(slot).watermark;
+                let closed = write.time <= cx.stored_meta(slot).watermark;
                 if self.rebuilding(slot).is_some_and(|rebuilding| rebuilding.round == round) {
                     let held = at.is_some_and(|at| closed || self.hold(at, &write, hints, cx).is_some());
                     self.source_item_stored(slot, round, from, held, cx);
@@ -125,7 +125,13 @@ impl Rebuilds {
 
     /// Adds a write to the buffer. Returns the log position that its acknowledgement relies on; `None` if the write
     /// cannot be stored.
-    fn hold(&mut self, at: &HeldKey, write: &Write, hints: &mut Hints, cx: &mut Context<'_>) -> Option<Lsn> {
+    fn hold(
+        &mut self,
+        at: &StoredHints,
+        write: &Write,
+        hints: &mut Hints,
+        cx: &mut Context<'_>,
+    ) -> Option<Lsn> {
         let lsn = hints.buffer(at, write, cx)?;
         self.counts.writes_buffered += u64::from(lsn != at.lsn);
         Some(lsn)
@@ -136,7 +142,7 @@ impl Rebuilds {
         let rebuilding = self.rebuilding(slot).expect("the caller has matched the phase");
         let absorbing = Absorbing {
             round: rebuilding.round,
-            lined: rebuilding.lined,
+            has_watermarks: rebuilding.has_watermarks,
             cursor: Cursor::default(),
             reading: false,
             read: false,
@@ -214,7 +220,7 @@ impl Rebuilds {
         if self.absorbing(slot).is_none_or(|absorbing| absorbing.round != round) {
             return;
         }
-        let closed = write.time <= cx.stored_lines(slot).watermark;
+        let closed = write.time <= cx.stored_meta(slot).watermark;
         if current.record.seen.contains(write.dot) || closed {
             return self.absorbed(slot, round, true, cx);
         }

@@ -70,7 +70,7 @@ impl Rebuilds {
             None | Some(Phase::Keeping(_)) => Phase::Marking,
             Some(Phase::Marking | Phase::Salvaging(_) | Phase::Dropping { .. }) => return,
             // Fetched records may be lost, and the slot metadata may be outdated.
-            Some(Phase::Rebuilding(_) | Phase::Absorbing(_)) => Phase::Dropping { lined: false },
+            Some(Phase::Rebuilding(_) | Phase::Absorbing(_)) => Phase::Dropping { has_watermarks: false },
         };
         self.counts.slots_damaged += 1;
         cx.drop_count(slot);
@@ -95,7 +95,7 @@ impl Rebuilds {
                 self.lose(slot, cx);
                 continue;
             }
-            match cx.stored_lines(slot).state {
+            match cx.stored_meta(slot).state {
                 SlotState::Complete => {}
                 SlotState::Salvaging => {
                     damaged = true;
@@ -103,7 +103,9 @@ impl Rebuilds {
                 }
                 SlotState::SetBack => self.begin(slot, Phase::Keeping(Keeping::default()), cx),
                 // It is not known which owners had sent what, so fetching starts again.
-                SlotState::Rebuilding { lined } => self.begin(slot, Phase::Dropping { lined }, cx),
+                SlotState::Rebuilding { has_watermarks } => {
+                    self.begin(slot, Phase::Dropping { has_watermarks }, cx)
+                }
             }
         }
         if damaged {
@@ -117,32 +119,37 @@ impl Rebuilds {
         if !cx.admits_cleanup() {
             return Next::BacksOff;
         }
-        let mut lines = cx.stored_lines(slot);
-        if lines.state != SlotState::Salvaging {
-            lines.state = SlotState::Salvaging;
-            cx.mark_slot(slot, &lines, false);
+        let mut meta = cx.stored_meta(slot);
+        if meta.state != SlotState::Salvaging {
+            meta.state = SlotState::Salvaging;
+            cx.mark_slot(slot, &meta, false);
         }
         self.set_phase(slot, Phase::Salvaging(Salvage::default()), cx)
     }
 
     /// Removes the old copy of a slot and starts to fetch the records of the other owners.
-    pub(super) fn begin_rebuilding(&mut self, slot: Slot, lined: bool, cx: &mut Context<'_>) -> Next {
+    pub(super) fn begin_rebuilding(
+        &mut self,
+        slot: Slot,
+        has_watermarks: bool,
+        cx: &mut Context<'_>,
+    ) -> Next {
         // The counters of this server's own writes go with the old copy. So a new incarnation must be on disk first, or
         // a dot could be used twice.
         let ready = !cx.incarnations.is_changing() && cx.admits_cleanup();
         if !ready || !cx.holds_with_others(slot) {
             return Next::BacksOff;
         }
-        let mut lines = cx.stored_lines(slot);
-        lines.state = SlotState::Rebuilding { lined };
+        let mut meta = cx.stored_meta(slot);
+        meta.state = SlotState::Rebuilding { has_watermarks };
         cx.drop_count(slot);
         let keeps = cx.config.bug.is(Bug::GainedSlotKeepsData) && cx.gains(slot);
-        let dropped = cx.mark_slot(slot, &lines, !keeps);
+        let dropped = cx.mark_slot(slot, &meta, !keeps);
         if let Some(work) = self.work(slot) {
             work.dropped = if keeps { Lsn(0) } else { dropped };
         }
         self.rounds += 1;
-        let rebuilding = Rebuilding::new(self.rounds, lined);
+        let rebuilding = Rebuilding::new(self.rounds, has_watermarks);
         self.set_phase(slot, Phase::Rebuilding(rebuilding), cx)
     }
 
@@ -158,9 +165,11 @@ impl Rebuilds {
         let phase = match self.work(slot).map(|work| &work.phase) {
             Some(Phase::Marking | Phase::Salvaging(_)) => Phase::Marking,
             Some(Phase::Keeping(_)) => Phase::Keeping(Keeping::default()),
-            Some(Phase::Dropping { lined }) => Phase::Dropping { lined: *lined },
-            Some(Phase::Rebuilding(rebuilding)) => Phase::Dropping { lined: rebuilding.lined },
-            Some(Phase::Absorbing(absorbing)) => Phase::Dropping { lined: absorbing.lined },
+            Some(Phase::Dropping { has_watermarks }) => Phase::Dropping { has_watermarks: *has_watermarks },
+            Some(Phase::Rebuilding(rebuilding)) => {
+                Phase::Dropping { has_watermarks: rebuilding.has_watermarks }
+            }
+            Some(Phase::Absorbing(absorbing)) => Phase::Dropping { has_watermarks: absorbing.has_watermarks },
             None => return,
         };
         self.begin(slot, phase, cx);

@@ -18,9 +18,9 @@ impl Rebuilds {
         if !cx.admits_cleanup() {
             return Next::BacksOff;
         }
-        let mut lines = cx.stored_lines(slot);
-        lines.state = SlotState::Complete;
-        self.changed = cx.mark_slot(slot, &lines, false);
+        let mut meta = cx.stored_meta(slot);
+        meta.state = SlotState::Complete;
+        self.changed = cx.mark_slot(slot, &meta, false);
         self.counts.slots_rebuilt += 1;
         // Anti-entropy fetches what the other owners have taken since they sent their records.
         self.leave(slot, cx);

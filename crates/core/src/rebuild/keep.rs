@@ -15,7 +15,7 @@ use super::{
     work::{Next, Phase},
 };
 use crate::{
-    message::Lines,
+    message::Watermarks,
     outbox::Forgets,
     replica::{Context, Cursor, Progress},
     slot::Slot,
@@ -48,7 +48,7 @@ impl Keeping {
 impl Rebuilds {
     /// Another owner's watermarks show that this copy of the slot is set back. The next tick
     /// handles it.
-    pub(crate) fn note_set_back(&mut self, slot: Slot, theirs: Lines) {
+    pub(crate) fn note_set_back(&mut self, slot: Slot, theirs: Watermarks) {
         let known = self.set_back.entry(slot).or_insert(theirs);
         known.fence = known.fence.max(theirs.fence);
         known.watermark = known.watermark.max(theirs.watermark);
@@ -68,12 +68,12 @@ impl Rebuilds {
             if cx.is_partial(slot) || !cx.holds_with_others(slot) {
                 continue;
             }
-            let mut lines = cx.stored_lines(slot);
-            lines.state = SlotState::SetBack;
-            lines.fence = lines.fence.max(theirs.fence).max(theirs.watermark);
-            lines.watermark = lines.watermark.max(theirs.watermark);
+            let mut meta = cx.stored_meta(slot);
+            meta.state = SlotState::SetBack;
+            meta.fence = meta.fence.max(theirs.fence).max(theirs.watermark);
+            meta.watermark = meta.watermark.max(theirs.watermark);
             cx.drop_count(slot);
-            cx.mark_slot(slot, &lines, false);
+            cx.mark_slot(slot, &meta, false);
             self.counts.slots_set_back += 1;
             self.begin(slot, Phase::Keeping(Keeping::default()), cx);
         }
@@ -93,7 +93,7 @@ impl Rebuilds {
             return Next::BacksOff;
         }
         if keeping.read && keeping.left == 0 {
-            return self.set_phase(slot, Phase::Dropping { lined: false }, cx);
+            return self.set_phase(slot, Phase::Dropping { has_watermarks: false }, cx);
         }
         if !keeping.read && !keeping.reading && keeping.left == 0 {
             keeping.reading = true;
@@ -105,7 +105,7 @@ impl Rebuilds {
 
     /// Moves writes from a page of the old copy to the buffer.
     pub(super) fn kept_page(&mut self, slot: Slot, page: &Page, cx: &mut Context<'_>) {
-        let (epoch, closed) = (cx.layout.epoch(), cx.stored_lines(slot).watermark);
+        let (epoch, closed) = (cx.layout.epoch(), cx.stored_meta(slot).watermark);
         let keeping = self.keeping(slot).expect("the caller has matched the phase");
         keeping.reading = false;
         let (records, progress) = keeping.cursor.read(page);

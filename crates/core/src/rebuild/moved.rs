@@ -14,7 +14,7 @@ use crate::{
     layout_log::{LayoutRecord, Stage},
     limits::LOST_SLOTS_A_TICK,
     outbox::Forgets,
-    pace::Pace,
+    rate_limit::RateLimit,
     replica::Context,
     slot::Slot,
     version::SlotState,
@@ -65,17 +65,17 @@ impl Rebuilds {
 
     fn gain(&mut self, slot: Slot, cx: &mut Context<'_>) {
         self.lost.remove(&slot);
-        let mut lines = cx.stored_lines(slot);
-        lines.state = SlotState::Rebuilding { lined: false };
-        self.changed = cx.mark_slot(slot, &lines, false);
+        let mut meta = cx.stored_meta(slot);
+        meta.state = SlotState::Rebuilding { has_watermarks: false };
+        self.changed = cx.mark_slot(slot, &meta, false);
         cx.drop_count(slot);
-        self.begin(slot, Phase::Dropping { lined: false }, cx);
+        self.begin(slot, Phase::Dropping { has_watermarks: false }, cx);
     }
 
     /// Schedules the removal of a lost slot, unless nothing of it is stored.
     pub(super) fn lose(&mut self, slot: Slot, cx: &Context<'_>) {
         let is_empty = cx.sums(slot).is_some_and(|sums| sums.is_empty());
-        if !is_empty || cx.stored_lines(slot).state != SlotState::Complete {
+        if !is_empty || cx.stored_meta(slot).state != SlotState::Complete {
             self.lost.insert(slot);
         }
     }
@@ -90,16 +90,16 @@ impl Rebuilds {
         }
         for slot in self.lost.iter().copied().take(LOST_SLOTS_A_TICK).collect::<Vec<_>>() {
             self.lost.remove(&slot);
-            let mut lines = cx.stored_lines(slot);
-            lines.state = SlotState::Complete;
+            let mut meta = cx.stored_meta(slot);
+            meta.state = SlotState::Complete;
             cx.drop_count(slot);
-            cx.mark_slot(slot, &lines, true);
+            cx.mark_slot(slot, &meta, true);
         }
     }
 
     /// Limits how many bytes a second this shard copies for layout changes. 0 pauses the copying.
     pub(crate) fn limit_copies(&mut self, bytes_per_s: Option<u64>) {
-        self.copies = Pace::new(bytes_per_s);
+        self.copies = RateLimit::new(bytes_per_s);
     }
 
     /// How many slots that this server gains are not copied yet.

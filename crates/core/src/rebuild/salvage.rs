@@ -90,7 +90,7 @@ impl Rebuilds {
             return self.offer_batch(slot, cx);
         }
         if salvage.read || skips {
-            return self.set_phase(slot, Phase::Dropping { lined: false }, cx);
+            return self.set_phase(slot, Phase::Dropping { has_watermarks: false }, cx);
         }
         if core::mem::take(&mut salvage.retry) {
             return Next::BacksOff;

@@ -9,7 +9,7 @@ use crate::{
         EXCHANGE_BYTES, REBUILD_LEAST_BYTES, REBUILD_PAGE_BYTES, REBUILD_RECORDS, REBUILD_SERVED,
         REBUILD_TICK_BYTES,
     },
-    message::{Body, Exchange, Lines, Stamp},
+    message::{Body, Exchange, Stamp, Watermarks},
     replica::Context,
     slot::Slot,
     storage::{JobId, LoadError, Page, PageEnd, PageLimit},
@@ -34,7 +34,7 @@ pub(crate) struct PageQuestion {
     pub(crate) slot: Slot,
     pub(crate) session: u64,
     /// The requester's watermarks.
-    pub(crate) lines: Lines,
+    pub(crate) watermarks: Watermarks,
     pub(crate) after: Option<Bytes>,
 }
 
@@ -106,7 +106,7 @@ impl Rebuilds {
     }
 
     fn serve(&mut self, question: PageQuestion, cx: &mut Context<'_>) {
-        let PageQuestion { from, slot, session, lines, after } = question;
+        let PageQuestion { from, slot, session, watermarks, after } = question;
         // Answers to clients wait behind a whole page on the link.
         let bytes = if is_copying(cx) && cx.load.serving { REBUILD_LEAST_BYTES } else { EXCHANGE_BYTES };
         let limit = PageLimit { records: REBUILD_RECORDS, bytes };
@@ -115,7 +115,7 @@ impl Rebuilds {
         }
         let (place, stamp) = if cx.is_complete(slot) {
             // Rule R5: raise the watermarks first, then read.
-            cx.raise_lines(slot, lines);
+            cx.raise_watermarks(slot, watermarks);
             (slot, Some(cx.stamp(slot)))
         } else {
             let phase = self.slots.get(&slot).map(|work| &work.phase);

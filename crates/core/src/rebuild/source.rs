@@ -16,7 +16,7 @@ use super::{
 use crate::{
     ids::MemberNumber,
     limits::{CELLS, REBUILD_AGAIN_MS},
-    message::{Body, Exchange, Lines, OpId},
+    message::{Body, Exchange, OpId, Watermarks},
     replica::Context,
     slot::Slot,
 };
@@ -52,7 +52,7 @@ pub(super) struct Rebuilding {
     /// Identifies this rebuild within the process.
     pub(super) round: u64,
     /// Whether the slot has the write fence and GC watermark of a complete owner.
-    pub(super) lined: bool,
+    pub(super) has_watermarks: bool,
     pub(super) sources: BTreeMap<MemberNumber, SourceProgress>,
     /// When sources that were not complete are asked again, in monotonic milliseconds; 0 if that is not planned.
     again_ms: u64,
@@ -60,8 +60,8 @@ pub(super) struct Rebuilding {
 
 impl Rebuilding {
     /// Nothing is fetched yet.
-    pub(super) fn new(round: u64, lined: bool) -> Rebuilding {
-        Rebuilding { round, lined, sources: BTreeMap::new(), again_ms: 0 }
+    pub(super) fn new(round: u64, has_watermarks: bool) -> Rebuilding {
+        Rebuilding { round, has_watermarks, sources: BTreeMap::new(), again_ms: 0 }
     }
 
     /// Answers did not arrive, or were not stored, in time. The sources are asked again.
@@ -173,14 +173,14 @@ impl Rebuilds {
 
     fn ask_source(&mut self, slot: Slot, owner: MemberNumber, after: Option<Bytes>, cx: &mut Context<'_>) {
         let session = cx.name();
-        let lines = cx.stored_lines(slot);
-        let lines = Lines { fence: lines.fence, watermark: lines.watermark };
+        let meta = cx.stored_meta(slot);
+        let watermarks = Watermarks { fence: meta.fence, watermark: meta.watermark };
         if let Some(source) = self.rebuilding(slot).and_then(|rebuilding| rebuilding.sources.get_mut(&owner))
         {
             source.open = Some(session);
         }
         self.asked.insert(session, (slot, owner));
-        let ask = Exchange::Rebuild { session, lines, after };
+        let ask = Exchange::Rebuild { session, watermarks, after };
         cx.send(owner, Some(slot), 0, Body::Exchange(ask));
     }
 

@@ -120,8 +120,8 @@ impl Rebuilds {
         if !alive || stamp.epoch != cx.layout.epoch() || cx.admits().is_err() {
             return false;
         }
-        let mut lines = cx.stored_lines(slot);
-        if stamp.fence < lines.fence || stamp.watermark < lines.watermark || stamp.watermark > stamp.fence {
+        let mut meta = cx.stored_meta(slot);
+        if stamp.fence < meta.fence || stamp.watermark < meta.watermark || stamp.watermark > stamp.fence {
             return false;
         }
         let keeps = cx.config.bug.is(Bug::FillKeptAboveItsLine);
@@ -133,18 +133,19 @@ impl Rebuilds {
             // must start again with its first record.
             return false;
         }
-        let void = stamp.watermark > lines.watermark && rebuilding.has_taken() && !keeps;
+        let void = stamp.watermark > meta.watermark && rebuilding.has_taken() && !keeps;
         if void || incarnation.is_some_and(|known| known != stamp.incarnation) {
             // This page is fetched again too.
             self.discard_fetched(slot, Some(stamp), cx);
             return false;
         }
-        let raised = stamp.fence > lines.fence || stamp.watermark > lines.watermark || !rebuilding.lined;
-        rebuilding.lined = true;
+        let raised =
+            stamp.fence > meta.fence || stamp.watermark > meta.watermark || !rebuilding.has_watermarks;
+        rebuilding.has_watermarks = true;
         if raised {
-            (lines.fence, lines.watermark) = (stamp.fence, stamp.watermark);
-            lines.state = SlotState::Rebuilding { lined: true };
-            cx.mark_slot(slot, &lines, false);
+            (meta.fence, meta.watermark) = (stamp.fence, stamp.watermark);
+            meta.state = SlotState::Rebuilding { has_watermarks: true };
+            cx.mark_slot(slot, &meta, false);
         }
         true
     }
@@ -152,18 +153,18 @@ impl Rebuilds {
     /// Drops all fetched records and starts to fetch again. The buffer stays. A stamp raises the
     /// watermarks.
     pub(super) fn discard_fetched(&mut self, slot: Slot, stamp: Option<Stamp>, cx: &mut Context<'_>) -> Next {
-        let mut lines = cx.stored_lines(slot);
-        let mut lined = matches!(lines.state, SlotState::Rebuilding { lined: true });
+        let mut meta = cx.stored_meta(slot);
+        let mut has_watermarks = matches!(meta.state, SlotState::Rebuilding { has_watermarks: true });
         if let Some(stamp) = stamp {
-            lines.fence = lines.fence.max(stamp.fence);
-            lines.watermark = lines.watermark.max(stamp.watermark);
-            lined = true;
+            meta.fence = meta.fence.max(stamp.fence);
+            meta.watermark = meta.watermark.max(stamp.watermark);
+            has_watermarks = true;
         }
-        lines.state = SlotState::Rebuilding { lined };
+        meta.state = SlotState::Rebuilding { has_watermarks };
         self.counts.discarded += 1;
-        cx.mark_slot(slot, &lines, true);
+        cx.mark_slot(slot, &meta, true);
         self.rounds += 1;
-        let rebuilding = Rebuilding::new(self.rounds, lined);
+        let rebuilding = Rebuilding::new(self.rounds, has_watermarks);
         self.set_phase(slot, Phase::Rebuilding(rebuilding), cx)
     }
 

@@ -11,9 +11,9 @@ use alloc::vec::Vec;
 /// The first slot metadata of a data folder that replaces a lost one. It marks all slots that the member keeps and others own
 /// as slots to be rebuilt. A slot with a single owner cannot be restored: it gets no slot metadata, and starts empty.
 pub fn vacant(record: &LayoutRecord, member: MemberNumber) -> impl Iterator<Item = (Slot, Vec<u8>)> {
-    let lines = SlotMeta { state: SlotState::Rebuilding { lined: false }, ..SlotMeta::default() };
+    let meta = SlotMeta { state: SlotState::Rebuilding { has_watermarks: false }, ..SlotMeta::default() };
     let mut encoded = Vec::new();
-    lines.encode(&mut encoded);
+    meta.encode(&mut encoded);
     let owned = move |slot: &Slot| {
         let others = record.layout().owners(*slot).iter().any(|owner| *owner != member);
         others && record.holders(*slot).contains(&member)

@@ -11,8 +11,8 @@ use crate::{
         REBUILD_PAGE_BYTES, REBUILD_REST_MS, REBUILD_SAVED_BYTES, REBUILD_TIMEOUT_MS, REBUILD_WINDOW,
         REBUILD_WINDOW_BUSY, REBUILD_WINDOW_MOVING,
     },
-    message::{Lines, OpId},
-    pace::Pace,
+    message::{OpId, Watermarks},
+    rate_limit::RateLimit,
     replica::{Context, Partial},
     slot::Slot,
     storage::{JobId, Page, PageLimit},
@@ -33,8 +33,8 @@ pub(super) enum Phase {
     /// The copy is set back. Its writes above the GC watermark are being moved to the buffer.
     Keeping(Keeping),
     /// The old copy is not needed any more. It is removed once a new incarnation, if one is needed, is on disk.
-    /// `lined`: the slot already has the write fence and GC watermark of a complete owner.
-    Dropping { lined: bool },
+    /// `has_watermarks`: the slot already has the write fence and GC watermark of a complete owner.
+    Dropping { has_watermarks: bool },
     /// Records are being fetched from the other owners.
     Rebuilding(Rebuilding),
     /// All records are fetched, and the buffer is being joined.
@@ -62,7 +62,9 @@ impl SlotRebuild {
             Phase::Marking | Phase::Salvaging(_) | Phase::Keeping(_) => {
                 Partial { rebuilding: false, void_below: Lsn(u64::MAX) }
             }
-            Phase::Dropping { lined } => Partial { rebuilding: *lined, void_below: Lsn(u64::MAX) },
+            Phase::Dropping { has_watermarks } => {
+                Partial { rebuilding: *has_watermarks, void_below: Lsn(u64::MAX) }
+            }
             Phase::Rebuilding(_) | Phase::Absorbing(_) => {
                 Partial { rebuilding: true, void_below: self.dropped }
             }
@@ -77,13 +79,13 @@ pub(crate) struct Rebuilds {
     pub(super) known: bool,
     pub(super) slots: BTreeMap<Slot, SlotRebuild>,
     /// Slots found to be set back since the last tick, with the peers' watermarks that showed it.
-    pub(super) set_back: BTreeMap<Slot, Lines>,
+    pub(super) set_back: BTreeMap<Slot, Watermarks>,
     /// Whether a slot was found to be set back since the start, so that a new incarnation was taken.
     pub(super) was_set_back: bool,
     /// Slots that this server does not keep any more, and whose data is still here.
     pub(super) lost: BTreeSet<Slot>,
     /// The pace at which slots are copied for layout changes.
-    pub(super) copies: Pace,
+    pub(super) copies: RateLimit,
     /// The log position of the last change of a slot's state.
     pub(super) changed: Lsn,
     due: VecDeque<Slot>,
@@ -252,7 +254,7 @@ impl Rebuilds {
         // While clients are served, nothing is saved up: a burst would delay them.
         let saved = if moves && cx.load.serving { share } else { REBUILD_SAVED_BYTES };
         self.budget = (self.budget + share as i64).min(saved as i64);
-        self.copies.earn(now_ms);
+        self.copies.refill(now_ms);
         self.wake(now_ms);
         for slot in self.late(now_ms) {
             self.give_up_open(slot);
@@ -301,9 +303,9 @@ impl Rebuilds {
                 Phase::Marking => self.mark_damage(slot, cx),
                 Phase::Salvaging(_) => self.advance_salvage(slot, cx),
                 Phase::Keeping(_) => self.advance_keeping(slot, cx),
-                Phase::Dropping { lined } => {
-                    let lined = *lined;
-                    self.begin_rebuilding(slot, lined, cx)
+                Phase::Dropping { has_watermarks } => {
+                    let has_watermarks = *has_watermarks;
+                    self.begin_rebuilding(slot, has_watermarks, cx)
                 }
                 Phase::Rebuilding(_) => self.ask_sources(slot, cx),
                 Phase::Absorbing(_) => self.advance_absorbing(slot, cx),

@@ -9,11 +9,11 @@ use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::{Actor, Lsn, MemberNumber},
-    limits::{CHANGE_TRIES, SETTLE_AWAITED_MS, SETTLE_MS},
-    message::{Body, Lines, StampedRecord, Vote},
+    limits::{RMW_TRIES, SETTLE_AWAITED_MS, SETTLE_MS},
+    message::{Body, StampedRecord, Vote, Watermarks},
     slot::Slot,
     storage::{Mutation, Page, SpaceUse},
-    task::{Asker, Proposal, Step, Task, Waiter},
+    task::{Proposal, Requester, Step, Task, Waiter},
     version::{Kind, Record, Write},
 };
 use alloc::{
@@ -30,7 +30,7 @@ const FORMAT: u8 = 2;
 /// Numbers of proposals under one promise. Few, so that the numbers do not run ahead of the clock.
 pub(crate) const UNDER_ONE_PROMISE: u64 = 256;
 
-const _: () = assert!((CHANGE_TRIES as u64) < UNDER_ONE_PROMISE);
+const _: () = assert!((RMW_TRIES as u64) < UNDER_ONE_PROMISE);
 
 /// An accepted proposal.
 #[derive(Debug)]
@@ -104,31 +104,49 @@ impl Context<'_> {
     }
 
     /// Another server, or this one, asks for a promise: from now on no proposal with a lower number is accepted.
-    pub(crate) fn promise(&mut self, asker: Asker, slot: Slot, key: Bytes, number: u64, lines: Lines) {
+    pub(crate) fn promise(
+        &mut self,
+        requester: Requester,
+        slot: Slot,
+        key: Bytes,
+        number: u64,
+        watermarks: Watermarks,
+    ) {
         if !self.may_vote(slot) || !self.clock.covers(Hlc(number)) {
             self.clock.need(Hlc(number), self.now);
-            return self.vote((asker, slot, number), Lsn(0), Vote::Refused);
+            return self.vote((requester, slot, number), Lsn(0), Vote::Refused);
         }
-        // Rule R5: raise the slot lines first, then read.
-        self.raise_lines(slot, lines);
+        // Rule R5: raise the watermarks first, then read.
+        self.raise_watermarks(slot, watermarks);
         let (promises, most) = (&mut self.replica.acceptor.promises, self.config.capacity.promises);
         if self.config.bug.is(Bug::AllPromisesForgotten) && promises.is_full(most) {
             promises.forget_older();
             promises.forget_older();
         }
-        match promises.give(&key, number, asker.from, most) {
-            Err(highest) => self.vote((asker, slot, number), Lsn(0), Vote::Behind { number: highest }),
+        match promises.give(&key, number, requester.from, most) {
+            Err(highest) => self.vote((requester, slot, number), Lsn(0), Vote::Preempted { number: highest }),
             // What is read after the promise includes every proposal that this owner has accepted before.
-            Ok(()) => self.look_up(slot, key, Task::Promise(asker, number)),
+            Ok(()) => self.look_up(slot, key, Task::Promise(requester, number)),
         }
     }
 
     /// The record for a promise was read.
-    pub(crate) fn promised(&mut self, asker: Asker, slot: Slot, key: &Bytes, number: u64, current: Current) {
+    pub(crate) fn promised(
+        &mut self,
+        requester: Requester,
+        slot: Slot,
+        key: &Bytes,
+        number: u64,
+        current: Current,
+    ) {
         let (highest, _) = self.replica.acceptor.promises.of(key);
         let decided = current.record.seen.top(Actor::decider(self.layout.epoch()));
         if highest > number || decided >= number {
-            return self.vote((asker, slot, number), Lsn(0), Vote::Behind { number: highest.max(decided) });
+            return self.vote(
+                (requester, slot, number),
+                Lsn(0),
+                Vote::Preempted { number: highest.max(decided) },
+            );
         }
         if !self.has_no_votes() {
             // The record may have learned the decision while the stored proposal was not read yet.
@@ -145,21 +163,21 @@ impl Context<'_> {
         }
         let accepted = accepted.filter(|_| !self.config.bug.is(Bug::AcceptedNotTold));
         let record = StampedRecord { stamp: self.stamp(slot), record: current.encoded };
-        self.vote((asker, slot, number), lsn, Vote::Promised { record, accepted });
+        self.vote((requester, slot, number), lsn, Vote::Promised { record, accepted });
     }
 
     /// Judges a proposal. Returns whether this server has accepted it.
     pub(crate) fn judge_proposal(
         &mut self,
-        asker: Asker,
+        requester: Requester,
         slot: Slot,
         proposal: Proposal,
         current: Current,
     ) -> bool {
         let number = proposal.write.dot.counter;
-        let (lsn, vote) = self.judge(asker.from, slot, proposal, current);
+        let (lsn, vote) = self.judge(requester.from, slot, proposal, current);
         let is_accepted = vote == Vote::Accepted;
-        self.vote((asker, slot, number), lsn, vote);
+        self.vote((requester, slot, number), lsn, vote);
         is_accepted
     }
 
@@ -176,7 +194,7 @@ impl Context<'_> {
         }
         let broken = number / UNDER_ONE_PROMISE < promised / UNDER_ONE_PROMISE;
         if broken && !self.config.bug.is(Bug::PromiseNotKept) || number < known.max(decided) {
-            return (Lsn(0), Vote::Behind { number: promised.max(known).max(decided) });
+            return (Lsn(0), Vote::Preempted { number: promised.max(known).max(decided) });
         }
         if number == decided {
             return (current.lsn, Vote::Accepted);
@@ -231,10 +249,10 @@ impl Context<'_> {
 
     /// Whether a proposal knows enough of this server's record (rules R31 and R37).
     fn is_covered(&self, slot: Slot, proposal: &Proposal, is_own: bool, record: &Record) -> bool {
-        let (write, lines) = (&proposal.write, self.lines(slot));
+        let (write, meta) = (&proposal.write, self.slot_meta(slot));
         // What was read before a collection may contain what was deleted. Only a record can tell.
-        let collected = record.is_empty() && proposal.watermark < lines.watermark;
-        if collected || write.time <= lines.fence.max(lines.watermark) {
+        let collected = record.is_empty() && proposal.watermark < meta.watermark;
+        if collected || write.time <= meta.fence.max(meta.watermark) {
             return false;
         }
         let knows = write.delta().seen;
@@ -282,15 +300,21 @@ impl Context<'_> {
     }
 
     /// Gives a vote to the server that has asked for it, once answers may rely on `lsn`.
-    fn vote(&mut self, (asker, slot, number): (Asker, Slot, u64), lsn: Lsn, vote: Vote) {
+    fn vote(&mut self, (requester, slot, number): (Requester, Slot, u64), lsn: Lsn, vote: Vote) {
         match lsn <= self.answerable() {
-            true => self.cast(asker, slot, number, vote),
-            false => self.wait(lsn, Waiter::Vote(asker, slot, number, vote)),
+            true => self.cast(requester, slot, number, vote),
+            false => self.wait(lsn, Waiter::Vote(requester, slot, number, vote)),
         }
     }
 
     /// Sends a vote now.
-    pub(crate) fn cast(&mut self, Asker { from, op, .. }: Asker, slot: Slot, number: u64, vote: Vote) {
+    pub(crate) fn cast(
+        &mut self,
+        Requester { from, op, .. }: Requester,
+        slot: Slot,
+        number: u64,
+        vote: Vote,
+    ) {
         match from == self.config.me {
             true => self.leave(Step::Voted(op, number, vote)),
             false => self.send(from, Some(slot), 0, Body::Vote { op, number, vote }),

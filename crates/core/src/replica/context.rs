@@ -9,11 +9,11 @@ use crate::{
     incarnations::Incarnations,
     layout::{Layout, RoutingMap},
     layout_log::LayoutRecord,
-    limits::{COLLECT_LISTED_MS, FULL_GRACE_MS},
+    limits::{FULL_GRACE_MS, GC_CANDIDATE_MS},
     liveness::Liveness,
     message::{Body, Message, OpId},
     outbox::{Action, Event, Forgets, Outbox, Send},
-    pace::Pace,
+    rate_limit::RateLimit,
     slot::Slot,
     storage::{JobId, PageLimit, Refusal, SpaceUse, Storage},
     task::{Members, Step, Steps},
@@ -52,7 +52,7 @@ pub(crate) struct Context<'a> {
     pub(crate) incarnations: &'a mut Incarnations,
     pub(crate) out: &'a mut Outbox,
     pub(crate) steps: &'a mut Steps,
-    pub(super) far: &'a mut Pace,
+    pub(super) far: &'a mut RateLimit,
     pub(super) replica: &'a mut Replica,
     pub(super) store: &'a mut dyn Storage,
 }
@@ -75,7 +75,7 @@ pub(crate) struct ShardEnv {
     pub(crate) clock: Clock,
     pub(crate) incarnations: Incarnations,
     /// For what is fetched from other data centres.
-    far: Pace,
+    far: RateLimit,
     pub(crate) replica: Replica,
     steps: Steps,
 }
@@ -94,7 +94,7 @@ impl ShardEnv {
             clocks: Judgement::default(),
             clock: Clock::new(config.clock_floor, config.clock_reserved),
             incarnations: Incarnations::new(Actor { member: config.me, incarnation: config.incarnation }),
-            far: Pace::new(config.far_bytes_per_s),
+            far: RateLimit::new(config.far_bytes_per_s),
             replica: Replica::new(config.durability, config.clock_floor),
             steps: Steps::new(),
             config,
@@ -259,7 +259,7 @@ impl Context<'_> {
 
     /// Whether a record that may be collected from `end` on is due so soon that its key is kept in memory until then.
     pub(crate) fn expires_soon(&self, end: Hlc) -> bool {
-        end.wall_ms() <= self.clock.read(self.now).wall_ms() + COLLECT_LISTED_MS
+        end.wall_ms() <= self.clock.read(self.now).wall_ms() + GC_CANDIDATE_MS
     }
 
     /// Queues a step for another state machine.

@@ -61,7 +61,7 @@ impl Context<'_> {
             RecordUse::Write(time) => {
                 SlowReason::Proposal.unless(self.has_no_votes())?;
                 SlowReason::Backpressure.unless(self.admits().is_ok())?;
-                let meta = self.stored_lines(slot);
+                let meta = self.stored_meta(slot);
                 SlowReason::Record.unless(time > meta.fence.max(meta.watermark))?;
             }
         }

@@ -11,7 +11,7 @@ use crate::{
     outbox::{Event, Forgets},
     slot::Slot,
     storage::{Refusal, SpaceUse},
-    task::{Asker, Step},
+    task::{Requester, Step},
     version::{self, Mark, Record, SlotMeta, Token, Write},
 };
 use alloc::boxed::Box;
@@ -56,16 +56,16 @@ impl Context<'_> {
         mut current: Current,
         has_space: bool,
     ) -> Result<(Lsn, Option<Token>), WriteVerdict> {
-        let lines = self.lines(slot);
-        if version::amnesia(&current.record, &lines, self.actor(), &write.ctx)
-            || self.own_dot_unknown(&current, write, &lines)
+        let meta = self.slot_meta(slot);
+        if version::amnesia(&current.record, &meta, self.actor(), &write.ctx)
+            || self.own_dot_unknown(&current, write, &meta)
         {
             self.take_incarnation(Forgets::Told);
         }
         let mut lsn = current.lsn;
         let is_new = !current.record.seen.contains(write.dot);
         if is_new || current.record.lacks_retries(write) {
-            if is_new && write.time <= lines.fence.max(lines.watermark) {
+            if is_new && write.time <= meta.fence.max(meta.watermark) {
                 return Err(WriteVerdict::TooOld);
             }
             if !has_space {
@@ -130,16 +130,16 @@ impl Context<'_> {
 
     /// Whether the write has a dot of this server's present incarnation that is not known here. Then this server has
     /// forgotten a write of its own (rule R18).
-    fn own_dot_unknown(&self, current: &Current, write: &Write, lines: &SlotMeta) -> bool {
+    fn own_dot_unknown(&self, current: &Current, write: &Write, meta: &SlotMeta) -> bool {
         write.dot.actor == self.actor()
             && !current.record.seen.contains(write.dot)
-            && write.dot.counter > lines.used(self.actor())
+            && write.dot.counter > meta.used(self.actor())
     }
 
     /// Answers another server's read: the record, or "the same as yours".
     pub(crate) fn answer_read(
         &mut self,
-        asker: Asker,
+        requester: Requester,
         (slot, key): (Slot, &[u8]),
         digest: Option<u128>,
         durable: bool,
@@ -153,7 +153,7 @@ impl Context<'_> {
             ReadVerdict::Record(StampedRecord { stamp, record: current.encoded })
         };
         let stands_on = if durable { current.lsn } else { Lsn(0) };
-        self.answer(asker.from, slot, stands_on, Body::ReadAck { op: asker.op, verdict });
+        self.answer(requester.from, slot, stands_on, Body::ReadAck { op: requester.op, verdict });
     }
 
     /// Joins the records that another server has sent for read repair, and answers it.
@@ -185,7 +185,7 @@ impl Context<'_> {
         mut current: Current,
         usage: SpaceUse,
     ) -> Result<(Lsn, bool), RepairVerdict> {
-        let lines = self.lines(slot);
+        let meta = self.slot_meta(slot);
         let mut changed = false;
         let mut highest = None;
         let before = self.before(slot, key, &current);
@@ -196,13 +196,13 @@ impl Context<'_> {
             {
                 return Err(RepairVerdict::Refused);
             }
-            if stamp.fence < lines.fence || stamp.watermark < lines.watermark {
-                return Err(RepairVerdict::Again { fence: lines.fence, watermark: lines.watermark });
+            if stamp.fence < meta.fence || stamp.watermark < meta.watermark {
+                return Err(RepairVerdict::Again { fence: meta.fence, watermark: meta.watermark });
             }
             let Ok(record) = Record::decode(stamped.record.clone()) else {
                 return Err(RepairVerdict::Refused);
             };
-            if version::amnesia(&current.record, &lines, self.actor(), &record.seen) {
+            if version::amnesia(&current.record, &meta, self.actor(), &record.seen) {
                 self.take_incarnation(Forgets::Told);
             }
             highest = record.mark.max(highest);

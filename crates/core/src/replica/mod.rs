@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `context` | what each state machine gets: time, configuration, layout, clock, liveness, storage and outbox |
 //! | `record` | changing a record, together with the sums of its slot |
-//! | `lines` | slot lines, and which slots are not complete |
+//! | `slot_meta` | slot metadata, and which slots are not complete |
 //! | `join` | writes and records of other servers, under the rules R4 and R5 |
 //! | `fast`, `slow_reason` | the fast path, its guard, and why requests leave it |
 //! | `acceptor`, `promises` | the Paxos acceptor: promises, and accepted proposals that are not in the records yet |
@@ -25,12 +25,12 @@ mod quorum;
 
 mod fast;
 mod join;
-mod lines;
 mod observed;
 mod places;
 mod promises;
 mod reader;
 mod record;
+mod slot_meta;
 mod slow_reason;
 
 mod acceptor;
@@ -41,10 +41,10 @@ pub(crate) use context::{Context, Load, ShardEnv};
 
 pub(crate) use acceptor::UNDER_ONE_PROMISE;
 pub(crate) use fast::{RecordUse, Replacement};
-pub(crate) use lines::Partial;
 pub(crate) use observed::Fate;
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use record::{Current, NotKept};
+pub(crate) use slot_meta::Partial;
 pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};
 pub(crate) use waiting::{LookupResult, refusal};
 
@@ -52,8 +52,8 @@ use crate::{config::Durability, copies::Copies, hlc::Hlc};
 use alloc::vec::Vec;
 
 use acceptor::Acceptor;
-use lines::Partials;
 use observed::Observed;
+use slot_meta::Partials;
 use trees::Trees;
 use waiting::{DecisionWaiters, LogWaiters, Parked};
 

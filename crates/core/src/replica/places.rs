@@ -64,7 +64,7 @@ impl Context<'_> {
         slots_of(cell, |slot| self.store.next_summed(slot))
     }
 
-    /// The slots of this shard that may have slot lines or a live key, in order: slots of keys, or with `hints` slots
+    /// The slots of this shard that may have slot metadata or a live key, in order: slots of keys, or with `hints` slots
     /// for hints.
     pub(crate) fn kept_slots(&self, hints: bool) -> BTreeSet<Slot> {
         let mut kept = BTreeSet::new();

@@ -111,7 +111,7 @@ impl Context<'_> {
 
     /// Time passed: more may be fetched from other data centres.
     pub(crate) fn earn_far(&mut self) {
-        self.far.earn(self.now.mono_ms);
+        self.far.refill(self.now.mono_ms);
     }
 
     /// Whether data may be fetched from a member now, to repair this server's copies or to make them.

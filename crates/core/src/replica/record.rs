@@ -124,18 +124,18 @@ impl Context<'_> {
         lsn
     }
 
-    /// Removes a record that has no live version. The slot lines remember the highest counter of this server in it
+    /// Removes a record that has no live version. The slot metadata remembers the highest counter of this server in it
     /// (rule R16).
     pub(crate) fn forget(&mut self, slot: Slot, key: &[u8], current: &Current) {
         let live = -i8::from(!current.record.versions.is_empty());
         let old = self.item(slot, key, &current.record);
         let sums = self.tree_changed(slot, key, live, old, Item::default());
-        let before = self.lines(slot);
-        let mut lines = before;
+        let before = self.slot_meta(slot);
+        let mut meta = before;
         if !self.config.bug.is(Bug::CollectForgetsUsed) {
-            lines.collected(self.actor(), &current.record);
+            meta.collected(self.actor(), &current.record);
         }
-        self.apply_with_lines(slot, Mutation::Forget { key, live, sums: &sums }, &before, &lines);
+        self.apply_with_meta(slot, Mutation::Forget { key, live, sums: &sums }, &before, &meta);
     }
 
     /// Stores the hints of a key in the slot for hints, or removes the key if `record` is empty.
@@ -145,28 +145,28 @@ impl Context<'_> {
         key: &[u8],
         (record, live): (&[u8], i8),
         before: &SlotMeta,
-        lines: &SlotMeta,
+        meta: &SlotMeta,
     ) -> Lsn {
         let change = match record.is_empty() {
             true => Mutation::Forget { key, live, sums: &[] },
             false => Mutation::Put { key, record, live, sums: &[] },
         };
-        self.apply_with_lines(place, change, before, lines)
+        self.apply_with_meta(place, change, before, meta)
     }
 
-    /// Applies a change. If the slot lines have changed, the same batch writes them.
-    fn apply_with_lines(
+    /// Applies a change. If the slot metadata has changed, the same batch writes it.
+    fn apply_with_meta(
         &mut self,
         slot: Slot,
         change: Mutation<'_>,
         before: &SlotMeta,
-        lines: &SlotMeta,
+        meta: &SlotMeta,
     ) -> Lsn {
-        if lines == before {
+        if meta == before {
             return self.store.apply(slot, &[change]);
         }
         let mut encoded = Vec::new();
-        lines.encode(&mut encoded);
-        self.store.apply(slot, &[change, Mutation::Lines(&encoded)])
+        meta.encode(&mut encoded);
+        self.store.apply(slot, &[change, Mutation::SlotMeta(&encoded)])
     }
 }

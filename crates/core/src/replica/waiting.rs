@@ -176,8 +176,8 @@ impl Context<'_> {
         let parked = &mut self.replica.parked;
         let mut refused = Vec::new();
         for (&(slot, _), queue) in &mut parked.keys {
-            refused.extend(queue.iter().filter_map(Task::asker).map(|(from, op)| (slot, from, op)));
-            queue.retain(|task| task.asker().is_none());
+            refused.extend(queue.iter().filter_map(Task::requester).map(|(from, op)| (slot, from, op)));
+            queue.retain(|task| task.requester().is_none());
         }
         parked.tasks -= refused.len();
         refused.extend(self.drop_awaited());
@@ -286,9 +286,10 @@ impl Context<'_> {
     fn drop_awaited(&mut self) -> Vec<(Slot, MemberNumber, Option<OpId>)> {
         let mut refused = Vec::new();
         for (&(slot, _), reads) in &mut self.replica.awaited.reads {
-            refused
-                .extend(reads.iter().filter_map(|(task, _)| task.asker()).map(|(from, op)| (slot, from, op)));
-            reads.retain(|(task, _)| task.asker().is_none());
+            refused.extend(
+                reads.iter().filter_map(|(task, _)| task.requester()).map(|(from, op)| (slot, from, op)),
+            );
+            reads.retain(|(task, _)| task.requester().is_none());
         }
         self.replica.awaited.count -= refused.len();
         refused

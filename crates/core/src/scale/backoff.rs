@@ -1,6 +1,6 @@
 //! Exponential back-off after failures.
 
-use crate::limits::{SCALE_AGAIN_DOUBLINGS, SCALE_AGAIN_MS};
+use crate::limits::{SCALE_BACKOFF_DOUBLINGS, SCALE_BACKOFF_MS};
 
 /// The consecutive failures of one kind of action.
 #[derive(Clone, Copy, Debug, Default)]
@@ -12,7 +12,7 @@ pub(super) struct Backoff {
 impl Backoff {
     /// Counts a failure. Returns the number of consecutive failures.
     pub(super) fn failed(&mut self, now_ms: u64) -> u32 {
-        self.not_before_ms = now_ms + (SCALE_AGAIN_MS << self.failures.min(SCALE_AGAIN_DOUBLINGS));
+        self.not_before_ms = now_ms + (SCALE_BACKOFF_MS << self.failures.min(SCALE_BACKOFF_DOUBLINGS));
         self.failures += 1;
         self.failures
     }

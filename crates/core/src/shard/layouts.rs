@@ -60,7 +60,7 @@ impl Machines {
         self.comparer.forget();
         self.lister.forget();
         self.rebuilds.follow(before, cx);
-        self.collector.forget();
+        self.gc.forget();
         self.catch_up.enter(cx);
         self.coordinator.restart_all(cx);
     }

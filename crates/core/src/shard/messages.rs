@@ -13,7 +13,7 @@ use crate::{
     request::{Outcome, Rejected, Request},
     slot::Slot,
     storage::{LoadError, Refusal, SpaceUse, Storage},
-    task::{Asker, HintTask, ListQuestion, Proposal, Task},
+    task::{HintTask, ListQuestion, Proposal, Requester, Task},
     timekeeper::Pong,
     version::{Record, Write},
 };
@@ -116,11 +116,11 @@ impl Machines {
         if let Some(op) = asks(&message.body) {
             if message.epoch != epoch && !(message.epoch < epoch && old_is_fine) {
                 self.layouts.told_newer(from, message.epoch, cx);
-                let asker = match message.body {
+                let requester = match message.body {
                     Body::PassedWrite { coordinator, .. } => coordinator,
                     _ => from,
                 };
-                return layouts::refuse_epoch(asker, message.epoch, op, message.slot, cx);
+                return layouts::refuse_epoch(requester, message.epoch, op, message.slot, cx);
             }
             if let (Body::Forward { op, request }, Some(slot)) = (&mut message.body, message.slot)
                 && !self.takes_forwarded(from, request, message.time, cx)
@@ -194,22 +194,22 @@ impl Machines {
                     let Err(reason) = cx.try_fast_read(from, op, (slot, &key), digest) else { return };
                     cx.count_slow(reason);
                 }
-                self.task(slot, key, Task::AnswerRead(Asker { from, op, until_ms }, digest, durable), cx);
+                self.task(slot, key, Task::AnswerRead(Requester { from, op, until_ms }, digest, durable), cx);
             }
             Body::Repair { op, key, records } => {
                 self.task(slot, key, Task::TakeRepair(from, op, records), cx);
             }
-            Body::Promise { op, number, lines, key } if Slot::of(&key) == slot => {
-                cx.promise(Asker { from, op, until_ms }, slot, key, number, lines);
+            Body::Prepare { op, number, watermarks, key } if Slot::of(&key) == slot => {
+                cx.promise(Requester { from, op, until_ms }, slot, key, number, watermarks);
             }
-            Body::Propose { op, watermark, repeats, current, write } => {
+            Body::Accept { op, watermark, repeats, current, write } => {
                 self.coordinator.proposer().saw_proposal(&write);
-                let (key, asker) = (write.key.clone(), Asker { from, op, until_ms });
+                let (key, requester) = (write.key.clone(), Requester { from, op, until_ms });
                 let proposal = Box::new(Proposal { watermark, repeats, current, write });
-                self.task(slot, key, Task::Propose(asker, proposal), cx);
+                self.task(slot, key, Task::Propose(requester, proposal), cx);
             }
             Body::Probe { op, key } => {
-                self.task(slot, key, Task::AnswerProbe(Asker { from, op, until_ms }), cx);
+                self.task(slot, key, Task::AnswerProbe(Requester { from, op, until_ms }), cx);
             }
             other => self.other_question(from, slot, until_ms, other, cx),
         }
@@ -234,13 +234,13 @@ impl Machines {
                 }
             }
             Body::Deliver { op, writes } => self.hints.take_delivery(from, op, slot, writes, cx),
-            Body::Exchange(Exchange::Rebuild { session, lines, after })
+            Body::Exchange(Exchange::Rebuild { session, watermarks, after })
                 if cx.holds(slot) && cx.record.holders(slot).contains(&from) =>
             {
-                self.rebuilds.asked_for(PageQuestion { from, slot, session, lines, after }, cx);
+                self.rebuilds.asked_for(PageQuestion { from, slot, session, watermarks, after }, cx);
             }
             Body::Exchange(ask) => self.comparer.asked(from, slot, ask, cx),
-            Body::Rounds(steps) => self.collector.arrived(from, slot, steps, &mut self.hints, cx),
+            Body::Rounds(steps) => self.gc.arrived(from, slot, steps, &mut self.hints, cx),
             Body::Forward { op, request } => {
                 self.coordinator.begin(Origin::Peer(from, op, slot), *request, cx)
             }
@@ -249,8 +249,9 @@ impl Machines {
                 cx.send(from, Some(slot), 0, Body::CountAck { op, keys });
             }
             Body::List { op, from: point, wanted, ranges } if point.slot.cell() == slot.cell() => {
-                let asker = Asker { from, op, until_ms };
-                self.lister.asked(ListQuestion { asker, from: point, ranges, wanted: wanted as usize }, cx);
+                let requester = Requester { from, op, until_ms };
+                self.lister
+                    .asked(ListQuestion { requester, from: point, ranges, wanted: wanted as usize }, cx);
             }
             // A peer has named the wrong slot.
             _ => {}
@@ -277,8 +278,8 @@ impl Machines {
     fn task(&mut self, slot: Slot, key: Bytes, task: Task, cx: &mut Context<'_>) {
         if cx.holds(slot) || cx.config.bug.is(Bug::StaleEpochAccepted) {
             cx.look_up(slot, key, task);
-        } else if let (Task::AnswerRead(asker, ..), true) = (&task, cx.stands_in(slot)) {
-            cx.look_up_hints(slot, key, HintTask::AnswerRead(*asker));
+        } else if let (Task::AnswerRead(requester, ..), true) = (&task, cx.stands_in(slot)) {
+            cx.look_up_hints(slot, key, HintTask::AnswerRead(*requester));
         } else {
             self.refuse(slot, task, LoadError::Io, cx);
         }
@@ -309,8 +310,8 @@ impl Machines {
                     self.rebuilds.answered(from, answer, cx);
                 } else if self.catch_up.is_asked(session) {
                     self.catch_up.answered(from, answer, cx);
-                } else if self.collector.is_fetch(session) {
-                    self.collector.fetch_answered(from, message.slot, answer, cx);
+                } else if self.gc.is_fetch(session) {
+                    self.gc.fetch_answered(from, message.slot, answer, cx);
                 } else {
                     self.comparer.answered(from, message.slot, answer, cx);
                 }
@@ -363,8 +364,8 @@ impl Machines {
     pub(super) fn send_failed(&mut self, peer: MemberNumber, body: &Body, cx: &mut Context<'_>) {
         match body {
             Body::Forward { op, .. } => _ = self.coordinator.hand_back(*op, peer, Again::Elsewhere, cx),
-            Body::Promise { op, number, .. } => self.coordinator.voted(*op, peer, *number, Vote::Refused, cx),
-            Body::Propose { op, write, .. } => {
+            Body::Prepare { op, number, .. } => self.coordinator.voted(*op, peer, *number, Vote::Refused, cx),
+            Body::Accept { op, write, .. } => {
                 self.coordinator.voted(*op, peer, write.dot.counter, Vote::Refused, cx)
             }
             Body::Write { op, .. }
@@ -377,11 +378,9 @@ impl Machines {
             | Body::Hint { op: Some(op), .. }
             | Body::Repair { op: Some(op), .. } => self.coordinator.member_failed(*op, peer, cx),
             Body::Exchange(Exchange::Rebuild { .. }) => self.rebuilds.peer_lost(peer, cx),
-            Body::Exchange(ask) if self.collector.is_fetch(ask.session()) => {
-                self.collector.peer_lost(peer, cx)
-            }
+            Body::Exchange(ask) if self.gc.is_fetch(ask.session()) => self.gc.peer_lost(peer, cx),
             Body::Exchange(ask) if !ask.is_answer() => self.comparer.peer_lost(peer, cx),
-            Body::Rounds(_) => self.collector.peer_lost(peer, cx),
+            Body::Rounds(_) => self.gc.peer_lost(peer, cx),
             Body::Deliver { op, .. } if self.rebuilds.salvage_failed(*op, cx) => {}
             Body::Deliver { op, .. } => self.hints.delivery_failed(*op, peer, cx.now.mono_ms),
             _ => {}
@@ -402,8 +401,8 @@ fn asks(body: &Body) -> Option<Option<OpId>> {
         | Body::Read { op, .. }
         | Body::Forward { op, .. }
         | Body::Probe { op, .. }
-        | Body::Promise { op, .. }
-        | Body::Propose { op, .. }
+        | Body::Prepare { op, .. }
+        | Body::Accept { op, .. }
         | Body::Deliver { op, .. }
         | Body::Count { op, .. }
         | Body::List { op, .. } => Some(Some(*op)),

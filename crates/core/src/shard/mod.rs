@@ -29,7 +29,7 @@ use crate::{
     catch_up::CatchUp,
     coordinator::Coordinator,
     drain::Drain,
-    gc::Collector,
+    gc::GarbageCollector,
     gossip::{ClusterProtocol, Gossip, GossipOut, ProtocolLevel, Verdict},
     hints::{Hints, HintsFor},
     hlc::{Hlc, Now},
@@ -75,7 +75,7 @@ struct Machines {
     hints: Hints,
     rebuilds: Rebuilds,
     comparer: AntiEntropy,
-    collector: Collector,
+    gc: GarbageCollector,
     lister: Lister,
     layouts: Layouts,
     catch_up: CatchUp,
@@ -94,7 +94,7 @@ impl Shard {
             hints: Hints::default(),
             rebuilds: Rebuilds::default(),
             comparer: AntiEntropy::new(seed),
-            collector: Collector::default(),
+            gc: GarbageCollector::default(),
             lister: Lister::default(),
             layouts: Layouts::default(),
             catch_up: CatchUp::default(),
@@ -184,8 +184,8 @@ impl Shard {
             cx.votes_tick();
             cx.reads_tick();
             cx.release_copies();
-            machines.collector.tick(&mut machines.hints, cx);
-            machines.catch_up.tick(&mut machines.collector, cx);
+            machines.gc.tick(&mut machines.hints, cx);
+            machines.catch_up.tick(&mut machines.gc, cx);
             machines.report_ready(cx);
         });
     }
@@ -200,14 +200,14 @@ impl Shard {
         out: &mut Outbox,
     ) {
         self.env.liveness.link(peer, state == LinkState::Up, now, &mut out.events);
-        self.machines.comparer.stir();
+        self.machines.comparer.expect_differences();
         if state == LinkState::Down {
             self.input(now, store, out, |machines, cx| {
                 machines.coordinator.peer_lost(peer, cx);
                 machines.drain.peer_lost(peer);
                 machines.comparer.peer_lost(peer, cx);
                 machines.rebuilds.peer_lost(peer, cx);
-                machines.collector.peer_lost(peer, cx);
+                machines.gc.peer_lost(peer, cx);
             });
         }
     }
@@ -469,7 +469,7 @@ impl Shard {
     /// Whether nothing is under way that needs a tick every few milliseconds: no request, repair, rebuild, GC round or
     /// reservation. Then rare ticks are enough.
     pub fn rests(&self, now: Now) -> bool {
-        let Machines { coordinator, hints, rebuilds, comparer, collector, .. } = &self.machines;
+        let Machines { coordinator, hints, rebuilds, comparer, gc, .. } = &self.machines;
         let waits = self.env.replica.parked() > 0 || self.env.replica.awaits_decisions();
         let asks = coordinator.has_work() || self.machines.drain.has_work() || waits || self.is_serving(now);
         let moves = comparer.is_asking()
@@ -477,15 +477,15 @@ impl Shard {
             || rebuilds.has_work()
             || hints.are_moving(&self.env.liveness);
         let begins = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
-        !(asks || moves || begins || collector.has_work())
+        !(asks || moves || begins || gc.has_work())
     }
 
     /// Numbers for metrics.
     pub fn stats(&self) -> ShardStats {
-        let Machines { coordinator, hints, rebuilds, comparer, collector, .. } = &self.machines;
+        let Machines { coordinator, hints, rebuilds, comparer, gc, .. } = &self.machines;
         let (shared_reads, hedged) = coordinator.coalesced_and_hedged();
         let mut exchange = comparer.stats(&self.env.replica);
-        exchange.sent_bytes += collector.sent_bytes();
+        exchange.sent_bytes += gc.sent_bytes();
         ShardStats {
             operations: coordinator.len(),
             loading: self.env.replica.parked(),
@@ -500,7 +500,7 @@ impl Shard {
             hints: hints.stats(),
             exchange,
             rebuild: rebuilds.stats(),
-            collect: collector.stats(),
+            collect: gc.stats(),
             slots_to_copy: rebuilds.slots_to_copy(self.env.config.me, &self.env.record),
             slots_behind: self.machines.catch_up.left() as u64,
         }
@@ -528,11 +528,11 @@ impl Shard {
 
     /// Whether this shard takes part in a GC round, as coordinator or as another owner.
     pub fn is_in_round(&self) -> bool {
-        self.machines.collector.is_in_round()
+        self.machines.gc.is_in_round()
     }
 
     /// For each member, how many slots wait for it to take part in a GC round that this shard coordinates.
     pub fn collect_waits(&self) -> BTreeMap<MemberNumber, u64> {
-        self.machines.collector.waits_for()
+        self.machines.gc.waits_for()
     }
 }

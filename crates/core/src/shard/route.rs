@@ -10,11 +10,11 @@ use crate::{
     request::Rejected,
     slot::Slot,
     storage::{LoadError, Page, Probe},
-    task::{Asker, HintTask, Step, Task, Waiter},
+    task::{HintTask, Requester, Step, Task, Waiter},
 };
 use bytes::Bytes;
 
-use crate::hints::HeldKey;
+use crate::hints::StoredHints;
 
 impl Machines {
     /// Delivers what the state machines ask of each other, until nothing is left.
@@ -52,9 +52,9 @@ impl Machines {
                     }
                 }
                 Step::Joined(slot) => self.comparer.note_join(slot),
-                Step::Expires(slot, key, end) => self.collector.note_expiry(slot, key, end, cx),
-                Step::Collects(slot, collect) => self.collector.collect_listed(slot, collect),
-                Step::SetBack(slot, lines) => self.rebuilds.note_set_back(slot, lines),
+                Step::Expires(slot, key, end) => self.gc.note_expiry(slot, key, end, cx),
+                Step::Collects(slot, collect) => self.gc.collect_candidates(slot, collect),
+                Step::SetBack(slot, theirs) => self.rebuilds.note_set_back(slot, theirs),
                 Step::Deliver(target) => self.hints.walk(target, cx),
                 Step::List(question) => self.lister.asked(question, cx),
                 Step::Listed(op, list) => self.coordinator.listed(op, cx.config.me, list, cx),
@@ -109,7 +109,7 @@ impl Machines {
         match task {
             Task::Exchange(task) => self.comparer.run(slot, key, *task, current, cx),
             Task::Rebuild(task) => self.rebuilds.run(slot, &key, *task, current, cx),
-            Task::Collect(task) => self.collector.run(slot, &key, *task, current, cx),
+            Task::Gc(task) => self.gc.run(slot, &key, *task, current, cx),
             Task::Mint(op) => self.coordinator.mint_write(op, slot, key, current, cx),
             Task::MintAside(op) => self.coordinator.mint_aside(op, slot, key, &current, cx),
             Task::Read(op) => self.coordinator.read_own(op, current.record, current.encoded, current.lsn, cx),
@@ -120,26 +120,26 @@ impl Machines {
                 self.coordinator.explained(op, cx.config.me, Some(current.record), current.probe, cx);
             }
             Task::TakeWrite(from, op, write) => cx.take_write(from, op, slot, &write, current),
-            Task::AnswerRead(asker, digest, durable) => {
-                cx.answer_read(asker, (slot, &key), digest, durable, current);
+            Task::AnswerRead(requester, digest, durable) => {
+                cx.answer_read(requester, (slot, &key), digest, durable, current);
             }
             Task::TakeRepair(from, op, records) => cx.take_repair(from, op, (slot, &key), &records, current),
             Task::TakeHint(from, op, at, write) => {
                 self.hints.take_hint((from, op, at), slot, &write, current, cx);
             }
-            Task::AnswerProbe(Asker { from, op, .. }) => {
+            Task::AnswerProbe(Requester { from, op, .. }) => {
                 let body = Body::ProbeAck { op, record: Some(current.encoded), probe: current.probe };
                 cx.send(from, Some(slot), 0, body);
             }
-            Task::Promise(asker, number) => cx.promised(asker, slot, &key, number, current),
-            Task::Propose(asker, proposal) if asker.from != cx.config.me => {
-                cx.judge_proposal(asker, slot, *proposal, current);
+            Task::Promise(requester, number) => cx.promised(requester, slot, &key, number, current),
+            Task::Propose(requester, proposal) if requester.from != cx.config.me => {
+                cx.judge_proposal(requester, slot, *proposal, current);
             }
-            Task::Propose(asker, proposal) => {
+            Task::Propose(requester, proposal) => {
                 let is_awaited =
-                    self.coordinator.proposer().awaits_own_vote(asker.op, proposal.write.dot.counter);
-                if is_awaited && cx.judge_proposal(asker, slot, *proposal, current) {
-                    self.coordinator.proposer().ask_other_voters(asker.op, true, cx);
+                    self.coordinator.proposer().awaits_own_vote(requester.op, proposal.write.dot.counter);
+                if is_awaited && cx.judge_proposal(requester, slot, *proposal, current) {
+                    self.coordinator.proposer().ask_other_voters(requester.op, true, cx);
                 }
             }
             // Handled above.
@@ -157,7 +157,7 @@ impl Machines {
         match task {
             Task::Exchange(task) => self.comparer.refused(slot, *task, error, cx),
             Task::Rebuild(task) => self.rebuilds.refused(slot, *task, cx),
-            Task::Collect(task) => self.collector.refused(*task, error, cx),
+            Task::Gc(task) => self.gc.refused(*task, error, cx),
             Task::Mint(op) | Task::MintAside(op) => self.coordinator.mint_refused(op, error, cx),
             Task::Commit(op) => self.coordinator.commit_decided(op, slot, Err(error), cx),
             Task::RmwWithoutPaxos(op) => {
@@ -166,8 +166,10 @@ impl Machines {
             Task::SkipPrepare(op) => {
                 self.coordinator.rmw_record_loaded(op, slot, &Bytes::new(), Err(error), cx)
             }
-            Task::Promise(asker, number) => cx.cast(asker, slot, number, Vote::Refused),
-            Task::Propose(asker, proposal) => cx.cast(asker, slot, proposal.write.dot.counter, Vote::Refused),
+            Task::Promise(requester, number) => cx.cast(requester, slot, number, Vote::Refused),
+            Task::Propose(requester, proposal) => {
+                cx.cast(requester, slot, proposal.write.dot.counter, Vote::Refused)
+            }
             Task::Read(op) => self.coordinator.read_failed(op, me, cx),
             Task::ReadRepair(Some(op), _) => {
                 self.coordinator.repair_answered(op, me, RepairVerdict::Refused, cx);
@@ -176,7 +178,7 @@ impl Machines {
             Task::TakeWrite(from, op, _) => {
                 cx.send(from, about, 0, Body::WriteAck { op, verdict: WriteVerdict::Refused });
             }
-            Task::AnswerRead(Asker { from, op, .. }, ..) => {
+            Task::AnswerRead(Requester { from, op, .. }, ..) => {
                 cx.send(from, about, 0, Body::ReadAck { op, verdict: ReadVerdict::Refused });
             }
             Task::TakeRepair(from, Some(op), _) => {
@@ -185,7 +187,7 @@ impl Machines {
             Task::TakeHint(from, op, at, _) => {
                 self.hints.hint_judged((from, op, at), Delivered::Refused, Lsn(0), cx);
             }
-            Task::AnswerProbe(Asker { from, op, .. }) => {
+            Task::AnswerProbe(Requester { from, op, .. }) => {
                 cx.send(from, about, 0, Body::ProbeAck { op, record: None, probe: Probe::default() });
             }
             Task::Hint(task) => self.refuse_hint(slot.of_keys(), *task, error, cx),
@@ -203,7 +205,7 @@ impl Machines {
         looked: LookupResult,
         cx: &mut Context<'_>,
     ) {
-        let at = match HeldKey::new(slot, key, looked) {
+        let at = match StoredHints::new(slot, key, looked) {
             Ok(at) => at,
             Err(error) => return self.refuse_hint(slot, task, error, cx),
         };
@@ -211,7 +213,7 @@ impl Machines {
             HintTask::Keep(from, op, targets, write) => self.hints.keep(from, op, &targets, &write, &at, cx),
             HintTask::Mint(op, past) => self.coordinator.mint_hint(op, &past, &at, &mut self.hints, cx),
             HintTask::Read(op) => self.coordinator.own_answer_of_hints(op, at.held.view(), cx),
-            HintTask::AnswerRead(asker) => self.hints.answer_read(asker, &at, cx),
+            HintTask::AnswerRead(requester) => self.hints.answer_read(requester, &at, cx),
             HintTask::Delivered(dot, target) => self.hints.delivered(&at, dot, target, cx),
             HintTask::Retarget => self.hints.retarget(&at, cx),
             HintTask::Buffer(task) => self.rebuilds.buffer_task(slot, task, Some(&at), &mut self.hints, cx),
@@ -224,7 +226,7 @@ impl Machines {
             HintTask::Keep(from, op, targets, _) => self.hints.refuse_to_keep(from, op, slot, &targets, cx),
             HintTask::Mint(op, _) => self.coordinator.mint_refused(op, error, cx),
             HintTask::Read(op) => self.coordinator.read_failed(op, cx.config.me, cx),
-            HintTask::AnswerRead(Asker { from, op, .. }) => {
+            HintTask::AnswerRead(Requester { from, op, .. }) => {
                 cx.send(from, Some(slot), 0, Body::ReadAck { op, verdict: ReadVerdict::Refused });
             }
             HintTask::Buffer(task) => self.rebuilds.buffer_task(slot, task, None, &mut self.hints, cx),
@@ -242,7 +244,7 @@ impl Machines {
             || self.rebuilds.rebuild_paged(&page, cx)
             || self.rebuilds.page_to_give(&page, cx)
             || cx.counted_page(&page)
-            || self.collector.swept_page(&page, cx)
+            || self.gc.swept_page(&page, cx)
             || self.lister.listed_page(&page, cx)
             || self.comparer.listed_page(page, cx);
     }
@@ -264,9 +266,9 @@ impl Machines {
                 }
                 // A refusal would claim that this server does not hold the proposal.
                 Waiter::Vote(_, slot, _, Vote::Accepted) if cx.is_void(slot, lsn) => {}
-                Waiter::Vote(asker, slot, number, vote) => {
+                Waiter::Vote(requester, slot, number, vote) => {
                     let vote = if cx.is_void(slot, lsn) { Vote::Refused } else { vote };
-                    cx.cast(asker, slot, number, vote);
+                    cx.cast(requester, slot, number, vote);
                 }
                 Waiter::OwnWrite(op) => {
                     coordinator.write_acked(op, me, cx.answers_are_durable(), None, cx);
@@ -274,9 +276,7 @@ impl Machines {
                 Waiter::OwnRead(op, record, encoded) => coordinator.read_own(op, *record, encoded, lsn, cx),
                 Waiter::OwnRepair(op, verdict) => coordinator.repair_answered(op, me, verdict, cx),
                 Waiter::Answer(to, slot, body) => cx.send(to, Some(slot), 0, body),
-                Waiter::Confirm(slot, coordinator, round) => {
-                    self.collector.confirm(slot, coordinator, round, cx)
-                }
+                Waiter::Confirm(slot, coordinator, round) => self.gc.confirm(slot, coordinator, round, cx),
                 Waiter::Delivery(receipt) => self.hints.delivery_durable(*receipt, cx),
             }
         }

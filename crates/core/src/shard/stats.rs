@@ -1,7 +1,7 @@
 //! Numbers about a shard, for metrics.
 
 use crate::{
-    anti_entropy::ExchangeStats, gc::CollectStats, hints::HintStats, rebuild::RebuildStats,
+    anti_entropy::AntiEntropyStats, gc::GcStats, hints::HintStats, rebuild::RebuildStats,
     replica::SlowPathStats,
 };
 
@@ -25,11 +25,11 @@ pub struct ShardStats {
     /// Hints for owners that are down.
     pub hints: HintStats,
     /// Anti-entropy.
-    pub exchange: ExchangeStats,
+    pub exchange: AntiEntropyStats,
     /// Slots whose copy on this server is incomplete.
     pub rebuild: RebuildStats,
     /// Garbage collection of deletes.
-    pub collect: CollectStats,
+    pub collect: GcStats,
     /// Slots that a change of the layout gives to this server and that are not copied yet.
     pub slots_to_copy: u64,
     /// Slots that have not caught up with their old owners.

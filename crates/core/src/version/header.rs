@@ -52,10 +52,10 @@ impl RecordHeader {
     /// `learned`. `None`: the slow path is needed, because the write would claim unused counters or
     /// have none left.
     pub(crate) fn mint(&self, input: MintInput<'_>) -> Option<Write> {
-        let MintInput { key, me, lines, clock, intent: _, payload, epoch } = input;
+        let MintInput { key, me, meta, clock, intent: _, payload, epoch } = input;
         let top = self.seen.top(me);
-        let counter = top.max(lines.used(me)) + 1;
-        if counter != top.max(lines.gone(me)) + 1 || counter > COUNTER_MAX {
+        let counter = top.max(meta.used(me)) + 1;
+        if counter != top.max(meta.gone(me)) + 1 || counter > COUNTER_MAX {
             return None;
         }
         let marked = self.mark.map_or(Hlc::ZERO, |(time, _)| time);
@@ -65,7 +65,7 @@ impl RecordHeader {
             lo: counter,
             ctx: self.seen.clone(),
             cmark: self.mark,
-            time: time_above(clock, lines, [self.hi, marked]),
+            time: time_above(clock, meta, [self.hi, marked]),
             kind: Kind::Register,
             payload,
             epoch,

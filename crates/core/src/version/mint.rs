@@ -34,7 +34,7 @@ pub struct MintInput<'a> {
     /// The actor of this server.
     pub me: Actor,
     /// The metadata of the key's slot.
-    pub lines: &'a SlotMeta,
+    pub meta: &'a SlotMeta,
     /// A new time of this server's clock, above all that the clock has given out before.
     pub clock: Hlc,
     /// Plain or causal.
@@ -59,23 +59,23 @@ pub enum MintError {
 
 /// Creates a write over `record` and joins it into the record.
 pub fn mint(record: &mut Record, input: MintInput<'_>) -> Result<Write, MintError> {
-    let MintInput { key, me, lines, clock, intent, payload, epoch } = input;
+    let MintInput { key, me, meta, clock, intent, payload, epoch } = input;
     let (kind, ctx) = context(record, intent);
-    if amnesia(record, lines, me, &ctx.seen) {
+    if amnesia(record, meta, me, &ctx.seen) {
         return Err(MintError::Amnesia);
     }
     let top = record.seen.top(me);
-    let counter = top.max(lines.used(me)) + 1;
+    let counter = top.max(meta.used(me)) + 1;
     if counter > COUNTER_MAX {
         return Err(MintError::CounterOverflow);
     }
     // The write also claims counters below its own that were never used for this key, or whose record was collected.
     // Otherwise every counter that another key of the slot has used would leave a gap in `seen` forever.
-    let lo = (top.max(lines.gone(me)) + 1).min(counter);
+    let lo = (top.max(meta.gone(me)) + 1).min(counter);
     // Marks are never above the `hi` beside them. They are listed all the same, because a plain write below a mark that it
     // covers would disappear together with what it has replaced.
     let marks = record.mark.max(ctx.mark).map_or(Hlc::ZERO, |(time, _)| time);
-    let time = time_above(clock, lines, [record.hi, ctx.hi, marks]);
+    let time = time_above(clock, meta, [record.hi, ctx.hi, marks]);
     let dot = Dot { actor: me, counter };
     let Token { seen, mark, .. } = ctx;
     let key = key.clone();
@@ -88,15 +88,15 @@ pub fn mint(record: &mut Record, input: MintInput<'_>) -> Result<Write, MintErro
 }
 
 /// The time of a write: above all times with which it can be compared.
-pub(super) fn time_above<const N: usize>(clock: Hlc, lines: &SlotMeta, known: [Hlc; N]) -> Hlc {
-    let floors = [lines.fence, lines.watermark, lines.time_floor].into_iter().chain(known);
+pub(super) fn time_above<const N: usize>(clock: Hlc, meta: &SlotMeta, known: [Hlc; N]) -> Hlc {
+    let floors = [meta.fence, meta.watermark, meta.time_floor].into_iter().chain(known);
     floors.fold(clock, |time, floor| time.max(floor.next()))
 }
 
 /// Whether the dots of a record or token that arrives prove that this server has forgotten a write of its own (rule
 /// R18).
-pub fn amnesia(known: &Record, lines: &SlotMeta, me: Actor, arriving: &DotSet) -> bool {
-    arriving.top(me) > known.seen.top(me).max(lines.used(me))
+pub fn amnesia(known: &Record, meta: &SlotMeta, me: Actor, arriving: &DotSet) -> bool {
+    arriving.top(me) > known.seen.top(me).max(meta.used(me))
 }
 
 /// The context of the write: for a plain one all that the coordinator knows, for a causal one what its token covers.

@@ -49,7 +49,7 @@ pub use dots::{COUNTER_MAX, DotRange, DotSet};
 pub(crate) use header::RecordHeader;
 pub use mint::{Intent, MintError, MintInput, amnesia, mint};
 pub use record::{Kind, Mark, Record, Value, Version};
-pub use retries::{Ended, Known, Retries, Retry, RetryToken};
+pub use retries::{Retries, Retry, RetryOutcome, RetryStatus, RetryToken};
 pub use revision::{Repeated, Revision};
 pub use slot_meta::{SlotMeta, SlotState};
 pub use token::{Token, TokenError, TokenKey};

@@ -32,9 +32,9 @@ impl RetryToken {
 
 /// The outcome of the last request under a name.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Ended {
+pub enum RetryOutcome {
     /// Applied, with this reply.
-    Said(Bytes),
+    Replied(Bytes),
     /// Applied. The reply was longer than [`RETRY_ANSWER_BYTES`].
     Done,
     /// The order relative to a plain write is unknown, so the reply may be wrong.
@@ -49,7 +49,7 @@ pub struct Retry {
     /// The sequence number of the request.
     pub number: u64,
     /// The outcome of the request.
-    pub ended: Ended,
+    pub ended: RetryOutcome,
     /// This write added the token; it is not inherited from an earlier write.
     pub is_new: bool,
     /// When the request took effect, in wall-clock milliseconds. Never before the name was made; in
@@ -80,25 +80,27 @@ pub struct Retries {
 
 /// Whether the request with a retry token was applied before.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Known {
+pub enum RetryStatus {
     /// The request has not taken effect.
     New,
     /// The request has taken effect once.
-    Before(Ended),
+    Before(RetryOutcome),
     /// The token is too old to tell.
     Forgotten,
 }
 
 impl Retries {
     /// Looks a retry token up.
-    pub fn look(&self, token: RetryToken) -> Known {
+    pub fn look(&self, token: RetryToken) -> RetryStatus {
         match self.list.binary_search_by_key(&token.name, |retry| retry.name) {
-            Ok(at) if self.list[at].number == token.number => Known::Before(self.list[at].ended.clone()),
-            Ok(at) if self.list[at].number < token.number => Known::New,
+            Ok(at) if self.list[at].number == token.number => {
+                RetryStatus::Before(self.list[at].ended.clone())
+            }
+            Ok(at) if self.list[at].number < token.number => RetryStatus::New,
             // The client has gone on to a later request.
-            Ok(_) => Known::Forgotten,
-            Err(_) if token.name <= self.floor => Known::Forgotten,
-            Err(_) => Known::New,
+            Ok(_) => RetryStatus::Forgotten,
+            Err(_) if token.name <= self.floor => RetryStatus::Forgotten,
+            Err(_) => RetryStatus::New,
         }
     }
 
@@ -106,8 +108,8 @@ impl Retries {
     pub fn note(&mut self, token: RetryToken, answer: &Bytes, wall_ms: u64) {
         let ended = match answer.len() <= RETRY_ANSWER_BYTES {
             // A copy, because the bytes may be part of a large buffer.
-            true => Ended::Said(Bytes::copy_from_slice(answer)),
-            false => Ended::Done,
+            true => RetryOutcome::Replied(Bytes::copy_from_slice(answer)),
+            false => RetryOutcome::Done,
         };
         // A name from a clock that is ahead is evicted last: the floor would rise above the names
         // that other clients make now.
@@ -161,7 +163,7 @@ impl Retries {
         for retry in self.list.iter_mut().filter(|retry| retry.is_new) {
             retry.is_new = false;
             if adopted {
-                retry.ended = Ended::Unclear;
+                retry.ended = RetryOutcome::Unclear;
             }
         }
         let mut floor = self.floor;
@@ -191,8 +193,8 @@ impl Retries {
     /// Whether the names are in order and within the limits.
     pub(super) fn is_well_formed(&self) -> bool {
         let short = |retry: &Retry| match &retry.ended {
-            Ended::Said(answer) => answer.len() <= RETRY_ANSWER_BYTES,
-            Ended::Done | Ended::Unclear => true,
+            RetryOutcome::Replied(answer) => answer.len() <= RETRY_ANSWER_BYTES,
+            RetryOutcome::Done | RetryOutcome::Unclear => true,
         };
         let fits_form = |retry: &Retry| match self.by_use {
             true => retry.used_ms >= RetryToken::made_ms(retry.name),
@@ -213,8 +215,8 @@ mod tests {
         RetryToken { name: u128::from(made_ms) << 80 | 7, number }
     }
 
-    fn said(text: &'static str) -> Known {
-        Known::Before(Ended::Said(text.into()))
+    fn said(text: &'static str) -> RetryStatus {
+        RetryStatus::Before(RetryOutcome::Replied(text.into()))
     }
 
     #[test]
@@ -222,10 +224,13 @@ mod tests {
         let mut retries = Retries::default();
         retries.note(token(5, 0), &"a".into(), 0);
         assert_eq!(retries.look(token(5, 0)), said("a"));
-        assert_eq!((retries.look(token(5, 2)), retries.look(token(4, 0))), (Known::New, Known::New));
+        assert_eq!(
+            (retries.look(token(5, 2)), retries.look(token(4, 0))),
+            (RetryStatus::New, RetryStatus::New)
+        );
         retries.note(token(5, 2), &Bytes::from(alloc::vec![1; RETRY_ANSWER_BYTES + 1]), 0);
-        assert_eq!(retries.look(token(5, 2)), Known::Before(Ended::Done));
-        assert_eq!(retries.look(token(5, 0)), Known::Forgotten, "its client has gone on");
+        assert_eq!(retries.look(token(5, 2)), RetryStatus::Before(RetryOutcome::Done));
+        assert_eq!(retries.look(token(5, 0)), RetryStatus::Forgotten, "its client has gone on");
     }
 
     #[test]
@@ -237,13 +242,16 @@ mod tests {
         assert!(retries.is_well_formed());
         assert_eq!(
             [1, 2].map(|made_ms| retries.look(token(made_ms, 0))),
-            [Known::Forgotten, Known::Forgotten]
+            [RetryStatus::Forgotten, RetryStatus::Forgotten]
         );
-        assert_eq!((retries.look(token(3, 0)), retries.look(token(3, 1))), (said("x"), Known::New));
+        assert_eq!((retries.look(token(3, 0)), retries.look(token(3, 1))), (said("x"), RetryStatus::New));
         retries.carry_on(false, RETRY_MS + 6);
-        assert_eq!((retries.look(token(5, 0)), retries.look(token(6, 0))), (Known::Forgotten, said("x")));
+        assert_eq!(
+            (retries.look(token(5, 0)), retries.look(token(6, 0))),
+            (RetryStatus::Forgotten, said("x"))
+        );
         retries.carry_on(false, 3 * RETRY_MS);
-        assert_eq!((retries.list.len(), retries.look(token(6, 0))), (0, Known::Forgotten));
+        assert_eq!((retries.list.len(), retries.look(token(6, 0))), (0, RetryStatus::Forgotten));
     }
 
     #[test]
@@ -254,7 +262,7 @@ mod tests {
         retries.note(token(2, 0), &"b".into(), 0);
         retries.carry_on(true, 0);
         assert_eq!(retries.look(token(1, 0)), said("a"));
-        assert_eq!(retries.look(token(2, 0)), Known::Before(Ended::Unclear));
+        assert_eq!(retries.look(token(2, 0)), RetryStatus::Before(RetryOutcome::Unclear));
     }
 
     fn by_use() -> Retries {
@@ -270,9 +278,12 @@ mod tests {
         assert!(retries.is_well_formed());
         assert_eq!(
             [1, 2, 3].map(|number| retries.look(token(1, number))),
-            [Known::Forgotten, said("y"), Known::New]
+            [RetryStatus::Forgotten, said("y"), RetryStatus::New]
         );
-        assert_eq!([1, 2].map(|number| retries.look(token(2, number))), [Known::Forgotten, Known::Forgotten]);
+        assert_eq!(
+            [1, 2].map(|number| retries.look(token(2, number))),
+            [RetryStatus::Forgotten, RetryStatus::Forgotten]
+        );
     }
 
     #[test]
@@ -283,11 +294,14 @@ mod tests {
         retries.note(token(50_000, 0), &"b".into(), 1);
         let last_ms = 3 * RETRIES_IN_USE as u64;
         (2..=last_ms).for_each(|made_ms| retries.note(token(made_ms, 0), &"x".into(), made_ms));
-        assert_eq!((retries.look(token(1, 1)), retries.look(token(2, 0))), (said("a"), Known::Forgotten));
-        assert_eq!(retries.look(token(last_ms + 1, 0)), Known::New);
+        assert_eq!(
+            (retries.look(token(1, 1)), retries.look(token(2, 0))),
+            (said("a"), RetryStatus::Forgotten)
+        );
+        assert_eq!(retries.look(token(last_ms + 1, 0)), RetryStatus::New);
         retries.carry_on(false, last_ms + RETRY_SINGLE_MS + 1);
-        assert_eq!((retries.list.len(), retries.look(token(1, 2))), (RETRIES + 1, Known::New));
-        assert!((2..=last_ms).all(|made_ms| retries.look(token(made_ms, 0)) != Known::New));
+        assert_eq!((retries.list.len(), retries.look(token(1, 2))), (RETRIES + 1, RetryStatus::New));
+        assert!((2..=last_ms).all(|made_ms| retries.look(token(made_ms, 0)) != RetryStatus::New));
     }
 
     #[test]
@@ -297,8 +311,11 @@ mod tests {
         retries.note(token(2, 1), &"b".into(), 2);
         assert_eq!(retries.stays_ms(), 2 * RETRY_MS);
         retries.carry_on(false, 2 * RETRY_MS);
-        assert_eq!((retries.look(token(1, 1)), retries.look(token(2, 2))), (said("a"), Known::Forgotten));
+        assert_eq!(
+            (retries.look(token(1, 1)), retries.look(token(2, 2))),
+            (said("a"), RetryStatus::Forgotten)
+        );
         retries.carry_on(false, 2 * RETRY_MS + 1);
-        assert_eq!(retries.look(token(1, 2)), Known::Forgotten);
+        assert_eq!(retries.look(token(1, 2)), RetryStatus::Forgotten);
     }
 }

@@ -35,7 +35,7 @@ pub enum SlotState {
     Rebuilding {
         /// Whether the owner has the write fence and GC watermark of a complete owner. Only then may it acknowledge
         /// writes.
-        lined: bool,
+        has_watermarks: bool,
     },
     /// The copy is older than what this owner had confirmed, because its data folder was replaced by a backup. Writes
     /// later than the GC watermark are being moved to the buffer. Then the slot is rebuilt.
@@ -47,8 +47,8 @@ impl SlotState {
         match self {
             SlotState::Complete => 0,
             SlotState::Salvaging => 1,
-            SlotState::Rebuilding { lined: false } => 2,
-            SlotState::Rebuilding { lined: true } => 3,
+            SlotState::Rebuilding { has_watermarks: false } => 2,
+            SlotState::Rebuilding { has_watermarks: true } => 3,
             SlotState::SetBack => 4,
         }
     }
@@ -57,8 +57,8 @@ impl SlotState {
         Ok(match number {
             0 => SlotState::Complete,
             1 => SlotState::Salvaging,
-            2 => SlotState::Rebuilding { lined: false },
-            3 => SlotState::Rebuilding { lined: true },
+            2 => SlotState::Rebuilding { has_watermarks: false },
+            3 => SlotState::Rebuilding { has_watermarks: true },
             4 => SlotState::SetBack,
             _ => return Err(Malformed),
         })

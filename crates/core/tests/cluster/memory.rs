@@ -24,7 +24,7 @@ use std::{
 pub struct Memory {
     records: BTreeMap<(Slot, Vec<u8>), (Bytes, Lsn)>,
     tables: BTreeMap<(Slot, Vec<u8>), Bytes>,
-    lines: BTreeMap<Slot, Bytes>,
+    meta: BTreeMap<Slot, Bytes>,
     live: BTreeMap<Slot, i64>,
     sums: BTreeMap<Slot, Sums>,
     /// Slots whose sums are unknown.
@@ -179,8 +179,8 @@ impl Storage for Memory {
                     self.tables.remove(&(slot, key.to_vec()));
                     *self.live.entry(slot).or_default() += i64::from(live);
                 }
-                Mutation::Lines(lines) => {
-                    self.lines.insert(slot, Bytes::copy_from_slice(lines));
+                Mutation::SlotMeta(meta) => {
+                    self.meta.insert(slot, Bytes::copy_from_slice(meta));
                 }
                 Mutation::Tree { live, sums } => {
                     self.live.insert(slot, live as i64);
@@ -204,7 +204,7 @@ impl Storage for Memory {
     }
 
     fn lines(&self, slot: Slot) -> Option<Bytes> {
-        self.lines.get(&slot).cloned()
+        self.meta.get(&slot).cloned()
     }
 
     fn live(&self, slot: Slot) -> u64 {

@@ -272,7 +272,7 @@ fn slots_that_cannot_be_read_do_not_keep_the_others_from_their_turn() {
 }
 
 #[test]
-fn lines_are_raised_before_anything_is_read() {
+fn watermarks_are_raised_before_anything_is_read() {
     let mut cluster = cluster(Bug::None);
     away(&mut cluster, 3);
     set(&mut cluster, 1, "key", "value");
@@ -280,17 +280,17 @@ fn lines_are_raised_before_anything_is_read() {
     let raised = SlotMeta { fence: Hlc(5 << 16), watermark: Hlc(4 << 16), ..SlotMeta::default() };
     let mut encoded = Vec::new();
     raised.encode(&mut encoded);
-    cluster.servers[2].store.apply(slot, &[Mutation::Lines(&encoded)]);
+    cluster.servers[2].store.apply(slot, &[Mutation::SlotMeta(&encoded)]);
     back(&mut cluster, 3);
     cluster.pass_with_disks(ROUND_MS);
     assert!(are_the_same(&cluster));
-    let lines = |number: usize| {
+    let slot_meta = |number: usize| {
         let bytes: Option<Bytes> = cluster.servers[number].store.lines(slot);
         bytes.map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).expect("they were encoded"))
     };
     assert!(
-        (0..2)
-            .any(|number| (lines(number).fence, lines(number).watermark) == (raised.fence, raised.watermark))
+        (0..2).any(|number| (slot_meta(number).fence, slot_meta(number).watermark)
+            == (raised.fence, raised.watermark))
     );
 }
 

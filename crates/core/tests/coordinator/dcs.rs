@@ -9,7 +9,7 @@ use clockwise_core::{
     gossip::{ClusterProtocol, ProtocolLevel},
     ids::MemberNumber,
     layout::Layout,
-    limits::UNPASSED_MS,
+    limits::RELAY_MS,
     message::Body,
     request::{Basis, Level, Need, Op, Outcome, Rejected},
     slot::Slot,
@@ -246,7 +246,7 @@ fn an_acknowledged_write_arrives_though_the_owner_that_should_pass_it_on_dies() 
 fn an_acknowledged_write_arrives_though_nobody_passes_it_on() {
     let mut cluster = cluster(Bug::None);
     let (_, other) = acknowledged_but_not_passed_on(&mut cluster);
-    cluster.pass(UNPASSED_MS + 10);
+    cluster.pass(RELAY_MS + 10);
     assert!(has_key(&cluster, other));
 }
 
@@ -262,7 +262,7 @@ fn a_write_that_was_passed_on_is_not_sent_again() {
         assert!(to.0 <= 3 || !matches!(body, Body::Write { .. }), "sent again");
         false
     });
-    cluster.pass(2 * UNPASSED_MS);
+    cluster.pass(2 * RELAY_MS);
     cluster.stop(4);
     cluster.stop(5);
     cluster.pass(100);

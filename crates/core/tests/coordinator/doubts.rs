@@ -342,7 +342,7 @@ fn a_new_incarnation_of_a_stand_in_loses_nothing_of_the_one_before() {
 }
 
 #[test]
-fn slot_lines_rise_with_the_step_that_forgets_a_record() {
+fn slot_meta_rises_with_the_step_that_forgets_a_record() {
     for bug in [Bug::None, Bug::HintLeavesNoLines] {
         let mut cluster = Cluster::new(5, 3, bug);
         let Five { owners, others, .. } = five();
@@ -353,10 +353,10 @@ fn slot_lines_rise_with_the_step_that_forgets_a_record() {
         pass(&mut cluster, 3_000);
         assert_eq!(all_held(&cluster), 0);
         let store = &cluster.servers[others[0] as usize - 1].store;
-        let lines = store.lines(Slot::of(b"k").hints()).expect("it minted there");
-        let lines = clockwise_core::version::SlotMeta::decode(lines).expect("as core wrote them");
-        assert_eq!(lines.gone, if bug == Bug::None { 1 } else { 0 });
-        assert_eq!(lines.used, 1);
+        let meta = store.lines(Slot::of(b"k").hints()).expect("it minted there");
+        let meta = clockwise_core::version::SlotMeta::decode(meta).expect("as core wrote them");
+        assert_eq!(meta.gone, if bug == Bug::None { 1 } else { 0 });
+        assert_eq!(meta.used, 1);
         owners.iter().for_each(|&owner| cluster.stop(owner));
         cluster.set(others[0], "k", "b", BLIND, SLOPPY);
         owners.iter().for_each(|&owner| back(&mut cluster, owner));

@@ -4,7 +4,7 @@ use super::cluster::{BLIND, Cluster, level};
 use clockwise_core::{
     bug::Bug,
     ids::MemberNumber,
-    limits::LONE_READS_A_CHECK,
+    limits::REPAIR_SAMPLE_READS,
     message::Body,
     request::{Basis, Level, Need, Op, ReadAnswer},
     slot::Slot,
@@ -101,7 +101,7 @@ fn some_of_them_ask_the_other_owners() {
     let mut cluster = cluster();
     cluster.set(1, "k", "v", Basis::Plain, level(3, true));
     let mut asked = 0;
-    for _ in 0..2 * LONE_READS_A_CHECK {
+    for _ in 0..2 * REPAIR_SAMPLE_READS {
         if from_memory(&mut cluster, 1, "k", ONE).is_none() {
             cluster.begin(1, "k", Op::Get, ONE);
             asked += cluster.hold(|body| matches!(body, Body::Read { .. })).len();

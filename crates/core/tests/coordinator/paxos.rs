@@ -98,7 +98,7 @@ fn a_plain_write_that_meets_a_proposal_is_not_lost() {
     cluster.pass(100);
     run(&mut cluster, 1, "k", "+1");
     let ticket = cluster.begin(1, "k", change("+1"), level(2, false));
-    let held = settle_without(&mut cluster, |body| matches!(body, Body::Propose { .. }));
+    let held = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
     assert!(!held.is_empty(), "it has promises");
     cluster.set(2, "k", "10", Basis::Plain, level(2, false));
     cluster.queue.extend(held);
@@ -128,7 +128,7 @@ fn compete(bug: Bug) -> [Option<String>; 2] {
     let mut cluster = Cluster::new(3, 3, bug);
     cluster.pass(100);
     let owners = owners(&cluster, "k");
-    let is_proposal = |body: &Body| matches!(body, Body::Propose { .. });
+    let is_proposal = |body: &Body| matches!(body, Body::Accept { .. });
     let first = cluster.begin(owners[0], "k", change("?first"), level(2, false));
     let firsts = settle_without(&mut cluster, is_proposal);
     cluster.link(owners[1], owners[0], LinkState::Down);
@@ -192,7 +192,7 @@ fn changes_that_wait_for_each_other_go_on_under_a_new_layout() {
     cluster.pass(100);
     let owner = owners(&cluster, "k")[0];
     let tickets = [(); 2].map(|()| cluster.begin(owner, "k", change("+1"), level(2, false)));
-    assert!(!settle_without(&mut cluster, |body| matches!(body, Body::Promise { .. })).is_empty());
+    assert!(!settle_without(&mut cluster, |body| matches!(body, Body::Prepare { .. })).is_empty());
     let after = layout(2, &[1, 2, 3], 3);
     (1..=3).for_each(|number| cluster.install_with_copies(number, after.clone()));
     cluster.settle();
@@ -297,7 +297,7 @@ fn promises_asked(cluster: &mut Cluster, at: u32, changes: usize) -> usize {
     for _ in 0..changes {
         let ticket = cluster.begin(at, "k", change("+1"), level(2, false));
         while !cluster.queue.is_empty() {
-            let held = cluster.hold(|body| matches!(body, Body::Promise { .. }));
+            let held = cluster.hold(|body| matches!(body, Body::Prepare { .. }));
             asked += held.len();
             cluster.queue.extend(held);
             cluster.deliver();

@@ -76,10 +76,10 @@ fn a_question_that_fails_after_a_later_one_answered_it_ends_nothing() {
     cluster.cut = vec![(1, 3)];
     cluster.settle();
     assert_eq!(cluster.servers[0].store.last, 2);
-    for (asker, asked, mut message) in held {
+    for (requester, asked, mut message) in held {
         let Body::Read { op, .. } = message.body else { panic!("{message:?}") };
         message.body = Body::ReadAck { op, verdict: ReadVerdict::Refused };
-        cluster.queue.push_back((asked, asker, message));
+        cluster.queue.push_back((asked, requester, message));
     }
     cluster.settle();
     assert!(!cluster.replies.contains_key(&first), "{:?}", cluster.replies[&first]);

@@ -9,7 +9,7 @@ use clockwise_core::{
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber},
     limits::{EXCHANGE_BYTES, REBUILD_REST_MS, REBUILD_TICK_BYTES},
-    message::{Body, Lines, Message, OpId, WriteVerdict},
+    message::{Body, Message, OpId, Watermarks, WriteVerdict},
     outbox::{Event, Outbox},
     request::{Basis, Op, Outcome},
     shard::LinkState,
@@ -43,19 +43,19 @@ fn damaged(cluster: &mut Cluster, number: u32) {
     });
 }
 
-fn lines(cluster: &Cluster, number: u32) -> SlotMeta {
+fn slot_meta(cluster: &Cluster, number: u32) -> SlotMeta {
     let bytes: Option<Bytes> = cluster.servers[number as usize - 1].store.lines(slot());
     bytes.map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).expect("they were encoded"))
 }
 
-fn put_lines(cluster: &mut Cluster, number: u32, lines: SlotMeta) {
+fn put_meta(cluster: &mut Cluster, number: u32, meta: SlotMeta) {
     let mut encoded = Vec::new();
-    lines.encode(&mut encoded);
-    cluster.servers[number as usize - 1].store.apply(slot(), &[Mutation::Lines(&encoded)]);
+    meta.encode(&mut encoded);
+    cluster.servers[number as usize - 1].store.apply(slot(), &[Mutation::SlotMeta(&encoded)]);
 }
 
 fn state(cluster: &Cluster, number: u32) -> SlotState {
-    lines(cluster, number).state
+    slot_meta(cluster, number).state
 }
 
 fn cut(cluster: &mut Cluster, a: u32, b: u32) {
@@ -210,7 +210,11 @@ fn requests_go_to_other_owners_during_a_rebuild() {
     cut(&mut cluster, 1, 3);
     damaged(&mut cluster, 1);
     cluster.pass_with_disks(6_000);
-    assert_eq!(state(&cluster, 1), SlotState::Rebuilding { lined: true }, "s3 may know more than s2");
+    assert_eq!(
+        state(&cluster, 1),
+        SlotState::Rebuilding { has_watermarks: true },
+        "s3 may know more than s2"
+    );
     assert_eq!(cluster.servers[0].shard.rebuilds_wait_for().get(&MemberNumber(3)), Some(&1));
     // s1 forwards. For reads s2 and s3 are a majority, for writes s1 and s2.
     assert_eq!(cluster.value(1, "{tag}a", MAJORITY).as_deref(), Some("value"));
@@ -227,18 +231,18 @@ fn requests_go_to_other_owners_during_a_rebuild() {
 }
 
 #[test]
-fn no_write_is_acknowledged_before_the_lines_of_a_complete_owner() {
+fn no_write_is_acknowledged_before_the_watermarks_of_a_complete_owner() {
     for (bug, expected) in [(Bug::None, false), (Bug::FillAckBeforeItsLine, true)] {
         let mut cluster = cluster(bug);
         cut(&mut cluster, 1, 2);
         cut(&mut cluster, 1, 3);
         // The other owners have finished a GC round up to this time. s1 has lost what it knew about that.
         let closed = SlotMeta { fence: Hlc(900 << 16), watermark: Hlc(900 << 16), ..SlotMeta::default() };
-        put_lines(&mut cluster, 2, closed);
-        put_lines(&mut cluster, 3, closed);
+        put_meta(&mut cluster, 2, closed);
+        put_meta(&mut cluster, 3, closed);
         damaged(&mut cluster, 1);
         cluster.pass_with_disks(500);
-        assert_eq!(state(&cluster, 1), SlotState::Rebuilding { lined: false });
+        assert_eq!(state(&cluster, 1), SlotState::Rebuilding { has_watermarks: false });
         let verdict = offer(&mut cluster, a_write(b"{tag}late", Hlc(800 << 16)));
         let acknowledged = matches!(verdict, Some(WriteVerdict::Taken { .. }));
         assert_eq!(acknowledged, expected, "{bug:?}: {verdict:?}");
@@ -262,13 +266,13 @@ fn a_buffered_write_is_judged_by_the_gc_watermark_alone() {
     assert!(matches!(verdict, Some(WriteVerdict::Taken { durable: true, .. })), "{verdict:?}");
     // A GC round that never finished has raised the write fence above it.
     let raised = SlotMeta { fence: Hlc(900 << 16), watermark: Hlc(700 << 16), ..SlotMeta::default() };
-    put_lines(&mut cluster, 3, raised);
+    put_meta(&mut cluster, 3, raised);
     heal(&mut cluster);
     cluster.pass_with_disks(3_000);
     assert_eq!(state(&cluster, 1), SlotState::Complete);
     let held = cluster.servers[0].store.records();
     assert!(held.contains_key(&(slot(), b"{tag}late".to_vec())), "it was acknowledged");
-    assert_eq!(lines(&cluster, 1).fence, raised.fence);
+    assert_eq!(slot_meta(&cluster, 1).fence, raised.fence);
 }
 
 #[test]
@@ -286,8 +290,8 @@ fn a_page_under_a_higher_gc_watermark_voids_what_was_fetched_before() {
         cluster.pass_with_disks(500);
         assert!(cluster.servers[0].store.records().contains_key(&(slot(), b"{tag}a".to_vec())));
         let closed = SlotMeta { fence: Hlc(1 << 50), watermark: Hlc(1 << 50), ..SlotMeta::default() };
-        put_lines(&mut cluster, 2, closed);
-        put_lines(&mut cluster, 3, closed);
+        put_meta(&mut cluster, 2, closed);
+        put_meta(&mut cluster, 3, closed);
         cluster.servers[2].store.apply(slot(), &[Mutation::DropSlot]);
         heal(&mut cluster);
         cluster.pass_with_disks(2_000);
@@ -322,11 +326,11 @@ fn a_source_in_another_incarnation_is_asked_for_everything_again() {
 }
 
 #[test]
-fn a_slot_whose_lines_cannot_be_read_is_rebuilt() {
+fn a_slot_whose_metadata_cannot_be_read_is_rebuilt() {
     let mut cluster = cluster(Bug::None);
     set(&mut cluster, 1, "{tag}a", "value");
     let another_version = [1, 0, 0, 0];
-    cluster.servers[0].store.apply(slot(), &[Mutation::Lines(&another_version)]);
+    cluster.servers[0].store.apply(slot(), &[Mutation::SlotMeta(&another_version)]);
     cluster.restart(1);
     cluster.pass_with_disks(3_000);
     assert_eq!(state(&cluster, 1), SlotState::Complete);
@@ -347,7 +351,8 @@ fn a_restart_in_the_middle_starts_the_rebuild_again() {
         cut(&mut cluster, 1, 3);
         damaged(&mut cluster, 1);
         cluster.pass_with_disks(500);
-        let expected = if early { SlotState::Salvaging } else { SlotState::Rebuilding { lined: true } };
+        let expected =
+            if early { SlotState::Salvaging } else { SlotState::Rebuilding { has_watermarks: true } };
         assert_eq!(state(&cluster, 1), expected);
         let late = a_write(b"{tag}late", Hlc(2_000_000 << 16));
         let verdict = offer(&mut cluster, late.clone());
@@ -380,7 +385,7 @@ fn two_rebuild() -> Cluster {
 fn two_owners_that_rebuild_a_slot_send_each_other_their_buffers() {
     let mut cluster = two_rebuild();
     for number in [1, 2] {
-        assert_eq!(state(&cluster, number), SlotState::Rebuilding { lined: true });
+        assert_eq!(state(&cluster, number), SlotState::Rebuilding { has_watermarks: true });
     }
     // Only s2 has this write, in its buffer. s1 does not have it at all.
     cut(&mut cluster, 1, 3);
@@ -405,7 +410,7 @@ fn a_damaged_piece_of_a_buffer_does_not_hide_the_rest_of_it() {
     cluster.servers[1].store.damage(slot().hints(), b"{tag}007");
     let (mut sent, mut after) = (0, None);
     loop {
-        let body = Body::Exchange(Exchange::Rebuild { session: 5, lines: Lines::default(), after });
+        let body = Body::Exchange(Exchange::Rebuild { session: 5, watermarks: Watermarks::default(), after });
         let ask = Message { epoch: Epoch(1), deadline_ms: 0, time: Hlc(1), slot: Some(slot()), body };
         cluster.with(2, |shard, now, store, out| shard.on_message(MemberNumber(1), ask, now, store, out));
         while cluster.load(2) {}
@@ -462,11 +467,11 @@ fn a_slot_that_is_being_rebuilt_is_not_compared_and_sends_nothing() {
             slot: Some(slot()),
             body: Body::Exchange(ask),
         };
-        let lines = clockwise_core::anti_entropy::Lines::default();
+        let watermarks = clockwise_core::anti_entropy::Watermarks::default();
         for question in [
-            Exchange::Sums { session, lines, watch: false },
+            Exchange::Sums { session, watermarks, watch: false },
             Exchange::Keys { session, names: Vec::new(), after: None, above: None },
-            Exchange::Want { session, lines, keys: vec![Bytes::from_static(b"{tag}a")] },
+            Exchange::Want { session, watermarks, keys: vec![Bytes::from_static(b"{tag}a")] },
         ] {
             let mut out = Outbox::default();
             cluster.with(1, |shard, now, store, _| {

@@ -107,7 +107,7 @@ fn repeated_after_a_plain_write(bug: Bug) -> Option<String> {
     let owners = owners(&cluster, "k");
     cluster.set(owners[0], "k", "1", Basis::Plain, level(3, false));
     let _lost: Ticket = cluster.begin(owners[0], "k", named(1, "+1"), level(2, false));
-    let lost = settle_without(&mut cluster, |body| matches!(body, Body::Propose { .. }));
+    let lost = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
     assert_eq!(lost.len(), 2);
     cluster.stop(owners[0]);
     cluster.set(owners[1], "k", "5", Basis::Plain, level(2, true));

@@ -62,7 +62,7 @@ fn set_back(cluster: &Cluster) -> Vec<u64> {
     cluster.servers.iter().map(|server| server.shard.stats().rebuild.slots_set_back).collect()
 }
 
-fn lines(store: &Memory, key: &str) -> SlotMeta {
+fn slot_meta(store: &Memory, key: &str) -> SlotMeta {
     store
         .lines(Slot::of(key.as_bytes()))
         .map_or(SlotMeta::default(), |it| SlotMeta::decode(it).expect("sound"))
@@ -111,12 +111,12 @@ fn writes_and_deletes_that_the_older_copies_alone_hold_are_kept() {
     // The copy of s3 has a higher GC watermark than the others: before the copies were made, s3 was the last to finish
     // a GC round.
     let mut third = behind;
-    let mut ahead = lines(&third, "{tag}a");
+    let mut ahead = slot_meta(&third, "{tag}a");
     let closed = cluster.get(1, "{tag}c", ALL).record.hi;
     (ahead.fence, ahead.watermark) = (closed, closed);
     let mut encoded = Vec::new();
     ahead.encode(&mut encoded);
-    third.apply(Slot::of(b"tag"), &[clockwise_core::storage::Mutation::Lines(&encoded)]);
+    third.apply(Slot::of(b"tag"), &[clockwise_core::storage::Mutation::SlotMeta(&encoded)]);
     restore(&mut cluster, [first, second, third]);
     cluster.pass_with_disks(8_000);
     assert_eq!(set_back(&cluster), [1, 1, 0]);
@@ -125,6 +125,6 @@ fn writes_and_deletes_that_the_older_copies_alone_hold_are_kept() {
         assert_eq!(cluster.value(at, "{tag}b", ALL).as_deref(), Some("new"));
         assert_eq!(cluster.value(at, "{tag}c", ALL).as_deref(), Some("old"));
         assert_eq!(cluster.value(at, "{tag}d", ALL).as_deref(), Some("new"));
-        assert_eq!(lines(&cluster.servers[at as usize - 1].store, "{tag}a").state, SlotState::Complete);
+        assert_eq!(slot_meta(&cluster.servers[at as usize - 1].store, "{tag}a").state, SlotState::Complete);
     }
 }

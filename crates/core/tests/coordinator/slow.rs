@@ -4,7 +4,7 @@ use super::cluster::{Cluster, layout, level};
 use clockwise_core::{
     bug::Bug,
     ids::{Actor, MemberNumber},
-    limits::{HEDGE_MS, LONE_READS_A_CHECK},
+    limits::{HEDGE_MS, REPAIR_SAMPLE_READS},
     message::{Body, Message},
     request::{Basis, Level, Op, Outcome, Ticket},
     slot::Slot,
@@ -225,13 +225,13 @@ fn one_of_many_reads_at_r_1_repairs_replicas_that_are_behind() {
     cluster.set(1, "k", "v", Basis::Plain, Level::DEFAULT);
     cluster.cut = vec![];
     let one = level(1, false);
-    let stale = (1..=LONE_READS_A_CHECK).filter(|_| cluster.value(3, "k", one).is_none()).count();
-    assert_eq!(stale, LONE_READS_A_CHECK as usize, "no answer waits for the others");
+    let stale = (1..=REPAIR_SAMPLE_READS).filter(|_| cluster.value(3, "k", one).is_none()).count();
+    assert_eq!(stale, REPAIR_SAMPLE_READS as usize, "no answer waits for the others");
     assert_eq!(cluster.value(3, "k", one).as_deref(), Some("v"));
     // The other way round: the server that reads knows more than the others.
     cluster.cut = vec![(1, 2), (1, 3)];
     cluster.set(1, "k", "w", Basis::Plain, one);
     cluster.cut = vec![];
-    (0..LONE_READS_A_CHECK).for_each(|_| assert_eq!(cluster.value(1, "k", one).as_deref(), Some("w")));
+    (0..REPAIR_SAMPLE_READS).for_each(|_| assert_eq!(cluster.value(1, "k", one).as_deref(), Some("w")));
     assert_eq!(cluster.value(2, "k", one).as_deref(), Some("w"));
 }

@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, level};
 use clockwise_core::{
     bug::Bug,
-    limits::{LONE_READS_A_CHECK, SPARE_NONE_MS, SPARED_LAST_MS, SPARED_MS, SPARED_SILENT_MS},
+    limits::{ASK_ALL_MS, ASK_LAST_MS, HEDGE_READ_MS, HEDGE_READ_SILENT_MS, REPAIR_SAMPLE_READS},
     message::Body,
     request::{Basis, Level, Op, Outcome, Ticket},
     slot::Slot,
@@ -39,14 +39,14 @@ fn is_read(cluster: &Cluster, ticket: Ticket) -> bool {
 fn a_read_asks_one_of_two_others_and_now_and_then_both() {
     let mut cluster = cluster();
     let (mut one, mut both) = (0, 0);
-    for _ in 0..LONE_READS_A_CHECK {
+    for _ in 0..REPAIR_SAMPLE_READS {
         let (ticket, asked) = read(&mut cluster);
         *(if asked == [2] { &mut one } else { &mut both }) += 1;
         cluster.settle();
         assert!(is_read(&cluster, ticket));
         assert_eq!(cluster.servers[0].shard.stats().operations, 0);
     }
-    assert_eq!((one, both), (LONE_READS_A_CHECK - 1, 1));
+    assert_eq!((one, both), (REPAIR_SAMPLE_READS - 1, 1));
     // A strict read waits for the repair of owners, so it needs to know which are behind.
     cluster.begin(1, "k", Op::Get, level(2, true));
     assert_eq!(cluster.queue.len(), 2);
@@ -62,10 +62,10 @@ fn a_frozen_server_delays_reads_by_a_few_milliseconds_and_only_a_few_of_them() {
     cluster.settle();
     assert!(!is_read(&cluster, ticket));
     // A tick comes every 10 ms.
-    cluster.pass(SPARED_SILENT_MS.next_multiple_of(10));
+    cluster.pass(HEDGE_READ_SILENT_MS.next_multiple_of(10));
     assert!(is_read(&cluster, ticket));
     assert_eq!(cluster.servers[0].shard.stats().hedged, 1);
-    cluster.pass(SPARED_LAST_MS - 10);
+    cluster.pass(ASK_LAST_MS - 10);
     for _ in 0..100 {
         let (ticket, asked) = read(&mut cluster);
         assert_eq!(asked, [3], "the one that answers");
@@ -81,7 +81,7 @@ fn a_server_that_waits_for_its_disk_delays_only_a_few_reads() {
     cluster.servers[1].store.flush();
     let (ticket, asked) = read(&mut cluster);
     assert_eq!(asked, [2]);
-    for _ in 0..SPARED_MS / 10 {
+    for _ in 0..HEDGE_READ_MS / 10 {
         assert!(!is_read(&cluster, ticket));
         // Other answers still come from it, also shortly before each tick.
         cluster.mono_ms += 9;
@@ -90,7 +90,7 @@ fn a_server_that_waits_for_its_disk_delays_only_a_few_reads() {
         cluster.tick();
     }
     assert!(is_read(&cluster, ticket));
-    for _ in 0..SPARE_NONE_MS / 100 - 1 {
+    for _ in 0..ASK_ALL_MS / 100 - 1 {
         let (ticket, asked) = read(&mut cluster);
         assert_eq!(asked, [2, 3]);
         cluster.settle();

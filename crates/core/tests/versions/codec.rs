@@ -8,8 +8,8 @@ use clockwise_core::{
     limits::{KEY_BYTES, VALUE_BYTES},
     varint::{Malformed, Reader},
     version::{
-        DotSet, Ended, Kind, Mark, Payload, Record, Repeated, Retries, Retry, RetryToken, Revision, SlotMeta,
-        Token, Value, Version, Write,
+        DotSet, Kind, Mark, Payload, Record, Repeated, Retries, Retry, RetryOutcome, RetryToken, Revision,
+        SlotMeta, Token, Value, Version, Write,
     },
 };
 use std::{sync::Arc, vec::Vec};
@@ -58,7 +58,9 @@ fn some_retries(rng: &mut fastrand::Rng) -> Arc<Retries> {
     for _ in 0..rng.usize(..4) {
         let name = retries.list.last().map_or(retries.floor, |last| last.name) + rng.u128(1..1 << 90);
         let ended =
-            [Ended::Said(some_bytes(rng).slice(..0)), Ended::Done, Ended::Unclear][rng.usize(..3)].clone();
+            [RetryOutcome::Replied(some_bytes(rng).slice(..0)), RetryOutcome::Done, RetryOutcome::Unclear]
+                [rng.usize(..3)]
+            .clone();
         let used_ms = RetryToken::made_ms(name) + if retries.by_use { rng.u64(..1 << 40) } else { 0 };
         retries.list.push(Retry { name, number: rng.u64(..), ended, is_new: rng.bool(), used_ms });
     }
@@ -245,9 +247,9 @@ fn is_harmless(bytes: &[u8]) {
         record.join_write(&write);
         record.join(&write.delta());
     }
-    if let Ok(lines) = SlotMeta::decode(shared.clone()) {
+    if let Ok(meta) = SlotMeta::decode(shared.clone()) {
         let mut again = Vec::new();
-        lines.encode(&mut again);
+        meta.encode(&mut again);
         assert_eq!(again, bytes);
     }
     let mut reader = Reader::new(shared);

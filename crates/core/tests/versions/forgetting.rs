@@ -46,7 +46,7 @@ fn floor_of_all_actors() {
     other_key.receive(&at_s1.record);
     other_key.del(7);
     other_key.collect();
-    s2.lines = other_key.lines;
+    s2.meta = other_key.meta;
     s1.blind(0, 10);
     s2.blind(1, 10);
     assert_eq!(values(&joined(&[&s1.record, &s2.record])), [0, 1]);
@@ -69,8 +69,8 @@ fn without_claimed_counters_a_hot_key_gets_a_range_per_put() {
     let mut s1 = Server::new(1);
     let mut token = Token::EMPTY;
     for round in 0..50 {
-        s1.lines.actor = Some(s1.me);
-        s1.lines.used = s1.lines.used.max(round * 7);
+        s1.meta.actor = Some(s1.me);
+        s1.meta.used = s1.meta.used.max(round * 7);
         token = s1.put(&token, 1, round).reply();
     }
     assert_eq!(s1.record.seen.ranges().len(), 1);
@@ -81,7 +81,7 @@ fn without_claimed_counters_a_hot_key_gets_a_range_per_put() {
 #[test]
 fn new_key_in_a_slot_with_a_floor_prints_a_gap() {
     let mut s1 = Server::new(1);
-    s1.lines = SlotMeta { actor: Some(s1.me), used: 50, ..SlotMeta::default() };
+    s1.meta = SlotMeta { actor: Some(s1.me), used: 50, ..SlotMeta::default() };
     let first = s1.blind(0, 10);
     assert_eq!(s1.clocks(), ["([s1,51*])"]);
     assert_eq!((first.lo, s1.record.seen.clone()), (1, dots(&[(1, 1, 51)])));
@@ -147,9 +147,9 @@ fn incarnation_reused() {
     let mut after_crash = Server::new(1);
     let intent = super::Intent::Causal(&w0.reply());
     assert_eq!(after_crash.try_write(intent.clone(), super::value(1), 20), Err(MintError::Amnesia));
-    assert!(amnesia(&after_crash.record, &after_crash.lines, after_crash.me, &s1.record.seen));
+    assert!(amnesia(&after_crash.record, &after_crash.meta, after_crash.me, &s1.record.seen));
     after_crash.me.incarnation = 2;
-    assert!(!amnesia(&after_crash.record, &after_crash.lines, after_crash.me, &s1.record.seen));
+    assert!(!amnesia(&after_crash.record, &after_crash.meta, after_crash.me, &s1.record.seen));
     let w1 = after_crash.write(intent, super::value(1), 20);
     assert_eq!(w1.dot.actor, Actor { incarnation: 2, ..actor(1) });
     after_crash.receive_write(&w0);
@@ -162,49 +162,49 @@ fn amnesia_looks_at_the_floor_too() {
     let mut s1 = Server::new(1);
     let w0 = s1.del(10);
     s1.collect();
-    assert!(!amnesia(&s1.record, &s1.lines, s1.me, &w0.reply().seen));
+    assert!(!amnesia(&s1.record, &s1.meta, s1.me, &w0.reply().seen));
     s1.put(&w0.reply(), 1, 20);
     assert!(amnesia(&Record::default(), &SlotMeta::default(), s1.me, &w0.reply().seen));
 }
 
 #[test]
 fn times_stay_above_every_line() {
-    let lines = SlotMeta { fence: Hlc(70), watermark: Hlc(60), time_floor: Hlc(50), ..SlotMeta::default() };
+    let meta = SlotMeta { fence: Hlc(70), watermark: Hlc(60), time_floor: Hlc(50), ..SlotMeta::default() };
     let mut s1 = Server::new(1);
-    s1.lines = lines;
+    s1.meta = meta;
     assert_eq!(s1.blind(0, 10).time, Hlc(71));
     let mut s2 = Server::new(2);
-    s2.lines = SlotMeta { time_floor: Hlc(80), ..lines };
+    s2.meta = SlotMeta { time_floor: Hlc(80), ..meta };
     assert_eq!(s2.set(0, 10).time, Hlc(81));
     let mut s3 = Server::new(3);
-    s3.lines = lines;
+    s3.meta = meta;
     assert_eq!(s3.set(0, 90).time, Hlc(90), "the own clock is above what it gave before");
 }
 
 #[test]
-fn slot_lines_of_another_actor_do_not_count() {
+fn slot_meta_of_another_actor_does_not_count() {
     let mut s1 = Server::new(1);
     s1.set(0, 10);
     s1.hand_over();
-    assert_eq!((s1.lines.used(s1.me), s1.lines.gone(s1.me), s1.lines.time_floor), (1, 1, Hlc(10)));
+    assert_eq!((s1.meta.used(s1.me), s1.meta.gone(s1.me), s1.meta.time_floor), (1, 1, Hlc(10)));
     let next_start = Actor { incarnation: 2, ..s1.me };
-    assert_eq!((s1.lines.used(next_start), s1.lines.gone(next_start)), (0, 0));
+    assert_eq!((s1.meta.used(next_start), s1.meta.gone(next_start)), (0, 0));
     s1.me = next_start;
     s1.set(1, 20);
     s1.set(2, 30);
     s1.collect();
-    assert_eq!((s1.lines.used(next_start), s1.lines.gone(next_start)), (2, 0));
-    assert_eq!(s1.lines.time_floor, Hlc(10), "a collection needs no floor of time");
+    assert_eq!((s1.meta.used(next_start), s1.meta.gone(next_start)), (2, 0));
+    assert_eq!(s1.meta.time_floor, Hlc(10), "a collection needs no floor of time");
 }
 
-fn encoded(lines: &SlotMeta) -> Vec<u8> {
+fn encoded(meta: &SlotMeta) -> Vec<u8> {
     let mut bytes = Vec::new();
-    lines.encode(&mut bytes);
+    meta.encode(&mut bytes);
     bytes
 }
 
 #[test]
-fn lines_round_trip() {
+fn slot_meta_round_trips() {
     let empty = SlotMeta::default();
     let some = SlotMeta {
         fence: Hlc(70),
@@ -213,23 +213,23 @@ fn lines_round_trip() {
         used: 1 << 40,
         gone: 5,
         time_floor: Hlc(u64::MAX),
-        state: SlotState::Rebuilding { lined: true },
+        state: SlotState::Rebuilding { has_watermarks: true },
     };
     let salvaging = SlotMeta { state: SlotState::Salvaging, ..some };
-    for lines in [empty, some, salvaging] {
-        assert_eq!(SlotMeta::decode(Bytes::from(encoded(&lines))), Ok(lines));
+    for meta in [empty, some, salvaging] {
+        assert_eq!(SlotMeta::decode(Bytes::from(encoded(&meta))), Ok(meta));
     }
 }
 
 #[test]
-fn lines_that_break_their_rules_are_refused() {
+fn slot_meta_that_breaks_its_rules_is_refused() {
     let me = Some(actor(1));
-    for lines in [
+    for meta in [
         SlotMeta { fence: Hlc(1), watermark: Hlc(2), ..SlotMeta::default() },
         SlotMeta { actor: me, used: 1, gone: 2, ..SlotMeta::default() },
         SlotMeta { actor: me, used: 1 << 63, ..SlotMeta::default() },
     ] {
-        assert_eq!(SlotMeta::decode(Bytes::from(encoded(&lines))), Err(Malformed));
+        assert_eq!(SlotMeta::decode(Bytes::from(encoded(&meta))), Err(Malformed));
     }
     let good = encoded(&SlotMeta { actor: me, used: 3, gone: 2, ..SlotMeta::default() });
     for end in 0..good.len() {

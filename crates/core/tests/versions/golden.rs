@@ -7,8 +7,8 @@ use clockwise_core::{
     ids::{Actor, Dot, Epoch},
     slot::Slot,
     version::{
-        DigestKey, Ended, Intent, Record, Repeated, Retries, Retry, Revision, SlotMeta, SlotState, Token,
-        TokenKey, Value, Write,
+        DigestKey, Intent, Record, Repeated, Retries, Retry, RetryOutcome, Revision, SlotMeta, SlotState,
+        Token, TokenKey, Value, Write,
     },
 };
 use std::{format, string::String, sync::Arc, vec::Vec};
@@ -34,9 +34,9 @@ fn of_write(write: &Write) -> String {
     hex(&bytes)
 }
 
-fn of_lines(lines: &SlotMeta) -> String {
+fn of_meta(meta: &SlotMeta) -> String {
     let mut bytes = Vec::new();
-    lines.encode(&mut bytes);
+    meta.encode(&mut bytes);
     hex(&bytes)
 }
 
@@ -82,8 +82,8 @@ fn records() {
 fn writes() {
     assert_eq!(of_write(&plain().1), "0103036b657904010009070605040302010101040101020101e8070142");
     let mut s1 = Server::new(1);
-    s1.lines.actor = Some(s1.me);
-    s1.lines.used = 200;
+    s1.meta.actor = Some(s1.me);
+    s1.meta.used = 200;
     let put = s1.blind(b'A', T);
     assert_eq!(of_write(&put), "0100036b657902c901c80108070605040302010100000141");
     assert_eq!(of_write(&s1.remove(&put.reply(), T)), "0104036b657902ca0100090706050403020101010501c8010000");
@@ -92,7 +92,7 @@ fn writes() {
 /// A decided write of `A` that has brought the names of two changes, and the record with it.
 #[test]
 fn retries() {
-    let list = [(5, 0, Ended::Said("1".into()), false), (6, 300, Ended::Done, true)];
+    let list = [(5, 0, RetryOutcome::Replied("1".into()), false), (6, 300, RetryOutcome::Done, true)];
     let list = list.map(|(name, number, ended, is_new)| Retry { name, number, ended, is_new, used_ms: 0 });
     let retries = Some(Arc::new(Retries { floor: 4, list: list.into(), ..Retries::default() }));
     let dot = Dot { actor: Actor::decider(Epoch(1)), counter: 32 };
@@ -110,7 +110,7 @@ fn retries() {
 /// A write that repeats the value and has a name below the floor.
 #[test]
 fn retries_in_the_second_form() {
-    let list = vec![Retry { name: 5, number: 2, ended: Ended::Done, is_new: true, used_ms: 300 }];
+    let list = vec![Retry { name: 5, number: 2, ended: RetryOutcome::Done, is_new: true, used_ms: 300 }];
     let (before, write) = plain();
     let revision = Revision { hi: write.time, mark: Some((write.time, write.dot)) };
     let repeated = Some(Repeated { revision, undecided: 7 });
@@ -133,17 +133,17 @@ fn retries_in_the_second_form() {
 }
 
 #[test]
-fn lines() {
-    assert_eq!(of_lines(&SlotMeta::default()), "0200000000000000000000000000000000000000000000000000");
-    let filling = SlotMeta { state: SlotState::Rebuilding { lined: true }, ..SlotMeta::default() };
-    assert_eq!(of_lines(&filling), "0203000000000000000000000000000000000000000000000000");
+fn slot_meta() {
+    assert_eq!(of_meta(&SlotMeta::default()), "0200000000000000000000000000000000000000000000000000");
+    let filling = SlotMeta { state: SlotState::Rebuilding { has_watermarks: true }, ..SlotMeta::default() };
+    assert_eq!(of_meta(&filling), "0203000000000000000000000000000000000000000000000000");
     let set_back = SlotMeta { state: SlotState::SetBack, ..SlotMeta::default() };
-    assert_eq!(of_lines(&set_back), "0204000000000000000000000000000000000000000000000000");
+    assert_eq!(of_meta(&set_back), "0204000000000000000000000000000000000000000000000000");
     let (mut s2, _) = plain();
-    s2.lines.fence.0 = T + 9;
-    s2.lines.watermark.0 = T;
+    s2.meta.fence.0 = T + 9;
+    s2.meta.watermark.0 = T;
     s2.hand_over();
-    assert_eq!(of_lines(&s2.lines), "0200110706050403020108070605040302010907060504030201040101");
+    assert_eq!(of_meta(&s2.meta), "0200110706050403020108070605040302010907060504030201040101");
 }
 
 #[test]

@@ -46,7 +46,7 @@ fn dots(ranges: &[(u32, u64, u64)]) -> DotSet {
 struct Server {
     me: Actor,
     record: Record,
-    lines: SlotMeta,
+    meta: SlotMeta,
     bug: Bug,
 }
 
@@ -56,14 +56,14 @@ impl Server {
     }
 
     fn with(member: u32, bug: Bug) -> Server {
-        Server { me: actor(member), record: Record::default(), lines: SlotMeta::default(), bug }
+        Server { me: actor(member), record: Record::default(), meta: SlotMeta::default(), bug }
     }
 
     fn try_write(&mut self, intent: Intent<'_>, payload: Payload, clock: u64) -> Result<Write, MintError> {
         let input = MintInput {
             key: &Bytes::from_static(b"key"),
             me: self.me,
-            lines: &self.lines,
+            meta: &self.meta,
             clock: Hlc(clock),
             intent,
             payload,
@@ -138,13 +138,13 @@ impl Server {
 
     /// The server collects the record.
     fn collect(&mut self) {
-        self.lines.collected(self.me, &self.record);
+        self.meta.collected(self.me, &self.record);
         self.record = Record::default();
     }
 
     /// The server has delivered the record as a hint and forgets it.
     fn hand_over(&mut self) {
-        self.lines.handed_over(self.me, &self.record);
+        self.meta.handed_over(self.me, &self.record);
         self.record = Record::default();
     }
 

@@ -72,7 +72,7 @@ fn above_the_limit_by_joins_the_way_back_is_open() {
 #[test]
 fn counters_end_below_two_to_the_63() {
     let mut s1 = Server::new(1);
-    s1.lines = SlotMeta { actor: Some(actor(1)), used: COUNTER_MAX - 1, ..SlotMeta::default() };
+    s1.meta = SlotMeta { actor: Some(actor(1)), used: COUNTER_MAX - 1, ..SlotMeta::default() };
     assert_eq!(s1.set(0, 10).dot.counter, COUNTER_MAX);
     assert_eq!(s1.record.check(), Ok(()));
     assert_eq!(s1.try_write(BLIND, value(1), 20), Err(MintError::CounterOverflow));

@@ -40,14 +40,14 @@ pub struct Minted {
 pub struct Replica {
     pub me: Actor,
     pub known: Known,
-    pub lines: SlotMeta,
+    pub meta: SlotMeta,
     /// States of this incarnation that a crash may restore.
     pub history: Vec<Known>,
     /// How far its wall clock is ahead.
     pub skew_ms: u64,
 }
 
-/// A record that is under way, with the slot lines that its sender had when it read the record.
+/// A record that is under way, with the watermarks that its sender had when it read the record.
 pub struct Frame {
     pub fence: Hlc,
     pub watermark: Hlc,
@@ -81,7 +81,7 @@ impl World {
         let replica = |member| Replica {
             me: Actor { member: MemberNumber(member), incarnation: 1 },
             known: Known::default(),
-            lines: SlotMeta::default(),
+            meta: SlotMeta::default(),
             history: vec![Known::default()],
             skew_ms: rng.u64(0..=max_skew_ms),
         };
@@ -105,8 +105,8 @@ impl World {
 
     /// Call this after every change of a replica: checks its record, remembers the state, and sends the record.
     pub fn changed(&mut self, at: usize) {
-        let Replica { known, lines, .. } = &self.replicas[at];
-        let (known, fence, watermark) = (known.clone(), lines.fence, lines.watermark);
+        let Replica { known, meta, .. } = &self.replicas[at];
+        let (known, fence, watermark) = (known.clone(), meta.fence, meta.watermark);
         let ghost = self.ghost(&known);
         self.check(&known);
         self.replicas[at].history.push(known.clone());

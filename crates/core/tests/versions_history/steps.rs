@@ -76,12 +76,12 @@ impl World {
             return None;
         }
         let payload = self.payload();
-        let Replica { me, known, lines, skew_ms, .. } = &mut self.replicas[at];
+        let Replica { me, known, meta, skew_ms, .. } = &mut self.replicas[at];
         let before = known.record.clone();
         let input = MintInput {
             key: &Bytes::from_static(b"key"),
             me: *me,
-            lines,
+            meta,
             clock: Hlc::from_wall_ms(self.wall_ms + *skew_ms),
             intent,
             payload,
@@ -98,7 +98,7 @@ impl World {
 
     fn check_mint(&self, before: &Record, write: &Write, at: usize, covers: Ghost) {
         let reply = &write.reply();
-        let Replica { me, lines, known, .. } = &self.replicas[at];
+        let Replica { me, meta, known, .. } = &self.replicas[at];
         assert!(self.writes.iter().all(|other| other.write.dot != write.dot), "a dot is used once");
         let mut own_writes = self.writes.iter().filter(|other| other.write.dot.actor == *me);
         assert!(own_writes.all(|other| other.write.time < write.time), "times of one actor rise");
@@ -106,10 +106,10 @@ impl World {
             each(covers).all(|index| self.writes[index].write.time < write.time),
             "later than what it replaces"
         );
-        assert!(write.time > before.hi.max(lines.fence).max(lines.watermark).max(lines.time_floor));
+        assert!(write.time > before.hi.max(meta.fence).max(meta.watermark).max(meta.time_floor));
         let own = top(&expand(before.seen.ranges()), *me);
-        assert_eq!(write.dot.counter, own.max(lines.used(*me)) + 1);
-        assert_eq!(write.lo, own.max(lines.gone(*me)) + 1);
+        assert_eq!(write.dot.counter, own.max(meta.used(*me)) + 1);
+        assert_eq!(write.lo, own.max(meta.gone(*me)) + 1);
         let mut joined = before.clone();
         joined.join(&write.delta());
         assert_eq!(joined, known.record, "a mint is the join of its write");
@@ -129,15 +129,15 @@ impl World {
         }
         let index = self.rng.usize(..self.writes.len());
         let write = &self.writes[index].write;
-        let Replica { known, lines, me, .. } = &mut self.replicas[at];
+        let Replica { known, meta, me, .. } = &mut self.replicas[at];
         if known.record.seen.contains(write.dot) {
             if known.joined >> index & 1 == 1 {
                 let before = known.record.clone();
                 known.record.join_write(write);
                 assert_eq!(known.record, before, "a known write changes nothing");
             }
-        } else if write.time > lines.fence.max(lines.watermark) {
-            assert!(!amnesia(&known.record, lines, *me, &write.delta().seen));
+        } else if write.time > meta.fence.max(meta.watermark) {
+            assert!(!amnesia(&known.record, meta, *me, &write.delta().seen));
             let mut by_delta = known.record.clone();
             by_delta.join(&write.delta());
             known.record.join_write(write);
@@ -147,15 +147,15 @@ impl World {
         }
     }
 
-    /// Delivers any record that ever existed, unless its sender's slot lines are behind.
+    /// Delivers any record that ever existed, unless its sender's watermarks are behind.
     fn deliver_record(&mut self, at: usize) {
         if self.frames.is_empty() {
             return;
         }
         let frame = &self.frames[self.rng.usize(..self.frames.len())];
-        let Replica { known, lines, me, .. } = &mut self.replicas[at];
-        if frame.fence >= lines.fence && frame.watermark >= lines.watermark {
-            assert!(!amnesia(&known.record, lines, *me, &frame.known.record.seen));
+        let Replica { known, meta, me, .. } = &mut self.replicas[at];
+        if frame.fence >= meta.fence && frame.watermark >= meta.watermark {
+            assert!(!amnesia(&known.record, meta, *me, &frame.known.record.seen));
             known.join(&frame.known);
             self.changed(at);
         }
@@ -174,7 +174,7 @@ impl World {
         self.tokens.push(Given { token: all.record.token(), ghost: self.ghost(&all) });
     }
 
-    /// Goes back to any state of this incarnation, and begins a new one. Slot lines are durable.
+    /// Goes back to any state of this incarnation, and begins a new one. Slot metadata is durable.
     fn crash(&mut self, at: usize) {
         let replica = &mut self.replicas[at];
         replica.known = replica.history[self.rng.usize(..replica.history.len())].clone();
@@ -185,16 +185,16 @@ impl World {
     /// Loses everything. The new incarnation rebuilds its copy from all others before it counts.
     fn wipe(&mut self, at: usize) {
         let mut known = Known::default();
-        let mut lines = SlotMeta::default();
+        let mut meta = SlotMeta::default();
         for (index, other) in self.replicas.iter().enumerate().filter(|&(index, _)| index != at) {
             assert_ne!(index, at);
             known.join(&other.known);
-            lines.fence = lines.fence.max(other.lines.fence);
-            lines.watermark = lines.watermark.max(other.lines.watermark);
+            meta.fence = meta.fence.max(other.meta.fence);
+            meta.watermark = meta.watermark.max(other.meta.watermark);
         }
         let replica = &mut self.replicas[at];
         replica.me = Actor { incarnation: replica.me.incarnation + 1, ..replica.me };
-        (replica.known, replica.lines) = (known, lines);
+        (replica.known, replica.meta) = (known, meta);
         self.synced(at);
         self.changed(at);
     }
@@ -208,8 +208,8 @@ impl World {
             (0..self.replicas.len()).find(|&other| other != at && has_all(&self.replicas[other].known));
         let Some(taker) = taker else { return };
         self.synced(taker);
-        let Replica { me, known, lines, .. } = &mut self.replicas[at];
-        lines.handed_over(*me, &record);
+        let Replica { me, known, meta, .. } = &mut self.replicas[at];
+        meta.handed_over(*me, &record);
         *known = Known::default();
         self.synced(at);
     }
@@ -227,10 +227,10 @@ impl World {
 
     /// Collects another key of the slot.
     fn other_key(&mut self, at: usize) {
-        let Replica { me, lines, .. } = &mut self.replicas[at];
+        let Replica { me, meta, .. } = &mut self.replicas[at];
         let mut other = Record::default();
-        other.seen.add_range(*me, 1, lines.used(*me) + self.rng.u64(1..4));
-        lines.collected(*me, &other);
+        other.seen.add_range(*me, 1, meta.used(*me) + self.rng.u64(1..4));
+        meta.collected(*me, &other);
     }
 
     /// A complete GC round: all replicas durably have everything up to an instant.
@@ -239,8 +239,8 @@ impl World {
         let all = self.union();
         for at in 0..self.replicas.len() {
             let replica = &mut self.replicas[at];
-            replica.lines.fence = replica.lines.fence.max(line);
-            replica.lines.watermark = replica.lines.watermark.max(line);
+            replica.meta.fence = replica.meta.fence.max(line);
+            replica.meta.watermark = replica.meta.watermark.max(line);
             replica.known = all.clone();
             self.synced(at);
             self.changed(at);
@@ -250,22 +250,22 @@ impl World {
     /// A GC round that ends after it has raised one replica's write fence.
     fn void_round(&mut self, at: usize) {
         let line = Hlc::from_wall_ms(self.rng.u64(0..self.wall_ms + 5));
-        let lines = &mut self.replicas[at].lines;
-        lines.fence = lines.fence.max(line);
+        let meta = &mut self.replicas[at].meta;
+        meta.fence = meta.fence.max(line);
     }
 
     /// Collects the record if all its versions expire and all of it is at or below the GC watermark.
     fn collect(&mut self, at: usize) {
         let ghost = self.ghost(&self.replicas[at].known);
-        let Replica { me, known, lines, .. } = &mut self.replicas[at];
+        let Replica { me, known, meta, .. } = &mut self.replicas[at];
         let expiries = known.record.versions.iter().map(|version| version.expires_ms.map(Hlc::from_wall_ms));
         let Some(die) =
             expiries.collect::<Option<Vec<_>>>().map(|all| all.into_iter().fold(known.record.hi, Hlc::max))
         else {
             return;
         };
-        if !known.record.is_empty() && die <= lines.watermark {
-            lines.collected(*me, &known.record);
+        if !known.record.is_empty() && die <= meta.watermark {
+            meta.collected(*me, &known.record);
             self.buried |= ghost;
             *known = Known::default();
             self.changed(at);

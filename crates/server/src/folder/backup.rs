@@ -99,7 +99,7 @@ fn incomplete_in_manifests(disk: &RealDisk) -> BTreeSet<Slot> {
     for cell in 0..CELLS {
         match manifest::load(disk, cell) {
             Ok(manifest) => {
-                let slots = manifest.slots.into_iter().filter(|info| !is_complete(info.lines.clone()));
+                let slots = manifest.slots.into_iter().filter(|info| !is_complete(info.slot_meta.clone()));
                 incomplete.extend(slots.map(|info| info.slot).filter(|slot| !slot.keeps_hints()));
             }
             Err(_) => incomplete.extend(Slot::of_cell(cell)),
@@ -108,7 +108,7 @@ fn incomplete_in_manifests(disk: &RealDisk) -> BTreeSet<Slot> {
     incomplete
 }
 
-/// Whether a slot with these stored slot lines is complete.
+/// Whether a slot with this stored metadata is complete.
 pub(super) fn is_complete(lines: Option<Bytes>) -> bool {
     lines.is_none_or(|lines| SlotMeta::decode(lines).is_ok_and(|lines| lines.state == SlotState::Complete))
 }

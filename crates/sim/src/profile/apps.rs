@@ -85,8 +85,8 @@ fn capacity(rng: &mut Rng) -> Capacity {
         operations: size(4..=32, usual.operations),
         promises: size(1..=24, usual.promises),
         proposals: size(1..=12, usual.proposals),
-        held_keys: size(0..=8, usual.held_keys),
-        riders: size(1..=4, usual.riders),
+        prepared_keys: size(0..=8, usual.prepared_keys),
+        rmw_batch: size(1..=4, usual.rmw_batch),
     }
 }
 

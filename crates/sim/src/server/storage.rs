@@ -57,8 +57,8 @@ impl Disk {
     /// Fills an empty folder as `clockwise rejoin` does for a lost one.
     pub fn vacate(&mut self, record: &LayoutRecord, member: MemberNumber) -> Result<(), String> {
         let mut stores = self.open(1, Bug::None)?;
-        for (slot, lines) in vacant(record, member) {
-            stores[0].apply(slot, &[Mutation::Lines(&lines)]);
+        for (slot, meta) in vacant(record, member) {
+            stores[0].apply(slot, &[Mutation::SlotMeta(&meta)]);
         }
         if self.write_log(stores.iter_mut())? {
             self.synced(stores.iter_mut())?;

@@ -320,8 +320,8 @@ impl World {
                 self.record.layout().owners(*slot).iter().map(|owner| &self.servers[owner.0 as usize - 1]);
             let roots = owners.filter_map(|server| {
                 let unit = &server.process.as_ref()?.units[server.shard_of(Some(*slot))];
-                let lines = unit.store.lines(*slot).and_then(|bytes| SlotMeta::decode(bytes).ok());
-                let collect = lines.unwrap_or_default().watermark;
+                let meta = unit.store.lines(*slot).and_then(|bytes| SlotMeta::decode(bytes).ok());
+                let collect = meta.unwrap_or_default().watermark;
                 Some(tree::total(&unit.store.sums(*slot)?, collect))
             });
             let roots: BTreeSet<u128> = roots.collect();

@@ -4,7 +4,7 @@
 use super::{Lab, QUORUM, STRICT, plain};
 use clockwise_core::{
     bug::Bug,
-    limits::{PING_MS, SLOW_MS, SPARED_MS},
+    limits::{HEDGE_READ_MS, PING_MS, SLOW_MS},
     request::{Level, Need, Op},
 };
 use clockwise_sim::{client::ClientAnswer, history::value_of, server::ProcessState};
@@ -16,10 +16,10 @@ const HANDLING_US: u64 = 5_000;
 /// In this time after requests have begun to wait, the others notice that it is slow, in milliseconds.
 const NOTICED_MS: usize = (PING_MS + SLOW_MS + 50) as usize;
 /// The longest time that 99 % of the requests may take, in milliseconds. A read that still asks the slow server asks another
-/// one after `SPARED_MS`.
-const P99_MS: u64 = SPARED_MS + 10;
+/// one after `HEDGE_READ_MS`.
+const P99_MS: u64 = HEDGE_READ_MS + 10;
 /// The longest time that any request may take, in milliseconds.
-const LONGEST_MS: u64 = 2 * SPARED_MS;
+const LONGEST_MS: u64 = 2 * HEDGE_READ_MS;
 /// The longest time that a frozen server may cost a read, in milliseconds.
 const FROZEN_MS: u64 = 50;
 /// Requests of each kind.

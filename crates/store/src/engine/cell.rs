@@ -9,7 +9,7 @@ use super::{
 use crate::{
     damage::SlotRange,
     drops::Drops,
-    limits::LINES_BYTES,
+    limits::SLOT_META_BYTES,
     log::batch::{Applied, Change},
     manifest::Manifest,
     table::{KeyRef, Table},
@@ -55,7 +55,7 @@ pub(crate) struct Cell {
     trees: Trees,
     /// Slot metadata, by place of the slot. Every write looks it up and most slots have none, so it
     /// has its own map.
-    lines: BTreeMap<usize, Bytes>,
+    slot_meta: BTreeMap<usize, Bytes>,
     /// Dropped slots whose older entries may still exist, with the position of the drop. Usually empty.
     dropped: BTreeMap<usize, Lsn>,
     /// Drops of slots that were dropped once more, until the manifest contains the later drop. A merge that may not
@@ -137,12 +137,12 @@ impl Cell {
     /// A cell as its manifest describes it.
     pub(crate) fn new(number: u16, manifest: Manifest, tables: Vec<Arc<Table>>) -> Cell {
         let mut live = vec![0; usize::from(STORED_SLOTS / CELLS)];
-        let (mut lines, mut dropped) = (BTreeMap::new(), BTreeMap::new());
+        let (mut slot_meta, mut dropped) = (BTreeMap::new(), BTreeMap::new());
         let mut trees = Trees::new();
         for info in &manifest.slots {
             live[place(info.slot)] = info.live;
             trees.set(place(info.slot), info.sums.as_deref());
-            lines.extend(info.lines.clone().map(|lines| (place(info.slot), lines)));
+            slot_meta.extend(info.slot_meta.clone().map(|slot_meta| (place(info.slot), slot_meta)));
             dropped.extend((info.dropped.0 > 0).then_some((place(info.slot), info.dropped)));
         }
         Cell {
@@ -159,7 +159,7 @@ impl Cell {
             flushed_slots: Arc::new(Remembered::Listed(manifest.slots)),
             live,
             trees,
-            lines,
+            slot_meta,
             dropped,
             flushed: manifest.flushed,
             merged: Lsn(0),
@@ -170,7 +170,7 @@ impl Cell {
     }
 
     pub(crate) fn lines(&self, slot: Slot) -> Option<Bytes> {
-        self.lines.get(&place(slot)).cloned()
+        self.slot_meta.get(&place(slot)).cloned()
     }
 
     pub(crate) fn live(&self, slot: Slot) -> u64 {
@@ -212,8 +212,8 @@ impl Cell {
         let passed =
             from + LIVE_BLOCK * self.live[from..].chunks_exact(LIVE_BLOCK).take_while(is_empty).count();
         let live = self.live[passed..].iter().position(|&live| live != 0).map(|at| passed + at);
-        let lined = self.lines.range(from..).next().map(|(&at, _)| at);
-        self.slot_at(live.into_iter().chain(lined).min()?)
+        let has_watermarks = self.slot_meta.range(from..).next().map(|(&at, _)| at);
+        self.slot_at(live.into_iter().chain(has_watermarks).min()?)
     }
 
     /// The depth of the slot's tree, if its sums are known.
@@ -262,9 +262,9 @@ impl Cell {
                 self.trees.set(place(slot), Some(sums));
                 self.active.touch(lsn);
             }
-            Mutation::Lines(lines) => {
-                assert!(lines.len() <= LINES_BYTES, "a slot's lines are short");
-                self.lines.insert(place(slot), Bytes::copy_from_slice(lines));
+            Mutation::SlotMeta(slot_meta) => {
+                assert!(slot_meta.len() <= SLOT_META_BYTES, "a slot's lines are short");
+                self.slot_meta.insert(place(slot), Bytes::copy_from_slice(slot_meta));
                 self.active.touch(lsn);
             }
             Mutation::DropSlot => {
@@ -371,8 +371,8 @@ impl Cell {
                     Mutation::Forget { key, live: *live, sums }
                 }
                 Change::Tree { live, sums } => Mutation::Tree { live: *live, sums },
-                Change::Lines(lines) if lines.len() > LINES_BYTES => continue,
-                Change::Lines(lines) => Mutation::Lines(lines),
+                Change::SlotMeta(slot_meta) if slot_meta.len() > SLOT_META_BYTES => continue,
+                Change::SlotMeta(slot_meta) => Mutation::SlotMeta(slot_meta),
                 Change::DropSlot => Mutation::DropSlot,
             };
             self.apply(seed, applied.slot, &mutation, applied.lsn);
@@ -410,7 +410,7 @@ impl Cell {
     pub(crate) fn freeze(&mut self) -> usize {
         let memtable = std::mem::replace(&mut self.active, Memtable::new());
         let bytes = memtable.bytes();
-        let slots = Remembered::copy(self.number, &self.live, &self.trees, &self.lines, &self.dropped);
+        let slots = Remembered::copy(self.number, &self.live, &self.trees, &self.slot_meta, &self.dropped);
         let slots = Arc::new(slots);
         self.frozen.push_front(Arc::new(Frozen { memtable, oldest_mark: self.oldest_mark, slots }));
         bytes

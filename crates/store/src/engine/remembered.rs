@@ -22,7 +22,7 @@ pub(crate) struct Copied {
     cell: u16,
     live: Vec<i64>,
     trees: Trees,
-    lines: BTreeMap<usize, Bytes>,
+    slot_meta: BTreeMap<usize, Bytes>,
     dropped: BTreeMap<usize, Lsn>,
 }
 
@@ -31,12 +31,12 @@ impl Remembered {
         cell: u16,
         live: &[i64],
         trees: &Trees,
-        lines: &BTreeMap<usize, Bytes>,
+        slot_meta: &BTreeMap<usize, Bytes>,
         dropped: &BTreeMap<usize, Lsn>,
     ) -> Remembered {
         let (live, trees) = (live.to_vec(), trees.as_kept());
-        let (lines, dropped) = (lines.clone(), dropped.clone());
-        Remembered::Copied(Box::new(Copied { cell, live, trees, lines, dropped }))
+        let (slot_meta, dropped) = (slot_meta.clone(), dropped.clone());
+        Remembered::Copied(Box::new(Copied { cell, live, trees, slot_meta, dropped }))
     }
 
     /// All slots of which something is remembered, in order.
@@ -52,15 +52,16 @@ impl Copied {
     fn slots(&self) -> Vec<SlotInfo> {
         // Both maps are walked along with the slots. Two lookups for each slot would take longer than everything else
         // here.
-        let (mut lines, mut dropped) = (self.lines.iter().peekable(), self.dropped.iter().peekable());
+        let (mut slot_meta, mut dropped) = (self.slot_meta.iter().peekable(), self.dropped.iter().peekable());
         let remembered = self.live.iter().enumerate().filter_map(|(at, &live)| {
             let slot = Slot::stored(at as u16 * CELLS + self.cell)?;
-            let lines = lines.next_if(|(place, _)| **place == at).map(|(_, lines)| lines.clone());
+            let slot_meta =
+                slot_meta.next_if(|(place, _)| **place == at).map(|(_, slot_meta)| slot_meta.clone());
             let dropped = dropped.next_if(|(place, _)| **place == at).map_or(Lsn(0), |(_, lsn)| *lsn);
-            if live == 0 && lines.is_none() && dropped.0 == 0 && !self.trees.is_summed(at) {
+            if live == 0 && slot_meta.is_none() && dropped.0 == 0 && !self.trees.is_summed(at) {
                 return None;
             }
-            Some(SlotInfo { slot, live, lines, dropped, sums: self.trees.shared(at) })
+            Some(SlotInfo { slot, live, slot_meta, dropped, sums: self.trees.shared(at) })
         });
         remembered.collect()
     }

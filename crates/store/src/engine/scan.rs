@@ -66,7 +66,7 @@ struct Bounds {
 }
 
 /// A source, limited to the range and without dropped slots.
-struct Input {
+struct ScanInput {
     source: ScanSource,
     /// The position of the last change in the source. A slot that was dropped later is hidden.
     newest: Lsn,
@@ -83,8 +83,8 @@ pub struct Scan {
 
 enum State {
     /// The inputs, newest first.
-    Waiting(Vec<Input>),
-    Going(Merge<Input>),
+    Waiting(Vec<ScanInput>),
+    Going(Merge<ScanInput>),
     /// The error that stopped it.
     Stopped(MergeError),
 }
@@ -103,7 +103,7 @@ impl Engine {
         let cell = &self.cells[at];
         let drops = cell.drops_between(range.first, range.last);
         let bounds = Arc::new(Bounds { range, drops });
-        let input = |source, newest| Input { source, newest, bounds: Arc::clone(&bounds) };
+        let input = |source, newest| ScanInput { source, newest, bounds: Arc::clone(&bounds) };
         let mut inputs = Vec::with_capacity(1 + cell.frozen.len() + cell.tables.len());
         if cell.active.len() > 0 {
             let heads = copied(&cell.active, &bounds.range);
@@ -212,7 +212,7 @@ impl ScanSource {
     }
 }
 
-impl Entries for Input {
+impl Entries for ScanInput {
     fn next(&mut self, stored: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError> {
         let Bounds { range, drops } = &*self.bounds;
         loop {

@@ -17,7 +17,7 @@ use clockwise_core::{
 
 const PUT: u8 = 0;
 const FORGET: u8 = 1;
-const LINES: u8 = 2;
+const SLOT_META: u8 = 2;
 const DROP: u8 = 3;
 /// Bit of a tag: sums follow. Version 1 does not have it.
 const SUMS: u8 = 1 << 4;
@@ -71,7 +71,7 @@ pub(crate) enum Change {
     Put { key: Bytes, record: Bytes, live: i8, sums: Option<Deltas> },
     Forget { key: Bytes, live: i8, sums: Option<Deltas> },
     Tree { live: u64, sums: Vec<Sum> },
-    Lines(Bytes),
+    SlotMeta(Bytes),
     DropSlot,
 }
 
@@ -139,9 +139,9 @@ impl LogBatch {
                     put_deltas(&mut self.payload, sums);
                     put_bytes(&mut self.payload, key);
                 }
-                Mutation::Lines(lines) => {
-                    self.payload.push(tag(LINES, 0));
-                    put_bytes(&mut self.payload, lines);
+                Mutation::SlotMeta(slot_meta) => {
+                    self.payload.push(tag(SLOT_META, 0));
+                    put_bytes(&mut self.payload, slot_meta);
                 }
                 Mutation::Tree { live, sums } => {
                     self.payload.push(TREE);
@@ -228,7 +228,7 @@ impl FrameHeader {
 
 /// The kind is in the low two bits, `live + 1` in the next two, then a bit that says whether sums follow.
 fn tag(kind: u8, live: i8) -> u8 {
-    let sums = if kind == LINES { 0 } else { SUMS };
+    let sums = if kind == SLOT_META { 0 } else { SUMS };
     kind | ((live + 1) as u8) << 2 | sums
 }
 
@@ -326,7 +326,7 @@ fn decode_change(reader: &mut Reader, tag: u8) -> Result<Change, Malformed> {
             sums,
         },
         FORGET => Change::Forget { key: within(reader.bytes()?, KEY_BYTES)?, live, sums },
-        LINES => Change::Lines(reader.bytes()?),
+        SLOT_META => Change::SlotMeta(reader.bytes()?),
         _ => Change::DropSlot,
     })
 }

@@ -14,7 +14,7 @@ pub struct Work {
     pub key: u32,
     /// `None` if the key is forgotten.
     pub record: Option<Vec<u8>>,
-    pub lines: Vec<u8>,
+    pub slot_meta: Vec<u8>,
 }
 
 /// The only slot of a cell that is used.
@@ -37,5 +37,5 @@ pub fn work(serial: u64) -> Work {
         record.resize(filler, b'a' + (serial % 26) as u8);
         record
     });
-    Work { slot, key, record, lines: serial.to_string().into_bytes() }
+    Work { slot, key, record, slot_meta: serial.to_string().into_bytes() }
 }

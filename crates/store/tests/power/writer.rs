@@ -171,7 +171,7 @@ impl Writing {
                     Some(record) => Mutation::Put { key: &key, record, live: 0, sums: &[] },
                     None => Mutation::Forget { key: &key, live: 0, sums: &[] },
                 };
-                self.engines[shard].apply(work.slot, &[change, Mutation::Lines(&work.lines)]);
+                self.engines[shard].apply(work.slot, &[change, Mutation::SlotMeta(&work.slot_meta)]);
                 serial += 1;
             }
             if serial > before {

@@ -23,7 +23,7 @@ const OPERATIONS: u64 = 2_000_000;
 #[derive(Default)]
 struct Model {
     records: BTreeMap<(Slot, Vec<u8>), Vec<u8>>,
-    lines: BTreeMap<Slot, Vec<u8>>,
+    slot_meta: BTreeMap<Slot, Vec<u8>>,
     live: BTreeMap<Slot, u64>,
 }
 
@@ -93,7 +93,7 @@ impl Run {
         let was_there = self.model.records.contains_key(&(slot, key.clone()));
         match self.rng.u32(..16) {
             0..3 => Change::Forget(key, -i8::from(was_there)),
-            3 => Change::Lines(format!("lines {serial}").into_bytes()),
+            3 => Change::SlotMeta(format!("lines {serial}").into_bytes()),
             _ => {
                 let mut record = serial.to_le_bytes().to_vec();
                 let length = match self.rng.u32(..64) {
@@ -127,8 +127,8 @@ impl Run {
                     }
                     self.model.records.remove(&(slot, key));
                 }
-                Change::Lines(lines) => {
-                    self.model.lines.insert(slot, lines);
+                Change::SlotMeta(slot_meta) => {
+                    self.model.slot_meta.insert(slot, slot_meta);
                 }
                 Change::DropSlot => {
                     self.model.live.remove(&slot);
@@ -153,7 +153,7 @@ impl Run {
         }
         let engine = self.server.engine(slot);
         assert_eq!(engine.live(slot), self.model.live.get(&slot).copied().unwrap_or(0));
-        assert_eq!(engine.lines(slot).as_deref(), self.model.lines.get(&slot).map(Vec::as_slice));
+        assert_eq!(engine.lines(slot).as_deref(), self.model.slot_meta.get(&slot).map(Vec::as_slice));
     }
 
     /// Scans a slot or a part of one, in pages, and compares the result with the map.

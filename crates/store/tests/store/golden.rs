@@ -21,7 +21,7 @@ fn folder() -> SimDisk {
     let mut server = Server::open(Arc::new(disk.clone()), &small(2)).expect("an empty disk opens");
     let repeated = "a record that compresses, ".repeat(12);
     let tables = [
-        vec![put("apple", "red"), put("pear", "green"), Change::Lines(b"lines".to_vec())],
+        vec![put("apple", "red"), put("pear", "green"), Change::SlotMeta(b"lines".to_vec())],
         vec![put("long", &repeated), Change::Forget(b"gone".to_vec(), 0)],
     ];
     for changes in tables {
@@ -34,7 +34,7 @@ fn folder() -> SimDisk {
         slot: slot(),
         changes: vec![put("plum", "blue"), Change::Forget(b"pear".to_vec(), -1)],
     });
-    server.apply(&Op { slot: slot(), changes: vec![Change::Lines(b"newer".to_vec())] });
+    server.apply(&Op { slot: slot(), changes: vec![Change::SlotMeta(b"newer".to_vec())] });
     server.commit().expect("no fault");
     server.log.close().expect("no fault");
     meta::save(&disk, "identity.meta", b"who I am").expect("no fault");

@@ -165,7 +165,7 @@ impl Server {
 pub enum Change {
     Put(Vec<u8>, Vec<u8>, i8),
     Forget(Vec<u8>, i8),
-    Lines(Vec<u8>),
+    SlotMeta(Vec<u8>),
     DropSlot,
 }
 
@@ -174,7 +174,7 @@ impl Change {
         match self {
             Change::Put(key, record, live) => Mutation::Put { key, record, live: *live, sums },
             Change::Forget(key, live) => Mutation::Forget { key, live: *live, sums },
-            Change::Lines(lines) => Mutation::Lines(lines),
+            Change::SlotMeta(slot_meta) => Mutation::SlotMeta(slot_meta),
             Change::DropSlot => Mutation::DropSlot,
         }
     }
@@ -184,7 +184,7 @@ impl Change {
         let (key, text) = match self {
             Change::Put(key, record, _) => (key, record),
             Change::Forget(key, _) => (key, key),
-            Change::Lines(_) | Change::DropSlot => return Vec::new(),
+            Change::SlotMeta(_) | Change::DropSlot => return Vec::new(),
         };
         if key.starts_with(b"key ") {
             // Tests of the timing of flushes and merges use these keys. Without sums their log is shorter.
@@ -213,7 +213,7 @@ pub struct Op {
 pub struct State {
     pub records: BTreeMap<(u16, Vec<u8>), Vec<u8>>,
     pub live: BTreeMap<u16, i64>,
-    pub lines: BTreeMap<u16, Vec<u8>>,
+    pub slot_meta: BTreeMap<u16, Vec<u8>>,
     pub sums: BTreeMap<(u16, u64), u128>,
 }
 
@@ -234,8 +234,8 @@ impl State {
                     self.records.remove(&(slot, key.clone()));
                     i64::from(*live)
                 }
-                Change::Lines(lines) => {
-                    self.lines.insert(slot, lines.clone());
+                Change::SlotMeta(slot_meta) => {
+                    self.slot_meta.insert(slot, slot_meta.clone());
                     0
                 }
                 Change::DropSlot => {
@@ -267,7 +267,7 @@ pub fn random_op(rng: &mut Rng, serial: u64) -> Op {
     if rng.u32(..60) == 0 {
         // The slot metadata make this state different from all earlier ones.
         changes.push(Change::DropSlot);
-        changes.push(Change::Lines(format!("dropped {serial}").into_bytes()));
+        changes.push(Change::SlotMeta(format!("dropped {serial}").into_bytes()));
         if rng.bool() {
             return Op { slot, changes };
         }
@@ -279,7 +279,7 @@ pub fn random_op(rng: &mut Rng, serial: u64) -> Op {
             // Counts never fall, so each prefix of a history has a different state. (Counts below zero are shown as
             // zero.)
             0 | 1 => Change::Forget(key, 0),
-            2 => Change::Lines(format!("lines {serial} {part}").into_bytes()),
+            2 => Change::SlotMeta(format!("lines {serial} {part}").into_bytes()),
             _ => {
                 let mut record = format!("record {serial} {part} ").into_bytes();
                 let filler = if rng.u32(..20) == 0 { 3000 } else { rng.usize(..120) };
@@ -316,8 +316,8 @@ pub fn dump(server: &mut Server) -> Result<BTreeMap<u16, State>, LoadError> {
             continue;
         }
         let engine = server.engine(slot);
-        if let Some(lines) = engine.lines(slot) {
-            state.lines.insert(slot.number(), lines.to_vec());
+        if let Some(slot_meta) = engine.lines(slot) {
+            state.slot_meta.insert(slot.number(), slot_meta.to_vec());
         }
         for sum in engine.sums(slot).unwrap_or_default().iter() {
             state.sums.insert((slot.number(), sum.name), sum.value);
@@ -390,8 +390,9 @@ pub fn show(state: &State) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(&bytes[..bytes.len().min(16)]).into_owned();
     let records =
         state.records.iter().map(|((slot, key), value)| format!("{slot} {}: {}", text(key), text(value)));
-    let lines = state.lines.iter().map(|(slot, lines)| format!("{slot} lines: {}", text(lines)));
+    let slot_meta =
+        state.slot_meta.iter().map(|(slot, slot_meta)| format!("{slot} lines: {}", text(slot_meta)));
     let live = state.live.iter().map(|(slot, live)| format!("{slot} live: {live}"));
     let sums = state.sums.iter().map(|((slot, name), sum)| format!("{slot} sum {name}: {sum:x}"));
-    records.chain(lines).chain(live).chain(sums).collect::<Vec<_>>().join("\n")
+    records.chain(slot_meta).chain(live).chain(sums).collect::<Vec<_>>().join("\n")
 }

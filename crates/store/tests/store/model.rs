@@ -199,7 +199,7 @@ fn live_keys_are_counted_through_flush_and_restart() {
     let disk = SimDisk::new(1);
     let (slot, key) = crate::harness::key(1);
     let put = |live| Op { slot, changes: vec![Change::Put(key.clone(), b"x".to_vec(), live)] };
-    let forget = Op { slot, changes: vec![Change::Forget(key.clone(), -1), Change::Lines(b"l".to_vec())] };
+    let forget = Op { slot, changes: vec![Change::Forget(key.clone(), -1), Change::SlotMeta(b"l".to_vec())] };
     let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
     for (op, live) in [(put(1), 1), (put(1), 2), (forget.clone(), 1), (put(0), 1), (forget, 0)] {
         server.apply(&op);

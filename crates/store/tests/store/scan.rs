@@ -124,7 +124,7 @@ fn a_dropped_slot_stays_empty_through_flushes_merges_and_restarts() {
         }
     }
     // A lookup that is under way when the slot is dropped must not return dropped records.
-    server.apply(&Op { slot: dropped, changes: vec![Change::DropSlot, Change::Lines(b"gone".to_vec())] });
+    server.apply(&Op { slot: dropped, changes: vec![Change::DropSlot, Change::SlotMeta(b"gone".to_vec())] });
     server.apply(&put(dropped, 7, "new"));
     for round in 0..4 {
         assert_eq!(server.engine(dropped).stats().failed_jobs, 0);

@@ -10,7 +10,7 @@ use crate::limits::{
 use alloc::vec::Vec;
 use clockwise_core::{
     hlc::Hlc,
-    message::{Exchange, Lines, Stamp},
+    message::{Exchange, Stamp, Watermarks},
     tree::{self, Sum},
     varint::{Malformed, Reader},
     version::Write,
@@ -22,10 +22,10 @@ variants! {
         1 => Groups { session: u64, groups: List<u128, EXCHANGE_ROOTS> },
         2 => Slots { session: u64, group: u8 },
         3 => SlotRoots { session: u64, group: u8, roots: List<u128, EXCHANGE_ROOTS> },
-        4 => Sums { session: u64, lines: Lines, watch: bool },
+        4 => Sums { session: u64, watermarks: Watermarks, watch: bool },
         5 => SlotSums {
             session: u64,
-            lines: Lines,
+            watermarks: Watermarks,
             sums: Option<List<Sum, EXCHANGE_SUMS>> where sums.as_deref().is_none_or(tree::is_sound),
         },
         6 => Keys {
@@ -35,11 +35,11 @@ variants! {
             above: Option<Hlc>,
         },
         7 => KeyList { session: u64, keys: List<(Key, Fixed<u64>), EXCHANGE_KEYS>, upto: Option<Key> },
-        8 => Want { session: u64, lines: Lines, keys: List<Key, EXCHANGE_RECORDS> },
+        8 => Want { session: u64, watermarks: Watermarks, keys: List<Key, EXCHANGE_RECORDS> },
         9 => Records { session: u64, stamp: Stamp, records: List<(Key, EncodedRecord), EXCHANGE_RECORDS> },
         10 => Busy { session: u64 },
         11 => Unreadable { session: u64 },
-        12 => Rebuild { session: u64, lines: Lines, after: Option<Key> },
+        12 => Rebuild { session: u64, watermarks: Watermarks, after: Option<Key> },
         13 => Rebuilt {
             session: u64,
             stamp: Stamp,

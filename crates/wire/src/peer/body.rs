@@ -16,8 +16,8 @@ use clockwise_core::{
     ids::MemberNumber,
     limits::{DELIVERED_WRITES, REPLICAS},
     message::{
-        Body, ChainMessage, Delivered, Exchange, KeyList, Lines, OpId, ReadVerdict, RepairVerdict, RoundStep,
-        Stamp, Vote, WriteVerdict,
+        Body, ChainMessage, Delivered, Exchange, KeyList, OpId, ReadVerdict, RepairVerdict, RoundStep, Stamp,
+        Vote, Watermarks, WriteVerdict,
     },
     point::Point,
     request::{Outcome, Request},
@@ -71,7 +71,7 @@ variants! {
             ranges: List<(Slot, Slot), COUNT_RANGES> where are_ascending(&ranges),
         },
         29 => ListAck { op: OpId, list: Option<KeyList> },
-        30 => Promise { op: OpId, number: u64, lines: Lines, key: Key },
+        30 => Prepare { op: OpId, number: u64, watermarks: Watermarks, key: Key },
         32 => Vote { op: OpId, number: u64, vote: Vote },
         33 => Script(text: Rest<CHANGE_BYTES>),
         34 => Overwrite { op: OpId, change: u128, key: Key, over: EncodedRecord, record: LastRecord },
@@ -82,7 +82,7 @@ variants! {
     }
     by hand {
         3 => Read { op, key, digest, durable }: put_read, get_read,
-        31 => Propose { op, watermark, repeats, current, write }: put_propose, get_propose,
+        31 => Accept { op, watermark, repeats, current, write }: put_accept, get_accept,
     }
 }
 
@@ -107,7 +107,7 @@ variants! {
     Vote {
         0 => Promised { record: Stamped<EncodedRecord>, accepted: Option<Shared<Write>> },
         1 => Accepted,
-        2 => Behind { number: u64 },
+        2 => Preempted { number: u64 },
         3 => Uncovered(record: Stamped<EncodedRecord>),
         4 => Refused,
     }
@@ -146,7 +146,7 @@ fn get_read(reader: &mut Reader) -> Result<Body, Malformed> {
 }
 
 /// Writes one byte of flags before the write: bit 0 is `repeats`, bit 1 is `current`.
-fn put_propose(
+fn put_accept(
     out: &mut Vec<u8>,
     op: &OpId,
     watermark: &Hlc,
@@ -160,13 +160,13 @@ fn put_propose(
     Shared::<Write>::put(write, out);
 }
 
-fn get_propose(reader: &mut Reader) -> Result<Body, Malformed> {
+fn get_accept(reader: &mut Reader) -> Result<Body, Malformed> {
     let (op, watermark, flags) = (OpId::get(reader)?, Hlc::get(reader)?, reader.u8()?);
     if flags > 3 {
         return Err(Malformed);
     }
     let write = Shared::<Write>::get(reader)?;
-    Ok(Body::Propose { op, watermark, repeats: flags & 1 != 0, current: flags & 2 != 0, write })
+    Ok(Body::Accept { op, watermark, repeats: flags & 1 != 0, current: flags & 2 != 0, write })
 }
 
 /// Codes 0 to 3 are the flags of `Taken`: bit 0 is `durable`, bit 1 says that the token of `beaten_by` follows.

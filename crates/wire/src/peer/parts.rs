@@ -8,7 +8,7 @@ use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
     layout::Addresses,
     limits::{KEY_BYTES, NAME_BYTES, RECORD_BYTES},
-    message::{Lines, OpId, Stamp, StampedRecord},
+    message::{OpId, Stamp, StampedRecord, Watermarks},
     point::{POINT_HASH_BITS, Point},
     slot::Slot,
     storage::Probe,
@@ -41,7 +41,7 @@ pub(super) type EncodedRecord = Prefixed<RECORD_BYTES>;
 pub(super) type LastRecord = Rest<RECORD_BYTES>;
 
 fields! { Stamp { epoch: Epoch, sender: MemberNumber, incarnation: u32, fence: Hlc, watermark: Hlc } }
-fields! { Lines { fence: Hlc, watermark: Hlc } }
+fields! { Watermarks { fence: Hlc, watermark: Hlc } }
 fields! { Probe { memtable: bool, bloom_skips: u16, tables_read: u16, disk_reads: u16 } }
 fields! { Addresses { peer: Address, cluster: Address, plain: Address, http: Address } }
 

@@ -9,7 +9,7 @@ use clockwise_core::{
     hlc::Hlc,
     ids::MemberNumber,
     limits::REPLICAS,
-    message::{Lines, RoundStep},
+    message::{RoundStep, Watermarks},
     varint::{Malformed, Reader},
 };
 
@@ -18,10 +18,10 @@ variants! {
         0 => Ask { round: u64 },
         1 => Floor { round: u64, incarnation: u32, floor: Option<Hlc> },
         2 => Pull { round: u64, upto: Hlc, watermark: Hlc, incarnations: List<(MemberNumber, u32), REPLICAS> },
-        3 => Pulled { round: u64, incarnation: u32, lines: Lines, root: Option<u128> },
-        4 => Push { round: u64, lines: Lines, root: Option<u128> },
+        3 => Pulled { round: u64, incarnation: u32, watermarks: Watermarks, root: Option<u128> },
+        4 => Push { round: u64, watermarks: Watermarks, root: Option<u128> },
         5 => Confirm { round: u64, incarnation: u32 },
         6 => Void { round: u64 },
-        7 => Fact { lines: Lines },
+        7 => Fact { watermarks: Watermarks },
     }
 }

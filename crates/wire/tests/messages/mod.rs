@@ -5,7 +5,7 @@ mod rounds;
 
 use bytes::Bytes;
 use clockwise_core::{
-    anti_entropy::{Exchange, Lines},
+    anti_entropy::{Exchange, Watermarks},
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
     layout::Addresses,
@@ -130,10 +130,10 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
         26 => Body::List { op, from: point(rng), wanted: number(rng) as u32, ranges: ranges(rng) },
         27 => Body::ListAck { op, list: rng.bool().then(|| key_list(rng)) },
         28 => {
-            let lines = Lines { fence: hlc(rng), watermark: hlc(rng) };
-            Body::Promise { op, number: number(rng), lines, key: key(rng) }
+            let watermarks = Watermarks { fence: hlc(rng), watermark: hlc(rng) };
+            Body::Prepare { op, number: number(rng), watermarks, key: key(rng) }
         }
-        29 | 35 => Body::Propose {
+        29 | 35 => Body::Accept {
             op,
             watermark: hlc(rng),
             repeats: rng.bool(),
@@ -174,7 +174,7 @@ fn vote(rng: &mut Rng) -> Vote {
     match rng.u8(..5) {
         0 => Vote::Promised { record: stamped(rng), accepted: rng.bool().then(|| write(rng).into()) },
         1 => Vote::Accepted,
-        2 => Vote::Behind { number: number(rng) },
+        2 => Vote::Preempted { number: number(rng) },
         3 => Vote::Uncovered(stamped(rng)),
         _ => Vote::Refused,
     }
@@ -199,7 +199,7 @@ fn chain(rng: &mut Rng) -> ChainMessage {
 
 fn exchange(rng: &mut Rng) -> Exchange {
     let session = number(rng);
-    let lines = Lines { fence: hlc(rng), watermark: hlc(rng) };
+    let watermarks = Watermarks { fence: hlc(rng), watermark: hlc(rng) };
     let roots = |rng: &mut Rng| (0..rng.usize(..9)).map(|_| rng.u128(..)).collect::<Vec<_>>();
     let names = |rng: &mut Rng| (16u64..32).filter(|_| rng.bool()).collect::<Vec<_>>();
     match rng.u8(..16) {
@@ -207,11 +207,11 @@ fn exchange(rng: &mut Rng) -> Exchange {
         1 => Exchange::Groups { session, groups: roots(rng) },
         2 => Exchange::Slots { session, group: rng.u8(..8) },
         3 => Exchange::SlotRoots { session, group: rng.u8(..8), roots: roots(rng) },
-        4 => Exchange::Sums { session, lines, watch: rng.bool() },
+        4 => Exchange::Sums { session, watermarks, watch: rng.bool() },
         5 => {
             let sum = |name, rng: &mut Rng| Sum { name, value: rng.u128(1..) };
             let sums = rng.bool().then(|| names(rng).into_iter().map(|name| sum(name, rng)).collect());
-            Exchange::SlotSums { session, lines, sums }
+            Exchange::SlotSums { session, watermarks, sums }
         }
         6 => {
             let (after, above) = (rng.bool().then(|| key(rng)), rng.bool().then(|| hlc(rng)));
@@ -221,12 +221,12 @@ fn exchange(rng: &mut Rng) -> Exchange {
             let keys = (0..rng.usize(..5)).map(|_| (key(rng), rng.u64(..))).collect();
             Exchange::KeyList { session, keys, upto: rng.bool().then(|| key(rng)) }
         }
-        8 => Exchange::Want { session, lines, keys: (0..rng.usize(..5)).map(|_| key(rng)).collect() },
+        8 => Exchange::Want { session, watermarks, keys: (0..rng.usize(..5)).map(|_| key(rng)).collect() },
         9 => {
             let records = (0..rng.usize(..4)).map(|_| (key(rng), encoded_record(rng))).collect();
             Exchange::Records { session, stamp: stamp(rng), records }
         }
-        10 => Exchange::Rebuild { session, lines, after: rng.bool().then(|| key(rng)) },
+        10 => Exchange::Rebuild { session, watermarks, after: rng.bool().then(|| key(rng)) },
         11 => {
             let records = (0..rng.usize(..4)).map(|_| (key(rng), encoded_record(rng))).collect();
             Exchange::Rebuilt { session, stamp: stamp(rng), records, upto: rng.bool().then(|| key(rng)) }

@@ -1,7 +1,7 @@
 //! Random steps of GC rounds.
 
 use super::{hlc, member, number, slot};
-use clockwise_core::{anti_entropy::Lines, message::RoundStep, slot::Slot};
+use clockwise_core::{anti_entropy::Watermarks, message::RoundStep, slot::Slot};
 use fastrand::Rng;
 
 pub fn rounds(rng: &mut Rng) -> Vec<(Slot, RoundStep)> {
@@ -10,19 +10,19 @@ pub fn rounds(rng: &mut Rng) -> Vec<(Slot, RoundStep)> {
 
 fn step(rng: &mut Rng) -> RoundStep {
     let (round, incarnation) = (number(rng), rng.u32(..));
-    let lines = Lines { fence: hlc(rng), watermark: hlc(rng) };
+    let watermarks = Watermarks { fence: hlc(rng), watermark: hlc(rng) };
     let root = rng.bool().then(|| rng.u128(..));
     match rng.u8(..8) {
         0 => RoundStep::Ask { round },
         1 => RoundStep::Floor { round, incarnation, floor: rng.bool().then(|| hlc(rng)) },
         2 => {
             let incarnations = (0..rng.usize(..4)).map(|_| (member(rng), rng.u32(..))).collect();
-            RoundStep::Pull { round, upto: lines.fence, watermark: lines.watermark, incarnations }
+            RoundStep::Pull { round, upto: watermarks.fence, watermark: watermarks.watermark, incarnations }
         }
-        3 => RoundStep::Pulled { round, incarnation, lines, root },
-        4 => RoundStep::Push { round, lines, root },
+        3 => RoundStep::Pulled { round, incarnation, watermarks, root },
+        4 => RoundStep::Push { round, watermarks, root },
         5 => RoundStep::Confirm { round, incarnation },
         6 => RoundStep::Void { round },
-        _ => RoundStep::Fact { lines },
+        _ => RoundStep::Fact { watermarks },
     }
 }

@@ -101,7 +101,7 @@ impl Coordinator {
     ) -> Option<ReadAnswer> {
         let slot = Slot::of(key);
         let mut record = Record::decode(self.local_record(slot, key, level, cx)?).ok()?;
-        if tree::collectable_from(&record).is_some_and(|from| from <= cx.lines(slot).watermark) {
+        if tree::collectable_from(&record).is_some_and(|from| from <= cx.slot_meta(slot).watermark) {
             record = Record::default();
         }
         let acks = [Ack { member: cx.config.me, owner: true, durable: false }].into_iter().collect();
@@ -117,7 +117,7 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) -> Option<Option<Bytes>> {
         let stored = self.local_record(slot, key, level, cx)?;
-        let value = Record::value_at(&stored, cx.now.wall_ms, || cx.lines(slot).watermark)?;
+        let value = Record::value_at(&stored, cx.now.wall_ms, || cx.slot_meta(slot).watermark)?;
         Some(value.map(|value| narrow(stored, value)))
     }
 
@@ -237,10 +237,10 @@ fn mint_overwrite(
     SlowReason::Proposal.unless(cx.has_no_votes())?;
     let before = RecordHeader::of(stored).ok_or(SlowReason::Record)?;
     let clock = time_of_write(SpaceUse::Data, cx).or(Err(SlowReason::Backpressure))?;
-    let (me, lines, epoch) = (cx.actor(), cx.lines(slot), cx.layout.epoch());
+    let (me, meta, epoch) = (cx.actor(), cx.slot_meta(slot), cx.layout.epoch());
     let intent = Intent::Plain { learned: &Token::EMPTY };
     let payload = Payload::Value { bytes: value.clone(), expires_ms: *expires_ms };
-    let input = MintInput { key: &request.key, me, lines: &lines, clock, intent, payload, epoch };
+    let input = MintInput { key: &request.key, me, meta: &meta, clock, intent, payload, epoch };
     let write = before.mint(input).ok_or(SlowReason::Record)?;
     let shares = cx.overwrites && (cx.has_one_dc() || !cx.passes_writes);
     let replacement = cx.overwrite(slot, &write, stored, &before, shares).ok_or(SlowReason::Record)?;

@@ -7,7 +7,7 @@ use super::{
     Accept, Base, IN_FLIGHT, Phase, Proposer, Results, RmwResult,
     attempts::AttemptFate,
     commit::{accepted, final_write},
-    prepare::{PrepareResult, known_lines, learn_lines, own},
+    prepare::{PrepareResult, known_watermarks, learn_watermarks, own},
     request::{Applied, RmwRequest, apply, deletes_from, present, register},
     roles::voters,
 };
@@ -19,7 +19,7 @@ use crate::{
     },
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
-    message::{Body, Lines, OpId, Vote},
+    message::{Body, OpId, Vote, Watermarks},
     replica::Context,
     storage::SpaceUse,
     task::{Members, Proposal, Task},
@@ -39,7 +39,8 @@ impl Proposer<'_> {
     fn batch(&self, op: OpId, arrivals: u64, cx: &Context<'_>) -> Batch {
         let mut batch = Batch { requests: Vec::new(), early: 0 };
         let (leader, first) = self.get(op);
-        let queue = self.paxos.queues.get(&leader.key).into_iter().flatten().take(cx.config.capacity.riders);
+        let queue =
+            self.paxos.queues.get(&leader.key).into_iter().flatten().take(cx.config.capacity.rmw_batch);
         for &next in queue {
             let Some(operation) = self.operations.get(next) else { continue };
             let OperationKind::Rmw(rmw) = &operation.kind else { continue };
@@ -79,7 +80,7 @@ impl Proposer<'_> {
         let rmw = self.operation(op).rmw();
         let is_decided = prepared.is_some_and(|prepared| !prepared.is_open);
         let is_final = is_decided && rmw.attempts.are_below(base.record.last_decided());
-        let watermark = base.lines.watermark;
+        let watermark = base.watermarks.watermark;
         let (applied, is_repeat) = match rmw.attempts.fate(&base.record, watermark) {
             AttemptFate::Applied(attempt) if !cx.config.bug.is(Bug::AdoptionNotNoticed) => {
                 let results =
@@ -155,15 +156,16 @@ impl Proposer<'_> {
             None if repeats => (record.seen_beside_causal(), register(record, cx)),
             None => (record.seen.clone(), present(record, cx)),
         };
-        let (epoch, fence) = (cx.layout.epoch(), known_lines(slot, rmw.lines, cx).fence);
+        let (epoch, fence) = (cx.layout.epoch(), known_watermarks(slot, rmw.watermarks, cx).fence);
         let dot = Dot { actor: Actor::decider(epoch), counter: number };
         // Rule R38: like a plain delete, this one wins over earlier plain writes that no owner has yet.
         // Rule R32: without a record, it must win over a delete that some owner has not collected yet.
         let collected =
-            if cx.config.bug.is(Bug::CollectedMarkForgotten) { Hlc::ZERO } else { base.lines.watermark };
+            if cx.config.bug.is(Bug::CollectedMarkForgotten) { Hlc::ZERO } else { base.watermarks.watermark };
         let (marked, source) = record.mark.unwrap_or((collected, dot));
         let cmark = Some((marked.max(deletes_from), source)).filter(|mark| *mark != (Hlc::ZERO, dot));
-        let floors = [record.hi, fence, base.lines.watermark, cx.lines(slot).time_floor, deletes_from];
+        let floors =
+            [record.hi, fence, base.watermarks.watermark, cx.slot_meta(slot).time_floor, deletes_from];
         let time = floors.into_iter().fold(clock, |time, floor| time.max(floor.next()));
         let lo = (record.seen.top(dot.actor) + 1).min(number);
         let kind = Kind::Register;
@@ -171,7 +173,8 @@ impl Proposer<'_> {
         // The client of a checked write must learn of every value that is there.
         let is_checked = matches!(rmw.request, RmwRequest::Replace(..));
         let current = base.is_current && !is_checked && cx.promises_kept;
-        let proposal = Proposal { watermark: base.lines.watermark, repeats, current, write: Arc::new(write) };
+        let proposal =
+            Proposal { watermark: base.watermarks.watermark, repeats, current, write: Arc::new(write) };
         let votes_here = cx.counted_owners(slot).contains(&cx.config.me);
         rmw.followers = Some(requests.iter().skip(1).map(|(follower, _)| *follower).collect());
         rmw.retry_ms = None;
@@ -214,7 +217,7 @@ impl Proposer<'_> {
         accept.outstanding.extend(others.iter().copied());
         accept.holders.extend(others.iter().copied());
         let Proposal { watermark, repeats, current, write } = accept.proposal.clone();
-        cx.send_all(others, Some(slot), left_ms, Body::Propose { op, watermark, repeats, current, write });
+        cx.send_all(others, Some(slot), left_ms, Body::Accept { op, watermark, repeats, current, write });
     }
 
     /// `None`: no answer will come, but the owner may have accepted.
@@ -238,19 +241,19 @@ impl Proposer<'_> {
         match vote {
             Some(Vote::Accepted) => accept.accepted.push(from),
             Some(Vote::Uncovered(stamped)) => {
-                let Lines { fence, watermark } = known_lines(slot, rmw.lines, cx);
+                let Watermarks { fence, watermark } = known_watermarks(slot, rmw.watermarks, cx);
                 let (fence, watermark) =
                     (fence.max(stamped.stamp.fence), watermark.max(stamped.stamp.watermark));
-                rmw.lines = learn_lines(slot, Lines { fence, watermark }, cx);
+                rmw.watermarks = learn_watermarks(slot, Watermarks { fence, watermark }, cx);
                 match Record::decode(stamped.record) {
-                    Ok(record) if stamped.stamp.watermark == accept.base.lines.watermark => {
+                    Ok(record) if stamped.stamp.watermark == accept.base.watermarks.watermark => {
                         accept.base.record.join(&record);
                         accept.uncovered.push(from);
                     }
                     _ => accept.needs_prepare = true,
                 }
             }
-            Some(Vote::Behind { number }) => {
+            Some(Vote::Preempted { number }) => {
                 rmw.preempted = rmw.preempted.max(number);
                 accept.needs_prepare = true;
             }

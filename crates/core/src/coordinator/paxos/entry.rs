@@ -19,7 +19,7 @@ use crate::{
     },
     hlc::Hlc,
     ids::MemberNumber,
-    limits::{CHANGE_AGAIN_MS, SETTLE_MS},
+    limits::{PAXOS_BACKOFF_MS, SETTLE_MS},
     message::{OpId, Vote},
     replica::{Context, Current, Fate, NotKept},
     request::{Basis, ChangeAnswer, Level, Op, Outcome, Receipt, Rejected, Request},
@@ -225,7 +225,7 @@ impl Coordinator {
     ) {
         let may_write = cx.owns(slot) && cx.config.confirmed;
         if may_write && cx.incarnations.is_changing() {
-            self.proposer().operation(op).rmw().retry_ms = Some(cx.now.mono_ms + CHANGE_AGAIN_MS);
+            self.proposer().operation(op).rmw().retry_ms = Some(cx.now.mono_ms + PAXOS_BACKOFF_MS);
             return self.paxos.timers.push(op);
         }
         let clock = if may_write {
@@ -237,12 +237,12 @@ impl Coordinator {
             Ok(clock) => clock,
             Err(reason) => return self.finish(op, Outcome::Rejected(reason), cx),
         };
-        let (before, lines, epoch) = (cx.before(slot, key, &current), cx.lines(slot), cx.layout.epoch());
+        let (before, meta, epoch) = (cx.before(slot, key, &current), cx.slot_meta(slot), cx.layout.epoch());
         let existed = current.record.plain(cx.now.wall_ms).is_some();
         let intent = Intent::Plain { learned: &Token::EMPTY };
         let (me, write) = (cx.actor(), payload.clone());
         cx.incarnations.note_use();
-        let input = MintInput { key, me, lines: &lines, clock, intent, payload: write, epoch };
+        let input = MintInput { key, me, meta: &meta, clock, intent, payload: write, epoch };
         let kept = match version::mint(&mut current.record, input) {
             Err(_) => Err(Rejected::BadRequest),
             Ok(write) => match cx.keep(slot, key, &before, &current.record) {

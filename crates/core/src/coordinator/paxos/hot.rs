@@ -11,7 +11,7 @@ use crate::{
     bug::Bug,
     coordinator::operation::OperationKind,
     ids::{Actor, Dot},
-    limits::{CHANGE_TRIES, HELD_MS},
+    limits::{PREPARED_MS, RMW_TRIES},
     message::OpId,
     replica::{Context, Current, UNDER_ONE_PROMISE},
     slot::Slot,
@@ -34,14 +34,14 @@ pub(super) struct HotKeys {
 impl HotKeys {
     /// A write was decided under promises that this server holds, and is in its record.
     pub(super) fn insert(&mut self, key: &Bytes, decided: Dot, cx: &Context<'_>) {
-        let (now_ms, most) = (cx.now.mono_ms, cx.config.capacity.held_keys);
-        if self.keys.len() >= most && self.swept_ms + HELD_MS / 10 <= now_ms {
-            self.keys.retain(|_, (_, since_ms)| *since_ms + HELD_MS > now_ms);
+        let (now_ms, most) = (cx.now.mono_ms, cx.config.capacity.prepared_keys);
+        if self.keys.len() >= most && self.swept_ms + PREPARED_MS / 10 <= now_ms {
+            self.keys.retain(|_, (_, since_ms)| *since_ms + PREPARED_MS > now_ms);
             self.swept_ms = now_ms;
         }
         // The next request must have enough numbers for all its tries.
         let left = UNDER_ONE_PROMISE - 1 - decided.counter % UNDER_ONE_PROMISE;
-        if self.keys.len() < most && left > u64::from(CHANGE_TRIES) {
+        if self.keys.len() < most && left > u64::from(RMW_TRIES) {
             self.keys.insert(key.clone(), (decided, now_ms));
         }
     }
@@ -82,7 +82,7 @@ impl Proposer<'_> {
         let last = held.zip(current.ok()).filter(|&((last, since_ms), ref current)| {
             let is_last = last.actor == Actor::decider(cx.layout.epoch())
                 && current.record.last_decided() == Some(last);
-            is_last && since_ms + HELD_MS > cx.now.mono_ms && cx.holds_promise(key, last.counter)
+            is_last && since_ms + PREPARED_MS > cx.now.mono_ms && cx.holds_promise(key, last.counter)
         });
         let Some(((last, _), Current { mut record, .. })) = last else {
             self.send_prepare(op, cx);
@@ -92,7 +92,7 @@ impl Proposer<'_> {
             Arc::make_mut(retries).carry_on(false, cx.now.wall_ms);
         }
         let number = last.counter + u64::from(!cx.config.bug.is(Bug::NumberUsedTwice));
-        let base = Base { record, lines: cx.shared_lines(slot), is_current: false, tries: 1 };
+        let base = Base { record, watermarks: cx.watermarks(slot), is_current: false, tries: 1 };
         self.propose_again(op, number, base, cx);
         None
     }

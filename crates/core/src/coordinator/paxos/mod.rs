@@ -41,7 +41,7 @@ use super::{
 use crate::{
     bug::Bug,
     ids::{Lsn, MemberNumber},
-    message::{Lines, OpId, Vote},
+    message::{OpId, Vote, Watermarks},
     replica::Context,
     request::Level,
     slot::Slot,
@@ -85,8 +85,8 @@ pub(crate) struct RmwOp {
     /// The other requests in this one's batch, from its first proposal on.
     followers: Option<Vec<OpId>>,
     attempts: Attempts,
-    /// The highest slot lines that owners have reported.
-    lines: Lines,
+    /// The highest watermarks that owners have reported.
+    watermarks: Watermarks,
     /// The highest ballot with which an owner has refused a round.
     preempted: u64,
     /// Rounds that have failed.
@@ -117,8 +117,8 @@ enum Phase {
 #[derive(Debug)]
 struct Prepare {
     number: u64,
-    /// The slot lines under which the owners answer.
-    lines: Lines,
+    /// The watermarks under which the owners answer.
+    watermarks: Watermarks,
     /// Requests up to this arrival were here before the owners were asked.
     arrivals: u64,
     outstanding: Members,
@@ -135,7 +135,7 @@ struct Prepare {
 #[derive(Debug)]
 struct Base {
     record: Record,
-    lines: Lines,
+    watermarks: Watermarks,
     /// A majority has reported its records after all requests of the batch had arrived (rule R37).
     is_current: bool,
     /// Proposals of the batch under the same promise, this one included.
@@ -170,7 +170,7 @@ impl RmwOp {
             phase,
             followers: None,
             attempts: Attempts::default(),
-            lines: Lines::default(),
+            watermarks: Watermarks::default(),
             preempted: 0,
             failures: 0,
             retry_ms: None,

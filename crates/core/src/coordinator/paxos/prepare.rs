@@ -5,10 +5,10 @@ use crate::{
     bug::Bug,
     coordinator::{operation::OperationKind, remaining_ms},
     ids::{Actor, Dot, MemberNumber},
-    message::{Body, Lines, OpId, StampedRecord, Vote},
+    message::{Body, OpId, StampedRecord, Vote, Watermarks},
     replica::{Context, UNDER_ONE_PROMISE},
     slot::Slot,
-    task::{Asker, Members},
+    task::{Members, Requester},
     version::{Record, Write},
 };
 use alloc::{boxed::Box, sync::Arc};
@@ -37,7 +37,7 @@ impl Proposer<'_> {
         let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
         self.paxos.highest = now.max(self.paxos.highest.max(rmw.preempted / UNDER_ONE_PROMISE) + 1);
         let number = self.paxos.highest.saturating_mul(UNDER_ONE_PROMISE);
-        let lines = known_lines(slot, rmw.lines, cx);
+        let watermarks = known_watermarks(slot, rmw.watermarks, cx);
         let mut outstanding = voters(slot, cx);
         if cx.tally(slot, operation.level, outstanding.iter().copied()) < operation.required {
             rmw.failures = rmw.failures.saturating_add(1);
@@ -46,7 +46,7 @@ impl Proposer<'_> {
         rmw.retry_ms = None;
         rmw.phase = Phase::Prepare(Box::new(Prepare {
             number,
-            lines,
+            watermarks,
             arrivals: self.paxos.arrivals,
             outstanding: outstanding.clone(),
             promised: Members::new(),
@@ -57,9 +57,14 @@ impl Proposer<'_> {
         let votes_here = outstanding.contains(&cx.config.me);
         outstanding.retain(|member| *member != cx.config.me);
         let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
-        cx.send_all(outstanding, Some(slot), left_ms, Body::Promise { op, number, lines, key: key.clone() });
+        cx.send_all(
+            outstanding,
+            Some(slot),
+            left_ms,
+            Body::Prepare { op, number, watermarks, key: key.clone() },
+        );
         if votes_here {
-            cx.promise(own(op, cx), slot, key, number, lines);
+            cx.promise(own(op, cx), slot, key, number, watermarks);
         }
     }
 
@@ -85,17 +90,18 @@ impl Proposer<'_> {
                 rmw.preempted = rmw.preempted.max(write.dot.counter);
             }
             Vote::Promised { record: StampedRecord { stamp, .. }, .. }
-                if stamp.watermark > prepare.lines.watermark && stamp.epoch == cx.layout.epoch() =>
+                if stamp.watermark > prepare.watermarks.watermark && stamp.epoch == cx.layout.epoch() =>
             {
                 // What the others have sent may have been collected there. All are asked again.
-                rmw.lines = learn_lines(slot, Lines { fence: stamp.fence, watermark: stamp.watermark }, cx);
+                rmw.watermarks =
+                    learn_watermarks(slot, Watermarks { fence: stamp.fence, watermark: stamp.watermark }, cx);
                 self.send_prepare(op, cx);
                 return None;
             }
             Vote::Promised { record, accepted } => {
                 prepare.take(from, (slot, &operation.key), record, accepted, cx);
             }
-            Vote::Behind { number } => rmw.preempted = rmw.preempted.max(number),
+            Vote::Preempted { number } => rmw.preempted = rmw.preempted.max(number),
             Vote::Accepted | Vote::Uncovered(_) | Vote::Refused => {}
         }
         if cx.tally(slot, level, prepare.promised.iter().copied()) >= required {
@@ -115,7 +121,7 @@ impl Proposer<'_> {
         let Phase::Prepare(prepare) = core::mem::replace(&mut rmw.phase, Phase::Backoff) else {
             unreachable!("the caller has checked the phase")
         };
-        let Prepare { number, lines, arrivals, base: mut record, same, accepted, .. } = *prepare;
+        let Prepare { number, watermarks, arrivals, base: mut record, same, accepted, .. } = *prepare;
         if !rmw.attempts.is_empty() {
             for version in &record.versions {
                 rmw.attempts.note(version.dot, &version.ctx, version.cmark.flatten());
@@ -133,7 +139,7 @@ impl Proposer<'_> {
         if let Some((_, retries)) = &mut record.retries {
             Arc::make_mut(retries).carry_on(is_unclear, cx.now.wall_ms);
         }
-        let base = Base { record, lines, is_current: false, tries: 1 };
+        let base = Base { record, watermarks, is_current: false, tries: 1 };
         self.propose(
             op,
             number + 1,
@@ -156,7 +162,7 @@ impl Prepare {
     ) {
         let valid = stamp.epoch == cx.layout.epoch()
             && cx.incarnations.accept(stamp.sender, stamp.incarnation)
-            && stamp.watermark == self.lines.watermark;
+            && stamp.watermark == self.watermarks.watermark;
         let Some(theirs) = Record::decode(record).ok().filter(|_| valid) else { return };
         let digest = cx.layout.spec().digest_key.digest(slot, key, &theirs);
         self.same =
@@ -186,21 +192,21 @@ fn adopt(write: &Write, is_open: bool, base: &mut Record, cx: &Context<'_>) -> b
     is_open && !knows_all && base.retries.as_ref().is_some_and(|(by, _)| *by == write.dot)
 }
 
-/// The slot lines of this server, or the higher ones that owners have reported.
-pub(super) fn known_lines(slot: Slot, reported: Lines, cx: &Context<'_>) -> Lines {
-    let own = if cx.holds(slot) { cx.shared_lines(slot) } else { reported };
-    Lines { fence: own.fence.max(reported.fence), watermark: own.watermark.max(reported.watermark) }
+/// The watermarks of this server, or the higher ones that owners have reported.
+pub(super) fn known_watermarks(slot: Slot, reported: Watermarks, cx: &Context<'_>) -> Watermarks {
+    let own = if cx.holds(slot) { cx.watermarks(slot) } else { reported };
+    Watermarks { fence: own.fence.max(reported.fence), watermark: own.watermark.max(reported.watermark) }
 }
 
-/// An owner has reported its slot lines. A server that does not keep the slot stores none.
-pub(super) fn learn_lines(slot: Slot, reported: Lines, cx: &mut Context<'_>) -> Lines {
+/// An owner has reported its watermarks. A server that does not keep the slot stores none.
+pub(super) fn learn_watermarks(slot: Slot, reported: Watermarks, cx: &mut Context<'_>) -> Watermarks {
     if cx.holds(slot) {
-        cx.raise_lines(slot, reported);
+        cx.raise_watermarks(slot, reported);
     }
     reported
 }
 
 /// This server as the sender of a message to its own acceptor.
-pub(super) fn own(op: OpId, cx: &Context<'_>) -> Asker {
-    Asker { from: cx.config.me, op, until_ms: u64::MAX }
+pub(super) fn own(op: OpId, cx: &Context<'_>) -> Requester {
+    Requester { from: cx.config.me, op, until_ms: u64::MAX }
 }

@@ -9,7 +9,8 @@ use crate::{
     replica::Context,
     request::{Basis, Op},
     version::{
-        Ended, Kind, Known, Payload, Record, Repeated, Retries, RetryToken, Token, Value, Version, Write,
+        Kind, Payload, Record, Repeated, Retries, RetryOutcome, RetryStatus, RetryToken, Token, Value,
+        Version, Write,
     },
 };
 use alloc::{sync::Arc, vec, vec::Vec};
@@ -95,12 +96,12 @@ impl RmwResult {
     }
 }
 
-impl From<Ended> for RmwResult {
-    fn from(ended: Ended) -> RmwResult {
+impl From<RetryOutcome> for RmwResult {
+    fn from(ended: RetryOutcome) -> RmwResult {
         match ended {
-            Ended::Said(answer) => RmwResult::Reply(answer),
-            Ended::Done => RmwResult::Done,
-            Ended::Unclear => RmwResult::Unclear,
+            RetryOutcome::Replied(answer) => RmwResult::Reply(answer),
+            RetryOutcome::Done => RmwResult::Done,
+            RetryOutcome::Unclear => RmwResult::Unclear,
         }
     }
 }
@@ -177,12 +178,12 @@ fn apply_each(requests: &[(OpId, RmwRequest)], base: &Record, watermark: Hlc, cx
             }
             RmwRequest::Apply(change) => change,
             RmwRequest::Once(token, change) => match look_up_token(retries.as_deref(), *token, watermark) {
-                Known::New => change,
-                Known::Before(ended) => {
+                RetryStatus::New => change,
+                RetryStatus::Before(ended) => {
                     results.push((*op, ended.into()));
                     continue;
                 }
-                Known::Forgotten => {
+                RetryStatus::Forgotten => {
                     results.push((*op, RmwResult::Unclear));
                     continue;
                 }
@@ -227,11 +228,11 @@ pub(super) fn deletes_from(requests: &[(OpId, RmwRequest)]) -> Option<Hlc> {
 
 /// Looks up a retry token. A record is collected an hour after the last use of a token, and not before the GC watermark
 /// has reached that time.
-fn look_up_token(retries: Option<&Retries>, token: RetryToken, watermark: Hlc) -> Known {
+fn look_up_token(retries: Option<&Retries>, token: RetryToken, watermark: Hlc) -> RetryStatus {
     let is_old = RetryToken::made_ms(token.name) + RETRY_MS <= watermark.wall_ms();
     let is_listed = retries.is_some_and(|retries| retries.remembers(token.name));
-    match retries.map_or(Known::New, |retries| retries.look(token)) {
-        Known::New if is_old && !is_listed => Known::Forgotten,
+    match retries.map_or(RetryStatus::New, |retries| retries.look(token)) {
+        RetryStatus::New if is_old && !is_listed => RetryStatus::Forgotten,
         known => known,
     }
 }

@@ -14,8 +14,8 @@ use crate::{
         operation::{OperationKind, Origin},
         remaining_ms,
     },
-    limits::{CHANGE_AGAIN_MS, CHANGE_PATIENCE_MS, CHANGE_TRIES, UNCLEAR_TRIES},
-    message::{Lines, OpId},
+    limits::{PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS, RMW_TRIES, UNCLEAR_TRIES},
+    message::{OpId, Watermarks},
     random::Random,
     replica::Context,
     request::{Level, Outcome, Rejected, Request},
@@ -76,7 +76,7 @@ impl Proposer<'_> {
         let outstanding = rmw.round().into_iter().flat_map(|(_, outstanding)| outstanding);
         let trip_ms = outstanding.map(|member| cx.liveness.fastest_ms(*member)).max().unwrap_or(0);
         if rmw.retry_ms.is_none() {
-            let patience_ms = CHANGE_PATIENCE_MS << rmw.failures.min(3);
+            let patience_ms = PAXOS_PATIENCE_MS << rmw.failures.min(3);
             rmw.retry_ms = Some(cx.now.mono_ms + patience_ms + trip_ms);
             self.paxos.timers.push(op);
         }
@@ -86,7 +86,7 @@ impl Proposer<'_> {
         let slot = self.operation(op).slot;
         let Some(accept) = self.abandon_round(op, cx) else { return self.back_off(op, cx) };
         let Accept { proposal, base, accepted, uncovered, needs_prepare, holders, .. } = *accept;
-        if needs_prepare || uncovered.is_empty() || base.tries >= CHANGE_TRIES {
+        if needs_prepare || uncovered.is_empty() || base.tries >= RMW_TRIES {
             return self.back_off(op, cx);
         }
         // Owners have writes that the proposal did not know. The promise stands, so it is computed again with them.
@@ -139,7 +139,7 @@ impl Proposer<'_> {
         }
         let seed = u64::from(cx.config.me.0) << 48 ^ cx.now.mono_ms << 8 ^ u64::from(rmw.failures);
         rmw.phase = Phase::Backoff;
-        rmw.retry_ms = Some(cx.now.mono_ms + CHANGE_AGAIN_MS * (1 + Random::new(seed).below(4) as u64));
+        rmw.retry_ms = Some(cx.now.mono_ms + PAXOS_BACKOFF_MS * (1 + Random::new(seed).below(4) as u64));
         self.paxos.timers.push(op);
     }
 
@@ -229,7 +229,7 @@ impl Proposer<'_> {
         if !is_led && !matches!(rmw.phase, Phase::Batched) {
             return Some(self.withdraw(op, cx));
         }
-        rmw.lines = Lines::default();
+        rmw.watermarks = Watermarks::default();
         operation.level = roles::level(rmw.client_level, slot, cx);
         operation.required = cx.needed(slot, operation.level.need);
         if is_led {

@@ -16,7 +16,7 @@ fn minted(record: &mut Record, intent: Intent<'_>, time: u64) -> Write {
     let input = MintInput {
         key: &Bytes::from_static(b"key"),
         me: ME,
-        lines: &SlotMeta::default(),
+        meta: &SlotMeta::default(),
         clock: Hlc(time),
         intent,
         payload: Payload::Value { bytes: Bytes::from_static(b"value"), expires_ms: None },

@@ -5,11 +5,11 @@ use super::{get_bytes, get_mark, get_time, minimal_u64, put_mark, put_time};
 use crate::{
     limits::{RETRIES, RETRY_ANSWER_BYTES},
     varint::{Malformed, Reader, put_bytes, put_u64},
-    version::{Ended, Repeated, Retries, Retry, RetryToken, Revision},
+    version::{Repeated, Retries, Retry, RetryOutcome, RetryToken, Revision},
 };
 use alloc::vec::Vec;
 
-const SAID: u8 = 0;
+const REPLIED: u8 = 0;
 const DONE: u8 = 1;
 const UNCLEAR: u8 = 2;
 const NEW: u8 = 1 << 2;
@@ -37,12 +37,12 @@ impl Retries {
                 put_u64(out, retry.used_ms.saturating_sub(RetryToken::made_ms(retry.name)));
             }
             let code = match &retry.ended {
-                Ended::Said(_) => SAID,
-                Ended::Done => DONE,
-                Ended::Unclear => UNCLEAR,
+                RetryOutcome::Replied(_) => REPLIED,
+                RetryOutcome::Done => DONE,
+                RetryOutcome::Unclear => UNCLEAR,
             };
             out.push(code | if retry.is_new { NEW } else { 0 });
-            if let Ended::Said(answer) = &retry.ended {
+            if let RetryOutcome::Replied(answer) = &retry.ended {
                 put_bytes(out, answer);
             }
         }
@@ -67,9 +67,9 @@ impl Retries {
             let used_ms = RetryToken::made_ms(name).checked_add(age_ms).ok_or(Malformed)?;
             let code = reader.u8()?;
             let ended = match code & !NEW {
-                SAID => Ended::Said(get_bytes(reader, RETRY_ANSWER_BYTES)?),
-                DONE => Ended::Done,
-                UNCLEAR => Ended::Unclear,
+                REPLIED => RetryOutcome::Replied(get_bytes(reader, RETRY_ANSWER_BYTES)?),
+                DONE => RetryOutcome::Done,
+                UNCLEAR => RetryOutcome::Unclear,
                 _ => return Err(Malformed),
             };
             retries.list.push(Retry { name, number, ended, is_new: code & NEW != 0, used_ms });

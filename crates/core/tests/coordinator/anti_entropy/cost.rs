@@ -8,7 +8,7 @@
 use super::{ROUND_MS, are_the_same, away, back, cluster};
 use crate::cluster::Cluster;
 use clockwise_core::{
-    anti_entropy::ExchangeStats, bug::Bug, limits::EXCHANGE_QUIET, request::Basis, slot::Slot,
+    anti_entropy::AntiEntropyStats, bug::Bug, limits::EXCHANGE_QUIET, request::Basis, slot::Slot,
     storage::Storage,
 };
 
@@ -21,8 +21,8 @@ fn name(number: u64, tags: u64) -> String {
     format!("{{{}}}{number}", number % tags)
 }
 
-fn sum(cluster: &Cluster) -> ExchangeStats {
-    let mut sum = ExchangeStats::default();
+fn sum(cluster: &Cluster) -> AntiEntropyStats {
+    let mut sum = AntiEntropyStats::default();
     for server in &cluster.servers {
         let stats = server.shard.stats().exchange;
         sum.bytes += stats.bytes;

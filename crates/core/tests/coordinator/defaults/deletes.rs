@@ -79,7 +79,7 @@ fn a_deleted_value_does_not_come_back_with_a_proposal() {
         // Only the proposer accepts, and for a long time nobody can have the key decided.
         begin(&mut cluster, first, change("+1"));
         settle_without(&mut cluster, is_proposal);
-        cluster.lost = Some(|_, body| matches!(body, Body::Promise { .. } | Body::Propose { .. }));
+        cluster.lost = Some(|_, body| matches!(body, Body::Prepare { .. } | Body::Accept { .. }));
         cluster.pass_with_disks(6_000);
         link(&mut cluster, &[third], &[first, second], LinkState::Up);
         cluster.pass_with_disks(25_000);
@@ -96,8 +96,8 @@ fn a_change_after_a_collection_wins_over_the_delete_that_one_owner_still_has() {
         let (mut cluster, [first, second, third]) = collecting(bug);
         run(&mut cluster, first, DELETE);
         let watermark = |cluster: &Cluster| {
-            let lines = cluster.servers[third as usize - 1].store.lines(Slot::of(b"k"));
-            lines.map(|lines| SlotMeta::decode(lines).unwrap().watermark).unwrap_or_default()
+            let meta = cluster.servers[third as usize - 1].store.lines(Slot::of(b"k"));
+            meta.map(|meta| SlotMeta::decode(meta).unwrap().watermark).unwrap_or_default()
         };
         while watermark(&cluster) == Hlc::ZERO {
             cluster.pass_with_disks(10);

@@ -78,5 +78,5 @@ fn link(cluster: &mut Cluster, these: &[u32], those: &[u32], state: LinkState) {
 }
 
 fn is_proposal(body: &Body) -> bool {
-    matches!(body, Body::Propose { .. })
+    matches!(body, Body::Accept { .. })
 }

@@ -23,7 +23,7 @@ fn a_change_sees_a_write_that_was_complete_when_it_arrived() {
 fn full_tables_slow_changes_down_and_fail_none() {
     let failures = |bug| {
         let mut cluster = Cluster::new(3, 3, bug);
-        cluster.shrink(Capacity { promises: 16, proposals: 4, held_keys: 2, ..Capacity::default() }, bug);
+        cluster.shrink(Capacity { promises: 16, proposals: 4, prepared_keys: 2, ..Capacity::default() }, bug);
         cluster.pass(100);
         let count =
             |key: u32| cluster.begin(key % 3 + 1, &format!("key-{key}"), change("+1"), Level::DEFAULT);

@@ -21,7 +21,7 @@ use clockwise_core::{
 
 const ONE: Level = Level { need: Need::One, strict: false };
 
-fn lines(cluster: &Cluster, number: u32, key: &str) -> SlotMeta {
+fn slot_meta(cluster: &Cluster, number: u32, key: &str) -> SlotMeta {
     let stored = cluster.servers[number as usize - 1].store.lines(Slot::of(key.as_bytes()));
     stored.and_then(|bytes| SlotMeta::decode(bytes).ok()).unwrap_or_default()
 }
@@ -154,7 +154,7 @@ fn writes_after_a_collection_have_higher_counters_and_times() {
     cluster.pass_with_disks(COLLECTED_MS);
     assert_eq!(held(&cluster), [0, 0, 0]);
     for (key, basis) in [("plain", Basis::Plain), ("blind", BLIND)] {
-        let before = lines(&cluster, 1, key);
+        let before = slot_meta(&cluster, 1, key);
         assert!(before.watermark <= before.fence && before.watermark > Hlc::ZERO);
         let written = cluster.set(1, key, "4", basis, ALL);
         let record = record(&cluster, 1, key);
@@ -208,7 +208,7 @@ fn trees_compare_equal_while_one_has_collected_and_another_has_not() {
     assert!(uncollected.contains(&0) && uncollected.iter().any(|&held| held > 0), "{uncollected:?}");
     for key in ["ttl", "k"] {
         let slot = Slot::of(key.as_bytes());
-        let collect = (1..=3).map(|number| lines(&cluster, number, key).watermark).max().expect("three");
+        let collect = (1..=3).map(|number| slot_meta(&cluster, number, key).watermark).max().expect("three");
         let root =
             |number: usize| tree::total(&cluster.servers[number].store.sums(slot).expect("known"), collect);
         assert!(root(0) == root(1) && root(1) == root(2), "{key}");

@@ -1,4 +1,4 @@
-//! The slot lines: write fence, GC watermark, and what else a slot remembers beside its records.
+//! The slot metadata: write fence, GC watermark, and what else a slot remembers beside its records.
 //!
 //! This module also knows which slots are not complete here. They are not read, and nothing is acknowledged that relies
 //! on lost data in them. The module `rebuild` decides what is done about them.
@@ -7,7 +7,7 @@ use super::{Context, Replica};
 use crate::{
     bug::Bug,
     ids::Lsn,
-    message::{Lines, Stamp},
+    message::{Stamp, Watermarks},
     slot::Slot,
     storage::Mutation,
     task::Step,
@@ -28,7 +28,7 @@ pub(crate) struct Partial {
 /// The slots of a shard that are not complete.
 #[derive(Debug, Default)]
 pub(super) struct Partials {
-    /// Whether the lines of all slots were read since the start, so that `slots` lacks none.
+    /// Whether the metadata of all slots was read since the start, so that `slots` lacks none.
     known: bool,
     slots: BTreeMap<Slot, Partial>,
 }
@@ -41,75 +41,75 @@ impl Replica {
 }
 
 impl Context<'_> {
-    /// The slot lines as they are stored, without what this server remembers of the slot in its other role, as owner or
+    /// The slot metadata as stored, without what this server remembers of the slot in its other role, as owner or
     /// as stand-in.
-    pub(crate) fn stored_lines(&self, slot: Slot) -> SlotMeta {
-        // The storage engine has verified the checksum. So lines that cannot be decoded have another format, and what
-        // they promised is unknown. The slot counts as damaged and is rebuilt.
+    pub(crate) fn stored_meta(&self, slot: Slot) -> SlotMeta {
+        // The storage engine has verified the checksum. So metadata that cannot be decoded has another format, and what
+        // it promised is unknown. The slot counts as damaged and is rebuilt.
         let unknown = || SlotMeta { state: SlotState::Salvaging, ..SlotMeta::default() };
-        let lines = self.store.lines(slot);
-        lines.map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).unwrap_or_else(|_| unknown()))
+        let meta = self.store.lines(slot);
+        meta.map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).unwrap_or_else(|_| unknown()))
     }
 
-    /// The slot lines. Those of an owner include what this server remembers of the slot as a stand-in.
-    pub(crate) fn lines(&self, slot: Slot) -> SlotMeta {
-        let lines = self.stored_lines(slot);
+    /// The slot metadata. That of an owner includes what this server remembers of the slot as a stand-in.
+    pub(crate) fn slot_meta(&self, slot: Slot) -> SlotMeta {
+        let meta = self.stored_meta(slot);
         match slot.keeps_hints() {
-            true => lines,
-            false => lines.beside(self.actor(), &self.stored_lines(slot.hints())),
+            true => meta,
+            false => meta.beside(self.actor(), &self.stored_meta(slot.hints())),
         }
     }
 
     /// Write fence and GC watermark, as they are sent to other owners.
-    pub(crate) fn shared_lines(&self, slot: Slot) -> Lines {
-        let lines = self.lines(slot);
-        Lines { fence: lines.fence, watermark: lines.watermark }
+    pub(crate) fn watermarks(&self, slot: Slot) -> Watermarks {
+        let meta = self.slot_meta(slot);
+        Watermarks { fence: meta.fence, watermark: meta.watermark }
     }
 
     /// The stamp for records that are read now.
     pub(crate) fn stamp(&self, slot: Slot) -> Stamp {
-        let SlotMeta { fence, watermark, .. } = self.lines(slot);
+        let SlotMeta { fence, watermark, .. } = self.slot_meta(slot);
         let (epoch, sender) = (self.layout.epoch(), self.config.me);
         Stamp { epoch, sender, incarnation: self.actor().incarnation, fence, watermark }
     }
 
-    /// Writes the slot lines. With `drop`, the same batch removes all records of the slot.
-    pub(crate) fn mark_slot(&mut self, slot: Slot, lines: &SlotMeta, drop: bool) -> Lsn {
-        assert!(lines.watermark <= lines.fence, "the GC watermark is never above the write fence");
+    /// Writes the slot metadata. With `drop`, the same batch removes all records of the slot.
+    pub(crate) fn mark_slot(&mut self, slot: Slot, meta: &SlotMeta, drop: bool) -> Lsn {
+        assert!(meta.watermark <= meta.fence, "the GC watermark is never above the write fence");
         let mut encoded = Vec::new();
-        lines.encode(&mut encoded);
-        let lines = Mutation::Lines(&encoded);
+        meta.encode(&mut encoded);
+        let meta = Mutation::SlotMeta(&encoded);
         match drop {
-            true => self.store.apply(slot, &[Mutation::DropSlot, lines]),
-            false => self.store.apply(slot, &[lines]),
+            true => self.store.apply(slot, &[Mutation::DropSlot, meta]),
+            false => self.store.apply(slot, &[meta]),
         }
     }
 
-    /// Raises the slot lines here to those of another owner in the same epoch (R5).
-    pub(crate) fn raise_lines(&mut self, slot: Slot, to: Lines) {
+    /// Raises the watermarks here to those of another owner in the same epoch (R5).
+    pub(crate) fn raise_watermarks(&mut self, slot: Slot, to: Watermarks) {
         if self.withholds(slot) {
-            // The lines of such a slot rise with the records that are fetched.
+            // The watermarks of such a slot rise with the records that are fetched.
             return;
         }
         if self.is_set_back(slot, to) {
             return self.leave(Step::SetBack(slot, to));
         }
-        let mut lines = self.lines(slot);
-        if to.fence <= lines.fence && to.watermark <= lines.watermark || to.watermark > to.fence {
+        let mut meta = self.slot_meta(slot);
+        if to.fence <= meta.fence && to.watermark <= meta.watermark || to.watermark > to.fence {
             return;
         }
-        lines.fence = lines.fence.max(to.fence);
-        if to.watermark > lines.watermark {
-            lines.watermark = to.watermark;
+        meta.fence = meta.fence.max(to.fence);
+        if to.watermark > meta.watermark {
+            meta.watermark = to.watermark;
             self.leave(Step::Collects(slot, to.watermark));
         }
-        self.mark_slot(slot, &lines, false);
+        self.mark_slot(slot, &meta, false);
     }
 
-    /// Whether another owner's lines show that this copy of the slot is older than what this server has confirmed. Then
-    /// the slot must be rebuilt, and its lines must not rise before.
-    fn is_set_back(&self, slot: Slot, theirs: Lines) -> bool {
-        theirs.watermark > self.stored_lines(slot).fence
+    /// Whether another owner's watermarks show that this copy of the slot is older than what this server has confirmed. Then
+    /// the slot must be rebuilt, and its watermarks must not rise before.
+    fn is_set_back(&self, slot: Slot, theirs: Watermarks) -> bool {
+        theirs.watermark > self.stored_meta(slot).fence
             && !slot.keeps_hints()
             && self.holds_with_others(slot)
             && self.sums(slot).is_none_or(|sums| !sums.is_empty())
@@ -129,7 +129,7 @@ impl Context<'_> {
 
     /// The root of a slot at the GC watermark here, if its sums are known.
     pub(crate) fn known_root(&self, slot: Slot) -> Option<u128> {
-        Some(tree::total(&self.sums(slot)?, self.lines(slot).watermark))
+        Some(tree::total(&self.sums(slot)?, self.slot_meta(slot).watermark))
     }
 
     /// From now on all slots that are not complete are known.
@@ -159,8 +159,8 @@ impl Context<'_> {
                 Some(partial) => partial.rebuilding,
             }
         } else {
-            // The lines of all slots were not read yet.
-            match self.stored_lines(slot).state {
+            // The metadata of all slots was not read yet.
+            match self.stored_meta(slot).state {
                 SlotState::Complete => return true,
                 state => matches!(state, SlotState::Rebuilding { .. }),
             }

@@ -6,7 +6,7 @@ const MOST_MS: u64 = 1_000;
 /// A rate limit in bytes per second. Answers may be larger than expected, so it holds only on
 /// average.
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct RateLimit {
     /// `None`: no limit.
     bytes_per_s: Option<u64>,
     /// Bytes that may be received now. Negative if the last answers were larger.
@@ -15,13 +15,13 @@ pub(crate) struct Pace {
     raised_ms: u64,
 }
 
-impl Pace {
-    pub(crate) fn new(bytes_per_s: Option<u64>) -> Pace {
-        Pace { bytes_per_s, ..Pace::default() }
+impl RateLimit {
+    pub(crate) fn new(bytes_per_s: Option<u64>) -> RateLimit {
+        RateLimit { bytes_per_s, ..RateLimit::default() }
     }
 
     /// Time passed.
-    pub(crate) fn earn(&mut self, now_ms: u64) {
+    pub(crate) fn refill(&mut self, now_ms: u64) {
         let Some(bytes_per_s) = self.bytes_per_s else { return };
         let passed_ms = now_ms.saturating_sub(core::mem::replace(&mut self.raised_ms, now_ms)).min(MOST_MS);
         let earned = bytes_per_s.saturating_mul(passed_ms) / 1_000;
@@ -44,17 +44,17 @@ mod tests {
 
     #[test]
     fn the_limit_holds_on_average() {
-        let mut pace = Pace::new(Some(1_000_000));
+        let mut pace = RateLimit::new(Some(1_000_000));
         let mut received = 0;
         for ms in 0..10_000 {
-            pace.earn(ms);
+            pace.refill(ms);
             if pace.allows() {
                 pace.spend(70_000);
                 received += 70_000;
             }
         }
         assert!((9_900_000..=10_200_000).contains(&received), "{received}");
-        assert!(!Pace::new(Some(0)).allows());
-        assert!(Pace::new(None).allows());
+        assert!(!RateLimit::new(Some(0)).allows());
+        assert!(RateLimit::new(None).allows());
     }
 }
