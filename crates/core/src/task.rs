@@ -39,7 +39,7 @@ pub(crate) enum Step {
     Deliver(MemberNumber),
     /// The coordinator needs a list of this server's keys.
     List(ListQuestion),
-    /// The list for an operation of the coordinator; `None` if there was no room for the question.
+    /// The list for an operation of the coordinator; `None` if too many questions were waiting.
     Listed(OpId, Option<KeyList>),
     /// This server has answered a question of its own with this number.
     Voted(OpId, u64, Vote),

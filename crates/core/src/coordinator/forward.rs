@@ -7,7 +7,7 @@
 
 use super::{
     Coordinator,
-    operation::{ForwardOp, Operation, OperationKind, Origin},
+    operation::{ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin},
     paxos::{proposer, reaches_majority},
     read::take,
     remaining_ms,
@@ -71,17 +71,17 @@ impl Coordinator {
     }
 
     /// Ends a forwarding without an outcome. Returns its request, with the time that is left.
-    pub(super) fn take_forward(&mut self, op: OpId, cx: &Context<'_>) -> Option<(Origin, Request)> {
-        let operation = self.operations.remove(op)?;
-        let OperationKind::Forward(forward) = operation.kind else { return None };
+    pub(super) fn take_forward(&mut self, op: OpId, cx: &Context<'_>) -> (Origin, Request) {
+        let operation = self.operations.remove(op).expect(IN_FLIGHT);
+        let OperationKind::Forward(forward) = operation.kind else { unreachable!("{IN_FLIGHT}") };
         let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
-        Some((operation.origin, Request { timeout_ms, ..forward.request }))
+        (operation.origin, Request { timeout_ms, ..forward.request })
     }
 
     /// Sends a request that no server has to the next one. That may be this server.
     pub(super) fn forward_next(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
-        let OperationKind::Forward(forward) = &operation.kind else { return };
+        let operation = self.operations.get(op).expect(IN_FLIGHT);
+        let OperationKind::Forward(forward) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
         if forward.is_queued {
             return self.advance(&operation.queue(), cx);
         }
@@ -104,17 +104,16 @@ impl Coordinator {
             None => self.finish(op, Outcome::Rejected(forward.refusal(operation.required)), cx),
             Some(next) if next != me => self.forward_to(op, next, cx),
             Some(_) => match self.take_forward(op, cx) {
-                Some((origin, request)) if is_rmw => self.propose_here(origin, slot, request, cx),
-                Some((origin, request)) => self.begin_read(origin, slot, request, cx),
-                None => {}
+                (origin, request) if is_rmw => self.propose_here(origin, slot, request, cx),
+                (origin, request) => self.begin_read(origin, slot, request, cx),
             },
         }
     }
 
     pub(super) fn forward_to(&mut self, op: OpId, to: MemberNumber, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
+        let operation = self.operations.in_flight(op);
         let (slot, deadline_ms) = (operation.slot, operation.deadline_ms);
-        let OperationKind::Forward(forward) = &mut operation.kind else { return };
+        let forward = operation.kind.forward();
         let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
         forward.to.push(to);
         let mut request = forward.request.clone();
@@ -130,8 +129,8 @@ impl Coordinator {
 
     /// Also forwards a read to the next healthy owner. Returns false if there is none.
     pub(super) fn forward_to_next(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
-        let Some(operation) = self.operations.get(op) else { return false };
-        let OperationKind::Forward(forward) = &operation.kind else { return false };
+        let operation = self.operations.get(op).expect(IN_FLIGHT);
+        let OperationKind::Forward(forward) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
         let next = forward_target(operation.slot, operation.level, &forward.tried(), cx);
         let is_live_owner = |next: &MemberNumber| {
             cx.layout.owners(operation.slot).contains(next) && cx.liveness.is_live(*next)
@@ -194,7 +193,7 @@ impl Coordinator {
         }
         let is_queued = forward.is_queued;
         // So that late answers to the old id are ignored.
-        let Some(renamed) = self.operations.rename(op) else { return true };
+        let renamed = self.operations.rename(op);
         let queue = self.operations.get(renamed).filter(|_| is_queued).map(Operation::queue);
         match again {
             _ if queue.is_some_and(|id| !self.queues.hand_back(&id, op, renamed, again)) => {
@@ -209,9 +208,9 @@ impl Coordinator {
     /// The link to the server that has the request went down. A read can be sent to another one. A write may have been
     /// applied, so its outcome is unknown.
     pub(crate) fn forward_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
+        let operation = self.operations.in_flight(op);
         let required = operation.required.min(255) as u8;
-        let OperationKind::Forward(forward) = &operation.kind else { return };
+        let OperationKind::Forward(forward) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
         if forward.to.contains(&member) && forward.request.op.is_write() {
             return self.finish(op, Outcome::Unknown { required, acked: 0 }, cx);
         }
@@ -256,7 +255,7 @@ pub(super) fn may_forward(origin: &Origin, slot: Slot, need: Need, cx: &Context<
         | Origin::ReadPhase(_)
         | Origin::Coalesced(_)
         | Origin::Disputed(..)
-        | Origin::Recovery => false,
+        | Origin::NoClient => false,
     };
     let takes = |&owner: &MemberNumber| cx.liveness.is_live(owner) && cx.may_coordinate(slot, need, owner);
     first_hand && owners.iter().any(takes)

@@ -307,7 +307,7 @@ impl Coordinator {
     /// Sends an outcome to where the request came from.
     fn answer_origin(&mut self, origin: Origin, outcome: Outcome, cx: &mut Context<'_>) {
         match origin {
-            Origin::Client(_) | Origin::Peer(..) | Origin::Recovery => origin.reply(outcome, cx),
+            Origin::Client(_) | Origin::Peer(..) | Origin::NoClient => origin.reply(outcome, cx),
             Origin::Overtaken(op) => self.overtaker_read(op, &outcome, cx),
             Origin::ReadPhase(op) => self.read_phase_ended(op, &outcome, cx),
             Origin::Coalesced(id) => {
@@ -422,6 +422,6 @@ fn place(origin: &Origin, slot: Slot, request: &Request, cx: &Context<'_>) -> Pl
         | Origin::Overtaken(_)
         | Origin::ReadPhase(_)
         | Origin::Coalesced(_)
-        | Origin::Recovery => Place::Nowhere,
+        | Origin::NoClient => Place::Nowhere,
     }
 }

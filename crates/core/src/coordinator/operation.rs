@@ -1,6 +1,9 @@
 //! The operations in flight of a shard, and their deadlines.
 //!
 //! Each has an id with a generation, so that a late answer never matches a later operation that uses the same entry.
+//!
+//! An answer, a lookup or a timer may outlive its operation, and a peer may name any id. So their handlers return if they
+//! do not find an operation of their kind. The steps that they call assert it.
 
 use super::{
     deadline_ms,
@@ -25,6 +28,9 @@ use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+/// Why a step may rely on its operation.
+pub(super) const IN_FLIGHT: &str = "the caller has found the operation in flight, and has checked its kind";
+
 /// Where a request comes from, and where its outcome goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
@@ -38,8 +44,8 @@ pub(crate) enum Origin {
     Overtaken(OpId),
     /// The read phase of a strict plain write of this shard.
     ReadPhase(OpId),
-    /// No client: a Paxos round that completes an abandoned proposal.
-    Recovery,
+    /// A Paxos round that completes an abandoned proposal, or a decided write whose clients have their answers.
+    NoClient,
     /// A coalesced read, with the id of its hot key.
     Coalesced(u64),
     /// A read of a key about which the owners do not agree, for a list of keys: the key's index among the disputed ones.
@@ -59,7 +65,7 @@ impl Origin {
             Origin::Peer(member, op, slot) => {
                 cx.send(member, Some(slot), 0, Body::ForwardAck { op, outcome: Box::new(outcome) });
             }
-            Origin::Recovery => {}
+            Origin::NoClient => {}
             Origin::Overtaken(_) | Origin::ReadPhase(_) | Origin::Coalesced(_) | Origin::Disputed(..) => {
                 unreachable!("only reads have these origins, and they end in `answer_origin`")
             }
@@ -96,6 +102,26 @@ pub(crate) enum OperationKind {
     List(Box<ListOp>),
     /// Never returned by [`Operations::expand_mut`], which turns it into a `Write` or `Read` first.
     Fast(FastOp),
+}
+
+impl OperationKind {
+    /// The state of an operation that is known to be a read.
+    pub(super) fn read(&mut self) -> &mut ReadOp {
+        let OperationKind::Read(read) = self else { unreachable!("{IN_FLIGHT}") };
+        read
+    }
+
+    /// The state of an operation that is known to be a write.
+    pub(super) fn write(&mut self) -> &mut WriteOp {
+        let OperationKind::Write(write) = self else { unreachable!("{IN_FLIGHT}") };
+        write
+    }
+
+    /// The state of an operation that is known to be a forwarded request.
+    pub(super) fn forward(&mut self) -> &mut ForwardOp {
+        let OperationKind::Forward(forward) = self else { unreachable!("{IN_FLIGHT}") };
+        forward
+    }
 }
 
 impl Operation {
@@ -394,6 +420,11 @@ impl Operations {
         Some(operation)
     }
 
+    /// An operation that is known to be in flight, in its general form.
+    pub(super) fn in_flight(&mut self, op: OpId) -> &mut Operation {
+        self.expand_mut(op).expect(IN_FLIGHT)
+    }
+
     /// The operation, unless it has ended. A [`FastOp`] is not expanded.
     pub(crate) fn get_mut(&mut self, op: OpId) -> Option<&mut Operation> {
         let index = self.index(op)?;
@@ -414,9 +445,9 @@ impl Operations {
     }
 
     /// Gives an operation a new id, so that answers to the old one are ignored.
-    pub(crate) fn rename(&mut self, op: OpId) -> Option<OpId> {
-        let operation = self.remove(op)?;
-        Some(self.insert(operation))
+    pub(crate) fn rename(&mut self, op: OpId) -> OpId {
+        let operation = self.remove(op).expect(IN_FLIGHT);
+        self.insert(operation)
     }
 
     /// The forwarding of an operation, if it is one.
@@ -441,7 +472,7 @@ impl Operations {
                 OperationKind::Fast(fast) => fast.is_write(),
                 _ => false,
             };
-            let is_asked = operation.origin != Origin::Recovery && operation.origin.peer() == *peer;
+            let is_asked = operation.origin != Origin::NoClient && operation.origin.peer() == *peer;
             (writes && is_asked && operation.key == key).then_some(id)
         })
     }
@@ -503,7 +534,7 @@ mod tests {
         assert!(operations.remove(first).is_some());
         let second = operations.insert(operation(100));
         assert!(operations.expand_mut(first).is_none());
-        let renamed = operations.rename(second).unwrap();
+        let renamed = operations.rename(second);
         assert!(operations.expand_mut(second).is_none() && operations.expand_mut(renamed).is_some());
         assert_eq!(operations.len(), 1);
     }

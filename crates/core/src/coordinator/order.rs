@@ -8,7 +8,7 @@
 use super::{
     Coordinator, Place,
     forward::{forward_target, may_forward},
-    operation::{ForwardOp, Operation, OperationKind, Origin},
+    operation::{ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin},
     place,
     queue::QueueId,
 };
@@ -45,8 +45,8 @@ impl Coordinator {
         let mut writes: Vec<(u64, OpId)> = self.operations.writes_of(&id).filter_map(arrival).collect();
         writes.sort_unstable();
         for &(_, op) in writes.iter().rev() {
-            let Some(mut operation) = self.operations.remove(op) else { continue };
-            let OperationKind::Write(write) = operation.kind else { continue };
+            let mut operation = self.operations.remove(op).expect(IN_FLIGHT);
+            let OperationKind::Write(write) = operation.kind else { unreachable!("{IN_FLIGHT}") };
             self.read_phase.forget(&operation.key, op);
             let op = match write.payload {
                 Payload::Value { bytes, expires_ms } => {
@@ -71,7 +71,7 @@ impl Coordinator {
     /// Forwards all writes of a key that wait for this server's disk, if `op` is one of them. They do not exist yet, so
     /// each is still created only once.
     pub(super) fn forward_parked(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.get(op) else { return };
+        let operation = self.operations.get(op).expect(IN_FLIGHT);
         let (id, need) = (operation.queue(), operation.level.need);
         if cx.parked_mints(id.0, &id.1).contains(&op) && may_forward(&operation.origin, id.0, need, cx) {
             self.hedged += self.requeue(op, true, cx) as u64;
@@ -108,7 +108,7 @@ impl Coordinator {
                 Some(Ok((None, _))) if !queue.is_idle() && is_ordered => break,
                 Some(outcome) => {
                     queue.remove(op, false);
-                    let Some((origin, request)) = self.take_forward(op, cx) else { continue };
+                    let (origin, request) = self.take_forward(op, cx);
                     match outcome {
                         Ok(_) => self.begin_write(origin, id.0, request, cx),
                         Err(reason) => self.answer_origin(origin, Outcome::Rejected(reason), cx),

@@ -3,7 +3,7 @@
 use super::{
     Coordinator,
     list::{ListOp, ListStep},
-    operation::{Operation, OperationKind, Origin},
+    operation::{IN_FLIGHT, Operation, OperationKind, Origin},
     read::take,
 };
 use crate::{
@@ -93,9 +93,9 @@ impl Coordinator {
 
     /// A member cannot count its keys. The request is rejected, because the total would be wrong.
     pub(crate) fn count_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
+        let operation = self.operations.in_flight(op);
         let required = operation.required.min(255) as u8;
-        let OperationKind::Count(count) = &operation.kind else { return };
+        let OperationKind::Count(count) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
         if count.outstanding.contains(&member) {
             let alive = required - count.outstanding.len().min(usize::from(required)) as u8;
             self.finish(op, Outcome::Rejected(Rejected::NoQuorum { required, alive }), cx);
@@ -131,7 +131,7 @@ impl Coordinator {
         cx.look_up(slot, request.key, Task::Explain(op));
     }
 
-    /// An owner has said what it holds, or has failed.
+    /// An owner has reported what it holds, or has failed.
     pub(crate) fn explained(
         &mut self,
         op: OpId,
@@ -153,10 +153,8 @@ impl Coordinator {
 
     /// Replies, because all owners have answered or the time is over.
     pub(crate) fn finish_explain(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.remove(op).expect("every caller has just found the operation");
-        let OperationKind::Explain(explain) = operation.kind else {
-            unreachable!("and has checked its kind")
-        };
+        let operation = self.operations.remove(op).expect(IN_FLIGHT);
+        let OperationKind::Explain(explain) = operation.kind else { unreachable!("{IN_FLIGHT}") };
         let mut heard = explain.holdings;
         let mut holdings = Vec::new();
         for &member in cx.record.holders(operation.slot) {
@@ -216,7 +214,7 @@ impl Coordinator {
         let Some(Operation { kind: OperationKind::List(list), deadline_ms, .. }) =
             self.operations.expand_mut(op)
         else {
-            unreachable!("every caller has just found the list")
+            unreachable!("{IN_FLIGHT}")
         };
         match list.advance(op, *deadline_ms, cx) {
             ListStep::Wait => {}

@@ -75,7 +75,7 @@ impl Queue {
         if !self.sent.is_empty() && !follows {
             return false;
         }
-        let Some(op) = self.waiting.pop_front() else { return false };
+        let op = self.waiting.pop_front().expect("the caller has found the next write");
         // The rest of a message is much less than half of that.
         let is_large = bytes >= LARGE_MESSAGE_BYTES / 2;
         self.large += usize::from(is_large);

@@ -2,7 +2,7 @@
 //! record, until as many as required have answered. `read_repair` handles replicas that are behind.
 
 use super::coalesce::ReadPlace;
-use super::operation::{Operation, OperationKind, Origin, ReadOp, ReplicaRead};
+use super::operation::{IN_FLIGHT, Operation, OperationKind, Origin, ReadOp, ReplicaRead};
 use super::{Coordinator, deadline_ms, enough, remaining_ms, stand_in::healthy_stand_ins};
 use crate::{
     bug::Bug,
@@ -52,16 +52,14 @@ impl Coordinator {
     /// Asks this server's own replica. The others are asked when it has answered, or has taken too long.
     pub(crate) fn ask(&mut self, op: OpId, cx: &mut Context<'_>) {
         let me = cx.config.me;
-        let Some(operation) = self.operations.expand_mut(op) else { return };
+        let operation = self.operations.in_flight(op);
         let (slot, key) = (operation.slot, operation.key.clone());
         let owner = cx.layout.owners(slot).contains(&me);
         if !owner && (operation.level.is_owners_only() || !cx.stands_in(slot)) {
             return self.ask_others(op, None, cx);
         }
         let level = operation.level;
-        if let Some(read) = self.reading(op) {
-            read.outstanding.push(me);
-        }
+        operation.kind.read().outstanding.push(me);
         if owner
             && !level.strict
             && let Ok(encoded) = cx.fast_record(slot, &key, RecordUse::Read)
@@ -112,18 +110,14 @@ impl Coordinator {
         if operation.level.strict && !cx.may_answer(lsn) {
             return cx.wait(lsn, Waiter::OwnRead(op, Box::new(record), encoded));
         }
-        let OperationKind::Read(read) = &operation.kind else { return };
+        let OperationKind::Read(read) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
         let alone = cx.tally(operation.slot, operation.level, iter::once(me)) >= operation.required;
         let (slot, asked) = (operation.slot, read.asked);
-        let more = !asked && (!alone || self.is_sampled(cx));
-        let digest = match self.operations.get(op) {
-            Some(operation) if more => {
-                Some(cx.layout.spec().digest_key.digest(slot, &operation.key, &record))
-            }
-            _ => None,
-        };
+        // A sampled read asks the other owners although one answer is enough. The client does not wait for them.
+        let more = !asked && (!alone || self.sampler.count_unless(cx.load.busy, cx.now.mono_ms));
+        let digest = more.then(|| cx.layout.spec().digest_key.digest(slot, &operation.key, &record));
         let stamp = Some(cx.stamp(slot));
-        let Some(read) = self.reading(op) else { return };
+        let read = self.operations.in_flight(op).kind.read();
         if !take(&mut read.outstanding, me) {
             return;
         }
@@ -133,12 +127,6 @@ impl Coordinator {
             self.ask_others(op, digest, cx);
         }
         self.advance_read(op, cx);
-    }
-
-    /// Whether a read that needs only one answer asks the other owners too, to repair those that are behind. One of
-    /// [`REPAIR_SAMPLE_READS`](crate::limits::REPAIR_SAMPLE_READS) does. The client does not wait for it.
-    fn is_sampled(&mut self, cx: &Context<'_>) -> bool {
-        self.sampler.count_unless(cx.load.busy, cx.now.mono_ms)
     }
 
     /// Takes the answer of this server as a stand-in, from its hints.
@@ -155,7 +143,7 @@ impl Coordinator {
 
     /// Asks the other replicas, unless they have been asked.
     pub(super) fn ask_others(&mut self, op: OpId, digest: Option<u128>, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
+        let operation = self.operations.in_flight(op);
         let (slot, required, deadline_ms) = (operation.slot, operation.required, operation.deadline_ms);
         let (key, level) = (operation.key.clone(), operation.level);
         let strict = level.strict;
@@ -172,7 +160,7 @@ impl Coordinator {
             others.extend(stand_ins.take(missing));
         }
         others.retain(|member| cx.liveness.is_up(*member));
-        if !matches!(&operation.kind, OperationKind::Read(read) if !read.asked) {
+        if operation.kind.read().asked {
             return;
         }
         let reserve = match digest.is_some() && !strict {
@@ -181,7 +169,7 @@ impl Coordinator {
             }
             false => Members::new(),
         };
-        let Some(read) = self.reading(op) else { return };
+        let read = self.operations.in_flight(op).kind.read();
         (read.asked, read.reserve) = (true, reserve);
         read.outstanding.extend(others.iter().copied());
         let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
@@ -241,12 +229,12 @@ impl Coordinator {
             // This server's copy is damaged, so only the others can answer.
             self.ask_others(op, None, cx);
         }
-        let operation = self.operations.expand_mut(op).expect("asking more owners does not end a read");
+        let operation = self.operations.in_flight(op);
         if owed {
             operation.ask_reserve(op, cx);
         }
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
-        let OperationKind::Read(read) = &operation.kind else { return };
+        let read = operation.kind.read();
         let answered: Members = match read.joined {
             None => read.answers.iter().map(|answer| answer.member).collect(),
             Some(_) => read.fresh.iter().chain(&read.repairing).copied().collect(),
@@ -271,12 +259,12 @@ impl Coordinator {
 
     /// An answer has arrived. Continues once there are enough.
     fn advance_read(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
+        let operation = self.operations.in_flight(op);
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let strict = level.strict;
         let is_read_phase = matches!(operation.origin, Origin::ReadPhase(_));
         let enough = enough(required, cx);
-        let Some(read) = self.reading(op) else { return };
+        let read = self.operations.in_flight(op).kind.read();
         if read.joined.is_some() {
             return self.late_answer(op, cx);
         }
@@ -340,7 +328,7 @@ impl Coordinator {
     fn repaired(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
-        let Some(read) = self.reading(op) else { return };
+        let read = self.operations.in_flight(op).kind.read();
         let present = |member: &&MemberNumber| cx.layout.owners(slot).contains(member);
         let half_repaired = cx.config.bug.is(Bug::NextOwnersNotRepaired)
             && read.fresh.iter().filter(present).count() >= level.need.of(cx.layout.owners(slot).len());
@@ -353,9 +341,9 @@ impl Coordinator {
 
     /// Answers the client. The operation stays for the replicas that have not answered yet.
     fn answer_now(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
+        let operation = self.operations.in_flight(op);
         let (origin, receipt) = (operation.origin, receipt(operation));
-        let Some(read) = self.reading(op) else { return };
+        let read = self.operations.in_flight(op).kind.read();
         if read.answered {
             // The repair of this server's own replica can end immediately and has already sent the answer.
             return;
@@ -375,16 +363,16 @@ impl Coordinator {
     }
 
     fn read_done(&mut self, op: OpId, record: Record, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.remove(op) else { return };
+        let operation = self.operations.remove(op).expect(IN_FLIGHT);
         let receipt = receipt(&operation);
         self.answer_origin(operation.origin, Outcome::Read(ReadAnswer { record, receipt }), cx);
     }
 
     /// The deadline of a read has passed.
     pub(crate) fn read_timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
+        let operation = self.operations.in_flight(op);
         let required = operation.required.min(255) as u8;
-        let OperationKind::Read(read) = &operation.kind else { return };
+        let OperationKind::Read(read) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
         if read.answered {
             self.operations.remove(op);
             return;
@@ -396,7 +384,7 @@ impl Coordinator {
     /// An answer after the required ones. It does not change the reply, unless a strict read still waits and finds a later
     /// plain write: then the read starts again.
     fn late_answer(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let read = self.reading(op).expect("the caller has just added the answer");
+        let read = self.operations.in_flight(op).kind.read();
         drop_collectable(read);
         if read.answers.last().is_some_and(|answer| answer.stamp.is_none()) {
             // From a stand-in: its hints reach the owners by hand-off, not by read repair.
@@ -443,9 +431,8 @@ impl Coordinator {
             return false;
         }
         *read = ReadOp { again: read.again + 1, ..ReadOp::default() };
-        if let Some(op) = self.operations.rename(op) {
-            self.ask(op, cx);
-        }
+        let op = self.operations.rename(op);
+        self.ask(op, cx);
         true
     }
 

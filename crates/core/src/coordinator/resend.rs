@@ -110,10 +110,10 @@ impl Coordinator {
                 write.beaten.clear();
                 write.contested_ms = None;
                 write.unwilling.clear();
-                let (minted, existed) = (write.minted.take(), write.existed);
-                if let (Some(op), Some(minted)) = (self.operations.rename(op), minted) {
-                    self.offer(op, minted, existed, None, cx);
-                }
+                let (minted, existed) =
+                    (write.minted.take().expect("other writes have matched above"), write.existed);
+                let op = self.operations.rename(op);
+                self.offer(op, minted, existed, None, cx);
             }
             OperationKind::Read(read) if read.answered => {
                 self.operations.remove(op);
@@ -121,25 +121,22 @@ impl Coordinator {
             OperationKind::Read(read) => {
                 operation.required = required;
                 **read = Default::default();
-                if let Some(op) = self.operations.rename(op) {
-                    self.ask(op, cx);
-                }
+                let op = self.operations.rename(op);
+                self.ask(op, cx);
             }
             OperationKind::Forward(forward) if forward.is_queued && forward.to.is_empty() => {
                 forward.refused.clear()
             }
             OperationKind::Forward(forward) if forward.to.is_empty() || !forward.request.op.is_write() => {
-                if let Some((origin, request)) = self.take_forward(op, cx) {
-                    self.begin(origin, request, cx);
-                }
+                let (origin, request) = self.take_forward(op, cx);
+                self.begin(origin, request, cx);
             }
             // An owner coordinates the write, and its answer will be right under any layout.
             OperationKind::Forward(_) | OperationKind::Explain(_) => {}
             OperationKind::List(list) => {
                 list.forget();
-                if let Some(op) = self.operations.rename(op) {
-                    self.advance_list(op, cx);
-                }
+                let op = self.operations.rename(op);
+                self.advance_list(op, cx);
             }
             OperationKind::Rmw(_) => {
                 if let Some((origin, request)) = self.proposer().layout_changed(op, cx) {
@@ -165,8 +162,7 @@ impl Coordinator {
 
     /// Sends a write directly to the targets of relays that take too long.
     fn bypass_slow_relays(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
-        let OperationKind::Write(write) = &mut operation.kind else { return };
+        let OperationKind::Write(write) = &mut self.operations.in_flight(op).kind else { return };
         if write.sent_ms + HEDGE_MS > cx.now.mono_ms {
             return;
         }
@@ -219,7 +215,7 @@ impl Coordinator {
                 continue;
             }
             self.bypass_slow_relays(op, cx);
-            let Some(operation) = self.operations.expand_mut(op) else { continue };
+            let operation = self.operations.in_flight(op);
             match &mut operation.kind {
                 OperationKind::Write(write)
                     if !operation.level.strict && write.minted.is_some() && !write.hedged =>

@@ -54,9 +54,9 @@ impl Coordinator {
     /// A write has enough acknowledgements, but some owners report it as beaten. `is_patient`: it may wait for the
     /// other owners.
     pub(super) fn first_round_beaten(&mut self, op: OpId, is_patient: bool, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
+        let operation = self.operations.in_flight(op);
         let (slot, level, me) = (operation.slot, operation.level, cx.config.me);
-        let OperationKind::Write(write) = &mut operation.kind else { return };
+        let write = operation.kind.write();
         let Some(first) = write.minted.as_ref().filter(|_| !write.second_round).map(|it| &it.write) else {
             return;
         };
@@ -98,7 +98,7 @@ impl Coordinator {
         write.hedged = false;
         let key = operation.key.clone();
         // A new id, so that late answers to the first round do not count for the second.
-        let Some(op) = self.operations.rename(op) else { return };
+        let op = self.operations.rename(op);
         cx.out.events.push(Event::SecondRound);
         self.look_up_for_mint(op, slot, key, cx);
     }
@@ -168,7 +168,7 @@ impl Coordinator {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let required = operation.required.min(255) as u8;
         let (slot, key) = (operation.slot, operation.key.clone());
-        let OperationKind::Write(write) = &mut operation.kind else { return };
+        let write = operation.kind.write();
         let Some(dot) = write.minted.as_ref().map(|minted| minted.write.dot) else { return };
         let time = |mark: Mark| mark.map(|(time, _)| time);
         let beaten_at = write.learned.as_ref().map(|learned| learned.mark).unwrap_or_default();

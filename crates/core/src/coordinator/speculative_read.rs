@@ -98,9 +98,7 @@ impl SpeculativeReads {
 impl Operation {
     /// Asks the owners that a read has in reserve.
     pub(super) fn ask_reserve(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let OperationKind::Read(read) = &mut self.kind else {
-            unreachable!("only reads keep owners in reserve")
-        };
+        let read = self.kind.read();
         if read.reserve.is_empty() {
             return;
         }

@@ -6,7 +6,7 @@
 //! When a write is done, other healthy stand-ins get hints for owners that are down and have none yet, at strict levels
 //! too. The client does not wait for that.
 
-use super::operation::{Operation, OperationKind, WriteOp};
+use super::operation::{Operation, WriteOp};
 use super::remaining_ms;
 use crate::{
     bug::Bug,
@@ -111,7 +111,7 @@ impl Operation {
     pub(super) fn reinforce(&mut self, op: OpId, cx: &mut Context<'_>) {
         let (slot, required, level) = (self.slot, self.required, self.level);
         let left_ms = remaining_ms(self.deadline_ms, cx.now.mono_ms);
-        let OperationKind::Write(write) = &mut self.kind else { unreachable!("only writes are reinforced") };
+        let write = self.kind.write();
 
         let Some(minted) = write.minted.as_ref().filter(|_| !owners_only(level, cx)) else { return };
         let owners = cx.counted_owners(slot);

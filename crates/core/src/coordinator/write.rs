@@ -1,7 +1,7 @@
 //! Writes at the coordinator: creates the write, sends it to all owners, and answers when as many as required have
 //! acknowledged. If a replica reports a later plain write, `second_round` decides what follows.
 
-use super::operation::{Minted, Operation, OperationKind, Origin, WriteOp};
+use super::operation::{IN_FLIGHT, Minted, Operation, OperationKind, Origin, WriteOp};
 use super::{Coordinator, enough, relay::Relays, remaining_ms};
 use crate::{
     bug::Bug,
@@ -62,7 +62,7 @@ impl Coordinator {
 
     /// Asks a majority for their marks.
     fn begin_read_phase(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.expand_mut(op).expect("the write has just begun");
+        let operation = self.operations.in_flight(op);
         let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
         // What a local quorum has written may be unknown to a majority of all owners.
         let need = if operation.level.need.is_by_dc() { operation.level.need } else { Need::Quorum };
@@ -83,15 +83,13 @@ impl Coordinator {
                 let known = answer.record.token();
                 for op in self.read_phase.up_to(&key, op) {
                     let Some(operation) = self.operations.expand_mut(op) else { continue };
-                    let OperationKind::Write(write) = &mut operation.kind else {
-                        unreachable!("only writes have a read phase")
-                    };
+                    let write = operation.kind.write();
                     (write.learned, write.asked) = (Some(known.clone()), Some(operation.epoch));
                     self.look_up_for_mint(op, slot, key.clone(), cx);
                 }
                 return;
             }
-            // Not "no quorum": a client that retries at once would wait for just as long again.
+            // Not "no quorum": a client that retries immediately would wait for just as long again.
             Outcome::Rejected(Rejected::ReadTimeout { .. }) => Rejected::Overloaded,
             Outcome::Rejected(reason) => *reason,
             _ => Rejected::NotReady,
@@ -111,7 +109,7 @@ impl Coordinator {
     /// first write exists, so the outcome is unknown.
     pub(crate) fn write_rejected(&mut self, op: OpId, reason: Rejected, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
-        let OperationKind::Write(write) = &operation.kind else { return };
+        let OperationKind::Write(write) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
         let required = operation.required.min(255) as u8;
         let outcome = match write.minted {
             None if write.results.is_empty() => Outcome::Rejected(reason),
@@ -131,10 +129,10 @@ impl Coordinator {
         overwrite: Option<Body>,
         cx: &mut Context<'_>,
     ) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
+        let operation = self.operations.in_flight(op);
         let (slot, level) = (operation.slot, operation.level);
         let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
-        let OperationKind::Write(write) = &mut operation.kind else { return };
+        let write = operation.kind.write();
         if write.minted.is_none() {
             write.existed = existed;
         }
@@ -238,9 +236,9 @@ impl Coordinator {
 
     /// Answers a write, or starts its second round, if it has enough acknowledgements. Ends it if it cannot get them.
     fn advance_write(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
+        let operation = self.operations.in_flight(op);
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
-        let OperationKind::Write(write) = &operation.kind else { return };
+        let OperationKind::Write(write) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
         if cx.tally(slot, level, acked(write, &write.acks)) < enough(required, cx) {
             return self.write_stuck(op, cx);
         }
@@ -256,8 +254,8 @@ impl Coordinator {
 
     /// Answers a write.
     pub(super) fn write_done(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let Some(operation) = self.operations.remove(op) else { return };
-        let OperationKind::Write(mut write) = operation.kind else { return };
+        let operation = self.operations.remove(op).expect(IN_FLIGHT);
+        let OperationKind::Write(mut write) = operation.kind else { unreachable!("{IN_FLIGHT}") };
         for follower in core::mem::take(&mut write.followers) {
             // A receipt with only owners promises that no earlier write wins, which a follower owes to this write.
             let stand_ins = write.acks.iter().any(|ack| !ack.owner);
@@ -302,7 +300,7 @@ impl Coordinator {
             write.unwilling.push(member);
         }
         self.bypass_relay(op, member, cx);
-        self.operations.expand_mut(op).expect("resending does not end a write").reinforce(op, cx);
+        self.operations.in_flight(op).reinforce(op, cx);
         self.advance_write(op, cx);
     }
 
@@ -311,7 +309,7 @@ impl Coordinator {
     fn write_stuck(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
-        let OperationKind::Write(write) = &operation.kind else { return };
+        let OperationKind::Write(write) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
         let outstanding = write.outstanding.iter().map(|member| stands_for(write, *member));
         let expected = acked(write, &write.acks).chain(outstanding);
         if write.minted.is_none() || cx.tally(slot, level, expected) >= required {

@@ -142,8 +142,9 @@ impl Machines {
                     self.coordinator.proposer().ask_other_voters(requester.op, true, cx);
                 }
             }
-            // Handled above.
-            Task::Hint(_) | Task::Commit(_) | Task::RmwWithoutPaxos(_) | Task::SkipPrepare(_) => {}
+            Task::Hint(_) | Task::Commit(_) | Task::RmwWithoutPaxos(_) | Task::SkipPrepare(_) => {
+                unreachable!("handled above")
+            }
         }
     }
 

@@ -39,7 +39,7 @@ impl Coordinator {
     ) {
         let Some(write) = self.take_decided(op) else { return };
         let key = write.key.clone();
-        // A backlog does not keep it out: the next request or delete of the key begins with this record.
+        // A backlog does not keep it out: the next read-modify-write or delete of the key begins with this record.
         let has_space =
             matches!(cx.admits(), Ok(()) | Err(Refusal::Backlog)) || cx.open_proposal(&key).is_some();
         cx.observe(&key, write.cmark, &write.ctx, Fate::Decided);
@@ -70,7 +70,7 @@ impl Coordinator {
     fn early_reply(&mut self, op: OpId, write: &Arc<Write>, cx: &Context<'_>) -> Option<EarlyReply> {
         let operation = self.operations.expand_mut(op)?;
         let OperationKind::Write(done) = &mut operation.kind else { return None };
-        // A read of one owner must see the request if all others must: so it is not answered early then.
+        // A read of one owner must see the write if all others must: so it is not answered early then.
         let may_answer_early = cx.layout.owners(operation.slot).len() == EARLY_OWNERS
             && operation.required < EARLY_OWNERS
             && !operation.level.need.is_by_dc()
@@ -89,7 +89,7 @@ impl Coordinator {
             WriteAnswer { reply: Reply::To(Arc::clone(write)), time: write.time, existed: true, receipt };
         let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
         let read = Request { key: write.key.clone(), op: Op::Get, level: operation.level, timeout_ms };
-        let origin = core::mem::replace(&mut operation.origin, Origin::Recovery);
+        let origin = core::mem::replace(&mut operation.origin, Origin::NoClient);
         Some(EarlyReply { origin, results, answer, read })
     }
 

@@ -64,7 +64,7 @@ impl Coordinator {
         request: Request,
         cx: &mut Context<'_>,
     ) {
-        if cx.config.rmw == Rmw::Available && !matches!(origin, Origin::Recovery) {
+        if cx.config.rmw == Rmw::Available && !matches!(origin, Origin::NoClient) {
             return self.begin_without_paxos(origin, slot, request, cx);
         }
         let level = roles::level(request.level, slot, cx);
@@ -89,7 +89,7 @@ impl Coordinator {
         if !self.paxos.queues.contains_key(&key) && cx.owns(slot) && self.operations.has_extra_capacity() {
             let op = Op::Rmw { change: Bytes::new() };
             let request = Request { key, op, level: Level::MAJORITY, timeout_ms: SETTLE_MS };
-            self.begin_rmw(Origin::Recovery, slot, request, cx);
+            self.begin_rmw(Origin::NoClient, slot, request, cx);
         }
     }
 
@@ -131,7 +131,7 @@ impl Coordinator {
     /// Turns a delete into a plain write at the level of its client.
     fn delete_plainly(&mut self, op: OpId, slot: Slot, key: &Bytes, current: Current, cx: &mut Context<'_>) {
         self.paxos.dequeue(key, op);
-        let operation = self.operations.expand_mut(op).expect("the proposer has just found the delete");
+        let operation = self.operations.in_flight(op);
         let level = operation.rmw().client_level;
         match self.stand_ins.required_to_write(level, slot, SpaceUse::Delete, cx) {
             Err(reason) => self.finish(op, Outcome::Rejected(reason), cx),
@@ -150,7 +150,7 @@ impl Coordinator {
     /// Hedges a delete that has waited too long for this server's disk: the next owner gets it. That owner waits for
     /// its own disk, however long it takes.
     pub(in crate::coordinator) fn hedge_delete(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.expand_mut(op).expect("the caller has just found it");
+        let operation = self.operations.in_flight(op);
         let (slot, me, rmw) = (operation.slot, cx.config.me, operation.rmw());
         let waits = matches!((&rmw.phase, &rmw.request), (Phase::Lookup, RmwRequest::Delete { .. }));
         if !waits || candidates(slot, cx).next() != Some(me) || cx.live_owners(slot) < 2 {

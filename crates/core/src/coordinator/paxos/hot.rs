@@ -4,7 +4,7 @@
 //! next request without a prepare (rule R35). The owners check such a proposal like any other. If another server has
 //! got promises meanwhile, or a plain write has come that this server does not know, they refuse it.
 //!
-//! *Deletes*: at a sloppy level, a value that no request has made is deleted by a plain write (rule R38).
+//! *Deletes*: at a sloppy level, a value that Paxos has not decided is deleted by a plain write (rule R38).
 
 use super::{Base, IN_FLIGHT, Phase, Proposer, request::RmwRequest};
 use crate::{
@@ -98,7 +98,7 @@ impl Proposer<'_> {
     }
 }
 
-/// Whether a key has a value, and no request has made that value or may be about to replace it.
+/// Whether a key has a value, and no read-modify-write has made that value or may be about to replace it.
 fn is_plain_value(key: &Bytes, record: &Record, cx: &Context<'_>) -> bool {
     let mut live = record.versions.iter().filter(|version| !version.expired(cx.now.wall_ms)).peekable();
     let is_plain = live.peek().is_some() && live.all(|version| !version.dot.actor.decides());

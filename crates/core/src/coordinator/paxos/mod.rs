@@ -36,7 +36,7 @@ pub(super) use roles::{needs_proposer, proposer, reaches_majority};
 
 use super::{
     deferred::DeferredRequests,
-    operation::{Operation, OperationKind, Operations, Origin},
+    operation::{IN_FLIGHT, Operation, OperationKind, Operations, Origin},
 };
 use crate::{
     bug::Bug,
@@ -214,9 +214,6 @@ impl Operation {
     }
 }
 
-/// Why the proposer may rely on finding an operation.
-const IN_FLIGHT: &str = "the caller has found the read-modify-write in flight";
-
 /// The Paxos proposer. It borrows only its own state, the operations, and whether missing peers are expected.
 pub(crate) struct Proposer<'a> {
     paxos: &'a mut Paxos,
@@ -225,7 +222,7 @@ pub(crate) struct Proposer<'a> {
 }
 
 impl Proposer<'_> {
-    /// Queues a request behind the others of its key. `client_level`: the level of the client.
+    /// Queues a request behind the others of its key.
     fn begin(
         &mut self,
         origin: Origin,

@@ -1,4 +1,4 @@
-//! What follows a round of a request that has failed, a new layout, or the deadline.
+//! What follows a failed round, a new layout, or the deadline.
 //!
 //! A request is tried again until its time runs short. It is rejected if no owner holds a proposal with its effect. Its
 //! outcome is unknown only if some owner may hold one, and no later round has found out what became of it.
@@ -55,7 +55,7 @@ impl Proposer<'_> {
     pub(super) fn may_propose(&mut self, op: OpId, usage: SpaceUse, cx: &mut Context<'_>) -> bool {
         let (operation, rmw) = self.get(op);
         // No client waits for a key that is only decided again, so a refusal does no harm.
-        let settles = operation.origin == Origin::Recovery
+        let settles = operation.origin == Origin::NoClient
             && rmw.followers.as_ref().is_none_or(Vec::is_empty)
             && usage == SpaceUse::CatchUp;
         let may =
@@ -133,7 +133,7 @@ impl Proposer<'_> {
             return self.timed_out(op, cx);
         }
         let has_no_followers = rmw.followers.as_ref().is_none_or(Vec::is_empty);
-        if operation.origin == Origin::Recovery && has_no_followers && rmw.preempted > 0 && rmw.failures > 1 {
+        if operation.origin == Origin::NoClient && has_no_followers && rmw.preempted > 0 && rmw.failures > 1 {
             // Another proposer is completing the proposal.
             return self.end_batch(op, Outcome::Rejected(Rejected::Overloaded), cx);
         }

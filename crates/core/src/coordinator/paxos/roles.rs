@@ -49,7 +49,7 @@ pub(in crate::coordinator) fn proposer(
         true => !cx.withholds(slot) && cx.config.confirmed,
         false => cx.is_right(*owner),
     };
-    // Servers often disagree on who is slow. Without votes that would lose requests, and a plain delete would count twice.
+    // Servers often disagree on who is slow. Without votes that would lose updates, and a plain delete would count twice.
     let lags = |owner: MemberNumber| match (cx.config.rmw, &request.op) {
         (Rmw::Available, _) => false,
         (Rmw::Linearizable, Op::Delete { basis: Basis::Plain }) => cx.liveness.is_stalled(owner, cx.now),
@@ -66,7 +66,7 @@ pub(in crate::coordinator) fn proposer(
         .or_else(|| owners().find(|owner| *owner != me && cx.liveness.is_live(*owner)))
 }
 
-/// Requests need a majority of all owners at least, in each layout that is valid. Stand-ins do not vote.
+/// Paxos rounds need a majority of all owners at least, in each layout that is valid. Stand-ins do not vote.
 pub(super) fn level(client_level: Level, slot: Slot, cx: &Context<'_>) -> Level {
     let next = cx.record.next().map_or(0, |next| next.layout.owners(slot).len());
     let owners = cx.layout.owners(slot).len().max(next);
