@@ -10,10 +10,10 @@ use crate::{
     hlc::Hlc,
     message::OpId,
     outbox::Forgets,
-    replica::{Context, Current, NotKept},
+    replica::{Context, Current},
     request::{Basis, Rejected},
     slot::Slot,
-    storage::{LoadError, Refusal, SpaceUse},
+    storage::{Refusal, SpaceUse},
     task::HintTask,
     version::{self, Intent, MintError, MintInput, Payload, SlotMeta, Token, Write},
 };
@@ -58,8 +58,7 @@ impl Coordinator {
         };
         let lsn = match cx.keep(slot, key, &before, &current.record) {
             Ok(lsn) => lsn,
-            Err(NotKept::TooLarge) => return self.write_rejected(op, Rejected::RecordTooLarge, cx),
-            Err(NotKept::Unsound) => return self.write_rejected(op, Rejected::Damaged, cx),
+            Err(error) => return self.write_rejected(op, error.into(), cx),
         };
         self.offer(op, Minted { write: Arc::new(write), lsn, is_hint: false }, existed, None, cx);
     }
@@ -156,15 +155,6 @@ impl Coordinator {
             }
             MintError::TooManySiblings => Rejected::TooManySiblings,
             MintError::CounterOverflow => Rejected::BadRequest,
-        };
-        self.write_rejected(op, reason, cx);
-    }
-
-    /// This server's record could not be read, so no write was created.
-    pub(crate) fn mint_refused(&mut self, op: OpId, error: LoadError, cx: &mut Context<'_>) {
-        let reason = match error {
-            LoadError::Damaged => Rejected::Damaged,
-            LoadError::Io => Rejected::Overloaded,
         };
         self.write_rejected(op, reason, cx);
     }

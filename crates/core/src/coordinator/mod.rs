@@ -70,7 +70,7 @@ use speculative_read::SpeculativeReads;
 use stand_in::{StandIns, coordinates_as_stand_in};
 
 /// All requests that a shard coordinates or has forwarded.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Coordinator {
     operations: Operations,
     read_phase: WritesInReadPhase,
@@ -112,26 +112,7 @@ enum Place {
 impl Coordinator {
     /// `starts`: how many processes have started on this server's data folder.
     pub(crate) fn new(starts: u32, capacity: usize) -> Coordinator {
-        Coordinator {
-            operations: Operations::new(starts, capacity),
-            read_phase: WritesInReadPhase::default(),
-            deferred: DeferredRequests::default(),
-            coalesced: CoalescedReads::default(),
-            speculative: SpeculativeReads::default(),
-            forwarded_reads: Vec::new(),
-            queues: Queues::default(),
-            pending_relays: PendingRelays::default(),
-            paxos: Paxos::default(),
-            stand_ins: StandIns::default(),
-            hedged_ms: 0,
-            hedged: 0,
-            sampler: repair_sampling::RepairSampler::default(),
-            resends: Vec::new(),
-            contested: Vec::new(),
-            writes: 0,
-            lists: 0,
-            slow_path: SlowCounts::default(),
-        }
+        Coordinator { operations: Operations::new(starts, capacity), ..Coordinator::default() }
     }
 
     /// Time passed. Runs before the other state machines of the shard.

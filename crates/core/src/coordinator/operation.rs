@@ -13,13 +13,14 @@ use super::{
     queries::{CountOp, ExplainOp},
     queue::QueueId,
     relay::Relays,
+    remaining_ms,
 };
 use crate::{
     ids::{Dot, Epoch, Lsn, MemberNumber},
     limits::{ALL_OPERATIONS, LAST_START_MS, OPERATIONS, SLOTS},
     message::{Body, OpId, Stamp},
     replica::Context,
-    request::{Acks, Basis, Level, Outcome, Rejected, Request, Ticket},
+    request::{Acks, Basis, Level, Op, Outcome, Receipt, Rejected, Request, Ticket},
     slot::Slot,
     task::Members,
     version::{Payload, Record, Token, Write},
@@ -143,6 +144,22 @@ impl Operation {
     /// Whether so little time is left that a write must not be sent anywhere: its outcome would likely be unknown.
     pub(super) fn is_late(&self, now_ms: u64) -> bool {
         now_ms + ((self.deadline_ms - self.began_ms) / 3).min(LAST_START_MS) > self.deadline_ms
+    }
+
+    /// The receipt for these acknowledgements.
+    pub(super) fn receipt(&self, acks: Acks) -> Receipt {
+        Receipt { epoch: self.epoch, required: self.required.min(255) as u8, acks }
+    }
+
+    /// The outcome of a write that may have been applied, with this many acknowledgements.
+    pub(super) fn unknown(&self, acked: usize) -> Outcome {
+        Outcome::Unknown { required: self.required.min(255) as u8, acked: acked.min(255) as u8 }
+    }
+
+    /// A read of the operation's key, with the time that is left.
+    pub(super) fn read_request(&self, level: Level, cx: &Context<'_>) -> Request {
+        let timeout_ms = u64::from(remaining_ms(self.deadline_ms, cx.now.mono_ms));
+        Request { key: self.key.clone(), op: Op::Get, level, timeout_ms }
     }
 
     /// Whether the operation waits for an answer of this member.
@@ -326,7 +343,7 @@ struct OperationEntry {
 }
 
 /// All operations of a shard.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Operations {
     /// Which process of the server this is. It is part of every id, because peers may still answer to an earlier
     /// process.
@@ -347,14 +364,7 @@ impl Operations {
     /// Without operations. `starts`: how many processes have started on this server's data folder.
     pub(crate) fn new(starts: u32, capacity: usize) -> Operations {
         assert!((2..=OPERATIONS).contains(&capacity), "ids suffice for so many operations");
-        Operations {
-            starts,
-            capacity,
-            entries: Vec::new(),
-            free: Vec::new(),
-            deadlines: BTreeMap::new(),
-            local: vec![0; usize::from(SLOTS)],
-        }
+        Operations { starts, capacity, local: vec![0; usize::from(SLOTS)], ..Operations::default() }
     }
 
     /// The entry of an operation that has not ended.

@@ -48,8 +48,9 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         let slot = Slot::new(cell % CELLS).expect("each cell has a slot with its number");
+        let origin = Origin::Client(ticket);
         if !self.operations.has_capacity() {
-            return cx.out.replies.push((ticket, Outcome::Rejected(Rejected::Overloaded)));
+            return origin.reply(Outcome::Rejected(Rejected::Overloaded), cx);
         }
         let me = cx.config.me;
         let own = targets.iter().filter(|(member, _)| *member == me);
@@ -58,17 +59,9 @@ impl Coordinator {
         let outstanding: Members = others.clone().map(|(member, _)| *member).collect();
         let required = outstanding.len();
         let kind = OperationKind::Count(CountOp { keys, outstanding });
-        let op = self.operations.insert(Operation {
-            required,
-            ..Operation::new(
-                Origin::Client(ticket),
-                (slot, Bytes::new()),
-                Level::DEFAULT,
-                DEFAULT_TIMEOUT_MS,
-                kind,
-                cx,
-            )
-        });
+        let operation =
+            Operation::new(origin, (slot, Bytes::new()), Level::DEFAULT, DEFAULT_TIMEOUT_MS, kind, cx);
+        let op = self.operations.insert(Operation { required, ..operation });
         for (member, ranges) in others {
             let body = Body::Count { op, ranges: ranges.clone() };
             cx.send(*member, Some(slot), DEFAULT_TIMEOUT_MS as u32, body);
@@ -116,17 +109,10 @@ impl Coordinator {
         let mut outstanding = up.clone();
         outstanding.push(me);
         let kind = OperationKind::Explain(ExplainOp { holdings: Vec::new(), outstanding });
-        let op = self.operations.insert(Operation {
-            required: owners.len(),
-            ..Operation::new(
-                origin,
-                (slot, request.key.clone()),
-                request.level,
-                request.timeout_ms.min(PATIENCE_MS),
-                kind,
-                cx,
-            )
-        });
+        let timeout_ms = request.timeout_ms.min(PATIENCE_MS);
+        let operation =
+            Operation::new(origin, (slot, request.key.clone()), request.level, timeout_ms, kind, cx);
+        let op = self.operations.insert(Operation { required: owners.len(), ..operation });
         cx.send_all(up, Some(slot), PATIENCE_MS as u32, Body::Probe { op, key: request.key.clone() });
         cx.look_up(slot, request.key, Task::Explain(op));
     }

@@ -11,7 +11,7 @@ use crate::{
     limits::READS_AGAIN,
     message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, Watermarks},
     replica::{Context, Current, RecordUse},
-    request::{Ack, Acks, Need, Outcome, ReadAnswer, Receipt, Rejected, Request},
+    request::{Ack, Need, Outcome, ReadAnswer, Receipt, Rejected, Request},
     slot::Slot,
     storage::SpaceUse,
     task::{HintTask, Members, Task, Waiter},
@@ -37,15 +37,8 @@ impl Coordinator {
                 ReadPlace::Waits => return,
             },
         };
-        let kind = OperationKind::Read(Box::default());
-        let op = self.operations.insert(Operation::new(
-            origin,
-            (slot, request.key),
-            request.level,
-            request.timeout_ms,
-            kind,
-            cx,
-        ));
+        let (Request { key, level, timeout_ms, .. }, kind) = (request, OperationKind::Read(Box::default()));
+        let op = self.operations.insert(Operation::new(origin, (slot, key), level, timeout_ms, kind, cx));
         self.ask(op, cx);
     }
 
@@ -506,14 +499,10 @@ fn join(read: &ReadOp) -> Record {
 }
 
 fn receipt(operation: &Operation) -> Receipt {
-    let mut acks = Acks::new();
-    if let OperationKind::Read(read) = &operation.kind {
-        let durable = operation.level.strict;
-        let ack =
-            |answer: &ReplicaRead| Ack { member: answer.member, owner: answer.stamp.is_some(), durable };
-        acks.extend(read.answers.iter().map(ack));
-    }
-    Receipt { epoch: operation.epoch, required: operation.required.min(255) as u8, acks }
+    let OperationKind::Read(read) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
+    let durable = operation.level.strict;
+    let ack = |answer: &ReplicaRead| Ack { member: answer.member, owner: answer.stamp.is_some(), durable };
+    operation.receipt(read.answers.iter().map(ack).collect())
 }
 
 /// The owners to ask besides this server: the healthy ones, or all if those are too few.

@@ -10,6 +10,7 @@
 
 use super::{operation::WriteOp, stand_in::hint};
 use crate::{
+    gossip::ProtocolLevel,
     ids::MemberNumber,
     limits::{RELAY_BYTES, RELAY_MS, RELAY_WRITES, REPLICAS},
     message::{Body, OpId},
@@ -37,7 +38,7 @@ impl Relays {
     ) -> Relays {
         let mut routes = SmallVec::<[(MemberNumber, MemberNumber); 2]>::new();
         let mut direct = to;
-        if cx.passes_writes && !cx.has_one_dc() {
+        if cx.all_speak(ProtocolLevel::V2) && !cx.has_one_dc() {
             let far = |&member: &MemberNumber| !cx.is_near(member) && cx.liveness.is_live(member);
             let mut far: Members = direct.iter().copied().filter(far).collect();
             while let Some(relay) = far.first().copied() {

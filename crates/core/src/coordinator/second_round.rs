@@ -7,7 +7,6 @@
 use super::{
     Coordinator,
     operation::{OperationKind, Origin, WriteOp},
-    remaining_ms,
 };
 use crate::{
     bug::Bug,
@@ -16,7 +15,7 @@ use crate::{
     message::OpId,
     outbox::Event,
     replica::{Context, Fate},
-    request::{Basis, Level, Need, Op, Outcome, Request},
+    request::{Basis, Level, Need, Outcome},
     slot::Slot,
     version::{Kind, Mark, Payload, Record, Token, Version, Write},
 };
@@ -86,8 +85,8 @@ impl Coordinator {
                         // Stand-ins count, so the later time wins.
                         return self.write_done(op, cx);
                     }
-                    let required = operation.required.min(255) as u8;
-                    return self.finish(op, Outcome::Unknown { required, acked: 0 }, cx);
+                    let unknown = operation.unknown(0);
+                    return self.finish(op, unknown, cx);
                 }
             }
         }
@@ -124,12 +123,9 @@ impl Coordinator {
         let Some(first) = write.minted.as_ref().map(|minted| minted.write.clone()) else { return false };
         let is_open = first_round(write, operation.slot, operation.level, cx) == FirstRound::Open
             && !cx.config.bug.is(Bug::SecondRoundUnchecked);
-        let required = operation.required.min(255) as u8;
         match (cx.fate_of(&first), heir(&first, record, cx.actor(), write.has_read)) {
             (Some(Fate::Decided), _) if is_open => self.write_followed(op, cx),
-            (Some(Fate::Proposed), _) if is_open => {
-                self.finish(op, Outcome::Unknown { required, acked: 0 }, cx)
-            }
+            (Some(Fate::Proposed), _) if is_open => self.finish(op, operation.unknown(0), cx),
             (_, Some(by)) => self.write_overtaken(op, by, cx),
             (_, None) => {
                 cx.observe_beaten(&first);
@@ -145,18 +141,17 @@ impl Coordinator {
     /// Otherwise a majority is asked whether a write there has replaced this one.
     pub(crate) fn write_overtaken(&mut self, op: OpId, by: Option<Dot>, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
-        let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
-        let level = Level { need: operation.level.need, strict: true };
+        let (slot, level) = (operation.slot, Level { need: operation.level.need, strict: true });
+        let request = operation.read_request(level, cx);
         let leader = by
-            .and_then(|dot| self.operations.minting(&key, dot))
+            .and_then(|dot| self.operations.minting(&request.key, dot))
             .filter(|leader| covers(leader.level.need, level.need) && cx.overlaps(slot, leader.level.need));
         if let Some(OperationKind::Write(leader)) = leader.map(|leader| &mut leader.kind)
             && leader.basis == Basis::Plain
         {
             return leader.followers.push(op);
         }
-        let timeout_ms = u64::from(remaining_ms(deadline_ms, cx.now.mono_ms));
-        let request = Request { key, op: Op::Get, level, timeout_ms };
+
         self.begin_read(Origin::Overtaken(op), slot, request, cx);
     }
 
@@ -166,8 +161,7 @@ impl Coordinator {
     /// outcome is unknown.
     pub(super) fn overtaker_read(&mut self, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
-        let required = operation.required.min(255) as u8;
-        let (slot, key) = (operation.slot, operation.key.clone());
+        let (slot, key, unknown) = (operation.slot, operation.key.clone(), operation.unknown(0));
         let write = operation.kind.write();
         let Some(dot) = write.minted.as_ref().map(|minted| minted.write.dot) else { return };
         let time = |mark: Mark| mark.map(|(time, _)| time);
@@ -188,7 +182,7 @@ impl Coordinator {
                 write.has_read = true;
                 self.look_up_for_mint(op, slot, key, cx);
             }
-            _ => self.finish(op, Outcome::Unknown { required, acked: 0 }, cx),
+            _ => self.finish(op, unknown, cx),
         }
     }
 

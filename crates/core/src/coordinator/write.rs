@@ -2,14 +2,14 @@
 //! acknowledged. If a replica reports a later plain write, `second_round` decides what follows.
 
 use super::operation::{IN_FLIGHT, Minted, Operation, OperationKind, Origin, WriteOp};
-use super::{Coordinator, enough, relay::Relays, remaining_ms};
+use super::{Coordinator, enough, paxos::BatchReply, relay::Relays, remaining_ms};
 use crate::{
     bug::Bug,
     ids::{Lsn, MemberNumber},
     message::{Body, OpId, WriteVerdict},
     outbox::Event,
     replica::Context,
-    request::{Ack, Basis, Level, Need, Op, Outcome, Receipt, Rejected, Reply, Request, WriteAnswer},
+    request::{Ack, Basis, Level, Need, Op, Outcome, Rejected, Reply, Request, WriteAnswer},
     slot::Slot,
     storage::SpaceUse,
     task::{Members, Task, Waiter},
@@ -17,6 +17,7 @@ use crate::{
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
+use core::mem::take;
 
 impl Coordinator {
     pub(crate) fn begin_write(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
@@ -40,7 +41,8 @@ impl Coordinator {
         request: Request,
         cx: &Context<'_>,
     ) -> OpId {
-        let (basis, payload) = match request.op {
+        let Request { key, op, level, timeout_ms } = request;
+        let (basis, payload) = match op {
             Op::Set { basis, value, expires_ms } => (basis, Payload::Value { bytes: value, expires_ms }),
             Op::Delete { basis } => (basis, Payload::Delete),
             Op::Get | Op::Explain | Op::Rmw { .. } | Op::Once { .. } => {
@@ -50,28 +52,19 @@ impl Coordinator {
         self.writes += 1;
         let write = WriteOp { arrival: self.writes, ..WriteOp::new(basis, payload) };
         let kind = OperationKind::Write(Box::new(write));
-        self.operations.insert(Operation::new(
-            origin,
-            (slot, request.key),
-            request.level,
-            request.timeout_ms,
-            kind,
-            cx,
-        ))
+        self.operations.insert(Operation::new(origin, (slot, key), level, timeout_ms, kind, cx))
     }
 
     /// Asks a majority for their marks.
     fn begin_read_phase(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
-        let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
         // What a local quorum has written may be unknown to a majority of all owners.
         let need = if operation.level.need.is_by_dc() { operation.level.need } else { Need::Quorum };
-        self.read_phase.push(&key, op);
-        let timeout_ms = u64::from(remaining_ms(deadline_ms, cx.now.mono_ms));
+        self.read_phase.push(&operation.key, op);
         // A sloppy read is enough. It may return a mark that is not on disk yet and is lost in a power failure, but
         // such a mark is only higher than necessary.
-        let level = Level { need, strict: false };
-        self.begin_read(Origin::ReadPhase(op), slot, Request { key, op: Op::Get, level, timeout_ms }, cx);
+        let (slot, read) = (operation.slot, operation.read_request(Level { need, strict: false }, cx));
+        self.begin_read(Origin::ReadPhase(op), slot, read, cx);
     }
 
     /// The read for a majority's marks has ended.
@@ -110,11 +103,10 @@ impl Coordinator {
     pub(crate) fn write_rejected(&mut self, op: OpId, reason: Rejected, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let OperationKind::Write(write) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
-        let required = operation.required.min(255) as u8;
         let outcome = match write.minted {
             None if write.results.is_empty() => Outcome::Rejected(reason),
             // A second round, or a write that was decided.
-            _ => Outcome::Unknown { required, acked: 0 },
+            _ => operation.unknown(0),
         };
         self.finish(op, outcome, cx);
     }
@@ -254,9 +246,9 @@ impl Coordinator {
 
     /// Answers a write.
     pub(super) fn write_done(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.remove(op).expect(IN_FLIGHT);
-        let OperationKind::Write(mut write) = operation.kind else { unreachable!("{IN_FLIGHT}") };
-        for follower in core::mem::take(&mut write.followers) {
+        let mut operation = self.operations.remove(op).expect(IN_FLIGHT);
+        let write = operation.kind.write();
+        for follower in take(&mut write.followers) {
             // A receipt with only owners promises that no earlier write wins, which a follower owes to this write.
             let stand_ins = write.acks.iter().any(|ack| !ack.owner);
             if let Some(OperationKind::Write(follower)) =
@@ -268,23 +260,18 @@ impl Coordinator {
             self.write_followed(follower, cx);
         }
         write.hint_down_owners(operation.slot, cx);
-        self.pending_relays.keep(op, operation.slot, &write, cx);
-        let Some(minted) = write.minted else { return };
-        let receipt = Receipt {
-            epoch: operation.epoch,
-            required: operation.required.min(255) as u8,
-            acks: core::mem::take(&mut write.acks),
-        };
+        self.pending_relays.keep(op, operation.slot, write, cx);
+        let Some(Minted { write: minted, .. }) = write.minted.take() else { return };
+        let (acks, results, existed) = (take(&mut write.acks), take(&mut write.results), write.existed);
         let answer = WriteAnswer {
-            time: minted.write.time,
-            reply: Reply::To(minted.write),
-            existed: write.existed,
-            receipt,
+            time: minted.time,
+            reply: Reply::To(minted),
+            existed,
+            receipt: operation.receipt(acks),
         };
-        if !write.results.is_empty() {
-            let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
-            let read = Request { key: operation.key, op: Op::Get, level: operation.level, timeout_ms };
-            return self.answer_batch(operation.origin, write.results, &answer, &read, cx);
+        if !results.is_empty() {
+            let read = operation.read_request(operation.level, cx);
+            return self.answer_batch(BatchReply { origin: operation.origin, results, answer, read }, cx);
         }
         self.answer_origin(operation.origin, Outcome::Written(answer), cx);
     }
@@ -315,8 +302,8 @@ impl Coordinator {
         if write.minted.is_none() || cx.tally(slot, level, expected) >= required {
             return;
         }
-        let acked = if write.second_round { 0 } else { write.acks.len().min(255) as u8 };
-        self.finish(op, Outcome::Unknown { required: required.min(255) as u8, acked }, cx);
+        let outcome = operation.unknown(if write.second_round { 0 } else { write.acks.len() });
+        self.finish(op, outcome, cx);
     }
 }
 

@@ -50,8 +50,16 @@ struct Accepted {
     replaced: Option<Option<Box<Accepted>>>,
 }
 
+impl Accepted {
+    /// A proposal of which nothing else is known, as after a restart.
+    fn new(write: Arc<Write>, lsn: Lsn, now_ms: u64) -> Accepted {
+        let (accepted_ms, since_ms, replaced) = (now_ms, now_ms, None);
+        Accepted { write, lsn, accepted_ms, since_ms, known: false, unsettled: true, adopts: true, replaced }
+    }
+}
+
 /// The acceptor's state in one shard.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Acceptor {
     promises: Promises,
     accepted: BTreeMap<(Slot, Bytes), Accepted>,
@@ -65,13 +73,7 @@ pub(super) struct Acceptor {
 
 impl Acceptor {
     pub(super) fn new(clock_floor: Hlc) -> Acceptor {
-        Acceptor {
-            promises: Promises::above(clock_floor.0),
-            accepted: BTreeMap::new(),
-            unread: None,
-            began_ms: 0,
-            barred: BTreeSet::new(),
-        }
+        Acceptor { promises: Promises::above(clock_floor.0), ..Acceptor::default() }
     }
 
     fn of_slot(&self, slot: Slot) -> impl Iterator<Item = (&(Slot, Bytes), &Accepted)> {
@@ -233,16 +235,7 @@ impl Context<'_> {
         let (unsettled, now_ms) = (replaced.as_ref().is_some_and(|it| it.unsettled), self.now.mono_ms);
         let adopts = write.ctx.last_decided() > current.record.last_decided();
         let (write, replaced) = (proposal.write, is_own.then_some(replaced));
-        let accepted = Accepted {
-            write,
-            lsn,
-            accepted_ms: now_ms,
-            since_ms: now_ms,
-            known: false,
-            unsettled,
-            adopts,
-            replaced,
-        };
+        let accepted = Accepted { unsettled, adopts, replaced, ..Accepted::new(write, lsn, now_ms) };
         self.replica.acceptor.accepted.insert(at, accepted);
         (lsn, Vote::Accepted)
     }
@@ -430,18 +423,7 @@ impl Context<'_> {
                 continue;
             };
             let at = (slot, write.key.clone());
-            let now_ms = self.now.mono_ms;
-            let (lsn, known, unsettled) = (Lsn(0), false, true);
-            let accepted = Accepted {
-                write,
-                lsn,
-                accepted_ms: now_ms,
-                since_ms: now_ms,
-                known,
-                unsettled,
-                adopts: true,
-                replaced: None,
-            };
+            let accepted = Accepted::new(write, Lsn(0), self.now.mono_ms);
             self.replica.acceptor.accepted.entry(at).or_insert(accepted);
         }
         if page.result.is_err() {

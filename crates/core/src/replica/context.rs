@@ -4,6 +4,7 @@ use super::Replica;
 use crate::{
     clock::Clock,
     config::{Durability, ShardConfig},
+    gossip::{ClusterProtocol, ProtocolLevel},
     hlc::{Hlc, Now},
     ids::{Actor, Epoch, Lsn, MemberNumber},
     incarnations::Incarnations,
@@ -35,14 +36,7 @@ pub(crate) struct Context<'a> {
     pub(crate) liveness: &'a Liveness,
     /// For each member the last epoch under which it has done its part for a change of the layout.
     pub(crate) reports: &'a BTreeMap<MemberNumber, Epoch>,
-    /// Whether all members are able to pass writes on to other owners in their data centre.
-    pub(crate) passes_writes: bool,
-    /// Whether all members are able to take writes as whole records.
-    pub(crate) overwrites: bool,
-    /// Whether all members have [`crate::gossip::ProtocolLevel::V3`].
-    pub(crate) promises_kept: bool,
-    /// Whether all members are able to vote on changes, as far as is known.
-    pub(crate) decides: bool,
+    pub(crate) protocol: ClusterProtocol,
     /// The routing map that this server shows to cluster clients.
     pub(crate) map: Option<&'a RoutingMap>,
     /// What is known of the clocks of this server and of the others.
@@ -64,12 +58,7 @@ pub(crate) struct ShardEnv {
     pub(crate) record: Arc<LayoutRecord>,
     pub(crate) liveness: Liveness,
     pub(crate) reports: BTreeMap<MemberNumber, Epoch>,
-    pub(crate) passes_writes: bool,
-    /// Whether all members are able to take writes as whole records.
-    pub(crate) overwrites: bool,
-    /// Whether all members have [`crate::gossip::ProtocolLevel::V3`].
-    pub(crate) promises_kept: bool,
-    pub(crate) decides: bool,
+    pub(crate) protocol: ClusterProtocol,
     pub(crate) map: Option<Arc<RoutingMap>>,
     pub(crate) clocks: Judgement,
     pub(crate) clock: Clock,
@@ -86,16 +75,13 @@ impl ShardEnv {
         ShardEnv {
             liveness: Liveness::default(),
             reports: BTreeMap::new(),
-            passes_writes: false,
-            overwrites: false,
-            promises_kept: false,
-            decides: true,
+            protocol: ClusterProtocol::default(),
             map: None,
             clocks: Judgement::default(),
             clock: Clock::new(config.clock_floor, config.clock_reserved),
             incarnations: Incarnations::new(Actor { member: config.me, incarnation: config.incarnation }),
             far: RateLimit::new(config.far_bytes_per_s),
-            replica: Replica::new(config.durability, config.clock_floor),
+            replica: Replica::new(config.clock_floor),
             steps: Steps::new(),
             config,
             record,
@@ -117,10 +103,7 @@ impl ShardEnv {
             layout: self.record.layout(),
             liveness: &self.liveness,
             reports: &self.reports,
-            passes_writes: self.passes_writes,
-            overwrites: self.overwrites,
-            promises_kept: self.promises_kept,
-            decides: self.decides,
+            protocol: self.protocol,
             map: self.map.as_deref(),
             clocks: &self.clocks,
             load,
@@ -148,6 +131,11 @@ impl Context<'_> {
     /// The actor in the dots that this server creates.
     pub(crate) fn actor(&self) -> Actor {
         self.incarnations.own()
+    }
+
+    /// Whether all members are known to have this protocol level.
+    pub(crate) fn all_speak(&self, level: ProtocolLevel) -> bool {
+        self.protocol.at_least >= level
     }
 
     /// Sends a message. `deadline_ms` is how much time the request behind it has left; 0 if there is no request.
@@ -274,7 +262,7 @@ impl Context<'_> {
 
     /// Whether storage accepts a write for this use. Deletes use the reserve only if all members let them.
     pub(crate) fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
-        let is_older = usage == SpaceUse::Delete && !self.promises_kept;
+        let is_older = usage == SpaceUse::Delete && !self.all_speak(ProtocolLevel::V3);
         self.store.admits_for(if is_older { SpaceUse::Data } else { usage })
     }
 
@@ -286,7 +274,7 @@ impl Context<'_> {
 
     /// Whether the disk is full, as this server reports it to its peers.
     pub(crate) fn reports_full(&mut self) -> bool {
-        let is_full = self.promises_kept && self.admits() == Err(Refusal::DiskFull);
+        let is_full = self.all_speak(ProtocolLevel::V3) && self.admits() == Err(Refusal::DiskFull);
         let since_ms = &mut self.replica.full_since_ms;
         *since_ms = is_full.then(|| since_ms.unwrap_or(self.now.mono_ms));
         is_full

@@ -97,7 +97,8 @@ impl Context<'_> {
         digest: u128,
     ) -> Result<(), SlowReason> {
         let stored = self.fast_record(slot, key, RecordUse::Read)?;
-        SlowReason::Record.unless(self.fast_digest(slot, key, &stored)? == digest)?;
+        let is_same = self.fast_digest(slot, key, &stored)? == digest;
+        SlowReason::Record.unless(is_same || self.config.bug.is(Bug::DigestNotCompared))?;
         let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };
         self.send(from, Some(slot), 0, Body::ReadAck { op, verdict });
         Ok(())
@@ -135,21 +136,16 @@ impl Context<'_> {
         let is_lasting =
             Record::glance(record).is_some_and(|it| it.value.is_some() && it.expires_ms.is_none());
         SlowReason::Record.unless(is_same && is_lasting)?;
-        debug_assert!(
+        let write = || {
             Write::from_record(
                 Bytes::copy_from_slice(key),
                 Bytes::copy_from_slice(record),
-                self.layout.epoch()
+                self.layout.epoch(),
             )
-            .is_some_and(|write| is_joined(&stored, &write, record))
-                || is_blind,
-            "the coordinator has computed the same record"
-        );
-        debug_assert!(
-            self.change_of_sum(slot, key, &stored, record) == Some(change)
-                || self.config.bug.is(Bug::SumsNotKept)
-                || is_blind
-        );
+        };
+        debug_assert!(is_blind || write().is_some_and(|write| is_joined(&stored, &write, record)));
+        let is_summed = || self.change_of_sum(slot, key, &stored, record) == Some(change);
+        debug_assert!(is_blind || self.config.bug.is(Bug::SumsNotKept) || is_summed());
         let sums = self.tree_changed(slot, key, 0, Item::default(), Item::of_leaf(change));
         let lsn = self.store.apply(slot, &[Mutation::Put { key, record, live: 0, sums: &sums }]);
         self.acknowledge(from, op, slot, lsn);

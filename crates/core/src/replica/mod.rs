@@ -43,12 +43,12 @@ pub(crate) use acceptor::UNDER_ONE_PROMISE;
 pub(crate) use fast::{RecordUse, Replacement};
 pub(crate) use observed::Fate;
 pub(crate) use reader::{Cursor, Progress};
-pub(crate) use record::{Current, NotKept};
+pub(crate) use record::Current;
 pub(crate) use slot_meta::Partial;
 pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};
 pub(crate) use waiting::{LookupResult, refusal};
 
-use crate::{config::Durability, copies::Copies, hlc::Hlc};
+use crate::{copies::Copies, hlc::Hlc};
 use alloc::vec::Vec;
 
 use acceptor::Acceptor;
@@ -58,7 +58,7 @@ use trees::Trees;
 use waiting::{DecisionWaiters, LogWaiters, Parked};
 
 /// The state of a shard's replica.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Replica {
     parked: Parked,
     waiting: LogWaiters,
@@ -80,26 +80,13 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub(crate) fn new(durability: Durability, clock_floor: Hlc) -> Replica {
-        Replica {
-            parked: Parked::default(),
-            observed: Observed::default(),
-            full_since_ms: None,
-            waiting: LogWaiters::new(durability),
-            partials: Partials::default(),
-            trees: Trees::default(),
-            acceptor: Acceptor::new(clock_floor),
-            awaited: DecisionWaiters::default(),
-            scratch: Vec::new(),
-            copies: Copies::default(),
-            names: 0,
-            slow_path: SlowCounts::default(),
-        }
+    pub(crate) fn new(clock_floor: Hlc) -> Replica {
+        Replica { acceptor: Acceptor::new(clock_floor), ..Replica::default() }
     }
 
     /// How many tasks wait for the disk.
     pub(crate) fn parked(&self) -> usize {
-        self.parked.len()
+        self.parked.tasks
     }
 
     /// How many reads of other servers were not answered, because the other server had stopped waiting.

@@ -16,7 +16,7 @@ struct Generation {
 }
 
 /// The highest promised ballot of each key, in two generations.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Promises {
     newer: Generation,
     older: Generation,
@@ -26,7 +26,7 @@ pub(super) struct Promises {
 
 impl Promises {
     pub(super) fn above(floor: u64) -> Promises {
-        Promises { newer: Generation::default(), older: Generation::default(), floor }
+        Promises { floor, ..Promises::default() }
     }
 
     /// The highest number that may have been promised for a key, and to whom if that is known.

@@ -1,11 +1,12 @@
 //! Changes records. The same batch changes the sums of the slot and its number of live keys.
 
-use super::Context;
+use super::{Context, LookupResult};
 use crate::{
     bug::Bug,
     ids::Lsn,
     limits::RECORD_BYTES,
     outbox::Event,
+    request::Rejected,
     slot::Slot,
     storage::{LoadError, Mutation, Probe},
     tree::Item,
@@ -13,8 +14,6 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
-
-use super::LookupResult;
 
 /// After a delete, the memory for encoding records is kept only up to this size, in bytes.
 const SCRATCH_BYTES: usize = 256;
@@ -168,5 +167,17 @@ impl Context<'_> {
         let mut encoded = Vec::new();
         meta.encode(&mut encoded);
         self.store.apply(slot, &[change, Mutation::SlotMeta(&encoded)])
+    }
+}
+
+impl From<NotKept> for Rejected {
+    fn from(error: NotKept) -> Rejected {
+        if error == NotKept::TooLarge { Rejected::RecordTooLarge } else { Rejected::Damaged }
+    }
+}
+
+impl From<LoadError> for Rejected {
+    fn from(error: LoadError) -> Rejected {
+        if error == LoadError::Damaged { Rejected::Damaged } else { Rejected::Overloaded }
     }
 }

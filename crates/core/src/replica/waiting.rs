@@ -29,15 +29,9 @@ pub(crate) type LookupResult = Result<Option<Found>, LoadError>;
 pub(super) struct Parked {
     pub(super) keys: BTreeMap<(Slot, Bytes), VecDeque<Task>>,
     jobs: BTreeMap<JobId, (Slot, Bytes)>,
-    tasks: usize,
+    pub(super) tasks: usize,
     /// Reads of other servers that were not answered.
     pub(super) late: u64,
-}
-
-impl Parked {
-    pub(super) fn len(&self) -> usize {
-        self.tasks
-    }
 }
 
 /// A read that waits, and whether its level is strict.
@@ -67,18 +61,11 @@ impl Replica {
 
 /// What waits for the commit log, in order of arrival. The log positions rise, except those of reads. So a read may
 /// wait a little longer than it must.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LogWaiters {
-    durability: Durability,
     queue: VecDeque<(Lsn, Waiter)>,
     /// Waiters that need a sync although other answers do not. Only used with periodic durability.
     for_sync: VecDeque<(Lsn, Waiter)>,
-}
-
-impl LogWaiters {
-    pub(super) fn new(durability: Durability) -> LogWaiters {
-        LogWaiters { durability, queue: VecDeque::new(), for_sync: VecDeque::new() }
-    }
 }
 
 impl Context<'_> {
@@ -193,7 +180,7 @@ impl Context<'_> {
     /// because of it.
     pub(crate) fn wait_for_sync(&mut self, lsn: Lsn, waiter: Waiter) {
         let waiting = &mut self.replica.waiting;
-        match waiting.durability {
+        match self.config.durability {
             Durability::Sync => waiting.queue.push_back((lsn, waiter)),
             Durability::Periodic => waiting.for_sync.push_back((lsn, waiter)),
         }

@@ -4,7 +4,7 @@
 use super::Machines;
 use crate::{
     ids::{Epoch, MemberNumber},
-    layout_log::LayoutRecord,
+    layout_log::{LayoutRecord, Stage},
     limits::LAYOUT_AGAIN_MS,
     message::{Body, OpId},
     outbox::Action,
@@ -63,5 +63,22 @@ impl Machines {
         self.gc.forget();
         self.catch_up.enter(cx);
         self.coordinator.restart_all(cx);
+    }
+
+    /// Time passed: reports once for each epoch that the part of this shard is done (rule R21).
+    pub(super) fn report_ready(&mut self, cx: &mut Context<'_>) {
+        let epoch = cx.layout.epoch();
+        if self.ready != epoch && self.is_ready(cx) {
+            self.ready = epoch;
+            cx.out.actions.push(Action::Ready(epoch));
+        }
+    }
+
+    fn is_ready(&self, cx: &Context<'_>) -> bool {
+        match cx.record.stage() {
+            Stage::Copy => self.rebuilds.has_copied(cx) && self.hints.are_handed_over(cx),
+            Stage::Joint => self.catch_up.is_over(cx),
+            Stage::Stable => self.hints.are_in_place(cx),
+        }
     }
 }

@@ -97,12 +97,8 @@ impl Machines {
             }
             BodyRef::Read { key, digest } => return cx.try_fast_read(from, op, (slot, key), digest).is_ok(),
             BodyRef::Taken { durable } => {
-                self.coordinator.write_answered(
-                    op,
-                    from,
-                    WriteVerdict::Taken { durable, beaten_by: None },
-                    cx,
-                );
+                let verdict = WriteVerdict::Taken { durable, beaten_by: None };
+                self.coordinator.write_answered(op, from, verdict, cx);
             }
             BodyRef::Same(stamp) => self.coordinator.read_answered(op, from, ReadVerdict::Same { stamp }, cx),
         }
@@ -171,7 +167,13 @@ impl Machines {
                     return;
                 };
                 cx.count_slow(reason);
-                self.join_record(from, op, slot, key, record, cx);
+                // The record holds nothing but the write, which is joined like any other.
+                match Write::from_record(key.clone(), record, cx.layout.epoch()) {
+                    Some(write) => self.task(slot, key, Task::TakeWrite(from, op, Arc::new(write)), cx),
+                    None => {
+                        cx.send(from, Some(slot), 0, Body::WriteAck { op, verdict: WriteVerdict::Refused })
+                    }
+                }
             }
             Body::Write { op, write } => {
                 let Err(reason) = cx.try_fast_write(from, op, slot, &write) else { return };
@@ -258,22 +260,6 @@ impl Machines {
         }
     }
 
-    /// Takes the write out of a record that holds nothing else, and has it joined like any other.
-    fn join_record(
-        &mut self,
-        from: MemberNumber,
-        op: OpId,
-        slot: Slot,
-        key: Bytes,
-        record: Bytes,
-        cx: &mut Context<'_>,
-    ) {
-        match Write::from_record(key.clone(), record, cx.layout.epoch()) {
-            Some(write) => self.task(slot, key, Task::TakeWrite(from, op, Arc::new(write)), cx),
-            None => cx.send(from, Some(slot), 0, Body::WriteAck { op, verdict: WriteVerdict::Refused }),
-        }
-    }
-
     /// Handles a request for the replica of a slot, which only holders have. A stand-in answers reads from its hints.
     fn task(&mut self, slot: Slot, key: Bytes, task: Task, cx: &mut Context<'_>) {
         if cx.holds(slot) || cx.config.bug.is(Bug::StaleEpochAccepted) {
@@ -340,12 +326,8 @@ impl Machines {
             Body::Ping { sent_ms } => {
                 if cx.reports_full() {
                     let is_exhausted = cx.admits_for(SpaceUse::Delete) == Err(Refusal::DiskFull);
-                    cx.send(
-                        from,
-                        message.slot,
-                        0,
-                        if is_exhausted { Body::DiskExhausted } else { Body::DiskFull },
-                    );
+                    let body = if is_exhausted { Body::DiskExhausted } else { Body::DiskFull };
+                    cx.send(from, message.slot, 0, body);
                 }
                 let wall_ms = cx.now.machine_ms;
                 cx.send(from, message.slot, 0, Body::Pong { sent_ms, wall_ms });

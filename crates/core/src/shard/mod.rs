@@ -14,7 +14,7 @@
 
 mod layouts;
 mod messages;
-mod ready;
+
 mod requests;
 mod route;
 mod stats;
@@ -30,7 +30,7 @@ use crate::{
     coordinator::Coordinator,
     drain::Drain,
     gc::GarbageCollector,
-    gossip::{ClusterProtocol, Gossip, GossipOut, ProtocolLevel, Verdict},
+    gossip::{ClusterProtocol, Gossip, GossipOut, Verdict},
     hints::{Hints, HintsFor},
     hlc::{Hlc, Now},
     ids::{Epoch, MemberNumber},
@@ -80,7 +80,7 @@ struct Machines {
     layouts: Layouts,
     catch_up: CatchUp,
     drain: Drain,
-    /// The epoch for which this shard has reported that it is ready.
+    /// The epoch for which this shard has reported that it is ready; 0 before the first report.
     ready: Epoch,
 }
 
@@ -99,7 +99,7 @@ impl Shard {
             layouts: Layouts::default(),
             catch_up: CatchUp::default(),
             drain: Drain::default(),
-            ready: ready::NONE,
+            ready: Epoch(0),
         };
         Shard { env: ShardEnv::new(config, record), machines, asked_ms: None }
     }
@@ -282,11 +282,7 @@ impl Shard {
 
     /// What gossip knows of the members' protocol levels. With a member that cannot vote, `DEL` is a plain write.
     pub fn set_protocol(&mut self, protocol: ClusterProtocol) {
-        let env = &mut self.env;
-        env.passes_writes = protocol.at_least >= ProtocolLevel::V2;
-        env.overwrites = protocol.at_least >= ProtocolLevel::V2;
-        env.promises_kept = protocol.at_least >= ProtocolLevel::V3;
-        env.decides = protocol.at_most >= ProtocolLevel::V2;
+        self.env.protocol = protocol;
     }
 
     /// Whether this shard has applied the last layout record durably. Until that is so on all shards, this server must not

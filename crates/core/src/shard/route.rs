@@ -3,6 +3,7 @@
 
 use super::Machines;
 use crate::{
+    hints::StoredHints,
     ids::Lsn,
     message::{Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
     outbox::Event,
@@ -13,8 +14,6 @@ use crate::{
     task::{HintTask, Requester, Step, Task, Waiter},
 };
 use bytes::Bytes;
-
-use crate::hints::StoredHints;
 
 impl Machines {
     /// Delivers what the state machines ask of each other, until nothing is left.
@@ -41,12 +40,8 @@ impl Machines {
                         (Some((looked, probe)), Some(task)) => self.run(slot, key, task, looked, probe, cx),
                         // Too many tasks wait for the disk. The other server sends the write again.
                         (None, Some(Task::TakeWrite(from, op, _))) => {
-                            cx.send(
-                                from,
-                                Some(slot),
-                                0,
-                                Body::WriteAck { op, verdict: WriteVerdict::TooOld },
-                            );
+                            let verdict = WriteVerdict::TooOld;
+                            cx.send(from, Some(slot), 0, Body::WriteAck { op, verdict });
                         }
                         (None, Some(task)) => self.refuse(slot, task, LoadError::Io, cx),
                     }
@@ -93,18 +88,16 @@ impl Machines {
         if is_withheld(slot, &task, cx) {
             return self.refuse_withheld(slot, task, cx);
         }
-        if let Task::Commit(op) = task {
-            return self.coordinator.commit_decided(op, slot, Current::new(looked, probe), cx);
-        }
-        if let Task::RmwWithoutPaxos(op) = task {
-            return self.coordinator.rmw_without_paxos(op, slot, &key, Current::new(looked, probe), cx);
-        }
-        if let Task::SkipPrepare(op) = task {
-            return self.coordinator.rmw_record_loaded(op, slot, &key, Current::new(looked, probe), cx);
-        }
-        let current = match Current::new(looked, probe) {
-            Ok(current) => current,
-            Err(error) => return self.refuse(slot, task, error, cx),
+        let current = match (Current::new(looked, probe), &task) {
+            (current, &Task::Commit(op)) => return self.coordinator.commit_decided(op, slot, current, cx),
+            (current, &Task::RmwWithoutPaxos(op)) => {
+                return self.coordinator.rmw_without_paxos(op, slot, &key, current, cx);
+            }
+            (current, &Task::SkipPrepare(op)) => {
+                return self.coordinator.rmw_record_loaded(op, slot, &key, current, cx);
+            }
+            (Ok(current), _) => current,
+            (Err(error), _) => return self.refuse(slot, task, error, cx),
         };
         match task {
             Task::Exchange(task) => self.comparer.run(slot, key, *task, current, cx),
@@ -159,7 +152,7 @@ impl Machines {
             Task::Exchange(task) => self.comparer.refused(slot, *task, error, cx),
             Task::Rebuild(task) => self.rebuilds.refused(slot, *task, cx),
             Task::Gc(task) => self.gc.refused(*task, error, cx),
-            Task::Mint(op) | Task::MintAside(op) => self.coordinator.mint_refused(op, error, cx),
+            Task::Mint(op) | Task::MintAside(op) => self.coordinator.write_rejected(op, error.into(), cx),
             Task::Commit(op) => self.coordinator.commit_decided(op, slot, Err(error), cx),
             Task::RmwWithoutPaxos(op) => {
                 self.coordinator.rmw_without_paxos(op, slot, &Bytes::new(), Err(error), cx)
@@ -225,7 +218,7 @@ impl Machines {
     fn refuse_hint(&mut self, slot: Slot, task: HintTask, error: LoadError, cx: &mut Context<'_>) {
         match task {
             HintTask::Keep(from, op, targets, _) => self.hints.refuse_to_keep(from, op, slot, &targets, cx),
-            HintTask::Mint(op, _) => self.coordinator.mint_refused(op, error, cx),
+            HintTask::Mint(op, _) => self.coordinator.write_rejected(op, error.into(), cx),
             HintTask::Read(op) => self.coordinator.read_failed(op, cx.config.me, cx),
             HintTask::AnswerRead(Requester { from, op, .. }) => {
                 cx.send(from, Some(slot), 0, Body::ReadAck { op, verdict: ReadVerdict::Refused });

@@ -20,6 +20,7 @@ use super::{
     speculative_read::rank,
 };
 use crate::{
+    gossip::ProtocolLevel,
     ids::MemberNumber,
     limits::{KEY_BYTES, VALUE_BYTES},
     message::Body,
@@ -242,7 +243,7 @@ fn mint_overwrite(
     let payload = Payload::Value { bytes: value.clone(), expires_ms: *expires_ms };
     let input = MintInput { key: &request.key, me, meta: &meta, clock, intent, payload, epoch };
     let write = before.mint(input).ok_or(SlowReason::Record)?;
-    let shares = cx.overwrites && (cx.has_one_dc() || !cx.passes_writes);
+    let shares = cx.all_speak(ProtocolLevel::V2) && cx.has_one_dc();
     let replacement = cx.overwrite(slot, &write, stored, &before, shares).ok_or(SlowReason::Record)?;
     cx.incarnations.note_use();
     Ok((write, before.has_value(cx.now.wall_ms), replacement))

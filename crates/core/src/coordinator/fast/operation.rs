@@ -45,7 +45,7 @@ pub(super) enum FastState {
 }
 
 impl FastOp {
-    pub(in crate::coordinator) fn is_write(&self) -> bool {
+    pub(crate) fn is_write(&self) -> bool {
         matches!(self.state, FastState::Write { .. })
     }
 }
@@ -53,7 +53,7 @@ impl FastOp {
 impl Operation {
     /// Turns a fast operation into the general one that is in the same state.
     #[cold]
-    pub(in crate::coordinator) fn expand(&mut self) {
+    pub(crate) fn expand(&mut self) {
         let OperationKind::Fast(FastOp { ref record, me, others, state }) = self.kind else { return };
         self.kind = match state {
             FastState::Write { lsn, first } => {
@@ -115,7 +115,7 @@ impl Operations {
     }
 
     /// An owner has taken a write. False: nothing has changed, and the answer takes the slow path.
-    pub(in crate::coordinator) fn fast_acked(&mut self, op: OpId, ack: Ack, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn fast_acked(&mut self, op: OpId, ack: Ack, cx: &mut Context<'_>) -> bool {
         let Some((ticket, fast)) = self.fast(op) else { return false };
         let FastState::Write { first, .. } = &mut fast.state else { return false };
         let is_owner = ack.member == fast.me || fast.others.contains(&ack.member);
@@ -139,7 +139,7 @@ impl Operations {
     }
 
     /// Another owner has the same record. False: nothing has changed, and the answer takes the slow path.
-    pub(in crate::coordinator) fn fast_agreed(
+    pub(crate) fn fast_agreed(
         &mut self,
         op: OpId,
         from: MemberNumber,

@@ -17,6 +17,7 @@ use crate::{
         operation::{OperationKind, WriteOp},
         remaining_ms,
     },
+    gossip::ProtocolLevel,
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
     message::{Body, OpId, Vote, Watermarks},
@@ -172,7 +173,7 @@ impl Proposer<'_> {
         let write = Write { key: key.clone(), dot, lo, ctx, cmark, time, kind, payload, epoch, retries };
         // The client of a checked write must learn of every value that is there.
         let is_checked = matches!(rmw.request, RmwRequest::Replace(..));
-        let current = base.is_current && !is_checked && cx.promises_kept;
+        let current = base.is_current && !is_checked && cx.all_speak(ProtocolLevel::V3);
         let proposal =
             Proposal { watermark: base.watermarks.watermark, repeats, current, write: Arc::new(write) };
         let votes_here = cx.counted_owners(slot).contains(&cx.config.me);

@@ -6,26 +6,27 @@ use crate::{
     coordinator::{
         Coordinator,
         operation::{Minted, OperationKind, Origin, WriteOp},
-        remaining_ms,
     },
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
     limits::EARLY_OWNERS,
     message::OpId,
     replica::{Context, Current, Fate},
-    request::{Ack, Basis, ChangeAnswer, Op, Outcome, Receipt, Reply, Request, WriteAnswer},
+    request::{Ack, Acks, Basis, ChangeAnswer, Outcome, Reply, Request, WriteAnswer},
     slot::Slot,
     storage::{LoadError, Refusal},
     version::{Payload, Token, Write},
 };
 use alloc::sync::Arc;
 
-/// What [`Coordinator::answer_batch`] needs to answer all requests in a decided write.
-struct EarlyReply {
-    origin: Origin,
-    results: Results,
-    answer: WriteAnswer,
-    read: Request,
+/// The reply to all requests in a decided write.
+pub(crate) struct BatchReply {
+    /// The origin of the first request.
+    pub(crate) origin: Origin,
+    pub(crate) results: Results,
+    pub(crate) answer: WriteAnswer,
+    /// The read that answers an outdated checked write.
+    pub(crate) read: Request,
 }
 
 impl Coordinator {
@@ -59,15 +60,15 @@ impl Coordinator {
         let early =
             (is_stored && existed && write.has_value()).then(|| self.early_reply(op, &write, cx)).flatten();
         self.offer(op, Minted { write, lsn, is_hint: !is_stored }, existed, None, cx);
-        if let Some(EarlyReply { origin, results, answer, read }) = early {
-            self.answer_batch(origin, results, &answer, &read, cx);
+        if let Some(reply) = early {
+            self.answer_batch(reply, cx);
         }
         self.proposer().begin_next(&key, cx);
     }
 
     /// The answer to the requests in a decided write, if they need not wait until the other owners have the write (rule
     /// R36). The operation stays, without a client, until they have it.
-    fn early_reply(&mut self, op: OpId, write: &Arc<Write>, cx: &Context<'_>) -> Option<EarlyReply> {
+    fn early_reply(&mut self, op: OpId, write: &Arc<Write>, cx: &Context<'_>) -> Option<BatchReply> {
         let operation = self.operations.expand_mut(op)?;
         let OperationKind::Write(done) = &mut operation.kind else { return None };
         // A read of one owner must see the write if all others must: so it is not answered early then.
@@ -79,30 +80,25 @@ impl Coordinator {
         if !may_answer_early || done.results.is_empty() {
             return None;
         }
-        let results = core::mem::take(&mut done.results);
-        let receipt = Receipt {
-            epoch: operation.epoch,
-            required: operation.required.min(255) as u8,
-            acks: core::mem::take(&mut done.first_acks),
-        };
+        let (results, acks) = (core::mem::take(&mut done.results), core::mem::take(&mut done.first_acks));
+        let receipt = operation.receipt(acks);
         let answer =
             WriteAnswer { reply: Reply::To(Arc::clone(write)), time: write.time, existed: true, receipt };
-        let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
-        let read = Request { key: write.key.clone(), op: Op::Get, level: operation.level, timeout_ms };
+        let read = operation.read_request(operation.level, cx);
         let origin = core::mem::replace(&mut operation.origin, Origin::NoClient);
-        Some(EarlyReply { origin, results, answer, read })
+        Some(BatchReply { origin, results, answer, read })
     }
 
     /// A write will not get enough acknowledgements. If it is decided, its requests have taken effect all the same, and
     /// reads wait for it.
-    pub(in crate::coordinator) fn answer_decided(&mut self, op: OpId, cx: &mut Context<'_>) {
+    pub(crate) fn answer_decided(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(OperationKind::Write(write)) = self.operations.get(op).map(|it| &it.kind) else { return };
         let Some(write) = write.minted.as_ref().filter(|minted| !minted.is_hint).map(|it| it.write.clone())
         else {
             return;
         };
-        if let Some(EarlyReply { origin, results, answer, read }) = self.early_reply(op, &write, cx) {
-            self.answer_batch(origin, results, &answer, &read, cx);
+        if let Some(reply) = self.early_reply(op, &write, cx) {
+            self.answer_batch(reply, cx);
         }
     }
 
@@ -115,12 +111,10 @@ impl Coordinator {
         for (op, result) in results {
             self.paxos.dequeue(&key, op);
             let Some(operation) = self.operations.remove(op) else { continue };
-            let required = operation.required.min(255) as u8;
-            let receipt = Receipt { epoch: operation.epoch, required, ..Default::default() };
+            let receipt = operation.receipt(Acks::new());
             // Nothing was written, so nobody reads the rest.
             let answer = WriteAnswer { reply: Token::EMPTY.into(), time: Hlc::ZERO, existed: false, receipt };
-            let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
-            let read = Request { key: operation.key, op: Op::Get, level: operation.level, timeout_ms };
+            let read = operation.read_request(operation.level, cx);
             self.answer_request(operation.origin, result, answer, read, cx);
         }
         self.proposer().begin_next(&key, cx);
@@ -134,22 +128,13 @@ impl Coordinator {
         Some(decided)
     }
 
-    /// A decided write has enough acknowledgements: answers all requests in it. `read`: asks for what is there now.
-    pub(in crate::coordinator) fn answer_batch(
-        &mut self,
-        origin: Origin,
-        results: Results,
-        answer: &WriteAnswer,
-        read: &Request,
-        cx: &mut Context<'_>,
-    ) {
-        let mut results = results.into_iter();
-        if let Some((_, result)) = results.next() {
-            self.answer_request(origin, result, answer.clone(), read.clone(), cx);
-        }
-        for (op, result) in results {
-            if let Some(operation) = self.operations.remove(op) {
-                self.answer_request(operation.origin, result, answer.clone(), read.clone(), cx);
+    /// Answers all requests in a decided write.
+    pub(crate) fn answer_batch(&mut self, reply: BatchReply, cx: &mut Context<'_>) {
+        let mut leader = Some(reply.origin);
+        for (op, result) in reply.results {
+            // A follower may have ended at its own deadline.
+            if let Some(origin) = leader.take().or_else(|| Some(self.operations.remove(op)?.origin)) {
+                self.answer_request(origin, result, reply.answer.clone(), reply.read.clone(), cx);
             }
         }
     }

@@ -21,8 +21,8 @@ use crate::{
     ids::MemberNumber,
     limits::{PAXOS_BACKOFF_MS, SETTLE_MS},
     message::{OpId, Vote},
-    replica::{Context, Current, Fate, NotKept},
-    request::{Basis, ChangeAnswer, Level, Op, Outcome, Receipt, Rejected, Request},
+    replica::{Context, Current, Fate},
+    request::{Basis, ChangeAnswer, Level, Op, Outcome, Rejected, Request},
     slot::Slot,
     storage::{LoadError, SpaceUse},
     task::{Members, Task},
@@ -38,13 +38,7 @@ impl Coordinator {
     }
 
     /// Begins a request, or lets the proposer of its key carry it out.
-    pub(in crate::coordinator) fn begin_rmw(
-        &mut self,
-        origin: Origin,
-        slot: Slot,
-        request: Request,
-        cx: &mut Context<'_>,
-    ) {
+    pub(crate) fn begin_rmw(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
         let first_hand = matches!(origin, Origin::Client(_));
         let takes_all = cx.config.bug.is(Bug::ChangedAnywhere) && cx.owns(slot);
         if first_hand && !takes_all && proposer(&request, slot, &Members::new(), cx) != Some(cx.config.me) {
@@ -57,7 +51,7 @@ impl Coordinator {
     }
 
     /// Begins a request with this server as its proposer, which need not be an owner.
-    pub(in crate::coordinator) fn propose_here(
+    pub(crate) fn propose_here(
         &mut self,
         origin: Origin,
         slot: Slot,
@@ -108,7 +102,7 @@ impl Coordinator {
     }
 
     /// An acceptor may have got the message of the present round, but no answer will come.
-    pub(in crate::coordinator) fn vote_lost(&mut self, op: OpId, from: MemberNumber, cx: &mut Context<'_>) {
+    pub(crate) fn vote_lost(&mut self, op: OpId, from: MemberNumber, cx: &mut Context<'_>) {
         if let Some(results) = self.proposer().round_answered(op, from, None, cx) {
             self.answer_unchanged(results, cx);
         }
@@ -149,7 +143,7 @@ impl Coordinator {
 
     /// Hedges a delete that has waited too long for this server's disk: the next owner gets it. That owner waits for
     /// its own disk, however long it takes.
-    pub(in crate::coordinator) fn hedge_delete(&mut self, op: OpId, cx: &mut Context<'_>) {
+    pub(crate) fn hedge_delete(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (slot, me, rmw) = (operation.slot, cx.config.me, operation.rmw());
         let waits = matches!((&rmw.phase, &rmw.request), (Phase::Lookup, RmwRequest::Delete { .. }));
@@ -172,17 +166,10 @@ impl Coordinator {
             // Without a vote nobody can tell whether a client has seen all that is there.
             return self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
         };
-        let key = request.key.clone();
-        let kind = OperationKind::Rmw(RmwOp::new(rmw, request.level, 0, Phase::WithoutPaxos));
-        let op = self.operations.insert(Operation::new(
-            origin,
-            (slot, request.key),
-            request.level,
-            request.timeout_ms,
-            kind,
-            cx,
-        ));
-        cx.look_up(slot, key, Task::RmwWithoutPaxos(op));
+        let (key, level, timeout_ms) = (request.key.clone(), request.level, request.timeout_ms);
+        let kind = OperationKind::Rmw(RmwOp::new(rmw, level, 0, Phase::WithoutPaxos));
+        let op = self.operations.insert(Operation::new(origin, (slot, key), level, timeout_ms, kind, cx));
+        cx.look_up(slot, request.key, Task::RmwWithoutPaxos(op));
     }
 
     /// This server's record was looked up: applies the request to it. Nobody else uses the record meanwhile.
@@ -198,16 +185,14 @@ impl Coordinator {
         let OperationKind::Rmw(rmw) = &operation.kind else { return };
         let current = match current {
             Ok(current) => current,
-            Err(LoadError::Damaged) => return self.finish(op, Outcome::Rejected(Rejected::Damaged), cx),
-            Err(LoadError::Io) => return self.finish(op, Outcome::Rejected(Rejected::Overloaded), cx),
+            Err(error) => return self.finish(op, Outcome::Rejected(error.into()), cx),
         };
         let requests = [(op, rmw.request.clone())];
         let Applied { mut results, payload, .. } = apply(&requests, &current.record, Hlc::ZERO, cx);
         if let Some(payload) = payload {
             return self.write_without_paxos(op, slot, key, current, (payload, results), cx);
         }
-        let required = operation.required.min(255) as u8;
-        let receipt = Receipt { epoch: operation.epoch, required, ..Default::default() };
+        let receipt = operation.receipt(Default::default());
         if let Some((_, RmwResult::Reply(reply))) = results.pop() {
             self.finish(op, Outcome::Changed(ChangeAnswer { said: reply, receipt }), cx);
         }
@@ -243,14 +228,11 @@ impl Coordinator {
         let (me, write) = (cx.actor(), payload.clone());
         cx.incarnations.note_use();
         let input = MintInput { key, me, meta: &meta, clock, intent, payload: write, epoch };
-        let kept = match version::mint(&mut current.record, input) {
-            Err(_) => Err(Rejected::BadRequest),
-            Ok(write) => match cx.keep(slot, key, &before, &current.record) {
-                Ok(lsn) => Ok(Minted { write: Arc::new(write), lsn, is_hint: false }),
-                Err(NotKept::TooLarge) => Err(Rejected::RecordTooLarge),
-                Err(NotKept::Unsound) => Err(Rejected::Damaged),
-            },
-        };
+        let kept =
+            version::mint(&mut current.record, input).or(Err(Rejected::BadRequest)).and_then(|write| {
+                let lsn = cx.keep(slot, key, &before, &current.record)?;
+                Ok(Minted { write: Arc::new(write), lsn, is_hint: false })
+            });
         let minted = match kept {
             Ok(minted) => minted,
             Err(reason) => return self.finish(op, Outcome::Rejected(reason), cx),

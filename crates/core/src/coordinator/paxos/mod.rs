@@ -31,6 +31,7 @@ mod request;
 mod retry;
 mod roles;
 
+pub(crate) use commit::BatchReply;
 pub(crate) use request::{Results, RmwResult};
 pub(super) use roles::{needs_proposer, proposer, reaches_majority};
 
@@ -318,7 +319,7 @@ impl Proposer<'_> {
     }
 
     /// A decided write has ended before it entered this server's record: the next request of the key begins.
-    pub(in crate::coordinator) fn ended_before_commit(
+    pub(crate) fn ended_before_commit(
         &mut self,
         key: &Bytes,
         results: &[(OpId, RmwResult)],

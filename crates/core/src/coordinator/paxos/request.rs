@@ -3,6 +3,7 @@
 use crate::{
     bug::Bug,
     change::{Effect, Entry},
+    gossip::ProtocolLevel,
     hlc::Hlc,
     limits::RETRY_MS,
     message::OpId,
@@ -150,7 +151,7 @@ pub(super) fn apply(
 ) -> Applied {
     let mut applied = apply_each(requests, base, watermark, cx);
     // Clients that watch the key must not take a write that repeats the value for a modification.
-    let repeated = (applied.payload.is_none() && cx.promises_kept).then(|| Repeated::of(base));
+    let repeated = (applied.payload.is_none() && cx.all_speak(ProtocolLevel::V3)).then(|| Repeated::of(base));
     if repeated != applied.retries.as_ref().and_then(|retries| retries.repeated) {
         let retries = Arc::make_mut(applied.retries.get_or_insert_default());
         (retries.by_use, retries.repeated) = (true, repeated);
@@ -200,7 +201,7 @@ fn apply_each(requests: &[(OpId, RmwRequest)], base: &Record, watermark: Hlc, cx
         if let RmwRequest::Once(token, _) = request {
             let retries = Arc::make_mut(retries.get_or_insert_default());
             let floor = retries.floor;
-            retries.by_use |= cx.promises_kept;
+            retries.by_use |= cx.all_speak(ProtocolLevel::V3);
             retries.note(*token, &result.said, wall_ms);
             if cx.config.bug.is(Bug::RetryFloorStays) {
                 retries.floor = floor;

@@ -152,7 +152,7 @@ impl Proposer<'_> {
     }
 
     /// Begins the rounds whose backoff has ended, and gives up rounds that take too long.
-    pub(in crate::coordinator) fn tick(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         let mut timers = core::mem::take(&mut self.paxos.timers);
         timers.sort_unstable();
         timers.dedup();
@@ -179,7 +179,7 @@ impl Proposer<'_> {
     }
 
     /// The deadline of a request has passed, or it is given up.
-    pub(in crate::coordinator) fn timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
+    pub(crate) fn timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
         let (operation, rmw) = self.get(op);
         let is_in_doubt = match rmw.phase {
             // The batch may be decided already.
@@ -194,10 +194,8 @@ impl Proposer<'_> {
             }
             _ => rmw.is_in_doubt(cx),
         };
-        let outcome = match is_in_doubt {
-            true => Outcome::Unknown { required: operation.required.min(255) as u8, acked: 0 },
-            false => Outcome::Rejected(Rejected::Overloaded),
-        };
+        let outcome =
+            if is_in_doubt { operation.unknown(0) } else { Outcome::Rejected(Rejected::Overloaded) };
         self.end_batch(op, outcome, cx);
     }
 
@@ -218,11 +216,7 @@ impl Proposer<'_> {
 
     /// A new layout is valid. Votes under the old one do not count (rule R24). A batch that may have taken effect stays
     /// here, to find out. Any other request is returned, because it may have another proposer now.
-    pub(in crate::coordinator) fn layout_changed(
-        &mut self,
-        op: OpId,
-        cx: &mut Context<'_>,
-    ) -> Option<(Origin, Request)> {
+    pub(crate) fn layout_changed(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<(Origin, Request)> {
         let operation = self.operation(op);
         let (slot, rmw) = (operation.slot, operation.rmw());
         let is_led = rmw.followers.is_some();

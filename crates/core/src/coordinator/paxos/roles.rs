@@ -6,6 +6,7 @@
 use crate::{
     bug::Bug,
     config::Rmw,
+    gossip::ProtocolLevel,
     ids::MemberNumber,
     replica::Context,
     request::{Basis, Level, Need, Op, Rejected, Request},
@@ -15,11 +16,11 @@ use crate::{
 };
 
 /// Whether a request goes to the proposer of its key. `DEL` does at a majority or more (rule R38).
-pub(in crate::coordinator) fn needs_proposer(request: &Request, slot: Slot, cx: &Context<'_>) -> bool {
+pub(crate) fn needs_proposer(request: &Request, slot: Slot, cx: &Context<'_>) -> bool {
     let Op::Delete { basis: Basis::Plain } = request.op else { return request.op.is_decided() };
     let need = request.level.need;
     cx.config.rmw == Rmw::Linearizable
-        && cx.decides
+        && cx.protocol.at_most >= ProtocolLevel::V2
         && need != Need::LocalQuorum
         && cx.overlaps(slot, need)
         && !cx.config.bug.is(Bug::DeleteAnywhere)
@@ -37,7 +38,7 @@ pub(super) fn candidates<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<I
 }
 
 /// The owner that carries out a request: the first one that is fit for it and has not refused it.
-pub(in crate::coordinator) fn proposer(
+pub(crate) fn proposer(
     request: &Request,
     slot: Slot,
     refused: &Members,
@@ -79,11 +80,7 @@ pub(super) fn level(client_level: Level, slot: Slot, cx: &Context<'_>) -> Level 
 }
 
 /// Fails if too few owners would answer this server at a strict level.
-pub(in crate::coordinator) fn reaches_majority(
-    slot: Slot,
-    level: Level,
-    cx: &Context<'_>,
-) -> Result<(), Rejected> {
+pub(crate) fn reaches_majority(slot: Slot, level: Level, cx: &Context<'_>) -> Result<(), Rejected> {
     let required = cx.needed(slot, level.need);
     // A peer whose messages arrive may not get those of this server.
     let answers = |owner: &MemberNumber| cx.is_live(*owner) && !cx.liveness.is_deaf(*owner, cx.now);
