@@ -180,12 +180,14 @@ pub enum Bug {
     MasterDoesNotPropose,
     /// On the fast path, a replica stores the coordinator's record although its own is not the one that was overwritten.
     OverwriteNotCompared,
+    /// On the fast path, a replica answers a read with "same digest" without comparing the digests.
+    DigestNotCompared,
 }
 
 impl Bug {
     /// All bugs except those in the lists below. Most are caught by random runs, the rest by scripted
     /// tests.
-    pub const ALL: [Bug; 33] = [
+    pub const ALL: [Bug; 34] = [
         Bug::AckBeforeSync,
         Bug::AckAtWMinusOne,
         Bug::CounterReset,
@@ -219,6 +221,7 @@ impl Bug {
         Bug::RetriesNotAdopted,
         Bug::NumberUsedTwice,
         Bug::OverwriteNotCompared,
+        Bug::DigestNotCompared,
     ];
 
     /// Bugs in the repair of damaged slots. Random runs inject no damage, so only scripted tests catch these.

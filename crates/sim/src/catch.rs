@@ -59,6 +59,7 @@ pub fn profile_against(bug: Bug) -> Profile {
         | Bug::NumberUsedTwice
         | Bug::DecisionsNotAwaited => Profile::Decide,
         Bug::LateChangesAnswered | Bug::SecondRoundUnchecked | Bug::AdoptionNotNoticed => Profile::AppsThree,
+        Bug::DigestNotCompared => Profile::AppsThree,
         Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
         Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
         _ if Bug::OF_DEFAULTS.contains(&bug) => Profile::AppsFive,

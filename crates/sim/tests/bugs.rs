@@ -28,7 +28,7 @@ fn catch_by_seed(bug: Bug) {
 }
 
 /// How many bugs the seeds catch. Each has a test below.
-const BY_SEEDS: usize = 30;
+const BY_SEEDS: usize = 31;
 
 /// The effort to catch each bug: operations and virtual milliseconds.
 static CAUGHT: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
@@ -196,6 +196,12 @@ fn decided_value_deleted_plainly() {
 #[ignore = "long: runs seeds until one finds the bug"]
 fn forwards_overtake() {
     catch_by_seed(Bug::ForwardsOvertake);
+}
+
+#[test]
+#[ignore = "long: runs seeds until one finds the bug"]
+fn digest_not_compared() {
+    catch_by_seed(Bug::DigestNotCompared);
 }
 
 #[test]
