@@ -142,6 +142,9 @@ pub struct MetricsSnapshot {
     pub recovery: Numbers,
     /// Events of replication.
     pub events: Numbers,
+    /// Requests that did not take the fast path: layer, reason and count.
+    #[serde(skip)]
+    pub slow_path: Vec<(&'static str, &'static str, u64)>,
     /// Slots whose entry in the routing map names an owner.
     pub owned_slots: u64,
     /// The other members by their state, as gossip tells it.

@@ -8,6 +8,7 @@ mod bursts;
 mod changes;
 mod connections;
 mod failures;
+mod fast_path;
 mod growing;
 mod harness;
 mod http;

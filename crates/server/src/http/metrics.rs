@@ -35,10 +35,14 @@ fn server(numbers: &MetricsSnapshot) -> Vec<Family> {
             Sample::new([("command", &of.command), ("outcome", outcome)], Value::Counter(count))
         })
     });
+    let slow_path = numbers.slow_path.iter().map(|&(layer, reason, count)| {
+        Sample::new([("layer", layer), ("reason", reason)], Value::Counter(count))
+    });
     let ages = numbers.heartbeat_ages.iter();
     let ages = ages.map(|(member, age_ms)| Sample::new([("member", member)], seconds(*age_ms)));
     let mut families = vec![
         Family::new("commands", "Commands of clients by outcome", outcomes),
+        Family::new("slow_path", "Requests that did not take the fast path, by layer and reason", slow_path),
         latency("read_latency", "From the arrival of a read to its reply", &numbers.read_latency),
         latency("write_latency", "From the arrival of a write to its reply", &numbers.write_latency),
         latency("log_sync", "Duration of syncs of the commit log", &numbers.log_sync),
@@ -131,6 +135,7 @@ mod tests {
                 ..Default::default()
             }],
             events: vec![("read_repair", 5)].into(),
+            slow_path: vec![("redis", "paused", 4)],
             members: vec![("down", 1)].into(),
             heartbeat_ages: vec![("s2".to_owned(), 250)],
             recovery: vec![("damaged_slots", 6)].into(),
@@ -151,6 +156,7 @@ mod tests {
             "clockwise_exchange{shard=\"1\",number=\"sent_bytes\"} 7.0",
             "clockwise_oldest_unreplicated_seconds 1.5",
             "clockwise_events_total{event=\"read_repair\"} 5",
+            "clockwise_slow_path_total{layer=\"redis\",reason=\"paused\"} 4",
             "clockwise_members{state=\"down\"} 1.0",
             "clockwise_heartbeat_age_seconds{member=\"s2\"} 0.25",
             "clockwise_recovery{number=\"damaged_slots\"} 6.0",

@@ -1,7 +1,8 @@
 //! Reads all numbers at one moment.
 
-use super::{EVENTS, Metrics, ShardMetrics, labels::COUNTED, table};
+use super::{EVENTS, Metrics, ShardMetrics, SlowReason, labels::COUNTED, table};
 use clockwise_admin::view::{CommandCounts, MetricsSnapshot, Numbers, Part, ShardNumbers};
+use clockwise_core::shard::SlowPathStats;
 use clockwise_store::{LogStats, RecoveryReport};
 use std::sync::{PoisonError, atomic::Ordering::Relaxed};
 
@@ -40,7 +41,18 @@ impl Metrics {
             (event, shards.iter().map(|shard| shard.events[at].get() + cuts(shard)).sum())
         });
         all.events = events.collect::<Vec<_>>().into();
+        all.slow_path = self.slow_path();
         all
+    }
+
+    /// Layer, reason and count of the requests that have left the fast path, over all shards.
+    fn slow_path(&self) -> Vec<(&'static str, &'static str, u64)> {
+        let total = |reason: usize| self.shards.iter().map(|shard| shard.slow_path[reason].get()).sum();
+        let redis =
+            SlowReason::NAMES.into_iter().enumerate().map(|(reason, name)| ("redis", name, total(reason)));
+        let mut core = SlowPathStats::default();
+        self.shards.iter().for_each(|shard| core += shard.gauges().shard.slow_path);
+        redis.chain(core.iter()).collect()
     }
 }
 

@@ -1,0 +1,63 @@
+//! Each layer counts why requests leave its fast path.
+
+use super::harness::{Cluster, text, wait_for, wait_until};
+use std::{thread::sleep, time::Duration};
+
+/// The count of a layer's reason on all servers; of all its reasons if `reason` is empty.
+fn slow(cluster: &Cluster, layer: &str, reason: &str) -> u64 {
+    let counts = cluster.servers.iter().flat_map(|server| server.handle().metrics().slow_path);
+    counts
+        .filter(|(of, why, _)| *of == layer && (reason.is_empty() || *why == reason))
+        .map(|(.., count)| count)
+        .sum()
+}
+
+#[test]
+fn the_redis_layer_counts_each_command_once_with_its_reason() {
+    let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.timeout_ms = 9_000);
+    let mut client = cluster.servers[0].plain_client();
+    for _ in 0..20 {
+        assert_eq!([client.text("SET k v"), client.text("GET k")], ["OK", "v"]);
+    }
+    assert_eq!(slow(&cluster, "redis", ""), 0);
+
+    for line in ["MULTI", "SET k w", "GET k", "EXEC"] {
+        client.say(line);
+    }
+    assert_eq!(slow(&cluster, "redis", "transaction"), 2);
+
+    // The read waits for the write, and is tried again then.
+    client.send(&["SET k x".to_owned(), "GET k".to_owned()]);
+    assert_eq!([text(&client.reply()), text(&client.reply())], ["OK", "x"]);
+    assert_eq!(slow(&cluster, "redis", "ordering"), 1);
+
+    assert_eq!([client.text("CLIENT PAUSE 60000 WRITE"), client.text("GET k")], ["OK", "x"]);
+    assert_eq!(slow(&cluster, "redis", "paused"), 1);
+    assert_eq!(slow(&cluster, "redis", ""), 4);
+}
+
+#[test]
+fn plain_commands_on_an_existing_key_leave_no_fast_path() {
+    let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.timeout_ms = 9_000);
+    let mut client = cluster.servers[0].plain_client();
+    let total = || ["redis", "coordinator", "replica"].map(|layer| slow(&cluster, layer, ""));
+    assert_eq!(client.text("SET k v"), "OK");
+    wait_until("the new key is counted", || total()[1] > 0 && total()[2] > 0);
+
+    // A start, a slow server or a sample for read repair is a reason too, so some rounds may count.
+    wait_for(Duration::from_secs(90), "a round counts nothing", || {
+        let before = total();
+        for _ in 0..3 {
+            assert_eq!([client.text("SET k v"), client.text("GET k")], ["OK", "v"]);
+        }
+        // Shards publish these counts once a second.
+        sleep(Duration::from_millis(2_500));
+        total() == before
+    });
+
+    let before = slow(&cluster, "coordinator", "record");
+    wait_until("writes with an expiry are counted", || {
+        assert_eq!(client.text("SET k v EX 100"), "OK");
+        slow(&cluster, "coordinator", "record") > before
+    });
+}
