@@ -36,7 +36,7 @@ pub const UNAUTHENTICATED_REPLY_BYTES: usize = 4 * 1024;
 /// with its first commands.
 pub const UNAUTHENTICATED_COMMANDS: u64 = 64;
 /// How long a connection that is not authenticated is kept when the server is full, in milliseconds.
-pub const STRANGER_MS: u64 = 3_000;
+pub const UNAUTHENTICATED_KEEP_MS: u64 = 3_000;
 /// Commands per second that a shard executes for all slowed-down clients together.
 pub const UNAUTHENTICATED_RATE: u64 = 10_000;
 /// Longest pause of a client that is slowed down, in milliseconds.

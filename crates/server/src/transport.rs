@@ -1,6 +1,6 @@
 //! Everything between a buffer and a socket, for Redis clients and peer links.
 //!
-//! Only [`Transport`] holds the socket of an established connection. Bytes pass through it one socket at a time, or for many
+//! Only [`Transport`] holds the socket of a connection, handshakes included. Bytes pass one socket at a time, or for many
 //! sockets in one system call ([`Ring`]). Nothing here blocks: what a socket does not accept stays in its [`Output`].
 
 use crate::limits::{KEEP_BUFFER_BYTES, KEEP_CLIENT_BUFFER_BYTES};
@@ -26,16 +26,28 @@ impl Transport {
         Transport(Rc::new(stream))
     }
 
+    /// Takes the socket out of this thread's runtime. There must be no other handle.
+    pub(crate) fn detach(self) -> io::Result<Detached> {
+        Rc::into_inner(self.0)
+            .expect("no task uses a connection that is handed over")
+            .into_std()
+            .map(Detached)
+    }
+
     /// Whether both are handles of the same socket.
     pub(crate) fn is(&self, other: &Transport) -> bool {
         Rc::ptr_eq(&self.0, &other.0)
+    }
+
+    pub(crate) fn remote_address(&self) -> io::Result<SocketAddr> {
+        self.0.peer_addr()
     }
 
     pub(crate) fn local_address(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }
 
-    /// The number of the file descriptor, as `CLIENT LIST` shows it.
+    /// The number of the file descriptor, to count and show it.
     pub(crate) fn file_number(&self) -> i32 {
         self.0.as_raw_fd()
     }
@@ -72,6 +84,25 @@ impl Transport {
         }
     }
 
+    /// Writes as much as the socket accepts, without waiting.
+    pub(crate) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.try_write(bytes)
+    }
+
+    /// Writes all bytes, for a connection that has no [`Output`] yet.
+    pub(crate) async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            self.writable().await?;
+            match self.try_write(bytes) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(sent) => bytes = &bytes[sent..],
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
     /// A short read has drained the socket. The runtime then waits for the next event, which saves a system call.
     fn after_read(&self, bytes: usize, space: usize) {
         if 0 < bytes && bytes < space {
@@ -84,6 +115,17 @@ impl Transport {
     fn shut_down(&self, direction: Shutdown) {
         // The socket may be closed already.
         let _ = socket2::SockRef::from(&*self.0).shutdown(direction);
+    }
+}
+
+/// A connection on its way to another thread.
+#[derive(Debug)]
+pub(crate) struct Detached(std::net::TcpStream);
+
+impl Detached {
+    /// Registers the socket with this thread's runtime.
+    pub(crate) fn attach(self) -> io::Result<Transport> {
+        TcpStream::from_std(self.0).map(Transport::new)
     }
 }
 
@@ -105,7 +147,7 @@ pub(crate) struct Output {
     bytes: Vec<u8>,
     /// How many of `bytes` the socket has accepted.
     sent: usize,
-    /// How many of them the next [`Output::write`] has to report.
+    /// How many sent bytes the next [`Output::write`] has to report.
     unreported: usize,
     /// The largest capacity that an empty buffer keeps.
     keep: usize,
@@ -167,7 +209,7 @@ impl Output {
             if self.sent == self.bytes.len() {
                 break WriteResult::Done;
             }
-            match self.transport.0.try_write(&self.bytes[self.sent..]) {
+            match self.transport.try_write(&self.bytes[self.sent..]) {
                 Ok(0) => break WriteResult::Broken,
                 Ok(taken) => self.sent += taken,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break WriteResult::Blocked,

@@ -1,5 +1,5 @@
-//! Slows down clients that write faster than the disks and the other servers can follow, before any part of a write has
-//! begun.
+//! Admission control: backpressure on clients that write faster than the disks and the other servers can follow, before
+//! any part of a write has begun.
 //!
 //! A write waits at its connection, which is not read meanwhile, while there are too many writes of its kind in flight.
 //! Large values wait early, so that they hardly delay small requests of others. Small values wait only when they would
@@ -23,14 +23,14 @@ use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 /// Whether a connection may start the write that it wants to start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Admission {
-    /// It has not asked.
+    /// The connection has not asked.
     #[default]
     None,
-    /// It waits for room.
+    /// The write is in the queue.
     Queued,
-    /// It may start one write. It has waited this long, in milliseconds.
+    /// One write may start. It has waited this long, in milliseconds.
     Granted(u64),
-    /// It has waited for too long.
+    /// The write has waited for too long, and is refused.
     Expired,
 }
 
@@ -41,45 +41,45 @@ pub(crate) struct WriteIntent {
     slot: Option<Slot>,
     bytes: usize,
     /// How long it may wait, in milliseconds.
-    patience_ms: u64,
+    max_wait_ms: u64,
 }
 
 impl WriteIntent {
     /// A write of this many bytes. `deadline_ms`: the deadline that the client has set, if any.
     pub(crate) fn new(key: &[u8], bytes: usize, deadline_ms: Option<u64>) -> WriteIntent {
         let slot = (bytes >= LARGE_BYTES).then(|| Slot::of(key));
-        WriteIntent { slot, bytes, patience_ms: deadline_ms.unwrap_or(SLOWED_MS) }
+        WriteIntent { slot, bytes, max_wait_ms: deadline_ms.unwrap_or(SLOWED_MS) }
     }
 }
 
 /// Who wants to start a write.
 #[derive(Debug)]
 pub(super) enum Waiter {
-    /// A connection, which is told when it may.
+    /// A connection, which starts the write itself when it is admitted.
     Connection(ConnectionId),
     /// A thread that is not a shard. The write is started for it.
     External(Box<ExternalRequest>),
 }
 
 #[derive(Debug)]
-struct WaitingWrite {
+struct QueuedWrite {
     waiter: Waiter,
-    wanted: WriteIntent,
+    write: WriteIntent,
     since_ms: u64,
 }
 
 /// The writes that wait, in order. Small ones never wait behind large ones.
 #[derive(Debug)]
 pub(crate) struct AdmissionControl {
-    large: VecDeque<WaitingWrite>,
-    small: VecDeque<WaitingWrite>,
+    large: VecDeque<QueuedWrite>,
+    small: VecDeque<QueuedWrite>,
     /// Bytes of large frames that wait for the slowest peer, as this shard last published them.
     link_backlog: usize,
     /// No large value starts before this time, in monotonic milliseconds.
     large_from_ms: u64,
     /// When the last small request ended.
     small_ms: u64,
-    pub(crate) pace: Pace,
+    pub(super) pace: Pace,
 }
 
 impl AdmissionControl {
@@ -109,8 +109,8 @@ impl AdmissionControl {
         !self.small.is_empty() || !self.large.is_empty()
     }
 
-    fn queue(&mut self, wanted: WriteIntent) -> &mut VecDeque<WaitingWrite> {
-        if wanted.slot.is_some() { &mut self.large } else { &mut self.small }
+    fn queue(&mut self, write: WriteIntent) -> &mut VecDeque<QueuedWrite> {
+        if write.slot.is_some() { &mut self.large } else { &mut self.small }
     }
 }
 
@@ -133,12 +133,12 @@ impl Driver {
         &mut self,
         connection: ConnectionId,
         state: &mut Admission,
-        wanted: WriteIntent,
+        write: WriteIntent,
     ) -> Admission {
         match *state {
-            Admission::None if self.admits(wanted) => Admission::Granted(0),
+            Admission::None if self.admits(write) => Admission::Granted(0),
             Admission::None => {
-                self.enqueue(Waiter::Connection(connection), wanted);
+                self.enqueue(Waiter::Connection(connection), write);
                 *state = Admission::Queued;
                 Admission::Queued
             }
@@ -162,38 +162,37 @@ impl Driver {
     }
 
     /// Whether a write may start at once.
-    pub(super) fn admits(&mut self, wanted: WriteIntent) -> bool {
-        self.admission.queue(wanted).is_empty() && self.fits(wanted, 0)
+    pub(super) fn admits(&mut self, write: WriteIntent) -> bool {
+        self.admission.queue(write).is_empty() && self.fits(write, 0)
     }
 
-    /// Puts a write behind those that wait already.
-    pub(super) fn enqueue(&mut self, waiter: Waiter, wanted: WriteIntent) {
+    /// Puts a write at the end of its queue.
+    pub(super) fn enqueue(&mut self, waiter: Waiter, write: WriteIntent) {
         let since_ms = self.reading.now.mono_ms;
-        self.admission.queue(wanted).push_back(WaitingWrite { waiter, wanted, since_ms });
+        self.admission.queue(write).push_back(QueuedWrite { waiter, write, since_ms });
         self.metrics.slowed_writes.one();
     }
 
     /// Whether a write may start now, given those in flight and the bytes just `promised` to others.
-    fn fits(&self, wanted: WriteIntent, promised: usize) -> bool {
-        let Some(slot) = wanted.slot else { return !self.shared.crowding.is_full() };
+    fn fits(&self, write: WriteIntent, promised: usize) -> bool {
+        let Some(slot) = write.slot else { return !self.shared.crowding.is_full() };
         let owner = self.owner_of(slot);
-        let behind = match owner == self.id {
+        let backlog = match owner == self.id {
             true => self.admission.link_backlog,
             false => self.shared.crowding.behind[usize::from(owner)].load(Relaxed),
         };
-        let under_way = self.tickets.large_bytes() + promised;
-        let at_ease =
+        let in_flight = self.tickets.large_bytes() + promised;
+        let disk_keeps_up =
             self.shared.log.backlog_bytes() < LOG_LARGE_BYTES && self.store.pressure() < LARGE_PRESSURE;
-        let most = if at_ease { LARGE_WRITES_BYTES } else { 0 };
+        let most = if disk_keeps_up { LARGE_WRITES_BYTES } else { 0 };
         self.admission.large_from_ms <= self.reading.now.mono_ms
-            && behind < LARGE_WRITES_BYTES
-            && (under_way == 0 || under_way + wanted.bytes <= most)
+            && backlog < LARGE_WRITES_BYTES
+            && (in_flight == 0 || in_flight + write.bytes <= most)
             && !self.shared.crowding.is_full()
     }
 
-    /// Starts waiting writes for which there is room now, and tells other shards how busy this one is. `all`: also
-    /// checks the writes behind one that must keep waiting.
-    /// Returns the connections that must be told their admission.
+    /// Admits the queued writes that fit now, and tells other shards how busy this one is. `all`: also checks the writes
+    /// behind one that must keep waiting. Returns the decisions for connections.
     pub(crate) fn admit_waiters(&mut self, all: bool) -> Vec<(ConnectionId, Admission)> {
         if all {
             // Half of the coordinators' capacity is reserved for requests that other servers forward.
@@ -205,39 +204,39 @@ impl Driver {
         if !self.admission.has_waiters() {
             return Vec::new();
         }
-        let mut turns = Vec::new();
+        let mut decided = Vec::new();
         for mut queue in
             [std::mem::take(&mut self.admission.small), std::mem::take(&mut self.admission.large)]
         {
             let (mut promised, mut at) = (0, 0);
-            while let Some(&WaitingWrite { wanted, since_ms, ref waiter }) = queue.get(at) {
-                let has_gone = matches!(waiter, Waiter::External(ask) if ask.reply.is_closed());
+            while let Some(&QueuedWrite { write, since_ms, ref waiter }) = queue.get(at) {
+                let has_gone = matches!(waiter, Waiter::External(external) if external.reply.is_closed());
                 let waited_ms = self.reading.now.mono_ms.saturating_sub(since_ms);
-                let turn = match () {
+                let admission = match () {
                     () if has_gone => Admission::Expired,
-                    () if self.fits(wanted, promised) => Admission::Granted(waited_ms),
-                    () if waited_ms >= wanted.patience_ms || self.stopping => Admission::Expired,
+                    () if self.fits(write, promised) => Admission::Granted(waited_ms),
+                    () if waited_ms >= write.max_wait_ms || self.stopping => Admission::Expired,
                     () if !all => break,
                     () => {
                         at += 1;
                         continue;
                     }
                 };
-                promised += if has_gone { 0 } else { wanted.bytes };
-                turns.extend(queue.remove(at).map(|write| (write.waiter, turn)));
+                promised += if has_gone { 0 } else { write.bytes };
+                decided.extend(queue.remove(at).map(|queued| (queued.waiter, admission)));
             }
-            if let Some(wanted) = queue.front().map(|first| first.wanted) {
-                *self.admission.queue(wanted) = queue;
+            if let Some(write) = queue.front().map(|first| first.write) {
+                *self.admission.queue(write) = queue;
             }
         }
         let mut connections = Vec::new();
-        for (waiter, turn) in turns {
-            match (waiter, turn) {
-                (Waiter::Connection(connection), turn) => connections.push((connection, turn)),
-                (Waiter::External(ask), Admission::Granted(waited_ms)) => {
-                    self.start_external(*ask, waited_ms)
+        for (waiter, admission) in decided {
+            match (waiter, admission) {
+                (Waiter::Connection(connection), admission) => connections.push((connection, admission)),
+                (Waiter::External(external), Admission::Granted(waited_ms)) => {
+                    self.start_external(*external, waited_ms)
                 }
-                (Waiter::External(ask), _) => self.refuse_external(*ask),
+                (Waiter::External(external), _) => self.refuse_external(*external),
             }
         }
         connections
@@ -250,15 +249,15 @@ mod tests {
 
     #[test]
     fn large_values_rest_only_while_small_requests_are_served() {
-        let mut room = Room::new();
-        room.ended(true, 20, 1_000);
-        assert_eq!(room.large_from_ms, 0, "there are no small requests");
-        room.ended(false, 1, 1_010);
-        room.ended(true, 20, 1_030);
-        assert_eq!(room.large_from_ms, 1_030 + 20 * LARGE_REST);
-        room.ended(true, 900, 1_950);
-        assert_eq!(room.large_from_ms, 1_950 + LARGE_REST_MS, "never longer");
-        room.ended(true, 20, 2_500);
-        assert_eq!(room.large_from_ms, 1_950 + LARGE_REST_MS, "there are no small requests any more");
+        let mut admission = AdmissionControl::new();
+        admission.ended(true, 20, 1_000);
+        assert_eq!(admission.large_from_ms, 0, "there are no small requests");
+        admission.ended(false, 1, 1_010);
+        admission.ended(true, 20, 1_030);
+        assert_eq!(admission.large_from_ms, 1_030 + 20 * LARGE_REST);
+        admission.ended(true, 900, 1_950);
+        assert_eq!(admission.large_from_ms, 1_950 + LARGE_REST_MS, "never longer");
+        admission.ended(true, 20, 2_500);
+        assert_eq!(admission.large_from_ms, 1_950 + LARGE_REST_MS, "there are no small requests any more");
     }
 }

@@ -137,9 +137,7 @@ impl Driver {
 
     /// Tells `core` which slots may be damaged, so that it rebuilds them from their other owners.
     pub(crate) fn repair_damage(&mut self) {
-        if self.core.is_none() {
-            return;
-        }
+        let Some(core) = &mut self.core else { return };
         let mut damaged = Vec::new();
         self.store.engine.take_damaged(&mut damaged);
         if let Some(first) = damaged.first() {
@@ -152,19 +150,22 @@ impl Driver {
                  end with DAMAGED, and `clockwise force-complete` accepts the loss"
             );
             let slots = damaged.iter().flat_map(|range| range.slots());
-            if let Some(core) = &mut self.core {
-                core.on_slots_damaged(slots, self.reading.now, &mut self.store, &mut self.outbox);
-                let mut lost = Vec::new();
-                self.store.engine.take_lost(&mut lost);
-                let slots = lost.iter().flat_map(|range| range.slots());
-                core.on_slots_lost(slots, self.reading.now, &mut self.store, &mut self.outbox);
-            }
+            core.on_slots_damaged(slots, self.reading.now, &mut self.store, &mut self.outbox);
+            let mut lost = Vec::new();
+            self.store.engine.take_lost(&mut lost);
+            let slots = lost.iter().flat_map(|range| range.slots());
+            core.on_slots_lost(slots, self.reading.now, &mut self.store, &mut self.outbox);
             self.flush_later();
         }
     }
 
-    /// See [`Store::pause`].
-    pub(crate) fn pause(&self, most_ms: u64, read_bytes: usize, owed: &mut Duration) -> Option<Duration> {
+    /// How long a socket that delivers writes is not read: see [`Store::pause`](super::store::Store::pause).
+    pub(crate) fn backpressure_pause(
+        &self,
+        most_ms: u64,
+        read_bytes: usize,
+        owed: &mut Duration,
+    ) -> Option<Duration> {
         let pause = self.store.pause(most_ms, read_bytes, owed)?;
         self.metrics.paused_ms.add(pause.as_millis() as u64);
         Some(pause)

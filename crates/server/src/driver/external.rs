@@ -1,6 +1,6 @@
 //! Requests of threads that are not shards, such as that of HTTP.
 //!
-//! They have the limits of a client connection with one command at a time: a write waits for room, and the time for
+//! They have the limits of a client connection with one command at a time: a write passes admission, and the time for
 //! which it has waited is part of a deadline that the client has set.
 
 use super::{Driver, Requester, WriteIntent, admission::Waiter};
@@ -14,31 +14,31 @@ use tokio::sync::oneshot;
 /// What is kept of an [`ExternalRequest`] until its outcome is known.
 #[derive(Debug)]
 pub(crate) struct ExternalReply {
-    /// Its index in the metrics.
-    counted: usize,
+    /// The index of the request's kind in the metrics.
+    label: usize,
     started_us: u64,
     reply: oneshot::Sender<Outcome>,
 }
 
 impl Driver {
-    /// Starts a request, or lets it wait for room.
-    pub(crate) fn on_external(&mut self, ask: ExternalRequest) {
-        let bytes = match &ask.request.op {
+    /// Starts a request, or queues it for admission.
+    pub(crate) fn on_external(&mut self, external: ExternalRequest) {
+        let bytes = match &external.request.op {
             Op::Set { value, .. } | Op::Rmw { change: value } | Op::Once { change: value, .. } => value.len(),
             Op::Delete { .. } => 0,
-            Op::Get | Op::Explain => return self.start_external(ask, 0),
+            Op::Get | Op::Explain => return self.start_external(external, 0),
         };
-        let wanted = WriteIntent::new(&ask.request.key, bytes, ask.deadline_ms);
-        if self.admits(wanted) {
-            self.start_external(ask, 0);
+        let write = WriteIntent::new(&external.request.key, bytes, external.deadline_ms);
+        if self.admits(write) {
+            self.start_external(external, 0);
         } else {
-            self.enqueue(Waiter::External(Box::new(ask)), wanted);
+            self.enqueue(Waiter::External(Box::new(external)), write);
         }
     }
 
     /// Starts a request that has waited this long.
-    pub(super) fn start_external(&mut self, ask: ExternalRequest, waited_ms: u64) {
-        let ExternalRequest { mut request, deadline_ms, reply, held: _held } = ask;
+    pub(super) fn start_external(&mut self, external: ExternalRequest, waited_ms: u64) {
+        let ExternalRequest { mut request, deadline_ms, reply, held: _held } = external;
         if reply.is_closed() {
             // The client has gone, and nothing was applied.
             return;
@@ -46,28 +46,28 @@ impl Driver {
         if let Some(deadline_ms) = deadline_ms {
             request.timeout_ms = deadline_ms.saturating_sub(waited_ms).max(1);
         }
-        let asked =
-            ExternalReply { counted: counted_request(&request.op), started_us: self.reading.mono_us, reply };
+        let reply_to =
+            ExternalReply { label: counted_request(&request.op), started_us: self.reading.mono_us, reply };
         if request.op == Op::Get
             && let Some(answer) = self.read_from_memory(&request.key, request.level)
         {
-            return self.answer_external(asked, Outcome::Read(answer));
+            return self.answer_external(reply_to, Outcome::Read(answer));
         }
-        self.submit(Detail::Whole, Requester::External(asked), request);
+        self.submit(Detail::Whole, Requester::External(reply_to), request);
     }
 
     /// Refuses a write that has waited for too long.
-    pub(super) fn refuse_external(&mut self, ask: ExternalRequest) {
+    pub(super) fn refuse_external(&mut self, external: ExternalRequest) {
         let why = if self.stopping { Rejected::NotReady } else { Rejected::Overloaded };
-        let counted = counted_request(&ask.request.op);
-        let asked = ExternalReply { counted, started_us: self.reading.mono_us, reply: ask.reply };
-        self.answer_external(asked, Outcome::Rejected(why));
+        let label = counted_request(&external.request.op);
+        let reply_to = ExternalReply { label, started_us: self.reading.mono_us, reply: external.reply };
+        self.answer_external(reply_to, Outcome::Rejected(why));
     }
 
     /// Counts an outcome and passes it to the thread.
-    pub(super) fn answer_external(&mut self, asked: ExternalReply, outcome: Outcome) {
-        let ExternalReply { counted, started_us, reply } = asked;
-        let counters = &self.metrics.commands[counted];
+    pub(super) fn answer_external(&mut self, reply_to: ExternalReply, outcome: Outcome) {
+        let ExternalReply { label, started_us, reply } = reply_to;
+        let counters = &self.metrics.commands[label];
         match &outcome {
             Outcome::Rejected(_) => counters.rejected.one(),
             Outcome::Unknown { .. } => counters.unknown.one(),
@@ -78,7 +78,7 @@ impl Driver {
         }
         let took_us = self.reading.mono_us.saturating_sub(started_us);
         counters.took_us.add(took_us);
-        match is_write(counted) {
+        match is_write(label) {
             Some(true) => self.metrics.writes.record(took_us),
             Some(false) => self.metrics.reads.record(took_us),
             None => {}

@@ -93,7 +93,7 @@ impl Driver {
     }
 
     /// Tells `core` what all members are able to do.
-    pub(crate) fn note_abilities(&mut self) {
+    pub(crate) fn follow_protocol(&mut self) {
         let protocol = self.shared.membership().protocol();
 
         if let Some(core) = &mut self.core {
@@ -133,8 +133,8 @@ impl Driver {
 
 /// The injected bug of this process. Always `None` except in builds with the feature `bugs`.
 fn bug() -> Bug {
-    let Some(wanted) = std::env::var_os("CLOCKWISE_CANARY").filter(|_| cfg!(feature = "bugs")) else {
+    let Some(name) = std::env::var_os("CLOCKWISE_CANARY").filter(|_| cfg!(feature = "bugs")) else {
         return Bug::None;
     };
-    Bug::ALL.into_iter().find(|bug| *format!("{bug:?}") == *wanted).unwrap_or_default()
+    Bug::ALL.into_iter().find(|bug| *format!("{bug:?}") == *name).unwrap_or_default()
 }

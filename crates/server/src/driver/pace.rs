@@ -7,14 +7,14 @@
 use crate::limits::{PACE_FIRST, PACE_LEAST, PACE_MS};
 
 /// After the limit was lowered, this long passes before it takes effect, in milliseconds.
-const SHOWS_MS: u64 = 2 * PACE_MS;
+const SETTLING_MS: u64 = 2 * PACE_MS;
 
 /// An adaptive limit on the requests in flight.
 #[derive(Debug)]
 pub(crate) struct Pace {
-    at_a_time: usize,
+    limit: usize,
     /// A connection was held back since the last tick.
-    wanted: bool,
+    was_limited: bool,
     /// Requests that ended since the last tick, and how long they took together, in milliseconds.
     ended: u64,
     took_ms: u64,
@@ -24,16 +24,16 @@ pub(crate) struct Pace {
 
 impl Pace {
     pub(crate) fn new() -> Pace {
-        Pace { at_a_time: PACE_FIRST, wanted: false, ended: 0, took_ms: 0, lowered_until_ms: 0 }
+        Pace { limit: PACE_FIRST, was_limited: false, ended: 0, took_ms: 0, lowered_until_ms: 0 }
     }
 
-    /// Whether a connection with `own` requests in flight may start another one. `under_way` counts those of all
+    /// Whether a connection with `own` requests in flight may start another one. `in_flight` counts those of all
     /// connections. A connection may have half as many as there is room for, so that the next connection finds room
     /// too.
-    pub(crate) fn allows(&mut self, own: usize, under_way: usize) -> bool {
-        let share = self.at_a_time.saturating_sub(under_way) / 2;
+    pub(crate) fn allows(&mut self, own: usize, in_flight: usize) -> bool {
+        let share = self.limit.saturating_sub(in_flight) / 2;
         let allowed = own == 0 || own < share;
-        self.wanted |= !allowed;
+        self.was_limited |= !allowed;
         allowed
     }
 
@@ -47,12 +47,12 @@ impl Pace {
     pub(crate) fn adapt(&mut self, most: usize, now_ms: u64) {
         let Some(mean_ms) = self.took_ms.checked_div(self.ended) else { return };
         if mean_ms > PACE_MS && now_ms >= self.lowered_until_ms {
-            self.at_a_time = (self.at_a_time * 3 / 4).max(PACE_LEAST);
-            self.lowered_until_ms = now_ms + SHOWS_MS;
-        } else if mean_ms < PACE_MS / 2 && self.wanted {
-            self.at_a_time = (self.at_a_time + self.at_a_time / 16 + 1).min(most);
+            self.limit = (self.limit * 3 / 4).max(PACE_LEAST);
+            self.lowered_until_ms = now_ms + SETTLING_MS;
+        } else if mean_ms < PACE_MS / 2 && self.was_limited {
+            self.limit = (self.limit + self.limit / 16 + 1).min(most);
         }
-        (self.wanted, self.ended, self.took_ms) = (false, 0, 0);
+        (self.was_limited, self.ended, self.took_ms) = (false, 0, 0);
     }
 }
 
@@ -63,35 +63,35 @@ mod tests {
     /// Serves this many requests per second to 20 connections that always want more. Returns how many are in flight at
     /// the end, and how long the last one took, in milliseconds.
     fn serve(rate: usize) -> (usize, u64) {
-        let (mut pace, mut under_way) = (Pace::new(), std::collections::VecDeque::new());
+        let (mut pace, mut in_flight) = (Pace::new(), std::collections::VecDeque::new());
         let mut own = [0; 20];
         let mut took_ms = 0;
         for now_ms in (0..20_000).step_by(10) {
             for _ in 0..rate / 100 {
-                let Some((client, since_ms)) = under_way.pop_front() else { break };
+                let Some((client, since_ms)) = in_flight.pop_front() else { break };
                 took_ms = now_ms - since_ms;
                 pace.ended(took_ms);
                 own[client] -= 1;
             }
             for (client, own) in own.iter_mut().enumerate() {
-                while *own < 1_024 && pace.allows(*own, under_way.len()) {
-                    under_way.push_back((client, now_ms));
+                while *own < 1_024 && pace.allows(*own, in_flight.len()) {
+                    in_flight.push_back((client, now_ms));
                     *own += 1;
                 }
                 assert!(*own > 0, "every connection gets a share");
             }
             pace.adapt(8_192, now_ms);
         }
-        (under_way.len(), took_ms)
+        (in_flight.len(), took_ms)
     }
 
     #[test]
     fn requests_wait_at_their_connections_if_they_are_served_slowly() {
         for rate in [1_000, 10_000] {
-            let (under_way, took_ms) = serve(rate);
-            assert!(took_ms <= 2 * PACE_MS, "{rate} a second: {took_ms} ms for {under_way} at a time");
+            let (in_flight, took_ms) = serve(rate);
+            assert!(took_ms <= 2 * PACE_MS, "{rate} a second: {took_ms} ms for {in_flight} at a time");
         }
-        let (under_way, took_ms) = serve(200_000);
-        assert!(under_way > 2_000 && took_ms < PACE_MS, "{under_way} at a time, {took_ms} ms");
+        let (in_flight, took_ms) = serve(200_000);
+        assert!(in_flight > 2_000 && took_ms < PACE_MS, "{in_flight} at a time, {took_ms} ms");
     }
 }

@@ -36,8 +36,8 @@ pub(crate) enum Requester {
 
 /// A request without an outcome.
 #[derive(Debug)]
-struct Open {
-    waiting: Requester,
+struct OpenRequest {
+    requester: Requester,
     large_bytes: usize,
     /// When the request started, in monotonic milliseconds.
     since_ms: u64,
@@ -46,7 +46,7 @@ struct Open {
 /// The requests of a shard that have no outcome yet.
 #[derive(Debug)]
 pub(crate) struct Tickets {
-    open: Arena<u64, Open>,
+    open: Arena<u64, OpenRequest>,
     /// Bytes of large values that are being written.
     large_bytes: usize,
 }
@@ -68,19 +68,19 @@ impl Tickets {
 }
 
 impl Driver {
-    /// Sends a request to the shard that owns the key. The outcome goes to `waiting`, which needs this much `detail`.
+    /// Sends a request to the shard that owns the key. The outcome goes to `requester`, which needs this much `detail`.
     /// Returns the expected size of the answer.
-    pub(crate) fn submit(&mut self, detail: Detail, waiting: Requester, request: Request) -> ReplySize {
-        let crowded = self.tickets.len() >= OPERATIONS;
+    pub(crate) fn submit(&mut self, detail: Detail, requester: Requester, request: Request) -> ReplySize {
+        let is_overloaded = self.tickets.len() >= OPERATIONS;
         let large_bytes = match &request.op {
             Op::Set { value, .. } if value.len() >= LARGE_BYTES => value.len(),
             _ => 0,
         };
         // A client's command that has begun is finished: the shard of its connection decides that.
-        let is_too_late = self.stopping && matches!(waiting, Requester::External(_));
-        let ticket = self.open_ticket(waiting, large_bytes);
+        let is_too_late = self.stopping && matches!(requester, Requester::External(_));
+        let ticket = self.open_ticket(requester, large_bytes);
         let refusal = match () {
-            () if crowded => Rejected::Overloaded,
+            () if is_overloaded => Rejected::Overloaded,
             () if self.core.is_none() || is_too_late => Rejected::NotReady,
             () => {
                 let slot = request.slot();
@@ -89,16 +89,15 @@ impl Driver {
                 let is_small = request.op.is_write() && !request.op.is_decided();
                 self.store.take_found();
                 if owner == self.id {
-                    if let Some(core) = &mut self.core {
-                        core.on_routed(
-                            (ticket, detail),
-                            slot,
-                            request,
-                            self.reading.now,
-                            &mut self.store,
-                            &mut self.outbox,
-                        );
-                    }
+                    let core = self.core.as_mut().expect("checked above");
+                    core.on_routed(
+                        (ticket, detail),
+                        slot,
+                        request,
+                        self.reading.now,
+                        &mut self.store,
+                        &mut self.outbox,
+                    );
                 } else {
                     let message = ShardMessage::Request { from: self.id, ticket, detail, request };
                     self.outgoing[usize::from(owner)].requests.push(message);
@@ -123,7 +122,7 @@ impl Driver {
         Some(answer)
     }
 
-    /// The same for a read that only wants the value. The inner `None` means that there is none.
+    /// As [`Driver::read_from_memory`], for the value only. The inner `None` means that there is none.
     pub(crate) fn value_from_memory(&mut self, key: &[u8], level: Level) -> Option<Option<Bytes>> {
         let slot = Slot::of(key);
         if self.stopping || self.owner_of(slot) != self.id {
@@ -138,8 +137,8 @@ impl Driver {
     }
 
     /// Rejects a request that has not started.
-    pub(crate) fn reject(&mut self, waiting: Requester, why: Rejected) {
-        let ticket = self.open_ticket(waiting, 0);
+    pub(crate) fn reject(&mut self, requester: Requester, why: Rejected) {
+        let ticket = self.open_ticket(requester, 0);
         self.outbox.replies.push((ticket, Outcome::Rejected(why)));
     }
 
@@ -149,25 +148,25 @@ impl Driver {
     }
 
     #[inline]
-    fn open_ticket(&mut self, waiting: Requester, large_bytes: usize) -> Ticket {
+    fn open_ticket(&mut self, requester: Requester, large_bytes: usize) -> Ticket {
         self.flush_later();
         self.tickets.large_bytes += large_bytes;
-        let open = Open { waiting, large_bytes, since_ms: self.reading.now.mono_ms };
+        let open = OpenRequest { requester, large_bytes, since_ms: self.reading.now.mono_ms };
         Ticket(self.tickets.open.insert(open))
     }
 
-    /// Notes that a request has ended, and returns who waits for it.
+    /// Notes that a request has ended, and returns its requester. `None` for a second outcome, which an injected bug can cause.
     #[inline]
     fn close_ticket(&mut self, ticket: Ticket) -> Option<Requester> {
-        let Open { waiting, large_bytes, since_ms } = self.tickets.open.remove(ticket.0)?;
+        let OpenRequest { requester, large_bytes, since_ms } = self.tickets.open.remove(ticket.0)?;
         self.tickets.large_bytes -= large_bytes;
         let now_ms = self.reading.now.mono_ms;
         let took_ms = now_ms.saturating_sub(since_ms);
         self.admission.ended(large_bytes > 0, took_ms, now_ms);
-        if matches!(waiting, Requester::Client(_)) {
+        if matches!(requester, Requester::Client(_)) {
             self.admission.pace.ended(took_ms);
         }
-        Some(waiting)
+        Some(requester)
     }
 
     /// Takes the answer of another shard to a request of this one.
@@ -176,7 +175,7 @@ impl Driver {
         self.flush_later();
     }
 
-    /// The same for the fast path.
+    /// Takes another shard's answer on the fast path.
     pub(crate) fn on_fast_reply(&mut self, ticket: Ticket, outcome: FastOutcome) {
         self.outbox.bare_replies.push((ticket, outcome));
         self.flush_later();
@@ -191,7 +190,7 @@ impl Driver {
                 Some(Requester::Shard(from, ticket)) => {
                     self.outgoing[usize::from(from)].answers.push(ShardMessage::Reply { ticket, outcome })
                 }
-                Some(Requester::External(asked)) => self.answer_external(asked, outcome),
+                Some(Requester::External(reply_to)) => self.answer_external(reply_to, outcome),
                 None => {}
             }
         }
@@ -201,7 +200,7 @@ impl Driver {
         }
     }
 
-    /// The same for the outcomes of the fast path.
+    /// As [`Driver::drain_outcomes`], for the fast path.
     pub(crate) fn drain_fast_outcomes(
         &mut self,
         mut deliver: impl FnMut(&mut Driver, RequestPart, FastOutcome),
@@ -223,8 +222,8 @@ impl Driver {
     }
 
     /// Lists keys of a cell in the shard that owns it.
-    pub(crate) fn submit_list(&mut self, waiting: Requester, request: ListRequest) {
-        let ticket = self.open_ticket(waiting, 0);
+    pub(crate) fn submit_list(&mut self, requester: Requester, request: ListRequest) {
+        let ticket = self.open_ticket(requester, 0);
         let owner = self.owner_of(request.from.slot);
         match &mut self.core {
             Some(core) if owner == self.id && !self.stopping => {
@@ -242,12 +241,12 @@ impl Driver {
     /// server's own copies.
     pub(crate) fn submit_count(
         &mut self,
-        waiting: Requester,
+        requester: Requester,
         cell: u16,
         targets: &Arc<CountTargets>,
         expiring: bool,
     ) {
-        let ticket = self.open_ticket(waiting, 0);
+        let ticket = self.open_ticket(requester, 0);
         let owner = cell % self.shared.shards;
         match &mut self.core {
             None => self.outbox.replies.push((ticket, Outcome::Rejected(Rejected::NotReady))),

@@ -17,18 +17,18 @@ use tokio::{
 
 /// Accepts until the thread ends.
 pub(crate) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
-    let shaking = Rc::new(Cell::new(0));
+    let running = Rc::new(Cell::new(0));
     let handshakes = shared.files.share(HANDSHAKES);
     loop {
         match listener.accept().await {
             // Connections beyond the limit are dropped. Real peers dial again.
-            Ok(_) if shaking.get() >= handshakes || shared.lifecycle.stopping() => {}
+            Ok(_) if running.get() >= handshakes || shared.lifecycle.stopping() => {}
             Ok((stream, from)) => {
-                shaking.set(shaking.get() + 1);
-                let (shared, shaking) = (Arc::clone(&shared), Rc::clone(&shaking));
+                running.set(running.get() + 1);
+                let (shared, running) = (Arc::clone(&shared), Rc::clone(&running));
                 spawn_local(async move {
-                    shake(&shared, stream, from).await;
-                    shaking.set(shaking.get() - 1);
+                    authenticate(&shared, stream, from).await;
+                    running.set(running.get() - 1);
                 });
             }
             Err(error) => {
@@ -39,17 +39,17 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
     }
 }
 
-async fn shake(shared: &Arc<Shared>, mut stream: TcpStream, from: SocketAddr) {
-    let shaken = async {
-        socket::prepare(&stream)?;
-        handshake::accept(&mut stream, shared).await
+async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, from: SocketAddr) {
+    let attempt = async {
+        let transport = socket::prepare(stream)?;
+        handshake::accept(&transport, shared).await.map(|proven| (transport, proven))
     };
-    let proven = match timeout(Duration::from_millis(HANDSHAKE_MS), shaken).await {
-        Ok(Ok(proven)) => proven,
+    let (transport, proven) = match timeout(Duration::from_millis(HANDSHAKE_MS), attempt).await {
+        Ok(Ok(accepted)) => accepted,
         // Until `init` is done, members that already have the layout dial this server in vain.
         Ok(Err(Refusal::Awaited(member, by))) => return shared.awaited_as(member, by),
         Ok(Err(Refusal::Invited(record))) => {
-            // If there is no room, the members send it again.
+            // If the control thread's queue is full, the members send the record again.
             shared.control.send(Control::Invited(record));
             return;
         }
@@ -61,15 +61,15 @@ async fn shake(shared: &Arc<Shared>, mut stream: TcpStream, from: SocketAddr) {
     };
     let hello = proven.hello;
     shared.learn(proven.peer, hello.addresses, hello.shards, None);
-    let stream = match stream.into_std() {
-        Ok(stream) => stream,
+    let socket = match transport.detach() {
+        Ok(socket) => socket,
         Err(error) => return tracing::warn!(%error, "a peer's connection cannot be handed over"),
     };
     let handover = Handover {
         peer: proven.peer,
         shard: hello.shard,
         session: hello.session,
-        stream,
+        socket,
         input: proven.input,
     };
     if let Some(mailbox) = shared.mailboxes.get(usize::from(hello.to_shard)) {

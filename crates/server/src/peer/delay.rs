@@ -38,7 +38,7 @@ impl Incoming {
     /// Chooses how a connection is read. With a delay, the bytes that were read already wait too.
     pub(super) fn new(reader: Transport, delay: Option<Duration>, input: &mut BytesMut) -> Incoming {
         let Some(delay) = delay else { return Incoming::Direct(reader) };
-        let mut waiting = Waiting { bytes: input.split(), ..Waiting::default() };
+        let mut waiting = DelayQueue { bytes: input.split(), ..DelayQueue::default() };
         waiting.note(Instant::now() + delay, waiting.bytes.len());
         Incoming::Delayed(Box::new(Delayed { reader, delay, waiting, end: None }))
     }
@@ -57,7 +57,7 @@ impl Incoming {
 pub(super) struct Delayed {
     reader: Transport,
     delay: Duration,
-    waiting: Waiting,
+    waiting: DelayQueue,
     /// How the connection ended, once it has. Reported after the last byte.
     end: Option<io::Result<usize>>,
 }
@@ -65,7 +65,7 @@ pub(super) struct Delayed {
 impl Delayed {
     async fn read(&mut self, input: &mut BytesMut) -> io::Result<usize> {
         loop {
-            self.take_in();
+            self.fill();
             let due = self.waiting.deliver(Instant::now(), input);
             if due > 0 {
                 return Ok(due);
@@ -76,7 +76,7 @@ impl Delayed {
             {
                 return end;
             }
-            let reads = self.end.is_none() && self.waiting.has_room();
+            let reads = self.end.is_none() && self.waiting.has_space();
             tokio::select! {
                 // An error shows in the next read as well.
                 _ = self.reader.readable(), if reads => {}
@@ -86,8 +86,8 @@ impl Delayed {
     }
 
     /// Reads what the socket has, as far as there is room.
-    fn take_in(&mut self) {
-        while self.end.is_none() && self.waiting.has_room() {
+    fn fill(&mut self) {
+        while self.end.is_none() && self.waiting.has_space() {
             self.waiting.bytes.reserve(PEER_READ_BYTES);
             match self.reader.try_read(&mut (&mut self.waiting.bytes).limit(PEER_READ_BYTES)) {
                 Ok(0) => self.end = Some(Ok(0)),
@@ -102,13 +102,13 @@ impl Delayed {
 
 /// Bytes that are not due yet, in order.
 #[derive(Debug, Default)]
-struct Waiting {
+struct DelayQueue {
     bytes: BytesMut,
     /// When each part of them is due, and its length. None is empty.
     parts: VecDeque<(Instant, usize)>,
 }
 
-impl Waiting {
+impl DelayQueue {
     /// The last `length` bytes are due at this time.
     fn note(&mut self, due: Instant, length: usize) {
         if length > 0 {
@@ -120,7 +120,7 @@ impl Waiting {
         self.parts.front().map(|(due, _)| *due)
     }
 
-    fn has_room(&self) -> bool {
+    fn has_space(&self) -> bool {
         self.bytes.len() + self.parts.len() * size_of::<(Instant, usize)>() < DELAYED_BYTES
     }
 
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn bytes_are_delivered_in_order_when_they_are_due() {
-        let (mut waiting, mut input, began) = (Waiting::default(), BytesMut::new(), Instant::now());
+        let (mut waiting, mut input, began) = (DelayQueue::default(), BytesMut::new(), Instant::now());
         for (at, text) in [(0, "ab"), (10, "c"), (10, "d"), (20, "ef")] {
             waiting.bytes.extend_from_slice(text.as_bytes());
             waiting.note(began + Duration::from_millis(at), text.len());
@@ -174,7 +174,7 @@ mod tests {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
             let address = listener.local_addr().expect("it is bound");
             let sender = TcpStream::connect(address).await.expect("it listens");
-            let (reader, _writer) = listener.accept().await.expect("a connection").0.into_split();
+            let reader = Transport::new(listener.accept().await.expect("a connection").0);
             let mut input = BytesMut::from(before);
             let incoming = Incoming::new(reader, Some(DELAY), &mut input);
             assert!(input.is_empty(), "bytes after the handshake wait too");
@@ -207,7 +207,7 @@ mod tests {
                     tokio::select! { sent = sender.write(&chunk) => sent, read = delayed.read(&mut input) => read }
                 };
                 let halted = timeout(DELAY, both).await.is_err();
-                stalls += u8::from(halted && !delayed.waiting.has_room());
+                stalls += u8::from(halted && !delayed.waiting.has_space());
             }
             let held = delayed.waiting.bytes.len();
             assert!(held < DELAYED_BYTES + PEER_READ_BYTES && held > DELAYED_BYTES / 2, "{held}");

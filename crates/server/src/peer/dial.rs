@@ -4,7 +4,7 @@
 //! that nobody else knows. A server that was away does so soon after its start, because the others dial it rarely by then,
 //! and its clients wait for a quorum. If both dial at once, both keep the connection with the higher session.
 //!
-//! The [book](super::PeerBook) says where to dial. If another member answers there, that member is dialled next at the
+//! The [book](crate::shared::PeerBook) says where to dial. If another member answers there, that member is dialled next at the
 //! address where it was found.
 //!
 //! After a failure, the next attempt follows after 50 ms to 1 s with jitter, without end. Repeated reasons are logged
@@ -13,8 +13,8 @@
 use super::{
     LinksRef,
     handshake::{self, Ends, Refusal},
-    links::Followed,
-    receive::adopt_dialled,
+    links::LinkPlan,
+    receive::{LinkId, adopt},
     socket,
 };
 use crate::{
@@ -22,6 +22,7 @@ use crate::{
         DIAL_AFTER_START_MS, DIAL_BACK_MS, HANDSHAKE_MS, LINK_LEAVES_MS, REDIAL_FIRST_MS, REDIAL_LAST_MS,
     },
     shared::{DialTarget, Shared, resolve},
+    transport::Transport,
 };
 use bytes::BytesMut;
 use clockwise_core::ids::{Epoch, MemberNumber};
@@ -55,7 +56,7 @@ pub(crate) fn follow(shard: &LinksRef) {
     let others = record.everyone().into_iter().filter(|member| member.node != shared.node);
     let members: Vec<_> = others.map(|member| (member.number, shared.book.shards(member.number))).collect();
     let mut links = shard.borrow_mut();
-    let Followed { needed, changes, leaving, departing } =
+    let LinkPlan { needed, changes, leaving, departing } =
         links.follow(cluster_tag(&record.layout().spec().cluster), &members);
     for (peer, change) in changes {
         driver.on_link(peer, change);
@@ -81,9 +82,9 @@ pub(crate) fn follow(shard: &LinksRef) {
         // A new member does not know where the others are.
         let is_new = record.epoch() > Epoch(1) && shared.identity.starts_met(peer) == 0;
         let dials = is_new || record.member(peer).is_some_and(|member| shared.node < member.node);
-        let Some(place) = links.place(peer, remote_shard) else { continue };
-        if !std::mem::replace(&mut place.dialing, true) {
-            let changed = Rc::clone(&place.changed);
+        let Some(remote) = links.remote(peer, remote_shard) else { continue };
+        if !std::mem::replace(&mut remote.dialing, true) {
+            let changed = Rc::clone(&remote.changed);
             spawn_local(keep_connected(shard.clone(), (peer, remote_shard), dials, changed));
         }
     }
@@ -100,12 +101,12 @@ async fn keep_connected(
     let local_shard = shard.driver.borrow().id;
     let (mut attempt, mut pause_ms, mut logged) = (0, REDIAL_FIRST_MS, BTreeSet::new());
     // The side that should not dial first waits after every loss, but not for long if it was away itself.
-    let mut patient = !dials;
-    let mut patience_ms =
+    let mut waits_first = !dials;
+    let mut first_wait_ms =
         if shared.identity.start_state().starts > 1 { DIAL_AFTER_START_MS } else { DIAL_BACK_MS };
     loop {
         let is_needed =
-            shard.borrow_mut().place(peer, remote_shard).is_some_and(|p| Rc::ptr_eq(&p.changed, &changed));
+            shard.borrow_mut().remote(peer, remote_shard).is_some_and(|p| Rc::ptr_eq(&p.changed, &changed));
         if !is_needed || shared.lifecycle.stopping() {
             return;
         }
@@ -116,28 +117,28 @@ async fn keep_connected(
             if since.elapsed() > SETTLED {
                 pause_ms = REDIAL_FIRST_MS;
             }
-            patient = !dials;
+            waits_first = !dials;
             continue;
         }
-        if std::mem::take(&mut patient) {
+        if std::mem::take(&mut waits_first) {
             tokio::select! {
-                () = sleep(jittered(patience_ms)) => {}
+                () = sleep(jittered(first_wait_ms)) => {}
                 () = changed.notified() => {}
             }
-            patience_ms = DIAL_BACK_MS;
+            first_wait_ms = DIAL_BACK_MS;
             continue;
         }
         attempt += 1;
         match connect(&shared, peer, local_shard, remote_shard, attempt).await {
-            Ok((session, stream, input)) => {
+            Ok((session, transport, input)) => {
                 logged.clear();
                 // The peer may send a request at once, and to answer it this server must know how many shards the peer
                 // has.
                 follow(&shard);
-                adopt_dialled(&shard, (peer, remote_shard), session, stream, input);
+                adopt(&shard, LinkId { peer, shard: remote_shard, session }, transport, input);
             }
-            Err(Failure { found: Some(other), .. }) => shard.borrow_mut().dial_now(other, 0),
-            Err(Failure { why, .. }) => {
+            Err(DialError { found: Some(other), .. }) => shard.borrow_mut().dial_now(other, 0),
+            Err(DialError { why, .. }) => {
                 if logged.len() < REASONS && !logged.contains(&why) {
                     tracing::info!(%peer, local_shard, remote_shard, %why, "no link yet; dialling goes on");
                     logged.insert(why);
@@ -165,15 +166,15 @@ fn jittered(pause_ms: u64) -> Duration {
 }
 
 /// Why there is no connection.
-struct Failure {
+struct DialError {
     why: String,
     /// The member that answered instead.
     found: Option<MemberNumber>,
 }
 
-impl From<&str> for Failure {
-    fn from(why: &str) -> Failure {
-        Failure { why: why.to_owned(), found: None }
+impl From<&str> for DialError {
+    fn from(why: &str) -> DialError {
+        DialError { why: why.to_owned(), found: None }
     }
 }
 
@@ -183,25 +184,25 @@ async fn connect(
     shard: u16,
     to_shard: u16,
     attempt: usize,
-) -> Result<(u64, TcpStream, BytesMut), Failure> {
+) -> Result<(u64, Transport, BytesMut), DialError> {
     let record = shared.record().ok_or("there is no layout")?;
     let DialTarget { address, at_home } =
         shared.book.dial_address(peer, attempt).ok_or("it is not a member")?;
     let session = shared.identity.next_session();
     let mut at = None;
-    let shake = async {
-        let mut stream = TcpStream::connect(&places(&address, attempt).await?[..]).await?;
+    let attempt = async {
+        let stream = TcpStream::connect(&resolve_rotated(&address, attempt).await?[..]).await?;
         at = stream.peer_addr().ok();
-        socket::prepare(&stream)?;
+        let transport = socket::prepare(stream)?;
         let proven =
-            handshake::dial(&mut stream, shared, &record, Ends { peer, shard, to_shard, session, at_home })
+            handshake::dial(&transport, shared, &record, Ends { peer, shard, to_shard, session, at_home })
                 .await?;
-        Ok::<_, Refusal>((stream, proven))
+        Ok::<_, Refusal>((transport, proven))
     };
-    let refusal = match timeout(Duration::from_millis(HANDSHAKE_MS), shake).await {
-        Ok(Ok((stream, proven))) => {
+    let refusal = match timeout(Duration::from_millis(HANDSHAKE_MS), attempt).await {
+        Ok(Ok((transport, proven))) => {
             shared.learn(peer, proven.hello.addresses, proven.hello.shards, Some(address));
-            return Ok((session, stream, proven.input));
+            return Ok((session, transport, proven.input));
         }
         Ok(Err(refusal)) => refusal,
         Err(_) => {
@@ -223,11 +224,11 @@ async fn connect(
     if at_home {
         shared.book.note_trouble(peer, &why);
     }
-    Err(Failure { why, found })
+    Err(DialError { why, found })
 }
 
 /// All addresses of a name, starting with a different one in each attempt: several servers may share a name.
-async fn places(address: &str, attempt: usize) -> io::Result<Vec<SocketAddr>> {
+async fn resolve_rotated(address: &str, attempt: usize) -> io::Result<Vec<SocketAddr>> {
     let mut found = resolve(address).await?;
     let first = attempt / 2 % found.len();
     found.rotate_left(first);

@@ -12,7 +12,10 @@
 //! A server without a cluster may also dial: it proves that it knows the secret, and waits to be added.
 
 use super::pairs::Pairing;
-use crate::shared::{Judged, SECRETS_DIFFER, Shared};
+use crate::{
+    shared::{Judged, SECRETS_DIFFER, Shared},
+    transport::Transport,
+};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
@@ -28,10 +31,6 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 use std::{fmt, io};
 use subtle::ConstantTimeEq;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
 
 /// Why there is no link.
 #[derive(Debug)]
@@ -92,7 +91,7 @@ pub(super) struct Proven {
     pub(super) input: BytesMut,
 }
 
-/// The two ends of the link to set up.
+/// The two ends of the link that is dialled.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ends {
     pub(super) peer: MemberNumber,
@@ -105,15 +104,15 @@ pub(super) struct Ends {
 
 /// Runs the handshake on the side that dials.
 pub(super) async fn dial(
-    stream: &mut TcpStream,
+    transport: &Transport,
     shared: &Shared,
     record: &LayoutRecord,
     Ends { peer, shard, to_shard, session, at_home }: Ends,
 ) -> Result<Proven, Refusal> {
     let mut input = BytesMut::new();
     let ours = own_hello(shared, Some(record), shard, to_shard, session)?;
-    send(stream, &Handshake::Hello(ours.clone())).await?;
-    let theirs = match next(stream, &mut input).await? {
+    send(transport, &Handshake::Hello(ours.clone())).await?;
+    let theirs = match next(transport, &mut input).await? {
         Handshake::Hello(hello) => hello,
         other => return Err(unexpected(&other)),
     };
@@ -121,28 +120,28 @@ pub(super) async fn dial(
         let is_new = record.member(peer).is_some_and(|member| member.node == theirs.node);
         // A member that was never met may still be waiting for the end of `init`.
         if is_new && shared.identity.starts_met(peer) == 0 && record.epoch() > Epoch(1) {
-            invite(stream, shared, record, (&ours, &theirs)).await?;
+            invite(transport, shared, record, (&ours, &theirs)).await?;
         } else if at_home && shared.identity.starts_met(peer) > 0 {
             let proof = mac(shared, Side::Awaiting(peer), &ours, &theirs);
-            send(stream, &Handshake::Awaited(peer, proof)).await?;
+            send(transport, &Handshake::Awaited(peer, proof)).await?;
         }
         return Err(Refusal::Vacant);
     }
     let member = check(shared, record, &theirs)?;
     if member != peer {
         // The other side may have closed the connection already.
-        let _ = send(stream, &Handshake::Refuse(format!("expected {peer} at this address"))).await;
+        let _ = send(transport, &Handshake::Refuse(format!("expected {peer} at this address"))).await;
         return Err(Refusal::Another(member));
     }
     if (theirs.shard, theirs.to_shard) != (to_shard, shard) {
-        return refuse(stream, "the answer is for other shards".to_owned()).await;
+        return refuse(transport, "the answer is for other shards".to_owned()).await;
     }
     match shared.identity.judge(peer, theirs.process) {
         Judged::Current => {}
-        Judged::Outlived => return outlived(stream, shared, &ours, &theirs, peer).await,
+        Judged::Outlived => return outlived(transport, shared, &ours, &theirs, peer).await,
         Judged::Doubted => {
-            send(stream, &Handshake::Doubted(mac(shared, Side::Doubter, &ours, &theirs))).await?;
-            return match next(stream, &mut input).await? {
+            send(transport, &Handshake::Doubted(mac(shared, Side::Doubter, &ours, &theirs))).await?;
+            return match next(transport, &mut input).await? {
                 Handshake::Welcome(proof)
                     if matches(&proof, &mac(shared, Side::Acceptor, &ours, &theirs)) =>
                 {
@@ -153,8 +152,8 @@ pub(super) async fn dial(
             };
         }
     }
-    send(stream, &Handshake::Proof(mac(shared, Side::Dialer, &ours, &theirs))).await?;
-    match next(stream, &mut input).await? {
+    send(transport, &Handshake::Proof(mac(shared, Side::Dialer, &ours, &theirs))).await?;
+    match next(transport, &mut input).await? {
         Handshake::Welcome(proof) if matches(&proof, &mac(shared, Side::Acceptor, &ours, &theirs)) => {
             shared.identity.met(peer, theirs.process);
             Ok(Proven { peer, hello: theirs, input })
@@ -176,7 +175,7 @@ pub(super) async fn dial(
 
 /// Sends the record that makes a server a member.
 async fn invite(
-    stream: &mut TcpStream,
+    transport: &Transport,
     shared: &Shared,
     record: &LayoutRecord,
     (ours, theirs): (&Hello, &Hello),
@@ -186,14 +185,14 @@ async fn invite(
         u32::try_from(bytes.len()).map_err(|_| Refusal::Ours("the record is too long".to_owned()))?;
     let invitation = Invitation { length, digest: Sha256::digest(&bytes).into() };
     let proof = mac(shared, Side::Inviting(invitation), ours, theirs);
-    send(stream, &Handshake::Invited(invitation, proof)).await?;
-    stream.write_all(&bytes).await?;
+    send(transport, &Handshake::Invited(invitation, proof)).await?;
+    transport.write_all(&bytes).await?;
     Ok(())
 }
 
 /// Reads the record that makes this server a member.
 async fn read_record(
-    stream: &mut TcpStream,
+    transport: &Transport,
     mut input: BytesMut,
     Invitation { length, digest }: Invitation,
 ) -> Result<Bytes, Refusal> {
@@ -202,7 +201,7 @@ async fn read_record(
         return Err(Refusal::Ours("the record of the layout is too long".to_owned()));
     }
     while input.len() < length {
-        if stream.read_buf(&mut input).await? == 0 {
+        if transport.read(&mut input).await? == 0 {
             return Err(Refusal::Io(io::ErrorKind::UnexpectedEof.into()));
         }
     }
@@ -214,72 +213,74 @@ async fn read_record(
 }
 
 /// Runs the handshake on the side that accepts.
-pub(super) async fn accept(stream: &mut TcpStream, shared: &Shared) -> Result<Proven, Refusal> {
+pub(super) async fn accept(transport: &Transport, shared: &Shared) -> Result<Proven, Refusal> {
     let mut input = BytesMut::new();
-    let theirs = match next(stream, &mut input).await? {
+    let theirs = match next(transport, &mut input).await? {
         Handshake::Hello(hello) => hello,
         other => return Err(unexpected(&other)),
     };
-    let Some(record) = shared.record() else { return accept_as_none(stream, shared, input, theirs).await };
+    let Some(record) = shared.record() else {
+        return accept_without_cluster(transport, shared, input, theirs).await;
+    };
     if theirs.cluster == NO_CLUSTER {
-        return accept_new(stream, shared, &record, input, theirs).await;
+        return accept_new(transport, shared, &record, input, theirs).await;
     }
     let (peer, former) = match check(shared, &record, &theirs)
         .and_then(|peer| check_shards(shared, &record, &theirs).map(|()| peer))
     {
         Ok(peer) => (peer, None),
         Err(why) => match former(shared, &record, &theirs) {
-            // It is told when it has proven that it belonged to the cluster.
+            // A removed member learns of its removal only after it has authenticated.
             Some((peer, former)) => (peer, Some(former)),
-            None => return refuse(stream, why.to_string()).await,
+            None => return refuse(transport, why.to_string()).await,
         },
     };
     let ours = own_hello(shared, Some(&record), theirs.to_shard, theirs.shard, theirs.session)?;
-    send(stream, &Handshake::Hello(ours.clone())).await?;
-    match next(stream, &mut input).await? {
+    send(transport, &Handshake::Hello(ours.clone())).await?;
+    match next(transport, &mut input).await? {
         Handshake::Proof(proof) if matches(&proof, &mac(shared, Side::Dialer, &theirs, &ours)) => {}
-        Handshake::Proof(_) => return refuse(stream, SECRETS_DIFFER.to_owned()).await,
+        Handshake::Proof(_) => return refuse(transport, SECRETS_DIFFER.to_owned()).await,
         Handshake::Outlived(proof) if matches(&proof, &mac(shared, Side::Witness, &theirs, &ours)) => {
             return Err(Refusal::Outlived);
         }
         Handshake::Doubted(proof) if matches(&proof, &mac(shared, Side::Doubter, &theirs, &ours)) => {
             shared.identity.doubted();
-            send(stream, &Handshake::Welcome(mac(shared, Side::Acceptor, &theirs, &ours))).await?;
+            send(transport, &Handshake::Welcome(mac(shared, Side::Acceptor, &theirs, &ours))).await?;
             return Err(Refusal::Theirs(in_doubt("this server")));
         }
         other => return Err(unexpected(&other)),
     }
     match former {
         Some(Former::Left) => {
-            send(stream, &Handshake::Left(mac(shared, Side::Remaining, &theirs, &ours))).await?;
+            send(transport, &Handshake::Left(mac(shared, Side::Remaining, &theirs, &ours))).await?;
             return Err(Refusal::Ours(format!("{peer} has left the cluster")));
         }
-        Some(Former::Replaced) => return outlived(stream, shared, &theirs, &ours, peer).await,
+        Some(Former::Replaced) => return outlived(transport, shared, &theirs, &ours, peer).await,
         None => {}
     }
     match shared.identity.met(peer, theirs.process) {
         Judged::Current => {}
-        Judged::Outlived => return outlived(stream, shared, &theirs, &ours, peer).await,
+        Judged::Outlived => return outlived(transport, shared, &theirs, &ours, peer).await,
         Judged::Doubted => {
-            send(stream, &Handshake::Doubted(mac(shared, Side::Doubter, &theirs, &ours))).await?;
+            send(transport, &Handshake::Doubted(mac(shared, Side::Doubter, &theirs, &ours))).await?;
             return Err(Refusal::Ours(in_doubt(peer)));
         }
     }
-    send(stream, &Handshake::Welcome(mac(shared, Side::Acceptor, &theirs, &ours))).await?;
+    send(transport, &Handshake::Welcome(mac(shared, Side::Acceptor, &theirs, &ours))).await?;
     Ok(Proven { peer, hello: theirs, input })
 }
 
 /// Runs the accepting side for a server that belongs to no cluster. There will be no link, but the server may learn
 /// that a member is missed at its address.
-async fn accept_as_none(
-    stream: &mut TcpStream,
+async fn accept_without_cluster(
+    transport: &Transport,
     shared: &Shared,
     mut input: BytesMut,
     theirs: Hello,
 ) -> Result<Proven, Refusal> {
     let ours = own_hello(shared, None, 0, theirs.shard, theirs.session)?;
-    send(stream, &Handshake::Hello(ours.clone())).await?;
-    match next(stream, &mut input).await? {
+    send(transport, &Handshake::Hello(ours.clone())).await?;
+    match next(transport, &mut input).await? {
         Handshake::Awaited(member, proof)
             if matches(&proof, &mac(shared, Side::Awaiting(member), &theirs, &ours)) =>
         {
@@ -288,24 +289,24 @@ async fn accept_as_none(
         Handshake::Invited(invitation, proof)
             if matches(&proof, &mac(shared, Side::Inviting(invitation), &theirs, &ours)) =>
         {
-            Err(Refusal::Invited(read_record(stream, input, invitation).await?))
+            Err(Refusal::Invited(read_record(transport, input, invitation).await?))
         }
         other => Err(unexpected(&other)),
     }
 }
 
-/// Tells a member that this server belongs to no cluster and waits to be added. Returns what the member has said.
-pub(super) async fn ask_to_join(stream: &mut TcpStream, shared: &Shared) -> Result<Hello, Refusal> {
+/// Tells a member that this server belongs to no cluster and waits to be added. Returns the member's hello.
+pub(super) async fn ask_to_join(transport: &Transport, shared: &Shared) -> Result<Hello, Refusal> {
     let mut input = BytesMut::new();
     let ours = own_hello(shared, None, 0, 0, 0)?;
-    send(stream, &Handshake::Hello(ours.clone())).await?;
-    let theirs = match next(stream, &mut input).await? {
+    send(transport, &Handshake::Hello(ours.clone())).await?;
+    let theirs = match next(transport, &mut input).await? {
         Handshake::Hello(hello) if hello.cluster == NO_CLUSTER => return Err(Refusal::Vacant),
         Handshake::Hello(hello) => hello,
         other => return Err(unexpected(&other)),
     };
-    send(stream, &Handshake::Proof(mac(shared, Side::Dialer, &ours, &theirs))).await?;
-    match next(stream, &mut input).await? {
+    send(transport, &Handshake::Proof(mac(shared, Side::Dialer, &ours, &theirs))).await?;
+    match next(transport, &mut input).await? {
         Handshake::Welcome(proof) if matches(&proof, &mac(shared, Side::Acceptor, &ours, &theirs)) => {
             Ok(theirs)
         }
@@ -316,29 +317,29 @@ pub(super) async fn ask_to_join(stream: &mut TcpStream, shared: &Shared) -> Resu
 
 /// Runs the accepting side for a server that waits to be added to this cluster. There will be no link.
 async fn accept_new(
-    stream: &mut TcpStream,
+    transport: &Transport,
     shared: &Shared,
     record: &LayoutRecord,
     mut input: BytesMut,
     theirs: Hello,
 ) -> Result<Proven, Refusal> {
     let ours = own_hello(shared, Some(record), 0, theirs.shard, theirs.session)?;
-    send(stream, &Handshake::Hello(ours.clone())).await?;
-    match next(stream, &mut input).await? {
+    send(transport, &Handshake::Hello(ours.clone())).await?;
+    match next(transport, &mut input).await? {
         Handshake::Proof(proof) if matches(&proof, &mac(shared, Side::Dialer, &theirs, &ours)) => {}
-        Handshake::Proof(_) => return refuse(stream, SECRETS_DIFFER.to_owned()).await,
+        Handshake::Proof(_) => return refuse(transport, SECRETS_DIFFER.to_owned()).await,
         other => return Err(unexpected(&other)),
     }
     if record.by_node(theirs.node).is_some() {
-        return refuse(stream, "this server is a member, and gets the layout soon".to_owned()).await;
+        return refuse(transport, "this server is a member, and gets the layout soon".to_owned()).await;
     }
     let place = |member: MemberNumber| shared.book.addresses(member).map(|addresses| addresses.peer);
     let mut members = record.everyone().into_iter().map(|member| member.number);
     if let Some(member) = members.find(|member| place(*member).as_ref() == Some(&theirs.addresses.peer)) {
         let why = format!("{member} was at this address: if its disk is lost, see `clockwise rejoin`");
-        return refuse(stream, why).await;
+        return refuse(transport, why).await;
     }
-    send(stream, &Handshake::Welcome(mac(shared, Side::Acceptor, &theirs, &ours))).await?;
+    send(transport, &Handshake::Welcome(mac(shared, Side::Acceptor, &theirs, &ours))).await?;
     Err(Refusal::New(theirs.node, theirs.addresses))
 }
 
@@ -438,14 +439,14 @@ fn matches(proof: &[u8; MAC_BYTES], expected: &[u8; MAC_BYTES]) -> bool {
 
 /// Tells the other side that its data folder is outdated and must not be used.
 async fn outlived(
-    stream: &mut TcpStream,
+    transport: &Transport,
     shared: &Shared,
     dialer: &Hello,
     acceptor: &Hello,
     peer: MemberNumber,
 ) -> Result<Proven, Refusal> {
     // The other side may have closed the connection already.
-    let _ = send(stream, &Handshake::Outlived(mac(shared, Side::Witness, dialer, acceptor))).await;
+    let _ = send(transport, &Handshake::Outlived(mac(shared, Side::Witness, dialer, acceptor))).await;
     Err(Refusal::Ours(format!(
         "a later process of {peer} was met before: its data folder is a copy, or was set back"
     )))
@@ -465,21 +466,21 @@ fn unexpected(step: &Handshake) -> Refusal {
     }
 }
 
-async fn refuse(stream: &mut TcpStream, why: String) -> Result<Proven, Refusal> {
+async fn refuse(transport: &Transport, why: String) -> Result<Proven, Refusal> {
     // The other side may have closed the connection already.
-    let _ = send(stream, &Handshake::Refuse(why.clone())).await;
+    let _ = send(transport, &Handshake::Refuse(why.clone())).await;
     Err(Refusal::Ours(why))
 }
 
-async fn send(stream: &mut TcpStream, step: &Handshake) -> Result<(), Refusal> {
+async fn send(transport: &Transport, step: &Handshake) -> Result<(), Refusal> {
     let mut bytes = Vec::new();
     encode_handshake(step, &mut bytes)
         .map_err(|_| Refusal::Ours("the advertised addresses are too long".to_owned()))?;
-    stream.write_all(&bytes).await?;
+    transport.write_all(&bytes).await?;
     Ok(())
 }
 
-async fn next(stream: &mut TcpStream, input: &mut BytesMut) -> Result<Handshake, Refusal> {
+async fn next(transport: &Transport, input: &mut BytesMut) -> Result<Handshake, Refusal> {
     let mut parser = HandshakeParser;
     loop {
         match parser.next(input) {
@@ -488,7 +489,7 @@ async fn next(stream: &mut TcpStream, input: &mut BytesMut) -> Result<Handshake,
             Err(error) => return Err(Refusal::Ours(error.to_string())),
         }
         input.reserve(1024);
-        if stream.read_buf(input).await? == 0 {
+        if transport.read(input).await? == 0 {
             return Err(Refusal::Io(io::ErrorKind::UnexpectedEof.into()));
         }
     }

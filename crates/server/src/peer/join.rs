@@ -65,7 +65,6 @@ async fn tell_any(shared: &Shared) -> Result<Hello, String> {
 }
 
 async fn tell(place: SocketAddr, shared: &Shared) -> Result<Hello, Refusal> {
-    let mut stream = TcpStream::connect(place).await?;
-    socket::prepare(&stream)?;
-    handshake::ask_to_join(&mut stream, shared).await
+    let transport = socket::prepare(TcpStream::connect(place).await?)?;
+    handshake::ask_to_join(&transport, shared).await
 }

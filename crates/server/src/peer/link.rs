@@ -18,8 +18,8 @@ pub(super) struct Link {
     output: Output,
     /// The batch at the end of the output.
     batch: BatchWriter,
-    /// How often in a row gossip has said that the peer reads batches.
-    able_looks: u8,
+    /// How often in a row gossip has confirmed that the peer reads batches.
+    batch_confirmations: u8,
     pub(super) session: u64,
     /// Large frames that are not in the output yet, so that small messages can overtake them. Links share the bytes of
     /// a frame.
@@ -78,7 +78,7 @@ impl Link {
         Link {
             output,
             batch: BatchWriter::default(),
-            able_looks: 0,
+            batch_confirmations: 0,
             session,
             large: VecDeque::new(),
             large_bytes: 0,
@@ -92,7 +92,7 @@ impl Link {
         &mut self.output
     }
 
-    /// The same without changing it. Nothing may have been queued since [`Link::output`].
+    /// The output, for a batch of writes. Nothing may have been queued since [`Link::output`].
     pub(super) fn framed_output(&self) -> &Output {
         &self.output
     }
@@ -115,24 +115,24 @@ impl Link {
     }
 
     /// Notes what gossip says about the peer's version.
-    pub(super) fn note_ability(&mut self, reads_batches: bool) {
-        self.able_looks = if reads_batches { self.able_looks.saturating_add(1) } else { 0 };
+    pub(super) fn note_reads_batches(&mut self, reads_batches: bool) {
+        self.batch_confirmations = if reads_batches { self.batch_confirmations.saturating_add(1) } else { 0 };
     }
 
     /// Whether batches may be sent. A new connection may be that of an older version, which gossip does not know yet.
     pub(super) fn takes_batches(&self) -> bool {
-        self.able_looks >= BATCHES_AFTER_LOOKS
+        self.batch_confirmations >= BATCHES_AFTER_LOOKS
     }
 
     /// Queues a message in a batch.
     #[inline]
     pub(super) fn push(&mut self, message: &MessageRef<'_>, cluster_tag: u64) -> Result<(), Unsent> {
-        self.check_room(message.looks_up().is_none())?;
+        self.check_capacity(message.looks_up().is_none())?;
         self.batch.push(message, cluster_tag, self.output.buffer());
         Ok(())
     }
 
-    fn check_room(&self, is_answer: bool) -> Result<(), Unsent> {
+    fn check_capacity(&self, is_answer: bool) -> Result<(), Unsent> {
         let most = if is_answer { LINK_BYTES + LINK_ANSWER_BYTES } else { LINK_BYTES };
         if self.output.waiting() < most { Ok(()) } else { Err(Unsent::Full) }
     }
@@ -151,7 +151,7 @@ impl Link {
                 self.large.push_back(frame.clone());
             }
             None => {
-                self.check_room(is_answer)?;
+                self.check_capacity(is_answer)?;
                 self.output().buffer().extend_from_slice(&frame.small);
             }
         }

@@ -39,13 +39,13 @@ struct Peer {
     /// Which links the two servers have, once this peer's number of shards is known.
     pairing: Option<Pairing>,
     /// The links that are needed and those that are leaving, by remote shard.
-    places: BTreeMap<u16, RemoteShard>,
+    remote_shards: BTreeMap<u16, RemoteShard>,
     up: bool,
 }
 
 /// What changes because of a new layout.
 #[derive(Debug, Default)]
-pub(super) struct Followed {
+pub(super) struct LinkPlan {
     /// The remote shards that need a link.
     pub(super) needed: Vec<(MemberNumber, u16)>,
     /// Members whose state changed.
@@ -90,7 +90,7 @@ pub(crate) struct Links {
     shards: u16,
     cluster_tag: u64,
     peers: BTreeMap<MemberNumber, Peer>,
-    /// Those of them that are no members any more.
+    /// The peers that have left the cluster.
     departing: BTreeSet<MemberNumber>,
     /// The message that is being sent, so that it is encoded only once.
     frame: Encoded,
@@ -114,35 +114,36 @@ impl Links {
     }
 
     /// Adapts the links to the members of a layout, given with their numbers of shards as far as they are known.
-    pub(super) fn follow(&mut self, cluster_tag: u64, members: &[(MemberNumber, Option<u16>)]) -> Followed {
+    pub(super) fn follow(&mut self, cluster_tag: u64, members: &[(MemberNumber, Option<u16>)]) -> LinkPlan {
         self.cluster_tag = cluster_tag;
         let gone = |number: &MemberNumber| members.iter().all(|(member, _)| member != number);
-        let mut followed = Followed::default();
+        let mut plan = LinkPlan::default();
         // A member that has left may still answer requests in flight.
         self.departing.retain(gone);
         let departs = self.peers.keys().copied().filter(gone).filter(|it| !self.departing.contains(it));
-        followed.departing = departs.collect();
-        self.departing.extend(&followed.departing);
+        plan.departing = departs.collect();
+        self.departing.extend(&plan.departing);
         for &(number, shards) in members {
             let peer = self.peers.entry(number).or_default();
             let pairing = shards.map(|shards| Pairing::between(self.shards, shards, members.len()));
             // The shards 0 always have a link, whatever the numbers of shards are. Their handshake tells the rest.
-            let places = match pairing {
+            let remote_shards = match pairing {
                 Some(pairing) => pairing.needed(self.shard),
                 None if self.shard == 0 => vec![0],
                 None => Vec::new(),
             };
             let before = std::mem::replace(&mut peer.pairing, pairing);
             if before.is_some_and(|before| Some(before.theirs()) == shards) {
-                followed.leaving.extend(peer.let_go(&places).into_iter().map(|shard| (number, shard)));
-            } else if peer.keep_only(&places) && std::mem::take(&mut peer.up) {
-                followed.changes.push((number, LinkState::Down));
+                plan.leaving
+                    .extend(peer.mark_leaving(&remote_shards).into_iter().map(|shard| (number, shard)));
+            } else if peer.keep_only(&remote_shards) && std::mem::take(&mut peer.up) {
+                plan.changes.push((number, LinkState::Down));
             }
-            peer.make(&places);
-            followed.needed.extend(places.into_iter().map(|shard| (number, shard)));
-            followed.changes.extend(peer.judge().map(|state| (number, state)));
+            peer.mark_needed(&remote_shards);
+            plan.needed.extend(remote_shards.into_iter().map(|shard| (number, shard)));
+            plan.changes.extend(peer.update_state().map(|state| (number, state)));
         }
-        followed
+        plan
     }
 
     /// Closes all links to a member that has left, unless it is a member again.
@@ -155,25 +156,25 @@ impl Links {
     }
 
     /// The state of the link to a remote shard, if that link is needed.
-    pub(super) fn place(&mut self, peer: MemberNumber, shard: u16) -> Option<&mut RemoteShard> {
-        self.peers.get_mut(&peer)?.places.get_mut(&shard).filter(|place| !place.leaving)
+    pub(super) fn remote(&mut self, peer: MemberNumber, shard: u16) -> Option<&mut RemoteShard> {
+        self.peers.get_mut(&peer)?.remote_shards.get_mut(&shard).filter(|remote| !remote.leaving)
     }
 
     /// Dials a peer at once, because it was found at some address.
     pub(super) fn dial_now(&self, peer: MemberNumber, shard: u16) {
-        let place = self.peers.get(&peer).and_then(|peer| peer.places.get(&shard));
-        if let Some(place) = place.filter(|place| place.link.is_none()) {
-            place.changed.notify_one();
+        let remote = self.peers.get(&peer).and_then(|peer| peer.remote_shards.get(&shard));
+        if let Some(remote) = remote.filter(|remote| remote.link.is_none()) {
+            remote.changed.notify_one();
         }
     }
 
     /// Closes a connection that has been leaving for long enough, unless it is needed again.
     pub(super) fn close_leaving(&mut self, peer: MemberNumber, shard: u16) {
         let Some(found) = self.peers.get_mut(&peer) else { return };
-        if found.places.get(&shard).is_some_and(|place| place.leaving)
-            && let Some(mut place) = found.places.remove(&shard)
+        if found.remote_shards.get(&shard).is_some_and(|remote| remote.leaving)
+            && let Some(mut remote) = found.remote_shards.remove(&shard)
         {
-            place.close();
+            remote.close();
         }
     }
 
@@ -181,14 +182,14 @@ impl Links {
     pub(super) fn is_connected(&self, peer: MemberNumber, shard: u16) -> bool {
         self.peers
             .get(&peer)
-            .and_then(|peer| peer.places.get(&shard))
-            .is_some_and(|place| place.link.is_some())
+            .and_then(|peer| peer.remote_shards.get(&shard))
+            .is_some_and(|remote| remote.link.is_some())
     }
 
     /// Whether this session is the link's current connection.
     pub(super) fn is_current(&self, peer: MemberNumber, shard: u16, session: u64) -> bool {
-        let place = self.peers.get(&peer).and_then(|peer| peer.places.get(&shard));
-        place.and_then(|place| place.link.as_ref()).is_some_and(|link| link.session == session)
+        let remote = self.peers.get(&peer).and_then(|peer| peer.remote_shards.get(&shard));
+        remote.and_then(|remote| remote.link.as_ref()).is_some_and(|link| link.session == session)
     }
 
     /// Adopts a new connection, unless it is not needed or a newer one exists. A connection that is replaced is
@@ -201,51 +202,51 @@ impl Links {
         output: Output,
     ) -> Result<LinkChange, &'static str> {
         let found = self.peers.get_mut(&peer).ok_or("it is not a member")?;
-        let place = found.places.get_mut(&shard).filter(|place| !place.leaving);
-        let place = place.ok_or("these shards need no link")?;
-        if place.link.as_ref().is_some_and(|link| link.session >= session) {
+        let remote = found.remote_shards.get_mut(&shard).filter(|remote| !remote.leaving);
+        let remote = remote.ok_or("these shards need no link")?;
+        if remote.link.as_ref().is_some_and(|link| link.session >= session) {
             return Err("a newer connection is there");
         }
         let mut change = LinkChange::default();
-        if let Some(mut old) = place.link.replace(Link::new(output, session)) {
+        if let Some(mut old) = remote.link.replace(Link::new(output, session)) {
             old.output().shut_down();
             change = found.lost();
         }
-        change.states.extend(found.judge());
+        change.states.extend(found.update_state());
         Ok(change)
     }
 
     /// Forgets a connection that ended.
     pub(super) fn disconnect(&mut self, peer: MemberNumber, shard: u16, session: u64) -> LinkChange {
         let Some(found) = self.peers.get_mut(&peer) else { return LinkChange::default() };
-        let Some(place) = found.places.get_mut(&shard) else { return LinkChange::default() };
-        if place.link.as_ref().is_none_or(|link| link.session != session) {
+        let Some(remote) = found.remote_shards.get_mut(&shard) else { return LinkChange::default() };
+        if remote.link.as_ref().is_none_or(|link| link.session != session) {
             return LinkChange::default();
         }
-        place.link = None;
-        place.changed.notify_one();
-        if place.leaving {
-            found.places.remove(&shard);
+        remote.link = None;
+        remote.changed.notify_one();
+        if remote.leaving {
+            found.remote_shards.remove(&shard);
         }
         let mut change = found.lost();
-        change.states.extend(found.judge());
+        change.states.extend(found.update_state());
         change
     }
 
     /// The output of a link.
     pub(crate) fn output(&mut self, peer: MemberNumber, shard: u16) -> Option<&mut Output> {
-        Some(self.peers.get_mut(&peer)?.places.get_mut(&shard)?.link.as_mut()?.output())
+        Some(self.peers.get_mut(&peer)?.remote_shards.get_mut(&shard)?.link.as_mut()?.output())
     }
 
     /// See [`Link::framed_output`].
     pub(crate) fn framed_output(&self, peer: MemberNumber, shard: u16) -> Option<&Output> {
-        Some(self.peers.get(&peer)?.places.get(&shard)?.link.as_ref()?.framed_output())
+        Some(self.peers.get(&peer)?.remote_shards.get(&shard)?.link.as_ref()?.framed_output())
     }
 
     /// Writes the output of a connected link: see [`Link::write`].
     pub(crate) fn write(&mut self, peer: MemberNumber, shard: u16) -> (WriteResult, usize) {
-        let place = self.peers.get_mut(&peer).and_then(|peer| peer.places.get_mut(&shard));
-        place.and_then(|place| place.link.as_mut()).expect("the caller has seen its output").write()
+        let remote = self.peers.get_mut(&peer).and_then(|peer| peer.remote_shards.get_mut(&shard));
+        remote.and_then(|remote| remote.link.as_mut()).expect("the caller has seen its output").write()
     }
 
     /// Appends a message to the link of each receiver. Adds links that were empty to `dirty`, and receivers whose link
@@ -266,9 +267,11 @@ impl Links {
     }
 
     /// Notes whether all members read batches, as far as gossip knows. To be called once a second.
-    pub(crate) fn note_ability(&mut self, read_batches: bool) {
-        let places = self.peers.values_mut().flat_map(|peer| peer.places.values_mut());
-        places.filter_map(|place| place.link.as_mut()).for_each(|link| link.note_ability(read_batches));
+    pub(crate) fn note_reads_batches(&mut self, read_batches: bool) {
+        let remote_shards = self.peers.values_mut().flat_map(|peer| peer.remote_shards.values_mut());
+        remote_shards
+            .filter_map(|remote| remote.link.as_mut())
+            .for_each(|link| link.note_reads_batches(read_batches));
     }
 
     /// Appends a message to the right link to a peer.
@@ -281,8 +284,8 @@ impl Links {
         let found = self.peers.get_mut(&peer).ok_or(Unsent::Missing)?;
         let pairing = found.pairing.ok_or(Unsent::Missing)?;
         let mut append = |shard| {
-            let place = found.places.get_mut(&shard);
-            let link = place.and_then(|place| place.link.as_mut()).ok_or(Unsent::Missing)?;
+            let remote = found.remote_shards.get_mut(&shard);
+            let link = remote.and_then(|remote| remote.link.as_mut()).ok_or(Unsent::Missing)?;
             match batchable(message).filter(|_| link.takes_batches()) {
                 Some(message) => link.push(&message, self.cluster_tag)?,
                 None => link.append(self.frame.fill(message, self.cluster_tag)?, message.is_answer())?,
@@ -303,9 +306,9 @@ impl Links {
     pub(crate) fn large_bytes(&self, counts: impl Fn(MemberNumber) -> bool) -> usize {
         let behind = |(&number, peer): (&MemberNumber, &Peer)| {
             let most = peer
-                .places
+                .remote_shards
                 .values()
-                .filter_map(|place| place.link.as_ref())
+                .filter_map(|remote| remote.link.as_ref())
                 .map(|link| link.large_bytes)
                 .max();
             most.filter(|bytes| *bytes > 0 && counts(number))
@@ -325,10 +328,10 @@ impl Links {
 
     /// The number of connected links, including those that are leaving, and the number of needed links.
     pub(crate) fn count(&self) -> (u64, u64) {
-        let places = || self.peers.values().flat_map(|peer| peer.places.values());
-        let up = places().filter(|place| place.link.is_some()).count();
-        let wanted = places().filter(|place| !place.leaving).count();
-        (up as u64, wanted as u64)
+        let remote_shards = || self.peers.values().flat_map(|peer| peer.remote_shards.values());
+        let up = remote_shards().filter(|remote| remote.link.is_some()).count();
+        let needed = remote_shards().filter(|remote| !remote.leaving).count();
+        (up as u64, needed as u64)
     }
 }
 
@@ -344,20 +347,20 @@ impl RemoteShard {
 
 impl Peer {
     /// Marks these links as needed.
-    fn make(&mut self, needed: &[u16]) {
+    fn mark_needed(&mut self, needed: &[u16]) {
         for &shard in needed {
-            self.places.entry(shard).or_default().leaving = false;
+            self.remote_shards.entry(shard).or_default().leaving = false;
         }
     }
 
     /// Closes the links that are not needed. Returns true if one of them was connected.
     fn keep_only(&mut self, needed: &[u16]) -> bool {
         let mut closed = false;
-        self.places.retain(|shard, place| {
+        self.remote_shards.retain(|shard, remote| {
             let keep = needed.contains(shard);
             if !keep {
-                closed |= place.link.is_some();
-                place.close();
+                closed |= remote.link.is_some();
+                remote.close();
             }
             keep
         });
@@ -366,17 +369,17 @@ impl Peer {
 
     /// As [`Peer::keep_only`], but open connections stay for the messages under way. Returns those that are leaving
     /// from now on.
-    fn let_go(&mut self, needed: &[u16]) -> Vec<u16> {
+    fn mark_leaving(&mut self, needed: &[u16]) -> Vec<u16> {
         let mut leaving = Vec::new();
-        self.places.retain(|&shard, place| {
-            if needed.contains(&shard) || place.leaving {
+        self.remote_shards.retain(|&shard, remote| {
+            if needed.contains(&shard) || remote.leaving {
                 return true;
             }
             // The task that dials ends. If the link is needed again, it gets a new one.
-            std::mem::take(&mut place.changed).notify_one();
-            (place.leaving, place.dialing) = (true, false);
-            leaving.extend(place.link.is_some().then_some(shard));
-            place.link.is_some()
+            std::mem::take(&mut remote.changed).notify_one();
+            (remote.leaving, remote.dialing) = (true, false);
+            leaving.extend(remote.link.is_some().then_some(shard));
+            remote.link.is_some()
         });
         leaving
     }
@@ -391,10 +394,11 @@ impl Peer {
     }
 
     /// The new state, if it changed.
-    fn judge(&mut self) -> Option<LinkState> {
-        let needed = || self.places.values().filter(|place| !place.leaving);
-        let up =
-            self.pairing.is_some() && needed().next().is_some() && needed().all(|place| place.link.is_some());
+    fn update_state(&mut self) -> Option<LinkState> {
+        let needed = || self.remote_shards.values().filter(|remote| !remote.leaving);
+        let up = self.pairing.is_some()
+            && needed().next().is_some()
+            && needed().all(|remote| remote.link.is_some());
         if up == self.up {
             return None;
         }

@@ -19,67 +19,57 @@ use clockwise_wire::{
 };
 use smallvec::SmallVec;
 use std::{io, sync::Arc, time::Duration};
-use tokio::{net::TcpStream, task::spawn_local, time::sleep};
+use tokio::{task::spawn_local, time::sleep};
 
 /// Names one connection.
 #[derive(Clone, Copy, Debug)]
-struct Name {
-    peer: MemberNumber,
-    shard: u16,
-    session: u64,
+pub(super) struct LinkId {
+    pub(super) peer: MemberNumber,
+    /// The shard at the other end.
+    pub(super) shard: u16,
+    pub(super) session: u64,
 }
 
-/// Makes a connection a link of this shard.
+/// Adopts a connection that shard 0 has accepted.
 pub(crate) fn take_over(shard: &LinksRef, handover: Handover) {
-    match TcpStream::from_std(handover.stream) {
-        Ok(stream) => {
-            let name = Name { peer: handover.peer, shard: handover.shard, session: handover.session };
-            adopt(shard, name, stream, handover.input);
+    match handover.socket.attach() {
+        Ok(transport) => {
+            let link = LinkId { peer: handover.peer, shard: handover.shard, session: handover.session };
+            adopt(shard, link, transport, handover.input);
         }
         Err(error) => tracing::warn!(%error, peer = %handover.peer, "a peer's connection cannot be used"),
     }
 }
 
-/// As [`take_over`], for a connection that this shard dialled itself.
-pub(super) fn adopt_dialled(
-    shard: &LinksRef,
-    (peer, remote_shard): (MemberNumber, u16),
-    session: u64,
-    stream: TcpStream,
-    input: BytesMut,
-) {
-    adopt(shard, Name { peer, shard: remote_shard, session }, stream, input);
-}
-
-fn adopt(shard: &LinksRef, name: Name, stream: TcpStream, mut input: BytesMut) {
-    let transport = Transport::new(stream);
+/// Makes an authenticated connection a link, and starts the task that reads it.
+pub(super) fn adopt(shard: &LinksRef, link: LinkId, transport: Transport, mut input: BytesMut) {
     let mut driver = shard.driver.borrow_mut();
     driver.begin();
     let connected =
-        shard.borrow_mut().connect(name.peer, name.shard, name.session, Output::new(transport.clone()));
+        shard.borrow_mut().connect(link.peer, link.shard, link.session, Output::new(transport.clone()));
     match connected {
         Ok(change) => {
-            report(&mut driver, name.peer, change);
-            let delay = delay_from(&driver.shared, name.peer);
+            report(&mut driver, link.peer, change);
+            let delay = delay_from(&driver.shared, link.peer);
             let delay_ms = delay.map(|delay| delay.as_millis() as u64);
-            tracing::info!(peer = %name.peer, local_shard = driver.id, remote_shard = name.shard, delay_ms, "link up");
+            tracing::info!(peer = %link.peer, local_shard = driver.id, remote_shard = link.shard, delay_ms, "link up");
             drop(driver);
             let incoming = Incoming::new(transport, delay, &mut input);
-            spawn_local(receive(shard.clone(), name, incoming, input));
+            spawn_local(receive(shard.clone(), link, incoming, input));
         }
-        Err(why) => tracing::debug!(peer = %name.peer, why, "a peer's connection is not needed"),
+        Err(why) => tracing::debug!(peer = %link.peer, why, "a peer's connection is not needed"),
     }
 }
 
-async fn receive(shard: LinksRef, name: Name, mut incoming: Incoming, mut input: BytesMut) {
-    let why = read_on(&shard, name, &mut incoming, &mut input).await;
+async fn receive(shard: LinksRef, link: LinkId, mut incoming: Incoming, mut input: BytesMut) {
+    let why = read_messages(&shard, link, &mut incoming, &mut input).await;
     let mut driver = shard.driver.borrow_mut();
     driver.begin();
-    if shard.borrow_mut().is_current(name.peer, name.shard, name.session) {
-        tracing::info!(peer = %name.peer, local_shard = driver.id, remote_shard = name.shard, %why, "link down");
+    if shard.borrow_mut().is_current(link.peer, link.shard, link.session) {
+        tracing::info!(peer = %link.peer, local_shard = driver.id, remote_shard = link.shard, %why, "link down");
     }
-    let change = shard.borrow_mut().disconnect(name.peer, name.shard, name.session);
-    report(&mut driver, name.peer, change);
+    let change = shard.borrow_mut().disconnect(link.peer, link.shard, link.session);
+    report(&mut driver, link.peer, change);
 }
 
 /// Reports that a connection was opened or lost.
@@ -93,7 +83,12 @@ fn report(driver: &mut Driver, peer: MemberNumber, change: LinkChange) {
 }
 
 /// Reads messages in batches until the connection ends. Returns why it ended.
-async fn read_on(shard: &LinksRef, name: Name, incoming: &mut Incoming, input: &mut BytesMut) -> String {
+async fn read_messages(
+    shard: &LinksRef,
+    link: LinkId,
+    incoming: &mut Incoming,
+    input: &mut BytesMut,
+) -> String {
     let shared = Arc::clone(&shard.driver.borrow().shared);
     let mut frames = FrameParser::new(shard.borrow_mut().cluster_tag());
     let mut parsed = Vec::new();
@@ -102,19 +97,19 @@ async fn read_on(shard: &LinksRef, name: Name, incoming: &mut Incoming, input: &
         let mut crossed = Crossed::default();
         {
             let mut driver = shard.driver.borrow_mut();
-            if !shard.borrow_mut().is_current(name.peer, name.shard, name.session) {
+            if !shard.borrow_mut().is_current(link.peer, link.shard, link.session) {
                 return "replaced by a newer connection, or not needed any more".to_owned();
             }
             driver.begin();
             driver.metrics.peer_bytes_in.add(read as u64);
             if let Err(error) =
-                handle_all(&mut driver, name.peer, &mut frames, input, &mut parsed, &mut crossed)
+                handle_all(&mut driver, link.peer, &mut frames, input, &mut parsed, &mut crossed)
             {
                 return error.to_string();
             }
         }
         wait_for_gates(&shared.gates, crossed).await;
-        let pause = shard.driver.borrow().pause(SLOW_PEER_MS, read, &mut owed);
+        let pause = shard.driver.borrow().backpressure_pause(SLOW_PEER_MS, read, &mut owed);
         if let Some(pause) = pause {
             sleep(pause).await;
         }

@@ -1,5 +1,6 @@
 //! Options of the sockets of links between servers.
 
+use crate::transport::Transport;
 use socket2::{SockRef, TcpKeepalive};
 use std::{io, time::Duration};
 use tokio::net::TcpStream;
@@ -11,11 +12,11 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 const UNANSWERED: Duration = Duration::from_secs(10);
 
 /// Turns Nagle's algorithm off, and lets the kernel detect machines that have disappeared.
-pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
+pub(super) fn prepare(stream: TcpStream) -> io::Result<Transport> {
     stream.set_nodelay(true)?;
-    let socket = SockRef::from(stream);
+    let socket = SockRef::from(&stream);
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
     #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(Some(UNANSWERED))?;
-    Ok(())
+    Ok(Transport::new(stream))
 }

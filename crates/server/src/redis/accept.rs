@@ -3,12 +3,12 @@
 use super::{Clients, ClientsRef, connection::Connection, welcome};
 use crate::{
     driver::Driver,
-    limits::{ACCEPT_PAUSE_MS, STRANGER_MS},
+    limits::{ACCEPT_PAUSE_MS, UNAUTHENTICATED_KEEP_MS},
     shared::{Port, Refused, ShardMessage},
     sockets,
+    transport::Transport,
 };
 use std::{
-    os::fd::AsRawFd,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -19,7 +19,7 @@ const TOO_MANY: &str = "ERR max number of clients reached";
 /// Accepts until the thread ends.
 pub(crate) async fn accept(shard: ClientsRef, listener: TcpListener, port: Port) {
     let shared = Arc::clone(&shard.driver.borrow().shared);
-    let mut turn = usize::from(port == Port::Plain);
+    let mut next_shard = usize::from(port == Port::Plain);
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
@@ -32,21 +32,22 @@ pub(crate) async fn accept(shard: ClientsRef, listener: TcpListener, port: Port)
         if shared.lifecycle.stopping() {
             return;
         }
-        if !shared.admit_client(stream.as_raw_fd()) {
+        // This fails only if the client has already disconnected.
+        let Ok(transport) = sockets::prepare(&stream).map(|()| Transport::new(stream)) else { continue };
+        if !shared.admit_client(transport.file_number()) {
             // The text is that of Redis. If the client has already disconnected, it does not matter.
-            let _ = stream.try_write(format!("-{TOO_MANY}\r\n").as_bytes());
+            let _ = transport.try_write(format!("-{TOO_MANY}\r\n").as_bytes());
             continue;
         }
-        // This fails only if the client has already disconnected.
-        let Ok(stream) = sockets::prepare(&stream).and_then(|()| stream.into_std()) else {
+        let Ok(socket) = transport.detach() else {
             shared.clients.release();
             continue;
         };
-        turn = (turn + 1) % shared.mailboxes.len();
-        if turn == 0 {
-            welcome(&shard, stream, port);
+        next_shard = (next_shard + 1) % shared.mailboxes.len();
+        if next_shard == 0 {
+            welcome(&shard, socket, port);
         } else {
-            shared.mailboxes[turn].post(ShardMessage::Client(stream, port));
+            shared.mailboxes[next_shard].post(ShardMessage::Client(socket, port));
         }
     }
 }
@@ -60,8 +61,9 @@ impl Clients {
             return;
         }
         let now_ms = crate::shared::clock::wall_ms();
-        let is_stale =
-            |client: &Connection| !client.session.authenticated && client.connected_ms + STRANGER_MS < now_ms;
+        let is_stale = |client: &Connection| {
+            !client.session.authenticated && client.connected_ms + UNAUTHENTICATED_KEEP_MS < now_ms
+        };
         let stale: Vec<_> =
             self.iter().filter(|(_, client)| is_stale(client)).map(|(connection, _)| connection).collect();
         let text = "NOAUTH the server is full, and this connection did not say the password";

@@ -25,7 +25,7 @@ pub(super) struct ClientInput {
     ahead: VecDeque<BytesMut>,
     ahead_bytes: usize,
     /// Size of the next read.
-    room: usize,
+    space: usize,
     /// The client has closed its side.
     ended: bool,
 }
@@ -37,7 +37,7 @@ impl ClientInput {
             buffer: BytesMut::new(),
             ahead: VecDeque::new(),
             ahead_bytes: 0,
-            room: CLIENT_READ_BYTES,
+            space: CLIENT_READ_BYTES,
             ended: false,
         }
     }
@@ -48,12 +48,12 @@ impl ClientInput {
     }
 
     /// Adds bytes to the buffer: those that were read ahead, or else new ones, at most `most`. Returns how many new
-    /// bytes arrived, or `None` at the end. `begins`: see [`ReadRequest`].
+    /// bytes arrived, or `None` at the end. `at_command_start`: see [`ReadRequest`].
     pub(super) async fn next(
         &mut self,
         task: &ConnectionTask,
         most: usize,
-        begins: bool,
+        at_command_start: bool,
     ) -> io::Result<Option<Arrived>> {
         if let Some(piece) = self.ahead.pop_front() {
             self.ahead_bytes -= piece.len();
@@ -67,17 +67,17 @@ impl ClientInput {
         if self.ended {
             return Ok(None);
         }
-        let room = self.room.min(most);
+        let space = self.space.min(most);
         let arrived @ Arrived { bytes, .. } = loop {
-            match read_batched(task, &mut self.buffer, ReadRequest { room, begins }).await {
+            match read_batched(task, &mut self.buffer, ReadRequest { space, at_command_start }).await {
                 Ok(arrived) => break arrived,
                 Err(error) => try_again(error, &mut self.buffer)?,
             }
         };
-        if bytes >= room {
-            self.room = (self.room * 2).min(CLIENT_READ_MOST_BYTES);
-        } else if bytes < room / 4 {
-            self.room = (self.room / 2).max(CLIENT_READ_BYTES);
+        if bytes >= space {
+            self.space = (self.space * 2).min(CLIENT_READ_MOST_BYTES);
+        } else if bytes < space / 4 {
+            self.space = (self.space / 2).max(CLIENT_READ_BYTES);
         }
         self.ended = bytes == 0;
         Ok((!self.ended).then_some(arrived))
@@ -89,13 +89,13 @@ impl ClientInput {
         if self.ended {
             std::future::pending::<()>().await;
         }
-        let has_room = |piece: &BytesMut| piece.capacity() - piece.len() >= CLIENT_READ_BYTES;
-        if !self.ahead.back().is_some_and(has_room) {
+        let has_space = |piece: &BytesMut| piece.capacity() - piece.len() >= CLIENT_READ_BYTES;
+        if !self.ahead.back().is_some_and(has_space) {
             self.ahead.push_back(BytesMut::new());
         }
         let Some(piece) = self.ahead.back_mut() else { return Ok(0) };
-        let room = if piece.is_empty() { CLIENT_READ_MOST_BYTES } else { CLIENT_READ_BYTES };
-        let bytes = read(&self.reader, piece, room).await?;
+        let space = if piece.is_empty() { CLIENT_READ_MOST_BYTES } else { CLIENT_READ_BYTES };
+        let bytes = read(&self.reader, piece, space).await?;
         self.ahead_bytes += bytes;
         self.ended = bytes == 0;
         Ok(bytes)
@@ -129,10 +129,10 @@ fn try_again(error: io::Error, buffer: &mut BytesMut) -> io::Result<()> {
 }
 
 /// Reads what has arrived. This may be cancelled.
-async fn read(reader: &Transport, buffer: &mut BytesMut, room: usize) -> io::Result<usize> {
+async fn read(reader: &Transport, buffer: &mut BytesMut, space: usize) -> io::Result<usize> {
     loop {
         reader.readable().await?;
-        buffer.reserve(room);
+        buffer.reserve(space);
         match reader.try_read(buffer) {
             Ok(bytes) => return Ok(bytes),
             Err(error) => try_again(error, buffer)?,

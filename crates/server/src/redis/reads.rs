@@ -21,13 +21,13 @@ use std::{
     task::{Context, Poll, Wake, Waker},
 };
 
-/// What a task says about the read that it waits for.
+/// The read that a connection's task waits for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadRequest {
     /// The least free space in the buffer.
-    pub(super) room: usize,
+    pub(super) space: usize,
     /// The client is authenticated, and its next byte begins a command.
-    pub(super) begins: bool,
+    pub(super) at_command_start: bool,
 }
 
 /// What a read has brought.
@@ -35,7 +35,7 @@ pub(super) struct ReadRequest {
 pub(super) struct Arrived {
     pub(super) bytes: usize,
     /// How many commands at the front of the buffer were announced to the engine.
-    pub(super) expected: usize,
+    pub(super) prefetched: usize,
 }
 
 /// The reading side of a connection.
@@ -46,8 +46,8 @@ pub(super) struct Reader {
     on_ready: Waker,
     /// The task, while it waits for input.
     task: Option<Waker>,
-    wanted: ReadRequest,
-    expected: usize,
+    request: ReadRequest,
+    prefetched: usize,
 }
 
 /// Collects the sockets of a shard that are read together.
@@ -103,7 +103,7 @@ impl Reader {
 pub(super) async fn read_batched(
     task: &ConnectionTask,
     buffer: &mut BytesMut,
-    wanted: ReadRequest,
+    request: ReadRequest,
 ) -> io::Result<Arrived> {
     poll_fn(|cx| {
         let clients = &mut *task.shard.borrow_mut();
@@ -113,15 +113,15 @@ pub(super) async fn read_batched(
             let on_ready = Waker::from(Arc::new(OnReady(clients.reads.ready.clone(), task.connection)));
             let input =
                 Input { transport: client.output.transport().clone(), buffer: BytesMut::new(), result: None };
-            Box::new(Reader { input, on_ready, task: None, wanted, expected: 0 })
+            Box::new(Reader { input, on_ready, task: None, request, prefetched: 0 })
         });
         if let Some(result) = reader.input.result.take() {
             std::mem::swap(buffer, &mut reader.input.buffer);
-            return Poll::Ready(result.map(|bytes| Arrived { bytes, expected: reader.expected }));
+            return Poll::Ready(result.map(|bytes| Arrived { bytes, prefetched: reader.prefetched }));
         }
         if reader.task.replace(cx.waker().clone()).is_none() {
             std::mem::swap(buffer, &mut reader.input.buffer);
-            reader.wanted = wanted;
+            reader.request = request;
             reader.watch();
         }
         Poll::Pending
@@ -147,11 +147,11 @@ impl Clients {
         }
         drop(ready);
 
-        batch.iter_mut().for_each(|(_, reader)| reader.input.buffer.reserve(reader.wanted.room));
+        batch.iter_mut().for_each(|(_, reader)| reader.input.buffer.reserve(reader.request.space));
         ring.receive(&mut batch, |(_, reader)| &mut reader.input);
         for (_, reader) in &mut batch {
             let are_few = reader.input.buffer.len() <= EXPECTED_FEW_BYTES;
-            reader.expected = if are_few { prefetch_keys(driver, &reader.input.buffer) } else { 0 };
+            reader.prefetched = if are_few { prefetch_keys(driver, &reader.input.buffer) } else { 0 };
         }
         driver.begin();
         let sockets = batch.len();
@@ -177,7 +177,7 @@ impl Reader {
         let Some(Ok(bytes @ 1..)) = self.input.result else { return false };
         handler.driver.metrics.client_bytes_in.add(bytes as u64);
         // The task adapts the size of reads, and takes turns with others during a long input.
-        if !self.wanted.begins || self.expected == 0 || self.wanted.room > CLIENT_READ_BYTES {
+        if !self.request.at_command_start || self.prefetched == 0 || self.request.space > CLIENT_READ_BYTES {
             return false;
         }
         let (buffer, mut at) = (&mut self.input.buffer, 0);
@@ -187,7 +187,7 @@ impl Reader {
                 return false;
             };
             at += length;
-            self.expected = self.expected.saturating_sub(1);
+            self.prefetched = self.prefetched.saturating_sub(1);
         }
         buffer.clear();
         true

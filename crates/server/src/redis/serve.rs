@@ -17,7 +17,7 @@ use crate::{
         UNAUTHENTICATED_COMMANDS, UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
     },
     shared::{ConnectionId, Port},
-    transport::Transport,
+    transport::Detached,
 };
 use clockwise_wire::resp::RequestParser;
 use std::{
@@ -27,23 +27,22 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::{
-    net::TcpStream,
     task::{spawn_local, yield_now},
     time::{sleep, timeout},
 };
 
 /// Adds an accepted connection to this shard.
-pub(crate) fn welcome(shard: &ClientsRef, stream: std::net::TcpStream, port: Port) {
+pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
     let (driver, mut clients) = (shard.driver.borrow(), shard.borrow_mut());
     let shared = &driver.shared;
-    let Ok((remote, stream)) =
-        TcpStream::from_std(stream).and_then(|stream| Ok((stream.peer_addr()?, stream)))
+    let Ok((remote, transport)) =
+        socket.attach().and_then(|transport| Ok((transport.remote_address()?, transport)))
     else {
         // The client has already disconnected.
         shared.clients.release();
         return;
     };
-    let transport = Transport::new(stream);
+
     let input = ClientInput::new(transport.clone());
     let client = Connection::new(
         shared.clients.next_id(),
@@ -103,16 +102,16 @@ impl ConnectionTask {
 
     /// Reads and executes commands until the connection ends.
     async fn execute_all(&self, input: &mut ClientInput) {
-        let mut is_known = self.with(|handler| handler.client.session.authenticated);
-        let mut parser = RequestParser::new(is_known);
+        let mut is_authenticated = self.with(|handler| handler.client.session.authenticated);
+        let mut parser = RequestParser::new(is_authenticated);
         let (mut held, mut owed) = (None, Duration::ZERO);
-        let (mut unauthenticated_commands, mut read_bytes, mut expected) = (0, 0, 0);
+        let (mut unauthenticated_commands, mut read_bytes, mut prefetched) = (0, 0, 0);
         loop {
             let (next, turn) = self.with(|handler| {
-                let mut turn = Turn::new(is_known, handler.connections, expected);
+                let mut turn = Turn::new(is_authenticated, handler.connections, prefetched);
                 (run_commands(handler, &mut parser, &mut input.buffer, held.take(), &mut turn), turn)
             });
-            (is_known, expected) = (turn.is_known, turn.expected);
+            (is_authenticated, prefetched) = (turn.is_known, turn.expected);
             match next {
                 NextStep::Close => return,
                 NextStep::Yield => {
@@ -129,7 +128,7 @@ impl ConnectionTask {
                     if let Some(pause) = self.backpressure(&mut owed, read_bytes, input.waiting()) {
                         sleep(pause).await;
                     }
-                    if !is_known {
+                    if !is_authenticated {
                         unauthenticated_commands += turn.commands as u64;
                         if unauthenticated_commands > UNAUTHENTICATED_COMMANDS {
                             self.throttle(turn.commands as u64).await;
@@ -138,9 +137,11 @@ impl ConnectionTask {
                     if input.waiting() > INPUT_LARGE_BYTES {
                         self.wait_for_memory(input.waiting()).await;
                     }
-                    let begins = parser.is_between_commands() && input.buffer.is_empty();
-                    let Ok(Some(arrived)) = input.next(self, turn.read_bytes, begins).await else { return };
-                    (read_bytes, expected) = (arrived.bytes, arrived.expected);
+                    let at_command_start = parser.is_between_commands() && input.buffer.is_empty();
+                    let Ok(Some(arrived)) = input.next(self, turn.read_bytes, at_command_start).await else {
+                        return;
+                    };
+                    (read_bytes, prefetched) = (arrived.bytes, arrived.prefetched);
                     self.begin();
                 }
             }
@@ -224,7 +225,7 @@ impl ConnectionTask {
         self.with(|handler| {
             handler.client.note_input(&handler.driver.shared.client_memory, input_bytes);
             let wrote = std::mem::take(&mut handler.client.wrote);
-            if wrote { handler.driver.pause(SLOW_WRITES_MS, read_bytes, owed) } else { None }
+            if wrote { handler.driver.backpressure_pause(SLOW_WRITES_MS, read_bytes, owed) } else { None }
         })
     }
 

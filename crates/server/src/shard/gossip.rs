@@ -52,8 +52,8 @@ impl GossipHost {
         if tick {
             self.report_health(driver);
         }
-        if let Some(said) = driver.run_gossip(self.gossip.as_mut(), tick) {
-            self.report(driver, said);
+        if let Some(output) = driver.run_gossip(self.gossip.as_mut(), tick) {
+            self.report(driver, output);
         }
     }
 
@@ -78,7 +78,7 @@ impl GossipHost {
 
     /// Starts gossip with the first record, and passes newer ones on to it when all shards work under them: gossip tells
     /// the other servers the epoch.
-    pub(super) fn follow_gossip(&mut self, driver: &Driver, record: &LayoutRecord) {
+    pub(super) fn follow_layout(&mut self, driver: &Driver, record: &LayoutRecord) {
         let me = record.by_node(driver.shared.node).map(|member| member.number);
         let Some(me) = me.filter(|_| driver.id == 0) else { return };
         let (membership, now_ms) = (Membership::of(record), driver.reading.now.mono_ms);
@@ -131,8 +131,8 @@ impl GossipHost {
         board.note_peers(peers, record.epoch(), now_ms);
     }
 
-    fn report(&mut self, driver: &Driver, said: GossipOut) {
-        let GossipOut { verdicts, conflicts, outlived, changed, .. } = said;
+    fn report(&mut self, driver: &Driver, output: GossipOut) {
+        let GossipOut { verdicts, conflicts, outlived, changed, .. } = output;
         for member in changed {
             let contents = self.gossip.as_ref().and_then(|gossip| gossip.contents(member));
             if let Some(contents) = contents {

@@ -73,7 +73,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
     );
     match message {
         // These start tasks, which borrow the shard themselves.
-        ShardMessage::Client(stream, port) => crate::redis::welcome(&shard.clients, stream, port),
+        ShardMessage::Client(socket, port) => crate::redis::welcome(&shard.clients, socket, port),
         ShardMessage::Link(handover) => crate::peer::take_over(&shard.links, *handover),
         message => shard.step().dispatch(message),
     }
@@ -111,7 +111,7 @@ impl EventLoop<'_> {
             ShardMessage::CopyLimit => driver.limit_copies(),
             ShardMessage::Record(record) => self.on_record(record, false),
             ShardMessage::Joined(record) => self.on_record(record, true),
-            ShardMessage::Entered(record) => self.gossip.follow_gossip(driver, &record),
+            ShardMessage::Entered(record) => self.gossip.follow_layout(driver, &record),
             ShardMessage::Ready(epoch) => self.gossip.set_ready(epoch),
             ShardMessage::VersionsKnown => self.gossip.learn_versions(driver),
             ShardMessage::Reported(member, epoch) => self.tell_core(|core| core.on_report(member, epoch)),
@@ -150,7 +150,7 @@ impl EventLoop<'_> {
 
     fn on_record(&mut self, record: Arc<LayoutRecord>, joins: bool) {
         if !self.gossip.is_running() {
-            self.gossip.follow_gossip(&self.driver, &record);
+            self.gossip.follow_layout(&self.driver, &record);
         }
         self.driver.on_record(record, joins, &self.links.up());
     }

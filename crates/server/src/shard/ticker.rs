@@ -74,7 +74,6 @@ fn now_ns() -> u64 {
 }
 
 /// Ticks whenever the timer expires.
-
 pub(super) async fn tick_loop(shard: Rc<ShardThread>) {
     let ticks = match shard.ticker.borrow().ticks() {
         Ok(ticks) => ticks,
@@ -144,8 +143,8 @@ impl EventLoop<'_> {
         driver.publish_gauges();
         self.clients.on_second(driver);
         self.gossip.publish_membership(driver);
-        self.links.note_ability(driver.shared.membership().protocol().at_least >= ProtocolLevel::V2);
-        driver.note_abilities();
+        self.links.note_reads_batches(driver.shared.membership().protocol().at_least >= ProtocolLevel::V2);
+        driver.follow_protocol();
         driver.repair_damage();
     }
 

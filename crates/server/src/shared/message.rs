@@ -1,6 +1,7 @@
 //! The messages that other threads send to a shard, and the values in them.
 
 use super::{control::InstallError, crossing::Crossing};
+use crate::transport::Detached;
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
     gossip::Verdict,
@@ -100,7 +101,7 @@ pub(crate) enum ShardMessage {
     /// A job of this shard's engine is done.
     JobDone(Box<JobDone>),
     /// A client connected.
-    Client(std::net::TcpStream, Port),
+    Client(Detached, Port),
     /// A peer has connected and proved its identity.
     Link(Box<Handover>),
     /// The peer book has a new number of shards for a peer.
@@ -202,7 +203,7 @@ pub(crate) struct Handover {
     /// Which shard of the peer is at the other end.
     pub(crate) shard: u16,
     pub(crate) session: u64,
-    pub(crate) stream: std::net::TcpStream,
+    pub(crate) socket: Detached,
     /// Bytes after the handshake that were already read.
     pub(crate) input: BytesMut,
 }

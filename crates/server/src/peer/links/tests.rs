@@ -1,7 +1,7 @@
 //! What happens to connections when the other members change. Shard 0 of 5 has links to a peer with 3 shards: three in
 //! a cluster of five servers, one in a cluster of six.
 
-use super::{Followed, LinkChange, Links};
+use super::{LinkChange, LinkPlan, Links};
 use crate::{
     limits::BATCHES_AFTER_LOOKS,
     transport::{Output, Transport},
@@ -20,7 +20,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 const PEER: MemberNumber = MemberNumber(2);
 
-fn follow(links: &mut Links, others: u16, shards: u16) -> Followed {
+fn follow(links: &mut Links, others: u16, shards: u16) -> LinkPlan {
     let members: Vec<_> = (2..2 + others).map(|member| (MemberNumber(member.into()), Some(shards))).collect();
     links.follow(7, &members)
 }
@@ -75,9 +75,9 @@ fn links_that_are_no_longer_needed_still_carry_messages_under_way() {
         assert_eq!([0, 5, 10, 15].map(|cell| taken(&mut links, cell)), [0, 2, 1, 0].map(Some));
 
         // One more server.
-        let followed = follow(&mut links, 5, 3);
-        assert_eq!((of_peer(&followed.needed), of_peer(&followed.leaving)), (vec![0], vec![1, 2]));
-        assert!(followed.changes.is_empty() && links.is_up(PEER));
+        let plan = follow(&mut links, 5, 3);
+        assert_eq!((of_peer(&plan.needed), of_peer(&plan.leaving)), (vec![0], vec![1, 2]));
+        assert!(plan.changes.is_empty() && links.is_up(PEER));
         assert!((0..3).all(|shard| links.is_current(PEER, shard, 1)), "what arrives is still read");
         assert_eq!([0, 5, 10, 15].map(|cell| taken(&mut links, cell)), [0; 4].map(Some));
         assert!(follow(&mut links, 5, 3).leaving.is_empty(), "it is reported only once");
@@ -91,9 +91,9 @@ fn links_that_are_no_longer_needed_still_carry_messages_under_way() {
         assert!(links.is_up(PEER));
 
         // Back to five servers: until the links are connected, the peer forwards the messages between its shards.
-        let followed = follow(&mut links, 4, 3);
-        assert_eq!(of_peer(&followed.needed), [0, 1, 2]);
-        assert!(followed.changes.contains(&(PEER, Down)) && !links.is_up(PEER));
+        let plan = follow(&mut links, 4, 3);
+        assert_eq!(of_peer(&plan.needed), [0, 1, 2]);
+        assert!(plan.changes.contains(&(PEER, Down)) && !links.is_up(PEER));
         assert_eq!([0, 5, 10, 15].map(|cell| taken(&mut links, cell)), [0; 4].map(Some));
         assert_eq!(links.disconnect(PEER, 0, 1).states, []);
         assert_eq!(taken(&mut links, 0), None);
@@ -114,9 +114,9 @@ fn a_leaving_link_takes_no_new_connection_and_stays_if_it_is_needed_again() {
         links.close_leaving(PEER, 1);
         assert!(links.is_connected(PEER, 1), "it is needed again");
         // A peer with a different number of shards is a new process, so its old links are useless.
-        let followed = follow(&mut links, 4, 5);
-        assert_eq!(of_peer(&followed.needed), [0]);
-        assert!(followed.leaving.is_empty() && !links.is_connected(PEER, 1));
+        let plan = follow(&mut links, 4, 5);
+        assert_eq!(of_peer(&plan.needed), [0]);
+        assert!(plan.leaving.is_empty() && !links.is_connected(PEER, 1));
     });
 }
 
@@ -143,11 +143,11 @@ fn a_peer_that_may_run_an_older_version_gets_no_batches() {
             links.connect(PEER, 0, session, output).expect("it is needed");
             for _ in 0..BATCHES_AFTER_LOOKS {
                 assert!(!is_batched(&mut links));
-                links.note_ability(true);
+                links.note_reads_batches(true);
             }
             assert!(is_batched(&mut links));
         }
-        links.note_ability(false);
+        links.note_reads_batches(false);
         assert!(!is_batched(&mut links));
     });
 }
