@@ -7,7 +7,7 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `limits` | the limits of the data path |
+//! | `limits`, `sync` | the limits of the data path; locks |
 //! | [`stderr`], [`signals`], [`arenas`], `process`, `sched_policy`, `sockets` | the process and its threads, as the system sees them |
 //! | `version_view` | what clients see of a version, in both protocols |
 //! | [`settings`] | flags, environment, file and defaults, made into one checked value |
@@ -46,6 +46,7 @@ pub mod signals;
 mod sockets;
 mod status;
 pub mod stderr;
+mod sync;
 mod transport;
 mod version_view;
 

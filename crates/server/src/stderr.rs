@@ -3,11 +3,11 @@
 //! Lines that do not fit into the queue, or cannot be written, are dropped and counted. As soon as writing works again,
 //! a line says how many were dropped.
 
-use crate::limits::STDERR_BYTES;
+use crate::{limits::STDERR_BYTES, sync::Mutex};
 use std::{
     io::{self, Write},
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
         mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel},
     },
@@ -68,7 +68,7 @@ pub fn say(line: &str) {
 
 /// Sets the function that makes the line about dropped lines.
 pub(crate) fn set_notice(notice: Notice) {
-    *NOTICE.lock().unwrap_or_else(PoisonError::into_inner) = notice;
+    *NOTICE.lock() = notice;
 }
 
 /// Lines that were dropped since the start.
@@ -155,7 +155,7 @@ impl<W: Write> Writer<W> {
         if dropped == self.reported || self.reported_at.is_some_and(|at| at.elapsed() < every) {
             return;
         }
-        let notice = *NOTICE.lock().unwrap_or_else(PoisonError::into_inner);
+        let notice = *NOTICE.lock();
         if self.write(notice(dropped - self.reported).as_bytes()).is_ok() {
             self.reported = dropped;
             self.reported_at = Some(Instant::now());
@@ -199,17 +199,17 @@ mod tests {
 
     impl Disk {
         fn grow(&self, bytes: usize) {
-            self.0.lock().unwrap().1 += bytes;
+            self.0.lock().1 += bytes;
         }
 
         fn text(&self) -> String {
-            String::from_utf8(self.0.lock().unwrap().0.clone()).unwrap()
+            String::from_utf8(self.0.lock().0.clone()).unwrap()
         }
     }
 
     impl Write for Disk {
         fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-            let mut disk = self.0.lock().unwrap();
+            let mut disk = self.0.lock();
             let count = text.len().min(disk.1);
             if count == 0 {
                 return Err(io::ErrorKind::StorageFull.into());

@@ -36,7 +36,7 @@ pub(super) enum Backups {
 
 impl Backups {
     /// Removes what an earlier process has left, unless it is still being copied.
-    pub(crate) fn begin(shared: &Shared, folder: &Folder) -> Backups {
+    pub(super) fn begin(shared: &Shared, folder: &Folder) -> Backups {
         let mut backups = Backups::Kept;
         if let Err(error) = backups.remove(shared, folder)
             && error.kind() != io::ErrorKind::ResourceBusy
@@ -66,7 +66,7 @@ impl Backups {
     }
 
     /// A client asks for a backup, or has copied it and releases it.
-    pub(crate) fn on_request(&mut self, shared: &Arc<Shared>, folder: &Folder, release: bool, to: ReplyTo) {
+    pub(super) fn on_request(&mut self, shared: &Arc<Shared>, folder: &Folder, release: bool, to: ReplyTo) {
         if let Err(error) = self.remove(shared, folder) {
             let why = match error.kind() {
                 io::ErrorKind::ResourceBusy => BACKUP_UNDER_WAY.to_owned(),

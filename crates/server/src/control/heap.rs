@@ -23,7 +23,7 @@ pub(super) struct HeapTrimmer {
 }
 
 impl HeapTrimmer {
-    pub(crate) fn new(now: Instant) -> HeapTrimmer {
+    pub(super) fn new(now: Instant) -> HeapTrimmer {
         HeapTrimmer { bytes: 0, checked_at: now, worked_at: now, times: AFTER.len() }
     }
 

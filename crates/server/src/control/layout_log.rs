@@ -19,8 +19,9 @@ use std::{
 };
 
 /// Runs the layout log of `core` against the data folder.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct LayoutLogHost {
+    shared: Arc<Shared>,
     /// `None` until the server has a layout.
     chain: Option<LayoutLog>,
     /// The epoch of the record that the shards are changing to.
@@ -38,11 +39,15 @@ const BALLOT_ACTIVITY: Duration = Duration::from_secs(60);
 const LEAVE_GRACE: Duration = Duration::from_millis(LINK_LEAVES_MS / 2);
 
 impl LayoutLogHost {
+    pub(super) fn new(shared: Arc<Shared>) -> LayoutLogHost {
+        LayoutLogHost { shared, chain: None, entering: None, left: None, active_at: None }
+    }
+
     /// Rebuilds the state machine from the record and the vote on disk.
-    fn begin(&mut self, shared: &Shared, folder: &Folder) {
+    fn begin(&mut self, folder: &Folder) {
         self.entering = None;
         self.chain = folder.record.clone().and_then(|newest| {
-            let me = newest.by_node(shared.node)?.number;
+            let me = newest.by_node(self.shared.node)?.number;
             let mut seed = [0; 8];
             // Without randomness two proposers may take longer to get out of each other's way.
             let _ = getrandom::fill(&mut seed);
@@ -60,16 +65,16 @@ impl LayoutLogHost {
 
     /// Called when the server starts and when it gets its first layout. Goes on with a record that an earlier process
     /// has written but not entered with all shards.
-    pub(crate) fn start(&mut self, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
-        self.begin(shared, folder);
+    pub(super) fn start(&mut self, folder: &mut Folder) -> io::Result<()> {
+        self.begin(folder);
         let Some(newest) = self.chain.as_ref().map(|chain| Arc::clone(chain.newest())) else { return Ok(()) };
-        shared.layouts.note_entered(newest.epoch());
+        self.shared.layouts.note_entered(newest.epoch());
         if folder.layout_record(newest.epoch()).is_none() {
             // Folders of the first release have only the layout itself. Other servers may ask for its record.
             folder.save_layout_record(&newest)?;
         }
         match folder.layout_record(Epoch(newest.epoch().0 + 1)) {
-            Some(record) => self.step(shared, folder, |chain, now_ms, stored| {
+            Some(record) => self.step(folder, |chain, now_ms, stored| {
                 chain.on_message(MemberNumber(0), ChainMessage::Records(vec![record]), now_ms, stored)
             }),
             None => Ok(()),
@@ -77,72 +82,60 @@ impl LayoutLogHost {
     }
 
     /// A cluster has made this server, which belonged to none, a member.
-    pub(crate) fn join(&mut self, record: Bytes, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
+    pub(super) fn join(&mut self, record: Bytes, folder: &mut Folder) -> io::Result<()> {
         let record = LayoutRecord::decode(record).ok().map(Arc::new);
         // A peer may send any bytes, or send them twice.
-        let Some(record) = record.filter(|it| it.by_node(shared.node).is_some()) else { return Ok(()) };
+        let Some(record) = record.filter(|it| it.by_node(self.shared.node).is_some()) else { return Ok(()) };
         if folder.record.is_some() || self.entering.is_some() {
             return Ok(());
         }
         folder.save_layout_record(&record)?;
         tracing::info!(epoch = record.epoch().0, "this server becomes a member of a cluster");
         self.entering = Some(record.epoch());
-        shared.set_record(Arc::clone(&record));
-        shared.identity.confirm_if_enough();
-        shared.mailboxes.broadcast(|| ShardMessage::Joined(Arc::clone(&record)));
+        self.shared.set_record(Arc::clone(&record));
+        self.shared.identity.confirm_if_enough();
+        self.shared.mailboxes.broadcast(|| ShardMessage::Joined(Arc::clone(&record)));
         Ok(())
     }
 
     /// A member reports that this server has left the cluster. If that is news, the server serves nothing from now on, and no process
     /// starts on its folder again.
-    pub(super) fn on_left(
-        &mut self,
-        by: MemberNumber,
-        shared: &Shared,
-        folder: &mut Folder,
-    ) -> io::Result<()> {
+    pub(super) fn on_left(&mut self, by: MemberNumber, folder: &mut Folder) -> io::Result<()> {
         if let Some(chain) = self.chain.as_mut().filter(|chain| chain.has_left()) {
             chain.informed(by);
             return Ok(());
         }
         folder.mark_left()?;
-        shared.lifecycle.end_left();
+        self.shared.lifecycle.end_left();
         Ok(())
     }
 
     /// A message of a peer.
-    pub(crate) fn on_message(
+    pub(super) fn on_message(
         &mut self,
         from: MemberNumber,
         message: ChainMessage,
-        shared: &Shared,
         folder: &mut Folder,
     ) -> io::Result<()> {
         self.active_at = Some(Instant::now());
-        self.step(shared, folder, |chain, now_ms, stored| chain.on_message(from, message, now_ms, stored))
+        self.step(folder, |chain, now_ms, stored| chain.on_message(from, message, now_ms, stored))
     }
 
     /// A peer works under a newer layout.
-    pub(super) fn told_newer(
-        &mut self,
-        from: MemberNumber,
-        shared: &Shared,
-        folder: &mut Folder,
-    ) -> io::Result<()> {
+    pub(super) fn told_newer(&mut self, from: MemberNumber, folder: &mut Folder) -> io::Result<()> {
         self.active_at = Some(Instant::now());
-        self.step(shared, folder, |chain, now_ms, _| chain.told_newer(from, now_ms))
+        self.step(folder, |chain, now_ms, _| chain.told_newer(from, now_ms))
     }
 
     /// An operator wants to change the layout. The inner result tells why the change cannot be proposed.
-    pub(crate) fn change(
+    pub(super) fn change(
         &mut self,
         change: LayoutChange,
-        shared: &Shared,
         folder: &mut Folder,
     ) -> io::Result<Result<(), String>> {
         self.active_at = Some(Instant::now());
         let mut reply = Err("this server follows no layout".to_owned());
-        self.step(shared, folder, |chain, now_ms, _| {
+        self.step(folder, |chain, now_ms, _| {
             let proposed = chain.change(change, now_ms);
             reply = proposed.as_ref().map(|_| ()).map_err(ToString::to_string);
             proposed.unwrap_or_default()
@@ -151,83 +144,81 @@ impl LayoutLogHost {
     }
 
     /// Whether no change of the layout is under way or proposed, so that [`LayoutLogHost::poll`] may come rarely.
-    pub(crate) fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         let is_stable =
             self.chain.as_ref().is_some_and(|chain| chain.newest().next().is_none() && !chain.has_left());
         is_stable && self.entering.is_none() && self.active_at.is_none_or(|at| at.elapsed() > BALLOT_ACTIVITY)
     }
 
     /// Time passed, or a shard has changed to a new layout.
-    pub(super) fn poll(&mut self, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
-        let newest = || shared.record().expect("a record is published before the shards enter it");
-        if let Some(epoch) = self.entering.filter(|epoch| shared.layouts.all_shards_are_at(*epoch)) {
-            folder.enter(newest())?;
+    pub(super) fn poll(&mut self, folder: &mut Folder) -> io::Result<()> {
+        let newest =
+            |shared: &Shared| shared.record().expect("a record is published before the shards enter it");
+        if let Some(epoch) = self.entering.filter(|epoch| self.shared.layouts.all_shards_are_at(*epoch)) {
+            folder.enter(newest(&self.shared))?;
             self.entering = None;
-            shared.layouts.note_entered(epoch);
+            self.shared.layouts.note_entered(epoch);
             match &self.chain {
-                Some(_) => self.step(shared, folder, |chain, _, _| chain.entered())?,
+                Some(_) => self.step(folder, |chain, _, _| chain.entered())?,
                 // This is the first record of a new member.
-                None => self.start(shared, folder)?,
+                None => self.start(folder)?,
             }
-            let record = newest();
+            let record = newest(&self.shared);
             let members = record.layout().spec().members.len();
             tracing::info!(epoch = epoch.0, stage = ?record.stage(), members, "layout installed");
-            shared.mailboxes[0].post(ShardMessage::Entered(record));
+            self.shared.mailboxes[0].post(ShardMessage::Entered(record));
         }
         if let Some(chain) = &mut self.chain {
-            shared
-                .layouts
-                .reports()
-                .into_iter()
-                .for_each(|(member, epoch)| chain.reported_ready(member, epoch));
+            for (member, epoch) in self.shared.layouts.reports() {
+                chain.reported_ready(member, epoch);
+            }
         }
-        let is_member = shared.record().is_none_or(|record| record.by_node(shared.node).is_some());
+        let is_member = self.shared.record().is_none_or(|record| record.by_node(self.shared.node).is_some());
         if !is_member && self.entering.is_none() {
             let may_stop = self.chain.as_ref().is_none_or(|chain| chain.may_stop());
             let is_over = self.left.get_or_insert_with(Instant::now).elapsed() > LEAVE_GRACE;
-            if is_over && may_stop && !shared.lifecycle.stopping() {
+            if is_over && may_stop && !self.shared.lifecycle.stopping() {
                 folder.mark_left()?;
                 tracing::info!("this server has left the cluster: the others have its data, and it stops");
-                shared.lifecycle.stop();
+                self.shared.lifecycle.stop();
                 return Ok(());
             }
         }
-        self.step(shared, folder, |chain, now_ms, _| chain.on_tick(now_ms))
+        self.step(folder, |chain, now_ms, _| chain.on_tick(now_ms))
     }
 
     /// Gives the chain an input and carries out what it asks for.
     fn step(
         &mut self,
-        shared: &Shared,
         folder: &mut Folder,
         input: impl FnOnce(&mut LayoutLog, u64, &dyn Fn(Epoch) -> Option<bytes::Bytes>) -> LayoutLogOut,
     ) -> io::Result<()> {
-        let now_ms = shared.clock.read().now.mono_ms;
+        let now_ms = self.shared.clock.read().now.mono_ms;
         let Some(chain) = &mut self.chain else { return Ok(()) };
         let out = input(chain, now_ms, &|epoch| folder.layout_record(epoch));
-        let done = self.apply_effects(out, shared, folder);
+        let done = self.apply_effects(out, folder);
         if done.is_err() {
             // The chain must not rely on a vote or record that is not on disk.
-            self.begin(shared, folder);
+            self.begin(folder);
         }
         done
     }
 
-    fn apply_effects(&mut self, out: LayoutLogOut, shared: &Shared, folder: &mut Folder) -> io::Result<()> {
+    fn apply_effects(&mut self, out: LayoutLogOut, folder: &mut Folder) -> io::Result<()> {
         if let Some(vote) = out.vote {
             folder.save_vote(&vote)?;
         }
         if let Some(record) = out.enter {
             folder.save_layout_record(&record)?;
             self.entering = Some(record.epoch());
-            shared.set_record(Arc::clone(&record));
-            shared.mailboxes.broadcast(|| ShardMessage::Record(Arc::clone(&record)));
+            self.shared.set_record(Arc::clone(&record));
+            self.shared.mailboxes.broadcast(|| ShardMessage::Record(Arc::clone(&record)));
         }
         if let Some(member) = out.conflict {
             tracing::error!(%member, "this member has another layout of the same epoch: stop it and find out why");
         }
         if !out.sends.is_empty() {
-            shared.mailboxes[0].post(ShardMessage::Chain(out.sends));
+            self.shared.mailboxes[0].post(ShardMessage::Chain(out.sends));
         }
         Ok(())
     }

@@ -46,10 +46,10 @@ pub(crate) fn start_control_thread(
         let _guard = shared.panic_guard("the control thread");
         let backups = Backups::begin(&shared, &folder);
         let mut control = ControlThread {
+            chain: LayoutLogHost::new(Arc::clone(&shared)),
             shared,
             folder,
             backups,
-            chain: LayoutLogHost::default(),
             retries: Vec::new(),
             disk_full: false,
         };
@@ -127,25 +127,21 @@ impl ControlThread {
                 ("install a layout", io)
             }
             Control::ChangeLayout(proposal) => {
-                let propose = |change| self.chain.change(change, &self.shared, &mut self.folder);
+                let propose = |change| self.chain.change(change, &mut self.folder);
                 ("take part in a change of the layout", proposal.make(&self.shared, propose))
             }
             Control::Chain(from, message) => {
-                let result = self.chain.on_message(from, message, &self.shared, &mut self.folder);
+                let result = self.chain.on_message(from, message, &mut self.folder);
                 ("take part in a change of the layout", result)
             }
             Control::ToldNewer(from) => {
-                let result = self.chain.told_newer(from, &self.shared, &mut self.folder);
+                let result = self.chain.told_newer(from, &mut self.folder);
                 ("take part in a change of the layout", result)
             }
             // Only wakes the thread, which polls the layout log after every step.
             Control::Entered => return,
-            Control::Invited(record) => {
-                ("become a member", self.chain.join(record, &self.shared, &mut self.folder))
-            }
-            Control::Left(by) => {
-                ("leave the cluster", self.chain.on_left(by, &self.shared, &mut self.folder))
-            }
+            Control::Invited(record) => ("become a member", self.chain.join(record, &mut self.folder)),
+            Control::Left(by) => ("leave the cluster", self.chain.on_left(by, &mut self.folder)),
             Control::Incarnation(incarnation, why) => {
                 ("take an incarnation", self.take_incarnation(incarnation, why))
             }
@@ -201,12 +197,12 @@ impl ControlThread {
     }
 
     fn start_chain(&mut self) {
-        let result = self.chain.start(&self.shared, &mut self.folder);
+        let result = self.chain.start(&mut self.folder);
         self.handle_result("take part in a change of the layout", result, None);
     }
 
     fn poll_chain(&mut self) {
-        if let Err(error) = self.chain.poll(&self.shared, &mut self.folder) {
+        if let Err(error) = self.chain.poll(&mut self.folder) {
             self.handle_result("take part in a change of the layout", Err(error), None);
         }
     }

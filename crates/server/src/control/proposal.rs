@@ -7,7 +7,7 @@ use std::io;
 
 impl Proposal {
     /// Proposes the change with `propose`, and passes the answer on.
-    pub(crate) fn make(
+    pub(super) fn make(
         self,
         shared: &Shared,
         propose: impl FnOnce(LayoutChange) -> io::Result<Result<(), String>>,

@@ -196,7 +196,7 @@ impl LogWriter {
         self.with_log(|log| log.end_sync(syncing, result))?;
         self.synced_at = Instant::now();
         self.note_at = Some(self.synced_at + QUIET);
-        self.shared.metrics.log_syncs.record(took);
+        self.shared.metrics.log_syncs.record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
         for (shard, reported_durable) in self.reported_durable.iter_mut().enumerate() {
             let synced = self.queue.log().as_ref().expect("only this thread closes it").synced(shard);
             if synced > *reported_durable {

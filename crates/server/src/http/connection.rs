@@ -10,6 +10,7 @@ use super::{
 use crate::{
     limits::{HTTP_HEAD_BYTES, HTTP_HEAD_MS, HTTP_IDLE_MS},
     shared::ResourceGuard,
+    sync::Mutex,
 };
 use axum::{Router, extract::Request};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
@@ -17,7 +18,7 @@ use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use std::{
     os::fd::{AsRawFd, RawFd},
     pin::pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 use tokio::{
@@ -44,12 +45,12 @@ enum Counts {
 
 impl ConnectionState {
     fn is_client(&self) -> bool {
-        matches!(*self.counts.lock().unwrap_or_else(PoisonError::into_inner), Counts::Client { .. })
+        matches!(*self.counts.lock(), Counts::Client { .. })
     }
 
     /// Counts the connection as a client from now on. False if there are too many clients.
     pub(super) fn become_client(&self, keys: &dyn KeyService) -> bool {
-        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.counts.lock();
         if let Counts::Client { .. } = *counts {
             return true;
         }

@@ -1,7 +1,7 @@
 //! The metrics of a server, as families of samples.
 
-use super::{Family, Sample, Value, autoscale, health, members, numbers, process};
-use crate::stderr;
+use super::{Family, Sample, Value, autoscale, health, members, numbers};
+use crate::{process, shared::clock, stderr};
 use clockwise_admin::view::{ChangeView, HistogramSnapshot, MetricsSnapshot, Numbers, ScaleView, StatusView};
 use std::path::Path;
 
@@ -17,7 +17,7 @@ pub(crate) fn families(
     families.push(health::last_backup(data_dir));
     families.extend(members::families(status));
     families.extend(autoscale::families(scaling));
-    families.extend(process::families(status.uptime_ms));
+    families.extend(process_families(status.uptime_ms));
     families.push(
         Family::one("uptime", "Time since this server started", seconds(status.uptime_ms)).in_unit("seconds"),
     );
@@ -110,6 +110,23 @@ fn gauge(value: u64) -> Value {
 
 fn seconds(ms: u64) -> Value {
     Value::Gauge(ms as f64 / 1e3)
+}
+
+/// Metrics of the process, under the names that dashboards know from other programs, and the version.
+fn process_families(uptime_ms: u64) -> Vec<Family> {
+    let (memory, cpu) = (process::memory(), process::cpu());
+    let started_s = (clock::wall_ms().saturating_sub(uptime_ms)) as f64 / 1_000.0;
+    let version = Sample::new([("version", env!("CARGO_PKG_VERSION"))], Value::Gauge(1.0));
+    vec![
+        Family::new("build_info", "1, with the version of this program", [version]),
+        Family::one("process_resident_memory", "Memory of the process", Value::Gauge(memory.resident as f64))
+            .in_unit("bytes"),
+        Family::one("process_cpu", "CPU time of the process", Value::Seconds(cpu.user + cpu.system))
+            .in_unit("seconds"),
+        Family::one("process_start_time", "When the process started, since 1970", Value::Gauge(started_s))
+            .in_unit("seconds"),
+        Family::one("process_open_fds", "Open files and sockets", Value::Gauge(process::open_files() as f64)),
+    ]
 }
 
 #[cfg(test)]

@@ -17,13 +17,12 @@ mod members;
 mod metrics;
 mod numbers;
 mod plain_text;
-mod process;
 mod readers;
 mod routes;
 mod stall;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use crate::shared::ResourceGuard;
 pub use error::ErrorBody;

@@ -5,12 +5,15 @@
 //! A connection is too slow if it would need longer for the rest of its answer than others are prepared to wait. Small
 //! answers hold no memory and are left alone.
 
-use crate::limits::{HTTP_LOOK_MS, HTTP_REST_MS};
+use crate::{
+    limits::{HTTP_LOOK_MS, HTTP_REST_MS},
+    sync::Mutex,
+};
 use std::{
     collections::BTreeMap,
     convert::Infallible,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -97,33 +100,29 @@ struct MemoryWait<'a> {
 impl Responses {
     /// A client gets an answer with so many bytes.
     pub(super) fn begin(self: &Arc<Self>, reader: &Arc<ClientProgress>, bytes: usize) -> ResponseGuard {
-        ResponseGuard { number: self.lock().begin(reader, bytes, Instant::now()), all: Arc::clone(self) }
+        ResponseGuard { number: self.0.lock().begin(reader, bytes, Instant::now()), all: Arc::clone(self) }
     }
 
     /// Closes slow connections for as long as it is polled, so that so many bytes become free.
     pub(super) async fn evict_slow_clients(&self, bytes: usize) -> Infallible {
-        self.lock().needed_bytes += bytes;
+        self.0.lock().needed_bytes += bytes;
         let _waiting = MemoryWait { all: self, bytes };
         loop {
-            self.lock().evict_slowest(Instant::now());
+            self.0.lock().evict_slowest(Instant::now());
             sleep(Duration::from_millis(HTTP_LOOK_MS)).await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, InFlight> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for ResponseGuard {
     fn drop(&mut self) {
-        self.all.lock().in_flight.remove(&self.number);
+        self.all.0.lock().in_flight.remove(&self.number);
     }
 }
 
 impl Drop for MemoryWait<'_> {
     fn drop(&mut self) {
-        self.all.lock().needed_bytes -= self.bytes;
+        self.all.0.lock().needed_bytes -= self.bytes;
     }
 }
 

@@ -1,12 +1,11 @@
 //! The listener over real sockets.
 
 use super::{Check, ErrorBody, Family, HttpListener, KeyService, Sample, Served, Value};
-use crate::server::ServerHandle;
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -63,7 +62,7 @@ fn listener() -> (HttpListener, SocketAddr, Arc<Pretend>) {
 }
 
 /// Head and body of the answer.
-pub(super) fn ask(address: SocketAddr, line: &str) -> (String, String) {
+pub(crate) fn ask(address: SocketAddr, line: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "{line} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n").unwrap();
     let mut text = String::new();
@@ -93,20 +92,6 @@ fn health_tells_alive_from_ready() {
     assert!(head.starts_with("http/1.1 503") && body.contains("stood still"), "{head}{body}");
     listener.close();
     assert!(TcpStream::connect(address).is_err(), "the socket is closed");
-}
-
-#[test]
-fn a_server_that_reads_its_data_lives_and_is_not_ready() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    let listener = HttpListener::open(listener, Arc::new(OnceLock::<ServerHandle>::new())).unwrap();
-    assert!(ask(address, "GET /health/live").0.starts_with("http/1.1 200"));
-    for path in ["/health/ready", "/health/quorum", "/health/safe-to-stop", "/v1/kv/key"] {
-        let (head, body) = ask(address, &format!("GET {path}"));
-        assert!(head.starts_with("http/1.1 503") && body.contains("reading its data"), "{head}{body}");
-    }
-    assert!(ask(address, "GET /metrics").0.starts_with("http/1.1 200"));
-    listener.close();
 }
 
 #[test]

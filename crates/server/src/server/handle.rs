@@ -47,29 +47,9 @@ impl ServerHandle {
         snapshot(&self.shared)
     }
 
-    /// Whether the process works; else why it needs a restart.
-    pub fn live(&self) -> Result<(), String> {
-        health::live(&self.shared)
-    }
-
-    /// Whether this server can take requests; else why not.
-    pub fn ready(&self) -> Result<(), String> {
-        health::ready(&self.shared)
-    }
-
     /// Whether every slot has a quorum of owners that can serve; else why not.
     pub fn quorum(&self) -> Result<(), String> {
         health::quorum(&self.shared)
-    }
-
-    /// The same, if owners with a full disk do not count.
-    pub fn write_quorum(&self) -> Result<(), String> {
-        health::write_quorum(&self.shared)
-    }
-
-    /// Whether requests would succeed without this server; else why not.
-    pub fn safe_to_stop(&self) -> Result<(), String> {
-        health::safe_to_stop(&self.shared)
     }
 
     /// Sends a request to the shard that owns the key. Works on any thread and runtime.

@@ -6,7 +6,7 @@ use crate::{
     limits::{HTTP_MEMORY_PART, UNCOUNTED_BYTES},
     settings::Settings,
     shared::{ResourceGuard, Shared, scaling},
-    status::change,
+    status::{change, health},
 };
 use clockwise_core::{
     gossip::ProtocolLevel,
@@ -54,11 +54,11 @@ const RECOVERING: &str = "this server is reading its data";
 impl Served for ServerHandle {
     fn check(&self, check: Check) -> Result<(), String> {
         match check {
-            Check::Live => self.live(),
-            Check::Ready => self.ready(),
-            Check::Quorum => self.quorum(),
-            Check::WriteQuorum => self.write_quorum(),
-            Check::SafeToStop => self.safe_to_stop(),
+            Check::Live => health::live(&self.shared),
+            Check::Ready => health::ready(&self.shared),
+            Check::Quorum => health::quorum(&self.shared),
+            Check::WriteQuorum => health::write_quorum(&self.shared),
+            Check::SafeToStop => health::safe_to_stop(&self.shared),
         }
     }
 
@@ -166,5 +166,26 @@ struct CountedMemory {
 impl Drop for CountedMemory {
     fn drop(&mut self) {
         self.shared.client_memory.change(self.bytes, 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http::{HttpListener, tests::ask};
+    use std::net::TcpListener;
+
+    #[test]
+    fn a_server_that_reads_its_data_lives_and_is_not_ready() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let listener = HttpListener::open(listener, Arc::new(OnceLock::<ServerHandle>::new())).unwrap();
+        assert!(ask(address, "GET /health/live").0.starts_with("http/1.1 200"));
+        for path in ["/health/ready", "/health/quorum", "/health/safe-to-stop", "/v1/kv/key"] {
+            let (head, body) = ask(address, &format!("GET {path}"));
+            assert!(head.starts_with("http/1.1 503") && body.contains("reading its data"), "{head}{body}");
+        }
+        assert!(ask(address, "GET /metrics").0.starts_with("http/1.1 200"));
+        listener.close();
     }
 }

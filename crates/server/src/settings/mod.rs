@@ -7,11 +7,9 @@
 mod advertise;
 mod autoscale;
 mod check;
-mod compression;
 mod duration;
 mod filter;
 mod given;
-mod level;
 mod load;
 mod machine;
 mod secrets;
@@ -24,14 +22,15 @@ mod words;
 mod tests;
 
 pub use check::{Checked, LogSettings, SettingsError};
-pub use compression::{compression_text, parse_compression};
 pub use duration::parse_ms;
-pub use level::parse_level;
 pub use load::{Flags, load};
 pub(crate) use machine::{memory_bytes as machine_memory_bytes, millicores as machine_millicores};
 pub use size::ByteSize;
 pub use text::read_text;
-pub use words::{DurabilityName, LogFormat, RmwName, durability_text, rmw_text};
+pub use words::{
+    DurabilityName, LogFormat, RmwName, compression_text, durability_text, parse_compression, parse_level,
+    rmw_text,
+};
 
 use crate::limits::CLIENT_MEMORY_BYTES;
 use clap::{
@@ -46,8 +45,6 @@ use clockwise_core::{
     scale::Policy,
     shard::{Durability, Rmw},
 };
-#[cfg(doc)]
-use clockwise_store::Options;
 use clockwise_store::{Compression, Options};
 use given::{parse_bool, parse_ip, parse_node, parse_size, parse_socket};
 use serde::Deserialize;

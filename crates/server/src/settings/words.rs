@@ -1,7 +1,12 @@
 //! Settings that are one of a few words.
 
 use clap::ValueEnum;
-use clockwise_core::shard::{Durability, Rmw};
+use clockwise_core::{
+    limits::REPLICAS,
+    request::{Level, Need},
+    shard::{Durability, Rmw},
+};
+use clockwise_store::Compression;
 
 /// When a write counts as acknowledged, by name.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,4 +71,62 @@ pub enum LogFormat {
     Text,
     /// One JSON object a line
     Json,
+}
+
+/// Reads a level: `one`, `quorum`, `all`, `local_quorum`, `each_quorum` or a number. It is sloppy unless `:strict` follows.
+pub fn parse_level(text: &str) -> Result<Level, String> {
+    let lower = text.trim().to_ascii_lowercase();
+    let (need, manner) = lower.split_once([':', ' ']).unwrap_or((&lower, "sloppy"));
+    let strict = match manner {
+        "strict" => true,
+        "sloppy" => false,
+        _ => return Err(not_a_level(text)),
+    };
+    let need = match need {
+        "one" => Need::One,
+        "quorum" | "majority" => Need::Quorum,
+        "all" => Need::All,
+        "local_quorum" => Need::LocalQuorum,
+        "each_quorum" => Need::EachQuorum,
+        number => match number.parse::<u8>() {
+            Ok(count) if (1..=REPLICAS).contains(&usize::from(count)) => Need::Count(count),
+            _ => return Err(not_a_level(text)),
+        },
+    };
+    Ok(Level { need, strict })
+}
+
+fn not_a_level(text: &str) -> String {
+    format!(
+        "`{text}` is not a level: write one, quorum, all, local_quorum, each_quorum or a number from 1 to {REPLICAS}, and :strict behind it if only owners may count"
+    )
+}
+
+/// Level of zstd if none is given.
+const ZSTD_LEVEL: u8 = 3;
+
+/// Reads `none`, `lz4`, `zstd` or `zstd:LEVEL`.
+pub fn parse_compression(text: &str) -> Result<Compression, String> {
+    let lower = text.trim().to_ascii_lowercase();
+    match lower.split_once(':') {
+        None if ["none", "no", "off", "false"].contains(&lower.as_str()) => Ok(Compression::None),
+        None if lower == "lz4" => Ok(Compression::Lz4),
+        None if ["zstd", "zstandard"].contains(&lower.as_str()) => {
+            Ok(Compression::Zstd { level: ZSTD_LEVEL })
+        }
+        Some(("zstd", level)) => match level.parse() {
+            Ok(level @ 1..=19) => Ok(Compression::Zstd { level }),
+            _ => Err(format!("`{text}`: the level of zstd is a number from 1 to 19")),
+        },
+        _ => Err(format!("`{text}` is no compression: write none, lz4, zstd or zstd:LEVEL")),
+    }
+}
+
+/// The text that [`parse_compression`] reads.
+pub fn compression_text(compression: Compression) -> String {
+    match compression {
+        Compression::None => "none".to_owned(),
+        Compression::Lz4 => "lz4".to_owned(),
+        Compression::Zstd { level } => format!("zstd:{level}"),
+    }
 }

@@ -2,12 +2,9 @@
 //! resolved, and whether a cluster misses a member at the address of this empty server.
 
 use super::{Shared, control::Control, message::ShardMessage, resolve::resolve};
+use crate::sync::Mutex;
 use clockwise_core::{ids::MemberNumber, layout::Addresses};
-use std::{
-    net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// Pause before a name of this server that has no address is looked up again.
@@ -29,10 +26,6 @@ impl OwnAddress {
         let unresolved = is_name.then(|| format!("{} is being looked up", advertised.peer));
         OwnAddress { unresolved: Mutex::new(unresolved), ..OwnAddress::default() }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A member that a cluster misses at the address of this server, which belongs to no cluster.
@@ -72,7 +65,7 @@ impl Shared {
     /// Notes that a cluster has met a member at this address before, where it now finds an empty data folder.
     pub(crate) fn awaited_as(&self, member: MemberNumber, by: Addresses) {
         let new = Awaited { member, by: by.cluster };
-        let mut awaited = lock(&self.own_address.awaited);
+        let mut awaited = self.own_address.awaited.lock();
         let is_news = awaited.as_ref().is_none_or(|known| known.member != member);
         *awaited = Some(new);
         drop(awaited);
@@ -83,7 +76,7 @@ impl Shared {
 
     /// Advice for the case that the data folder of a member was lost. `None` if no member is missed here.
     pub(crate) fn rejoin_advice(&self) -> Option<String> {
-        let awaited = lock(&self.own_address.awaited);
+        let awaited = self.own_address.awaited.lock();
         let Awaited { member, by } = awaited.as_ref()?;
         let data = self.settings.data_dir.display().to_string();
         // Quoted for a shell.
@@ -100,7 +93,7 @@ impl Shared {
 
     /// Why other servers cannot use the name that this server advertises. `None` if it has an address.
     pub(crate) fn unresolved(&self) -> Option<String> {
-        lock(&self.own_address.unresolved).clone()
+        self.own_address.unresolved.lock().clone()
     }
 }
 
@@ -111,7 +104,7 @@ pub(crate) async fn look_up_own_name(shared: Arc<Shared>) {
         let name = &shared.settings.advertise.peer;
         match resolve(name).await {
             Ok(_) => {
-                *lock(&shared.own_address.unresolved) = None;
+                *shared.own_address.unresolved.lock() = None;
                 if warned {
                     tracing::info!(name, "the advertised name has an address now");
                 }
@@ -123,7 +116,7 @@ pub(crate) async fn look_up_own_name(shared: Arc<Shared>) {
                 if !std::mem::replace(&mut warned, true) {
                     tracing::warn!("{why}");
                 }
-                *lock(&shared.own_address.unresolved) = Some(why);
+                *shared.own_address.unresolved.lock() = Some(why);
             }
         }
         sleep(AGAIN).await;

@@ -2,9 +2,10 @@
 //! when `INFO` counts. Nothing of it survives a restart.
 
 use super::{map_fetches::Fetches, map_history::Maps, scripts::Scripts, slow_log::SlowLog};
+use crate::sync::Mutex;
 use clockwise_admin::view::MetricsSnapshot;
 use std::sync::{
-    Arc, Mutex, PoisonError,
+    Arc,
     atomic::{
         AtomicBool, AtomicU64,
         Ordering::{Acquire, Relaxed, Release},
@@ -26,12 +27,12 @@ pub(crate) struct Admin {
 impl Admin {
     /// The numbers at the last `CONFIG RESETSTAT`; zeros without one.
     pub(crate) fn since(&self) -> Arc<MetricsSnapshot> {
-        Arc::clone(&self.since.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.since.lock())
     }
 
     /// `CONFIG RESETSTAT`. The counters themselves go on, because metrics are made from them too.
     pub(crate) fn count_from(&self, now: MetricsSnapshot) {
-        *self.since.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(now);
+        *self.since.lock() = Arc::new(now);
     }
 }
 

@@ -9,12 +9,12 @@
 use crate::{
     folder::KnownAddresses,
     limits::{SEEDS, TROUBLE_BYTES},
+    sync::Mutex,
 };
 use clockwise_core::{ids::MemberNumber, layout::Addresses, layout_log::LayoutRecord};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
 /// Where to dial.
@@ -57,7 +57,7 @@ struct Book {
     unsaved: bool,
 }
 
-/// See the module.
+/// The addresses of the other members, and why they cannot be reached.
 #[derive(Debug, Default)]
 pub(crate) struct PeerBook(Mutex<Book>);
 
@@ -77,13 +77,9 @@ impl PeerBook {
         }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Book> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adopts a record: members that are no longer in it are forgotten.
     pub(crate) fn follow(&self, record: &LayoutRecord) {
-        let entries = &mut self.lock().entries;
+        let entries = &mut self.0.lock().entries;
         entries.retain(|&number, _| record.member(number).is_some());
         for member in record.everyone() {
             entries.entry(member.number).or_default().listed = member.addresses.clone();
@@ -99,7 +95,7 @@ impl PeerBook {
         shards: u16,
         dialled: Option<String>,
     ) -> bool {
-        let mut book = self.lock();
+        let mut book = self.0.lock();
         let Some(entry) = book.entries.get_mut(&peer) else { return false };
         (entry.met, entry.trouble, entry.found) = (true, None, None);
         if dialled.is_some() {
@@ -114,19 +110,19 @@ impl PeerBook {
     /// Notes addresses that a peer announced and other servers passed on. So two servers find each other even if
     /// neither is where the layout says.
     pub(crate) fn hear(&self, peer: MemberNumber, addresses: &Addresses) {
-        self.lock().hear(peer, addresses);
+        self.0.lock().hear(peer, addresses);
     }
 
     /// Notes that this peer answered at an address where another peer was expected.
     pub(crate) fn found(&self, peer: MemberNumber, at: String) {
-        if let Some(entry) = self.lock().entries.get_mut(&peer) {
+        if let Some(entry) = self.0.lock().entries.get_mut(&peer) {
             entry.found = Some(at);
         }
     }
 
     /// Notes addresses that an operator named, at which peers may be.
     pub(crate) fn tell(&self, addresses: &[String]) {
-        let mut book = self.lock();
+        let mut book = self.0.lock();
         let earlier = std::mem::take(&mut book.given);
         let kept = earlier.into_iter().filter(|address| !addresses.contains(address));
         book.given = addresses.iter().cloned().chain(kept).take(SEEDS).collect();
@@ -135,7 +131,7 @@ impl PeerBook {
 
     /// The addresses to store on the disk, if they have changed.
     pub(crate) fn unsaved(&self) -> Option<KnownAddresses> {
-        let mut book = self.lock();
+        let mut book = self.0.lock();
         if !std::mem::take(&mut book.unsaved) {
             return None;
         }
@@ -146,19 +142,19 @@ impl PeerBook {
 
     /// The addresses could not be stored: [`PeerBook::unsaved`] returns them again.
     pub(crate) fn not_saved(&self) {
-        self.lock().unsaved = true;
+        self.0.lock().unsaved = true;
     }
 
     /// The addresses at which a peer is reached.
     pub(crate) fn addresses(&self, peer: MemberNumber) -> Option<Addresses> {
-        let book = self.lock();
+        let book = self.0.lock();
         let entry = book.entries.get(&peer)?;
         Some(entry.announced.as_ref().unwrap_or(&entry.listed).clone())
     }
 
     /// Where to dial a peer in this attempt, counted from 1: alternately at its own addresses and at those of others.
     pub(crate) fn dial_address(&self, peer: MemberNumber, attempt: usize) -> Option<DialTarget> {
-        let mut book = self.lock();
+        let mut book = self.0.lock();
         let entry = book.entries.get_mut(&peer)?;
         if let Some(found) = entry.found.take() {
             return Some(DialTarget { address: found, at_home: false });
@@ -177,19 +173,19 @@ impl PeerBook {
 
     /// The number of shards of a peer, if it is known.
     pub(crate) fn shards(&self, peer: MemberNumber) -> Option<u16> {
-        self.lock().entries.get(&peer)?.shards
+        self.0.lock().entries.get(&peer)?.shards
     }
 
     /// Notes why a peer was not reached.
     pub(crate) fn note_trouble(&self, peer: MemberNumber, why: &str) {
-        if let Some(entry) = self.lock().entries.get_mut(&peer) {
+        if let Some(entry) = self.0.lock().entries.get_mut(&peer) {
             entry.trouble = Some(why.chars().take(TROUBLE_BYTES).collect());
         }
     }
 
     /// Why a peer could not be reached, if an attempt has failed since the last contact.
     pub(crate) fn trouble(&self, peer: MemberNumber) -> Option<String> {
-        self.lock().entries.get(&peer)?.trouble.clone()
+        self.0.lock().entries.get(&peer)?.trouble.clone()
     }
 }
 
@@ -251,7 +247,7 @@ impl Refusals {
     const REMEMBERED: usize = 256;
 
     pub(crate) fn log_once(&self, from: SocketAddr, why: &str) {
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.0.lock();
         if seen.len() < Refusals::REMEMBERED && seen.insert((from.ip(), why.to_owned())) {
             tracing::warn!(%from, why, "a peer's connection is refused; the same again will not be logged");
         }

@@ -2,7 +2,7 @@
 //! for a lock. How much memory a shard can use depends on which keys are hot. So memory moves, a little at a time, from
 //! the shard with the fewest misses to the one with the most. No shard gives away what its indexes and filters need.
 
-use std::sync::{Mutex, PoisonError};
+use crate::sync::Mutex;
 
 /// Reports of a shard between two moves, which is about as many seconds.
 const REPORTS: u32 = 10;
@@ -48,7 +48,7 @@ impl CacheParts {
     /// Takes the report that each shard makes about once a second: how many lookups have gone to the disk since its
     /// start, and how many bytes its indexes and filters take. Returns the size of its cache in bytes.
     pub(crate) fn report(&self, shard: usize, cold_reads: u64, index_bytes: usize) -> usize {
-        let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut parts = self.parts.lock();
         parts.reported[shard] = cold_reads;
         parts.index_bytes[shard] = index_bytes;
         if shard == 0 {

@@ -1,6 +1,7 @@
 //! The clocks that every input of `core` carries: the monotonic clock, and the time by which this server goes according
 //! to `core::timekeeper`. Shard 0 updates that time, and all shards read the same.
 
+use crate::sync::Mutex;
 use clockwise_admin::view::ClockView;
 use clockwise_core::{
     hlc::{Now, steady_ms},
@@ -8,10 +9,7 @@ use clockwise_core::{
     timekeeper::{self, Judgement, Pong, Timekeeper},
 };
 use std::{
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicI64, AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicI64, AtomicU64, Ordering},
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
 
@@ -74,10 +72,6 @@ impl Clock {
         shown_ms
     }
 
-    fn timekeeper(&self) -> MutexGuard<'_, Timekeeper> {
-        self.timekeeper.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Takes measurements of other clocks and the passing of time; called by shard 0. Returns the new judgement if the
     /// clocks were judged again.
     pub(crate) fn judge(
@@ -86,7 +80,7 @@ impl Clock {
         others: Option<&[MemberNumber]>,
         now: Now,
     ) -> Option<Judgement> {
-        let mut timekeeper = self.timekeeper();
+        let mut timekeeper = self.timekeeper.lock();
         pongs.drain(..).for_each(|pong| timekeeper.on_pong(pong));
         let news = timekeeper.on_tick(others, now);
         self.ahead_ms.store(timekeeper.ahead_ms(), Ordering::Release);
@@ -95,12 +89,12 @@ impl Clock {
 
     /// The last judgement.
     pub(crate) fn judgement(&self) -> Judgement {
-        self.timekeeper().judgement().clone()
+        self.timekeeper.lock().judgement().clone()
     }
 
     /// The status of this server's own clock.
     pub(crate) fn status(&self) -> ClockView {
-        let timekeeper = self.timekeeper();
+        let timekeeper = self.timekeeper.lock();
         let state = ClockView::STATES[timekeeper.judgement().standing as usize].to_owned();
         ClockView { state, off_ms: timekeeper.own_off_ms() }
     }
@@ -108,7 +102,7 @@ impl Clock {
     /// How far the clocks of the servers that answer are ahead of this server's time, in milliseconds.
     pub(crate) fn off_ms(&self) -> Vec<(MemberNumber, i64)> {
         let mono_ms = self.read().now.mono_ms;
-        self.timekeeper().off_ms(mono_ms).collect()
+        self.timekeeper.lock().off_ms(mono_ms).collect()
     }
 }
 

@@ -33,13 +33,8 @@ pub(crate) enum InstallRequester {
 /// A durable step.
 #[derive(Debug)]
 pub(crate) enum Control {
-    /// Install the first layout of this server.
-    Layout {
-        /// Encoded.
-        layout: Bytes,
-        /// Who gets the result.
-        asker: InstallRequester,
-    },
+    /// Install the first layout of this server, which is encoded.
+    Layout { layout: Bytes, asker: InstallRequester },
     /// Propose a change of the layout.
     ChangeLayout(Proposal),
     /// A message of a peer about records of layouts.
@@ -66,20 +61,10 @@ pub(crate) enum Control {
     ScalePause,
     /// Mark the folder as outdated, so that no server starts on it again, and stop.
     Outlived,
-    /// Preserve the data as of now for a client to copy, or remove it again.
-    Backup {
-        /// Remove it.
-        release: bool,
-        /// Where the answer goes.
-        to: ReplyTo,
-    },
-    /// All shards have preserved their data for a backup, or have failed to.
-    BackupMade {
-        /// The number of bytes.
-        result: io::Result<u64>,
-        /// Where the answer goes.
-        to: ReplyTo,
-    },
+    /// Preserve the data as of now for a client to copy, or remove it again if `release` is set.
+    Backup { release: bool, to: ReplyTo },
+    /// All shards have preserved their data for a backup, or have failed to. The result is the number of bytes.
+    BackupMade { result: io::Result<u64>, to: ReplyTo },
     /// Reserve the clock.
     ReserveClock(Hlc),
     /// End the thread, which returns the folder.
@@ -155,22 +140,7 @@ impl ControlQueue {
                 self.incarnation.fetch_max(*incarnation, Relaxed) >= *incarnation
             }
             Control::ReserveClock(up_to) => self.reserve.fetch_max(up_to.0, Relaxed) >= up_to.0,
-            Control::Layout { .. }
-            | Control::ChangeLayout(_)
-            | Control::Chain(..)
-            | Control::ToldNewer(_)
-            | Control::Entered
-            | Control::Invited(_)
-            | Control::Left(_)
-            | Control::LoneIncarnation(_)
-            | Control::Witness(_)
-            | Control::Addresses(_)
-            | Control::CopyLimit
-            | Control::ScalePause
-            | Control::Outlived
-            | Control::Backup { .. }
-            | Control::BackupMade { .. }
-            | Control::End => false,
+            _ => false,
         };
         known || self.steps.try_send(control).is_ok()
     }

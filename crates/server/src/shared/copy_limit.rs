@@ -1,7 +1,7 @@
 //! How fast this server copies slots for changes of the layout. The data folder keeps the limit, so that a restart does
 //! not lift it. A pause ends with the process, because nobody would look for a change that waits for it.
 
-use std::sync::{Mutex, PoisonError};
+use crate::sync::Mutex;
 
 /// Bytes a second for all shards together; 0 pauses, `None` is no limit.
 pub(crate) type BytesPerSecond = Option<u64>;
@@ -27,21 +27,17 @@ impl CopyLimit {
             Some(u64::from_le_bytes(bytes)).filter(|limit| *limit != NONE)
         };
         let now = if at(0) == Some(0) { at(1) } else { at(0) };
-        *self.limits() = Limits { now, before_pause: None };
+        *self.0.lock() = Limits { now, before_pause: None };
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let limits = self.limits();
+        let limits = self.0.lock();
         [limits.now, limits.before_pause].map(|limit| limit.unwrap_or(NONE).to_le_bytes()).concat()
-    }
-
-    fn limits(&self) -> std::sync::MutexGuard<'_, Limits> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets the limit. A pause remembers the one before it.
     pub(crate) fn set(&self, limit: BytesPerSecond) {
-        let mut limits = self.limits();
+        let mut limits = self.0.lock();
         if limits.now != Some(0) {
             limits.before_pause = limits.now;
         }
@@ -50,12 +46,12 @@ impl CopyLimit {
 
     /// The limit.
     pub(crate) fn now(&self) -> BytesPerSecond {
-        self.limits().now
+        self.0.lock().now
     }
 
     /// The limit to which the end of a pause returns.
     pub(crate) fn after_pause(&self) -> BytesPerSecond {
-        let limits = self.limits();
+        let limits = self.0.lock();
         if limits.now == Some(0) { limits.before_pause } else { limits.now }
     }
 

@@ -5,16 +5,16 @@ use super::{
     Shared,
     condition::{Condition, Incomplete},
 };
-use crate::limits::{PUBLISH_MS, SHARD_STALL_MS};
+use crate::{
+    limits::{PUBLISH_MS, SHARD_STALL_MS},
+    sync::Mutex,
+};
 use clockwise_core::{
     ids::{Epoch, MemberNumber},
     slot::Slot,
     timekeeper::Standing,
 };
-use std::sync::{
-    Mutex, MutexGuard, PoisonError,
-    atomic::{AtomicU64, Ordering::Relaxed},
-};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The latest health reports of shards and peers. Times are monotonic milliseconds.
 #[derive(Debug)]
@@ -71,10 +71,6 @@ impl HealthBoard {
         }
     }
 
-    fn peer_reports(&self) -> MutexGuard<'_, PeerReports> {
-        self.peer_reports.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn note_tick(&self, shard: u16, now_ms: u64) {
         self.shards[usize::from(shard)].ticked_ms.store(now_ms.max(1), Relaxed);
     }
@@ -116,7 +112,7 @@ impl HealthBoard {
 
     /// Takes all other members. `own`: the epoch under which this server works.
     pub(crate) fn note_peers(&self, peers: impl Iterator<Item = Peer>, own: Epoch, now_ms: u64) {
-        let mut peer_reports = self.peer_reports();
+        let mut peer_reports = self.peer_reports.lock();
         peer_reports.peers.clear();
         peer_reports.peers.extend(peers);
         let newest = peer_reports.peers.iter().filter(|peer| peer.answers).map(|peer| peer.epoch).max();
@@ -125,11 +121,11 @@ impl HealthBoard {
     }
 
     pub(crate) fn peers(&self) -> Vec<Peer> {
-        self.peer_reports().peers.clone()
+        self.peer_reports.lock().peers.clone()
     }
 
     pub(crate) fn lag(&self) -> Option<Lag> {
-        self.peer_reports().lag
+        self.peer_reports.lock().lag
     }
 
     pub(crate) fn note_record(&self, now_ms: u64) {

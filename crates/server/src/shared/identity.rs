@@ -1,16 +1,15 @@
 //! Whether this process may create writes, and which processes of others it has met: applies the rules of
 //! `core::witness` with threads and files.
 
-use super::{
-    ControlQueue, Layouts, Mailboxes, Published, clock::Clock, control::Control, message::ShardMessage,
-};
+use super::{ControlQueue, Layouts, Mailboxes, clock::Clock, control::Control, message::ShardMessage};
+use crate::sync::{Mutex, Published};
 use clockwise_core::{
     hlc::{Hlc, Now},
     ids::MemberNumber,
     witness::{Confirmation, Doubts, Met, Process, Witness, lone_incarnation},
 };
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
+    Arc,
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
@@ -117,10 +116,6 @@ impl Identity {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, KnownProcesses> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The durable state of this start.
     pub(crate) fn start_state(&self) -> StartState {
         self.start.get()
@@ -144,19 +139,19 @@ impl Identity {
 
     /// The number of starts of a peer's latest process that was met; 0 if none was.
     pub(crate) fn starts_met(&self, peer: MemberNumber) -> u32 {
-        self.known().witness.latest(peer).map_or(0, |start| start.starts)
+        self.known.lock().witness.latest(peer).map_or(0, |start| start.starts)
     }
 
     /// What is known about a peer's process.
     pub(crate) fn judge(&self, peer: MemberNumber, process: Process) -> Judged {
-        self.known().judge(peer, process, &self.layouts.others().unwrap_or_default())
+        self.known.lock().judge(peer, process, &self.layouts.others().unwrap_or_default())
     }
 
     /// Judges a peer that has proven its identity. If it may take part, it has also confirmed this process, because it
     /// went on with the handshake.
     pub(crate) fn met(&self, peer: MemberNumber, process: Process) -> Judged {
         let others = self.layouts.others().unwrap_or_default();
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let judged = known.judge(peer, process, &others);
         match judged {
             Judged::Outlived => return judged,
@@ -188,7 +183,7 @@ impl Identity {
 
     /// Notes that a peer has met a later process of this server, but that perhaps the whole cluster was restored.
     pub(crate) fn doubted(&self) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         known.doubts.doubted();
         known.set_back = true;
     }
@@ -196,7 +191,7 @@ impl Identity {
     /// Lets all shards create writes once enough others have met this process.
     pub(crate) fn confirm_if_enough(&self) {
         let Some(others) = self.layouts.others() else { return };
-        let mut known = self.known();
+        let mut known = self.known.lock();
         if known.confirmed_ms.is_none() && known.confirmation.is_enough(others.into_iter()) {
             if known.set_back {
                 return self.take_lone_incarnation(&mut known, self.clock.read().now);
@@ -214,13 +209,13 @@ impl Identity {
 
     /// Since when shards may create writes, in monotonic milliseconds. `None` if they may not.
     pub(crate) fn confirmed_ms(&self) -> Option<u64> {
-        self.known().confirmed_ms
+        self.known.lock().confirmed_ms
     }
 
     /// Takes an incarnation that no other process can have, if this process was not confirmed in time. `is_urgent`: a
     /// write waits for it.
     pub(crate) fn confirm_alone(&self, now: Now, is_urgent: bool) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         // A server that was told that its data is old waits until a peer accepts it as current.
         let in_doubt = known.doubts.is_own() && !known.knows_all_are_old();
         if known.confirmed_ms.is_some() || self.layouts.record().is_none() || in_doubt {
@@ -243,7 +238,7 @@ impl Identity {
 
     /// The incarnation that no other process can have is durable: shards may create writes.
     pub(crate) fn confirmed_alone(&self) {
-        self.known().confirmed_ms = Some(self.clock.read().now.mono_ms);
+        self.known.lock().confirmed_ms = Some(self.clock.read().now.mono_ms);
         self.mailboxes.broadcast(|| ShardMessage::Confirmed);
     }
 }

@@ -1,10 +1,11 @@
 //! The queue between the storage engines and the threads that run their jobs.
 
+use crate::sync::Mutex;
 use clockwise_store::{Job, Lane as JobLane};
 use std::{
     collections::VecDeque,
     fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::MutexGuard,
     thread::{self, Thread},
 };
 
@@ -34,10 +35,6 @@ impl fmt::Debug for JobQueue {
 }
 
 impl JobLaneQueue {
-    fn lock(&self) -> MutexGuard<'_, WaitingJobs> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Sleeps until there may be a job.
     pub(crate) fn sleep<'a>(
         &'a self,
@@ -48,7 +45,7 @@ impl JobLaneQueue {
         waiting.idle.push(me);
         drop(waiting);
         thread::park();
-        let mut waiting = self.lock();
+        let mut waiting = self.0.lock();
         // A thread may wake up without having been woken.
         waiting.idle.retain(|thread| thread.id() != id);
         waiting
@@ -61,7 +58,7 @@ impl JobQueue {
     pub(crate) fn run(&self, shard: u16, jobs: &mut Vec<Job>) {
         while let Some(first) = jobs.first() {
             let lane = first.kind().lane();
-            let mut waiting = self.lanes[lane as usize].lock();
+            let mut waiting = self.lanes[lane as usize].0.lock();
             let (mut needed, mut taken_along, mut last) = (0, 0, None);
             for job in jobs.extract_if(.., |job| job.kind().lane() == lane) {
                 let kind = job.kind();
@@ -82,7 +79,7 @@ impl JobQueue {
     /// Waits for the next jobs of a lane. False: the queue is closed.
     pub(crate) fn take(&self, lane: JobLane, jobs: &mut Vec<(u16, Job)>) -> bool {
         let lane = &self.lanes[lane as usize];
-        let mut waiting = lane.lock();
+        let mut waiting = lane.0.lock();
         while waiting.jobs.is_empty() && !waiting.closed {
             waiting = lane.sleep(waiting);
         }
@@ -98,7 +95,7 @@ impl JobQueue {
     /// Drops the jobs that have not started. That is safe: any job may also be lost in a power failure.
     pub(crate) fn close(&self) {
         for lane in &self.lanes {
-            let mut waiting = lane.lock();
+            let mut waiting = lane.0.lock();
             waiting.closed = true;
             waiting.jobs.clear();
             waiting.idle.drain(..).for_each(|thread| thread.unpark());

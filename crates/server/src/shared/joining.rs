@@ -2,11 +2,13 @@
 //! the cluster, so that `init` does not make a new one with this server.
 
 use super::Shared;
-use crate::limits::{JOIN_AGAIN_MS, NEW_SERVERS};
+use crate::{
+    limits::{JOIN_AGAIN_MS, NEW_SERVERS},
+    sync::Mutex,
+};
 use clockwise_core::{ids::NodeId, layout::Addresses};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -22,14 +24,10 @@ pub(crate) struct Joining {
     target: Mutex<Option<([u8; 16], String)>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Joining {
     /// A new server announces that it waits.
     pub(crate) fn waits(&self, node: NodeId, addresses: Addresses) {
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         waiting.retain(|_, (_, since)| since.elapsed() < FORGOTTEN);
         if waiting.len() < NEW_SERVERS || waiting.contains_key(&node) {
             waiting.insert(node, (addresses.cluster, Instant::now()));
@@ -38,7 +36,7 @@ impl Joining {
 
     /// This new server has told a member of this cluster that it waits, or found none. Returns whether that is news.
     pub(crate) fn wants(&self, cluster: Option<([u8; 16], String)>) -> bool {
-        let mut target = lock(&self.target);
+        let mut target = self.target.lock();
         let id = |target: &Option<([u8; 16], String)>| target.as_ref().map(|(id, _)| *id);
         let is_news = id(&target) != id(&cluster);
         *target = cluster;
@@ -47,14 +45,14 @@ impl Joining {
 
     /// Whether this new server waits for another cluster than this one.
     pub(crate) fn wants_another(&self, cluster: &[u8; 16]) -> bool {
-        lock(&self.target).as_ref().is_some_and(|(target, _)| target != cluster)
+        self.target.lock().as_ref().is_some_and(|(target, _)| target != cluster)
     }
 }
 
 impl Shared {
     /// The cluster port of a member of the cluster for which this new server waits. `None` once it is a member.
     pub(crate) fn joins(&self) -> Option<String> {
-        let target = lock(&self.joining.target);
+        let target = self.joining.target.lock();
         target.as_ref().filter(|_| self.record().is_none()).map(|(_, member)| member.clone())
     }
 
@@ -62,7 +60,7 @@ impl Shared {
     pub(crate) fn new_nodes(&self) -> BTreeMap<String, String> {
         let record = self.record();
         let is_new = |node| record.as_ref().is_none_or(|record| record.by_node(node).is_none());
-        let waiting = lock(&self.joining.waiting);
+        let waiting = self.joining.waiting.lock();
         waiting
             .iter()
             .filter(|(node, (_, since))| since.elapsed() < FORGOTTEN && is_new(**node))
@@ -96,7 +94,7 @@ mod tests {
             joining.waits(NodeId([number as u8; 20]), Addresses::default());
         }
         joining.waits(NodeId([0; 20]), Addresses { cluster: "db1:7001".to_owned(), ..Addresses::default() });
-        let waiting = lock(&joining.waiting);
+        let waiting = joining.waiting.lock();
         assert_eq!((waiting.len(), &*waiting[&NodeId([0; 20])].0), (NEW_SERVERS, "db1:7001"));
     }
 

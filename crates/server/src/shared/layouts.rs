@@ -1,6 +1,7 @@
 //! The newest layout, and how far the shards and the members have come with a layout change.
 
-use super::{Control, ControlQueue, Mailboxes, Published, ShardMessage};
+use super::{Control, ControlQueue, Mailboxes, ShardMessage};
+use crate::sync::{Mutex, Published};
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
     layout_log::LayoutRecord,
@@ -8,7 +9,7 @@ use clockwise_core::{
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{
             AtomicU64,
             Ordering::{Acquire, Release},
@@ -102,7 +103,7 @@ impl Layouts {
 
     /// Notes that a member has done its part under the record of this epoch.
     pub(crate) fn note_ready(&self, member: MemberNumber, epoch: Epoch) {
-        let before = self.reports.lock().unwrap_or_else(PoisonError::into_inner).insert(member, epoch);
+        let before = self.reports.lock().insert(member, epoch);
         if before != Some(epoch) {
             self.mailboxes.broadcast(|| ShardMessage::Reported(member, epoch));
             // A full queue keeps the thread awake anyway.
@@ -112,6 +113,6 @@ impl Layouts {
 
     /// The last epoch under which each member has reported its part as done.
     pub(crate) fn reports(&self) -> BTreeMap<MemberNumber, Epoch> {
-        self.reports.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.reports.lock().clone()
     }
 }

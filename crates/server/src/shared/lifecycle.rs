@@ -3,8 +3,9 @@
 //! Any thread may ask for a stop or report a failure. Only the first failure counts. One thread, the supervisor, waits
 //! for either and then stops the other threads in order.
 
+use crate::sync::Mutex;
 use std::sync::{
-    Condvar, Mutex, MutexGuard, PoisonError,
+    Condvar, PoisonError,
     atomic::{AtomicBool, AtomicU16, Ordering::Relaxed},
 };
 
@@ -35,21 +36,17 @@ pub(crate) struct Lifecycle {
 }
 
 impl Lifecycle {
-    fn lock(&self) -> MutexGuard<'_, Phase> {
-        self.phase.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Asks for a clean stop.
     pub(crate) fn stop(&self) {
         self.stopping.store(true, Relaxed);
-        self.lock().stop = true;
+        self.phase.lock().stop = true;
         self.changed.notify_all();
     }
 
     /// Reports that the server cannot go on.
     pub(crate) fn fail(&self, why: String) {
         self.stopping.store(true, Relaxed);
-        let mut phase = self.lock();
+        let mut phase = self.phase.lock();
         if phase.failure.is_none() {
             tracing::error!(%why, "stopping: this server cannot go on");
             phase.failure = Some(why);
@@ -101,12 +98,12 @@ impl Lifecycle {
 
     /// Whether something failed.
     pub(crate) fn failure(&self) -> Option<String> {
-        self.lock().failure.clone()
+        self.phase.lock().failure.clone()
     }
 
     /// Waits until somebody asks for a stop or reports a failure.
     pub(crate) fn wait_for_stop(&self) {
-        let mut phase = self.lock();
+        let mut phase = self.phase.lock();
         while !phase.stop && phase.failure.is_none() {
             phase = self.changed.wait(phase).unwrap_or_else(PoisonError::into_inner);
         }
@@ -114,13 +111,13 @@ impl Lifecycle {
 
     /// Reports how the server ended.
     pub(crate) fn end(&self, exit: Exit) {
-        self.lock().exit = Some(exit);
+        self.phase.lock().exit = Some(exit);
         self.changed.notify_all();
     }
 
     /// Waits for the end.
     pub(crate) fn wait_for_end(&self) -> Exit {
-        let mut phase = self.lock();
+        let mut phase = self.phase.lock();
         loop {
             if let Some(exit) = &phase.exit {
                 return exit.clone();

@@ -1,13 +1,16 @@
 //! The commit log, and the queue between the shards and its thread.
 
 use super::message::LogMessage;
-use crate::limits::{LOG_BACKLOG_BYTES, LOG_SLOW_BYTES};
+use crate::{
+    limits::{LOG_BACKLOG_BYTES, LOG_SLOW_BYTES},
+    sync::Mutex,
+};
 use clockwise_core::ids::Lsn;
 use clockwise_store::{AtOnce, Log, LogBatch};
 use std::{
     fmt,
     sync::{
-        Condvar, Mutex, MutexGuard, PoisonError,
+        Condvar, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -43,10 +46,6 @@ impl fmt::Debug for LogQueue {
 }
 
 impl LogQueue {
-    fn lock(&self) -> MutexGuard<'_, WaitingMessages> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether so many bytes are waiting that no write may be admitted.
     pub(crate) fn is_behind(&self) -> bool {
         self.backlog_bytes() > LOG_BACKLOG_BYTES
@@ -79,14 +78,14 @@ impl LogQueue {
 
     /// Locks the log for its thread, which must not hold the lock while it waits for the disk.
     pub(crate) fn log(&self) -> MutexGuard<'_, Option<Log>> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.lock()
     }
 
     /// Writes a batch to the operating system now. Returns the position up to which this shard's changes are written,
     /// and the batch. `None` means that the log thread will write the batch and then report it in a message.
     pub(crate) fn write_at_once(&self, shard: usize, batch: LogBatch) -> Option<(Lsn, LogBatch)> {
         // Batches that this shard has left for the thread come first. They count in the backlog until they are written.
-        let free = if self.backlog_bytes() == 0 { self.log.try_lock().ok() } else { None };
+        let free = if self.backlog_bytes() == 0 { self.log.try_lock() } else { None };
         let Some(mut guard) = free else {
             self.post(LogMessage::Batch(batch));
             return None;
@@ -116,7 +115,7 @@ impl LogQueue {
         if let LogMessage::Batch(batch) = &message {
             self.backlog_bytes.fetch_add(batch.bytes(), Relaxed);
         }
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         let sleeping = std::mem::take(&mut waiting.sleeps);
         waiting.messages.push(message);
         drop(waiting);
@@ -133,7 +132,7 @@ impl LogQueue {
     /// Swaps all waiting messages with the empty `messages`. Waits for a message until the deadline. Returns false if
     /// the queue is closed and empty.
     pub(crate) fn take(&self, messages: &mut Vec<LogMessage>, deadline: Option<Instant>) -> bool {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         while waiting.messages.is_empty() && !waiting.closed {
             waiting.sleeps = true;
             waiting = match deadline {
@@ -154,7 +153,7 @@ impl LogQueue {
 
     /// Closes the queue: no more messages will come.
     pub(crate) fn close(&self) {
-        self.lock().closed = true;
+        self.waiting.lock().closed = true;
         self.arrived.notify_all();
     }
 }

@@ -1,11 +1,11 @@
 //! The mailbox in which messages wait for a shard.
 
 use super::message::ShardMessage;
-use crate::limits::MAILBOX_REQUESTS;
+use crate::{limits::MAILBOX_REQUESTS, sync::Mutex};
 use std::{
     fmt,
     ops::Deref,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
 };
 use tokio::sync::Notify;
 
@@ -29,7 +29,9 @@ struct MailboxContents<L> {
 
 impl<L> fmt::Debug for Mailbox<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Mailbox").field("waiting", &self.lock().waiting.len()).finish_non_exhaustive()
+        f.debug_struct("Mailbox")
+            .field("waiting", &self.messages.lock().waiting.len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -40,13 +42,9 @@ impl<L> Mailbox<L> {
         Mailbox { messages: Mutex::new(messages), arrived: Notify::new(), capacity }
     }
 
-    fn lock(&self) -> MutexGuard<'_, MailboxContents<L>> {
-        self.messages.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a request, or returns it if the mailbox is full or closed.
     pub(crate) fn request(&self, message: L) -> Result<(), L> {
-        let mut messages = self.lock();
+        let mut messages = self.messages.lock();
         if !messages.takes_requests || messages.requests >= self.capacity {
             return Err(message);
         }
@@ -57,7 +55,7 @@ impl<L> Mailbox<L> {
 
     /// Adds as many requests as there is room for. The others stay in `batch`.
     pub(crate) fn requests(&self, batch: &mut Vec<L>) {
-        let mut messages = self.lock();
+        let mut messages = self.messages.lock();
         let free = if messages.takes_requests { self.capacity.saturating_sub(messages.requests) } else { 0 };
         let taken = batch.len().min(free);
         if taken > 0 {
@@ -68,13 +66,13 @@ impl<L> Mailbox<L> {
 
     /// Adds a message that is not a request.
     pub(crate) fn post(&self, message: L) {
-        self.deliver(self.lock(), |waiting| waiting.push(message));
+        self.deliver(self.messages.lock(), |waiting| waiting.push(message));
     }
 
     /// Adds a batch of messages that are not requests.
     pub(crate) fn post_all(&self, batch: &mut Vec<L>) {
         if !batch.is_empty() {
-            self.deliver(self.lock(), |waiting| waiting.append(batch));
+            self.deliver(self.messages.lock(), |waiting| waiting.append(batch));
         }
     }
 
@@ -95,7 +93,7 @@ impl<L> Mailbox<L> {
     pub(crate) async fn take(&self, batch: &mut Vec<L>) {
         loop {
             {
-                let mut messages = self.lock();
+                let mut messages = self.messages.lock();
                 if !messages.waiting.is_empty() {
                     messages.requests = 0;
                     std::mem::swap(&mut messages.waiting, batch);
@@ -108,17 +106,17 @@ impl<L> Mailbox<L> {
 
     /// Swaps all messages with the empty `batch`, without waiting.
     pub(crate) fn take_now(&self, batch: &mut Vec<L>) {
-        std::mem::swap(&mut self.lock().waiting, batch);
+        std::mem::swap(&mut self.messages.lock().waiting, batch);
     }
 
     /// Accepts no more requests, only other messages.
     pub(crate) fn refuse_requests(&self) {
-        self.lock().takes_requests = false;
+        self.messages.lock().takes_requests = false;
     }
 
     /// Accepts no more messages, and drops those that are waiting.
     pub(crate) fn close(&self) {
-        let mut messages = self.lock();
+        let mut messages = self.messages.lock();
         (messages.takes_requests, messages.closed) = (false, true);
         messages.waiting.clear();
     }

@@ -3,12 +3,11 @@
 //!
 //! Programs on one host with the same library count as one. Clients that name no library are left out.
 
-use crate::limits::MAP_FETCHES;
+use crate::{limits::MAP_FETCHES, sync::Mutex};
 use std::{
     collections::HashMap,
     hash::{DefaultHasher, Hash, Hasher},
     net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
 /// A host, and a hash of the name of a library.
@@ -39,13 +38,9 @@ pub(crate) struct Fetch {
 pub(crate) struct Fetches(Mutex<HashMap<Program, Fetch>>);
 
 impl Fetches {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Program, Fetch>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A program has this map. If there are too many programs, the one with the oldest map is forgotten.
     pub(crate) fn note(&self, program: Program, number: u64) {
-        let mut fetches = self.lock();
+        let mut fetches = self.0.lock();
         if fetches.len() >= MAP_FETCHES
             && !fetches.contains_key(&program)
             && let Some((&oldest, _)) = fetches.iter().min_by_key(|(_, fetch)| fetch.number)
@@ -57,10 +52,10 @@ impl Fetches {
 
     /// A program was refused a count under this map.
     pub(crate) fn warn(&self, program: Program, number: u64) {
-        self.lock().entry(program).and_modify(|fetch| fetch.warned = number);
+        self.0.lock().entry(program).and_modify(|fetch| fetch.warned = number);
     }
 
     pub(crate) fn get(&self, program: Program) -> Option<Fetch> {
-        self.lock().get(&program).copied()
+        self.0.lock().get(&program).copied()
     }
 }

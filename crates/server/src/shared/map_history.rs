@@ -2,7 +2,10 @@
 //! `Shared::map_number`. Nothing survives a restart: clients fetch the map when they lose a server.
 
 use super::topology::Topology;
-use crate::limits::{FORMER_MAPS, MAP_SPREAD_MS};
+use crate::{
+    limits::{FORMER_MAPS, MAP_SPREAD_MS},
+    sync::Published,
+};
 use clockwise_core::{
     ids::{MemberNumber, NodeId},
     layout::RoutingMap,
@@ -11,7 +14,7 @@ use clockwise_core::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
 };
 
 /// First and last slot of each range, ascending.
@@ -19,23 +22,23 @@ pub(crate) type Ranges = Vec<(Slot, Slot)>;
 
 /// The history, for all shards.
 #[derive(Debug, Default)]
-pub(crate) struct Maps(RwLock<Option<Arc<MapHistory>>>);
+pub(crate) struct Maps(Published<Option<Arc<MapHistory>>>);
 
 impl Maps {
     /// Adds the present map of the server `node`.
     pub(crate) fn add(&self, number: u64, topology: &Topology, node: NodeId, now_ms: u64) {
         let me = topology.layout.by_node(node).map(|member| member.number);
         let next = MapHistory::after(self.history().as_deref(), number, &topology.map, me, now_ms);
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(next));
+        self.0.set(Some(Arc::new(next)));
     }
 
     /// `None` before the first map.
     pub(crate) fn history(&self) -> Option<Arc<MapHistory>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.get()
     }
 }
 
-/// See the module.
+/// The present routing map and the earlier ones that clients may still have.
 #[derive(Debug)]
 pub(crate) struct MapHistory {
     /// The number of the present map.

@@ -34,55 +34,19 @@ impl From<ConnectionId> for u64 {
     }
 }
 
-/// A message in a shard's mailbox.
+/// A message in a shard's mailbox. `from` and `ticket` name the shard that gets the reply and its ticket for the request.
+/// `connection` and `seq` name the place of a reply to a client.
 pub(crate) enum ShardMessage {
     /// A client of another shard asks for a key of this shard.
-    Request {
-        /// The shard that gets the [`ShardMessage::Reply`].
-        from: u16,
-        /// The ticket of that shard for the request.
-        ticket: Ticket,
-        /// The request.
-        request: Request,
-        /// How much of the outcome is needed.
-        detail: Detail,
-    },
+    Request { from: u16, ticket: Ticket, request: Request, detail: Detail },
     /// The answer to a request of this shard that needs no whole outcome.
-    FastReply {
-        /// This shard's ticket.
-        ticket: Ticket,
-        /// How it ended.
-        outcome: FastOutcome,
-    },
-    /// A client of another shard counts keys.
-    Count {
-        /// The shard that gets the [`ShardMessage::Reply`].
-        from: u16,
-        /// The ticket of that shard for the request.
-        ticket: Ticket,
-        /// The cell, which this shard owns.
-        cell: u16,
-        /// Which members to ask for which slots.
-        targets: Arc<CountTargets>,
-        /// Count only keys that expire, in this server's own copies.
-        expiring: bool,
-    },
+    FastReply { ticket: Ticket, outcome: FastOutcome },
+    /// A client of another shard counts the keys of a cell. `expiring`: only those that expire, in this server's own copies.
+    Count { from: u16, ticket: Ticket, cell: u16, targets: Arc<CountTargets>, expiring: bool },
     /// A client of another shard lists keys of a cell of this shard.
-    List {
-        /// The shard that gets the [`ShardMessage::Reply`].
-        from: u16,
-        /// The ticket of that shard for the request.
-        ticket: Ticket,
-        /// The request.
-        request: ListRequest,
-    },
+    List { from: u16, ticket: Ticket, request: ListRequest },
     /// The answer to a request of this shard.
-    Reply {
-        /// The ticket that this shard issued.
-        ticket: Ticket,
-        /// How it ended.
-        outcome: Outcome,
-    },
+    Reply { ticket: Ticket, outcome: Outcome },
     /// A thread that is not a shard asks for a key of this shard.
     External(Box<ExternalRequest>),
     /// Messages from peers that arrived on links of another shard.
@@ -107,46 +71,25 @@ pub(crate) enum ShardMessage {
     /// The peer book has a new number of shards for a peer.
     PeerShards,
     /// The result of installing a client's layout.
-    Installed {
-        /// The client's connection.
-        connection: ConnectionId,
-        /// The place of the reply.
-        seq: Seq,
-        /// The result.
-        result: Result<(), InstallError>,
-    },
+    Installed { connection: ConnectionId, seq: Seq, result: Result<(), InstallError> },
     /// Preserve all changes that the shard has applied so far, for a backup. The shard answers with its part of the
     /// backup.
     Checkpoint(std::sync::mpsc::Sender<std::io::Result<clockwise_store::checkpoint::Part>>),
-    /// The answer to a command of a client that another thread has worked on.
-    Answer {
-        /// The client's connection.
-        connection: ConnectionId,
-        /// The place of the reply.
-        seq: Seq,
-        /// The answer, or the reason why nothing was done.
-        result: Result<String, String>,
-    },
+    /// The answer to a command of a client that another thread has worked on, or why nothing was done.
+    Answer { connection: ConnectionId, seq: Seq, result: Result<String, String> },
     /// There is a new limit for copying slots.
     CopyLimit,
     /// A client asks for a list of all connections.
     ListClients(Box<ClientListQuery>),
-    /// The answer of one shard to a roll call.
-    ClientLines {
-        /// The client's connection.
-        connection: ConnectionId,
-        /// The place of the reply.
-        seq: Seq,
-        /// A line for each connection.
-        lines: Lines,
-    },
+    /// The answer of one shard to a [`ClientListQuery`].
+    ClientLines { connection: ConnectionId, seq: Seq, lines: Lines },
     /// The record of a layout is durable.
     Record(Arc<LayoutRecord>),
     /// This server becomes a member with this durable record.
     Joined(Arc<LayoutRecord>),
-    /// All shards work under this record, and the folder says so.
+    /// All shards work under this record, and the folder records that.
     Entered(Arc<LayoutRecord>),
-    /// A member says that it has done its part for a change of the layout, under the record of this epoch.
+    /// A member reports that it has done its part for a change of the layout, under the record of this epoch.
     Reported(MemberNumber, Epoch),
     /// All shards have done their part for a change of the layout, under the record of this epoch.
     Ready(Epoch),
@@ -181,7 +124,7 @@ pub(crate) enum LogMessage {
     Flushed(Flushed),
 }
 
-/// The number of a place. Each new place gets the next number.
+/// The position of a reply among those of its connection.
 pub(crate) type Seq = u64;
 
 /// Which port a client came through.
@@ -208,7 +151,7 @@ pub(crate) struct Handover {
     pub(crate) input: BytesMut,
 }
 
-/// Something that counts until it is dropped.
+/// Keeps a connection or memory counted against its limit until it is dropped.
 pub type ResourceGuard = Box<dyn Any + Send + Sync>;
 
 /// A request, and where its outcome goes.
@@ -225,23 +168,18 @@ pub(crate) struct ExternalRequest {
 /// Lines by the numbers of their connections; empty lines for connections that were killed or unblocked.
 pub(crate) type Lines = Vec<(u64, String)>;
 
-/// What a roll call is for.
+/// What a [`ClientListQuery`] is for.
 #[derive(Clone, Debug)]
 pub(crate) enum Purpose {
     /// `CLIENT LIST`.
     List(ClientFilter),
     /// `CLIENT KILL`, by the connection with this number.
     Kill(ClientKill, u64),
-    /// `CLIENT UNBLOCK`.
-    Unblock {
-        /// The connection that may wait.
-        id: u64,
-        /// It gets an error.
-        error: bool,
-    },
+    /// `CLIENT UNBLOCK` of the connection `id`, which gets an error if `error` is set.
+    Unblock { id: u64, error: bool },
 }
 
-/// The command that wants the lines.
+/// A command that needs the connections of all shards.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientListQuery {
     pub(crate) shard: u16,

@@ -14,15 +14,13 @@ pub(crate) use gauges::ServerLoad;
 pub(crate) use labels::{COUNTED, counted_request, is_write};
 pub(crate) use table::{Metric, NUMBERS};
 
+use crate::sync::Mutex;
 use clockwise_admin::view::Numbers;
 use clockwise_core::outbox::Event;
 use clockwise_store::{LogStats, RecoveryReport};
 use counter::{Counter, Histogram};
 use gauges::Gauges;
-use std::{
-    sync::{Arc, Mutex, OnceLock, PoisonError, atomic::AtomicU64},
-    time::Duration,
-};
+use std::sync::{Arc, OnceLock, atomic::AtomicU64};
 use traffic::{ServerTraffic, ShardTraffic};
 
 /// How often a command ended in which way. [`CommandCounts`] explains the fields.
@@ -168,21 +166,12 @@ impl ShardMetrics {
     }
 }
 
-/// Syncs of the commit log.
-#[derive(Debug, Default)]
-pub(crate) struct SyncTimes(Histogram);
-
-impl SyncTimes {
-    pub(crate) fn record(&self, took: Duration) {
-        self.0.record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
-    }
-}
-
 /// All numbers of a server.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) shards: Vec<Arc<ShardMetrics>>,
-    pub(crate) log_syncs: SyncTimes,
+    /// Durations of the syncs of the commit log.
+    pub(crate) log_syncs: Histogram,
     log: Mutex<LogStats>,
     pub(crate) refused_clients: AtomicU64,
     pub(crate) http_slow_clients: AtomicU64,
@@ -193,19 +182,11 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     pub(crate) fn new(shards: usize) -> Metrics {
-        Metrics {
-            shards: (0..shards).map(|_| Arc::default()).collect(),
-            log_syncs: SyncTimes::default(),
-            log: Mutex::default(),
-            refused_clients: AtomicU64::default(),
-            http_slow_clients: AtomicU64::default(),
-            traffic: ServerTraffic::default(),
-            recovery: OnceLock::new(),
-        }
+        Metrics { shards: (0..shards).map(|_| Arc::default()).collect(), ..Metrics::default() }
     }
 
     pub(crate) fn set_log(&self, log: LogStats) {
-        *self.log.lock().unwrap_or_else(PoisonError::into_inner) = log;
+        *self.log.lock() = log;
     }
 
     pub(crate) fn recovered(&self, report: &RecoveryReport) {

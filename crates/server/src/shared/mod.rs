@@ -55,13 +55,13 @@ pub(crate) use resolve::resolve;
 pub(crate) use slow_log::SlowLog;
 pub(crate) use topology::{MapUpdater, Topology};
 
-use crate::{folder::KnownAddresses, settings::Settings};
-use addresses::OwnAddress;
-use admin::Admin;
-use book::PeerBook;
-use cache_parts::CacheParts;
-use client_memory::ClientCount;
-use clock::Clock;
+use self::{
+    addresses::OwnAddress, admin::Admin, book::PeerBook, cache_parts::CacheParts, client_memory::ClientCount,
+    clock::Clock, copy_limit::CopyLimit, crossing::Gate, crowding::Crowding, health::HealthBoard,
+    identity::Identity, job_queue::JobQueue, joining::Joining, layouts::Layouts, lifecycle::Lifecycle,
+    mailbox::Mailboxes, metrics::Metrics, scaling::Scaling,
+};
+use crate::{folder::KnownAddresses, settings::Settings, sync::Published};
 use clockwise_core::{
     hints::HintBudget,
     ids::{MemberNumber, NodeId},
@@ -70,22 +70,10 @@ use clockwise_core::{
     witness::{Process, Witness},
 };
 use clockwise_store::Options;
-use copy_limit::CopyLimit;
-use crossing::Gate;
-use crowding::Crowding;
-use health::HealthBoard;
-use identity::Identity;
-use job_queue::JobQueue;
-use joining::Joining;
-use layouts::Layouts;
-use lifecycle::Lifecycle;
-use mailbox::Mailboxes;
-use metrics::Metrics;
-use scaling::Scaling;
 use std::{
     os::fd::RawFd,
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     thread,
@@ -276,27 +264,5 @@ impl Drop for ThreadGuard {
         if thread::panicking() {
             self.shared.lifecycle.fail(format!("{} panicked", self.what));
         }
-    }
-}
-
-/// A value that one thread replaces now and then, and that all threads read.
-#[derive(Debug, Default)]
-struct Published<T>(RwLock<T>);
-
-impl<T: Clone> Published<T> {
-    fn new(value: T) -> Published<T> {
-        Published(RwLock::new(value))
-    }
-
-    fn get(&self) -> T {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn set(&self, value: T) {
-        self.update(|old| *old = value);
-    }
-
-    fn update(&self, change: impl FnOnce(&mut T)) {
-        change(&mut self.0.write().unwrap_or_else(PoisonError::into_inner));
     }
 }

@@ -2,6 +2,7 @@
 //! cluster as the scaler sees it. The thread in `autoscale` decides and acts.
 
 use super::{Shared, control::Control};
+use crate::sync::Mutex;
 use clockwise_admin::view::{ScaleEvent, ScaleView};
 use clockwise_core::{
     ids::MemberNumber,
@@ -11,10 +12,7 @@ use clockwise_core::{
 };
 use std::{
     collections::VecDeque,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 /// Events that are remembered.
@@ -38,10 +36,6 @@ struct State {
 }
 
 impl Scaling {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// What the other servers are told.
     pub(crate) fn report(&self, load: Option<ResourceLoad>) -> ScaleReport {
         let [scales, paused, acts] = [&self.can_act, &self.paused, &self.acts].map(|it| it.load(Relaxed));
@@ -61,11 +55,11 @@ impl Scaling {
     pub(crate) fn publish(&self, view: ScaleView, acts: bool) {
         self.can_act.store(view.can_act, Relaxed);
         self.acts.store(acts, Relaxed);
-        self.state().view = view;
+        self.state.lock().view = view;
     }
 
     pub(crate) fn note(&self, text: String, now_ms: u64) {
-        let events = &mut self.state().events;
+        let events = &mut self.state.lock().events;
         if events.len() >= EVENTS {
             events.pop_front();
         }
@@ -76,7 +70,7 @@ impl Scaling {
 /// The answer to `CW.SCALE STATUS`.
 pub(crate) fn scaling(shared: &Shared) -> ScaleView {
     let now_ms = shared.clock.read().now.mono_ms;
-    let state = shared.scaling.state();
+    let state = shared.scaling.state.lock();
     let event = |(at_ms, text): &(u64, String)| ScaleEvent {
         age_ms: now_ms.saturating_sub(*at_ms),
         text: text.clone(),

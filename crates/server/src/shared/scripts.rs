@@ -1,13 +1,13 @@
 //! The Lua scripts that a server knows, by digest.
 
-use crate::limits::{LOADED_SCRIPTS, SCRIPTS, SCRIPTS_BYTES};
+use crate::{
+    limits::{LOADED_SCRIPTS, SCRIPTS, SCRIPTS_BYTES},
+    sync::Mutex,
+};
 use bytes::Bytes;
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 /// The scripts that a server knows.
@@ -91,33 +91,29 @@ impl Known {
 }
 
 impl Scripts {
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Keeps a script of `EVAL`, if its syntax is right. Returns whether it is a new one.
     pub(crate) fn check(&self, text: &[u8]) -> Result<bool, String> {
         let digest = clockwise_script::digest(text);
-        if self.known().find(&digest).is_some() {
+        if self.known.lock().find(&digest).is_some() {
             return Ok(false);
         }
         clockwise_script::check(text)?;
-        Ok(self.known().keep(&digest, text))
+        Ok(self.known.lock().keep(&digest, text))
     }
 
     pub(crate) fn find(&self, digest: &[u8]) -> Option<Bytes> {
         let digest = std::str::from_utf8(digest).ok()?.to_ascii_lowercase();
-        self.known().find(&digest)
+        self.known.lock().find(&digest)
     }
 
     /// `SCRIPT LOAD`.
     pub(crate) fn load(&self, digest: &str, text: &[u8]) {
-        self.known().load(digest, text);
+        self.known.lock().load(digest, text);
     }
 
     /// `SCRIPT FLUSH`.
     pub(crate) fn flush(&self) {
-        *self.known() = Known::default();
+        *self.known.lock() = Known::default();
     }
 
     /// A script was sent to the other servers.
@@ -128,7 +124,7 @@ impl Scripts {
     /// Keeps a script that another server has sent. One that comes again was loaded.
     pub(crate) fn told(&self, text: &[u8]) {
         let digest = clockwise_script::digest(text);
-        let mut known = self.known();
+        let mut known = self.known.lock();
         if !known.keep(&digest, text) {
             known.load(&digest, text);
         }
@@ -152,9 +148,9 @@ mod tests {
             scripts.told(format!("return {number}").as_bytes());
             assert!(has("return 'used'"));
         }
-        assert_eq!((has("return 0"), scripts.known().evaluated.by_use.len()), (false, SCRIPTS));
+        assert_eq!((has("return 0"), scripts.known.lock().evaluated.by_use.len()), (false, SCRIPTS));
         scripts.told(&vec![b' '; SCRIPTS_BYTES]);
-        assert_eq!(scripts.known().evaluated.by_use.len(), 1);
+        assert_eq!(scripts.known.lock().evaluated.by_use.len(), 1);
         assert!(has("return 'loaded'"));
     }
 }

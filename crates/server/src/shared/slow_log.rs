@@ -2,15 +2,15 @@
 //! counts too. Each entry has the name of the command and its key, but no value.
 
 use super::{clock::wall_ms, metrics::COUNTED};
-use crate::limits::{SLOW_ARGUMENT_BYTES, SLOW_COMMANDS};
+use crate::{
+    limits::{SLOW_ARGUMENT_BYTES, SLOW_COMMANDS},
+    sync::Mutex,
+};
 use clockwise_wire::{command::SlowLogCommand, resp::ReplyWriter};
 use std::{
     collections::VecDeque,
     net::SocketAddr,
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
 };
 
 /// The latest slow commands.
@@ -62,7 +62,7 @@ impl SlowLog {
         if !key.is_empty() {
             arguments.push(shortened(key));
         }
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         let number = entries.next;
         entries.next += 1;
         let ended_s = wall_ms() / 1000;
@@ -72,7 +72,7 @@ impl SlowLog {
     }
 
     pub(crate) fn write(&self, command: SlowLogCommand, writer: &mut ReplyWriter<'_>) {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         match command {
             SlowLogCommand::Length => writer.integer(entries.slow.len() as i64),
             SlowLogCommand::Reset => {

@@ -35,7 +35,7 @@ pub(super) enum Obstacle {
 
 /// What owners are needed for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum QuorumFor {
+pub(super) enum QuorumFor {
     Reads,
     /// Reads and writes.
     Writes,
@@ -52,7 +52,7 @@ pub(super) struct Owners {
 }
 
 impl Owners {
-    pub(crate) fn now(
+    pub(super) fn now(
         shared: &Shared,
         record: Arc<LayoutRecord>,
         topology: &Topology,
@@ -119,7 +119,7 @@ impl Owners {
     }
 
     /// Whether a member is another server, and answers.
-    pub(crate) fn answers(&self, member: MemberNumber) -> bool {
+    pub(super) fn answers(&self, member: MemberNumber) -> bool {
         Some(member) != self.me && self.obstacles.get(&member) != Some(&Obstacle::Silent)
     }
 }

@@ -17,16 +17,16 @@ use tokio::time::timeout;
 
 /// A request body that has not been read yet.
 #[derive(Debug)]
-pub(super) struct Input {
+pub(super) struct RequestBody {
     body: Body,
     /// After a refusal the rest stays unread: the client sends it only when it is asked to, which reading does, or it is
     /// too slow.
     leaves_rest: bool,
 }
 
-impl Input {
-    pub(super) fn new(body: Body, headers: &HeaderMap) -> Input {
-        Input { body, leaves_rest: headers.contains_key(header::EXPECT) }
+impl RequestBody {
+    pub(super) fn new(body: Body, headers: &HeaderMap) -> RequestBody {
+        RequestBody { body, leaves_rest: headers.contains_key(header::EXPECT) }
     }
 
     /// Reads the value. Its memory counts as that of clients until the result is dropped.

@@ -44,7 +44,7 @@ use clockwise_core::{
 };
 use clockwise_wire::context;
 use failure::Failure;
-use input::Input;
+use input::RequestBody;
 use std::{sync::Arc, time::Duration};
 use target::{Target, Verb};
 use tokio::time::timeout;
@@ -63,7 +63,7 @@ pub(super) fn routes() -> Router<Arc<dyn Served>> {
 
 async fn serve(State(served): State<Arc<dyn Served>>, request: Request) -> Response {
     let (head, body) = request.into_parts();
-    let mut input = Input::new(body, &head.headers);
+    let mut input = RequestBody::new(body, &head.headers);
     match answer(&*served, &head, &mut input).await {
         Ok(response) => response,
         Err(failure) => {
@@ -76,11 +76,11 @@ async fn serve(State(served): State<Arc<dyn Served>>, request: Request) -> Respo
 /// Drops the body of a request that is refused.
 pub(super) fn discard(request: Request) {
     let (head, body) = request.into_parts();
-    Input::new(body, &head.headers).drop_rest();
+    RequestBody::new(body, &head.headers).drop_rest();
 }
 
 /// Checks the request in the order in which it costs least, and carries it out.
-async fn answer(served: &dyn Served, head: &Parts, input: &mut Input) -> Result<Response, Failure> {
+async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> Result<Response, Failure> {
     let keys = served.keys().map_err(Failure::not_ready)?;
     password::check(keys.settings(), &head.headers)?;
     let state = head.extensions.get::<Arc<ConnectionState>>().expect("every connection adds its own");

@@ -7,10 +7,7 @@ use clockwise_core::{
     shard::ShardStats,
 };
 use clockwise_store::EngineStats;
-use std::{
-    collections::BTreeMap,
-    sync::{MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::MutexGuard};
 
 /// What a shard reports once a second.
 #[derive(Clone, Debug, Default)]
@@ -60,7 +57,7 @@ impl ShardMetrics {
     }
 
     pub(super) fn gauges(&self) -> MutexGuard<'_, Gauges> {
-        self.gauges.lock().unwrap_or_else(PoisonError::into_inner)
+        self.gauges.lock()
     }
 }
 

@@ -4,7 +4,7 @@ use super::{EVENTS, Metrics, ShardMetrics, SlowReason, labels::COUNTED, table};
 use clockwise_admin::view::{CommandCounts, MetricsSnapshot, Numbers, Part, ShardNumbers};
 use clockwise_core::shard::SlowPathStats;
 use clockwise_store::{LogStats, RecoveryReport};
-use std::sync::{PoisonError, atomic::Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 impl Metrics {
     pub(crate) fn snapshot(&self) -> MetricsSnapshot {
@@ -14,12 +14,12 @@ impl Metrics {
             http_slow_clients: self.http_slow_clients.load(Relaxed),
             traffic: self.traffic(),
             recovery: self.recovery.get().cloned().unwrap_or_default(),
-            log: log_numbers(&self.log.lock().unwrap_or_else(PoisonError::into_inner)),
+            log: log_numbers(&self.log.lock()),
             clients: shards.iter().map(|shard| shard.clients.get()).sum(),
             shards: shards.iter().enumerate().map(|(number, shard)| shard.numbers(number)).collect(),
             ..Default::default()
         };
-        self.log_syncs.0.add_to(&mut all.log_sync);
+        self.log_syncs.add_to(&mut all.log_sync);
         for shard in shards {
             shard.reads.add_to(&mut all.read_latency);
             shard.writes.add_to(&mut all.write_latency);

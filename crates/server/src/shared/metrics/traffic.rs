@@ -1,13 +1,11 @@
 //! Statistics about clients for `INFO`: connections, keys that were found, errors, and rates per second.
 
 use super::{Metrics, counter::Counter};
+use crate::sync::Mutex;
 use clockwise_admin::view::{Rates, Traffic};
 use std::{
     collections::BTreeMap,
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
 /// The most error codes that are counted separately. There are fewer.
@@ -40,7 +38,7 @@ impl ShardTraffic {
     fn failed(&self, error: &[u8]) {
         let end = error.iter().position(|byte| !byte.is_ascii_alphanumeric()).unwrap_or(error.len());
         let code = String::from_utf8_lossy(&error[..end]).into_owned();
-        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut errors = self.errors.lock();
         if errors.len() < ERROR_CODES || errors.contains_key(&code) {
             *errors.entry(code).or_default() += 1;
         }
@@ -75,7 +73,7 @@ impl Metrics {
             totals.bytes_in += shard.client_bytes_in.get();
             totals.bytes_out += shard.client_bytes_out.get();
         }
-        let mut last = self.traffic.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.traffic.last.lock();
         let passed_ms = now_ms.saturating_sub(last.at_ms).max(1);
         let rate = |now: u64, before: u64| (now - before) * 1000 / passed_ms;
         let rates = Rates {
@@ -100,7 +98,7 @@ impl Metrics {
     }
 
     pub(crate) fn traffic(&self) -> Traffic {
-        let last = *self.traffic.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = *self.traffic.last.lock();
         let mut all = Traffic {
             accepted: self.traffic.accepted.load(Relaxed),
             rates: last.rates,
@@ -110,7 +108,7 @@ impl Metrics {
             all.blocked += shard.blocked.get();
             all.hits += shard.hits.get();
             all.misses += shard.misses.get();
-            for (code, count) in &*shard.errors.lock().unwrap_or_else(PoisonError::into_inner) {
+            for (code, count) in &*shard.errors.lock() {
                 *all.errors.entry(code.clone()).or_default() += count;
             }
         }
