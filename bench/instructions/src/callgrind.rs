@@ -37,7 +37,7 @@ fn collection_flags(case: Case) -> &'static [&'static str] {
         // All tasks of the shard, without its ticks: their number depends on how long the run takes.
         Case::Node => &[
             "--toggle-collect=tokio::runtime::task::raw::poll",
-            "--toggle-collect=clockwise::shard::*ShardState*::tick",
+            "--toggle-collect=clockwise::shard::*EventLoop*::tick",
             "--zero-before=*node::counting_begins",
         ],
         _ => &["--toggle-collect=*cluster::counted*"],
@@ -63,6 +63,9 @@ fn finish(mut child: Child, file: &Path) -> Result<Counts> {
     ensure!(status.success(), "valgrind ended with {status}");
     let counts = read(&fs::read_to_string(file).context("read the output of callgrind")?)?;
     ensure!(!counts.own.is_empty(), "callgrind has counted nothing");
+    // A renamed or inlined function switches nothing, and callgrind does not report that.
+    let has_ticks = counts.own.iter().any(|(name, own)| name.ends_with("Driver::on_tick") && *own > 0);
+    ensure!(!has_ticks, "ticks were counted: `collection_flags` does not name the tick of a shard");
     Ok(counts)
 }
 
