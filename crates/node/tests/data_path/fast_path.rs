@@ -37,12 +37,12 @@ fn the_redis_layer_counts_each_command_once_with_its_reason() {
 }
 
 #[test]
-fn plain_commands_on_an_existing_key_leave_no_fast_path() {
+fn plain_commands_on_an_existing_key_count_in_no_layer_and_others_do() {
     let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.timeout_ms = 9_000);
     let mut client = cluster.servers[0].plain_client();
     let total = || ["redis", "coordinator", "replica"].map(|layer| slow(&cluster, layer, ""));
     assert_eq!(client.text("SET k v"), "OK");
-    wait_until("the new key is counted", || total()[1] > 0 && total()[2] > 0);
+    wait_until("the new key is counted", || total()[1] > 0);
 
     // A start, a slow server or a sample for read repair is a reason too, so some rounds may count.
     wait_for(Duration::from_secs(90), "a round counts nothing", || {
@@ -55,9 +55,16 @@ fn plain_commands_on_an_existing_key_leave_no_fast_path() {
         total() == before
     });
 
-    let before = slow(&cluster, "coordinator", "record");
-    wait_until("writes with an expiry are counted", || {
-        assert_eq!(client.text("SET k v EX 100"), "OK");
-        slow(&cluster, "coordinator", "record") > before
+    let counts = || {
+        [("coordinator", "record"), ("coordinator", "command"), ("replica", "")]
+            .map(|(layer, reason)| slow(&cluster, layer, reason))
+    };
+    let (before, mut number) = (counts(), 0);
+    wait_for(Duration::from_secs(30), "new keys, read-modify-writes and deletes are counted", || {
+        number += 1;
+        let replies = ["SET", "APPEND"].map(|command| client.text(&format!("{command} new:{number} v")));
+        assert_eq!(replies, ["OK", "2"]);
+        assert_eq!(client.text(&format!("DEL new:{number}")), "1");
+        counts().into_iter().zip(before).all(|(now, before)| now > before)
     });
 }
