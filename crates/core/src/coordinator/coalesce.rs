@@ -65,11 +65,11 @@ impl Default for CoalescedReads {
 
 /// What to do with a read.
 pub(super) enum ReadPlace {
-    /// It is not coalesced.
+    /// The read is not coalesced.
     Alone,
-    /// It is the first of a new queue and starts now, with this origin.
+    /// The read is the first of a new queue and starts now, with this origin.
     First(Origin),
-    /// It waits in a queue.
+    /// The read waits in a queue.
     Waits,
 }
 

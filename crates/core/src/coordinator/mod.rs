@@ -249,7 +249,7 @@ impl Coordinator {
             Op::Rmw { change } | Op::Once { change, .. } if change.len() > CHANGE_BYTES => {
                 Err(Rejected::BadRequest)
             }
-            // It would keep the record from being collected.
+            // A token from the future would keep the record from being collected.
             Op::Once { token, .. } if RetryToken::made_ms(token.name) > cx.now.wall_ms + RETRY_AHEAD_MS => {
                 Err(Rejected::BadRequest)
             }

@@ -44,7 +44,7 @@ impl RepairSampler {
         is_due
     }
 
-    /// The same, but a busy shard chooses none. Reads that follow each other make it busy themselves, which does not count.
+    /// Like `count`, but a busy shard chooses none. Reads that follow each other make it busy themselves, which does not count.
     pub(super) fn count_unless(&mut self, is_busy: bool, now_ms: u64) -> bool {
         if !self.together || self.reads == 0 {
             self.was_busy = is_busy;

@@ -23,9 +23,9 @@ use crate::{
 /// The status of the first round, according to the owners' answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum FirstRound {
-    /// It was the latest write at a majority. So whatever beats it is concurrent, and it is done.
+    /// The write was the latest at a majority. Whatever beats it is concurrent, so it is done.
     Stands,
-    /// It is beaten at so many owners that no read-modify-write over it can be decided.
+    /// The write is beaten at so many owners that no read-modify-write over it can be decided.
     Beaten,
     /// Neither, so far.
     Open,

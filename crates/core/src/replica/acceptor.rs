@@ -44,7 +44,7 @@ struct Accepted {
     known: bool,
     /// The key may have been decided under an earlier layout in a way that only the voters know.
     unsettled: bool,
-    /// It was computed from a proposal that the record does not have, and whose requests may have been answered.
+    /// The proposal was computed from a proposal that the record does not have, and whose requests may have been answered.
     adopts: bool,
     /// For a proposal of this server that no promise has named: what it has replaced. It may be withdrawn.
     replaced: Option<Option<Box<Accepted>>>,

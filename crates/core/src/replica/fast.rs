@@ -25,7 +25,7 @@ use bytes::Bytes;
 pub(crate) enum RecordUse {
     /// This server's coordinator writes, or reads with one answer. Its guard has checked the slot.
     Local,
-    /// The same for a sloppy quorum read, which must see every read-modify-write that was answered (rule R36).
+    /// This server's coordinator begins a sloppy quorum read, which must see every read-modify-write that was answered (rule R36).
     LocalQuorumRead,
     /// Any other sloppy read.
     Read,

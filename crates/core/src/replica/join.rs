@@ -88,7 +88,7 @@ impl Context<'_> {
             return Ok((lsn, None));
         }
         if !write.dot.actor.decides() {
-            // It has had its effect here before it arrived itself (rule R40).
+            // The write has had its effect here before it arrived itself (rule R40).
             let is_known =
                 !is_new || self.open_proposal(&write.key).is_some_and(|it| it.ctx.contains(write.dot));
             let was_latest = is_known && self.fate_of(write).is_some_and(|fate| fate != Fate::Beaten);

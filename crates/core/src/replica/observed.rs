@@ -18,7 +18,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 /// What has become of a plain write. A higher fate replaces a lower one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Fate {
-    /// It was the latest write here, by a repair or as what a delete has removed.
+    /// The write was the latest here, by a repair or as what a delete has removed.
     Latest,
     /// Its coordinator was told that it is beaten. No proposal over its value is accepted any more.
     Beaten,

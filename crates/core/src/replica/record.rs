@@ -61,9 +61,9 @@ impl Before {
 /// Why a record was not kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NotKept {
-    /// It would exceed [`RECORD_BYTES`].
+    /// The record would exceed [`RECORD_BYTES`].
     TooLarge,
-    /// It breaks an invariant. It must not be stored, because other replicas would join it.
+    /// The record breaks an invariant. It must not be stored, because other replicas would join it.
     Unsound,
 }
 

@@ -6,7 +6,7 @@ use core::ops::AddAssign;
 /// Why a request takes the slow path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SlowReason {
-    /// It is not a read or a plain write within the size limits, or its client needs the full outcome.
+    /// The request is not a read or a plain write within the size limits, or its client needs the full outcome.
     Command,
     /// The level is strict, is by data centre, or needs another number of answers.
     Level,

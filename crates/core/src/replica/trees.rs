@@ -74,7 +74,7 @@ pub(super) struct Trees {
     retried: bool,
     /// Slots counted so far.
     counted: u64,
-    /// Of these, slots whose sums were wrong.
+    /// Counted slots whose sums were wrong.
     repaired: u64,
     /// Records changed since the last call of [`Context::take_changes`].
     changes: u64,

@@ -35,7 +35,7 @@ impl Machines {
                     }
                     let mut task = Some(task);
                     match (cx.find(slot, &key, &mut task), task) {
-                        // It waits for the disk.
+                        // The task waits for the disk.
                         (_, None) => {}
                         (Some((looked, probe)), Some(task)) => self.run(slot, key, task, looked, probe, cx),
                         // Too many tasks wait for the disk. The other server sends the write again.
@@ -224,7 +224,7 @@ impl Machines {
                 cx.send(from, Some(slot), 0, Body::ReadAck { op, verdict: ReadVerdict::Refused });
             }
             HintTask::Buffer(task) => self.rebuilds.buffer_task(slot, task, None, &mut self.hints, cx),
-            // These are tried again with the next pass over the slot.
+            // These tasks are tried again with the next pass over the slot.
             HintTask::Delivered(..) | HintTask::Retarget => {}
         }
     }

@@ -132,6 +132,6 @@ fn a_new_process_proposes_when_it_has_met_all_owners_or_has_waited_for_them() {
             comes(&mut cluster, 3);
         }
         cluster.pass(if third_comes { 50 } else { STARTING_PROPOSER_MS });
-        assert_eq!(super::paxos::said(&cluster, ticket), "1");
+        assert_eq!(super::paxos::rmw_reply(&cluster, ticket), "1");
     }
 }

@@ -141,6 +141,8 @@ fn a_late_overwrite_does_not_replace_a_later_write() {
         let late = cluster.hold(|body| matches!(body, Body::Overwrite { .. }));
         cluster.pass(10);
         overwrites_sent(&mut cluster, 2, plain("later"));
+        // An answer would begin a second round of the late write.
+        cluster.lost = Some(|_, body| matches!(body, Body::WriteAck { .. }));
         cluster.queue.extend(late);
         cluster.settle();
         assert_eq!(cluster.value(3, "k", level(1, false)).as_deref(), Some(expected), "{bug:?}");

@@ -1,4 +1,4 @@
-//! Changes of a key that the owners decide together.
+//! Read-modify-writes, which the owners decide with Paxos.
 
 use super::{
     cluster::{BLIND, Cluster, Sent, layout, level},
@@ -22,7 +22,7 @@ fn set(value: &str) -> Op {
     Op::Set { basis: Basis::Plain, value: Bytes::copy_from_slice(value.as_bytes()), expires_ms: None }
 }
 
-pub(super) fn said(cluster: &Cluster, ticket: Ticket) -> String {
+pub(super) fn rmw_reply(cluster: &Cluster, ticket: Ticket) -> String {
     match cluster.replies.get(&ticket) {
         Some(Outcome::Changed(answer)) => String::from_utf8_lossy(&answer.said).into_owned(),
         other => panic!("{other:?}"),
@@ -36,7 +36,7 @@ fn run(cluster: &mut Cluster, at: u32, key: &str, text: &str) -> String {
     if !cluster.replies.contains_key(&ticket) {
         cluster.pass(100);
     }
-    said(cluster, ticket)
+    rmw_reply(cluster, ticket)
 }
 
 /// Delivers everything except messages of one kind, and returns those.
@@ -74,7 +74,7 @@ fn of_many_who_want_a_lock_one_gets_it() {
     let tickets: Vec<Ticket> =
         (1..=3).map(|at| cluster.begin(at, "k", change(&format!("?s{at}")), level(2, false))).collect();
     cluster.settle();
-    let holders: Vec<String> = tickets.iter().map(|ticket| said(&cluster, *ticket)).collect();
+    let holders: Vec<String> = tickets.iter().map(|ticket| rmw_reply(&cluster, *ticket)).collect();
     assert!(holders.iter().all(|holder| *holder == holders[0]), "{holders:?}");
     assert_eq!(values(&cluster.get(2, "k", level(3, true)).record), [holders[0].clone()]);
 }
@@ -104,7 +104,7 @@ fn a_plain_write_that_meets_a_proposal_is_not_lost() {
     cluster.queue.extend(held);
     cluster.settle();
     cluster.pass(50);
-    assert_eq!(said(&cluster, ticket), "11", "it is computed again");
+    assert_eq!(rmw_reply(&cluster, ticket), "11", "it is computed again");
     assert_eq!(values(&cluster.get(3, "k", level(3, true)).record), ["11"]);
 }
 
@@ -183,7 +183,7 @@ fn one_vote_decides_nothing_at_any_level() {
     assert!(!votes.is_empty() && !cluster.replies.contains_key(&ticket));
     cluster.queue.extend(votes);
     cluster.settle();
-    assert_eq!(said(&cluster, ticket), "lock");
+    assert_eq!(rmw_reply(&cluster, ticket), "lock");
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn changes_that_wait_for_each_other_go_on_under_a_new_layout() {
     (1..=3).for_each(|number| cluster.install_with_copies(number, after.clone()));
     cluster.settle();
     cluster.pass(200);
-    assert_eq!(tickets.map(|ticket| said(&cluster, ticket)), ["1", "2"]);
+    assert_eq!(tickets.map(|ticket| rmw_reply(&cluster, ticket)), ["1", "2"]);
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn a_deadline_between_decision_and_record_holds_up_no_later_change() {
     cluster.settle_with_disk(owner);
     cluster.pass(100);
     cluster.settle_with_disk(owner);
-    assert_eq!(said(&cluster, next), "3");
+    assert_eq!(rmw_reply(&cluster, next), "3");
 }
 
 /// A write that takes effect only if the token covers all that is there. Returns the new token, or else what is there.
@@ -267,7 +267,7 @@ fn of_checked_writes_that_wait_for_each_other_one_takes_effect() {
     let ops = [change("+1"), write("10"), write("20"), change("+1")];
     let tickets = ops.map(|op| cluster.begin(owner, "k", op, level(2, false)));
     cluster.settle();
-    assert_eq!((said(&cluster, tickets[0]), said(&cluster, tickets[3])), ("2".into(), "3".into()));
+    assert_eq!((rmw_reply(&cluster, tickets[0]), rmw_reply(&cluster, tickets[3])), ("2".into(), "3".into()));
     assert!(matches!(&cluster.replies[&tickets[1]], Outcome::Read(it) if values(&it.record) == ["2"]));
     assert!(matches!(&cluster.replies[&tickets[2]], Outcome::Read(_)));
 }
@@ -337,7 +337,11 @@ fn a_proposer_that_has_lost_its_promises_asks_again() {
     let late = cluster.begin(owners[0], "k", change("+1"), level(2, false));
     cluster.settle();
     cluster.pass(100);
-    assert_eq!(said(&cluster, late), "3", "it has withdrawn its proposal, and has asked for new promises");
+    assert_eq!(
+        rmw_reply(&cluster, late),
+        "3",
+        "it has withdrawn its proposal, and has asked for new promises"
+    );
     assert_eq!(run(&mut cluster, owners[0], "k", "+1"), "4");
 }
 
@@ -360,7 +364,7 @@ fn change_without_its_write(cluster: &mut Cluster, text: &str, answer: &str) -> 
     let ticket = cluster.begin(owners[0], "k", change(text), level(2, false));
     let writes = settle_without(cluster, |body| matches!(body, Body::Write { .. }));
     assert!(!writes.is_empty(), "it is decided");
-    assert_eq!(said(cluster, ticket), answer, "the client need not wait for the write");
+    assert_eq!(rmw_reply(cluster, ticket), answer, "the client need not wait for the write");
     owners
 }
 
@@ -437,7 +441,7 @@ fn a_change_that_cannot_reach_its_level_is_rejected_and_leaves_nothing() {
     cluster.queue.extend(votes);
     cluster.settle();
     cluster.pass(20_000);
-    assert_eq!(said(&cluster, first), "2");
+    assert_eq!(rmw_reply(&cluster, first), "2");
     let outcome = &cluster.replies[&second];
     assert!(matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
     assert_eq!(run(&mut cluster, owners[0], "k", "+1"), "3", "it counts for nothing later");

@@ -1,4 +1,4 @@
-//! Changes that clients send again (rule R34).
+//! Read-modify-writes that clients send again (rule R34).
 
 use super::{
     cluster::{BLIND, Cluster, Sent, level},

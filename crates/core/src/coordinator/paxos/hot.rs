@@ -75,11 +75,11 @@ impl Proposer<'_> {
         let rmw = self.rmw(op).filter(|rmw| matches!(rmw.phase, Phase::Lookup))?;
         let may_be_plain = matches!(rmw.request, RmwRequest::Delete { strict: false, .. });
         // The entry returns when this request is decided. So after any failure the next one begins with a prepare.
-        let held = self.paxos.hot.keys.remove(key);
+        let promised = self.paxos.hot.keys.remove(key);
         if may_be_plain && current.as_ref().is_ok_and(|current| is_plain_value(key, &current.record, cx)) {
             return current.ok();
         }
-        let last = held.zip(current.ok()).filter(|&((last, since_ms), ref current)| {
+        let last = promised.zip(current.ok()).filter(|&((last, since_ms), ref current)| {
             let is_last = last.actor == Actor::decider(cx.layout.epoch())
                 && current.record.last_decided() == Some(last);
             is_last && since_ms + PREPARED_MS > cx.now.mono_ms && cx.holds_promise(key, last.counter)

@@ -8,7 +8,7 @@ mod plain;
 
 use super::{
     cluster::{Cluster, level},
-    paxos::{change, owners, said, settle_without},
+    paxos::{change, owners, rmw_reply, settle_without},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -48,7 +48,7 @@ fn end(cluster: &mut Cluster, ticket: Ticket) -> String {
         cluster.pass(10);
     }
     match &cluster.replies[&ticket] {
-        Outcome::Changed(_) => said(cluster, ticket),
+        Outcome::Changed(_) => rmw_reply(cluster, ticket),
         Outcome::Written(answer) => if answer.existed { "replaced" } else { "new" }.to_owned(),
         Outcome::Rejected(reason) => format!("{reason:?}").split(' ').take(1).collect(),
         Outcome::Unknown { .. } => "Unknown".to_owned(),
