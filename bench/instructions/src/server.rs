@@ -3,6 +3,7 @@
 
 use anyhow::{Result, anyhow};
 use bytes::{Buf, Bytes, BytesMut};
+use clockwise_commands::{Call, ChangeResult, Command, apply, no_scripts};
 use clockwise_core::{
     bug::Bug,
     gossip::{ClusterProtocol, ProtocolLevel},
@@ -19,8 +20,6 @@ use clockwise_core::{
 };
 use clockwise_store::{Engine, Options, SimDisk, open};
 use clockwise_wire::{
-    change::{Said, apply, no_scripts},
-    command::Command,
     peer::{BatchWriter, Frame, FrameParser, batchable, cluster_tag, encode_frame},
     resp::{Protocol, ReplyWriter, RequestParser, peek_keys},
 };
@@ -131,7 +130,7 @@ impl Server {
                 continue;
             }
             let Ok(Some(arguments)) = self.commands.next(&mut self.input) else { break };
-            match Command::parse(&arguments) {
+            match Call::parse(&arguments).map(|call| call.command) {
                 Ok(Command::Set { key, value, expiry }) => {
                     let expires_ms = expiry.map(|expiry| expiry.at_ms(now.wall_ms));
                     self.request(key, Op::Set { basis: Basis::Plain, value, expires_ms }, level, now);
@@ -266,8 +265,8 @@ impl Server {
     fn reply(&mut self, outcome: &Outcome, now: Now) {
         match outcome {
             Outcome::Written(_) => self.writer().ok(),
-            Outcome::Changed(answer) => match Said::decode(&answer.said) {
-                Some(said) => said.write(&mut self.writer()),
+            Outcome::Changed(answer) => match ChangeResult::decode(&answer.said) {
+                Some(result) => result.write(&mut self.writer()),
                 None => self.writer().error("ERR a change has no answer"),
             },
             Outcome::Read(answer) => {

@@ -1,7 +1,7 @@
 //! Runs the Lua scripts of clients, as `EVAL` does in Redis, on the value of one key.
 //!
-//! A script is part of a [`Change`](clockwise_wire::change::Change): the server that decides on the change runs the script
-//! on the value that it has found. The script sees its own writes, and all of them take effect at once or not at all.
+//! A script is part of a [`Change`](clockwise_commands::Change): the server that decides on the change runs the script
+//! on the value that it has found. The script sees its own writes, and all of them take effect atomically.
 //!
 //! Each thread has one interpreter. Every run gets global variables of its own, libraries that it cannot modify, and a
 //! limit on its time and memory, so no script can disturb another one. Only source text is accepted, no bytecode.
@@ -13,8 +13,8 @@ mod limits;
 #[cfg(feature = "lua")]
 mod lua;
 
+use clockwise_commands::{ChangeResult, Script};
 use clockwise_core::change::{Effect, Entry};
-use clockwise_wire::change::{Said, Script};
 use sha1::{Digest, Sha1};
 use std::fmt::Write;
 
@@ -40,15 +40,15 @@ pub fn begin_in(step: u64) {
 ///
 /// If the script ends with an error, what it has written before stays, as in Redis. Nothing stays of a script that takes
 /// too much time or memory.
-pub fn run(script: &Script, old: Option<&Entry>, wall_ms: u64) -> (Said, Effect) {
+pub fn run(script: &Script, old: Option<&Entry>, wall_ms: u64) -> (ChangeResult, Effect) {
     #[cfg(feature = "lua")]
     {
         let (own, old) = (script.clone(), old.cloned());
         lua::with(&script.text, move |interpreter| interpreter.run(&own, old.as_ref(), wall_ms))
-            .unwrap_or_else(|error| (Said::Failed(error.into()), Effect::None))
+            .unwrap_or_else(|error| (ChangeResult::error(error), Effect::None))
     }
     #[cfg(not(feature = "lua"))]
-    clockwise_wire::change::no_scripts(script, old, wall_ms)
+    clockwise_commands::no_scripts(script, old, wall_ms)
 }
 
 /// Checks the syntax of a script. Needs time from [`begin`]. The error is the answer to the client.

@@ -66,6 +66,6 @@ pub(crate) fn bytes_of(version: &Version) -> Option<&[u8]> {
 }
 
 /// How long a version lives from this instant on. `None`: for ever.
-pub(crate) fn rest_ms(version: &Version, wall_ms: u64) -> Option<u64> {
+fn rest_ms(version: &Version, wall_ms: u64) -> Option<u64> {
     version.expires_ms.map(|at| at.saturating_sub(wall_ms))
 }

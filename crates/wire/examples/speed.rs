@@ -11,7 +11,6 @@ use clockwise_core::{
     version::{DotSet, Kind, Payload, Write},
 };
 use clockwise_wire::{
-    command::Command,
     peer::{FrameParser, encode_frame},
     resp::{Protocol, ReplyWriter, RequestParser, encode_command},
 };
@@ -56,7 +55,7 @@ fn requests(what: &str, arguments: &[&[u8]]) {
         buf.reserve(input.len());
         buf.extend_from_slice(&input);
         while let Ok(Some(args)) = parser.next(&mut buf) {
-            black_box(Command::parse(&args).is_ok());
+            black_box(args);
         }
     });
 }

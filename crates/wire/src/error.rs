@@ -27,7 +27,8 @@ pub enum WireError {
 
 impl WireError {
     /// An answer after which the connection goes on.
-    pub(crate) fn answer(text: &'static str) -> WireError {
+    #[inline]
+    pub fn answer(text: &'static str) -> WireError {
         WireError::Answer(Cow::Borrowed(text))
     }
 
@@ -64,7 +65,7 @@ impl fmt::Display for WireError {
 impl core::error::Error for WireError {}
 
 /// The start of a client's input, for quoting in an error: short, valid UTF-8, without line breaks.
-pub(crate) fn echo(text: &[u8]) -> String {
+pub fn echo(text: &[u8]) -> String {
     let start = &text[..text.len().min(ECHOED_BYTES)];
     String::from_utf8_lossy(start)
         .chars()

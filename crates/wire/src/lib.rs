@@ -6,8 +6,6 @@
 //! | module | contents |
 //! |---|---|
 //! | [`resp`] | the Redis protocol, versions 2 and 3, for servers and clients |
-//! | [`command`] | the commands, their arguments, and the replies of `COMMAND` |
-//! | [`change`] | commands that compute the new value of a key from the old one |
 //! | [`peer`] | messages and handshake between servers |
 //! | [`context`] | the text form of a context token |
 //! | [`glob`] | patterns as in `CONFIG GET max*` |
@@ -21,8 +19,6 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
-pub mod change;
-pub mod command;
 pub mod context;
 pub mod decimal;
 pub mod error;

@@ -40,9 +40,6 @@ pub const CLIENT_NAME_BYTES: usize = 255;
 /// Longest user name or password, in bytes.
 pub const CREDENTIAL_BYTES: usize = 1024;
 
-/// The lengths of two values that `LCS` compares, multiplied. It takes a few milliseconds.
-pub const LCS_CELLS: usize = 4 * 1024 * 1024;
-
 /// Longest text form of a context token, in bytes.
 pub const CONTEXT_TEXT_BYTES: usize = TOKEN_BYTES.div_ceil(3) * 4;
 
@@ -60,10 +57,6 @@ pub const REPAIR_RECORDS: usize = REPLICAS;
 pub const RECEIPT_ACKS: usize = 4 * REPLICAS;
 /// Longest encoded change, and longest answer to one, in bytes.
 pub const CHANGE_BYTES: usize = core_limits::CHANGE_BYTES;
-/// Most commands of a transaction on one key.
-pub const CHANGES: usize = 10_000;
-/// Most bytes that the commands of a transaction or a script write, one after another.
-pub const DRAFT_BYTES: usize = 16 * 1024 * 1024;
 /// Most slot ranges in a `Count` message.
 pub const COUNT_RANGES: usize = 16_384;
 /// Most keys in one list of a server.
@@ -106,7 +99,7 @@ const _: () = assert!(UNAUTHENTICATED_COMMAND_BYTES > 2 * CREDENTIAL_BYTES + CLI
 const _: () = assert!(COMMAND_BYTES < u32::MAX as usize);
 const _: () =
     assert!(FRAME_BYTES > 3 * (RECORD_BYTES + KEY_BYTES + 4096) && FRAME_BYTES > LAYOUT_RECORD_BYTES + 4096);
-const _: () = assert!(CHANGE_BYTES > VALUE_BYTES + 64 * CHANGES && CHANGE_BYTES < FRAME_BYTES / 4);
+const _: () = assert!(CHANGE_BYTES < FRAME_BYTES / 4);
 const _: () = assert!(HANDSHAKE_BYTES > 8 * NAME_BYTES);
 const _: () = assert!(LAYOUT_BYTES > MEMBERS * 1500);
 const _: () = assert!(DOT_RANGES * 30 < RECORD_BYTES);

@@ -88,6 +88,8 @@ pub enum ProtocolLevel {
     /// Drain notices, proposers by routing map, and the messages and records that keep locks, watched keys and retry tokens
     /// right at every consistency level.
     V3,
+    /// Changes that carry a command as its arguments.
+    V4,
 }
 
 impl ProtocolLevel {
@@ -95,8 +97,11 @@ impl ProtocolLevel {
     pub const CURRENT: ProtocolLevel = ProtocolLevel::LEVELS[0].0;
 
     /// The gossip bits that each level adds, newest first. Older servers test single bits, so all of them are sent.
-    const LEVELS: &[(ProtocolLevel, u64)] =
-        &[(ProtocolLevel::V3, 0b100_0000_0000), (ProtocolLevel::V2, 0b11_1001_1111)];
+    const LEVELS: &[(ProtocolLevel, u64)] = &[
+        (ProtocolLevel::V4, 0b1000_0000_0000),
+        (ProtocolLevel::V3, 0b100_0000_0000),
+        (ProtocolLevel::V2, 0b11_1001_1111),
+    ];
 
     fn bits(self) -> u64 {
         ProtocolLevel::LEVELS.iter().filter(|(level, _)| *level <= self).map(|(_, bits)| bits).sum()
@@ -266,12 +271,12 @@ impl GossipMessage {
 
 #[cfg(test)]
 mod tests {
-    use super::ProtocolLevel::{self, V1, V2, V3};
+    use super::ProtocolLevel::{self, V1, V2, V3, V4};
 
     #[test]
     fn levels_keep_their_released_bits_and_partial_bits_count_as_the_level_below() {
-        assert_eq!([V1, V2, V3].map(ProtocolLevel::bits), [0, 927, 1951]);
-        assert_eq!([0, 415, 927, 1024, 1951].map(ProtocolLevel::from_bits), [V1, V1, V2, V1, V3]);
+        assert_eq!([V1, V2, V3, V4].map(ProtocolLevel::bits), [0, 927, 1951, 3999]);
+        assert_eq!([0, 415, 927, 1024, 1951, 3999].map(ProtocolLevel::from_bits), [V1, V1, V2, V1, V3, V4]);
         assert_eq!(ProtocolLevel::from_bits(u64::MAX), ProtocolLevel::CURRENT);
     }
 }

@@ -31,10 +31,10 @@ fn lines<'a>(
     findings
 }
 
-/// `core` and `wire` are `no_std`; only their tests may have the standard library.
+/// `core`, `wire` and `commands` are `no_std`; only their tests may have the standard library.
 pub fn std_in_no_std(repository: &Repository) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for name in ["core", "wire"] {
+    for name in ["core", "wire", "commands"] {
         let root = format!("crates/{name}/src/lib.rs");
         let text = repository.files.get(&root).map_or("", String::as_str);
         if !text.contains("#![no_std]") {

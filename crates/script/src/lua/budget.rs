@@ -6,7 +6,7 @@
 //! that is large.
 
 use crate::limits::{INLINE_OBJECT_BYTES, LOOK_EVERY, MEMORY_BYTES, STRING_BYTES, TIME_MS, UNWATCHED_BYTES};
-use clockwise_wire::limits::DRAFT_BYTES;
+use clockwise_commands::limits::DRAFT_BYTES;
 use mlua::{Error, HookTriggers, Lua, Result, VmState};
 use rustix::time::{ClockId, clock_gettime};
 use std::{
@@ -39,7 +39,7 @@ impl Excess {
     }
 }
 
-/// See the module.
+/// The limits of the running script on time and memory, and which of them it has exceeded.
 #[derive(Default)]
 pub(super) struct Budget {
     /// When the script has to end, in the thread's time of the processor.

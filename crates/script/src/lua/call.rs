@@ -3,11 +3,8 @@
 use super::{State, budget::Excess, convert::to_lua, native::raised, number};
 use crate::limits::STRING_BYTES;
 use bytes::Bytes;
-use clockwise_wire::{
-    change::{Change, Draft, Said, no_scripts},
-    command::{Command, Found, find},
-    resp::{Args, Protocol, Reply, ReplyParser, ReplyWriter},
-};
+use clockwise_commands::{Call, Draft, ScriptRefusal, find};
+use clockwise_wire::resp::{Args, Reply};
 use mlua::{BorrowedBytes, Error, Lua, MultiValue, Result, Value};
 
 /// A number as an argument has as many digits as in Redis.
@@ -82,79 +79,25 @@ impl Running {
         let Some(name) = arguments.get(0) else {
             return refuse(b"ERR Please specify at least one argument for this redis lib call");
         };
-        let Some(row) = find(name) else {
+        let Some(spec) = find(name) else {
             return refuse(b"ERR Unknown Redis command called from script");
         };
-        if !row.takes(arguments.len()) {
+        if !spec.takes(arguments.len()) {
             return refuse(b"ERR Wrong number of args calling Redis command from script");
         }
-        if row.flags.contains(&"noscript") {
+        if spec.has_flag("noscript") {
             return refuse(NOT_ALLOWED);
         }
-        if self.reads_only && row.flags.contains(&"write") {
+        if self.reads_only && spec.has_flag("write") {
             return refuse(b"ERR Write commands are not allowed from read-only scripts.");
         }
-        let command = Command::parse(arguments);
-        let command = command.map_err(|error| Refusal::Error(error.text().to_owned().into()))?;
-        match command.as_change() {
-            Some((key, change)) => self.check(key).and_then(|()| self.apply(change)),
-            None => self.other(command),
-        }
-    }
-
-    fn apply(&mut self, change: Change) -> std::result::Result<Reply, Refusal> {
-        self.draft.apply(change, no_scripts).map(Said::into_reply).ok_or(Refusal::Excess)
-    }
-
-    /// A command that cannot be part of a transaction on one key.
-    fn other(&mut self, command: Command) -> std::result::Result<Reply, Refusal> {
-        let value = |running: &Running| running.draft.value().map(|value| value.bytes.clone());
-        match command {
-            Command::Ask { key, question } => {
-                self.check(&key)?;
-                let value = value(self);
-                let found = value.as_ref().map(|value| Found { value, age_ms: 0 });
-                let mut bytes = Vec::new();
-                question.answer(found, &mut ReplyWriter::new(&mut bytes, Protocol::Resp3));
-                let reply = ReplyParser::new().next(&mut bytes.as_slice().into());
-                Ok(reply.ok().flatten().unwrap_or(Reply::Null))
+        let call = Call::parse(arguments).map_err(|error| Refusal::Error(error.text().to_owned().into()))?;
+        call.command.execute_in_script(self.key.as_ref(), &mut self.draft).or_else(|refusal| match refusal {
+            ScriptRefusal::NotAllowed => refuse(NOT_ALLOWED),
+            ScriptRefusal::OtherKey => {
+                refuse(b"ERR a script may only use the key that it is called with in KEYS")
             }
-            Command::MultiGet { keys } => {
-                keys.iter().try_for_each(|key| self.check(key))?;
-                let one = value(self).map_or(Reply::Null, Reply::Bulk);
-                Ok(Reply::Array(vec![one; keys.len()]))
-            }
-            Command::Exists { keys } => {
-                keys.iter().try_for_each(|key| self.check(key))?;
-                Ok(Reply::Integer(value(self).map_or(0, |_| keys.len() as i64)))
-            }
-            Command::Delete { keys } => {
-                keys.iter().try_for_each(|key| self.check(key))?;
-                self.apply(Change::Remove)
-            }
-            Command::MultiSet { mut pairs } => {
-                pairs.iter().try_for_each(|(key, _)| self.check(key))?;
-                let last = pairs.pop().map(|(key, value)| Command::Set { key, value, expiry: None });
-                let change = last.as_ref().and_then(Command::as_change);
-                change.map_or(refuse(NOT_ALLOWED), |(_, change)| self.apply(change))
-            }
-            Command::Select => Ok(Said::Done.into_reply()),
-            Command::Time => {
-                let wall_ms = self.draft.wall_ms();
-                let parts = [wall_ms / 1_000, wall_ms % 1_000 * 1_000];
-                Ok(Reply::Array(parts.map(|part| Reply::Bulk(part.to_string().into())).to_vec()))
-            }
-            Command::Ping { message: None } => Ok(Reply::Simple(Bytes::from_static(b"PONG"))),
-            Command::Ping { message: Some(message) } | Command::Echo { message } => Ok(Reply::Bulk(message)),
-            Command::Answer { reply, .. } => Ok(reply),
-            _ => refuse(NOT_ALLOWED),
-        }
-    }
-
-    fn check(&self, key: &Bytes) -> std::result::Result<(), Refusal> {
-        match &self.key {
-            Some(own) if own == key => Ok(()),
-            _ => refuse(b"ERR a script may only use the key that it is called with in KEYS"),
-        }
+            ScriptRefusal::TooLarge => Err(Refusal::Excess),
+        })
     }
 }

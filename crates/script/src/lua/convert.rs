@@ -6,8 +6,8 @@ use super::{
 };
 use crate::limits::{ANSWER_BYTES, ANSWER_VALUES};
 use bytes::Bytes;
+use clockwise_commands::ChangeResult;
 use clockwise_wire::{
-    change::Said,
     limits::{CHANGE_BYTES, REPLY_DEPTH, REPLY_LINE_BYTES},
     resp::Reply,
 };
@@ -66,21 +66,21 @@ impl Names {
 }
 
 /// Makes the answer of a script from the value that it has returned.
-pub(super) fn answer(lua: &Lua, budget: &Budget, value: &Value, resp3: bool) -> Result<Said> {
+pub(super) fn answer(lua: &Lua, budget: &Budget, value: &Value, resp3: bool) -> Result<ChangeResult> {
     let names = value.is_table().then(|| Names::new(lua)).transpose()?;
-    let mut answer =
-        Answer { budget, names: names.as_ref(), resp3, values: ANSWER_VALUES, bytes: ANSWER_BYTES };
-    match answer.reply(value, 0).map(|reply| Said::reply(&reply)) {
-        Ok(Said::Reply(bytes)) if bytes.len() > CHANGE_BYTES => Err(budget.exceed(Excess::Answer)),
-        Ok(said) => Ok(said),
-        Err(Unanswered::TooDeep) => Ok(Said::Failed(Bytes::from_static(b"ERR reached lua stack limit"))),
-        Err(Unanswered::TooLarge) => Err(budget.exceed(Excess::Answer)),
-        Err(Unanswered::Failed(error)) => Err(error),
+    let mut builder =
+        ReplyBuilder { budget, names: names.as_ref(), resp3, values: ANSWER_VALUES, bytes: ANSWER_BYTES };
+    match builder.reply(value, 0).map(|reply| ChangeResult::resp3(&reply)) {
+        Ok(ChangeResult::Resp3(bytes)) if bytes.len() > CHANGE_BYTES => Err(budget.exceed(Excess::Answer)),
+        Ok(result) => Ok(result),
+        Err(ConvertError::TooDeep) => Ok(ChangeResult::error("ERR reached lua stack limit")),
+        Err(ConvertError::TooLarge) => Err(budget.exceed(Excess::Answer)),
+        Err(ConvertError::Failed(error)) => Err(error),
     }
 }
 
 /// Tables may share others, so the answer can be far larger than what the script holds.
-struct Answer<'a> {
+struct ReplyBuilder<'a> {
     budget: &'a Budget,
     /// `None` if the script has returned no table.
     names: Option<&'a Names>,
@@ -92,27 +92,27 @@ struct Answer<'a> {
 }
 
 /// Why there is no answer.
-enum Unanswered {
+enum ConvertError {
     TooDeep,
     TooLarge,
     Failed(Error),
 }
 
-impl From<Error> for Unanswered {
-    fn from(error: Error) -> Unanswered {
-        Unanswered::Failed(error)
+impl From<Error> for ConvertError {
+    fn from(error: Error) -> ConvertError {
+        ConvertError::Failed(error)
     }
 }
 
-type Converted<T> = std::result::Result<T, Unanswered>;
+type Converted<T> = std::result::Result<T, ConvertError>;
 
-impl Answer<'_> {
+impl ReplyBuilder<'_> {
     fn reply(&mut self, value: &Value, depth: usize) -> Converted<Reply> {
         if depth + 2 > REPLY_DEPTH {
-            return Err(Unanswered::TooDeep);
+            return Err(ConvertError::TooDeep);
         }
         self.budget.check()?;
-        self.values = self.values.checked_sub(1).ok_or(Unanswered::TooLarge)?;
+        self.values = self.values.checked_sub(1).ok_or(ConvertError::TooLarge)?;
         Ok(match value {
             Value::String(text) => Reply::Bulk(self.text(&text.as_bytes())?),
             Value::Integer(number) => Reply::Integer(*number),
@@ -173,7 +173,7 @@ impl Answer<'_> {
     }
 
     fn text(&mut self, text: &[u8]) -> Converted<Bytes> {
-        self.bytes = self.bytes.checked_sub(text.len()).ok_or(Unanswered::TooLarge)?;
+        self.bytes = self.bytes.checked_sub(text.len()).ok_or(ConvertError::TooLarge)?;
         Ok(Bytes::copy_from_slice(text))
     }
 
@@ -181,6 +181,10 @@ impl Answer<'_> {
     fn line(&mut self, text: &LuaString) -> Converted<Bytes> {
         let text = text.as_bytes();
         let line = String::from_utf8_lossy(&text[..text.len().min(REPLY_LINE_BYTES)]);
-        if line.len() + 2 > REPLY_LINE_BYTES { Err(Unanswered::TooLarge) } else { self.text(line.as_bytes()) }
+        if line.len() + 2 > REPLY_LINE_BYTES {
+            Err(ConvertError::TooLarge)
+        } else {
+            self.text(line.as_bytes())
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! The first line of a script for Redis 7: `#!lua flags=no-writes`.
 
-/// What a script says of itself.
+/// The flags that a script declares.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Header {
     writes: bool,

@@ -10,7 +10,7 @@ thread_local! {
     static SENT: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Gives the scripts that follow new room.
+/// Resets the count of lines, for the scripts of the next change.
 pub(super) fn begin() {
     SENT.set(0);
 }
@@ -21,7 +21,7 @@ pub(super) fn write(lua: &Lua, words: &MultiValue) -> Result<()> {
     }
     let level = words.front().and_then(number::of).filter(|level| (0.0..=3.0).contains(level));
     let Some(level) = level.map(|level| level as u8) else { return Err(raised("ERR Invalid debug level.")) };
-    // Messages that nobody sees use no room.
+    // Messages that nobody sees are not counted.
     if level < 2 && !tracing::enabled!(tracing::Level::DEBUG) {
         return Ok(());
     }
@@ -42,8 +42,8 @@ pub(super) fn write(lua: &Lua, words: &MultiValue) -> Result<()> {
 fn line(lua: &Lua, words: &MultiValue) -> String {
     let mut bytes = Vec::new();
     for word in words.iter().skip(1).filter_map(|word| lua.coerce_string(word.clone()).ok().flatten()) {
-        let room = (LOG_LETTERS * size_of::<char>()).saturating_sub(bytes.len());
-        bytes.extend(word.as_bytes().iter().chain(b" ").take(room));
+        let free = (LOG_LETTERS * size_of::<char>()).saturating_sub(bytes.len());
+        bytes.extend(word.as_bytes().iter().chain(b" ").take(free));
     }
     let mut line = String::new();
     for letter in String::from_utf8_lossy(&bytes).trim_end().chars().take(LOG_LETTERS) {

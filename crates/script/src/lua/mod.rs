@@ -42,8 +42,8 @@ use crate::{
 use budget::{Budget, Excess, busy};
 use bytes::Bytes;
 use call::Running;
+use clockwise_commands::{ChangeResult, Draft, Script};
 use clockwise_core::change::{Effect, Entry};
-use clockwise_wire::change::{Draft, Said, Script};
 use header::Header;
 use mlua::{
     Error, FromLuaMulti, Function, IntoLuaMulti, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value,
@@ -70,7 +70,7 @@ thread_local! {
     /// The present step of the thread, and whether a script of it has run out of time.
     static STEP: Cell<(u64, bool)> = const { Cell::new((0, false)) };
     static WORKERS: RefCell<worker::Workers> = RefCell::default();
-    /// The last script that had large objects. It goes to the worker at once.
+    /// The last script that had large objects. It goes straight to the worker.
     static LARGE: RefCell<Option<Bytes>> = const { RefCell::new(None) };
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn begin_in(step: u64) {
     }
 }
 
-/// Gives the scripts that follow new time, and new room in the log.
+/// Resets the budgets of time and log lines, for the scripts of the next change.
 pub(crate) fn begin() {
     LEFT.set(Duration::from_millis(TIME_MS));
     log::begin();
@@ -285,10 +285,10 @@ impl Interpreter {
         script: &Script,
         old: Option<&Entry>,
         wall_ms: u64,
-    ) -> Answered<(Said, Effect)> {
+    ) -> Answered<(ChangeResult, Effect)> {
         let Compiled { digest, header, place, is_one_line } = self.compiled(&script.text)?;
         self.state.running.replace(Some(Running {
-            draft: Draft::new(old, wall_ms),
+            draft: Draft::new(old.cloned(), wall_ms),
             key: (script.keys > 0).then(|| script.key.clone()),
             reads_only: Header::reads_only(header, script.reads_only)?,
             resp3: false,
@@ -297,14 +297,14 @@ impl Interpreter {
         self.state.json.take();
         let result = self.start(script, place);
         let running = self.state.running.take().expect("it was put there above");
-        let said = match result {
+        let result = match result {
             Ok((true, answer)) => convert::answer(&self.lua, &self.state.budget, &answer, running.resp3),
-            Ok((false, Value::Table(problem))) => Ok(Said::Failed(explained(&problem, &digest).into())),
+            Ok((false, Value::Table(problem))) => Ok(ChangeResult::error(explained(&problem, &digest))),
             // Lua describes no error if memory is lacking.
             Ok((false, _)) => Err(self.state.budget.exceed(Excess::Memory)),
             Err(error) => Err(error),
         };
-        Ok((said.map_err(|error| self.broken(&error))?, running.draft.effect()))
+        Ok((result.map_err(|error| self.broken(&error))?, running.draft.effect()))
     }
 
     /// Returns whether the script has ended without an error, and its result or the error.

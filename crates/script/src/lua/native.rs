@@ -2,7 +2,7 @@
 
 use super::{NAME, State, bits, budget::Excess, call, first_line, json, log, message, number, strings};
 use crate::{digest, limits::STRING_BYTES};
-use clockwise_wire::command::{REDIS_VERSION, find};
+use clockwise_commands::{REDIS_VERSION, find};
 use mlua::{Error, Lua, MultiValue, Number, Result, Table, Value};
 use std::rc::Rc;
 

@@ -1,73 +1,71 @@
 //! Scripts, with their answers in the form of RESP2. The answers are those of Redis 7.
 
 use crate::{begin, digest, run};
+use clockwise_commands::Script;
 use clockwise_core::change::{Effect, Entry};
-use clockwise_wire::{
-    change::{Said, Script},
-    resp::{Protocol, ReplyWriter},
-};
+use clockwise_wire::resp::{Protocol, ReplyWriter};
 
 fn script(text: &str) -> Script {
     let args = vec!["a1".into(), "a2".into()];
     Script { text: text.to_owned().into(), key: "k".into(), keys: 1, args, reads_only: false }
 }
 
-fn valued(text: &str) -> Entry {
+fn entry(text: &str) -> Entry {
     Entry { bytes: text.to_owned().into(), expires_ms: None }
 }
 
 /// The answer and what happens to the value `old`.
 fn answer(script: &Script, old: Option<&Entry>) -> (String, Effect) {
     begin();
-    let (said, effect) = run(script, old, 1_000);
+    let (reply, effect) = run(script, old, 1_000);
     let mut bytes = Vec::new();
-    said.write(&mut ReplyWriter::new(&mut bytes, Protocol::Resp2));
+    reply.write(&mut ReplyWriter::new(&mut bytes, Protocol::Resp2));
     (String::from_utf8_lossy(&bytes).replace("\r\n", " ").trim_end().to_owned(), effect)
 }
 
-fn says(text: &str, expected: &str) {
-    let (said, _) = answer(&script(text), Some(&valued("word")));
-    assert_eq!(said, expected.replace("SHA", &digest(text.as_bytes())), "{text}");
+fn replies(text: &str, expected: &str) {
+    let (reply, _) = answer(&script(text), Some(&entry("word")));
+    assert_eq!(reply, expected.replace("SHA", &digest(text.as_bytes())), "{text}");
 }
 
 #[test]
 fn lua_values_become_replies() {
-    says("return 3.99", ":3");
-    says("return {1, 'x', {true, false}, nil, 5}", "*3 :1 $1 x *2 :1 $-1");
-    says("return {ok='fine'}", "+fine");
-    says("return {err='x y'}", "-x y");
-    says("return redis.error_reply('CODE')", "-ERR CODE");
-    says("return {KEYS[1], ARGV[2], #ARGV}", "*3 $1 k $2 a2 :2");
-    says(
+    replies("return 3.99", ":3");
+    replies("return {1, 'x', {true, false}, nil, 5}", "*3 :1 $1 x *2 :1 $-1");
+    replies("return {ok='fine'}", "+fine");
+    replies("return {err='x y'}", "-x y");
+    replies("return redis.error_reply('CODE')", "-ERR CODE");
+    replies("return {KEYS[1], ARGV[2], #ARGV}", "*3 $1 k $2 a2 :2");
+    replies(
         "local t = {('x'):rep(99):byte(1, -1)} for i = 1, 25 do t = {t, t} end return t",
         "-ERR the script answers too much; nothing of it was applied",
     );
-    says("return {double=1.5}", "$3 1.5");
-    says("return {redis.setresp(3), redis.log(redis.LOG_DEBUG, 'x')}", "*0");
-    says("return 1e20", ":-9223372036854775808");
-    says("local t = {} t[1] = t return t", "-ERR reached lua stack limit");
+    replies("return {double=1.5}", "$3 1.5");
+    replies("return {redis.setresp(3), redis.log(redis.LOG_DEBUG, 'x')}", "*0");
+    replies("return 1e20", ":-9223372036854775808");
+    replies("local t = {} t[1] = t return t", "-ERR reached lua stack limit");
 }
 
 #[test]
 fn errors_name_the_script_and_the_line() {
-    says("error('boom')", "-ERR user_script:1: boom script: SHA, on @user_script:1.");
-    says("\nerror({err='custom'})", "-custom script: SHA, on @user_script:2.");
-    says(
+    replies("error('boom')", "-ERR user_script:1: boom script: SHA, on @user_script:1.");
+    replies("\nerror({err='custom'})", "-custom script: SHA, on @user_script:2.");
+    replies(
         "return redis.call('incr', KEYS[1])",
         "-ERR value is not an integer or out of range script: SHA, on @user_script:1.",
     );
-    says("return redis.pcall('incr', KEYS[1])", "-ERR value is not an integer or out of range");
-    says("local _, e = pcall(redis.call, 'incr', KEYS[1]) return #e", ":43");
-    says(
+    replies("return redis.pcall('incr', KEYS[1])", "-ERR value is not an integer or out of range");
+    replies("local _, e = pcall(redis.call, 'incr', KEYS[1]) return #e", ":43");
+    replies(
         "return cjson.encode({[99] = 1})",
         "-ERR user_script:1: Cannot serialise table: excessively sparse array script: SHA, on @user_script:1.",
     );
-    says("return redis.sha1hex()", "-ERR wrong number of arguments script: SHA, on @user_script:1.");
-    says(
+    replies("return redis.sha1hex()", "-ERR wrong number of arguments script: SHA, on @user_script:1.");
+    replies(
         "return x",
         "-ERR user_script:1: Script attempted to access nonexistent global variable 'x' script: SHA, on @user_script:1.",
     );
-    says(
+    replies(
         "not lua",
         "-ERR Error compiling script (new function): user_script:1: unexpected symbol near 'not'",
     );
@@ -101,7 +99,7 @@ fn patterns_find_what_they_do_in_lua() {
             "*2 $2 a1 $2 b2",
         ),
     ] {
-        says(&format!("return {{{text}}}"), expected);
+        replies(&format!("return {{{text}}}"), expected);
     }
     for (text, why) in [
         ("('a'):find('[a')", "malformed pattern (missing ']')"),
@@ -110,7 +108,7 @@ fn patterns_find_what_they_do_in_lua() {
         ("('a'):gsub('a', '%2')", "invalid capture index"),
         ("('a'):gsub('a', true)", "bad argument #3 to 'gsub' (string/function/table expected)"),
     ] {
-        says(
+        replies(
             &format!("return {text}"),
             &format!("-ERR user_script:1: {why} script: SHA, on @user_script:1."),
         );
@@ -119,13 +117,13 @@ fn patterns_find_what_they_do_in_lua() {
 
 #[test]
 fn the_first_line_may_say_what_a_script_is() {
-    says("#!lua\nreturn 1", ":1");
-    says("#!lua flags=no-writes,allow-stale\nreturn redis.call('strlen', KEYS[1])", ":4");
+    replies("#!lua\nreturn 1", ":1");
+    replies("#!lua flags=no-writes,allow-stale\nreturn redis.call('strlen', KEYS[1])", ":4");
     let write = script("#!lua flags=no-writes\nreturn redis.call('del', KEYS[1])");
-    let (said, effect) = answer(&write, Some(&valued("x")));
-    assert!(said.starts_with("-ERR Write commands are not allowed") && effect == Effect::None, "{said}");
-    says("#!js\nreturn 1", "-ERR Unexpected engine in script shebang: js");
-    says("#!lua flags=x\nreturn 1", "-ERR Unexpected flag in script shebang: x");
+    let (reply, effect) = answer(&write, Some(&entry("x")));
+    assert!(reply.starts_with("-ERR Write commands are not allowed") && effect == Effect::None, "{reply}");
+    replies("#!js\nreturn 1", "-ERR Unexpected engine in script shebang: js");
+    replies("#!lua flags=x\nreturn 1", "-ERR Unexpected flag in script shebang: x");
     let reads_only = Script { reads_only: true, ..script("#!lua\nreturn 1") };
     assert_eq!(
         answer(&reads_only, None).0,
@@ -135,17 +133,20 @@ fn the_first_line_may_say_what_a_script_is() {
 
 #[test]
 fn nothing_outlives_a_script() {
-    says("x = 1", "-ERR user_script:1: Attempt to modify a readonly table script: SHA, on @user_script:1.");
-    says(
+    replies(
+        "x = 1",
+        "-ERR user_script:1: Attempt to modify a readonly table script: SHA, on @user_script:1.",
+    );
+    replies(
         "string.x = 1",
         "-ERR user_script:1: Attempt to modify a readonly table script: SHA, on @user_script:1.",
     );
-    says("rawset(string, 'len', 1) rawset(_G, 'left', 1) return left", ":1");
-    says("return string.len('abc')", ":3");
-    says("return rawget(_G, 'left')", "$-1");
-    says("return tostring(getmetatable(''))", "$5 false");
-    says("math.randomseed(0) return math.random(1000) .. ' ' .. math.random(1000)", "$7 171 750");
-    says("return loadstring(string.dump(function() return 1 end))", "$-1");
+    replies("rawset(string, 'len', 1) rawset(_G, 'left', 1) return left", ":1");
+    replies("return string.len('abc')", ":3");
+    replies("return rawget(_G, 'left')", "$-1");
+    replies("return tostring(getmetatable(''))", "$5 false");
+    replies("math.randomseed(0) return math.random(1000) .. ' ' .. math.random(1000)", "$7 171 750");
+    replies("return loadstring(string.dump(function() return 1 end))", "$-1");
 }
 
 #[test]
@@ -156,26 +157,26 @@ fn a_script_sees_its_own_writes_and_they_take_effect_together() {
     );
     let effect = |bytes: &str, expires_ms| Effect::Set(Entry { bytes: bytes.to_owned().into(), expires_ms });
     assert_eq!(answer(&count, None), ("*3 :2 :500 $1 2".into(), effect("2", Some(1_500))));
-    assert_eq!(answer(&count, Some(&valued("5"))), ("*3 :7 :-1 $1 7".into(), effect("7", None)));
+    assert_eq!(answer(&count, Some(&entry("5"))), ("*3 :7 :-1 $1 7".into(), effect("7", None)));
     let release = script(
         "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0",
     );
-    assert_eq!(answer(&release, Some(&valued("a1"))), (":1".into(), Effect::Delete));
-    assert_eq!(answer(&release, Some(&valued("a2"))), (":0".into(), Effect::None));
+    assert_eq!(answer(&release, Some(&entry("a1"))), (":1".into(), Effect::Delete));
+    assert_eq!(answer(&release, Some(&entry("a2"))), (":0".into(), Effect::None));
     let reads_only = Script { reads_only: true, ..release };
-    let (said, effect) = answer(&reads_only, Some(&valued("a1")));
-    assert!(said.starts_with("-ERR Write commands are not allowed") && effect == Effect::None, "{said}");
-    says(
+    let (reply, effect) = answer(&reads_only, Some(&entry("a1")));
+    assert!(reply.starts_with("-ERR Write commands are not allowed") && effect == Effect::None, "{reply}");
+    replies(
         "return redis.pcall('get', 'other')",
         "-ERR a script may only use the key that it is called with in KEYS",
     );
-    says("return redis.call('getbit', KEYS[1], 1)", ":1");
-    says("return redis.call('time')", "*2 $1 1 $1 0");
+    replies("return redis.call('getbit', KEYS[1], 1)", ":1");
+    replies("return redis.call('time')", "*2 $1 1 $1 0");
 }
 
 #[test]
 fn a_script_that_takes_too_much_is_ended_and_changes_nothing() {
-    let old = valued("x");
+    let old = entry("x");
     let begin = "redis.call('set', KEYS[1], 'y') ";
     for (text, why) in [
         ("while true do end", "longer than"),
@@ -196,9 +197,9 @@ fn a_script_that_takes_too_much_is_ended_and_changes_nothing() {
             "writes too many",
         ),
     ] {
-        let (said, effect) = answer(&script(&format!("{begin}{text}")), Some(&old));
-        assert!(said.contains(why) && effect == Effect::None, "{text}: {said}");
-        says("return 1", ":1");
+        let (reply, effect) = answer(&script(&format!("{begin}{text}")), Some(&old));
+        assert!(reply.contains(why) && effect == Effect::None, "{text}: {reply}");
+        replies("return 1", ":1");
     }
     for text in [
         "return string.find(('a'):rep(1e6), ('a?'):rep(1e6))",
@@ -208,9 +209,9 @@ fn a_script_that_takes_too_much_is_ended_and_changes_nothing() {
         "return redis.call('exists', unpack({}, 1, 1e6))",
         "local t = {} for i = 1, 7000 do t[i] = KEYS[1] end return redis.call('exists', unpack(t)) + nil",
     ] {
-        let (said, _) = answer(&script(text), Some(&old));
-        assert!(said.starts_with('-') && said.len() < 2_000, "{text}: {said}");
-        says("return 1", ":1");
+        let (reply, _) = answer(&script(text), Some(&old));
+        assert!(reply.starts_with('-') && reply.len() < 2_000, "{text}: {reply}");
+        replies("return 1", ":1");
     }
 }
 
@@ -219,10 +220,10 @@ fn the_scripts_of_a_change_share_their_time() {
     let (endless, quick) = (script("while true do end"), script("return 1"));
     begin();
     for _ in 0..100 {
-        let (said, _) = run(&endless, None, 1_000);
-        assert!(matches!(said, Said::Failed(_)), "{said:?}");
+        let (reply, _) = run(&endless, None, 1_000);
+        assert!(reply.is_error(), "{reply:?}");
     }
-    assert!(matches!(run(&quick, None, 1_000).0, Said::Failed(_)));
+    assert!(run(&quick, None, 1_000).0.is_error());
     assert_eq!(answer(&quick, None).0, ":1");
 }
 
@@ -245,20 +246,20 @@ fn a_table_whose_keys_collide_when_it_grows_does_not_hold_the_thread() {
     let began = super::busy();
     assert!(answer(&colliding, None).0.contains("took longer"));
     assert!((super::busy() - began).as_millis() < 300);
-    says("return #string.rep('x', 2^20) + #redis.call('get', KEYS[1])", ":1048580");
+    replies("return #string.rep('x', 2^20) + #redis.call('get', KEYS[1])", ":1048580");
 }
 
 #[test]
 fn libraries_work_as_in_redis() {
-    says("return cjson.encode({1, 2, {a = 1.5}})", "$15 [1,2,{\"a\":1.5}]");
-    says("return cjson.encode({[1] = 1, [3] = 'é/\\n'})", "$17 [1,null,\"é\\/\\n\"]");
-    says("return cjson.decode('[1, null, \"x\"]')", "*3 :1 $-1 $1 x");
-    says("return cjson.decode('{\"a\": {\"b\": [7]}}').a.b[1]", ":7");
-    says(
+    replies("return cjson.encode({1, 2, {a = 1.5}})", "$15 [1,2,{\"a\":1.5}]");
+    replies("return cjson.encode({[1] = 1, [3] = 'é/\\n'})", "$17 [1,null,\"é\\/\\n\"]");
+    replies("return cjson.decode('[1, null, \"x\"]')", "*3 :1 $-1 $1 x");
+    replies("return cjson.decode('{\"a\": {\"b\": [7]}}').a.b[1]", ":7");
+    replies(
         "return {bit.tohex(bit.band(255, 15)), bit.lshift(1, 31), bit.bnot(5)}",
         "*3 $8 0000000f :-2147483648 :-6",
     );
-    says("return redis.sha1hex('')", "$40 da39a3ee5e6b4b0d3255bfef95601890afd80709");
+    replies("return redis.sha1hex('')", "$40 da39a3ee5e6b4b0d3255bfef95601890afd80709");
 }
 
 #[test]
@@ -273,55 +274,61 @@ fn tables_become_the_types_of_resp3() {
         ("redis.setresp(3) or {true, false}", "*2 :1 :0", "*2 #t #f"),
     ] {
         let text = format!("return {text}");
-        says(&text, resp2);
+        replies(&text, resp2);
         let mut bytes = Vec::new();
         run(&script(&text), None, 0).0.write(&mut ReplyWriter::new(&mut bytes, Protocol::Resp3));
         assert_eq!(String::from_utf8_lossy(&bytes).replace("\r\n", " ").trim_end(), resp3);
     }
-    says("local t = 7 for i = 1, 40 do t = {t} end return t", &format!("{}:7", "*1 ".repeat(40)));
-    says("return {ok = ('x'):rep(1e5)}", "-ERR the script answers too much; nothing of it was applied");
+    replies("local t = 7 for i = 1, 40 do t = {t} end return t", &format!("{}:7", "*1 ".repeat(40)));
+    replies("return {ok = ('x'):rep(1e5)}", "-ERR the script answers too much; nothing of it was applied");
 }
 
 #[test]
 fn json_has_the_forms_and_the_settings_of_cjson() {
-    says("return cjson.decode('\"a\\tb\\\\u00e9\\\\ud83d\\\\ude00\"')", "$9 a\tbé😀");
-    says("return #cjson.decode('\"\\255\"')", ":1");
-    says("return table.concat(cjson.decode('[007, +1, 0x10, Infinity, -1.5e1]'), ' ')", "$14 7 1 16 inf -15");
-    says("local nan = cjson.decode('NaN') return nan ~= nan", ":1");
-    says("return #cjson.encode(cjson.decode(('['):rep(1000) .. '1' .. (']'):rep(1000)))", ":2001");
+    replies("return cjson.decode('\"a\\tb\\\\u00e9\\\\ud83d\\\\ude00\"')", "$9 a\tbé😀");
+    replies("return #cjson.decode('\"\\255\"')", ":1");
+    replies(
+        "return table.concat(cjson.decode('[007, +1, 0x10, Infinity, -1.5e1]'), ' ')",
+        "$14 7 1 16 inf -15",
+    );
+    replies("local nan = cjson.decode('NaN') return nan ~= nan", ":1");
+    replies("return #cjson.encode(cjson.decode(('['):rep(1000) .. '1' .. (']'):rep(1000)))", ":2001");
     for wrong in ["", "[1,]", "[,1]", "{\"a\" 1}", "{\"a\":1,}", "\"a", "\"\\\\ud83d\"", "1 1", "tru"] {
-        says(&format!("return (pcall(cjson.decode, '{wrong}'))"), "$-1");
+        replies(&format!("return (pcall(cjson.decode, '{wrong}'))"), "$-1");
     }
-    says("cjson.encode_sparse_array(true) return cjson.encode({[99] = 1})", "$8 {\"99\":1}");
-    says("return (pcall(cjson.encode, {[99] = 1}))", "$-1");
-    says(
+    replies("cjson.encode_sparse_array(true) return cjson.encode({[99] = 1})", "$8 {\"99\":1}");
+    replies("return (pcall(cjson.encode, {[99] = 1}))", "$-1");
+    replies(
         "local own = cjson.new() own.encode_number_precision(3) return own.encode(1/3) .. cjson.encode(1/3)",
         "$21 0.3330.33333333333333",
     );
-    says("cjson.decode_invalid_numbers(false) return (pcall(cjson.decode, '007'))", "$-1");
-    says("cjson.encode_max_depth(1) return (pcall(cjson.encode, {{}}))", "$-1");
+    replies("cjson.decode_invalid_numbers(false) return (pcall(cjson.decode, '007'))", "$-1");
+    replies("cjson.encode_max_depth(1) return (pcall(cjson.encode, {{}}))", "$-1");
 }
 
 #[test]
 fn guarded_functions_do_what_those_of_lua_do() {
     let long = "local t = {} for i = 1, 20000 do t[i] = i end";
-    says(
+    replies(
         &format!("{long} table.insert(t, 2, 0) return {{#t, t[1], t[2], t[3], t[#t]}}"),
         "*5 :20001 :1 :0 :2 :20000",
     );
-    says(&format!("{long} return {{table.remove(t, 2), #t, t[2], t[#t]}}"), "*4 :2 :19999 :3 :20000");
-    says(&format!("{long} return #table.concat(t, ',', 1001, 4000)"), ":14999");
-    says("local t = {3, 1, 2} table.sort(t) table.insert(t, 1, 9) table.remove(t) return t", "*3 :9 :1 :2");
-    says("return ('ab'):rep('2') .. (''):rep(2e9) .. ('x'):rep(-1) .. string.rep(1, 2.9)", "$6 abab11");
-    says(
+    replies(&format!("{long} return {{table.remove(t, 2), #t, t[2], t[#t]}}"), "*4 :2 :19999 :3 :20000");
+    replies(&format!("{long} return #table.concat(t, ',', 1001, 4000)"), ":14999");
+    replies(
+        "local t = {3, 1, 2} table.sort(t) table.insert(t, 1, 9) table.remove(t) return t",
+        "*3 :9 :1 :2",
+    );
+    replies("return ('ab'):rep('2') .. (''):rep(2e9) .. ('x'):rep(-1) .. string.rep(1, 2.9)", "$6 abab11");
+    replies(
         "local next = coroutine.wrap(function(a) return a + coroutine.yield(a, nil, 3) end) \
          return {select('#', next(1)), next(5)}",
         "*2 :3 :6",
     );
-    says("return (pcall(unpack, {}, -2^31, 2^31 - 1))", "$-1");
-    says("return {math.random('1'), math.random(1.5, 1.9)}", "*2 :1 :1");
-    says("local n = 0 for _ in pairs(string) do n = n + 1 end return n", ":15");
-    says(
+    replies("return (pcall(unpack, {}, -2^31, 2^31 - 1))", "$-1");
+    replies("return {math.random('1'), math.random(1.5, 1.9)}", "*2 :1 :1");
+    replies("local n = 0 for _ in pairs(string) do n = n + 1 end return n", ":15");
+    replies(
         "\nlocal text = string.format('%d', 'x')",
         "-ERR user_script:2: bad argument #2 to 'format' (number expected, got string) script: SHA, on @user_script:2.",
     );
@@ -329,19 +336,25 @@ fn guarded_functions_do_what_those_of_lua_do() {
 
 #[test]
 fn commands_take_what_they_take_in_redis() {
-    says(
+    replies(
         "local t = {} for i = 1, 7990 do t[i] = KEYS[1] end return redis.call('exists', unpack(t))",
         ":7990",
     );
-    says("redis.call('select', 0) redis.call('mset', 'k', 1, 'k', 2) return redis.call('get', 'k')", "$1 2");
-    says("return redis.pcall('mset', 'k', 1, 'other', 2).err ~= nil and redis.call('del', 'k', 'k')", ":1");
-    says("return redis.call('bitfield', 'k', 'get', 'u8', 4294967295)", "*1 :0");
-    says(
+    replies(
+        "redis.call('select', 0) redis.call('mset', 'k', 1, 'k', 2) return redis.call('get', 'k')",
+        "$1 2",
+    );
+    replies(
+        "return redis.pcall('mset', 'k', 1, 'other', 2).err ~= nil and redis.call('del', 'k', 'k')",
+        ":1",
+    );
+    replies("return redis.call('bitfield', 'k', 'get', 'u8', 4294967295)", "*1 :0");
+    replies(
         "redis.call('setbit', 'k', 8e6, 1) for i = 1, 500 do redis.call('setbit', 'k', 100 + i, 1) end \
          return redis.call('bitcount', 'k', 4, -1)",
         ":501",
     );
-    says(
+    replies(
         "local v, t = ('x'):rep(1e6), {} for i = 1, 3000 do t[i] = v end return redis.pcall('set', 'k', unpack(t))",
         "-ERR the arguments of a command in a script may have at most 16777216 bytes",
     );
@@ -363,9 +376,9 @@ fn no_function_and_no_instruction_outlasts_the_time_limit() {
         &format!("local a return {}a", "a or ".repeat(200_000)),
     ] {
         let began = super::busy();
-        let (said, effect) = answer(&script(&format!("redis.call('set', 'k', 1) {text}")), None);
+        let (reply, effect) = answer(&script(&format!("redis.call('set', 'k', 1) {text}")), None);
         let (took, shown) = (super::busy() - began, &text[..text.len().min(100)]);
-        assert!(said.contains("longer than") && effect == Effect::None, "{shown}: {said}");
+        assert!(reply.contains("longer than") && effect == Effect::None, "{shown}: {reply}");
         assert!(took.as_millis() < 500, "{shown}: {took:?}");
     }
 }
@@ -373,17 +386,17 @@ fn no_function_and_no_instruction_outlasts_the_time_limit() {
 #[test]
 fn a_script_cannot_catch_the_lack_of_memory_or_leave_memory_behind() {
     let too_much = "-ERR the script needs more than 32 MiB; nothing of it was applied";
-    says("pcall(string.rep, 'x', 2e9) return 1", too_much);
-    says("local s = ('x'):rep(9e6) pcall(function() return s .. s .. s .. s end) return 1", too_much);
+    replies("pcall(string.rep, 'x', 2e9) return 1", too_much);
+    replies("local s = ('x'):rep(9e6) pcall(function() return s .. s .. s .. s end) return 1", too_much);
     for number in 0..6 {
-        says(&format!("rawset(_G, 'kept', ('{number}'):rep(7e6)) return 1"), ":1");
+        replies(&format!("rawset(_G, 'kept', ('{number}'):rep(7e6)) return 1"), ":1");
     }
 }
 
 #[test]
 fn the_deepest_calls_with_the_deepest_json_fit_in_the_stack_of_a_thread() {
     let deepest = || {
-        says(
+        replies(
             "local function f(n) \
            if n == 0 then return #cjson.encode(cjson.decode(('{\"a\":'):rep(1000) .. '1' .. ('}'):rep(1000))) end \
            return (('a'):gsub('a', function() return f(n - 1) end)) \

@@ -27,7 +27,7 @@ pub(super) struct Workers {
     abandoned: Vec<JoinHandle<()>>,
 }
 
-/// What a worker says about its job.
+/// What a worker reports about its job.
 enum Progress<T> {
     /// With the worker's processor time so far, and the file in which other threads can read that time.
     Began(Duration, Option<PathBuf>),

@@ -1,8 +1,8 @@
 //! Checks a proposed layout change on the control thread, and answers the proposer.
 
 use crate::shared::{Proposal, Shared};
+use clockwise_commands::LayoutCommand;
 use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::LayoutChange};
-use clockwise_wire::command::ChangeCommand;
 use std::io;
 
 impl Proposal {
@@ -47,9 +47,9 @@ fn is_running(shared: &Shared, member: MemberNumber) -> bool {
     own == Some(member) || shared.topology().is_some_and(|topology| topology.is_live(member))
 }
 
-fn decode(command: ChangeCommand, shared: &Shared) -> Result<LayoutChange, String> {
+fn decode(command: LayoutCommand, shared: &Shared) -> Result<LayoutChange, String> {
     match command {
-        ChangeCommand::Begin { on, layout, dead } => {
+        LayoutCommand::Begin { on, layout, dead } => {
             let layout = Layout::decode(layout).map_err(|_| "the layout is malformed".to_owned())?;
             if shared.layout().is_some_and(|own| own.spec().cluster != layout.spec().cluster) {
                 return Err("the layout is that of another cluster".to_owned());
@@ -61,8 +61,8 @@ fn decode(command: ChangeCommand, shared: &Shared) -> Result<LayoutChange, Strin
             check_versions(shared, &dead)?;
             Ok(LayoutChange::Begin { on, wanted: layout.spec().clone(), dead })
         }
-        ChangeCommand::Abort { on } => Ok(LayoutChange::GiveUp { on }),
-        ChangeCommand::Recover { on, lost } => {
+        LayoutCommand::Abort { on } => Ok(LayoutChange::GiveUp { on }),
+        LayoutCommand::Recover { on, lost } => {
             if let Some(member) = lost.iter().find(|member| is_running(shared, **member)) {
                 return Err(format!("{member} runs: it is not lost"));
             }
@@ -73,7 +73,7 @@ fn decode(command: ChangeCommand, shared: &Shared) -> Result<LayoutChange, Strin
             }
             Ok(LayoutChange::Recover { on, lost })
         }
-        ChangeCommand::Renew { on, member, node } => {
+        LayoutCommand::Renew { on, member, node } => {
             // A server whose id is taken away serves nothing any more.
             if is_running(shared, member) {
                 return Err(format!("{member} runs: its disk is not lost"));
@@ -81,6 +81,6 @@ fn decode(command: ChangeCommand, shared: &Shared) -> Result<LayoutChange, Strin
             check_versions(shared, &[member])?;
             Ok(LayoutChange::Renew { on, member, node })
         }
-        ChangeCommand::Pace { .. } | ChangeCommand::Status => Err("this proposes no change".to_owned()),
+        LayoutCommand::Pace { .. } | LayoutCommand::Status => Err("this proposes no change".to_owned()),
     }
 }

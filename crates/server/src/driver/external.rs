@@ -4,18 +4,15 @@
 //! which it has waited is part of a deadline that the client has set.
 
 use super::{Driver, Requester, WriteIntent, admission::Waiter};
-use crate::shared::{
-    ExternalRequest,
-    metrics::{counted_request, is_write},
-};
+use crate::shared::ExternalRequest;
+use clockwise_commands::Metric;
 use clockwise_core::request::{Detail, Op, Outcome, Rejected};
 use tokio::sync::oneshot;
 
 /// What is kept of an [`ExternalRequest`] until its outcome is known.
 #[derive(Debug)]
 pub(crate) struct ExternalReply {
-    /// The index of the request's kind in the metrics.
-    label: usize,
+    metric: Metric,
     started_us: u64,
     reply: oneshot::Sender<Outcome>,
 }
@@ -46,8 +43,11 @@ impl Driver {
         if let Some(deadline_ms) = deadline_ms {
             request.timeout_ms = deadline_ms.saturating_sub(waited_ms).max(1);
         }
-        let reply_to =
-            ExternalReply { label: counted_request(&request.op), started_us: self.reading.mono_us, reply };
+        let reply_to = ExternalReply {
+            metric: Metric::of_request(&request.op),
+            started_us: self.reading.mono_us,
+            reply,
+        };
         if request.op == Op::Get
             && let Some(answer) = self.read_from_memory(&request.key, request.level)
         {
@@ -59,15 +59,15 @@ impl Driver {
     /// Refuses a write that has waited for too long.
     pub(super) fn refuse_external(&mut self, external: ExternalRequest) {
         let why = if self.stopping { Rejected::NotReady } else { Rejected::Overloaded };
-        let label = counted_request(&external.request.op);
-        let reply_to = ExternalReply { label, started_us: self.reading.mono_us, reply: external.reply };
+        let metric = Metric::of_request(&external.request.op);
+        let reply_to = ExternalReply { metric, started_us: self.reading.mono_us, reply: external.reply };
         self.answer_external(reply_to, Outcome::Rejected(why));
     }
 
     /// Counts an outcome and passes it to the thread.
     pub(super) fn answer_external(&mut self, reply_to: ExternalReply, outcome: Outcome) {
-        let ExternalReply { label, started_us, reply } = reply_to;
-        let counters = &self.metrics.commands[label];
+        let ExternalReply { metric, started_us, reply } = reply_to;
+        let counters = &self.metrics.commands[metric];
         match &outcome {
             Outcome::Rejected(_) => counters.rejected.one(),
             Outcome::Unknown { .. } => counters.unknown.one(),
@@ -76,13 +76,7 @@ impl Driver {
         if let Outcome::Read(read) = &outcome {
             self.metrics.traffic.looked_up(read.record.plain(self.reading.now.wall_ms).is_some());
         }
-        let took_us = self.reading.mono_us.saturating_sub(started_us);
-        counters.took_us.add(took_us);
-        match is_write(label) {
-            Some(true) => self.metrics.writes.record(took_us),
-            Some(false) => self.metrics.reads.record(took_us),
-            None => {}
-        }
+        self.metrics.record_time(metric, self.reading.mono_us.saturating_sub(started_us));
         // The thread may have given up.
         let _ = reply.send(outcome);
     }

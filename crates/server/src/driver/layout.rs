@@ -43,7 +43,7 @@ impl Driver {
                     apply: |change, old, wall_ms| {
                         // A step of the shard reads the clock once.
                         clockwise_script::begin_in(wall_ms);
-                        clockwise_wire::change::apply(change, old, wall_ms, clockwise_script::run)
+                        clockwise_commands::apply(change, old, wall_ms, clockwise_script::run)
                     },
                     bug: bug(),
                 };

@@ -14,10 +14,8 @@ use crate::{
     driver::Driver,
     shared::{ClientListQuery, ConnectionId, Lines, Purpose, Seq, ShardMessage, clock::wall_ms},
 };
-use clockwise_wire::{
-    command::{ClientFilter, ClientKill},
-    resp::ReplyWriter,
-};
+use clockwise_commands::{ClientFilter, ClientKill};
+use clockwise_wire::resp::ReplyWriter;
 use std::fmt::Write;
 
 /// Lines that are being collected.

@@ -4,14 +4,13 @@
 //! An input names its connection, which may have closed meanwhile. It is looked up here, once; all further code gets a
 //! [`Handler`].
 
-use super::{
-    connection::Connection, counted::UNPARSABLE, handler::Handler, memory::LargeGathers, reads::ReadBatcher,
-};
+use super::{connection::Connection, handler::Handler, memory::LargeGathers, reads::ReadBatcher};
 use crate::{
     driver::{Admission, Arena, Driver, DriverRef, RequestPart},
-    shared::{ConnectionId, InstallError, Seq, metrics::is_write},
+    shared::{ConnectionId, InstallError, Seq},
     transport::{Output, WriteResult},
 };
+use clockwise_commands::Metric;
 use clockwise_core::request::{FastOutcome, Outcome};
 use std::{
     cell::{RefCell, RefMut},
@@ -55,9 +54,9 @@ pub(crate) struct Clients {
 pub(super) struct Queues {
     /// Connections with something to write.
     pub(super) dirty: Vec<ConnectionId>,
-    /// Commands whose replies are rendered: their index in the metrics, and when they started. The flush records how
+    /// Commands whose replies are rendered: their label in the metrics, and when they started. The flush records how
     /// long they took.
-    pub(super) ended: Vec<(usize, u64)>,
+    pub(super) ended: Vec<(Metric, u64)>,
     /// Connections that wait in `WAIT`, with the places of their replies.
     pub(super) waits: Vec<(ConnectionId, Seq)>,
     /// Commands that overload has held up until the next tick; at most one for each connection.
@@ -86,7 +85,14 @@ impl Clients {
     ) -> Option<Handler<'a>> {
         let connections = self.connections.len();
         let client = self.connections.get_mut(connection)?;
-        Some(Handler { connection, client, driver, queues: &mut self.queues, connections, label: UNPARSABLE })
+        Some(Handler {
+            connection,
+            client,
+            driver,
+            queues: &mut self.queues,
+            connections,
+            metric: Metric::Unparsable,
+        })
     }
 
     /// Passes an input to a connection. Inputs for a closed connection are dropped.
@@ -194,14 +200,8 @@ impl Clients {
 
     /// Records how long the commands took whose replies are about to be sent.
     pub(crate) fn record_times(&mut self, driver: &Driver) {
-        for (command, started_us) in self.queues.ended.drain(..) {
-            let took_us = driver.reading.mono_us.saturating_sub(started_us);
-            driver.metrics.commands[command].took_us.add(took_us);
-            match is_write(command) {
-                Some(true) => driver.metrics.writes.record(took_us),
-                Some(false) => driver.metrics.reads.record(took_us),
-                None => {}
-            }
+        for (metric, started_us) in self.queues.ended.drain(..) {
+            driver.metrics.record_time(metric, driver.reading.mono_us.saturating_sub(started_us));
         }
     }
 

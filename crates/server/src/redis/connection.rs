@@ -12,7 +12,7 @@ use super::{
     client_control::ClientList,
     gather::Gather,
     reads::Reader,
-    render::Shape,
+    render::ReplyKind,
     replies::ReplyQueue,
     reply_mode::Silence,
     routing::ClientMap,
@@ -28,19 +28,17 @@ use crate::{
         FOREIGN_REPLY_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_HARD_BYTES, OUTPUT_SOFT_BYTES, SMALL_REPLY_BYTES,
         UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
     },
-    shared::{Port, Seq, Shared, metrics::is_write},
+    shared::{Port, Seq, Shared},
     transport::{Output, Transport},
 };
 use bytes::Bytes;
+use clockwise_commands::{Metric, Watched, watched_bytes};
 use clockwise_core::{
     copies::detached,
     request::{Level, Outcome},
     version::{Record, Value},
 };
-use clockwise_wire::{
-    command::{Watched, watched_bytes},
-    resp::Protocol,
-};
+use clockwise_wire::resp::Protocol;
 use std::{net::SocketAddr, task::Waker};
 
 /// The settings of a connection.
@@ -91,8 +89,7 @@ const _: () = assert!(ReplyQueue::<Pending, Ready>::EMPTY_BYTES < UNCOUNTED_BYTE
 /// A command that has no answer yet.
 #[derive(Debug)]
 pub(crate) struct Pending {
-    /// Which command, for metrics.
-    pub(crate) command: usize,
+    pub(crate) metric: Metric,
     pub(crate) started_us: u64,
     /// The key, for the slow log; empty if there is none or there are several.
     pub(crate) key: Bytes,
@@ -101,8 +98,8 @@ pub(crate) struct Pending {
 
 impl Pending {
     /// A command without a single key.
-    pub(crate) fn new(command: usize, started_us: u64, work: PendingWork) -> Pending {
-        Pending { command, started_us, key: Bytes::new(), work }
+    pub(crate) fn new(metric: Metric, started_us: u64, work: PendingWork) -> Pending {
+        Pending { metric, started_us, key: Bytes::new(), work }
     }
 }
 
@@ -110,7 +107,7 @@ impl Pending {
 #[derive(Debug)]
 pub(crate) enum PendingWork {
     /// One request.
-    One(Shape),
+    One(ReplyKind),
     /// Several requests.
     Many(Box<Gather>),
     /// `CLIENT LIST`.
@@ -247,7 +244,7 @@ pub(crate) struct Connection {
     /// The name of that command.
     pub(crate) last_command: &'static str,
     /// The largest recent reply, in bytes: the estimate for replies of unknown size.
-    usual_reply: usize,
+    largest_reply: usize,
 }
 
 impl Connection {
@@ -290,7 +287,7 @@ impl Connection {
             map: (port == Port::Cluster).then(|| ClientMap::new(map_number)),
             active_ms: 0,
             last_command: "NULL",
-            usual_reply: 0,
+            largest_reply: 0,
         }
     }
 
@@ -386,7 +383,7 @@ impl Connection {
     /// without its client: nobody else would complete a half-done `MSET`, `RENAME` or `FLUSHALL`.
     pub(crate) fn is_writing(&self) -> bool {
         let writes = |pending: &Pending| match &pending.work {
-            PendingWork::Many(_) => is_write(pending.command) == Some(true),
+            PendingWork::Many(_) => pending.metric.is_write(),
             PendingWork::KeyScan(walk) => walk.is_flush(),
             PendingWork::Steps(_) => true,
             PendingWork::One(_) | PendingWork::ClientList(_) | PendingWork::Wait(_) => false,
@@ -409,10 +406,10 @@ impl Connection {
     pub(crate) fn estimate(&self, expected: ReplySize, large: usize) -> usize {
         match expected {
             ReplySize::Known(bytes) => bytes,
-            ReplySize::Cold => self.usual_reply.max(COLD_REPLY_BYTES),
+            ReplySize::Cold => self.largest_reply.max(COLD_REPLY_BYTES),
             ReplySize::Foreign => {
                 let least = large.clamp(FOREIGN_REPLY_BYTES, COLD_REPLY_BYTES);
-                self.usual_reply.max(least)
+                self.largest_reply.max(least)
             }
         }
     }
@@ -434,7 +431,7 @@ impl Connection {
 
     /// Notes the size of a reply.
     pub(crate) fn replied(&mut self, bytes: usize) {
-        self.usual_reply = bytes.max(self.usual_reply - self.usual_reply / 8);
+        self.largest_reply = bytes.max(self.largest_reply - self.largest_reply / 8);
     }
 
     /// Whether no command is in flight and no reply is waiting.

@@ -4,26 +4,20 @@
 
 use super::{
     connection::{Pending, PendingWork, Ready},
-    counted::{GET, counted_as},
     execute::short_hash,
     handler::Handler,
-    render::Shape,
+    render::ReplyKind,
     replies::KeyUse,
     reply_mode::Silence,
 };
 use crate::{
     driver::Admission,
     limits::{CONNECTION_READS, OUTPUT_CROWDED_BYTES},
-    shared::{
-        Seq,
-        metrics::{COUNTED, SlowReason},
-    },
+    shared::{Seq, metrics::SlowReason},
 };
+use clockwise_commands::{Call, Command, Metric};
 use clockwise_core::request::{BareKind, Basis, Detail, FastOutcome, Level, Op, Request};
-use clockwise_wire::{
-    command::Command,
-    resp::{ReplyWriter, RequestParser},
-};
+use clockwise_wire::resp::{ReplyWriter, RequestParser};
 use std::sync::atomic::Ordering::Relaxed;
 
 impl Handler<'_> {
@@ -73,32 +67,32 @@ impl Handler<'_> {
 
     /// Starts a `GET` or `SET` on the fast path. Otherwise nothing has changed, and the command is given back. A command that
     /// has waited is not counted again: it is no `first_try`.
-    pub(super) fn try_fast_path(&mut self, command: Command, first_try: bool) -> Option<Command> {
-        let allowed = match &command {
+    pub(super) fn try_fast_path(&mut self, call: Call, first_try: bool) -> Option<Call> {
+        let allowed = match &call.command {
             Command::Get { key } => self.allows_fast_path(key, None),
             Command::Set { key, value, .. } => self.allows_fast_path(key, Some(value.len())),
-            _ => return Some(command),
+            _ => return Some(call),
         };
         if let Err(reason) = allowed {
             self.driver.metrics.slow_path[reason as usize].add(u64::from(first_try));
-            return Some(command);
+            return Some(call);
         }
         let (now, session) = (self.driver.reading.now, &self.client.session);
         let (read, write, timeout_ms) = (session.read, session.write, session.timeout_ms);
-        (self.client.active_ms, self.client.last_command) = (now.mono_ms, command.name());
-        self.label = counted_as(&command);
-        match command {
+        (self.client.active_ms, self.client.last_command) = (now.mono_ms, call.spec.name);
+        match call.command {
             Command::Get { key } => {
-                self.begin_request(Request { key, op: Op::Get, level: read, timeout_ms }, Shape::Value)
+                self.metric = Metric::Get;
+                self.begin_request(Request { key, op: Op::Get, level: read, timeout_ms }, ReplyKind::Value)
             }
             Command::Set { key, value, expiry } => {
-                self.client.wrote = true;
+                (self.metric, self.client.wrote) = (Metric::Set, true);
                 let op = Op::Set {
                     basis: Basis::Plain,
                     value,
                     expires_ms: expiry.map(|expiry| expiry.at_ms(now.wall_ms)),
                 };
-                self.begin_request(Request { key, op, level: write, timeout_ms }, Shape::Done);
+                self.begin_request(Request { key, op, level: write, timeout_ms }, ReplyKind::Done);
             }
             _ => unreachable!("other commands were given back"),
         }
@@ -106,16 +100,19 @@ impl Handler<'_> {
     }
 
     /// Begins the only request of a command, and reserves the place of its reply.
-    pub(super) fn begin_request(&mut self, request: Request, shape: Shape) {
+    pub(super) fn begin_request(&mut self, request: Request, kind: ReplyKind) {
         let hash = short_hash(&request.key);
         let uses = if request.op.is_write() { KeyUse::Writes(hash) } else { KeyUse::Reads(hash) };
-        let detail =
-            if matches!(shape, Shape::Value | Shape::Done) { Detail::ValueOnly } else { Detail::Whole };
+        let detail = if matches!(kind, ReplyKind::Value | ReplyKind::Done) {
+            Detail::ValueOnly
+        } else {
+            Detail::Whole
+        };
         let pending = Pending {
-            command: self.label,
+            metric: self.metric,
             started_us: self.driver.reading.mono_us,
             key: request.key.clone(),
-            work: PendingWork::One(shape),
+            work: PendingWork::One(kind),
         };
         let changes = request.op.is_write() && !request.op.may_overlap();
         let seq = self.client.replies.start(pending, Some(uses));
@@ -138,7 +135,7 @@ impl Handler<'_> {
         // A refusal is counted when the command is parsed.
         self.allows_fast_path(key, None).ok()?;
         let value = self.driver.value_from_memory(key, level)?;
-        (self.client.active_ms, self.client.last_command) = (self.driver.reading.now.mono_ms, COUNTED[GET]);
+        (self.client.active_ms, self.client.last_command) = (self.driver.reading.now.mono_ms, "get");
         let out = self.client.output.buffer();
         let begin = out.len();
         ReplyWriter::new(out, self.client.session.protocol).optional(value.as_deref());
@@ -146,8 +143,8 @@ impl Handler<'_> {
         self.client.replied(bytes);
         self.queues.large_reply = self.queues.large_reply.max(bytes);
         self.driver.metrics.traffic.looked_up(value.is_some());
-        self.driver.metrics.commands[GET].done.one();
-        self.queues.ended.push((GET, self.driver.reading.mono_us));
+        self.driver.metrics.commands[Metric::Get].done.one();
+        self.queues.ended.push((Metric::Get, self.driver.reading.mono_us));
         self.mark_dirty();
         Some(length)
     }

@@ -15,12 +15,12 @@ use crate::{
     shared::SetAside,
 };
 use bytes::Bytes;
+use clockwise_commands::{Keys, Lcs};
 use clockwise_core::{
     copies::detached,
     request::{Basis, Level, Op, Outcome, Rejected, Request},
     version::Value,
 };
-use clockwise_wire::command::{Keys, Lcs};
 
 /// Keys of a command, one by one.
 pub(crate) type KeysIter = <Keys as IntoIterator>::IntoIter;
@@ -37,13 +37,13 @@ pub(crate) enum GatherKind {
     /// The sum of counts (`DBSIZE`).
     Sum,
     /// What the values of two keys have in common (`LCS`).
-    Common(Lcs),
+    Lcs(Lcs),
 }
 
 impl GatherKind {
     /// Whether the reply is made from the values.
     pub(crate) fn keeps_values(self) -> bool {
-        matches!(self, GatherKind::Values | GatherKind::Common(_))
+        matches!(self, GatherKind::Values | GatherKind::Lcs(_))
     }
 }
 
@@ -229,7 +229,7 @@ impl Gather {
     /// The estimated bytes of the values whose requests have not started, from the average so far.
     pub(crate) fn to_come(&self) -> usize {
         match self.wanted {
-            GatherKind::Values | GatherKind::Common(_) => {
+            GatherKind::Values | GatherKind::Lcs(_) => {
                 self.requests.keys.len().saturating_mul(self.mean()).min(GATHER_BYTES)
             }
             _ => 0,

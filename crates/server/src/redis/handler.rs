@@ -10,6 +10,7 @@ use crate::{
     limits::CONNECTION_REPLY_BYTES,
     shared::{ConnectionId, Seq},
 };
+use clockwise_commands::Metric;
 use clockwise_core::request::{Detail, Rejected, Request};
 use clockwise_wire::resp::ReplyWriter;
 
@@ -21,8 +22,8 @@ pub(super) struct Handler<'a> {
     pub(super) queues: &'a mut Queues,
     /// How many connections the shard has.
     pub(super) connections: usize,
-    /// The command that is starting, as its index in the metrics.
-    pub(super) label: usize,
+    /// The label under which the command that is starting is counted.
+    pub(super) metric: Metric,
 }
 
 /// What the metrics record when a command is finished.
@@ -36,7 +37,7 @@ pub(super) enum Counted {
 impl Handler<'_> {
     /// Answers with a reply that is already known. It is sent when its turn comes.
     pub(super) fn reply(&mut self, write: impl FnOnce(&mut ReplyWriter<'_>)) {
-        self.driver.metrics.commands[self.label].done.one();
+        self.driver.metrics.commands[self.metric].done.one();
         let protocol = self.client.session.protocol;
         if self.client.replies.is_empty() {
             let begin = self.client.output.buffer().len();
@@ -63,7 +64,7 @@ impl Handler<'_> {
 
     /// Reserves the place of the reply to a command without a single key.
     pub(super) fn begin(&mut self, work: PendingWork) -> Seq {
-        self.client.replies.start(Pending::new(self.label, self.driver.reading.mono_us, work), None)
+        self.client.replies.start(Pending::new(self.metric, self.driver.reading.mono_us, work), None)
     }
 
     /// The same for a command that holds back all later ones until it is finished.
@@ -90,10 +91,10 @@ impl Handler<'_> {
         self.client.barrier.take_if(|barrier| *barrier == seq);
         let next = self.client.finish(seq, bytes.len(), |pending| {
             if counted != Counted::No {
-                self.driver.metrics.commands[pending.command].done.one();
+                self.driver.metrics.commands[pending.metric].done.one();
             }
             if counted == Counted::DoneWithTime {
-                self.queues.ended.push((pending.command, pending.started_us));
+                self.queues.ended.push((pending.metric, pending.started_us));
             }
             Ready::Bytes(bytes)
         });

@@ -1,11 +1,11 @@
-//! Commands that are answered without asking a replica.
+//! Commands that name no key: those about the connection, the server and the cluster.
 
 use super::{
     cluster, config,
     connection::{PendingWork, Session},
     execute::Step,
     handler::{Counted, Handler},
-    render::Shape,
+    render::ReplyKind,
     scripts::ScriptRunner,
     users::{password_hash, write_users},
 };
@@ -15,11 +15,12 @@ use crate::{
     status::snapshot,
 };
 use bytes::Bytes;
-use clockwise_core::request::{Level, Rejected};
-use clockwise_wire::{
-    command::{ChangeCommand, ClusterCommand, Command, ScaleCommand, SessionChange, write_help},
-    resp::ReplyWriter,
+use clockwise_commands::{
+    AdminCommand, ClusterCommand, ConnectionCommand, LayoutCommand, ScaleCommand, ServerCommand,
+    SessionChange, write_help,
 };
+use clockwise_core::request::{Level, Rejected};
+use clockwise_wire::resp::ReplyWriter;
 use std::{
     sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
@@ -34,97 +35,65 @@ fn write_time(writer: &mut ReplyWriter<'_>) {
 }
 
 impl Handler<'_> {
-    /// Answers a command that touches no key.
-    pub(super) fn answer_locally(&mut self, command: Command) -> Step {
+    pub(super) fn connection_command(&mut self, command: ConnectionCommand) -> Step {
         match command {
-            Command::Ping { message: Some(message) } | Command::Echo { message } => {
-                self.reply(|writer| writer.bulk(&message));
+            ConnectionCommand::Multi => self.begin_transaction(),
+            ConnectionCommand::Exec => self.end_transaction(true),
+            ConnectionCommand::Discard => self.end_transaction(false),
+            ConnectionCommand::Unwatch => {
+                self.client.session.watched.clear();
+                self.reply(|writer| writer.ok());
             }
-            Command::Ping { message: None } => self.reply(|writer| writer.simple("PONG")),
-            Command::Quit => {
+            ConnectionCommand::Quit => {
                 self.reply(|writer| writer.ok());
                 return Step::Close;
             }
-            Command::Reset => {
-                let session = Session::new(&self.driver.shared);
-
-                self.client.session = session;
-
+            ConnectionCommand::Reset => {
+                self.client.session = Session::new(&self.driver.shared);
                 self.reply(|writer| writer.simple("RESET"));
             }
-            Command::Hello(hello) => self.hello(hello),
-            Command::Auth { user, password } => self.auth(user, &password),
-            Command::Client(command) => self.client(command),
-            Command::Multi => self.begin_transaction(),
-            Command::Exec => self.end_transaction(true),
-            Command::Discard => self.end_transaction(false),
-            Command::Unwatch => {
-                self.client.session.watched.clear();
-
-                self.reply(|writer| writer.ok());
-            }
-            Command::Select | Command::ReadOnly | Command::ReadWrite => self.reply(|writer| writer.ok()),
-            Command::Answer { reply, .. } => self.reply(|writer| writer.reply(&reply)),
-            Command::Time => self.reply(write_time),
-            Command::NewToken => self.new_token(),
-            Command::Session(change) => self.session(change),
-            Command::Command(query) => self.reply(|writer| query.write(writer)),
-            Command::Help(row) => self.reply(|writer| write_help(row, writer)),
-            Command::Cluster(command) => self.cluster(command),
-            Command::Status => {
-                let status = crate::status::status(&self.driver.shared);
-                self.reply_json(&status);
-            }
-            Command::Identify => {
-                let identity = crate::status::identify(&self.driver.shared);
-                self.reply_json(&identity);
-            }
-            Command::Install { layout } => self.install(layout),
-            Command::Change(command) => self.change_layout(command),
-            Command::Scale(command) => self.scale(command),
-            Command::Backup { release } => self.back_up(release),
-            Command::Meet { addresses } => {
-                self.driver.shared.book.tell(&addresses);
-                self.driver.shared.keep_addresses();
-                self.reply(|writer| writer.ok());
-            }
-            Command::ForceComplete { slots } => {
-                let slots: Option<std::sync::Arc<[_]>> = slots.map(Into::into);
-                self.driver.shared.mailboxes.broadcast(|| ShardMessage::ForceComplete(slots.clone()));
-                self.reply(|writer| writer.ok());
-            }
-            other => self.administer(other),
+            ConnectionCommand::Hello(hello) => self.hello(hello),
+            ConnectionCommand::Auth { user, password } => self.auth(user, &password),
+            ConnectionCommand::Client(command) => self.client(command),
+            ConnectionCommand::Session(change) => self.session(change),
+            ConnectionCommand::Wait { replicas, timeout_ms } => self.wait(replicas, timeout_ms),
+            ConnectionCommand::ReadOnly => self.reply(|writer| writer.ok()),
         }
         Step::Taken
     }
 
-    /// Commands with which tools look after a server.
-    fn administer(&mut self, command: Command) {
+    pub(super) fn server_command(&mut self, command: ServerCommand) {
         match command {
-            Command::LastSave => {
+            ServerCommand::Time => self.reply(write_time),
+            ServerCommand::NewToken => self.new_token(),
+            ServerCommand::Command(query) => self.reply(|writer| query.write(writer)),
+            ServerCommand::Help(spec) => self.reply(|writer| write_help(spec, writer)),
+            ServerCommand::Cluster(command) => self.cluster(command),
+            ServerCommand::Info { sections } => self.info(&sections),
+            ServerCommand::LastSave => {
                 let started_s =
                     self.driver.reading.now.wall_ms.saturating_sub(self.driver.reading.now.mono_ms) / 1000;
                 self.reply(|writer| writer.integer(started_s as i64));
             }
-            Command::MemoryStats => self.memory_stats(),
-            Command::Script(command) => {
+            ServerCommand::MemoryStats => self.memory_stats(),
+            ServerCommand::Script(command) => {
                 let reply = ScriptRunner::new(self.driver).administer(command);
                 self.reply(|writer| writer.reply(&reply));
             }
-            Command::SlowLog(command) => {
+            ServerCommand::SlowLog(command) => {
                 let shared = Arc::clone(&self.driver.shared);
                 self.reply(|writer| shared.admin.slow_log.write(command, writer));
             }
-            Command::Users(query) => {
+            ServerCommand::Users(query) => {
                 let hash = password_hash(&self.driver.shared);
                 self.reply(|writer| write_users(query, hash, writer));
             }
-            Command::ConfigGet { patterns } => {
+            ServerCommand::ConfigGet { patterns } => {
                 let found =
                     config::find(&self.driver.shared.settings, &self.driver.shared.admin.slow_log, &patterns);
                 self.reply(|writer| config::write(&found, writer));
             }
-            Command::ConfigSet { pairs } => {
+            ServerCommand::ConfigSet { pairs } => {
                 let done =
                     config::set(&self.driver.shared.settings, &self.driver.shared.admin.slow_log, &pairs);
                 self.reply(|writer| match done {
@@ -132,13 +101,30 @@ impl Handler<'_> {
                     Err(text) => writer.error(&text),
                 });
             }
-            Command::ResetStatistics => {
+            ServerCommand::ResetStatistics => {
                 self.driver.shared.admin.count_from(crate::status::snapshot(&self.driver.shared));
                 self.reply(|writer| writer.ok());
             }
-            other => {
-                debug_assert!(false, "{other:?} is started elsewhere");
-                self.reply(|writer| writer.error("ERR internal: this command is not served"));
+        }
+    }
+
+    pub(super) fn admin_command(&mut self, command: AdminCommand) {
+        match command {
+            AdminCommand::Status => self.reply_json(&crate::status::status(&self.driver.shared)),
+            AdminCommand::Identify => self.reply_json(&crate::status::identify(&self.driver.shared)),
+            AdminCommand::Install { layout } => self.install(layout),
+            AdminCommand::Layout(command) => self.change_layout(command),
+            AdminCommand::Scale(command) => self.scale(command),
+            AdminCommand::Backup { release } => self.back_up(release),
+            AdminCommand::Meet { addresses } => {
+                self.driver.shared.book.tell(&addresses);
+                self.driver.shared.keep_addresses();
+                self.reply(|writer| writer.ok());
+            }
+            AdminCommand::ForceComplete { slots } => {
+                let slots: Option<std::sync::Arc<[_]>> = slots.map(Into::into);
+                self.driver.shared.mailboxes.broadcast(|| ShardMessage::ForceComplete(slots.clone()));
+                self.reply(|writer| writer.ok());
             }
         }
     }
@@ -176,7 +162,7 @@ impl Handler<'_> {
         }
         (session.read, session.write) = (read, write);
         session.timeout_ms = change.timeout_ms.unwrap_or(session.timeout_ms);
-        if !change.is_question() {
+        if !change.is_query() {
             return self.reply(|writer| writer.ok());
         }
         let (read, write, timeout_ms) = (session.read, session.write, session.timeout_ms);
@@ -197,7 +183,7 @@ impl Handler<'_> {
 
     /// `CW.INSTALL`: answered when the layout is durable and every shard has been informed.
     fn install(&mut self, layout: Bytes) {
-        let seq = self.begin(PendingWork::One(Shape::Done));
+        let seq = self.begin(PendingWork::One(ReplyKind::Done));
         let asker = InstallRequester::Client { shard: self.driver.id, connection: self.connection, seq };
         if !self.driver.shared.control.send(Control::Layout { layout, asker }) {
             self.on_installed(seq, Err(InstallError::Unavailable));
@@ -205,23 +191,23 @@ impl Handler<'_> {
     }
 
     /// `CW.CHANGE`: a proposal is answered when it has begun.
-    fn change_layout(&mut self, command: ChangeCommand) {
+    fn change_layout(&mut self, command: LayoutCommand) {
         match command {
-            ChangeCommand::Status => {
+            LayoutCommand::Status => {
                 let change = crate::status::change(&self.driver.shared);
                 self.reply_json(&change);
             }
-            ChangeCommand::Pace { bytes_per_s } => {
+            LayoutCommand::Pace { bytes_per_s } => {
                 self.driver.shared.copy_limit.set(bytes_per_s);
                 self.driver.shared.mailboxes.broadcast(|| ShardMessage::CopyLimit);
                 // If the control thread has no room, a restart lifts the limit.
                 let _kept = self.driver.shared.control.send(Control::CopyLimit);
                 self.reply(|writer| writer.ok());
             }
-            ChangeCommand::Begin { .. }
-            | ChangeCommand::Abort { .. }
-            | ChangeCommand::Recover { .. }
-            | ChangeCommand::Renew { .. } => {
+            LayoutCommand::Begin { .. }
+            | LayoutCommand::Abort { .. }
+            | LayoutCommand::Recover { .. }
+            | LayoutCommand::Renew { .. } => {
                 self.ask_control(|to| Control::ChangeLayout(Proposal::Client(command, to)));
             }
         }
@@ -244,7 +230,7 @@ impl Handler<'_> {
 
     /// Leaves a command to the control thread.
     fn ask_control(&mut self, step: impl FnOnce(ReplyTo) -> Control) {
-        let seq = self.begin(PendingWork::One(Shape::Done));
+        let seq = self.begin(PendingWork::One(ReplyKind::Done));
         let to = ReplyTo { shard: self.driver.id, connection: self.connection, seq };
         if !self.driver.shared.control.send(step(to)) {
             self.on_answer(seq, Err("the server is stopping or busy".to_owned()));

@@ -11,7 +11,6 @@ mod clients;
 mod cluster;
 mod config;
 mod connection;
-mod counted;
 mod execute;
 mod failure;
 mod fast_path;

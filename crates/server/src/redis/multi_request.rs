@@ -8,7 +8,7 @@ use super::{
     gather::{EXPIRING_PARTS, Gather, GatherKind, KeysLeft, Requests},
     handler::{Counted, Handler},
     info::Report,
-    render::Shape,
+    render::ReplyKind,
     routing::KeylessCommand,
     scan::{KeyScan, ScanContext, ScanGoal, ScanStep, is_page, slots_of},
     wait::{PendingWait, WaitStep},
@@ -19,6 +19,7 @@ use crate::{
     shared::{CountTargets, Port, Seq},
 };
 use bytes::Bytes;
+use clockwise_commands::{Cursor, Scan};
 use clockwise_core::{
     gossip::ProtocolLevel,
     ids::MemberNumber,
@@ -26,7 +27,6 @@ use clockwise_core::{
     request::{Detail, Op, Outcome, Rejected},
     slot::Slot,
 };
-use clockwise_wire::command::{Cursor, Scan};
 use std::{collections::BTreeMap, sync::Arc};
 
 impl Handler<'_> {
@@ -215,7 +215,7 @@ impl Handler<'_> {
     pub(super) fn count_slot(&mut self, slot: Slot) {
         let Some(topology) = self.driver.shared.topology() else { return self.refuse(Rejected::NotReady) };
         let targets = Arc::new(vec![(topology.map.row(slot).master, vec![(slot, slot)])]);
-        let seq = self.begin(PendingWork::One(Shape::Number));
+        let seq = self.begin(PendingWork::One(ReplyKind::Number));
         self.driver.submit_count(self.requester(seq, 0), slot.cell(), &targets, false);
     }
 
@@ -267,7 +267,7 @@ impl Handler<'_> {
             ScanStep::Reply(bytes) => {
                 let took_us = self.driver.reading.mono_us.saturating_sub(pending.started_us);
                 self.driver.shared.admin.slow_log.note(
-                    pending.command,
+                    pending.metric,
                     &pending.key,
                     took_us,
                     self.client.remote,

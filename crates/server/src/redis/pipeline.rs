@@ -9,11 +9,9 @@ use crate::{
     },
 };
 use bytes::{Buf, BytesMut};
+use clockwise_commands::{Call, Command, ConnectionCommand};
 use clockwise_core::slot::Slot;
-use clockwise_wire::{
-    command::Command,
-    resp::{RequestParser, peek_keys},
-};
+use clockwise_wire::resp::{RequestParser, peek_keys};
 
 /// What the task does next.
 pub(super) enum NextStep {
@@ -28,7 +26,7 @@ pub(super) enum NextStep {
 }
 
 /// A command that may not start yet, with about how much memory it holds, in bytes.
-pub(super) type HeldCommand = (Command, usize);
+pub(super) type HeldCommand = (Call, usize);
 
 /// The turn of a connection, after which others go on.
 pub(super) struct Turn {
@@ -83,7 +81,7 @@ pub(super) fn run_commands(
     if handler.client.is_closed() {
         return NextStep::Close;
     }
-    let (mut next, mut frame) = held.map_or((None, 0), |(command, frame)| (Some(command), frame));
+    let (mut next, mut frame) = held.map_or((None, 0), |(call, frame)| (Some(call), frame));
     let mut in_transaction = true;
     // Input that cannot be parsed is answered as well, so it must be limited while the client reads nothing.
     if next.is_none() && !may_reply(handler) {
@@ -95,7 +93,7 @@ pub(super) fn run_commands(
         }
         if next.is_none() && in_transaction {
             match handler.next_due() {
-                Due::Next(command) => next = Some(command),
+                Due::Next(call) => next = Some(call),
                 Due::Later => return NextStep::Wait(None),
                 Due::Nothing => in_transaction = false,
             }
@@ -112,19 +110,19 @@ pub(super) fn run_commands(
         }
         let first_try = next.is_none();
         let parsed = match next.take() {
-            Some(command) => Ok(command),
+            Some(call) => Ok(call),
             None => match parser.next(input) {
                 Ok(None) => return NextStep::Read,
                 Ok(Some(args)) => {
                     frame = args.frame_bytes() + args.len() * size_of::<bytes::Bytes>();
-                    Command::parse(&args)
+                    Call::parse(&args)
                 }
                 Err(error) => Err(error),
             },
         };
         turn.commands += 1;
-        let command = match parsed {
-            Ok(command) => command,
+        let call = match parsed {
+            Ok(call) => call,
             Err(error) => {
                 handler.refuse_unparsable(&error);
                 match () {
@@ -134,14 +132,14 @@ pub(super) fn run_commands(
                 }
             }
         };
-        let Some(command) = handler.try_fast_path(command, first_try) else { continue };
-        let may_authenticate = command.needs_no_authentication();
-        in_transaction |= matches!(command, Command::Exec);
+        let Some(call) = handler.try_fast_path(call, first_try) else { continue };
+        let may_authenticate = call.needs_no_authentication();
+        in_transaction |= matches!(call.command, Command::Connection(ConnectionCommand::Exec));
         handler.client.note_following(!input.is_empty());
-        match handler.execute(command) {
+        match handler.execute(call) {
             Step::Taken => {}
-            Step::Held(command) => return NextStep::Wait(Some((command, frame))),
-            Step::Queued(command) => handler.queue(command, frame),
+            Step::Held(call) => return NextStep::Wait(Some((call, frame))),
+            Step::Queued(call) => handler.queue(call, frame),
             Step::Close => return NextStep::Close,
         }
         if may_authenticate {

@@ -5,52 +5,36 @@ use super::{
     failure::Failure,
     gather::{Gather, GatherKind},
     handler::Handler,
+    watch::live_entry,
 };
 use crate::{
     limits::CLIENT_READ_BYTES,
     shared::{clock::Reading, metrics::ShardMetrics},
-    version_view::{VersionView, Viewer, bytes_of, rest_ms},
+    version_view::{VersionView, Viewer, bytes_of},
 };
 use bytes::Bytes;
+use clockwise_commands::{ChangeResult, Draft, KeyRead};
 use clockwise_core::{
     layout::Layout,
     request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, WriteAnswer},
     slot::Slot,
     version::{Record, Version},
 };
-use clockwise_wire::{
-    change::Said,
-    command::{Found, Question, Span, time_to_live},
-    context,
-    resp::ReplyWriter,
-};
+use clockwise_wire::{context, resp::ReplyWriter};
 
 /// The part of the outcome that a command returns.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Shape {
+pub(crate) enum ReplyKind {
     /// `GET`.
     Value,
     /// `SET`.
     Done,
-    /// `DEL`, `EXISTS`, `DBSIZE`: a number.
+    /// `DEL` of one key, or a count of keys.
     Number,
-    /// `TTL`, `PTTL`, `EXPIRETIME`, `PEXPIRETIME`.
-    TimeToLive {
-        /// Answer milliseconds, else seconds.
-        in_ms: bool,
-        /// Answer the instant of the expiry, else the time that is left.
-        instant: bool,
-    },
-    /// What a change returns.
-    Said,
-    /// `STRLEN`.
-    Length,
-    /// `GETRANGE`.
-    Slice(Span),
-    /// `TYPE`.
-    Type,
-    /// `GETBIT`, `OBJECT`, `DUMP` and others.
-    Question(Question),
+    /// Any other read of one key: the command makes the reply from the value.
+    Read(Box<KeyRead>),
+    /// The result of a change.
+    Change,
     /// `CW.GET`.
     Versions(Bytes),
     /// `CW.SET`, `CW.DEL`.
@@ -79,7 +63,7 @@ impl Handler<'_> {
             self.client.wake();
             return self.account();
         }
-        let stage = RenderContext {
+        let cx = RenderContext {
             layout: self.driver.core().map(|core| &**core.layout()),
             clock_threshold: self.driver.shared.settings.clock_threshold,
             metrics: &self.driver.metrics,
@@ -105,8 +89,8 @@ impl Handler<'_> {
                     writer.ok();
                     Some((pending, Verdict::Done))
                 }
-                Ready::One(pending @ Pending { work: PendingWork::One(shape), .. }, outcome) => {
-                    Some((pending, one(shape, outcome, &stage, writer)))
+                Ready::One(pending @ Pending { work: PendingWork::One(kind), .. }, outcome) => {
+                    Some((pending, one(kind, outcome, &cx, writer)))
                 }
                 Ready::Many(pending @ Pending { work: PendingWork::Many(gather), .. }) => {
                     parts = gather.started().max(1);
@@ -120,11 +104,11 @@ impl Handler<'_> {
             };
             self.driver.metrics.traffic.replied(&out[begin..]);
             if let Some((pending, verdict)) = counted {
-                stage.count(pending, verdict);
-                ended.push((pending.command, pending.started_us));
+                cx.count(pending, verdict);
+                ended.push((pending.metric, pending.started_us));
                 let now_us = self.driver.reading.mono_us;
                 self.driver.shared.admin.slow_log.note(
-                    pending.command,
+                    pending.metric,
                     &pending.key,
                     now_us.saturating_sub(pending.started_us),
                     self.client.remote,
@@ -159,7 +143,7 @@ impl RenderContext<'_> {
     }
 
     fn count(&self, pending: &Pending, verdict: Verdict) {
-        let counters = &self.metrics.commands[pending.command];
+        let counters = &self.metrics.commands[pending.metric];
         match verdict {
             Verdict::Done => counters.done.one(),
             Verdict::Rejected => counters.rejected.one(),
@@ -185,70 +169,55 @@ fn fail(failure: Failure, writer: &mut ReplyWriter<'_>) -> Verdict {
 }
 
 /// Writes the reply to a command with one request.
-fn one(shape: &Shape, outcome: &Outcome, stage: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) -> Verdict {
+fn one(kind: &ReplyKind, outcome: &Outcome, cx: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) -> Verdict {
     if let Some(failure) = Failure::of(outcome) {
         return fail(failure, writer);
     }
-    let wall_ms = stage.reading.now.wall_ms;
-    match (shape, outcome) {
-        (Shape::Value, Outcome::Read(read)) => {
+    let wall_ms = cx.reading.now.wall_ms;
+    match (kind, outcome) {
+        (ReplyKind::Value, Outcome::Read(read)) => {
             writer.optional(read.record.plain(wall_ms).and_then(bytes_of));
         }
-        (Shape::Done, Outcome::Written(_)) => writer.ok(),
-        (Shape::Number, Outcome::Written(written)) => writer.integer(i64::from(written.existed)),
-        (Shape::Number, Outcome::Read(read)) => {
-            writer.integer(i64::from(read.record.plain(wall_ms).is_some()));
+        (ReplyKind::Done, Outcome::Written(_)) => writer.ok(),
+        (ReplyKind::Number, Outcome::Written(written)) => writer.integer(i64::from(written.existed)),
+        (ReplyKind::Number, Outcome::Counted(keys)) => {
+            writer.integer(i64::try_from(*keys).unwrap_or(i64::MAX))
         }
-        (Shape::Number, Outcome::Counted(keys)) => writer.integer(i64::try_from(*keys).unwrap_or(i64::MAX)),
-        (&Shape::TimeToLive { in_ms, instant }, Outcome::Read(read)) => {
-            let since_ms = if instant { 0 } else { wall_ms };
-            let rest = read.record.plain(wall_ms).map(|version| rest_ms(version, since_ms));
-            writer.integer(time_to_live(rest, in_ms));
-        }
-        (Shape::Said, Outcome::Changed(changed)) => return said(&changed.said, writer),
-        (Shape::Said, Outcome::Written(_)) => {
+        (ReplyKind::Change, Outcome::Changed(changed)) => return change_result(&changed.said, writer),
+        (ReplyKind::Change, Outcome::Written(_)) => {
             writer.error("APPLIED the command took effect before, and its answer is not known any more");
         }
-        (Shape::Length, Outcome::Read(read)) => {
-            let value = read.record.plain(wall_ms).and_then(bytes_of);
-            number(value.map_or(0, |value| value.len() as u64), writer);
+        (ReplyKind::Read(command), Outcome::Read(read)) => {
+            let age_ms = read
+                .record
+                .plain(wall_ms)
+                .map_or(0, |version| wall_ms.saturating_sub(version.time.wall_ms()));
+            writer.reply(
+                &command.reply(&Draft::new(live_entry(&read.record, wall_ms), wall_ms).with_age_ms(age_ms)),
+            );
         }
-        (Shape::Slice(span), Outcome::Read(read)) => {
-            let value = read.record.plain(wall_ms).and_then(bytes_of).unwrap_or_default();
-            writer.bulk(&value[span.within(value.len())]);
-        }
-        (Shape::Type, Outcome::Read(read)) => {
-            let found = read.record.plain(wall_ms).is_some();
-            writer.simple(if found { "string" } else { "none" });
-        }
-        (Shape::Question(question), Outcome::Read(read)) => {
-            let version = read.record.plain(wall_ms);
-            let age_ms = version.map_or(0, |version| wall_ms.saturating_sub(version.time.wall_ms()));
-            let value = version.and_then(bytes_of);
-            question.answer(value.map(|value| Found { value, age_ms }), writer);
-        }
-        (Shape::Versions(key), Outcome::Read(read)) => {
+        (ReplyKind::Versions(key), Outcome::Read(read)) => {
             writer.map(4);
-            versions(key, read, stage, writer);
+            versions(key, read, cx, writer);
         }
-        (Shape::Context(key), Outcome::Written(written)) => {
+        (ReplyKind::Context(key), Outcome::Written(written)) => {
             writer.map(2);
-            written_context(key, written, stage, writer);
+            written_context(key, written, cx, writer);
         }
-        (Shape::Checked(key), Outcome::Written(written)) => {
+        (ReplyKind::Checked(key), Outcome::Written(written)) => {
             writer.map(3);
             field("written", writer);
             writer.boolean(true);
-            written_context(key, written, stage, writer);
+            written_context(key, written, cx, writer);
         }
-        (Shape::Checked(key), Outcome::Read(read)) => {
+        (ReplyKind::Checked(key), Outcome::Read(read)) => {
             writer.map(5);
             field("written", writer);
             writer.boolean(false);
-            versions(key, read, stage, writer);
+            versions(key, read, cx, writer);
         }
-        (Shape::Explanation(key), Outcome::Explained(explanation)) => {
-            explain(key, explanation, stage, writer)
+        (ReplyKind::Explanation(key), Outcome::Explained(explanation)) => {
+            explain(key, explanation, cx, writer)
         }
         _ => writer.error("ERR internal: an outcome that does not fit its command"),
     }
@@ -256,13 +225,13 @@ fn one(shape: &Shape, outcome: &Outcome, stage: &RenderContext<'_>, writer: &mut
 }
 
 /// Writes what a change has returned. If that is an error, nothing was changed.
-fn said(bytes: &Bytes, writer: &mut ReplyWriter<'_>) -> Verdict {
-    let Some(said) = Said::decode(bytes) else {
+fn change_result(bytes: &Bytes, writer: &mut ReplyWriter<'_>) -> Verdict {
+    let Some(result) = ChangeResult::decode(bytes) else {
         writer.error("ERR internal: a change has no answer");
         return Verdict::Done;
     };
-    said.write(writer);
-    if matches!(said, Said::Failed(_)) { Verdict::Rejected } else { Verdict::Done }
+    result.write(writer);
+    if result.is_error() { Verdict::Rejected } else { Verdict::Done }
 }
 
 /// Writes the reply to a command over several keys.
@@ -281,7 +250,7 @@ fn many(gather: &Gather, writer: &mut ReplyWriter<'_>) -> Verdict {
             writer.array(gather.values().len());
             gather.values().iter().for_each(|value| writer.optional(value.as_deref()));
         }
-        GatherKind::Common(options) => {
+        GatherKind::Lcs(options) => {
             let value = |at: usize| gather.values().get(at).cloned().flatten().unwrap_or_default();
             options.answer(&value(0), &value(1), writer);
         }
@@ -322,15 +291,15 @@ fn receipt(receipt: &Receipt, writer: &mut ReplyWriter<'_>) {
 }
 
 /// Four fields: `context`, `values`, `tombstone`, `receipt`.
-fn versions(key: &[u8], read: &ReadAnswer, stage: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
-    let live = stage.viewer().live(&read.record);
+fn versions(key: &[u8], read: &ReadAnswer, cx: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
+    let live = cx.viewer().live(&read.record);
     field("context", writer);
     let token = read.record.token();
-    context_of(stage.layout.and_then(|it| token.seal(&it.spec().token_key, key).ok()), writer);
+    context_of(cx.layout.and_then(|it| token.seal(&it.spec().token_key, key).ok()), writer);
     field("values", writer);
     writer.array(live.len());
     for version in &live {
-        let shown = stage.show(version);
+        let shown = cx.show(version);
         writer.map(6);
         field("value", writer);
         writer.optional(shown.value);
@@ -365,22 +334,14 @@ fn clock_and_time(shown: &VersionView<'_>, writer: &mut ReplyWriter<'_>) {
 }
 
 /// Two fields: `context`, `receipt`.
-fn written_context(
-    key: &[u8],
-    written: &WriteAnswer,
-    stage: &RenderContext<'_>,
-    writer: &mut ReplyWriter<'_>,
-) {
+fn written_context(key: &[u8], written: &WriteAnswer, cx: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
     field("context", writer);
-    context_of(
-        stage.layout.and_then(|it| written.reply.token().seal(&it.spec().token_key, key).ok()),
-        writer,
-    );
+    context_of(cx.layout.and_then(|it| written.reply.token().seal(&it.spec().token_key, key).ok()), writer);
     field("receipt", writer);
     receipt(&written.receipt, writer);
 }
 
-fn explain(key: &[u8], explanation: &Explanation, stage: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
+fn explain(key: &[u8], explanation: &Explanation, cx: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
     writer.map(4);
     field("key", writer);
     writer.bulk(key);
@@ -391,14 +352,14 @@ fn explain(key: &[u8], explanation: &Explanation, stage: &RenderContext<'_>, wri
     field("owners", writer);
     writer.array(explanation.holdings.len());
     for holding in &explanation.holdings {
-        explain_one((explanation.slot, key), holding, stage, writer);
+        explain_one((explanation.slot, key), holding, cx, writer);
     }
 }
 
 fn explain_one(
     (slot, key): (Slot, &[u8]),
     holding: &Holding,
-    stage: &RenderContext<'_>,
+    cx: &RenderContext<'_>,
     writer: &mut ReplyWriter<'_>,
 ) {
     writer.map(10);
@@ -406,7 +367,7 @@ fn explain_one(
     writer.bulk(holding.member.to_string().as_bytes());
     field("node", writer);
     let node =
-        stage.layout.and_then(|layout| layout.member(holding.member)).map(|member| member.node.to_string());
+        cx.layout.and_then(|layout| layout.member(holding.member)).map(|member| member.node.to_string());
     writer.optional(node.as_deref().map(str::as_bytes));
     field("answered", writer);
     writer.boolean(holding.record.is_some());
@@ -414,20 +375,20 @@ fn explain_one(
     writer.boolean(holding.record.as_ref().is_some_and(Record::is_tombstone));
     // Owners with the same digest have the same copy. Anti-entropy compares the same digests.
     field("digest", writer);
-    let digest = |record| stage.layout.map(|layout| layout.spec().digest_key.digest(slot, key, record));
+    let digest = |record| cx.layout.map(|layout| layout.spec().digest_key.digest(slot, key, record));
     let digest = holding.record.as_ref().and_then(digest).map(|digest| format!("{digest:032x}"));
     writer.optional(digest.as_deref().map(str::as_bytes));
     field("versions", writer);
     let versions = holding.record.as_ref().map_or(&[][..], |record| &record.versions);
     writer.array(versions.len());
     for version in versions {
-        let shown = stage.show(version);
+        let shown = cx.show(version);
         writer.map(7);
         field("bytes", writer);
         number(shown.value.map_or(0, <[u8]>::len) as u64, writer);
         name_and_kind(&shown, writer);
         field("expired", writer);
-        writer.boolean(version.expired(stage.reading.now.wall_ms));
+        writer.boolean(version.expired(cx.reading.now.wall_ms));
         clock_and_time(&shown, writer);
     }
     field("memtable", writer);

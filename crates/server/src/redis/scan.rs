@@ -22,13 +22,14 @@ use crate::{
     shared::{ConnectionId, Port, Seq, map_history::Ranges},
 };
 use bytes::Bytes;
+use clockwise_commands::Cursor;
 use clockwise_core::{
     limits::{CELLS, LIST_KEYS},
     point::Point,
     request::{KeyPage, ListRequest, Outcome, Rejected},
     slot::Slot,
 };
-use clockwise_wire::{command::Cursor, glob::Pattern, resp::ReplyWriter};
+use clockwise_wire::{glob::Pattern, resp::ReplyWriter};
 
 /// Keys among which `RANDOMKEY` chooses. If there are no more, each is as likely as the others.
 const RANDOM_KEYS: u64 = 64;
@@ -319,7 +320,7 @@ impl KeyScan {
         }
         // The keys of several small pages are deleted together.
         if self.is_flush() && self.keys.len() >= if next.is_some() { GATHER_WINDOW } else { 1 } {
-            let keys = clockwise_wire::command::Keys::from_vec(std::mem::take(&mut self.keys));
+            let keys = clockwise_commands::Keys::from_vec(std::mem::take(&mut self.keys));
             (self.after, self.bytes) = (next, 0);
             let keys = KeysLeft::Delete(keys.into_iter());
             let (level, timeout_ms) = (cx.session.write, cx.session.timeout_ms);

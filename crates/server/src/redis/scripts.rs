@@ -12,18 +12,10 @@ use crate::{
     shared::{ShardMessage, Shared},
 };
 use bytes::Bytes;
+use clockwise_commands::{Change, Command, Eval, NO_SCRIPT, ScriptCommand, Source};
 use clockwise_core::gossip::ProtocolLevel;
-use clockwise_wire::{
-    change::Change,
-    command::{Command, Eval, NO_SCRIPT, ScriptCommand, Source},
-    error::WireError,
-    resp::Reply,
-};
+use clockwise_wire::{error::WireError, resp::Reply};
 use std::sync::atomic::Ordering::Relaxed;
-
-fn answer(reply: Reply) -> Command {
-    Command::Answer { name: "eval", reply }
-}
 
 /// Turns script commands into changes and answers, with the scripts that this server knows.
 pub(super) struct ScriptRunner<'a> {
@@ -47,19 +39,19 @@ impl ScriptRunner<'_> {
         let (has_text, once) = (matches!(eval.source, Source::Text(_)), eval.once);
         let script = match self.source(&eval.source).and_then(|text| eval.with_text(text)) {
             Ok(script) => script,
-            Err(error) => return answer(Reply::Error(error.text().to_owned().into())),
+            Err(error) => return Command::Reply(Reply::from(&error)),
         };
         if has_text {
             match self.shared.admin.scripts.check(&script.text) {
                 Ok(is_new) => self.share_with_others(&script.text, usize::from(is_new)),
-                Err(error) => return answer(Reply::Error(error.into())),
+                Err(error) => return Command::Reply(Reply::Error(error.into())),
             }
         }
         if script.keys == 0 {
-            let (said, _no_key) = clockwise_script::run(&script, None, self.wall_ms);
-            return answer(said.into_reply());
+            let (result, _no_key) = clockwise_script::run(&script, None, self.wall_ms);
+            return Command::Reply(result.into_reply());
         }
-        let (key, change) = (script.key.clone(), Change::Run(script));
+        let (key, change) = (script.key.clone(), Change::Eval(script));
         let change = match once {
             Some(token) => Change::Once { token, change: change.into() },
             None => change,
@@ -71,8 +63,8 @@ impl ScriptRunner<'_> {
     fn share_with_others(&self, text: &[u8], times: usize) {
         let scripts = &self.shared.admin.scripts;
         // Clients send their scripts again if a server does not know them, so none has to wait.
-        let has_room = scripts.sharing.load(Relaxed) + times * text.len() <= SCRIPTS_BYTES;
-        if times > 0 && has_room && self.shared.membership().protocol().at_least >= ProtocolLevel::V2 {
+        let fits = scripts.sharing.load(Relaxed) + times * text.len() <= SCRIPTS_BYTES;
+        if times > 0 && fits && self.shared.membership().protocol().at_least >= ProtocolLevel::V2 {
             scripts.sharing.fetch_add(times * text.len(), Relaxed);
             for text in std::iter::repeat_n(Bytes::copy_from_slice(text), times) {
                 self.shared.mailboxes[0].post(ShardMessage::Script(text));

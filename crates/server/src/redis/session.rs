@@ -8,7 +8,7 @@ use super::{
 };
 use crate::shared::{ClientListQuery, Port, Purpose, ShardMessage};
 use bytes::Bytes;
-use clockwise_wire::command::{ClientCommand, Hello, HelloReply, ReplyMode};
+use clockwise_commands::{ClientCommand, Hello, HelloReply, ReplyMode};
 
 const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
@@ -109,7 +109,7 @@ impl Handler<'_> {
         };
         match mode {
             ReplyMode::On => self.reply(|writer| writer.ok()),
-            ReplyMode::Off | ReplyMode::Skip => self.driver.metrics.commands[self.label].done.one(),
+            ReplyMode::Off | ReplyMode::Skip => self.driver.metrics.commands[self.metric].done.one(),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Commands that need several requests, one after another: `COPY`, `RENAME`, `BITOP`, `WATCH`, and `EXEC` after `WATCH`.
 //!
-//! [`Steps`] says what each needs next. Later commands of the connection wait for all of it.
+//! [`Steps`] determines what each needs next. Later commands of the connection wait for all of it.
 
 use super::{
     connection::{Pending, PendingWork},
@@ -8,16 +8,16 @@ use super::{
     handler::{Counted, Handler},
     resend::has_patience,
     transaction::{Form, Transaction},
-    watch::{majority_level, sighting, valued, watch_level},
+    watch::{live_entry, majority_level, observation, watch_level},
 };
 use crate::{limits::WATCHED_KEYS, shared::Seq};
 use bytes::Bytes;
-use clockwise_core::request::{Detail, Op, Outcome, Rejected, Request};
-use clockwise_wire::{
-    change::Said,
-    command::{Step, Stepped, Steps},
-    resp::Reply,
+use clockwise_commands::{ChangeResult, Step, StepOutcome, Steps, UNKNOWN_COMMAND};
+use clockwise_core::{
+    gossip::ProtocolLevel,
+    request::{Detail, Op, Outcome, Rejected, Request},
 };
+use clockwise_wire::resp::Reply;
 
 /// A command that has not done all its steps.
 #[derive(Debug)]
@@ -28,56 +28,63 @@ pub(crate) struct PendingSteps {
     /// For `EXEC`: what is executed if no watched key was written.
     transaction: Option<Box<Transaction>>,
     /// The request of the present step.
-    asked: Option<Asked>,
+    request: Option<StepRequest>,
 }
 
 #[derive(Clone, Debug)]
-struct Asked {
+struct StepRequest {
     key: Bytes,
     op: Op,
-    purpose: Purpose,
+    kind: StepKind,
     /// When it was first sent, in wall-clock milliseconds.
     since_ms: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Purpose {
+enum StepKind {
     /// To read or change a value.
     Value,
     /// To read a key for `WATCH` or `EXEC`.
-    Sight,
+    Watch,
     /// The same after no majority of the owners has answered: stand-ins count, if the connection's level allows that.
-    SloppySight,
+    SloppyWatch,
 }
 
 impl PendingSteps {
     /// Memory of what it has read, and of its transaction.
     pub(super) fn held(&self) -> usize {
-        self.steps.held() + self.transaction.as_ref().map_or(0, |transaction| transaction.bytes())
+        self.steps.memory_bytes() + self.transaction.as_ref().map_or(0, |transaction| transaction.bytes())
     }
 
-    /// Whether a transaction waits for it.
+    /// Whether a transaction waits for pending.
     pub(super) fn has_transaction(&self) -> bool {
         self.transaction.is_some()
     }
 
-    /// The number of commands in the transaction that waits for it.
+    /// The number of commands in the transaction that waits for pending.
     pub(super) fn transaction_commands(&self) -> Option<usize> {
         self.transaction.as_ref().map(|transaction| transaction.len())
     }
 
     /// The next step. A transaction may begin with a change of its watched key.
-    fn next(&mut self, answer: Stepped) -> Step {
+    fn next(&mut self, answer: StepOutcome) -> Step {
         let Some(transaction) = &mut self.transaction else { return self.steps.next(answer) };
-        let has_majority = self.asked.as_ref().is_some_and(|asked| asked.purpose == Purpose::Sight);
+        let has_majority = self.request.as_ref().is_some_and(|request| request.kind == StepKind::Watch);
         match (std::mem::take(&mut transaction.form), answer) {
-            (Form::Guarding(guarded), Stepped::Said(Said::All(answers))) => {
+            (Form::Guarding(guarded), StepOutcome::Changed(ChangeResult::Transaction(answers))) => {
                 transaction.fill_in(guarded, answers);
                 Step::Begin(true)
             }
+            (Form::Guarding(_), StepOutcome::Changed(ChangeResult::Reply(Reply::Error(text))))
+                if text == UNKNOWN_COMMAND =>
+            {
+                Step::Reply(Reply::Error(text))
+            }
             // The commands are too much for one change. Nothing was applied, so they are executed one by one.
-            (Form::Guarding(_), Stepped::Said(Said::Failed(_))) => Step::Begin(true),
-            (Form::Guarding(_), Stepped::Said(Said::Changed)) => Step::Begin(false),
+            (Form::Guarding(_), StepOutcome::Changed(ChangeResult::Reply(Reply::Error(_)))) => {
+                Step::Begin(true)
+            }
+            (Form::Guarding(_), StepOutcome::Changed(ChangeResult::Conflict)) => Step::Begin(false),
             (Form::Guarding(_), _) => {
                 Step::Reply(Reply::Error(Failure::Unknown { required: 1, acked: 0 }.text().into()))
             }
@@ -109,66 +116,67 @@ impl Handler<'_> {
                 return self.reply(|writer| writer.error(&text));
             }
         }
-        let guards = transaction.as_ref().is_some_and(|it| matches!(it.form, Form::Guarded(..)));
-        if (writes || guards) && (self.refuses_change() || self.refuses_level(level)) {
+        let guards = transaction.as_ref().is_some_and(|pending| matches!(pending.form, Form::Guarded(..)));
+        if (writes || guards) && (self.refuses_command(ProtocolLevel::V2) || self.refuses_level(level)) {
             return;
         }
-        let steps = PendingSteps { steps, wrote: false, transaction, asked: None };
+        let steps = PendingSteps { steps, wrote: false, transaction, request: None };
         let seq = self.begin_barrier(PendingWork::Steps(Box::new(steps)));
-        self.step(seq, Stepped::Begun);
+        self.step(seq, StepOutcome::Begun);
     }
 
     /// The answer to the last step has arrived.
     pub(super) fn on_step(&mut self, seq: Seq, outcome: Outcome) {
         let (wall_ms, deadline_ms) = (self.driver.reading.now.wall_ms, self.named_deadline_ms(None));
         let is_strict = self.client.session.read.strict;
-        let Some(Pending { work: PendingWork::Steps(it), .. }) = self.client.replies.get_mut(seq) else {
+        let Some(Pending { work: PendingWork::Steps(pending), .. }) = self.client.replies.get_mut(seq) else {
             return;
         };
-        let Some(asked) = &mut it.asked else { return };
+        let Some(request) = &mut pending.request else { return };
         if let Some(failure) = Failure::of(&outcome) {
             let no_majority = matches!(
                 failure,
                 Failure::Rejected(Rejected::NoQuorum { .. } | Rejected::ReadTimeout { .. })
             );
-            let needs_majority = it.transaction.as_ref().is_some_and(|it| matches!(it.form, Form::AtOnce));
-            if no_majority && asked.purpose == Purpose::Sight && !is_strict && !needs_majority {
-                asked.purpose = Purpose::SloppySight;
+            let needs_majority =
+                pending.transaction.as_ref().is_some_and(|pending| matches!(pending.form, Form::Atomic));
+            if no_majority && request.kind == StepKind::Watch && !is_strict && !needs_majority {
+                request.kind = StepKind::SloppyWatch;
                 return self.send_step(seq);
             }
             let is_overloaded = failure == Failure::Rejected(Rejected::Overloaded);
-            if is_overloaded && it.wrote && has_patience(asked.since_ms, deadline_ms, wall_ms) {
+            if is_overloaded && pending.wrote && has_patience(request.since_ms, deadline_ms, wall_ms) {
                 return self.queues.retries.push((self.connection, seq));
             }
-            let text = if it.wrote { failure.in_part().text() } else { failure.text() };
+            let text = if pending.wrote { failure.in_part().text() } else { failure.text() };
             return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.error(&text));
         }
         let answer = match outcome {
-            Outcome::Read(read) if asked.purpose == Purpose::Value => {
-                Stepped::Value(valued(&read.record, wall_ms))
+            Outcome::Read(read) if request.kind == StepKind::Value => {
+                StepOutcome::Value(live_entry(&read.record, wall_ms))
             }
             Outcome::Read(read) => {
-                let is_sloppy = asked.purpose == Purpose::SloppySight;
-                Stepped::Sighted(sighting(&read.record, asked.since_ms, wall_ms, is_sloppy))
+                let is_sloppy = request.kind == StepKind::SloppyWatch;
+                StepOutcome::Observed(observation(&read.record, request.since_ms, wall_ms, is_sloppy))
             }
             Outcome::Changed(changed) => {
-                it.wrote = true;
-                Stepped::Said(Said::decode(&changed.said).unwrap_or(Said::Nothing))
+                pending.wrote = true;
+                StepOutcome::Changed(ChangeResult::decode(&changed.said).unwrap_or(Reply::Null.into()))
             }
-            _ => Stepped::Said(Said::Nothing),
+            _ => StepOutcome::Changed(Reply::Null.into()),
         };
         self.step(seq, answer);
     }
 
-    fn step(&mut self, seq: Seq, answer: Stepped) {
+    fn step(&mut self, seq: Seq, answer: StepOutcome) {
         let since_ms = self.driver.reading.now.wall_ms;
-        let Some(Pending { work: PendingWork::Steps(it), .. }) = self.client.replies.get_mut(seq) else {
+        let Some(Pending { work: PendingWork::Steps(pending), .. }) = self.client.replies.get_mut(seq) else {
             return;
         };
-        let (key, op, purpose) = match it.next(answer) {
-            Step::Read(key) => (key, Op::Get, Purpose::Value),
-            Step::Sight(key) => (key, Op::Get, Purpose::Sight),
-            Step::Change(key, change) => (key, Op::Rmw { change: change.encode() }, Purpose::Value),
+        let (key, op, kind) = match pending.next(answer) {
+            Step::Read(key) => (key, Op::Get, StepKind::Value),
+            Step::Observe(key) => (key, Op::Get, StepKind::Watch),
+            Step::Change(key, change) => (key, Op::Rmw { change: change.encode() }, StepKind::Value),
             Step::Reply(reply) => {
                 return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.reply(&reply));
             }
@@ -180,8 +188,9 @@ impl Handler<'_> {
                 return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.ok());
             }
             Step::Begin(unchanged) => {
-                let transaction = it.transaction.take().filter(|_| unchanged);
-                let begins = transaction.as_ref().map(|it| (matches!(it.form, Form::AtOnce), it.len()));
+                let transaction = pending.transaction.take().filter(|_| unchanged);
+                let begins =
+                    transaction.as_ref().map(|pending| (matches!(pending.form, Form::Atomic), pending.len()));
                 self.client.due = transaction;
                 return self.finish_with(seq, Counted::DoneWithTime, |writer| match begins {
                     Some((true, _)) => {}
@@ -191,20 +200,22 @@ impl Handler<'_> {
                 });
             }
         };
-        it.asked = Some(Asked { key, op, purpose, since_ms });
+        pending.request = Some(StepRequest { key, op, kind, since_ms });
         self.send_step(seq);
     }
 
     /// Sends the request of the present step.
     pub(super) fn send_step(&mut self, seq: Seq) {
-        let Some(Pending { work: PendingWork::Steps(it), .. }) = self.client.replies.get(seq) else { return };
-        let Some(Asked { key, op, purpose, .. }) = it.asked.clone() else { return };
+        let Some(Pending { work: PendingWork::Steps(pending), .. }) = self.client.replies.get(seq) else {
+            return;
+        };
+        let Some(StepRequest { key, op, kind, .. }) = pending.request.clone() else { return };
         let (session, writes) = (&self.client.session, op.is_write());
-        let level = match purpose {
+        let level = match kind {
             _ if writes => session.write,
-            Purpose::Sight => watch_level(self.driver, session.read),
-            Purpose::Value if session.watches(&key) => watch_level(self.driver, session.read),
-            Purpose::Value | Purpose::SloppySight => majority_level(self.driver, session.read),
+            StepKind::Watch => watch_level(self.driver, session.read),
+            StepKind::Value if session.watches(&key) => watch_level(self.driver, session.read),
+            StepKind::Value | StepKind::SloppyWatch => majority_level(self.driver, session.read),
         };
         let timeout_ms = session.timeout_ms;
         self.submit(Detail::Whole, seq, 0, Request { key, op, level, timeout_ms });

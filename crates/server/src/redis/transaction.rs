@@ -1,21 +1,19 @@
 //! Transactions: the commands between `MULTI` and `EXEC` are queued, and `EXEC` starts them.
 //!
-//! Commands that all have the same key become one change of that key, so they take effect at once or not at all. All others
+//! Commands that all have the same key become one change of that key, so they take effect atomically. All others
 //! are executed one after another, like commands that a client sends without waiting for answers.
 //!
 //! After `WATCH`, `EXEC` first reads the watched keys again: that finds every write that the client can have seen. If one key
 //! is watched, the commands on it also compare its value, in the same step in which they take effect.
 
-use super::{counted::counted_as, handler::Handler, scripts::ScriptRunner};
+use super::{handler::Handler, scripts::ScriptRunner};
 use crate::limits::TRANSACTION_BYTES;
 use bytes::Bytes;
-use clockwise_core::gossip::ProtocolLevel;
-use clockwise_wire::{
-    change::{Change, Guarded, Said},
-    command::{ClientCommand, Command, Steps},
-    error::WireError,
-    resp::Reply,
+use clockwise_commands::{
+    Call, Change, ChangeResult, ClientCommand, Command, ConnectionCommand, Guarded, Steps,
 };
+use clockwise_core::gossip::ProtocolLevel;
+use clockwise_wire::error::WireError;
 use std::collections::VecDeque;
 
 /// What a command holds besides its arguments, in bytes.
@@ -27,7 +25,7 @@ const EXEC_ARGUMENTS: &str = "wrong number of arguments for 'exec' command";
 /// Commands that wait for `EXEC`, or have begun with it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transaction {
-    commands: VecDeque<Command>,
+    commands: VecDeque<Call>,
     /// About how much memory all of them have taken.
     bytes: usize,
     /// A command was refused, so none will be executed.
@@ -43,7 +41,7 @@ pub(super) enum Form {
     #[default]
     OneByOne,
     /// They have become one command, whose answer is that of the transaction.
-    AtOnce,
+    Atomic,
     /// This change of the watched key has not started. The other commands follow one by one.
     Guarded(Bytes, Guarded, Change),
     /// That change is under way.
@@ -54,7 +52,7 @@ pub(super) enum Form {
 #[derive(Debug)]
 pub(super) enum Due {
     /// A command of a transaction.
-    Next(Command),
+    Next(Call),
     /// It is not known yet whether the transaction begins.
     Later,
     /// Nothing.
@@ -72,23 +70,23 @@ impl Transaction {
         self.bytes
     }
 
-    /// Adds a command, if there is room for it. `frame` is about how much memory its arguments hold.
-    fn push(&mut self, command: Command, frame: usize) -> bool {
-        let bytes = frame + size_of::<Command>() + COMMAND_BYTES;
-        let has_room = self.bytes + bytes <= TRANSACTION_BYTES;
-        if has_room && !self.aborted {
+    /// Adds a command, if it fits the limit. `frame` is about how much memory its arguments hold.
+    fn push(&mut self, call: Call, frame: usize) -> bool {
+        let bytes = frame + size_of::<Call>() + COMMAND_BYTES;
+        let fits = self.bytes + bytes <= TRANSACTION_BYTES;
+        if fits && !self.aborted {
             self.bytes += bytes;
-            self.commands.push_back(command);
+            self.commands.push_back(call);
         }
-        has_room
+        fits
     }
 
-    /// The change of the watched key has taken effect, with these answers.
-    pub(super) fn fill_in(&mut self, guarded: Guarded, answers: Vec<Said>) {
-        guarded.fill_in(self.commands.make_contiguous(), answers);
+    /// The change of the watched key has taken effect, with these results.
+    pub(super) fn fill_in(&mut self, guarded: Guarded, results: Vec<ChangeResult>) {
+        guarded.fill_in(self.commands.make_contiguous(), results);
     }
 
-    fn pop(&mut self) -> Option<Command> {
+    fn pop(&mut self) -> Option<Call> {
         self.commands.pop_front()
     }
 }
@@ -103,9 +101,8 @@ impl Handler<'_> {
     }
 
     /// `EXEC` with arguments: ends the transaction, as in Redis, and returns the answer. `None` for other errors.
-    pub(super) fn end_wrongly(&mut self, error: &WireError) -> Option<String> {
+    pub(super) fn abort_exec_with_arguments(&mut self, error: &WireError) -> Option<String> {
         let why = error.text().strip_prefix("ERR ").filter(|why| *why == EXEC_ARGUMENTS)?;
-
         self.client.session.transaction = None;
         self.client.session.watched.clear();
         Some(format!("EXECABORT Transaction discarded because of: {why}"))
@@ -116,8 +113,7 @@ impl Handler<'_> {
     pub(super) fn queue_error(&mut self, error: &WireError) -> bool {
         let queues = error.can_wait() && self.client.session.transaction.is_some();
         if queues {
-            let reply = Reply::Error(error.text().to_owned().into());
-            self.queue(Command::Answer { name: "exec", reply }, error.text().len());
+            self.queue(Call::failed(error), error.text().len());
         }
         queues
     }
@@ -132,25 +128,29 @@ impl Handler<'_> {
     }
 
     /// Queues a command of a transaction. `frame` is about how much memory its arguments hold, in bytes.
-    pub(super) fn queue(&mut self, command: Command, frame: usize) {
-        self.label = counted_as(&command);
-        let command = match command {
-            // In a transaction it answers at once, as in Redis.
-            Command::Wait { replicas, .. } => Command::Wait { replicas, timeout_ms: 1 },
-            command => command,
-        };
-        let refusal = match &command {
+    pub(super) fn queue(&mut self, mut call: Call, frame: usize) {
+        self.metric = call.metric();
+        if let Command::Connection(ConnectionCommand::Wait { timeout_ms, .. }) = &mut call.command {
+            // In a transaction it does not block, as in Redis.
+            *timeout_ms = 1;
+        }
+        let refusal = match &call.command {
             // It would change how many replies there are.
-            Command::Client(ClientCommand::Reply(_)) => {
+            Command::Connection(ConnectionCommand::Client(ClientCommand::Reply(_))) => {
                 Some("ERR Command not allowed inside a transaction".to_owned())
             }
-            _ => self.client.moved(&self.driver.shared, &command),
+            // Like a command that this server does not know, it aborts the whole transaction.
+            Command::Modify { change, .. } if change.needs_command_code() => {
+                self.lacking_level(ProtocolLevel::V4)
+            }
+            _ => None,
         };
-        let Some(transaction) = &mut self.client.session.transaction else { return };
+        let refusal = refusal.or_else(|| self.client.moved(&self.driver.shared, &call));
+        let transaction =
+            self.client.session.transaction.as_mut().expect("only a transaction queues commands");
         let refusal = refusal.or_else(|| {
             let most = TRANSACTION_BYTES / 1024 / 1024;
-            (!transaction.push(command, frame))
-                .then(|| format!("ERR a transaction may hold at most {most} MiB"))
+            (!transaction.push(call, frame)).then(|| format!("ERR a transaction may hold at most {most} MiB"))
         });
         match refusal {
             None => self.reply(|writer| writer.simple("QUEUED")),
@@ -177,7 +177,7 @@ impl Handler<'_> {
         }
         // The scripts share the time for checking their syntax.
         clockwise_script::begin();
-        for command in &mut transaction.commands {
+        for Call { command, .. } in &mut transaction.commands {
             // Scripts without a key run one after another, each in its turn.
             if let Command::Eval(eval) = command
                 && !eval.keys.is_empty()
@@ -185,15 +185,21 @@ impl Handler<'_> {
                 *command = ScriptRunner::new(self.driver).command_in_time(eval.clone());
             }
         }
-        match Command::all_at_once(transaction.commands.iter(), &watched) {
-            Some(Ok(command)) => (transaction.commands, transaction.form) = ([command].into(), Form::AtOnce),
+        let protocol = self.driver.shared.membership().protocol();
+        let has_command_code = protocol.at_least >= ProtocolLevel::V4;
+        match Call::atomic(transaction.commands.iter(), &watched, has_command_code) {
+            Some(Ok(call)) => (transaction.commands, transaction.form) = ([call].into(), Form::Atomic),
             Some(Err(error)) => return self.reply(|writer| writer.error(error.text())),
             None if watched.is_empty() => self.reply(|writer| writer.array(transaction.commands.len())),
             None => {
                 if let Some((key, watch)) = watched.first_key_value().filter(|_| watched.len() == 1)
-                    && let Some((guarded, change)) =
-                        Guarded::plan(transaction.commands.make_contiguous(), key, watch.digest())
-                    && self.driver.shared.membership().protocol().at_most >= ProtocolLevel::V2
+                    && let Some((guarded, change)) = Guarded::plan(
+                        transaction.commands.make_contiguous(),
+                        key,
+                        watch.digest(),
+                        has_command_code,
+                    )
+                    && protocol.at_most >= ProtocolLevel::V2
                 {
                     transaction.form = Form::Guarded(key.clone(), guarded, change);
                 }
@@ -202,7 +208,6 @@ impl Handler<'_> {
         if !watched.is_empty() {
             return self.start_steps(Steps::Compare { watched }, Some(transaction));
         }
-
         self.client.due = Some(transaction);
     }
 
@@ -212,7 +217,7 @@ impl Handler<'_> {
             return Due::Later;
         }
         match self.client.due.as_mut().and_then(|transaction| transaction.pop()) {
-            Some(command) => Due::Next(command),
+            Some(call) => Due::Next(call),
             None => {
                 self.client.due = None;
                 Due::Nothing

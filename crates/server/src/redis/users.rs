@@ -1,7 +1,8 @@
 //! `ACL LIST` and `ACL GETUSER`: the one user, `default`, with its password as a hash, as in Redis.
 
 use crate::shared::Shared;
-use clockwise_wire::{command::UserQuery, resp::ReplyWriter};
+use clockwise_commands::UserQuery;
+use clockwise_wire::resp::ReplyWriter;
 use sha2::{Digest, Sha256};
 
 fn describe(hash: Option<&str>, writer: &mut ReplyWriter<'_>) {

@@ -16,12 +16,12 @@ use crate::{
     shared::Shared,
 };
 use bytes::Bytes;
+use clockwise_commands::Keys;
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
     request::{Level, Need, Outcome, Rejected},
     slot::Slot,
 };
-use clockwise_wire::command::Keys;
 use std::collections::BTreeSet;
 
 /// The writes of a connection that may not have reached all owners yet.

@@ -11,27 +11,27 @@ use crate::{
     shared::{ConnectionId, ExternalRequest, ShardMessage, clock::wall_ms},
 };
 use bytes::Bytes;
+use clockwise_commands::{Observation, Watch};
 use clockwise_core::{
     change::Entry,
     request::{Level, Need, Op, Outcome, Request},
     shard::Rmw,
     version::{Record, Value},
 };
-use clockwise_wire::command::{Sighting, Watch};
 use std::time::Duration;
 use tokio::{sync::oneshot, time::sleep};
 
 /// The value that `GET` returns.
-pub(super) fn valued(record: &Record, wall_ms: u64) -> Option<Entry> {
+pub(super) fn live_entry(record: &Record, wall_ms: u64) -> Option<Entry> {
     let version = record.plain(wall_ms)?;
     let Value::Bytes(bytes) = &version.value else { return None };
     Some(Entry { bytes: bytes.clone(), expires_ms: version.expires_ms })
 }
 
 /// What a read has found. Its times are in wall-clock milliseconds.
-pub(super) fn sighting(record: &Record, asked_ms: u64, answered_ms: u64, is_sloppy: bool) -> Sighting {
-    let digest = valued(record, answered_ms).map(|value| value.digest());
-    Sighting { digest, revision: record.revision(), asked_ms, answered_ms, is_sloppy }
+pub(super) fn observation(record: &Record, asked_ms: u64, answered_ms: u64, is_sloppy: bool) -> Observation {
+    let digest = live_entry(record, answered_ms).map(|value| value.digest());
+    Observation { digest, revision: record.revision(), asked_ms, answered_ms, is_sloppy }
 }
 
 impl Session {
@@ -80,7 +80,7 @@ async fn read_again(shard: &ClientsRef, keys: &[(ConnectionId, Bytes)]) {
         let watch = state.connections.get_mut(*connection).and_then(|it| it.session.watched.get_mut(key));
         // A watch that is not due has begun after this read.
         if let Some(watch) = watch.filter(|watch| is_due(watch, asked_ms)) {
-            watch.see(sighting(&read.record, asked_ms, wall_ms(), false));
+            watch.observe(observation(&read.record, asked_ms, wall_ms(), false));
         }
     }
 }

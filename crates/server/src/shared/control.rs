@@ -6,10 +6,10 @@ use super::{
 };
 use crate::folder::KnownAddresses;
 use bytes::Bytes;
+use clockwise_commands::LayoutCommand;
 use clockwise_core::{
     hlc::Hlc, ids::MemberNumber, layout_log::LayoutChange, message::ChainMessage, outbox::Forgets,
 };
-use clockwise_wire::command::ChangeCommand;
 use std::{
     io,
     sync::{
@@ -163,7 +163,7 @@ pub(crate) enum Proposal {
     /// By a thread that waits.
     Thread(LayoutChange, SyncSender<Result<(), String>>),
     /// By a client. Its layout is decoded on the control thread, because that computes the owners of all slots.
-    Client(ChangeCommand, ReplyTo),
+    Client(LayoutCommand, ReplyTo),
 }
 
 /// The place of a reply to a client, for commands that another thread works on.

@@ -3,6 +3,7 @@
 use super::{control::InstallError, crossing::Crossing};
 use crate::transport::Detached;
 use bytes::{Bytes, BytesMut};
+use clockwise_commands::{ClientFilter, ClientKill};
 use clockwise_core::{
     gossip::Verdict,
     hlc::Hlc,
@@ -14,7 +15,6 @@ use clockwise_core::{
     timekeeper::Judgement,
 };
 use clockwise_store::{Flushed, JobDone};
-use clockwise_wire::command::{ClientFilter, ClientKill};
 use std::{any::Any, sync::Arc};
 use tokio::sync::oneshot;
 

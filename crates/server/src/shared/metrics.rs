@@ -5,17 +5,16 @@
 
 mod counter;
 mod gauges;
-mod labels;
 mod snapshot;
 mod table;
 mod traffic;
 
 pub(crate) use gauges::ServerLoad;
-pub(crate) use labels::{COUNTED, counted_request, is_write};
 pub(crate) use table::{Metric, NUMBERS};
 
 use crate::sync::Mutex;
 use clockwise_admin::view::Numbers;
+use clockwise_commands::{Access, Metric as CommandMetric};
 use clockwise_core::outbox::Event;
 use clockwise_store::{LogStats, RecoveryReport};
 use counter::{Counter, Histogram};
@@ -32,9 +31,9 @@ pub(crate) struct CommandCounters {
     pub(crate) took_us: Counter,
 }
 
-/// The counters of each command in [`COUNTED`].
+/// The counters of each label of commands.
 #[derive(Debug)]
-pub(crate) struct PerCommand([CommandCounters; COUNTED.len()]);
+pub(crate) struct PerCommand([CommandCounters; CommandMetric::ALL.len()]);
 
 impl Default for PerCommand {
     fn default() -> PerCommand {
@@ -42,11 +41,18 @@ impl Default for PerCommand {
     }
 }
 
-impl std::ops::Deref for PerCommand {
-    type Target = [CommandCounters];
+impl PerCommand {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &CommandCounters> {
+        self.0.iter()
+    }
+}
 
-    fn deref(&self) -> &[CommandCounters] {
-        &self.0
+impl std::ops::Index<CommandMetric> for PerCommand {
+    type Output = CommandCounters;
+
+    #[inline]
+    fn index(&self, metric: CommandMetric) -> &CommandCounters {
+        &self.0[metric.index()]
     }
 }
 
@@ -161,6 +167,17 @@ pub(crate) struct ShardMetrics {
 }
 
 impl ShardMetrics {
+    /// Records how long a command took.
+    #[inline]
+    pub(crate) fn record_time(&self, metric: CommandMetric, took_us: u64) {
+        self.commands[metric].took_us.add(took_us);
+        match metric.access() {
+            Some(Access::Write) => self.writes.record(took_us),
+            Some(Access::Read) => self.reads.record(took_us),
+            None => {}
+        }
+    }
+
     pub(crate) fn event(&self, event: Event) {
         self.events[event_number(event)].one();
     }

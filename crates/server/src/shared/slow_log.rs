@@ -1,12 +1,13 @@
 //! `SLOWLOG`: the last commands that took long, from their arrival to their reply. Time in which other servers worked
 //! counts too. Each entry has the name of the command and its key, but no value.
 
-use super::{clock::wall_ms, metrics::COUNTED};
+use super::clock::wall_ms;
 use crate::{
     limits::{SLOW_ARGUMENT_BYTES, SLOW_COMMANDS},
     sync::Mutex,
 };
-use clockwise_wire::{command::SlowLogCommand, resp::ReplyWriter};
+use clockwise_commands::{Metric, SlowLogCommand};
+use clockwise_wire::resp::ReplyWriter;
 use std::{
     collections::VecDeque,
     net::SocketAddr,
@@ -50,15 +51,15 @@ impl Default for SlowLog {
 impl SlowLog {
     /// Notes a command that has ended, if it took long.
     #[inline]
-    pub(crate) fn note(&self, command: usize, key: &[u8], took_us: u64, remote: SocketAddr, client: &[u8]) {
+    pub(crate) fn note(&self, metric: Metric, key: &[u8], took_us: u64, remote: SocketAddr, client: &[u8]) {
         if u64::try_from(self.from_us.load(Relaxed)).is_ok_and(|from_us| took_us >= from_us) {
-            self.add(command, key, took_us, remote, client);
+            self.add(metric, key, took_us, remote, client);
         }
     }
 
     #[cold]
-    fn add(&self, command: usize, key: &[u8], took_us: u64, remote: SocketAddr, client: &[u8]) {
-        let mut arguments = vec![COUNTED[command].as_bytes().to_vec()];
+    fn add(&self, metric: Metric, key: &[u8], took_us: u64, remote: SocketAddr, client: &[u8]) {
+        let mut arguments = vec![metric.label().as_bytes().to_vec()];
         if !key.is_empty() {
             arguments.push(shortened(key));
         }
@@ -120,7 +121,7 @@ mod tests {
             log.write(command, &mut ReplyWriter::new(&mut out, Protocol::Resp2));
             String::from_utf8(out).unwrap()
         };
-        let ended = |key: &str, took_us| log.note(0, key.as_bytes(), took_us, remote, b"me");
+        let ended = |key: &str, took_us| log.note(Metric::Get, key.as_bytes(), took_us, remote, b"me");
         ended("quick", 9_999);
         assert_eq!(write(SlowLogCommand::Length), ":0\r\n");
         (0..200).for_each(|_| ended("slow", 10_000));

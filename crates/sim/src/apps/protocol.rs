@@ -1,41 +1,44 @@
-//! Turns commands into requests and outcomes into replies, as `node` does. Changes are those of `wire`.
+//! Turns commands into requests and outcomes into replies, as `node` does. Changes are those of `commands`.
 
 use super::history::{Command, Reply, Value};
 use crate::history::{list_in, value_of};
 use bytes::Bytes;
+use clockwise_commands::{Change, ChangeResult, SetReply, no_scripts};
 use clockwise_core::{
     change::{Changed, Entry},
     request::{Basis, Op, Outcome, Receipt},
     version::{self, RetryToken},
 };
-use clockwise_wire::change::{self, Change, Look, Said, Tells, no_scripts};
+use clockwise_wire::resp::Reply::{Bulk, Integer, Null};
 
 /// A time to live that is longer than any run, in milliseconds.
 const LONG_MS: i64 = 24 * 3_600_000;
 
 /// Applies a change, for [`ShardConfig`](clockwise_core::shard::ShardConfig).
 pub fn apply(change: &Bytes, old: Option<&Entry>, wall_ms: u64) -> Changed {
-    change::apply(change, old, wall_ms, no_scripts)
+    clockwise_commands::apply(change, old, wall_ms, no_scripts)
 }
 
 /// The request for the command of a call. `padding`: how many bytes its value has after the number of the call.
 pub fn op(command: &Command, call: u64, padding: usize, token: Option<RetryToken>) -> Op {
     let value = value_of(call, padding);
     let set =
-        |value, only_if, tells| Change::Set { value, expiry: None, keeps_expiry: false, only_if, tells };
+        |value, only_if, reply| Change::Set { value, expiry: None, keeps_expiry: false, only_if, reply };
     let change = match command {
         Command::Get => return Op::Get,
         Command::Set => return Op::Set { basis: Basis::Plain, value, expires_ms: None },
         Command::Del => return Op::Delete { basis: Basis::Plain },
-        Command::SetNx => set(value, Some(false), Tells::Number),
-        Command::GetSet => set(value, None, Tells::Old),
-        Command::GetDel => Change::Take,
-        Command::Append => Change::All(vec![Change::Append { bytes: value }, Change::Look(Look::Value)]),
+        Command::SetNx => set(value, Some(false), SetReply::Number),
+        Command::GetSet => set(value, None, SetReply::Old),
+        Command::GetDel => Change::GetDel,
+        Command::Append => Change::Transaction(vec![Change::Append { bytes: value }, Change::get()]),
         Command::Expire => Change::Expire { ms: LONG_MS, from_now: true, only_if: None },
-        Command::Look => Change::Look(Look::Value),
-        Command::Incr => Change::Add { by: 1 },
-        Command::SetIf(watched) => Change::All(vec![since(watched), set(value, None, Tells::Status)]),
-        Command::DelIf(watched) => Change::All(vec![since(watched), Change::Remove]),
+        Command::Look => Change::get(),
+        Command::Incr => Change::IncrBy { by: 1 },
+        Command::SetIf(watched) => {
+            Change::Transaction(vec![since(watched), set(value, None, SetReply::Status)])
+        }
+        Command::DelIf(watched) => Change::Transaction(vec![since(watched), Change::Delete]),
     };
     match token {
         Some(token) => Op::Once { token, change: change.encode() },
@@ -55,7 +58,7 @@ fn since(watched: &Value) -> Change {
         Value::Number(number) => Some(Bytes::from(number.to_string())),
         Value::List(list) => Some(list.iter().flat_map(|call| value_of(*call, 0)).collect()),
     };
-    Change::Since { digest: bytes.map(|bytes| Entry { bytes, expires_ms: None }.digest()) }
+    Change::IfUnchanged { digest: bytes.map(|bytes| Entry { bytes, expires_ms: None }.digest()) }
 }
 
 /// The reply to a command, and whether a stand-in is in its receipt. An error if the outcome does not fit the command.
@@ -77,23 +80,25 @@ pub fn reply(command: &Command, outcome: &Outcome, wall_ms: u64) -> Result<(Repl
         (Command::Get | Command::Set | Command::Del, _) => None,
         // A repeated change whose answer is not known any more.
         (_, Outcome::Written(_)) => Some((Reply::Done, false)),
-        (_, Outcome::Changed(changed)) => {
-            Said::decode(&changed.said).and_then(|said| told(command, said)).map(|reply| (reply, false))
-        }
+        (_, Outcome::Changed(changed)) => ChangeResult::decode(&changed.said)
+            .and_then(|result| reply_of(command, result))
+            .map(|reply| (reply, false)),
         _ => None,
     };
     fitting.ok_or_else(|| format!("{command:?} ends with {outcome:?}"))
 }
 
-fn told(command: &Command, said: Said) -> Option<Reply> {
-    Some(match (command, said) {
-        (Command::Incr, Said::Number(number)) => Reply::Value(Value::Number(number)),
-        (Command::SetNx | Command::Expire, Said::Number(number)) => Reply::Flag(number == 1),
-        (Command::SetIf(_) | Command::DelIf(_), Said::Changed) => Reply::Flag(false),
-        (Command::SetIf(_) | Command::DelIf(_), Said::All(_)) => Reply::Flag(true),
-        (Command::Append, Said::All(mut all)) => return told(&Command::Look, all.pop()?),
-        (Command::GetSet | Command::GetDel | Command::Look, Said::Nothing) => Reply::Value(Value::Absent),
-        (Command::GetSet | Command::GetDel | Command::Look, Said::Bytes(bytes)) => {
+fn reply_of(command: &Command, result: ChangeResult) -> Option<Reply> {
+    Some(match (command, result) {
+        (Command::Incr, ChangeResult::Reply(Integer(number))) => Reply::Value(Value::Number(number)),
+        (Command::SetNx | Command::Expire, ChangeResult::Reply(Integer(number))) => Reply::Flag(number == 1),
+        (Command::SetIf(_) | Command::DelIf(_), ChangeResult::Conflict) => Reply::Flag(false),
+        (Command::SetIf(_) | Command::DelIf(_), ChangeResult::Transaction(_)) => Reply::Flag(true),
+        (Command::Append, ChangeResult::Transaction(mut all)) => return reply_of(&Command::Look, all.pop()?),
+        (Command::GetSet | Command::GetDel | Command::Look, ChangeResult::Reply(Null)) => {
+            Reply::Value(Value::Absent)
+        }
+        (Command::GetSet | Command::GetDel | Command::Look, ChangeResult::Reply(Bulk(bytes))) => {
             Reply::Value(value_in(&bytes))
         }
         _ => return None,

@@ -12,7 +12,6 @@
 mod anti_entropy;
 mod batch;
 mod body;
-mod change;
 mod envelope;
 mod field;
 mod frame;

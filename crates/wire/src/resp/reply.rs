@@ -1,5 +1,6 @@
-//! A reply as a client sees it: every type of RESP2 and RESP3.
+//! A reply as a value: every type of RESP2 and RESP3.
 
+use crate::error::WireError;
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 
@@ -44,6 +45,12 @@ pub enum Reply {
         /// The reply.
         reply: Box<Reply>,
     },
+}
+
+impl From<&WireError> for Reply {
+    fn from(error: &WireError) -> Reply {
+        Reply::Error(Bytes::copy_from_slice(error.text().as_bytes()))
+    }
 }
 
 impl Reply {

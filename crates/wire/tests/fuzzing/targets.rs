@@ -5,7 +5,6 @@ use crate::messages;
 use bytes::BytesMut;
 use clockwise_core::version::{Token, TokenKey};
 use clockwise_wire::{
-    command::{self, Command, CommandQuery},
     context,
     error::WireError,
     glob,
@@ -13,7 +12,7 @@ use clockwise_wire::{
         BatchWriter, Frame, FrameParser, Handshake, HandshakeParser, Side, batchable, encode_frame,
         encode_handshake, signed_bytes,
     },
-    resp::{Args, Protocol, Reply, ReplyParser, ReplyWriter, RequestParser, encode_command},
+    resp::{Protocol, Reply, ReplyParser, ReplyWriter, RequestParser, encode_command},
 };
 use fastrand::Rng;
 use std::fmt::Debug;
@@ -24,7 +23,6 @@ const TAG: u64 = 0x0123_4567_89ab_cdef;
 pub const TARGETS: &[Target] = &[
     Target { name: "request", check: request, sample: request_sample, repair: |_| () },
     Target { name: "reply", check: reply, sample: reply_sample, repair: |_| () },
-    Target { name: "command", check: parse_command, sample: command_sample, repair: |_| () },
     Target { name: "frame", check: frame, sample: frame_sample, repair },
     Target { name: "handshake", check: handshake, sample: handshake_sample, repair },
     Target { name: "context", check: token, sample: token_sample, repair: |_| () },
@@ -102,32 +100,6 @@ fn request(input: &[u8], rng: &mut Rng) {
         encode_command(&mut again, &args.iter().collect::<Vec<_>>());
         let read = RequestParser::new(true).next(&mut BytesMut::from(&again[..]));
         assert_eq!(read, Ok(Some(args.clone())));
-        command_holds(&args);
-    }
-}
-
-/// Checks the properties of every command, whatever its arguments are.
-fn command_holds(args: &Args) {
-    match Command::parse(args) {
-        Err(error) => assert!(!error.closes() && is_one_line(error.text()), "{error:?}"),
-        Ok(Command::Command(query)) => one_reply(|writer| query.write(writer)),
-        Ok(Command::Help(row)) => one_reply(|writer| command::write_help(row, writer)),
-        Ok(command) => {
-            let row =
-                command::find(args.get(0).unwrap_or_default()).expect("a parsed command is in the registry");
-            assert!(row.takes(args.len()), "{command:?}");
-            assert!(row.keys(args, 0).len() <= args.len());
-        }
-    }
-}
-
-fn one_reply(write: impl Fn(&mut ReplyWriter<'_>)) {
-    for protocol in [Protocol::Resp2, Protocol::Resp3] {
-        let mut out = Vec::new();
-        write(&mut ReplyWriter::new(&mut out, protocol));
-        let mut buf = BytesMut::from(&out[..]);
-        assert!(matches!(ReplyParser::new().next(&mut buf), Ok(Some(_))));
-        assert!(buf.is_empty());
     }
 }
 
@@ -146,33 +118,10 @@ fn request_sample(rng: &mut Rng) -> Vec<u8> {
     out
 }
 
-/// A random command with words that may be its options.
+/// The arguments of a random command.
 fn words(rng: &mut Rng) -> Vec<Vec<u8>> {
-    const OPTIONS: [&str; 30] = [
-        "a", "b", "{tag}x", "EX", "PX", "EXAT", "PXAT", "10", "0", "-1", "NX", "R", "W", "2", "quorum",
-        "all", "ONE", "STRICT", "sloppy", "TIMEOUT", "LEVEL", "CONTEXT", "AAAA", "setname", "AUTH", "3",
-        "FILTERBY", "PATTERN", "LIB-NAME", "on",
-    ];
-    let row = command::ROWS[rng.usize(..command::ROWS.len())];
-    let mut words = vec![row.name.as_bytes().to_vec()];
-    if !row.subcommands.is_empty() && rng.u8(..8) != 0 {
-        words.push(row.subcommands[rng.usize(..row.subcommands.len())].word().as_bytes().to_vec());
-    }
-    let more = row.arity.unsigned_abs() as usize + rng.usize(..5);
-    while words.len() < more {
-        words.push(OPTIONS[rng.usize(..OPTIONS.len())].as_bytes().to_vec());
-    }
-    words
-}
-
-/// Input without the protocol: arguments separated by zero bytes.
-fn parse_command(input: &[u8], _: &mut Rng) {
-    let words: Vec<&[u8]> = input.split(|&byte| byte == 0).collect();
-    command_holds(&Args::from_slices(&words));
-}
-
-fn command_sample(rng: &mut Rng) -> Vec<u8> {
-    words(rng).join(&0)
+    const WORDS: [&str; 8] = ["GET", "set", "cw.force-complete", "a", "{tag}x", "10", "-1", "LIB-NAME"];
+    (0..rng.usize(1..8)).map(|_| WORDS[rng.usize(..WORDS.len())].as_bytes().to_vec()).collect()
 }
 
 fn reply(input: &[u8], rng: &mut Rng) {
@@ -202,8 +151,11 @@ fn reply_sample(rng: &mut Rng) -> Vec<u8> {
     let protocol = if rng.bool() { Protocol::Resp3 } else { Protocol::Resp2 };
     let mut writer = ReplyWriter::new(&mut out, protocol);
     match rng.u8(..4) {
-        0 => CommandQuery::Info(vec!["get".into(), "nothing".into()]).write(&mut writer),
-        1 => CommandQuery::Docs(vec!["client".into()]).write(&mut writer),
+        0 | 1 => {
+            let flags = Reply::Set(vec![Reply::Simple("readonly".into()), Reply::Simple("fast".into())]);
+            let fields = Reply::Map(vec![(Reply::Bulk("flags".into()), flags)]);
+            writer.reply(&Reply::Array(vec![Reply::Array(vec![fields; rng.usize(..4)]), Reply::Null]));
+        }
         2 => {
             writer.map(2);
             writer.integer(rng.i64(..));

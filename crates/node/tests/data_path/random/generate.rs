@@ -3,10 +3,8 @@
 //! A seed always gives the same commands, on any day: no argument depends on the clock.
 
 use super::arguments::{Draft, Fill, PATTERNS, SCRIPTS, Words};
-use clockwise_wire::{
-    command::{Command, Steps},
-    resp::Args,
-};
+use clockwise_commands::{Call, Command, ConnectionCommand, Steps};
+use clockwise_wire::resp::Args;
 
 /// The commands that are made: the name as in `COMMAND`, how often it is chosen, and its arguments.
 pub const MADE: &[(&str, u32, Fill)] = &[
@@ -101,11 +99,14 @@ pub fn sequence(seed: u64, length: usize) -> Vec<Words> {
     let mut commands = Vec::with_capacity(length);
     while commands.len() < length {
         let words = next(&mut draft, state);
-        let parsed = Command::parse(&Args::from_slices(&words.iter().map(Vec::as_slice).collect::<Vec<_>>()));
-        state = match parsed {
-            Ok(Command::Multi) => State::Queuing,
-            Ok(Command::Exec | Command::Discard) => State::Free,
-            Ok(Command::Unwatch) if state == State::Watching => State::Free,
+        let parsed = Call::parse(&Args::from_slices(&words.iter().map(Vec::as_slice).collect::<Vec<_>>()));
+        state = match parsed.map(|call| call.command) {
+            Ok(Command::Connection(ConnectionCommand::Multi)) => State::Queuing,
+            Ok(
+                Command::Connection(ConnectionCommand::Exec)
+                | Command::Connection(ConnectionCommand::Discard),
+            ) => State::Free,
+            Ok(Command::Connection(ConnectionCommand::Unwatch)) if state == State::Watching => State::Free,
             Ok(Command::Steps(Steps::Watch { .. })) if state == State::Free => State::Watching,
             // Also with wrong arguments.
             Err(_) if words[0].eq_ignore_ascii_case(b"exec") => State::Free,

@@ -15,8 +15,8 @@ mod generate;
 mod pair;
 
 use crate::harness::{Cluster, RedisServer};
+use clockwise_commands::COMMANDS;
 use clockwise_core::shard::Durability;
-use clockwise_wire::command::ROWS;
 use generate::{MADE, sequence};
 use pair::Pair;
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,16 +86,17 @@ fn random_commands_are_answered_as_by_redis() {
 
 #[test]
 fn every_command_is_compared_with_redis_or_has_a_reason() {
-    let rows = ROWS.iter().flat_map(|row| std::iter::once(row).chain(row.subcommands));
+    let rows = COMMANDS.iter().flat_map(|row| std::iter::once(row).chain(row.subcommands));
     let is_made = |name: &str| MADE.iter().any(|(made, ..)| *made == name);
     for row in rows {
         let is_left_out = LEFT_OUT.iter().any(|(name, _)| *name == row.name)
             || GROUPS_LEFT_OUT.iter().any(|(group, _)| *group == row.group)
-            || row.name.starts_with("cw.");
+            || row.name.starts_with("cw.")
+            // The Redis beside this one has version 7.
+            || row.since.split('.').next().is_some_and(|major| major.parse::<u32>().unwrap() > 7);
         assert!(is_made(row.name) || is_left_out, "{} is neither made nor left out", row.name);
     }
-    let known = |name: &str| {
-        clockwise_wire::command::find(name.split('|').next().unwrap_or(name).as_bytes()).is_some()
-    };
+    let known =
+        |name: &str| clockwise_commands::find(name.split('|').next().unwrap_or(name).as_bytes()).is_some();
     assert!(MADE.iter().all(|(name, ..)| known(name)) && LEFT_OUT.iter().all(|(name, _)| known(name)));
 }

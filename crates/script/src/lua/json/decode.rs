@@ -70,7 +70,7 @@ impl Decoder<'_> {
         Ok(table)
     }
 
-    /// Begins a table, and says whether it is an array.
+    /// Begins a table, and returns whether it is an array.
     #[inline(never)]
     fn open(&mut self, depth: i32) -> Result<(Table, bool)> {
         if depth > self.settings.decode_depth.min(JSON_DEPTH) {

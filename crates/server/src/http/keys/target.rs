@@ -3,8 +3,8 @@
 use super::{Failure, PATH, without_code};
 use axum::http::Uri;
 use bytes::Bytes;
+use clockwise_commands::{Expiry, RequestOptions, read_need, read_timeout_ms};
 use clockwise_core::limits::KEY_BYTES;
-use clockwise_wire::command::{Expiry, Wish, read_need, read_timeout_ms};
 use percent_encoding::percent_decode_str;
 
 /// What is to be done with the key.
@@ -19,7 +19,7 @@ pub(super) enum Verb {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Target {
     pub(super) key: Bytes,
-    pub(super) wish: Wish,
+    pub(super) wish: RequestOptions,
     pub(super) expiry: Option<Expiry>,
 }
 
@@ -48,7 +48,7 @@ pub(super) fn read(uri: &Uri, verb: Verb) -> Result<Target, Failure> {
             key.len()
         )));
     }
-    let mut target = Target { key: key.into(), wish: Wish::default(), expiry: None };
+    let mut target = Target { key: key.into(), wish: RequestOptions::default(), expiry: None };
     let mut seen = Vec::new();
     for parameter in uri.query().unwrap_or_default().split('&').filter(|parameter| !parameter.is_empty()) {
         let (name, text) = parameter.split_once('=').unwrap_or((parameter, ""));
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn parameters_are_read_or_refused_with_a_reason() {
         let target = of("/v1/kv/k?w=ALL&level=strict&timeout_ms=500&ttl_ms=1000", Verb::Put).unwrap();
-        let wish = Wish { need: Some(Need::All), strict: Some(true), timeout_ms: Some(500) };
+        let wish = RequestOptions { need: Some(Need::All), strict: Some(true), timeout_ms: Some(500) };
         assert_eq!((target.wish, target.expiry), (wish, Some(Expiry::InMs(1_000))));
         for (query, verb, why) in [
             (

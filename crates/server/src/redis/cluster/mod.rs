@@ -17,12 +17,13 @@ mod slots;
 
 use super::failure::Failure;
 use crate::shared::{Shared, Topology};
+use clockwise_commands::ClusterCommand;
 use clockwise_core::{
     ids::MemberNumber,
     layout::{Addresses, Member},
     request::Rejected,
 };
-use clockwise_wire::{command::ClusterCommand, resp::ReplyWriter};
+use clockwise_wire::resp::ReplyWriter;
 use std::collections::BTreeSet;
 
 /// Writes the answer. Only the cluster port has these commands.

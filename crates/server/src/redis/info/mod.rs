@@ -14,8 +14,8 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_admin::view::MetricsSnapshot;
+use clockwise_commands::REDIS_VERSION;
 use clockwise_core::{limits::SLOTS, shard::Durability, slot::Slot};
-use clockwise_wire::command::REDIS_VERSION;
 use std::fmt::Write;
 
 /// Sections, and whether `INFO` without arguments has them.

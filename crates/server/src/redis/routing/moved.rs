@@ -11,25 +11,8 @@ use crate::{
     redis::{cluster, connection::Connection},
     shared::{Shared, map_fetches::Program},
 };
-use bytes::Bytes;
+use clockwise_commands::{Call, ClusterCommand};
 use clockwise_core::slot::Slot;
-use clockwise_wire::command::{ClusterCommand, Command};
-
-/// The key of a plain command with a single key.
-fn only_key(command: &Command) -> Option<&Bytes> {
-    match command {
-        Command::Get { key }
-        | Command::Set { key, .. }
-        | Command::TimeToLive { key, .. }
-        | Command::Length { key }
-        | Command::Slice { key, .. }
-        | Command::Type { key }
-        | Command::Modify { key, .. }
-        | Command::Ask { key, .. } => Some(key),
-        Command::Delete { keys } | Command::Exists { keys } if keys.len() == 1 => keys.first(),
-        _ => None,
-    }
-}
 
 impl Connection {
     /// Notes whether more input has arrived behind the command that is executed next.
@@ -60,14 +43,14 @@ impl Connection {
     }
 
     /// The error to answer instead of executing a command, if its key has moved.
-    pub(in crate::redis) fn moved(&mut self, shared: &Shared, command: &Command) -> Option<String> {
+    pub(in crate::redis) fn moved(&mut self, shared: &Shared, call: &Call) -> Option<String> {
         let number = shared.map_number();
 
         // A transaction that has begun is finished here.
         if self.map.as_ref()?.is_settled(number) || self.due.is_some() {
             return None;
         }
-        let slot = Slot::of(only_key(command)?);
+        let slot = Slot::of(call.redirected_key()?);
         let (history, topology) = (shared.admin.maps.history()?, shared.topology()?);
         let is_idle = self.is_idle() && self.session.transaction.is_none() && self.session.watched.is_empty();
         let (program, fetches) =

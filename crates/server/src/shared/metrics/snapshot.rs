@@ -1,6 +1,6 @@
 //! Reads all numbers at one moment.
 
-use super::{EVENTS, Metrics, ShardMetrics, SlowReason, labels::COUNTED, table};
+use super::{EVENTS, Metrics, ShardMetrics, SlowReason, table};
 use clockwise_admin::view::{CommandCounts, MetricsSnapshot, Numbers, Part, ShardNumbers};
 use clockwise_core::shard::SlowPathStats;
 use clockwise_store::{LogStats, RecoveryReport};
@@ -24,9 +24,9 @@ impl Metrics {
             shard.reads.add_to(&mut all.read_latency);
             shard.writes.add_to(&mut all.write_latency);
         }
-        let commands = COUNTED.iter().enumerate().map(|(at, &command)| {
-            let mut total = CommandCounts { command: command.into(), ..Default::default() };
-            for counters in shards.iter().map(|shard| &shard.commands[at]) {
+        let commands = clockwise_commands::Metric::ALL.iter().map(|&metric| {
+            let mut total = CommandCounts { command: metric.label().into(), ..Default::default() };
+            for counters in shards.iter().map(|shard| &shard.commands[metric]) {
                 total.done += counters.done.get();
                 total.rejected += counters.rejected.get();
                 total.unknown += counters.unknown.get();

@@ -128,7 +128,7 @@ mod tests {
         }
         metrics.shards[0].traffic.looked_up(true);
         metrics.measure_rates(1_000);
-        metrics.shards[1].commands[0].done.add(50);
+        metrics.shards[1].commands[clockwise_commands::Metric::Get].done.add(50);
         metrics.measure_rates(1_500);
         let traffic = metrics.traffic();
         assert_eq!(

@@ -1,0 +1,144 @@
+//! Reads the arguments of a command, with the errors of Redis.
+
+use alloc::{format, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
+use clockwise_wire::{
+    decimal,
+    error::{Text, WireError},
+    limits::BULK_BYTES,
+    resp::Args,
+};
+use smallvec::SmallVec;
+
+/// Keys of one command. A single key needs no allocation.
+pub type Keys = SmallVec<[Bytes; 1]>;
+
+/// Arguments whose length is limited. A longer one refuses its command already while a transaction is queued.
+pub(crate) trait LimitedArgs {
+    /// An argument of at most `limit_bytes`. `what` names it in the error.
+    fn limited(&self, index: usize, what: &str, limit_bytes: usize) -> Result<Bytes, WireError>;
+
+    /// All arguments after the command's name, as keys.
+    fn keys(&self) -> Result<Keys, WireError>;
+
+    #[inline]
+    fn key(&self, index: usize) -> Result<Bytes, WireError> {
+        self.limited(index, "key", KEY_BYTES)
+    }
+
+    #[inline]
+    fn value(&self, index: usize) -> Result<Bytes, WireError> {
+        self.limited(index, "value", VALUE_BYTES)
+    }
+
+    /// A glob over keys. Matching takes at most pattern × key steps.
+    fn pattern(&self, index: usize) -> Result<Bytes, WireError> {
+        self.limited(index, "pattern", KEY_BYTES)
+    }
+}
+
+impl LimitedArgs for Args {
+    #[inline(always)]
+    fn limited(&self, index: usize, what: &str, limit_bytes: usize) -> Result<Bytes, WireError> {
+        let bytes = self.bytes(index).ok_or_else(syntax)?;
+        if bytes.len() <= limit_bytes { Ok(bytes) } else { Err(too_long(what, limit_bytes)) }
+    }
+
+    fn keys(&self) -> Result<Keys, WireError> {
+        let mut keys = Keys::with_capacity(self.len() - 1);
+        for index in 1..self.len() {
+            keys.push(self.key(index)?);
+        }
+        Ok(keys)
+    }
+}
+
+#[cold]
+pub(crate) fn too_long(what: &str, limit_bytes: usize) -> WireError {
+    WireError::Refuse(Text::Owned(format!("ERR {what} is too long (at most {limit_bytes} bytes)")))
+}
+
+#[cold]
+pub(crate) fn syntax() -> WireError {
+    WireError::answer("ERR syntax error")
+}
+
+pub(crate) const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
+
+#[cold]
+pub(crate) fn not_an_integer() -> WireError {
+    WireError::answer(NOT_AN_INTEGER)
+}
+
+/// Reads arguments in order.
+pub(crate) struct Params<'a> {
+    args: &'a Args,
+    at: usize,
+}
+
+impl<'a> Params<'a> {
+    /// Starts at this argument.
+    pub(crate) fn from(args: &'a Args, at: usize) -> Params<'a> {
+        Params { args, at }
+    }
+
+    /// The index of the next argument.
+    pub(crate) fn position(&self) -> usize {
+        self.at
+    }
+
+    /// The next argument, if there is one.
+    pub(crate) fn next(&mut self) -> Option<&'a [u8]> {
+        let argument = self.args.get(self.at)?;
+        self.at += 1;
+        Some(argument)
+    }
+
+    /// The next argument; an error if there is none.
+    pub(crate) fn value(&mut self) -> Result<&'a [u8], WireError> {
+        self.next().ok_or_else(syntax)
+    }
+
+    /// The next argument, sharing the buffer.
+    pub(crate) fn bytes(&mut self) -> Result<Bytes, WireError> {
+        let argument = self.args.bytes(self.at).ok_or_else(syntax)?;
+        self.at += 1;
+        Ok(argument)
+    }
+
+    /// The next argument as the number of a database. There is only number 0.
+    pub(crate) fn database(&mut self) -> Result<(), WireError> {
+        match self.integer()? {
+            0 => Ok(()),
+            number if i32::try_from(number).is_err() => Err(WireError::answer(
+                "ERR value is out of range, value must between -2147483648 and 2147483647",
+            )),
+            _ => Err(WireError::answer("ERR DB index is out of range")),
+        }
+    }
+
+    /// The next argument as an integer.
+    pub(crate) fn integer(&mut self) -> Result<i64, WireError> {
+        decimal::parse_i64(self.value()?).ok_or_else(not_an_integer)
+    }
+}
+
+/// Whether an argument is `word`, ignoring case.
+pub(crate) fn is(argument: &[u8], word: &str) -> bool {
+    argument.eq_ignore_ascii_case(word.as_bytes())
+}
+
+/// The same word may be repeated. A different one is an error, because the two exclude each other.
+pub(crate) fn once_or_again<T: PartialEq>(before: Option<T>, now: T) -> Result<Option<T>, WireError> {
+    if before.is_some_and(|before| before != now) { Err(syntax()) } else { Ok(Some(now)) }
+}
+
+/// The bytes that hex digits stand for; `None` if there are none, or anything else.
+pub(crate) fn unhex(text: &[u8]) -> Option<Vec<u8>> {
+    if text.is_empty() || !text.len().is_multiple_of(2) || text.len() > BULK_BYTES {
+        return None;
+    }
+    let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
+    text.chunks_exact(2).map(|pair| Some((digit(pair[0])? << 4) | digit(pair[1])?)).collect()
+}

@@ -1,0 +1,245 @@
+//! Commands on the bits of a value: `GETBIT`, `SETBIT`, `BITCOUNT`, `BITPOS`, `BITOP`. Bit 0 is the highest bit of the
+//! first byte.
+
+pub(crate) mod fields;
+
+use crate::{
+    BitOperation, Change, Command, CommandSpec, Draft, Keys, Metric, Steps,
+    args::{LimitedArgs, Params, is, syntax},
+    command::Handler::{Parse, Read},
+    reply::integer,
+};
+use clockwise_wire::{
+    decimal,
+    error::WireError,
+    resp::{Args, Reply},
+};
+use core::ops::Range;
+
+pub(crate) static GETBIT: CommandSpec = CommandSpec {
+    name: "getbit",
+    metric: Metric::Getbit,
+    arity: 3,
+    flags: &["readonly", "fast"],
+    categories: &["@read", "@bitmap", "@fast"],
+    key_flags: &["RO", "access"],
+    summary: "Answers a bit of a value; 0 behind its end",
+    syntax: "key offset",
+    group: "bitmap",
+    since: "2.2.0",
+    handler: Read(get_bit),
+    ..CommandSpec::ONE_KEY
+};
+
+fn get_bit(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
+    let offset = bit_offset(args)?;
+    let byte = draft.value().and_then(|value| value.get(offset as usize / 8)).copied().unwrap_or(0);
+    Ok(integer(byte >> (7 - offset % 8) & 1))
+}
+
+/// There are as many bits as the longest value of Redis has.
+fn bit_offset(args: &Args) -> Result<u32, WireError> {
+    let offset = args.get(2).and_then(decimal::parse_u64).and_then(|offset| u32::try_from(offset).ok());
+    offset.ok_or(WireError::answer("ERR bit offset is not an integer or out of range"))
+}
+
+pub(crate) static SETBIT: CommandSpec = CommandSpec {
+    name: "setbit",
+    metric: Metric::Setbit,
+    arity: 4,
+    flags: &["write", "denyoom"],
+    categories: &["@write", "@bitmap", "@slow"],
+    key_flags: &["RW", "access", "update"],
+    summary: "Sets a bit of a value, and answers the old one",
+    syntax: "key offset value",
+    group: "bitmap",
+    since: "2.2.0",
+    handler: Parse(parse_setbit),
+    ..CommandSpec::ONE_KEY
+};
+
+fn parse_setbit(args: &Args) -> Result<Command, WireError> {
+    let offset = bit_offset(args)?;
+    let bit = match args.get(3) {
+        Some(b"0") => false,
+        Some(b"1") => true,
+        _ => return Err(WireError::answer("ERR bit is not an integer or out of range")),
+    };
+    Ok(Command::Modify { key: args.key(1)?, change: Change::SetBit { offset, bit } })
+}
+
+pub(crate) fn set_bit(offset: usize, bit: bool, draft: &mut Draft) -> Reply {
+    draft.edit(offset / 8 + 1, 0, |value| {
+        let (byte, mask) = (&mut value[offset / 8], 0x80_u8 >> (offset % 8));
+        let old = *byte & mask != 0;
+        *byte = if bit { *byte | mask } else { *byte & !mask };
+        (integer(old), old != bit)
+    })
+}
+
+pub(crate) static BITCOUNT: CommandSpec = CommandSpec {
+    name: "bitcount",
+    metric: Metric::Bitcount,
+    arity: -2,
+    flags: &["readonly"],
+    categories: &["@read", "@bitmap", "@slow"],
+    key_flags: &["RO", "access"],
+    summary: "Counts the bits of a value that are set",
+    syntax: "key [start end [BYTE|BIT]]",
+    group: "bitmap",
+    since: "2.6.0",
+    complexity: "O(N) for N bytes",
+    handler: Read(bit_count),
+    ..CommandSpec::ONE_KEY
+};
+
+fn bit_count(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
+    let span = match args.len() {
+        2 => BitSpan::ALL,
+        3 => return Err(syntax()),
+        _ => BitSpan::parse(args, 2)?,
+    };
+    // Such a span selects nothing, even if both ends would be limited to the first byte.
+    let value: &[u8] = draft.value().filter(|_| !span.is_reversed()).map_or(&[], |value| value);
+    let bytes = masked_bytes(value, span.within(value.len()));
+    Ok(integer(bytes.map(|(_, byte, mask)| u64::from((byte & mask).count_ones())).sum::<u64>()))
+}
+
+pub(crate) static BITPOS: CommandSpec = CommandSpec {
+    name: "bitpos",
+    metric: Metric::Bitpos,
+    arity: -3,
+    flags: &["readonly"],
+    categories: &["@read", "@bitmap", "@slow"],
+    key_flags: &["RO", "access"],
+    summary: "Finds the first bit of a value that is set, or not set",
+    syntax: "key bit [start [end [BYTE|BIT]]]",
+    group: "bitmap",
+    since: "2.8.7",
+    complexity: "O(N) for N bytes",
+    handler: Read(bit_pos),
+    ..CommandSpec::ONE_KEY
+};
+
+fn bit_pos(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
+    let bit = match Params::from(args, 2).integer()? {
+        0 => false,
+        1 => true,
+        _ => return Err(WireError::answer("ERR The bit argument must be 1 or 0.")),
+    };
+    if let (Some(unit), 6) = (args.get(5), args.len()) {
+        // Redis looks at the unit before the end.
+        Params::from(args, 3).integer()?;
+        BitSpan::is_in_bits(unit)?;
+    }
+    let span = if args.len() > 3 { BitSpan::parse(args, 3)? } else { BitSpan::ALL };
+    // A key that does not exist is an endless row of zeros.
+    let Some(value) = draft.value() else { return Ok(Reply::Integer(if bit { -1 } else { 0 })) };
+    let part = span.within(value.len());
+    let matching = |byte: u8, mask: u8| (if bit { byte } else { !byte }) & mask;
+    let found = masked_bytes(value, part.clone()).find(|(_, byte, mask)| matching(*byte, *mask) != 0);
+    let at = found.map(|(first, byte, mask)| first + matching(byte, mask).leading_zeros() as usize);
+    // Without an end, zeros follow the value.
+    let behind = (!bit && span.end.is_none() && !part.is_empty()).then_some(part.end);
+    Ok(at.or(behind).map_or(Reply::Integer(-1), integer))
+}
+
+/// A part of a value, as given by the client.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct BitSpan {
+    /// The first byte or bit; a negative number counts from the end.
+    start: i64,
+    /// The last one, inclusive. `None`: up to the end, and the bits behind it count as 0.
+    end: Option<i64>,
+    /// The numbers are those of bits, not of bytes.
+    in_bits: bool,
+}
+
+impl BitSpan {
+    /// The whole value.
+    const ALL: BitSpan = BitSpan { start: 0, end: None, in_bits: false };
+
+    /// Parses `start [end [BYTE|BIT]]` from this argument on.
+    fn parse(args: &Args, at: usize) -> Result<BitSpan, WireError> {
+        if args.len() > at + 3 {
+            return Err(syntax());
+        }
+        let mut params = Params::from(args, at);
+        let start = params.integer()?;
+        let end = if args.len() > at + 1 { Some(params.integer()?) } else { None };
+        let in_bits = params.next().map_or(Ok(false), BitSpan::is_in_bits)?;
+        Ok(BitSpan { start, end, in_bits })
+    }
+
+    /// Whether a word names bits and not bytes.
+    fn is_in_bits(word: &[u8]) -> Result<bool, WireError> {
+        match word {
+            word if is(word, "bit") => Ok(true),
+            word if is(word, "byte") => Ok(false),
+            _ => Err(syntax()),
+        }
+    }
+
+    /// Whether both numbers count from the end and are in the wrong order.
+    fn is_reversed(self) -> bool {
+        self.start < 0 && self.end.is_some_and(|end| end < 0 && self.start > end)
+    }
+
+    /// The bits in a value of this many bytes; empty if the part lies outside.
+    fn within(self, bytes: usize) -> Range<usize> {
+        let unit = if self.in_bits { 1 } else { 8 };
+        let length = (bytes * 8 / unit) as i64;
+        let from_front = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
+        let (start, end) = (from_front(self.start), from_front(self.end.unwrap_or(-1)).min(length - 1));
+        match length == 0 || start > end {
+            true => 0..0,
+            false => start as usize * unit..(end as usize + 1) * unit,
+        }
+    }
+}
+
+/// The bytes that have bits of this part, each with the number of its first bit and a mask of the bits that count.
+fn masked_bytes(value: &[u8], part: Range<usize>) -> impl Iterator<Item = (usize, u8, u8)> + '_ {
+    let (first, last) = (part.start / 8, part.end.div_ceil(8));
+    value[first..last].iter().enumerate().map(move |(at, &byte)| {
+        let bit = (first + at) * 8;
+        let before = part.start.saturating_sub(bit) as u32;
+        let behind = (bit + 8).saturating_sub(part.end) as u32;
+        (bit, byte, (0xff >> before) & (0xff << behind))
+    })
+}
+
+pub(crate) static BITOP: CommandSpec = CommandSpec {
+    name: "bitop",
+    metric: Metric::Bitop,
+    arity: -4,
+    flags: &["write", "denyoom"],
+    first: 2,
+    last: -1,
+    step: 1,
+    key_flags: &["OW", "update"],
+    categories: &["@write", "@bitmap", "@slow"],
+    summary: "Combines the bits of values and keeps the result under another key",
+    syntax: "AND|OR|XOR|NOT destkey key [key ...]",
+    group: "bitmap",
+    since: "2.6.0",
+    complexity: "O(N) for N bytes",
+    handler: Parse(parse_bitop),
+    ..CommandSpec::BASE
+};
+
+fn parse_bitop(args: &Args) -> Result<Command, WireError> {
+    let word = args.get(1).unwrap_or_default();
+    let operation = match word {
+        word if is(word, "and") => BitOperation::And,
+        word if is(word, "or") => BitOperation::Or,
+        word if is(word, "xor") => BitOperation::Xor,
+        word if is(word, "not") => BitOperation::Not,
+        _ => return Err(syntax()),
+    };
+    if operation == BitOperation::Not && args.len() != 4 {
+        return Err(WireError::answer("ERR BITOP NOT must be called with a single source key."));
+    }
+    let from = (3..args.len()).map(|index| args.key(index)).collect::<Result<Keys, _>>()?;
+    Ok(Command::Steps(Steps::Combine { operation, to: args.key(2)?, from, read: 0, result: None }))
+}

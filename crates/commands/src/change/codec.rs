@@ -1,0 +1,478 @@
+//! The bytes of changes and of their results, as in `docs/formats/peer.md`. They never change: servers of different
+//! releases exchange them, and results are stored with retry tokens. A new command needs no edit here.
+
+use crate::{
+    Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Overflow, Script, SetReply, args::is,
+    limits::CHANGES, reply::ok,
+};
+use alloc::{string::ToString, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::{
+    limits::VALUE_BYTES,
+    varint::{Reader, put_bytes, put_u64},
+    version::RetryToken,
+};
+use clockwise_wire::{
+    decimal,
+    limits::{ARGUMENTS, CHANGE_BYTES},
+    resp::{Args, Reply},
+};
+
+/// The code of a command that travels as its arguments.
+const COMMAND_CODE: u8 = 18;
+/// The code of the reads that have a form of their own.
+const READ_CODE: u8 = 10;
+/// Those reads, with the bytes after the code. They are decoded with an empty key, as the first name that fits.
+const READS: [(&str, &[u8]); 11] = [
+    ("get", &[0]),
+    ("exists", &[1]),
+    ("touch", &[1]),
+    ("strlen", &[2]),
+    // Start and end follow.
+    ("getrange", &[3]),
+    ("substr", &[3]),
+    ("ttl", &[4, 0, 0]),
+    ("pttl", &[4, 1, 0]),
+    ("expiretime", &[4, 0, 1]),
+    ("pexpiretime", &[4, 1, 1]),
+    ("type", &[5]),
+];
+
+// The number of a variant is its index.
+const SET_REPLIES: [SetReply; 4] = [SetReply::Status, SetReply::Old, SetReply::Number, SetReply::Busy];
+const EXPIRE_CONDITIONS: [ExpireIf; 5] =
+    [ExpireIf::None, ExpireIf::Some, ExpireIf::Later, ExpireIf::Earlier, ExpireIf::EarlierOfSome];
+const OVERFLOWS: [Overflow; 3] = [Overflow::Wrap, Overflow::Saturate, Overflow::Fail];
+
+impl Change {
+    /// The form in which servers pass the change on.
+    pub fn encode(&self) -> Bytes {
+        let mut out = Encoder(Vec::new());
+        out.change(self);
+        out.0.into()
+    }
+
+    /// Reads the encoded form. `None`: a later version has written it, or nobody.
+    pub fn decode(bytes: &Bytes) -> Option<Change> {
+        Decoder::all(bytes, |input| input.change(Within::Request))
+    }
+
+    /// Whether a part of the change travels as the arguments of a command, which older servers cannot decode.
+    pub fn needs_command_code(&self) -> bool {
+        match self {
+            Change::Command(args) => read_form(args).is_none(),
+            Change::Transaction(changes) => changes.iter().any(Change::needs_command_code),
+            Change::Once { change, .. } => change.needs_command_code(),
+            _ => false,
+        }
+    }
+}
+
+impl ChangeResult {
+    /// The form in which servers pass the result on, and store it with a retry token.
+    pub fn encode(&self) -> Bytes {
+        let mut out = Encoder(Vec::new());
+        out.result(self);
+        out.0.into()
+    }
+
+    /// Reads the encoded form.
+    pub fn decode(bytes: &Bytes) -> Option<ChangeResult> {
+        Decoder::all(bytes, |input| input.result(Within::Request))
+    }
+}
+
+fn read_form(args: &Args) -> Option<&'static [u8]> {
+    let name = args.get(0)?;
+    READS.iter().find(|(read, _)| is(name, read)).map(|(_, form)| *form)
+}
+
+struct Encoder(Vec<u8>);
+
+impl Encoder {
+    fn raw(&mut self, bytes: &[u8]) -> &mut Self {
+        self.0.extend_from_slice(bytes);
+        self
+    }
+
+    fn byte(&mut self, byte: impl Into<u8>) -> &mut Self {
+        self.0.push(byte.into());
+        self
+    }
+
+    fn varint(&mut self, number: impl Into<u64>) -> &mut Self {
+        put_u64(&mut self.0, number.into());
+        self
+    }
+
+    fn signed(&mut self, number: i64) -> &mut Self {
+        self.raw(&number.to_le_bytes())
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
+        put_bytes(&mut self.0, bytes);
+        self
+    }
+
+    fn variant<T: PartialEq>(&mut self, all: &[T], variant: T) -> &mut Self {
+        self.byte(all.iter().position(|other| *other == variant).expect("every variant has a number") as u8)
+    }
+
+    fn option<T>(&mut self, value: Option<T>, put: impl Fn(&mut Self, T) -> &mut Self) -> &mut Self {
+        match value {
+            Some(value) => put(self.byte(true), value),
+            None => self.byte(false),
+        }
+    }
+
+    fn list<T>(
+        &mut self,
+        items: impl ExactSizeIterator<Item = T>,
+        put: impl Fn(&mut Self, T) -> &mut Self,
+    ) -> &mut Self {
+        let count = items.len() as u64;
+        items.fold(self.varint(count), put)
+    }
+
+    fn expiry(&mut self, expiry: Option<Expiry>) -> &mut Self {
+        self.option(expiry, |out, expiry| match expiry {
+            Expiry::InMs(ms) => out.byte(0).varint(ms),
+            Expiry::AtMs(ms) => out.byte(1).varint(ms),
+        })
+    }
+
+    fn change(&mut self, change: &Change) -> &mut Self {
+        match change {
+            Change::IncrBy { by } => self.byte(0).signed(*by),
+            Change::IncrByFloat { by } => self.byte(1).bytes(by),
+            Change::Append { bytes } => self.byte(2).bytes(bytes),
+            Change::SetRange { offset, bytes } => self.byte(3).varint(*offset).bytes(bytes),
+            Change::SetBit { offset, bit } => self.byte(4).varint(*offset).byte(*bit),
+            Change::Set { value, expiry, keeps_expiry, only_if, reply } => {
+                self.byte(5).bytes(value).expiry(*expiry).byte(*keeps_expiry);
+                self.option(*only_if, Self::byte).variant(&SET_REPLIES, *reply)
+            }
+            Change::GetDel => self.byte(6),
+            Change::GetEx { expiry } => self.byte(7).expiry(*expiry),
+            Change::Expire { ms, from_now, only_if } => {
+                self.byte(8).signed(*ms).byte(*from_now);
+                self.option(*only_if, |out, only_if| out.variant(&EXPIRE_CONDITIONS, only_if))
+            }
+            Change::Persist => self.byte(9),
+            Change::Delete => self.byte(11),
+            Change::Transaction(changes) => self.byte(12).list(changes.iter(), Self::change),
+            Change::Eval(Script { text, key, keys, args, reads_only }) => {
+                self.byte(13).bytes(text).bytes(key).varint(*keys);
+                self.list(args.iter(), |out, arg| out.bytes(arg)).byte(*reads_only)
+            }
+            Change::IfUnchanged { digest } => {
+                self.byte(14).option(*digest, |out, digest| out.raw(&digest.to_le_bytes()))
+            }
+            Change::BitField(steps) => self.byte(15).list(steps.iter(), Self::field_step),
+            Change::Once { token, change } => {
+                self.byte(16).raw(&token.name.to_le_bytes()).varint(token.number).change(change)
+            }
+            Change::Error { error } => self.byte(17).bytes(error),
+            Change::Command(args) => match read_form(args) {
+                Some(form) => {
+                    let numbers = args.iter().skip(2).filter_map(decimal::parse_i64);
+                    numbers.fold(self.byte(READ_CODE).raw(form), Self::signed)
+                }
+                None => self.byte(COMMAND_CODE).list(args.iter(), Self::bytes),
+            },
+        }
+    }
+
+    fn field_step(&mut self, step: &FieldStep) -> &mut Self {
+        self.varint(step.offset).byte(step.width).byte(step.signed);
+        match step.op {
+            FieldOp::Get => self.byte(0),
+            FieldOp::Set(number) => self.byte(1).signed(number),
+            FieldOp::Add(by) => self.byte(2).signed(by),
+        };
+        self.variant(&OVERFLOWS, step.overflow)
+    }
+
+    fn result(&mut self, result: &ChangeResult) -> &mut Self {
+        match result {
+            ChangeResult::Reply(Reply::Integer(number)) => self.byte(0).signed(*number),
+            ChangeResult::Reply(Reply::Bulk(bytes)) => self.byte(1).bytes(bytes),
+            ChangeResult::Reply(Reply::Null) => self.byte(2),
+            ChangeResult::Reply(Reply::Simple(word)) if word == "OK" => self.byte(3),
+            ChangeResult::Reply(Reply::Error(text)) => self.byte(4).bytes(text),
+            ChangeResult::Reply(Reply::Simple(word)) => self.byte(5).bytes(word),
+            ChangeResult::Reply(other) => self.result(&ChangeResult::resp3(other)),
+            ChangeResult::Transaction(results) => self.byte(6).list(results.iter(), Self::result),
+            ChangeResult::Resp3(bytes) => self.byte(7).bytes(bytes),
+            ChangeResult::Conflict => self.byte(8),
+        }
+    }
+}
+
+/// What encloses a change or a result. It limits the nesting, whatever a message contains.
+#[derive(Clone, Copy, PartialEq)]
+enum Within {
+    Request,
+    Once,
+    Transaction,
+}
+
+/// Every method returns `None` for malformed input, and for input over a limit.
+struct Decoder(Reader);
+
+impl Decoder {
+    fn all<T>(bytes: &Bytes, get: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
+        let mut input = Decoder(Reader::new(bytes.clone()));
+        get(&mut input).filter(|_| input.0.remaining() == 0)
+    }
+
+    fn byte(&mut self) -> Option<u8> {
+        self.0.u8().ok()
+    }
+
+    fn variant<T: Copy>(&mut self, all: &[T]) -> Option<T> {
+        all.get(usize::from(self.byte()?)).copied()
+    }
+
+    fn bool(&mut self) -> Option<bool> {
+        self.variant(&[false, true])
+    }
+
+    fn signed(&mut self) -> Option<i64> {
+        self.0.array().ok().map(i64::from_le_bytes)
+    }
+
+    fn u128(&mut self) -> Option<u128> {
+        self.0.array().ok().map(u128::from_le_bytes)
+    }
+
+    fn value(&mut self) -> Option<Bytes> {
+        self.0.bytes().ok().filter(|bytes| bytes.len() <= VALUE_BYTES)
+    }
+
+    fn long_bytes(&mut self) -> Option<Bytes> {
+        self.0.bytes().ok().filter(|bytes| bytes.len() <= CHANGE_BYTES)
+    }
+
+    fn option<T>(&mut self, get: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
+        if self.bool()? { get(self).map(Some) } else { Some(None) }
+    }
+
+    /// Allocates for the items that have arrived, not for the announced number.
+    fn list<T>(&mut self, limit: usize, get: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+        let count = self.0.u64().ok().filter(|count| *count <= limit as u64)?;
+        (0..count).map(|_| get(self)).collect()
+    }
+
+    fn expiry(&mut self) -> Option<Option<Expiry>> {
+        self.option(|input| {
+            let expiry = if input.bool()? { Expiry::AtMs } else { Expiry::InMs };
+            input.0.u64().ok().map(expiry)
+        })
+    }
+
+    fn change(&mut self, within: Within) -> Option<Change> {
+        Some(match self.byte()? {
+            0 => Change::IncrBy { by: self.signed()? },
+            1 => Change::IncrByFloat { by: self.value()? },
+            2 => Change::Append { bytes: self.value()? },
+            3 => Change::SetRange { offset: self.0.u32().ok()?, bytes: self.value()? },
+            4 => Change::SetBit { offset: self.0.u32().ok()?, bit: self.bool()? },
+            5 => Change::Set {
+                value: self.value()?,
+                expiry: self.expiry()?,
+                keeps_expiry: self.bool()?,
+                only_if: self.option(Self::bool)?,
+                reply: self.variant(&SET_REPLIES)?,
+            },
+            6 => Change::GetDel,
+            7 => Change::GetEx { expiry: self.expiry()? },
+            8 => Change::Expire {
+                ms: self.signed()?,
+                from_now: self.bool()?,
+                only_if: self.option(|input| input.variant(&EXPIRE_CONDITIONS))?,
+            },
+            9 => Change::Persist,
+            READ_CODE => Change::Command(self.read()?),
+            11 => Change::Delete,
+            12 if within != Within::Transaction => {
+                Change::Transaction(self.list(CHANGES, |input| input.change(Within::Transaction))?)
+            }
+            13 => Change::Eval(Script {
+                text: self.long_bytes()?,
+                key: self.value()?,
+                keys: self.0.u32().ok()?,
+                args: self.list(ARGUMENTS, Self::long_bytes)?,
+                reads_only: self.bool()?,
+            }),
+            14 => Change::IfUnchanged { digest: self.option(Self::u128)? },
+            15 => Change::BitField(self.list(CHANGES, Self::field_step)?),
+            16 if within == Within::Request => Change::Once {
+                token: RetryToken { name: self.u128()?, number: self.0.u64().ok()? },
+                change: self.change(Within::Once)?.into(),
+            },
+            17 => Change::Error { error: self.value()? },
+            COMMAND_CODE => {
+                let args = self.list(ARGUMENTS, Self::long_bytes)?;
+                Change::Command(Args::from_slices(&args.iter().map(|arg| &arg[..]).collect::<Vec<_>>()))
+            }
+            _ => return None,
+        })
+    }
+
+    fn read(&mut self) -> Option<Args> {
+        let form: &[u8] = match self.byte()? {
+            3 => {
+                let (start, end) = (self.signed()?.to_string(), self.signed()?.to_string());
+                return Some(Args::from_slices(&[b"getrange", b"", start.as_bytes(), end.as_bytes()]));
+            }
+            4 => &[4, self.byte()?, self.byte()?],
+            kind => &[kind],
+        };
+        let (name, _) = READS.iter().find(|(_, other)| *other == form)?;
+        Some(Args::from_slices(&[name.as_bytes(), b""]))
+    }
+
+    fn field_step(&mut self) -> Option<FieldStep> {
+        Some(FieldStep {
+            offset: self.0.u32().ok()?,
+            width: self.byte().filter(|width| (1..=64).contains(width))?,
+            signed: self.bool()?,
+            op: match self.byte()? {
+                0 => FieldOp::Get,
+                1 => FieldOp::Set(self.signed()?),
+                2 => FieldOp::Add(self.signed()?),
+                _ => return None,
+            },
+            overflow: self.variant(&OVERFLOWS)?,
+        })
+    }
+
+    fn result(&mut self, within: Within) -> Option<ChangeResult> {
+        Some(match self.byte()? {
+            0 => ChangeResult::Reply(Reply::Integer(self.signed()?)),
+            1 => ChangeResult::Reply(Reply::Bulk(self.value()?)),
+            2 => ChangeResult::Reply(Reply::Null),
+            3 => ChangeResult::Reply(ok()),
+            4 => ChangeResult::Reply(Reply::Error(self.value()?)),
+            5 => ChangeResult::Reply(Reply::Simple(self.value()?)),
+            6 if within == Within::Request => {
+                ChangeResult::Transaction(self.list(CHANGES, |input| input.result(Within::Transaction))?)
+            }
+            7 => ChangeResult::Resp3(self.long_bytes()?),
+            8 => ChangeResult::Conflict,
+            _ => return None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::vec;
+
+    fn command(words: &[&[u8]]) -> Change {
+        Change::Command(Args::from_slices(words))
+    }
+
+    #[test]
+    fn only_reads_without_a_released_form_travel_as_arguments() {
+        let cases: [(&[&[u8]], &[u8]); 9] = [
+            (&[b"GET", b"k"], b"\x0a\x00"),
+            (&[b"exists", b"k"], b"\x0a\x01"),
+            (&[b"touch", b"k"], b"\x0a\x01"),
+            (&[b"strlen", b"k"], b"\x0a\x02"),
+            (&[b"substr", b"k", b"0", b"2"], b"\x0a\x03\0\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0"),
+            (&[b"ttl", b"k"], b"\x0a\x04\x00\x00"),
+            (&[b"expiretime", b"k"], b"\x0a\x04\x00\x01"),
+            (&[b"pexpiretime", b"k"], b"\x0a\x04\x01\x01"),
+            (&[b"getbit", b"k", b"7"], b"\x12\x03\x06getbit\x01k\x017"),
+        ];
+        for (words, bytes) in cases {
+            assert_eq!(command(words).encode(), bytes, "{words:?}");
+            assert_eq!(Change::decode(&Bytes::from_static(bytes)).expect("it is whole").encode(), bytes);
+            assert_eq!(command(words).needs_command_code(), bytes[0] == COMMAND_CODE);
+        }
+    }
+
+    /// Servers of different versions pass these bytes on. The numbers of kinds and fields never change.
+    #[test]
+    fn the_bytes_of_changes_are_golden() {
+        let set = Change::Set {
+            value: "v".into(),
+            expiry: Some(Expiry::AtMs(300)),
+            keeps_expiry: false,
+            only_if: Some(false),
+            reply: SetReply::Old,
+        };
+        let when = Some(ExpireIf::Later);
+        let script =
+            Script { text: "x".into(), key: "k".into(), keys: 1, args: vec!["a".into()], reads_only: true };
+        let changes: [(Change, &[u8]); 19] = [
+            (Change::IncrBy { by: -2 }, b"\x00\xfe\xff\xff\xff\xff\xff\xff\xff"),
+            (Change::IncrByFloat { by: "1.5".into() }, b"\x01\x031.5"),
+            (Change::Append { bytes: "ab".into() }, b"\x02\x02ab"),
+            (Change::SetRange { offset: 200, bytes: "x".into() }, b"\x03\xc8\x01\x01x"),
+            (Change::SetBit { offset: 7, bit: true }, b"\x04\x07\x01"),
+            (set, b"\x05\x01v\x01\x01\xac\x02\x00\x01\x00\x01"),
+            (Change::GetDel, b"\x06"),
+            (Change::GetEx { expiry: None }, b"\x07\x00"),
+            (
+                Change::Expire { ms: 5, from_now: true, only_if: when },
+                b"\x08\x05\x00\x00\x00\x00\x00\x00\x00\x01\x01\x02",
+            ),
+            (Change::Persist, b"\x09"),
+            (
+                command(&[b"getrange", b"", b"1", b"-1"]),
+                b"\x0a\x03\x01\x00\x00\x00\x00\x00\x00\x00\xff\xff\xff\xff\xff\xff\xff\xff",
+            ),
+            (command(&[b"pttl", b""]), b"\x0a\x04\x01\x00"),
+            (Change::Delete, b"\x0b"),
+            (Change::Transaction(vec![Change::GetDel, command(&[b"type", b""])]), b"\x0c\x02\x06\x0a\x05"),
+            (Change::Eval(script), b"\x0d\x01x\x01k\x01\x01\x01a\x01"),
+            (
+                Change::BitField(vec![FieldStep {
+                    offset: 9,
+                    width: 8,
+                    signed: true,
+                    op: FieldOp::Add(1),
+                    overflow: Overflow::Fail,
+                }]),
+                b"\x0f\x01\x09\x08\x01\x02\x01\0\0\0\0\0\0\0\x02",
+            ),
+            (
+                Change::Once { token: RetryToken { name: 3, number: 4 }, change: Change::GetDel.into() },
+                b"\x10\x03\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x04\x06",
+            ),
+            (Change::Error { error: "ERR".into() }, b"\x11\x03ERR"),
+            (Change::IfUnchanged { digest: Some(2) }, b"\x0e\x01\x02\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"),
+        ];
+        for (change, bytes) in changes {
+            assert_eq!(change.encode(), bytes, "{change:?}");
+            assert_eq!(Change::decode(&Bytes::from_static(bytes)), Some(change));
+        }
+    }
+
+    #[test]
+    fn the_bytes_of_results_are_golden() {
+        let results: [(ChangeResult, &[u8]); 9] = [
+            (ChangeResult::Reply(Reply::Integer(1)), b"\x00\x01\x00\x00\x00\x00\x00\x00\x00"),
+            (ChangeResult::Reply(Reply::Bulk("ab".into())), b"\x01\x02ab"),
+            (ChangeResult::Reply(Reply::Null), b"\x02"),
+            (ChangeResult::Reply(ok()), b"\x03"),
+            (ChangeResult::Reply(Reply::Error("ERR".into())), b"\x04\x03ERR"),
+            (ChangeResult::Reply(Reply::Simple("none".into())), b"\x05\x04none"),
+            (
+                ChangeResult::Transaction(vec![ChangeResult::Reply(ok()), ChangeResult::Reply(Reply::Null)]),
+                b"\x06\x02\x03\x02",
+            ),
+            (ChangeResult::Resp3(":1\r\n".into()), b"\x07\x04:1\r\n"),
+            (ChangeResult::Conflict, b"\x08"),
+        ];
+        for (result, bytes) in results {
+            assert_eq!(result.encode(), bytes, "{result:?}");
+            assert_eq!(ChangeResult::decode(&Bytes::from_static(bytes)), Some(result));
+        }
+        assert_eq!(Change::decode(&Bytes::from_static(b"\x0c\x01\x0c\x00")), None, "a list in a list");
+    }
+}

@@ -1,0 +1,297 @@
+//! Changes: read-modify-writes of one key, and their results.
+//!
+//! The proposer gets a change in its encoded form, and so does every server that may have to repeat it. So the result
+//! depends on nothing but the change, the old value and the time. The module `execute` applies changes.
+
+mod codec;
+
+use crate::expiry::Expiry;
+use alloc::{boxed::Box, vec::Vec};
+use bytes::{Bytes, BytesMut};
+use clockwise_core::{limits::VALUE_BYTES, version::RetryToken};
+use clockwise_wire::resp::{Args, Protocol, Reply, ReplyParser, ReplyWriter};
+
+/// A read-modify-write of one key. A new command needs no variant: it travels as [`Change::Command`]. The other
+/// commands have codes of their own, which released servers know.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "fields such as `key` and `value` need no comment")]
+pub enum Change {
+    /// A command of the table, as its arguments: a write, or a read in a transaction.
+    Command(Args),
+    /// `INCR`, `DECR`, `INCRBY`, `DECRBY`.
+    IncrBy {
+        /// May be negative.
+        by: i64,
+    },
+    /// `INCRBYFLOAT`.
+    IncrByFloat {
+        /// A number as text, which the parser of the command has checked.
+        by: Bytes,
+    },
+    /// `APPEND`.
+    Append {
+        /// The end of the new value.
+        bytes: Bytes,
+    },
+    /// `SETRANGE`.
+    SetRange {
+        /// Where the bytes begin. Missing bytes before them become zeros.
+        offset: u32,
+        /// The part of the new value.
+        bytes: Bytes,
+    },
+    /// `SETBIT`.
+    SetBit {
+        /// The bit; 0 is the highest one of the first byte.
+        offset: u32,
+        /// Its new value.
+        bit: bool,
+    },
+    /// `SET` with `NX`, `XX`, `GET` or `KEEPTTL`, `SETNX`, `GETSET`.
+    Set {
+        value: Bytes,
+        expiry: Option<Expiry>,
+        /// The expiry of the old value stays.
+        keeps_expiry: bool,
+        /// True: only if the key exists; false: only if it does not.
+        only_if: Option<bool>,
+        /// What the reply is.
+        reply: SetReply,
+    },
+    /// `GETDEL`.
+    GetDel,
+    /// `GETEX` with an option.
+    GetEx {
+        /// The new expiry; `None`: the value does not expire any more.
+        expiry: Option<Expiry>,
+    },
+    /// `EXPIRE` and its relatives.
+    Expire {
+        /// Milliseconds from now, or since 1970. What is past deletes the key.
+        ms: i64,
+        /// Whether `ms` counts from now.
+        from_now: bool,
+        /// Only if this holds.
+        only_if: Option<ExpireIf>,
+    },
+    /// `PERSIST`.
+    Persist,
+    /// `DEL` in a transaction.
+    Delete,
+    /// A transaction. Holds no other one.
+    Transaction(Vec<Change>),
+    /// `EVAL` and its relatives.
+    Eval(Script),
+    /// In a transaction: nothing of it is done if the value has changed since it was watched.
+    IfUnchanged {
+        /// The digest of the watched value; `None`: the key did not exist.
+        digest: Option<u128>,
+    },
+    /// `BITFIELD`.
+    BitField(Vec<FieldStep>),
+    /// `CW.ONCE`: the server that carries the change out keeps it from taking effect twice.
+    Once {
+        /// The name that the client has given to the change.
+        token: RetryToken,
+        change: Box<Change>,
+    },
+    /// In a transaction: a command with wrong arguments, which only answers this error.
+    Error { error: Bytes },
+}
+
+/// A Lua script with its arguments. Whatever it does, it does with one key.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Script {
+    /// The source.
+    pub text: Bytes,
+    /// The key.
+    pub key: Bytes,
+    /// How often `KEYS` names it; 0 if the script has no key.
+    pub keys: u32,
+    /// `ARGV`.
+    pub args: Vec<Bytes>,
+    /// It must not write: `EVAL_RO` and `EVALSHA_RO`.
+    pub reads_only: bool,
+}
+
+/// What [`Change::Set`] replies.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SetReply {
+    /// OK, or nothing if the value was not set.
+    Status,
+    /// The old value.
+    Old,
+    /// 1 if the value was set, else 0.
+    Number,
+    /// OK, or an error if the value was not set (`RESTORE`).
+    Busy,
+}
+
+/// A condition of `EXPIRE`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ExpireIf {
+    /// `NX`: the value has no expiry.
+    None,
+    /// `XX`: the value has an expiry.
+    Some,
+    /// `GT`: the new expiry is later. No expiry is later than any other.
+    Later,
+    /// `LT`: the new expiry is earlier.
+    Earlier,
+    /// `XX LT`: the value has an expiry, and the new one is earlier.
+    EarlierOfSome,
+}
+
+/// One step of `BITFIELD`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FieldStep {
+    /// Where the number begins, in bits.
+    pub offset: u32,
+    /// Its width, 1 to 64 bits.
+    pub width: u8,
+    /// Whether it may be negative.
+    pub signed: bool,
+    /// What happens to the number.
+    pub op: FieldOp,
+    /// What happens if the new number does not fit.
+    pub overflow: Overflow,
+}
+
+/// What `BITFIELD` does with a number.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FieldOp {
+    /// `GET`.
+    Get,
+    /// `SET`: answers the old number.
+    Set(i64),
+    /// `INCRBY`: answers the new number.
+    Add(i64),
+}
+
+/// `OVERFLOW`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Overflow {
+    /// The lowest bits are kept.
+    #[default]
+    Wrap,
+    /// The nearest number that fits.
+    Saturate,
+    /// Nothing is written, and the answer is null.
+    Fail,
+}
+
+impl Change {
+    /// About how many bytes of strings the change carries.
+    pub fn value_bytes(&self) -> usize {
+        match self {
+            Change::IncrByFloat { by: bytes }
+            | Change::Append { bytes }
+            | Change::SetRange { bytes, .. }
+            | Change::Error { error: bytes }
+            | Change::Set { value: bytes, .. } => bytes.len(),
+            Change::Transaction(changes) => changes.iter().map(Change::value_bytes).sum(),
+            Change::Once { change, .. } => change.value_bytes(),
+            Change::Eval(script) => script.text.len() + script.args.iter().map(Bytes::len).sum::<usize>(),
+            // With the length before each argument.
+            Change::Command(args) if self.needs_command_code() => args.iter().map(|arg| arg.len() + 4).sum(),
+            Change::Command(_)
+            | Change::IncrBy { .. }
+            | Change::SetBit { .. }
+            | Change::GetDel
+            | Change::GetEx { .. }
+            | Change::Expire { .. }
+            | Change::Persist
+            | Change::Delete
+            | Change::IfUnchanged { .. }
+            | Change::BitField(_) => 0,
+        }
+    }
+
+    /// A `SET` without options, or with an expiry only.
+    pub(crate) fn set(value: Bytes, expiry: Option<Expiry>) -> Change {
+        Change::Set { value, expiry, keeps_expiry: false, only_if: None, reply: SetReply::Status }
+    }
+
+    /// A `GET`. Like every change, it is applied to the key of its request.
+    pub fn get() -> Change {
+        Change::Command(Args::from_slices(&[b"get", b""]))
+    }
+}
+
+/// What a proposer returns for a change.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ChangeResult {
+    /// An integer, a string or null. Or an error: then nothing was changed.
+    Reply(Reply),
+    /// Any other reply, and every reply of a script, in RESP3.
+    Resp3(Bytes),
+    /// The results of the commands of a transaction.
+    Transaction(Vec<ChangeResult>),
+    /// Nothing was done, because a watched value has changed.
+    Conflict,
+}
+
+impl From<Reply> for ChangeResult {
+    #[inline]
+    fn from(reply: Reply) -> ChangeResult {
+        match &reply {
+            Reply::Integer(_) | Reply::Null => ChangeResult::Reply(reply),
+            Reply::Bulk(bytes) | Reply::Simple(bytes) | Reply::Error(bytes) if bytes.len() <= VALUE_BYTES => {
+                ChangeResult::Reply(reply)
+            }
+            _ => ChangeResult::resp3(&reply),
+        }
+    }
+}
+
+impl ChangeResult {
+    /// A reply of any form.
+    pub fn resp3(reply: &Reply) -> ChangeResult {
+        let mut bytes = Vec::new();
+        ReplyWriter::new(&mut bytes, Protocol::Resp3).reply(reply);
+        ChangeResult::Resp3(bytes.into())
+    }
+
+    /// Nothing was changed. `text` starts with the code of the error.
+    pub fn error(text: impl Into<Bytes>) -> ChangeResult {
+        ChangeResult::Reply(Reply::Error(text.into()))
+    }
+
+    /// Whether the change was refused, so that nothing was changed.
+    #[inline]
+    pub fn is_error(&self) -> bool {
+        matches!(self, ChangeResult::Reply(Reply::Error(_)))
+    }
+
+    /// Writes the reply in the protocol of a connection.
+    pub fn write(&self, writer: &mut ReplyWriter<'_>) {
+        match self {
+            ChangeResult::Reply(reply) => writer.reply(reply),
+            ChangeResult::Resp3(bytes) => match parse_resp3(bytes) {
+                Some(reply) => writer.reply(&reply),
+                None => writer.error("ERR internal: the answer of a script is malformed"),
+            },
+            ChangeResult::Transaction(results) => {
+                writer.array(results.len());
+                results.iter().for_each(|result| result.write(writer));
+            }
+            ChangeResult::Conflict => writer.null_array(),
+        }
+    }
+
+    /// The reply as a client with RESP3 sees it.
+    pub fn into_reply(self) -> Reply {
+        match self {
+            ChangeResult::Reply(reply) => reply,
+            ChangeResult::Resp3(bytes) => parse_resp3(&bytes).unwrap_or(Reply::Null),
+            ChangeResult::Transaction(results) => {
+                Reply::Array(results.into_iter().map(ChangeResult::into_reply).collect())
+            }
+            ChangeResult::Conflict => Reply::Null,
+        }
+    }
+}
+
+fn parse_resp3(bytes: &Bytes) -> Option<Reply> {
+    ReplyParser::new().next(&mut BytesMut::from(&bytes[..])).ok().flatten()
+}

@@ -1,0 +1,168 @@
+//! The parsed forms of the commands about connections. Their parsers are in `server` and `cw`.
+
+use alloc::vec::Vec;
+use bytes::Bytes;
+use clockwise_core::request::{Level, Need};
+use clockwise_wire::resp::Protocol;
+
+/// A command that uses or changes the state of its connection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ConnectionCommand {
+    /// `MULTI`: the commands until `EXEC` or `DISCARD` are a transaction.
+    Multi,
+    /// `EXEC`.
+    Exec,
+    /// `DISCARD`.
+    Discard,
+    /// `UNWATCH`.
+    Unwatch,
+    /// `QUIT`: answer OK and close.
+    Quit,
+    /// `RESET`: answer `+RESET`. Name, protocol version, authentication and session defaults become those of a new
+    /// connection.
+    Reset,
+    /// `HELLO …`.
+    Hello(Hello),
+    /// `AUTH [user] password`.
+    Auth {
+        /// The user; `default` if none was named.
+        user: Option<Bytes>,
+        /// The password.
+        password: Bytes,
+    },
+    /// `CLIENT …`.
+    Client(ClientCommand),
+    /// `CW.SESSION …`: defaults for the connection's plain commands.
+    Session(SessionChange),
+    /// `WAIT replicas timeout`.
+    Wait {
+        /// How many replicas must hold all earlier writes of the connection.
+        replicas: u64,
+        /// How long to wait for them, in milliseconds; 0 means without limit.
+        timeout_ms: u64,
+    },
+    /// `READONLY` and `READWRITE`. Neither changes anything: every connection may read from any replica, and write.
+    ReadOnly,
+}
+
+/// The arguments of `HELLO`.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Hello {
+    /// The protocol version; `None` keeps the current one.
+    pub protocol: Option<Protocol>,
+    /// User and password.
+    pub credentials: Option<(Bytes, Bytes)>,
+    /// The connection's name.
+    pub name: Option<Bytes>,
+}
+
+/// One `CLIENT` subcommand.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ClientCommand {
+    /// `CLIENT SETNAME name`; an empty name removes it.
+    SetName(Bytes),
+    /// `CLIENT GETNAME`.
+    GetName,
+    /// `CLIENT SETINFO LIB-NAME name`.
+    SetLibraryName(Bytes),
+    /// `CLIENT SETINFO LIB-VER version`.
+    SetLibraryVersion(Bytes),
+    /// `CLIENT ID`.
+    Id,
+    /// `CLIENT INFO`.
+    Info,
+    /// `CLIENT LIST [TYPE t] [ID id …]`.
+    List(ClientFilter),
+    /// `CLIENT NO-EVICT ON|OFF`. Without effect, because no connection is closed to save memory.
+    NoEvict(bool),
+    /// `CLIENT NO-TOUCH ON|OFF`. Without effect, because reads do not change keys.
+    NoTouch(bool),
+    /// `CLIENT REPLY ON|OFF|SKIP`.
+    Reply(ReplyMode),
+    /// `CLIENT KILL …`.
+    Kill(ClientKill),
+    /// `CLIENT PAUSE timeout [WRITE|ALL]`; 0 ends a pause.
+    Pause {
+        /// How long commands wait.
+        ms: u64,
+        /// Reads go on.
+        writes_only: bool,
+    },
+    /// `CLIENT UNBLOCK id [TIMEOUT|ERROR]`.
+    Unblock {
+        /// The number of the connection.
+        id: u64,
+        /// It gets an error, else what it would get at its timeout.
+        error: bool,
+    },
+}
+
+/// Which replies a connection gets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReplyMode {
+    /// All.
+    On,
+    /// None.
+    Off,
+    /// All but the next one.
+    Skip,
+}
+
+/// Which connections `CLIENT LIST` shows.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ClientFilter {
+    /// All.
+    All,
+    /// Normal connections: all, because there is no other type.
+    Normal,
+    /// A type that does not exist here (replica, pub/sub): none.
+    Nobody,
+    /// Those with these numbers.
+    Ids(Vec<u64>),
+}
+
+/// Which connections `CLIENT KILL` closes: those for which all conditions hold.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClientKill {
+    /// The one with this number.
+    pub id: Option<u64>,
+    /// Those from this address.
+    pub address: Option<Bytes>,
+    /// Those to this address.
+    pub local: Option<Bytes>,
+    /// None, because a type was named that does not exist here.
+    pub nobody: bool,
+    /// Never the connection that sent the command.
+    pub spare_me: bool,
+    /// Answer the number of closed connections. Else, the old form: OK, or an error if there is none.
+    pub counted: bool,
+}
+
+/// The new defaults; `None` leaves one unchanged.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct SessionChange {
+    /// R.
+    pub read: Option<Need>,
+    /// W.
+    pub write: Option<Need>,
+    /// Strict or sloppy, for both.
+    pub strict: Option<bool>,
+    /// Deadline, in milliseconds.
+    pub timeout_ms: Option<u64>,
+}
+
+impl SessionChange {
+    /// Whether nothing changes: the client asks for the current defaults.
+    pub fn is_query(&self) -> bool {
+        *self == SessionChange::default()
+    }
+
+    /// The new levels for reads and writes, with missing parts from the current ones.
+    pub fn levels(&self, read: Level, write: Level) -> (Level, Level) {
+        let over = |need: Option<Need>, old: Level| Level {
+            need: need.unwrap_or(old.need),
+            strict: self.strict.unwrap_or(old.strict),
+        };
+        (over(self.read, read), over(self.write, write))
+    }
+}

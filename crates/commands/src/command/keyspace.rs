@@ -1,0 +1,139 @@
+//! The parsed forms of the commands about all keys.
+//!
+//! Cursors of `SCAN`: a point in the order of the keys as one number, so that any server can go on there.
+//!
+//! Some clients keep cursors as floating-point numbers, which are exact up to 2^53. The bits, from the highest:
+//!
+//! | bits | |
+//! |--:|---|
+//! | 14 | the place of the slot: cell by cell, because the slots of a cell are in one shard |
+//! | 29 | the hash of the point |
+//! | 10 | a short digest of the slots that the scan began with; see [`Cursor::part`] |
+//!
+//! 0 is the beginning, and as an answer the end.
+
+use bytes::Bytes;
+use clockwise_core::{
+    limits::{CELLS, SLOTS},
+    point::{POINT_HASH_BITS, Point},
+    slot::Slot,
+};
+
+/// A command about all keys.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum KeyspaceCommand {
+    /// `FLUSHALL` and `FLUSHDB`: deletes all keys.
+    DeleteAll,
+    /// `DBSIZE`.
+    CountKeys,
+    /// `SCAN`.
+    Scan(Scan),
+    /// `KEYS pattern`.
+    Keys {
+        /// A glob.
+        pattern: Bytes,
+    },
+    /// `RANDOMKEY`.
+    RandomKey,
+}
+
+/// The arguments of `SCAN`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Scan {
+    /// Where to begin. `None`: behind the last key.
+    pub from: Option<Cursor>,
+    /// Only keys that match this glob.
+    pub pattern: Option<Bytes>,
+    /// About how many keys to look at.
+    pub count: u64,
+    /// False if `TYPE` names a type that does not exist here.
+    pub strings: bool,
+}
+
+const PART_BITS: u32 = 10;
+const CELL_SLOTS: u16 = SLOTS / CELLS;
+
+const _: () = assert!(SLOTS.ilog2() + POINT_HASH_BITS + PART_BITS == 53);
+
+/// Where a `SCAN` goes on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Cursor {
+    /// Where the scan goes on.
+    pub point: Point,
+    /// On a cluster port, a digest of the slots for which the routing map named the server when the scan began.
+    pub part: u16,
+}
+
+impl Cursor {
+    /// The beginning of the first slot, which every scan starts with.
+    pub const START: Cursor = Cursor { point: Point { slot: Slot::FIRST, hash: 0 }, part: 0 };
+
+    /// A digest that fits into [`Cursor::part`].
+    pub fn part_of(digest: u64) -> u16 {
+        (digest >> (u64::BITS - PART_BITS)) as u16
+    }
+
+    /// Reads a cursor. `None`: not a number. `Some(None)`: no server has sent it, so nothing follows.
+    pub(crate) fn parse(text: &[u8]) -> Option<Option<Cursor>> {
+        let number = parse_loosely(text)?;
+        let hash = (number >> PART_BITS) as u32 & ((1 << POINT_HASH_BITS) - 1);
+        let place = number >> (PART_BITS + POINT_HASH_BITS);
+        let slot = u16::try_from(place).ok().filter(|place| *place < SLOTS);
+        let slot = slot.and_then(|place| Slot::new(place % CELL_SLOTS * CELLS + place / CELL_SLOTS));
+        let part = (number & ((1 << PART_BITS) - 1)) as u16;
+        Some(slot.map(|slot| Cursor { point: Point { slot, hash }, part }))
+    }
+
+    /// The number that clients get.
+    pub fn number(self) -> u64 {
+        let Point { slot, hash } = self.point;
+        let place = u64::from(slot.cell()) * u64::from(CELL_SLOTS) + u64::from(slot.number() / CELLS);
+        place << (POINT_HASH_BITS + PART_BITS) | u64::from(hash) << PART_BITS | u64::from(self.part)
+    }
+}
+
+/// Reads a number as `strtoul` in C does, which Redis uses for cursors: with a sign, leading zeros, or no digit at all.
+fn parse_loosely(text: &[u8]) -> Option<u64> {
+    let (is_negative, digits) = match text {
+        [b'-', digits @ ..] if !digits.is_empty() => (true, digits),
+        [b'+', digits @ ..] if !digits.is_empty() => (false, digits),
+        _ => (false, text),
+    };
+    let number = digits.iter().try_fold(0u64, |number, byte| {
+        let digit = char::from(*byte).to_digit(10)?;
+        number.checked_mul(10)?.checked_add(u64::from(digit))
+    })?;
+    Some(if is_negative { number.wrapping_neg() } else { number })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::string::ToString;
+
+    #[test]
+    fn cursors_come_back_as_they_were_sent_and_rise() {
+        let mut last = None;
+        for slot in (0..CELLS).flat_map(Slot::of_cell) {
+            for hash in [0, 1, (1 << POINT_HASH_BITS) - 1] {
+                let cursor = Cursor { point: Point { slot, hash }, part: 1_023 };
+                let number = cursor.number();
+                assert_eq!(Cursor::parse(number.to_string().as_bytes()), Some(Some(cursor)));
+                assert!(number < 1 << 53 && last < Some(number));
+                last = Some(number);
+            }
+        }
+        assert_eq!(Cursor::parse(b"0"), Some(Some(Cursor::START)));
+        for beginning in ["00", "+0", "-0", ""] {
+            assert_eq!(Cursor::parse(beginning.as_bytes()), Some(Some(Cursor::START)), "{beginning}");
+        }
+        for wrong in ["x", "1x", " 1", "-", "+"] {
+            assert_eq!(Cursor::parse(wrong.as_bytes()), None, "{wrong}");
+        }
+        assert_eq!(Cursor::START.number(), 0);
+        for beyond in ["9007199254740992", "18446744073709551615", "-1"] {
+            assert_eq!(Cursor::parse(beyond.as_bytes()), Some(None), "{beyond}");
+        }
+        assert_eq!(Cursor::parse(b"18446744073709551616"), None);
+    }
+}

@@ -1,0 +1,315 @@
+//! Parsed commands. A parser has checked everything that depends on the arguments alone. What needs a connection, a
+//! cluster or a clock is left to the server.
+
+pub(crate) mod connection;
+pub(crate) mod keyspace;
+pub(crate) mod server;
+pub(crate) mod spec;
+
+pub(crate) use spec::{Handler, ReadFn};
+
+use crate::{
+    AdminCommand, Change, CommandSpec, ConnectionCommand, Expiry, KeyRead, Keys, KeyspaceCommand, Metric,
+    Script, ServerCommand, Steps, args::LimitedArgs,
+};
+use alloc::{boxed::Box, format, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::{
+    request::{Level, Need},
+    version::RetryToken,
+};
+use clockwise_wire::{
+    error::{Text, WireError},
+    limits::CHANGE_BYTES,
+    resp::{Args, Reply},
+};
+
+/// What a parsed command makes the server do. Commands with the same effect share a variant.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "fields such as `key` and `value` need no comment")]
+pub enum Command {
+    /// `GET key`.
+    Get { key: Bytes },
+    /// `SET key value [EX s|PX ms|EXAT s|PXAT ms]`, `SETEX` and `PSETEX`.
+    Set { key: Bytes, value: Bytes, expiry: Option<Expiry> },
+    /// Any other read of one key.
+    Read {
+        key: Bytes,
+        /// Makes the reply from the value.
+        read: Box<KeyRead>,
+    },
+    /// `INCR` and other commands that compute the new value from the old one.
+    Modify {
+        key: Bytes,
+        /// What happens to its value.
+        change: Change,
+    },
+    /// `DEL key …` and `UNLINK key …`: answers how many existed.
+    Delete {
+        /// The keys, in order, with repetitions.
+        keys: Keys,
+    },
+    /// `EXISTS` and `TOUCH` with several keys: answers how many exist, repetitions counted.
+    Exists { keys: Keys },
+    /// `MGET key …`.
+    MultiGet { keys: Keys },
+    /// `MSET key value …`: later pairs win.
+    MultiSet { pairs: Vec<(Bytes, Bytes)> },
+    /// `LCS key key`.
+    Lcs {
+        keys: Keys,
+        /// What to answer.
+        options: Lcs,
+    },
+    /// `CW.GET key …`.
+    CausalGet { key: Bytes, options: RequestOptions },
+    /// `CW.SET key value …`.
+    CausalSet {
+        key: Bytes,
+        value: Bytes,
+        /// The sealed token, decoded from its text. Without it, the write replaces no version.
+        context: Option<Bytes>,
+        /// `IF`: only if the context covers all values that are there.
+        checked: bool,
+        options: RequestOptions,
+        expiry: Option<Expiry>,
+    },
+    /// `CW.DEL key …`.
+    CausalDelete {
+        key: Bytes,
+        /// The sealed token, decoded from its text.
+        context: Option<Bytes>,
+        /// `IF`: only if the context covers all values that are there.
+        checked: bool,
+        options: RequestOptions,
+    },
+    /// `CW.EXPLAIN key`.
+    Explain { key: Bytes },
+    /// `EVAL`, `EVALSHA`, `EVAL_RO`, `EVALSHA_RO`.
+    Eval(Eval),
+    /// A command that needs several requests, one after another.
+    Steps(Steps),
+    /// A command whose reply is known, such as `PING`.
+    Reply(Reply),
+    /// A command about all keys.
+    Keyspace(KeyspaceCommand),
+    /// A command that uses or changes the state of its connection.
+    Connection(ConnectionCommand),
+    /// A Redis command that one server answers from its own state.
+    Server(ServerCommand),
+    /// A `CW.` command with which tools operate a server or the cluster.
+    Admin(AdminCommand),
+}
+
+/// A parsed command with its row of the table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Call {
+    /// The row of the command or subcommand. For `CW.ONCE`, that of the command in it.
+    pub spec: &'static CommandSpec,
+    /// What the server has to do.
+    pub command: Command,
+}
+
+/// The earlier commands of its connection for which a command waits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PipelineOrder<'a> {
+    /// None: it uses no key.
+    Free,
+    /// Those that conflict with it on this key.
+    Key(&'a Bytes),
+    /// All of them.
+    Barrier,
+}
+
+impl Call {
+    /// The label under which the command is counted.
+    #[inline]
+    pub fn metric(&self) -> Metric {
+        match &self.command {
+            // `GETEX` without options.
+            Command::Get { .. } => Metric::Get,
+            // A write with wrong arguments that only reads its key to choose the error.
+            Command::Read { .. } if self.spec.metric.is_write() => Metric::Unparsable,
+            command if command.is_local() && self.spec.metric != Metric::Ping => Metric::Connection,
+            _ => self.spec.metric,
+        }
+    }
+
+    /// What the command waits for in a pipeline.
+    #[inline]
+    pub fn order(&self) -> PipelineOrder<'_> {
+        let is_barrier = || (self.spec.barrier || self.spec.has_keys()) && !self.command.is_local();
+        match self.command.key() {
+            Some(key) => PipelineOrder::Key(key),
+            None if is_barrier() => PipelineOrder::Barrier,
+            None => PipelineOrder::Free,
+        }
+    }
+
+    /// The key for which a cluster client may get `MOVED` instead of a reply.
+    pub fn redirected_key(&self) -> Option<&Bytes> {
+        self.command.key().filter(|_| self.spec.redirects)
+    }
+
+    /// Whether the command is accepted before authentication.
+    #[inline]
+    pub fn needs_no_authentication(&self) -> bool {
+        self.spec.has_flag("no_auth")
+    }
+}
+
+impl Command {
+    /// A read of the key in argument `at`.
+    pub(crate) fn read(args: &Args, at: usize, function: ReadFn) -> Result<Command, WireError> {
+        Ok(Command::Read { key: args.key(at)?, read: Box::new(KeyRead { function, args: args.clone() }) })
+    }
+
+    /// The key of a command that is a single request. `None`: it has no key, or makes several requests.
+    #[inline]
+    pub fn key(&self) -> Option<&Bytes> {
+        match self {
+            Command::Get { key }
+            | Command::Set { key, .. }
+            | Command::Read { key, .. }
+            | Command::Modify { key, .. }
+            | Command::CausalGet { key, .. }
+            | Command::CausalSet { key, .. }
+            | Command::CausalDelete { key, .. }
+            | Command::Explain { key } => Some(key),
+            Command::Delete { keys } => keys.first().filter(|_| keys.len() == 1),
+            Command::Exists { .. }
+            | Command::MultiGet { .. }
+            | Command::MultiSet { .. }
+            | Command::Lcs { .. }
+            | Command::Eval(_)
+            | Command::Steps(_)
+            | Command::Reply(_)
+            | Command::Keyspace(_)
+            | Command::Connection(_)
+            | Command::Server(_)
+            | Command::Admin(_) => None,
+        }
+    }
+
+    /// Whether it makes no request, in spite of its row: its reply is known, or it must first become another command.
+    fn is_local(&self) -> bool {
+        matches!(
+            self,
+            Command::Reply(_)
+                | Command::Eval(_)
+                | Command::Connection(ConnectionCommand::Exec)
+                | Command::Server(ServerCommand::Help(_))
+        )
+    }
+
+    /// The key and the change of a command that writes one key.
+    pub(crate) fn as_write(&self) -> Option<(&Bytes, Change)> {
+        let change = match self {
+            Command::Set { value, expiry, .. } => Change::set(value.clone(), *expiry),
+            Command::Delete { .. } => Change::Delete,
+            // Its token is checked before anything is applied, so it must be alone.
+            Command::Modify { change: Change::Once { .. }, .. } => return None,
+            Command::Modify { change, .. } => change.clone(),
+            Command::Get { .. }
+            | Command::Read { .. }
+            | Command::Exists { .. }
+            | Command::MultiGet { .. }
+            | Command::MultiSet { .. }
+            | Command::Lcs { .. }
+            | Command::CausalGet { .. }
+            | Command::CausalSet { .. }
+            | Command::CausalDelete { .. }
+            | Command::Explain { .. }
+            | Command::Eval(_)
+            | Command::Steps(_)
+            | Command::Reply(_)
+            | Command::Keyspace(_)
+            | Command::Connection(_)
+            | Command::Server(_)
+            | Command::Admin(_) => return None,
+        };
+        Some((self.key()?, change))
+    }
+}
+
+/// A command whose reply depends on its arguments alone.
+pub(crate) fn constant(reply: Reply) -> Result<Command, WireError> {
+    Ok(Command::Reply(reply))
+}
+
+/// Level and deadline as given in a command. Missing parts come from the connection's defaults.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RequestOptions {
+    /// R or W.
+    pub need: Option<Need>,
+    /// Strict or sloppy.
+    pub strict: Option<bool>,
+    /// How long the client waits, in milliseconds.
+    pub timeout_ms: Option<u64>,
+}
+
+impl RequestOptions {
+    /// The level, with missing parts from the connection's default.
+    pub fn level(&self, default: Level) -> Level {
+        Level { need: self.need.unwrap_or(default.need), strict: self.strict.unwrap_or(default.strict) }
+    }
+}
+
+/// The options of `LCS`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Lcs {
+    /// Answer only the length.
+    pub length: bool,
+    /// Answer where the parts are in both values.
+    pub places: bool,
+    /// Leave out shorter parts.
+    pub least: u64,
+    /// With the places, answer the length of each part.
+    pub lengths: bool,
+}
+
+/// A script that is to be run.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Eval {
+    /// The script.
+    pub source: Source,
+    /// `KEYS`.
+    pub keys: Keys,
+    /// `ARGV`.
+    pub args: Vec<Bytes>,
+    /// The script must not write.
+    pub reads_only: bool,
+    /// `CW.ONCE`: the name of the change.
+    pub once: Option<RetryToken>,
+}
+
+/// How a command names its script.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Source {
+    /// The source itself.
+    Text(Bytes),
+    /// The SHA-1 digest of the source, in hex digits.
+    Digest(Bytes),
+}
+
+impl Eval {
+    /// The script with its source. Fails if it names several keys or is too large.
+    pub fn with_text(self, text: Bytes) -> Result<Script, WireError> {
+        let key = self.keys.first().cloned().unwrap_or_default();
+        if self.keys.iter().any(|other| *other != key) {
+            return Err(WireError::answer(
+                "ERR a script can name one key only: each key is changed by the servers that own it, and other keys \
+                 belong to other servers",
+            ));
+        }
+        let keys = u32::try_from(self.keys.len()).unwrap_or(u32::MAX);
+        let script = Script { text, key, keys, args: self.args, reads_only: self.reads_only };
+        let bytes = script.text.len() + script.args.iter().map(|arg| arg.len() + 8).sum::<usize>();
+        if bytes > CHANGE_BYTES / 2 {
+            let most = CHANGE_BYTES / 2 / 1024 / 1024;
+            let text = format!("ERR a script and its arguments may have at most {most} MiB");
+            return Err(WireError::Answer(Text::Owned(text)));
+        }
+        Ok(script)
+    }
+}

@@ -1,0 +1,219 @@
+//! The parsed forms of the commands about a server or the cluster. Their parsers are in `server`, `cw` and `table`.
+
+use crate::command::spec::CommandSpec;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use clockwise_core::{
+    ids::{Epoch, MemberNumber, NodeId},
+    slot::Slot,
+};
+
+/// A Redis command that one server answers from its own state.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ServerCommand {
+    /// `TIME`.
+    Time,
+    /// `CW.TOKEN`: a new token for `CW.ONCE`.
+    NewToken,
+    /// `COMMAND …`.
+    Command(CommandQuery),
+    /// `CLIENT HELP` and the `HELP` of other commands.
+    Help(&'static CommandSpec),
+    /// `CLUSTER …`.
+    Cluster(ClusterCommand),
+    /// `INFO [section …]`.
+    Info {
+        /// Names of sections in lower case. Empty means the default sections.
+        sections: Vec<Bytes>,
+    },
+    /// `LASTSAVE`.
+    LastSave,
+    /// `MEMORY STATS`.
+    MemoryStats,
+    /// `SCRIPT …`.
+    Script(ScriptCommand),
+    /// `SLOWLOG …`.
+    SlowLog(SlowLogCommand),
+    /// `ACL LIST` and `ACL GETUSER`.
+    Users(UserQuery),
+    /// `CONFIG GET pattern …`.
+    ConfigGet {
+        /// Globs over names of settings; case does not matter.
+        patterns: Vec<Bytes>,
+    },
+    /// `CONFIG SET name value …`.
+    ConfigSet {
+        /// Names and values.
+        pairs: Vec<(Bytes, Bytes)>,
+    },
+    /// `CONFIG RESETSTAT`.
+    ResetStatistics,
+}
+
+/// One `CLUSTER` subcommand.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ClusterCommand {
+    /// `CLUSTER SLOTS`.
+    Slots,
+    /// `CLUSTER SHARDS`.
+    Shards,
+    /// `CLUSTER NODES`.
+    Nodes,
+    /// `CLUSTER INFO`.
+    Info,
+    /// `CLUSTER MYID`.
+    MyId,
+    /// `CLUSTER KEYSLOT key`. It contains the slot of the key, which is the answer.
+    KeySlot(Slot),
+    /// `CLUSTER COUNTKEYSINSLOT slot`.
+    CountKeysInSlot(Slot),
+}
+
+/// One `COMMAND` subcommand.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum CommandQuery {
+    /// `COMMAND`: every row.
+    All,
+    /// `COMMAND COUNT`.
+    Count,
+    /// `COMMAND INFO [name …]`; no name means all.
+    Info(Vec<Bytes>),
+    /// `COMMAND DOCS [name …]`; no name means all.
+    Docs(Vec<Bytes>),
+    /// `COMMAND LIST [FILTERBY …]`.
+    List(ListFilter),
+    /// `COMMAND GETKEYS command argument …`. It contains the keys, which are the answer.
+    GetKeys(Vec<Bytes>),
+    /// `COMMAND GETKEYSANDFLAGS command argument …`. It contains the keys and how the command uses them.
+    GetKeysAndFlags(Vec<Bytes>, &'static CommandSpec),
+}
+
+/// Which names `COMMAND LIST` returns.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ListFilter {
+    /// All.
+    All,
+    /// Those in an ACL category, named without `@`.
+    Category(Bytes),
+    /// Those that match a glob.
+    Pattern(Bytes),
+    /// Those of a module: none, because there are no modules.
+    Module,
+}
+
+/// A subcommand of `SCRIPT`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ScriptCommand {
+    /// `SCRIPT LOAD`.
+    Load(Bytes),
+    /// `SCRIPT EXISTS`, with digests in hex digits.
+    Exists(Vec<Bytes>),
+    /// `SCRIPT FLUSH`.
+    Flush,
+}
+
+/// One `SLOWLOG` subcommand.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SlowLogCommand {
+    /// `SLOWLOG GET [count]`: at most this many of the latest ones.
+    Get(usize),
+    /// `SLOWLOG LEN`.
+    Length,
+    /// `SLOWLOG RESET`.
+    Reset,
+}
+
+/// A question about users, whose answer depends on the password in the settings.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UserQuery {
+    /// `ACL LIST`.
+    List,
+    /// `ACL GETUSER default`.
+    Default,
+}
+
+/// A `CW.` command with which tools operate a server or the cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum AdminCommand {
+    /// `CW.STATUS`.
+    Status,
+    /// `CW.IDENTIFY`.
+    Identify,
+    /// `CW.INSTALL layout`.
+    Install {
+        /// The encoded layout, decoded from its hex digits.
+        layout: Bytes,
+    },
+    /// `CW.CHANGE …`: a change of the layout.
+    Layout(LayoutCommand),
+    /// `CW.SCALE …`: automatic scaling.
+    Scale(ScaleCommand),
+    /// `CW.BACKUP [RELEASE]`.
+    Backup {
+        /// Delete the last backup instead of making a new one.
+        release: bool,
+    },
+    /// `CW.MEET address …`.
+    Meet {
+        /// `host:port` of other servers' peer ports.
+        addresses: Vec<alloc::string::String>,
+    },
+    /// `CW.FORCE-COMPLETE slot …|ALL`.
+    ForceComplete {
+        /// The slots; `None` means all.
+        slots: Option<Vec<clockwise_core::slot::Slot>>,
+    },
+}
+
+/// One `CW.CHANGE` subcommand.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LayoutCommand {
+    /// `CW.CHANGE BEGIN epoch layout [DEAD number …]`.
+    Begin {
+        /// The epoch on which the change was planned.
+        on: Epoch,
+        /// The target layout, encoded. Its epoch does not matter.
+        layout: Bytes,
+        /// Members that leave and will not come back.
+        dead: Vec<MemberNumber>,
+    },
+    /// `CW.CHANGE ABORT epoch`.
+    Abort {
+        /// The epoch of the present step.
+        on: Epoch,
+    },
+    /// `CW.CHANGE RENEW epoch number node`.
+    Renew {
+        /// The newest epoch.
+        on: Epoch,
+        /// The member that has lost its disk.
+        member: MemberNumber,
+        /// The node id of its new folder.
+        node: NodeId,
+    },
+    /// `CW.CHANGE RECOVER epoch number …`.
+    Recover {
+        /// The newest epoch.
+        on: Epoch,
+        /// The members that are gone for good.
+        lost: Vec<MemberNumber>,
+    },
+    /// `CW.CHANGE PACE bytes|NONE`.
+    Pace {
+        /// Bytes that the server may copy in a second; 0 pauses, `None` is no limit.
+        bytes_per_s: Option<u64>,
+    },
+    /// `CW.CHANGE STATUS`.
+    Status,
+}
+
+/// One `CW.SCALE` subcommand.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ScaleCommand {
+    /// `CW.SCALE STATUS`.
+    Status,
+    /// `CW.SCALE PAUSE`.
+    Pause,
+    /// `CW.SCALE RESUME`.
+    Resume,
+}

@@ -1,0 +1,238 @@
+//! The own commands for data: causal reads and writes with their options, `CW.EXPLAIN` and `CW.SESSION`.
+
+pub(crate) mod admin;
+
+use crate::{
+    Command, CommandSpec, ConnectionCommand, Expiry, Metric, RequestOptions, SessionChange,
+    args::{LimitedArgs, Params, is, syntax},
+    command::Handler::Parse,
+    expiry::Clause,
+};
+use bytes::Bytes;
+use clockwise_core::{
+    limits::{MAX_TIMEOUT_MS, REPLICAS},
+    request::Need,
+};
+use clockwise_wire::{context, decimal, error::WireError, resp::Args};
+
+pub(crate) static CW_GET: CommandSpec = CommandSpec {
+    name: "cw.get",
+    metric: Metric::CwGet,
+    redirects: false,
+    arity: -2,
+    flags: &["readonly", "fast"],
+    categories: &["@read", "@string", "@fast"],
+    key_flags: &["RO", "access"],
+    summary: "Answers all concurrent versions of a key with their context",
+    syntax: "key [R n|ONE|QUORUM|ALL] [STRICT|SLOPPY] [TIMEOUT ms]",
+    since: "0.1.0",
+    handler: Parse(parse_cw_get),
+    ..CommandSpec::ONE_KEY
+};
+
+const GET_ACCEPTS: Accepts = Accepts { command: "cw.get", need: "r", context: false, expiry: false };
+
+fn parse_cw_get(args: &Args) -> Result<Command, WireError> {
+    let options = causal_options(args, 2, &GET_ACCEPTS)?;
+    Ok(Command::CausalGet { key: args.key(1)?, options: options.request })
+}
+
+pub(crate) static CW_SET: CommandSpec = CommandSpec {
+    name: "cw.set",
+    metric: Metric::CwSet,
+    redirects: false,
+    arity: -3,
+    flags: &["write", "denyoom", "fast"],
+    categories: &["@write", "@string", "@fast"],
+    key_flags: &["RW", "update"],
+    summary: "Writes a version that replaces exactly what its context covers",
+    syntax: "key value [CONTEXT token] [IF] [W n|ONE|QUORUM|ALL] [STRICT|SLOPPY] \
+             [EX seconds|PX milliseconds|EXAT unix-seconds|PXAT unix-milliseconds] [TIMEOUT ms]",
+    since: "0.1.0",
+    handler: Parse(parse_cw_set),
+    ..CommandSpec::ONE_KEY
+};
+
+const SET_ACCEPTS: Accepts = Accepts { command: "cw.set", need: "w", context: true, expiry: true };
+
+fn parse_cw_set(args: &Args) -> Result<Command, WireError> {
+    let options = causal_options(args, 3, &SET_ACCEPTS)?;
+    Ok(Command::CausalSet {
+        key: args.key(1)?,
+        value: args.value(2)?,
+        context: options.context,
+        checked: options.checked,
+        options: options.request,
+        expiry: options.expiry,
+    })
+}
+
+pub(crate) static CW_DEL: CommandSpec = CommandSpec {
+    name: "cw.del",
+    metric: Metric::CwDel,
+    redirects: false,
+    arity: -2,
+    flags: &["write", "fast"],
+    categories: &["@keyspace", "@write", "@fast"],
+    key_flags: &["RM", "delete"],
+    summary: "Deletes exactly the versions that its context covers",
+    syntax: "key [CONTEXT token] [IF] [W n|ONE|QUORUM|ALL] [STRICT|SLOPPY] [TIMEOUT ms]",
+    group: "generic",
+    since: "0.1.0",
+    handler: Parse(parse_cw_del),
+    ..CommandSpec::ONE_KEY
+};
+
+const DEL_ACCEPTS: Accepts = Accepts { command: "cw.del", need: "w", context: true, expiry: false };
+
+fn parse_cw_del(args: &Args) -> Result<Command, WireError> {
+    let options = causal_options(args, 2, &DEL_ACCEPTS)?;
+    Ok(Command::CausalDelete {
+        key: args.key(1)?,
+        context: options.context,
+        checked: options.checked,
+        options: options.request,
+    })
+}
+
+pub(crate) static CW_EXPLAIN: CommandSpec = CommandSpec {
+    name: "cw.explain",
+    metric: Metric::CwExplain,
+    redirects: false,
+    arity: 2,
+    flags: &["readonly"],
+    categories: &["@read", "@slow"],
+    tips: &["nondeterministic_output"],
+    key_flags: &["RO"],
+    summary: "Answers slot and owners of a key, and what each of them holds",
+    syntax: "key",
+    group: "generic",
+    since: "0.1.0",
+    complexity: "O(N) for N owners",
+    handler: Parse(parse_cw_explain),
+    ..CommandSpec::ONE_KEY
+};
+
+fn parse_cw_explain(args: &Args) -> Result<Command, WireError> {
+    Ok(Command::Explain { key: args.key(1)? })
+}
+
+pub(crate) static CW_SESSION: CommandSpec = CommandSpec {
+    name: "cw.session",
+    metric: Metric::CwSession,
+    barrier: true,
+    arity: -1,
+    flags: &["loading", "stale", "fast"],
+    categories: &["@fast", "@connection"],
+    tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+    summary: "Sets R, W, level and deadline of the connection's plain commands; without arguments answers them",
+    syntax: "[R n|ONE|QUORUM|ALL] [W n|ONE|QUORUM|ALL] [LEVEL STRICT|SLOPPY] [TIMEOUT ms]",
+    since: "0.1.0",
+    handler: Parse(parse_cw_session),
+    ..CommandSpec::BASE
+};
+
+fn parse_cw_session(args: &Args) -> Result<Command, WireError> {
+    let mut change = SessionChange::default();
+    let mut params = Params::from(args, 1);
+    while let Some(word) = params.next() {
+        match word {
+            word if is(word, "r") => once(&mut change.read, read_need(params.value()?)?)?,
+            word if is(word, "w") => once(&mut change.write, read_need(params.value()?)?)?,
+            word if is(word, "level") => {
+                once(&mut change.strict, strictness(params.value()?).ok_or_else(syntax)?)?
+            }
+            word if is(word, "timeout") => once(&mut change.timeout_ms, read_timeout_ms(params.value()?)?)?,
+            _ => return Err(syntax()),
+        }
+    }
+    Ok(Command::Connection(ConnectionCommand::Session(change)))
+}
+
+/// The options of a `CW.` command, which follow its key and value.
+#[derive(Default)]
+struct CausalOptions {
+    request: RequestOptions,
+    context: Option<Bytes>,
+    checked: bool,
+    expiry: Option<Expiry>,
+}
+
+/// The options that a command accepts.
+struct Accepts {
+    /// The name of the command, for errors.
+    command: &'static str,
+    /// `r` or `w`.
+    need: &'static str,
+    /// `CONTEXT` and `IF`.
+    context: bool,
+    expiry: bool,
+}
+
+/// Parses all arguments from `at` on. A repeated option is a syntax error.
+fn causal_options(args: &Args, at: usize, accepts: &Accepts) -> Result<CausalOptions, WireError> {
+    let mut options = CausalOptions::default();
+    let mut params = Params::from(args, at);
+    while let Some(word) = params.next() {
+        if is(word, accepts.need) {
+            once(&mut options.request.need, read_need(params.value()?)?)?;
+        } else if let Some(strict) = strictness(word) {
+            once(&mut options.request.strict, strict)?;
+        } else if is(word, "timeout") {
+            once(&mut options.request.timeout_ms, read_timeout_ms(params.value()?)?)?;
+        } else if accepts.context && is(word, "context") {
+            once(&mut options.context, Bytes::from(context::from_text(params.value()?)?))?;
+        } else if accepts.context && is(word, "if") && !options.checked {
+            options.checked = true;
+        } else {
+            let clause = Clause::of(word).filter(|_| accepts.expiry).ok_or_else(syntax)?;
+            once(&mut options.expiry, clause.read(params.value()?, accepts.command)?)?;
+        }
+    }
+    Ok(options)
+}
+
+/// Sets an option. An error if it was set before.
+fn once<T>(place: &mut Option<T>, value: T) -> Result<(), WireError> {
+    match place.replace(value) {
+        None => Ok(()),
+        Some(_) => Err(syntax()),
+    }
+}
+
+/// `strict` or `sloppy`.
+fn strictness(word: &[u8]) -> Option<bool> {
+    match word {
+        word if is(word, "strict") => Some(true),
+        word if is(word, "sloppy") => Some(false),
+        _ => None,
+    }
+}
+
+/// `one`, `quorum`, `all`, `local_quorum`, `each_quorum`, or a number.
+pub fn read_need(text: &[u8]) -> Result<Need, WireError> {
+    match text {
+        text if is(text, "one") => Ok(Need::One),
+        text if is(text, "quorum") => Ok(Need::Quorum),
+        text if is(text, "all") => Ok(Need::All),
+        text if is(text, "local_quorum") => Ok(Need::LocalQuorum),
+        text if is(text, "each_quorum") => Ok(Need::EachQuorum),
+        text => match decimal::parse_u64(text) {
+            Some(count) if (1..=REPLICAS as u64).contains(&count) => Ok(Need::Count(count as u8)),
+            _ => Err(WireError::answer(
+                "ERR invalid level: expected one, quorum, all, local_quorum, each_quorum or a number from 1 to 16",
+            )),
+        },
+    }
+}
+
+/// A deadline, in milliseconds.
+pub fn read_timeout_ms(text: &[u8]) -> Result<u64, WireError> {
+    match decimal::parse_u64(text) {
+        Some(ms) if (1..=MAX_TIMEOUT_MS).contains(&ms) => Ok(ms),
+        _ => Err(WireError::answer("ERR timeout is not an integer or out of range (1 to 60000 ms)")),
+    }
+}
+
+// The error texts above contain these numbers.
+const _: () = assert!(REPLICAS == 16 && MAX_TIMEOUT_MS == 60_000);

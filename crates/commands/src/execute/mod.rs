@@ -1,0 +1,222 @@
+//! Applies changes and the commands of scripts to a [`Draft`]. What each command does is in the module of its family.
+
+pub(crate) mod transaction;
+
+#[cfg(test)]
+mod tests;
+
+use crate::{
+    Change, ChangeResult, Command, Draft, Script, ServerCommand,
+    bits::{self, fields},
+    command::Handler,
+    keys::expire,
+    limits::{DRAFT_BYTES, ENCODING_BYTES},
+    reply::integer,
+    strings::{self, numbers, ranges},
+    table::resolve,
+};
+use alloc::{format, string::ToString, vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::change::{Changed, Effect, Entry};
+use clockwise_wire::{
+    limits::CHANGE_BYTES,
+    resp::{Args, Reply},
+};
+
+/// Runs a script on the value of its key. The last argument is the wall clock in milliseconds.
+pub type RunScript = fn(&Script, Option<&Entry>, u64) -> (ChangeResult, Effect);
+
+/// The error of a proposer that does not know a part of a change. Older releases have the same text.
+pub const UNKNOWN_COMMAND: &str = "ERR the server that changes this key does not know the command";
+
+/// Applies an encoded change, for [`ShardConfig::apply`](clockwise_core::shard::ShardConfig).
+pub fn apply(change: &Bytes, old: Option<&Entry>, wall_ms: u64, run: RunScript) -> Changed {
+    let (result, effect) = match Change::decode(change) {
+        Some(change) => change.apply(old, wall_ms, run),
+        None => Abort::UnknownCommand.outcome(),
+    };
+    Changed { effect, said: result.encode() }
+}
+
+/// Refuses all scripts. For programs that run none.
+pub fn no_scripts(_: &Script, _: Option<&Entry>, _: u64) -> (ChangeResult, Effect) {
+    (ChangeResult::error("ERR the server that changes this key is built without scripts"), Effect::None)
+}
+
+/// Why nothing of a change may be stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Abort {
+    /// A later version has sent a command that this one lacks.
+    UnknownCommand,
+    /// A transaction writes or answers more than the limits allow.
+    TooLarge,
+}
+
+impl Abort {
+    #[cold]
+    fn outcome(self) -> (ChangeResult, Effect) {
+        let (writes, answers) = (DRAFT_BYTES >> 20, CHANGE_BYTES >> 20);
+        let text = match self {
+            Abort::UnknownCommand => UNKNOWN_COMMAND.into(),
+            Abort::TooLarge => format!(
+                "ERR the transaction writes or answers too many bytes (it may write {writes} MiB and answer \
+                 {answers} MiB); nothing was applied"
+            ),
+        };
+        (ChangeResult::error(text), Effect::None)
+    }
+}
+
+impl Change {
+    #[inline]
+    pub(crate) fn apply(self, old: Option<&Entry>, wall_ms: u64, run: RunScript) -> (ChangeResult, Effect) {
+        let mut draft = Draft::new(old.cloned(), wall_ms);
+        match self.execute(&mut draft, run) {
+            Ok(result) => (result, draft.effect()),
+            Err(abort) => abort.outcome(),
+        }
+    }
+
+    fn execute(self, draft: &mut Draft, run: RunScript) -> Result<ChangeResult, Abort> {
+        let reply = match self {
+            Change::Command(args) => execute_args(&args, draft).ok_or(Abort::UnknownCommand)?,
+            Change::IncrBy { by } => numbers::incr_by(by, draft),
+            Change::IncrByFloat { by } => numbers::incr_by_float(&by, draft),
+            Change::Append { bytes } => ranges::append(&bytes, draft),
+            Change::SetRange { offset, bytes } => ranges::set_range(offset as usize, &bytes, draft),
+            Change::SetBit { offset, bit } => bits::set_bit(offset as usize, bit, draft),
+            Change::BitField(steps) => fields::bit_field(&steps, draft),
+            Change::Set { value, expiry, keeps_expiry, only_if, reply } => {
+                let kept_ms = draft.expires_ms().filter(|_| keeps_expiry);
+                let expires_ms = expiry.map(|expiry| expiry.at_ms(draft.wall_ms())).or(kept_ms);
+                strings::set(value, expires_ms, only_if, reply, draft)
+            }
+            Change::GetDel => strings::get_del(draft),
+            Change::GetEx { expiry } => strings::get_ex(expiry, draft),
+            Change::Expire { ms, from_now, only_if } => expire::expire(ms, from_now, only_if, draft),
+            Change::Persist => expire::persist(draft),
+            Change::Delete => integer(draft.delete()),
+            Change::Error { error } => Reply::Error(error),
+            Change::IfUnchanged { .. } => return Ok(ChangeResult::Conflict),
+            Change::Once { change, .. } => return change.execute(draft, run),
+            Change::Transaction(changes) => return execute_all(changes, draft, run),
+            Change::Eval(script) => {
+                let (result, effect) = run(&script, draft.entry(), draft.wall_ms());
+                match effect {
+                    Effect::None => {}
+                    Effect::Set(entry) => draft.replace(entry),
+                    Effect::Delete => _ = draft.delete(),
+                }
+                return Ok(result);
+            }
+        };
+        Ok(reply.into())
+    }
+}
+
+/// Runs a command that came as its arguments. `None`: this version has no such command on one key.
+fn execute_args(args: &Args, draft: &mut Draft) -> Option<Reply> {
+    let reply = match resolve(args).ok()?.handler {
+        Handler::Read(function) => function(args, draft),
+        Handler::Write(function) => function(args, draft),
+        Handler::Parse(parse) => match parse(args).ok()? {
+            Command::Get { .. } => return Some(strings::get(draft)),
+            Command::Read { read, .. } => Ok(read.reply(draft)),
+            _ => return None,
+        },
+    };
+    Some(unshared(reply.unwrap_or_else(|error| Reply::from(&error)), draft))
+}
+
+/// Copies a reply that is a part of the value. While it shares the value, the next edit would have to copy all of it.
+fn unshared(reply: Reply, draft: &Draft) -> Reply {
+    match (&reply, draft.value()) {
+        (Reply::Bulk(part), Some(value)) if value.as_ptr_range().contains(&part.as_ptr()) => {
+            Reply::Bulk(Bytes::copy_from_slice(part))
+        }
+        _ => reply,
+    }
+}
+
+/// Applies the changes of a transaction in order. As in Redis, an error of one does not stop the others.
+fn execute_all(changes: Vec<Change>, draft: &mut Draft, run: RunScript) -> Result<ChangeResult, Abort> {
+    let is_broken = |change: &Change| matches!(change, Change::IfUnchanged { digest } if *digest != draft.entry().map(Entry::digest));
+    if changes.iter().any(is_broken) {
+        return Ok(ChangeResult::Conflict);
+    }
+    let (mut results, mut result_bytes) = (Vec::with_capacity(changes.len()), 0);
+    for change in changes.into_iter().filter(|change| !matches!(change, Change::IfUnchanged { .. })) {
+        let result = change.execute(draft, run)?;
+        result_bytes += ENCODING_BYTES;
+        if let ChangeResult::Reply(Reply::Bulk(bytes) | Reply::Error(bytes) | Reply::Simple(bytes))
+        | ChangeResult::Resp3(bytes) = &result
+        {
+            result_bytes += bytes.len();
+        }
+        if draft.is_too_large() || result_bytes > CHANGE_BYTES {
+            return Err(Abort::TooLarge);
+        }
+        results.push(result);
+    }
+    Ok(ChangeResult::Transaction(results))
+}
+
+/// Why a command of a script has no reply.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ScriptRefusal {
+    /// Scripts cannot use the command.
+    NotAllowed,
+    /// It names another key than that of the script.
+    OtherKey,
+    /// The script has written too much: nothing of it may be stored.
+    TooLarge,
+}
+
+impl Command {
+    /// Executes a `redis.call` of a script on its draft. `own_key`: the key of the script, if it has one.
+    pub fn execute_in_script(
+        self,
+        own_key: Option<&Bytes>,
+        draft: &mut Draft,
+    ) -> Result<Reply, ScriptRefusal> {
+        let check = |key: &Bytes| if own_key == Some(key) { Ok(()) } else { Err(ScriptRefusal::OtherKey) };
+        let change = match self {
+            Command::Get { key } => return check(&key).map(|()| strings::get(draft)),
+            Command::Read { key, read } => return check(&key).map(|()| read.reply(draft)),
+            Command::MultiGet { keys } => {
+                keys.iter().try_for_each(check)?;
+                return Ok(Reply::Array(vec![strings::get(draft); keys.len()]));
+            }
+            Command::Exists { keys } => {
+                keys.iter().try_for_each(check)?;
+                return Ok(integer(draft.value().map_or(0, |_| keys.len())));
+            }
+            Command::Reply(reply) => return Ok(reply),
+            Command::Server(ServerCommand::Time) => {
+                let parts = [draft.wall_ms() / 1_000, draft.wall_ms() % 1_000 * 1_000];
+                return Ok(Reply::Array(parts.map(|part| Reply::Bulk(part.to_string().into())).to_vec()));
+            }
+            Command::Set { key, value, expiry } => check(&key).map(|()| Change::set(value, expiry))?,
+            Command::Delete { keys } => keys.iter().try_for_each(check).map(|()| Change::Delete)?,
+            Command::MultiSet { mut pairs } => {
+                pairs.iter().try_for_each(|(key, _)| check(key))?;
+                Change::set(pairs.pop().expect("MSET has a pair").1, None)
+            }
+            Command::Modify { change: Change::Once { .. }, .. }
+            | Command::Lcs { .. }
+            | Command::CausalGet { .. }
+            | Command::CausalSet { .. }
+            | Command::CausalDelete { .. }
+            | Command::Explain { .. }
+            | Command::Eval(_)
+            | Command::Steps(_)
+            | Command::Keyspace(_)
+            | Command::Connection(_)
+            | Command::Server(_)
+            | Command::Admin(_) => return Err(ScriptRefusal::NotAllowed),
+            Command::Modify { key, change } => check(&key).map(|()| change)?,
+        };
+        let result = change.execute(draft, no_scripts).expect("this version has parsed the one command");
+        if draft.is_too_large() { Err(ScriptRefusal::TooLarge) } else { Ok(result.into_reply()) }
+    }
+}

@@ -1,0 +1,154 @@
+//! Turns the commands of a transaction into one change of a key, as far as that is possible.
+
+use crate::{
+    Call, Change, ChangeResult, Command, ConnectionCommand, Watched,
+    limits::{CHANGES, ENCODING_BYTES},
+    server::connection,
+};
+use alloc::{format, vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_wire::{
+    error::{Text, WireError},
+    limits::CHANGE_BYTES,
+    resp::Reply,
+};
+
+/// Whether a transaction of this many changes is within the limits.
+fn fits(all: &Change, count: usize) -> bool {
+    count <= CHANGES && all.value_bytes() + count * ENCODING_BYTES <= CHANGE_BYTES
+}
+
+impl Call {
+    /// One call that does the same as these atomically, if the watched value is still the same. `None`: they do not all
+    /// have the same key, or one of them can only be executed by itself. `has_command_code`: whether all members decode
+    /// [commands as arguments](Change::needs_command_code).
+    pub fn atomic<'a>(
+        calls: impl ExactSizeIterator<Item = &'a Call>,
+        watched: &Watched,
+        has_command_code: bool,
+    ) -> Option<Result<Call, WireError>> {
+        let count = calls.len() + watched.len();
+        if count < 2 || calls.len() == 0 || watched.len() > 1 {
+            return None;
+        }
+        let mut only_key = watched.keys().next();
+        let mut changes = Vec::with_capacity(count);
+        changes.extend(watched.values().map(|watch| Change::IfUnchanged { digest: watch.digest() }));
+        for call in calls {
+            if let Command::Reply(Reply::Error(error)) = &call.command {
+                changes.push(Change::Error { error: error.clone() });
+                continue;
+            }
+            let (key, change) = call.as_change(has_command_code)?;
+            if *only_key.get_or_insert(key) != key {
+                return None;
+            }
+            changes.push(change);
+        }
+        let (key, change) = (only_key?.clone(), Change::Transaction(changes));
+        if fits(&change, count) {
+            return Some(Ok(Call { spec: &connection::EXEC, command: Command::Modify { key, change } }));
+        }
+        let most = CHANGE_BYTES / 1024 / 1024;
+        Some(Err(WireError::Answer(Text::Owned(format!(
+            "ERR a transaction on one key has at most {CHANGES} commands and {most} MiB; nothing was applied"
+        )))))
+    }
+
+    /// What a transaction queues in place of a command with wrong arguments: Redis reports those in `EXEC`.
+    pub fn failed(error: &WireError) -> Call {
+        Call { spec: &connection::EXEC, command: Command::Reply(error.into()) }
+    }
+
+    /// The key and the change of a command that can be part of a transaction on one key.
+    fn as_change(&self, has_command_code: bool) -> Option<(&Bytes, Change)> {
+        match &self.command {
+            Command::Get { key } => Some((key, Change::get())),
+            Command::Read { key, read } if !self.spec.reads_age => {
+                let change = Change::Command(read.args.clone());
+                (has_command_code || !change.needs_command_code()).then_some((key, change))
+            }
+            command => command.as_write(),
+        }
+    }
+}
+
+/// The commands on the watched key of a transaction that also uses other keys. They go first, as one change that
+/// compares the value. So of several clients that have watched the same value, one succeeds. The other commands are not
+/// part of the change, and may still fail one by one.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Guarded {
+    key: Bytes,
+    /// The positions of the commands in the transaction.
+    positions: Vec<usize>,
+}
+
+impl Guarded {
+    /// Takes the commands on `key`, up to the first one that may use the key and cannot be part of a change. `digest`:
+    /// that of the watched value. `None` if there are none, or too many.
+    pub fn plan(
+        calls: &[Call],
+        key: &Bytes,
+        digest: Option<u128>,
+        has_command_code: bool,
+    ) -> Option<(Guarded, Change)> {
+        let (mut positions, mut changes) = (Vec::new(), vec![Change::IfUnchanged { digest }]);
+        for (position, call) in calls.iter().enumerate() {
+            let change = if let Command::MultiSet { pairs } = &call.command {
+                pairs
+                    .iter()
+                    .rfind(|(other, _)| other == key)
+                    .map(|(_, value)| Change::set(value.clone(), None))
+            } else {
+                call.as_change(has_command_code).filter(|(other, _)| *other == key).map(|(_, change)| change)
+            };
+            match change {
+                Some(change) => {
+                    positions.push(position);
+                    changes.push(change);
+                }
+                None if may_use(&call.command, key) => break,
+                None => {}
+            }
+        }
+        let count = changes.len();
+        let change = Change::Transaction(changes);
+        (!positions.is_empty() && fits(&change, count))
+            .then(|| (Guarded { key: key.clone(), positions }, change))
+    }
+
+    /// The change has taken effect: replaces its commands with their replies.
+    pub fn fill_in(self, calls: &mut [Call], results: Vec<ChangeResult>) {
+        for (position, result) in self.positions.into_iter().zip(results) {
+            match &mut calls[position].command {
+                Command::MultiSet { pairs } if pairs.iter().any(|(key, _)| *key != self.key) => {
+                    pairs.retain(|(key, _)| *key != self.key);
+                }
+                command => *command = Command::Reply(result.into_reply()),
+            }
+        }
+    }
+}
+
+fn may_use(command: &Command, key: &Bytes) -> bool {
+    match command {
+        Command::Get { key: other }
+        | Command::Set { key: other, .. }
+        | Command::Read { key: other, .. }
+        | Command::Modify { key: other, .. }
+        | Command::CausalGet { key: other, .. }
+        | Command::CausalSet { key: other, .. }
+        | Command::CausalDelete { key: other, .. }
+        | Command::Explain { key: other } => other == key,
+        Command::Delete { keys }
+        | Command::Exists { keys }
+        | Command::MultiGet { keys }
+        | Command::Lcs { keys, .. } => keys.contains(key),
+        Command::MultiSet { pairs } => pairs.iter().any(|(other, _)| other == key),
+        Command::Eval(eval) => eval.keys.contains(key),
+        Command::Steps(steps) => steps.uses(key),
+        // A session's settings apply to the commands after them.
+        Command::Keyspace(_) | Command::Connection(ConnectionCommand::Session(_)) => true,
+        Command::Reply(_) | Command::Connection(_) | Command::Server(_) | Command::Admin(_) => false,
+    }
+}

@@ -1,0 +1,208 @@
+//! Commands on the expiry of a key: `EXPIRE`, `PERSIST`, `TTL` and their relatives.
+
+use crate::{
+    Change, Command, CommandSpec, Draft, ExpireIf, Metric,
+    args::{LimitedArgs, Params, is, not_an_integer},
+    command::Handler::{Parse, Read},
+    expiry::LATEST_WALL_MS,
+    reply::integer,
+};
+use alloc::format;
+use clockwise_wire::{
+    decimal,
+    error::{Text, WireError, echo},
+    resp::{Args, Reply},
+};
+
+pub(crate) static EXPIRE: CommandSpec = CommandSpec {
+    name: "expire",
+    metric: Metric::Expire,
+    summary: "Has a key expire after so many seconds",
+    syntax: "key seconds [NX|XX|GT|LT]",
+    handler: Parse(|args| parse_expire(args, 1_000, true, "expire")),
+    ..EXPIRE_BASE
+};
+
+pub(crate) static PEXPIRE: CommandSpec = CommandSpec {
+    name: "pexpire",
+    metric: Metric::Expire,
+    summary: "Has a key expire after so many milliseconds",
+    syntax: "key milliseconds [NX|XX|GT|LT]",
+    since: "2.6.0",
+    handler: Parse(|args| parse_expire(args, 1, true, "pexpire")),
+    ..EXPIRE_BASE
+};
+
+pub(crate) static EXPIREAT: CommandSpec = CommandSpec {
+    name: "expireat",
+    metric: Metric::Expire,
+    summary: "Has a key expire at an instant in seconds since 1970",
+    syntax: "key unix-seconds [NX|XX|GT|LT]",
+    since: "1.2.0",
+    handler: Parse(|args| parse_expire(args, 1_000, false, "expireat")),
+    ..EXPIRE_BASE
+};
+
+pub(crate) static PEXPIREAT: CommandSpec = CommandSpec {
+    name: "pexpireat",
+    metric: Metric::Expire,
+    summary: "Has a key expire at an instant in milliseconds since 1970",
+    syntax: "key unix-milliseconds [NX|XX|GT|LT]",
+    since: "2.6.0",
+    handler: Parse(|args| parse_expire(args, 1, false, "pexpireat")),
+    ..EXPIRE_BASE
+};
+
+pub(crate) static PERSIST: CommandSpec = CommandSpec {
+    name: "persist",
+    metric: Metric::Persist,
+    arity: 2,
+    summary: "Has a key not expire any more",
+    syntax: "key",
+    since: "2.2.0",
+    handler: Parse(|args| Ok(Command::Modify { key: args.key(1)?, change: Change::Persist })),
+    ..EXPIRE_BASE
+};
+
+const EXPIRE_BASE: CommandSpec = CommandSpec {
+    arity: -3,
+    flags: &["write", "fast"],
+    categories: &["@keyspace", "@write", "@fast"],
+    key_flags: &["RW", "update"],
+    group: "generic",
+    ..CommandSpec::ONE_KEY
+};
+
+fn parse_expire(args: &Args, unit_ms: i64, from_now: bool, command: &str) -> Result<Command, WireError> {
+    let only_if = condition(args)?;
+    let number = args.get(2).and_then(decimal::parse_i64).ok_or_else(not_an_integer)?;
+    let latest_ms = if from_now { i64::MAX - LATEST_WALL_MS } else { i64::MAX };
+    let ms = number.checked_mul(unit_ms).filter(|ms| *ms <= latest_ms).ok_or_else(|| {
+        WireError::Answer(Text::Owned(format!("ERR invalid expire time in '{command}' command")))
+    })?;
+    Ok(Command::Modify { key: args.key(1)?, change: Change::Expire { ms, from_now, only_if } })
+}
+
+fn condition(args: &Args) -> Result<Option<ExpireIf>, WireError> {
+    let mut given = [false; 4];
+    let mut params = Params::from(args, 3);
+    while let Some(word) = params.next() {
+        let known = ["nx", "xx", "gt", "lt"].iter().position(|name| is(word, name));
+        let text = || WireError::Answer(Text::Owned(format!("ERR Unsupported option {}", echo(word))));
+        given[known.ok_or_else(text)?] = true;
+    }
+    match given {
+        [true, true, ..] | [true, _, true, _] | [true, _, _, true] => {
+            Err(WireError::answer("ERR NX and XX, GT or LT options at the same time are not compatible"))
+        }
+        [.., true, true] => {
+            Err(WireError::answer("ERR GT and LT options at the same time are not compatible"))
+        }
+        [true, ..] => Ok(Some(ExpireIf::None)),
+        // A value without an expiry is never earlier, so `XX` adds something to `LT` only.
+        [_, exists, _, true] => Ok(Some(if exists { ExpireIf::EarlierOfSome } else { ExpireIf::Earlier })),
+        [_, _, true, _] => Ok(Some(ExpireIf::Later)),
+        [_, true, ..] => Ok(Some(ExpireIf::Some)),
+        _ => Ok(None),
+    }
+}
+
+pub(crate) fn expire(ms: i64, from_now: bool, only_if: Option<ExpireIf>, draft: &mut Draft) -> Reply {
+    let base = if from_now { i64::try_from(draft.wall_ms()).unwrap_or(i64::MAX) } else { 0 };
+    let at_ms = u64::try_from(base.saturating_add(ms)).unwrap_or(0);
+    let holds = match (only_if, draft.expires_ms()) {
+        _ if draft.value().is_none() => false,
+        (None, _) | (Some(ExpireIf::None | ExpireIf::Earlier), None) | (Some(ExpireIf::Some), Some(_)) => {
+            true
+        }
+        (Some(ExpireIf::Later), Some(before)) => at_ms > before,
+        (Some(ExpireIf::Earlier | ExpireIf::EarlierOfSome), Some(before)) => at_ms < before,
+        (Some(ExpireIf::None), Some(_))
+        | (Some(ExpireIf::Some | ExpireIf::Later | ExpireIf::EarlierOfSome), None) => false,
+    };
+    if holds {
+        draft.set_expiry(Some(at_ms));
+    }
+    integer(holds)
+}
+
+pub(crate) fn persist(draft: &mut Draft) -> Reply {
+    let expires = draft.expires_ms().is_some();
+    if expires {
+        draft.set_expiry(None);
+    }
+    integer(expires)
+}
+
+pub(crate) static TTL: CommandSpec = CommandSpec {
+    name: "ttl",
+    metric: Metric::Ttl,
+    summary: "Answers the seconds until a key expires, -1 without an expiry, -2 without the key",
+    since: "1.0.0",
+    handler: Read(|_, draft| Ok(time_to_live(draft, draft.wall_ms(), 1_000))),
+    ..TTL_BASE
+};
+
+pub(crate) static PTTL: CommandSpec = CommandSpec {
+    name: "pttl",
+    metric: Metric::Ttl,
+    summary: "Answers the milliseconds until a key expires, -1 without an expiry, -2 without the key",
+    since: "2.6.0",
+    handler: Read(|_, draft| Ok(time_to_live(draft, draft.wall_ms(), 1))),
+    ..TTL_BASE
+};
+
+pub(crate) static EXPIRETIME: CommandSpec = CommandSpec {
+    name: "expiretime",
+    metric: Metric::Ttl,
+    summary: "Answers when a key expires, in seconds since 1970; -1 without an expiry, -2 without the key",
+    handler: Read(|_, draft| Ok(time_to_live(draft, 0, 1_000))),
+    ..EXPIRETIME_BASE
+};
+
+pub(crate) static PEXPIRETIME: CommandSpec = CommandSpec {
+    name: "pexpiretime",
+    metric: Metric::Ttl,
+    summary: "Answers when a key expires, in milliseconds since 1970; -1 without an expiry, -2 without the key",
+    handler: Read(|_, draft| Ok(time_to_live(draft, 0, 1))),
+    ..EXPIRETIME_BASE
+};
+
+/// Unlike the time left, the instant changes only with a write, so the answer is deterministic.
+const EXPIRETIME_BASE: CommandSpec = CommandSpec { tips: &[], since: "7.0.0", ..TTL_BASE };
+
+const TTL_BASE: CommandSpec = CommandSpec {
+    arity: 2,
+    flags: &["readonly", "fast"],
+    categories: &["@keyspace", "@read", "@fast"],
+    tips: &["nondeterministic_output"],
+    key_flags: &["RO", "access"],
+    syntax: "key",
+    group: "generic",
+    ..CommandSpec::ONE_KEY
+};
+
+/// The time from `since_ms` to the expiry, rounded as in Redis. −2 without the key, −1 without an expiry.
+fn time_to_live(draft: &Draft, since_ms: u64, unit_ms: u64) -> Reply {
+    match draft.entry().map(|entry| entry.expires_ms) {
+        None => Reply::Integer(-2),
+        Some(None) => Reply::Integer(-1),
+        Some(Some(at_ms)) => integer(at_ms.saturating_sub(since_ms).saturating_add(unit_ms / 2) / unit_ms),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clockwise_core::change::Entry;
+
+    #[test]
+    fn the_time_to_live_is_rounded_as_in_redis() {
+        let until = |expires_ms| Draft::new(Some(Entry { bytes: "v".into(), expires_ms }), 0);
+        assert_eq!(time_to_live(&Draft::default(), 0, 1_000), Reply::Integer(-2));
+        assert_eq!(time_to_live(&until(None), 0, 1), Reply::Integer(-1));
+        assert_eq!(time_to_live(&until(Some(1_499)), 0, 1_000), Reply::Integer(1));
+        assert_eq!(time_to_live(&until(Some(1_500)), 0, 1_000), Reply::Integer(2));
+        assert_eq!(time_to_live(&until(Some(1_499)), 0, 1), Reply::Integer(1_499));
+    }
+}

@@ -1,0 +1,72 @@
+//! The commands of clients: one table of them, their parsers, and what each command does with the value of a key.
+//!
+//! Nothing here owns a socket, a clock or a thread, and no function panics on its input. A command on one key is one
+//! function over a [`Draft`], whether a connection, a transaction or a script sends it. Redis options that are not
+//! supported get an error that names them; none is ignored.
+//!
+//! To add a command on one key, write its function and its [`CommandSpec`] in the module of its family, and list the
+//! spec in `table`. Each module imports only those in the rows above it:
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`limits`], `args`, `reply`, `expiry`, `metric` | limits, reading arguments, making replies, labels of the metrics |
+//! | `draft` | the value of one key while commands work on it |
+//! | `change` | read-modify-writes of one key and their results, as they travel between servers |
+//! | `steps` | commands that need several requests, and `WATCH` |
+//! | `command` | [`CommandSpec`], [`Call`] and the forms of parsed commands |
+//! | `strings`, `bits`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
+//! | `table` | all commands by name, parsing, and the commands about other commands |
+//! | `execute` | applies changes at the proposer, in transactions and in scripts |
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+#[cfg(test)]
+extern crate std;
+
+mod args;
+mod bits;
+mod change;
+mod command;
+mod cw;
+mod draft;
+mod execute;
+mod expiry;
+mod keys;
+pub mod limits;
+mod metric;
+mod reply;
+mod server;
+mod steps;
+mod strings;
+mod table;
+
+pub use args::Keys;
+pub use change::{Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Script, SetReply};
+pub use command::{
+    Call, Command, Eval, Lcs, PipelineOrder, RequestOptions, Source,
+    connection::{
+        ClientCommand, ClientFilter, ClientKill, ConnectionCommand, Hello, ReplyMode, SessionChange,
+    },
+    keyspace::{Cursor, KeyspaceCommand, Scan},
+    server::{
+        AdminCommand, ClusterCommand, CommandQuery, LayoutCommand, ListFilter, ScaleCommand, ScriptCommand,
+        ServerCommand, SlowLogCommand, UserQuery,
+    },
+    spec::{CommandSpec, KeyRead},
+};
+pub use cw::{read_need, read_timeout_ms};
+pub use draft::Draft;
+pub use execute::{RunScript, ScriptRefusal, UNKNOWN_COMMAND, apply, no_scripts, transaction::Guarded};
+pub use expiry::Expiry;
+pub use metric::{Access, Metric};
+pub use server::{
+    connection::{HelloReply, REDIS_VERSION},
+    scripts::NO_SCRIPT,
+};
+pub use steps::{
+    BitOperation, SetNew, Step, StepOutcome, Steps,
+    rename::Rename,
+    watched::{Observation, Watch, Watched, watched_bytes},
+};
+pub use table::{COMMANDS, describe::write_help, find};

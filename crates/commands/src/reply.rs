@@ -1,0 +1,36 @@
+//! Short forms for the replies that commands make.
+
+use alloc::vec::Vec;
+use bytes::Bytes;
+use clockwise_wire::resp::Reply;
+
+pub(crate) fn simple(text: &'static str) -> Reply {
+    Reply::Simple(Bytes::from_static(text.as_bytes()))
+}
+
+pub(crate) fn ok() -> Reply {
+    simple("OK")
+}
+
+/// `text` starts with the code of the error.
+pub(crate) fn error(text: &'static str) -> Reply {
+    Reply::Error(Bytes::from_static(text.as_bytes()))
+}
+
+pub(crate) fn bulk(text: &'static str) -> Reply {
+    Reply::Bulk(Bytes::from_static(text.as_bytes()))
+}
+
+/// Text for people.
+pub(crate) fn verbatim(text: &'static str) -> Reply {
+    Reply::Verbatim { format: *b"txt", text: Bytes::from_static(text.as_bytes()) }
+}
+
+pub(crate) fn empty_array() -> Reply {
+    Reply::Array(Vec::new())
+}
+
+/// A length, a time, or a truth value as 1 or 0.
+pub(crate) fn integer(number: impl TryInto<i64>) -> Reply {
+    Reply::Integer(number.try_into().unwrap_or(i64::MAX))
+}

@@ -1,0 +1,452 @@
+//! Commands that need several requests, one after another: each may depend on the outcome of the one before.
+//!
+//! Nothing locks the keys meanwhile, so other clients may see the steps. Each command describes what it does about
+//! concurrent writes. No request is sent from here.
+
+pub(crate) mod rename;
+pub(crate) mod watched;
+
+use crate::{
+    Change, ChangeResult, Expiry, Keys, Rename, SetReply, Watch, Watched, steps::watched::Observation,
+    watched_bytes,
+};
+use alloc::{collections::BTreeMap, vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::change::Entry;
+use clockwise_wire::resp::Reply;
+
+/// A command with its progress.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Steps {
+    /// `COPY`.
+    Copy {
+        /// The key to read.
+        from: Bytes,
+        /// The key to write.
+        to: Bytes,
+        /// `REPLACE`: also if that key exists.
+        replaces: bool,
+    },
+    /// `RENAME` and `RENAMENX`.
+    Rename(Rename),
+    /// `BITOP`.
+    Combine {
+        /// What is done with the values.
+        operation: BitOperation,
+        /// The key for the result.
+        to: Bytes,
+        /// The keys to read.
+        from: Keys,
+        /// How many have been read.
+        read: usize,
+        /// The result for those.
+        result: Option<Vec<u8>>,
+    },
+    /// `MSETNX`.
+    SetNew(SetNew),
+    /// `WATCH`.
+    Watch {
+        /// The keys.
+        keys: Keys,
+        /// How many have been read.
+        read: usize,
+        /// What was found.
+        watched: Watched,
+    },
+    /// `EXEC` after `WATCH`.
+    Compare {
+        /// The watched keys that have not been read again.
+        watched: Watched,
+    },
+}
+
+/// What a command needs next.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Step {
+    /// The value of a key.
+    Read(Bytes),
+    /// How far the writes of a key have come.
+    Observe(Bytes),
+    /// A change of a key.
+    Change(Bytes, Change),
+    /// Nothing more: this is the reply.
+    Reply(Reply),
+    /// Nothing more: the session watches these values.
+    Watch(Watched),
+    /// Nothing more: whether the transaction is executed.
+    Begin(bool),
+}
+
+/// The outcome of the last step.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StepOutcome {
+    /// There was none: the command begins.
+    Begun,
+    /// The value of the key.
+    Value(Option<Entry>),
+    /// What was found of a key that is watched.
+    Observed(Observation),
+    /// What the change has answered.
+    Changed(ChangeResult),
+}
+
+impl Steps {
+    /// Whether the command reads or writes this key.
+    pub fn uses(&self, key: &Bytes) -> bool {
+        match self {
+            Steps::Copy { from, to, .. } => from == key || to == key,
+            Steps::Rename(rename) => rename.uses(key),
+            Steps::Combine { to, from, .. } => to == key || from.contains(key),
+            Steps::SetNew(new) => new.uses(key),
+            Steps::Watch { keys, .. } => keys.contains(key),
+            Steps::Compare { watched } => watched.contains_key(key),
+        }
+    }
+
+    /// Memory of the values that have been read.
+    pub fn memory_bytes(&self) -> usize {
+        match self {
+            Steps::Combine { result, .. } => result.as_ref().map_or(0, Vec::len),
+            Steps::Watch { watched, .. } | Steps::Compare { watched, .. } => watched_bytes(watched),
+            Steps::Rename(rename) => rename.memory_bytes(),
+            Steps::SetNew(new) => new.memory_bytes(),
+            Steps::Copy { .. } => 0,
+        }
+    }
+
+    /// Goes on with the answer to the last step.
+    pub fn next(&mut self, answer: StepOutcome) -> Step {
+        if let StepOutcome::Changed(ChangeResult::Reply(Reply::Error(text))) = answer {
+            return Step::Reply(Reply::Error(text));
+        }
+        match self {
+            Steps::Copy { from, to, replaces } => match answer {
+                StepOutcome::Begun | StepOutcome::Observed(_) => Step::Read(from.clone()),
+                StepOutcome::Value(None) => Step::Reply(Reply::Integer(0)),
+                StepOutcome::Value(Some(value)) => {
+                    Step::Change(to.clone(), set_entry(value, (!*replaces).then_some(false)))
+                }
+                StepOutcome::Changed(result) => Step::Reply(result.into_reply()),
+            },
+            Steps::Rename(rename) => rename.next(answer),
+            Steps::Combine { operation, to, from, read, result } => {
+                match answer {
+                    StepOutcome::Begun | StepOutcome::Observed(_) => {}
+                    StepOutcome::Value(value) => {
+                        let bytes = value.map(|value| value.bytes).unwrap_or_default();
+                        *result = Some(operation.combine(result.take(), &bytes));
+                        *read += 1;
+                    }
+                    StepOutcome::Changed(_) => {
+                        let length = result.as_ref().map_or(0, Vec::len) as i64;
+                        return Step::Reply(Reply::Integer(length));
+                    }
+                }
+                if let Some(key) = from.get(*read) {
+                    return Step::Read(key.clone());
+                }
+                let bytes = result.as_ref().map(|result| Bytes::copy_from_slice(result)).unwrap_or_default();
+                let change = match bytes.is_empty() {
+                    true => Change::Delete,
+                    false => set_entry(Entry { bytes, expires_ms: None }, None),
+                };
+                Step::Change(to.clone(), change)
+            }
+            Steps::SetNew(new) => new.next(answer),
+            Steps::Watch { keys, read, watched } => {
+                if let (StepOutcome::Observed(first), Some(key)) = (answer, keys.get(*read)) {
+                    // A copy: the key keeps the buffer in which the command came.
+                    watched.entry(Bytes::copy_from_slice(key)).or_insert(Watch::new(first));
+                    *read += 1;
+                }
+                match keys.get(*read) {
+                    Some(key) => Step::Observe(key.clone()),
+                    None => Step::Watch(core::mem::take(watched)),
+                }
+            }
+            Steps::Compare { watched } => {
+                if let StepOutcome::Observed(now) = answer
+                    && let Some((_, mut watch)) = watched.pop_first()
+                {
+                    watch.observe(now);
+                    if !watch.holds() {
+                        return Step::Begin(false);
+                    }
+                }
+                watched.keys().next().map_or(Step::Begin(true), |key| Step::Observe(key.clone()))
+            }
+        }
+    }
+}
+
+/// Writes a value with its expiry. The result is 1 if it was written.
+fn set_entry(value: Entry, only_if: Option<bool>) -> Change {
+    let expiry = value.expires_ms.map(Expiry::AtMs);
+    Change::Set { value: value.bytes, expiry, keeps_expiry: false, only_if, reply: SetReply::Number }
+}
+
+/// What `BITOP` does with values. Shorter ones count as if zeros followed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BitOperation {
+    /// `AND`.
+    And,
+    /// `OR`.
+    Or,
+    /// `XOR`.
+    Xor,
+    /// `NOT`, of one value.
+    Not,
+}
+
+impl BitOperation {
+    /// Combines the result so far with the next value. `None`: there is none yet.
+    pub(crate) fn combine(self, result: Option<Vec<u8>>, value: &[u8]) -> Vec<u8> {
+        let Some(mut result) = result else {
+            let not = |byte: &u8| if self == BitOperation::Not { !*byte } else { *byte };
+            return value.iter().map(not).collect();
+        };
+        result.resize(result.len().max(value.len()), 0);
+        let padded = value.iter().copied().chain(core::iter::repeat(0));
+        for (byte, other) in result.iter_mut().zip(padded) {
+            match self {
+                BitOperation::And => *byte &= other,
+                BitOperation::Or => *byte |= other,
+                BitOperation::Xor | BitOperation::Not => *byte ^= other,
+            }
+        }
+        result
+    }
+}
+
+/// `MSETNX` with its progress. A key that appears between the first look and the write makes the command delete what it
+/// has written, unless somebody has changed that.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SetNew {
+    pairs: Vec<(Bytes, Bytes)>,
+    /// How many keys do not exist, as far as the command has looked.
+    looked: usize,
+    /// How many keys have the new value.
+    written: usize,
+    gives_up: bool,
+}
+
+impl SetNew {
+    pub(crate) fn new(pairs: Vec<(Bytes, Bytes)>) -> SetNew {
+        // The last value of a key counts.
+        let pairs: BTreeMap<_, _> = pairs.into_iter().collect();
+        SetNew { pairs: pairs.into_iter().collect(), looked: 0, written: 0, gives_up: false }
+    }
+
+    pub(crate) fn uses(&self, key: &Bytes) -> bool {
+        self.pairs.iter().any(|(other, _)| other == key)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.pairs.iter().map(|(key, value)| key.len() + value.len() + size_of::<(Bytes, Bytes)>()).sum()
+    }
+
+    pub(crate) fn next(&mut self, answer: StepOutcome) -> Step {
+        match answer {
+            StepOutcome::Begun | StepOutcome::Observed(_) => {}
+            StepOutcome::Value(None) => self.looked += 1,
+            StepOutcome::Value(Some(_)) => return Step::Reply(Reply::Integer(0)),
+            StepOutcome::Changed(_) if self.gives_up => self.written -= 1,
+            StepOutcome::Changed(ChangeResult::Reply(Reply::Integer(0))) => self.gives_up = true,
+            StepOutcome::Changed(_) => self.written += 1,
+        }
+        if self.gives_up {
+            return self.take_back();
+        }
+        // One key needs no look: the write itself is conditional.
+        match (self.pairs.get(self.looked), self.pairs.get(self.written)) {
+            (Some((key, _)), _) if self.pairs.len() > 1 => Step::Read(key.clone()),
+            (_, Some((key, value))) => Step::Change(key.clone(), set_entry(persistent(value), Some(false))),
+            _ => Step::Reply(Reply::Integer(1)),
+        }
+    }
+
+    fn take_back(&self) -> Step {
+        let Some((key, value)) = self.written.checked_sub(1).and_then(|last| self.pairs.get(last)) else {
+            return Step::Reply(Reply::Integer(0));
+        };
+        let unless_changed =
+            vec![Change::IfUnchanged { digest: Some(persistent(value).digest()) }, Change::Delete];
+        Step::Change(key.clone(), Change::Transaction(unless_changed))
+    }
+}
+
+fn persistent(value: &Bytes) -> Entry {
+    Entry { bytes: value.clone(), expires_ms: None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reply::ok;
+    use alloc::boxed::Box;
+    use clockwise_core::change::Effect;
+
+    type Keys = BTreeMap<Bytes, Entry>;
+
+    fn carry_out(keys: &mut Keys, step: Step) -> Result<StepOutcome, Box<Step>> {
+        match step {
+            Step::Observe(key) => {
+                Ok(StepOutcome::Observed(Observation::at(0, keys.get(&key).map(Entry::digest), 1)))
+            }
+            Step::Read(key) => Ok(StepOutcome::Value(keys.get(&key).cloned())),
+            Step::Change(key, change) => {
+                let (result, effect) = change.apply(keys.get(&key), 1_000, crate::no_scripts);
+                match effect {
+                    Effect::None => {}
+                    Effect::Delete => drop(keys.remove(&key)),
+                    Effect::Set(value) => drop(keys.insert(key, value)),
+                }
+                Ok(StepOutcome::Changed(result))
+            }
+            end => Err(Box::new(end)),
+        }
+    }
+
+    /// Runs a command; `meanwhile` gets the number of the step after which it is called.
+    fn run(keys: &mut Keys, mut steps: Steps, meanwhile: impl Fn(usize, &mut Keys)) -> Step {
+        let mut answer = StepOutcome::Begun;
+        for number in 0..60 {
+            answer = match carry_out(keys, steps.next(answer)) {
+                Ok(answer) => answer,
+                Err(end) => return *end,
+            };
+            meanwhile(number, keys);
+        }
+        panic!("it does not end");
+    }
+
+    fn keys(pairs: &[(&'static str, &'static str)]) -> Keys {
+        let entry = |text: &'static str| Entry { bytes: text.into(), expires_ms: Some(5_000) };
+        pairs.iter().map(|(key, value)| (Bytes::from(*key), entry(value))).collect()
+    }
+
+    fn rename_to(to: &'static str, only_new: bool) -> Steps {
+        Steps::Rename(Rename::new("a".into(), to.into(), only_new))
+    }
+
+    #[test]
+    fn a_key_is_renamed_with_its_expiry_and_with_writes_that_come_meanwhile() {
+        let mut store = keys(&[("a", "1"), ("b", "2")]);
+        let ok = Step::Reply(ok());
+        assert_eq!(run(&mut store, rename_to("b", false), |_, _| {}), ok);
+        assert_eq!(store, keys(&[("b", "1")]));
+        let missing = Step::Reply(Reply::Error("ERR no such key".into()));
+        assert_eq!(run(&mut store, rename_to("c", false), |_, _| {}), missing);
+
+        let mut store = keys(&[("a", "1")]);
+        let write = |number, store: &mut Keys| {
+            if number == 2 {
+                store.extend(keys(&[("a", "new")]));
+            }
+        };
+        assert_eq!(run(&mut store, rename_to("b", false), write), ok);
+        assert_eq!(store, keys(&[("b", "new")]));
+
+        let mut store = keys(&[("a", "1"), ("b", "2")]);
+        assert_eq!(run(&mut store, rename_to("b", true), |_, _| {}), Step::Reply(Reply::Integer(0)));
+        assert_eq!(run(&mut store, rename_to("a", true), |_, _| {}), Step::Reply(Reply::Integer(0)));
+        assert_eq!(store, keys(&[("a", "1"), ("b", "2")]));
+        assert_eq!(run(&mut store, rename_to("c", true), |_, _| {}), Step::Reply(Reply::Integer(1)));
+        assert_eq!(store, keys(&[("b", "2"), ("c", "1")]));
+    }
+
+    #[test]
+    fn one_of_several_clients_renames_a_key() {
+        // Another client takes the key after this one has copied it.
+        for before in [None, Some(("b", "2"))] {
+            let mut store = keys(&[("a", "1")]);
+            store.extend(keys(before.as_slice()));
+            let take = |number, store: &mut Keys| {
+                if number == 2 {
+                    store.remove("a".as_bytes());
+                }
+            };
+            let missing = Step::Reply(Reply::Error("ERR no such key".into()));
+            assert_eq!(run(&mut store, rename_to("b", false), take), missing);
+            assert_eq!(store, keys(before.as_slice()));
+        }
+        // A write to the new key is not replaced.
+        let mut store = keys(&[("a", "1")]);
+        let write = |number, store: &mut Keys| {
+            if number == 1 {
+                store.extend(keys(&[("a", "2"), ("b", "3")]));
+            }
+        };
+        let Step::Reply(Reply::Error(_)) = run(&mut store, rename_to("b", true), write) else {
+            panic!("both keys exist")
+        };
+        assert_eq!(store, keys(&[("a", "2"), ("b", "3")]));
+        // Somebody writes the old key all the time.
+        let mut store = keys(&[("a", "1")]);
+        let count = |number: usize, store: &mut Keys| {
+            store.get_mut("a".as_bytes()).expect("it exists").bytes = alloc::format!("{number}").into();
+        };
+        let Step::Reply(Reply::Error(_)) = run(&mut store, rename_to("b", false), count) else {
+            panic!("it gives up")
+        };
+    }
+
+    #[test]
+    fn a_copy_replaces_only_if_it_may() {
+        let mut store = keys(&[("a", "1"), ("b", "2")]);
+        let copy = |replaces| Steps::Copy { from: "a".into(), to: "b".into(), replaces };
+        assert_eq!(run(&mut store, copy(false), |_, _| {}), Step::Reply(Reply::Integer(0)));
+        assert_eq!(run(&mut store, copy(true), |_, _| {}), Step::Reply(Reply::Integer(1)));
+        assert_eq!(store, keys(&[("a", "1"), ("b", "1")]));
+    }
+
+    #[test]
+    fn several_new_keys_are_set_together_or_not_at_all() {
+        let set_new = |line: &str| {
+            let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            let pair = |pair: &[&[u8]]| (Bytes::copy_from_slice(pair[0]), Bytes::copy_from_slice(pair[1]));
+            Steps::SetNew(SetNew::new(args[1..].chunks(2).map(pair).collect()))
+        };
+        let [no, yes] = [0, 1].map(|number| Step::Reply(Reply::Integer(number)));
+        let mut store = keys(&[("a", "1")]);
+        assert_eq!(run(&mut store, set_new("MSETNX b 2 a 2"), |_, _| {}), no);
+        assert_eq!(store, keys(&[("a", "1")]));
+        assert_eq!(run(&mut store, set_new("MSETNX b 2 c 3 b 4"), |_, _| {}), yes);
+        let values = store.iter().map(|(key, entry)| (&key[..], &entry.bytes[..]));
+        assert!(values.eq([(&b"a"[..], &b"1"[..]), (b"b", b"4"), (b"c", b"3")]));
+
+        // Another client sets the last key after the first look.
+        let mut store = keys(&[]);
+        let write = |number, store: &mut Keys| {
+            if number == 2 {
+                store.extend(keys(&[("a", "other")]));
+            }
+        };
+        assert_eq!(run(&mut store, set_new("MSETNX a 1 b 2 c 3"), write), no);
+        assert_eq!(store, keys(&[("a", "other")]));
+    }
+
+    #[test]
+    fn watched_values_are_compared_when_the_transaction_begins() {
+        let mut store = keys(&[("a", "1")]);
+        let names: crate::args::Keys = ["a", "b"].map(Bytes::from).into_iter().collect();
+        let watch = Steps::Watch { keys: names, read: 0, watched: Watched::new() };
+        let Step::Watch(watched) = run(&mut store, watch, |_, _| {}) else { panic!("it watches") };
+        let compare = || Steps::Compare { watched: watched.clone() };
+        assert_eq!(run(&mut store, compare(), |_, _| {}), Step::Begin(true));
+        store.extend(keys(&[("b", "new")]));
+        assert_eq!(run(&mut store, compare(), |_, _| {}), Step::Begin(false));
+    }
+
+    #[test]
+    fn shorter_values_end_with_zeros() {
+        let of = |operation: BitOperation, values: &[&[u8]]| {
+            values.iter().fold(None, |result, value| Some(operation.combine(result, value)))
+        };
+        let values: [&[u8]; 2] = [b"\xff\x0f\x01", b"\x0f\xff"];
+        assert_eq!(of(BitOperation::And, &values).unwrap(), b"\x0f\x0f\x00");
+        assert_eq!(of(BitOperation::Or, &[values[1], values[0]]).unwrap(), b"\xff\xff\x01");
+        assert_eq!(of(BitOperation::Xor, &values).unwrap(), b"\xf0\xf0\x01");
+        assert_eq!(of(BitOperation::Not, &values[..1]).unwrap(), b"\x00\xf0\xfe");
+    }
+}

@@ -1,0 +1,137 @@
+//! The steps of `RENAME` and `RENAMENX`.
+//!
+//! The value appears under the new key first, so that it is never lost. Then the old key goes, if it still has that value.
+//! If somebody else has taken it in between, the command takes back what it has written: of several clients that rename
+//! the same key, one succeeds.
+
+use crate::{Change, ChangeResult, Step, StepOutcome, reply::ok, steps::set_entry};
+use alloc::{vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::change::Entry;
+use clockwise_wire::resp::Reply;
+
+/// How often the new value is moved too, if the old key is written meanwhile.
+const MOVES: usize = 16;
+
+/// `RENAME` or `RENAMENX` with its progress.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Rename {
+    from: Bytes,
+    to: Bytes,
+    /// Only if the new key does not exist.
+    only_new: bool,
+    /// The last step.
+    last: Last,
+    /// What the new key had before.
+    replaced: Option<Entry>,
+    /// The digest of the value that the new key has got.
+    moved: Option<u128>,
+    moves: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Last {
+    /// Reads the old key.
+    Source,
+    /// Reads the new key.
+    Target,
+    /// Writes the new key.
+    Write,
+    /// Writes the new key again, if nobody else has.
+    WriteAgain,
+    /// Deletes the old key, if nobody has written it.
+    Delete,
+    /// Reads the old key again: somebody has written it.
+    SourceAgain,
+    /// Takes back what was written to the new key.
+    TakeBack,
+}
+
+impl Rename {
+    pub(crate) fn new(from: Bytes, to: Bytes, only_new: bool) -> Rename {
+        Rename { from, to, only_new, last: Last::Source, replaced: None, moved: None, moves: 0 }
+    }
+
+    pub(crate) fn uses(&self, key: &Bytes) -> bool {
+        self.from == key || self.to == key
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.replaced.as_ref().map_or(0, |value| value.bytes.len())
+    }
+
+    pub(crate) fn next(&mut self, answer: StepOutcome) -> Step {
+        let missing = || error_step(b"ERR no such key");
+        match (self.last, answer) {
+            (_, StepOutcome::Begun) => Step::Read(self.from.clone()),
+            (Last::Source, StepOutcome::Value(None)) => missing(),
+            (Last::Source, StepOutcome::Value(Some(_))) if self.from == self.to => self.done(false),
+            (Last::Source, StepOutcome::Value(Some(value))) => {
+                self.moved = Some(value.digest());
+                if self.only_new {
+                    return self.write(set_entry(value, Some(false)), Last::Write);
+                }
+                // The value waits while the new key is read.
+                self.replaced = Some(value);
+                self.last = Last::Target;
+                Step::Read(self.to.clone())
+            }
+            (Last::Target, StepOutcome::Value(before)) => {
+                match core::mem::replace(&mut self.replaced, before) {
+                    Some(value) => self.write(set_entry(value, None), Last::Write),
+                    None => missing(),
+                }
+            }
+            (Last::Write, StepOutcome::Changed(ChangeResult::Reply(Reply::Integer(0)))) => self.done(false),
+            (Last::WriteAgain, StepOutcome::Changed(ChangeResult::Conflict)) => {
+                error_step(b"TRYAGAIN other clients write both keys; both exist now")
+            }
+            (Last::Write | Last::WriteAgain, _) => {
+                self.last = Last::Delete;
+                Step::Change(self.from.clone(), self.unless_changed(Change::Delete))
+            }
+            (Last::Delete, StepOutcome::Changed(ChangeResult::Conflict)) => {
+                self.last = Last::SourceAgain;
+                Step::Read(self.from.clone())
+            }
+            (Last::Delete, _) => self.done(true),
+            (Last::SourceAgain, StepOutcome::Value(Some(value))) => {
+                self.moves += 1;
+                if self.moves == MOVES {
+                    return error_step(
+                        b"TRYAGAIN other clients write the key all the time; both keys exist now",
+                    );
+                }
+                let digest = value.digest();
+                let change = self.unless_changed(set_entry(value, None));
+                self.moved = Some(digest);
+                self.write(change, Last::WriteAgain)
+            }
+            (Last::SourceAgain, _) => {
+                let before = self.replaced.take().map_or(Change::Delete, |value| set_entry(value, None));
+                let change = self.unless_changed(before);
+                self.write(change, Last::TakeBack)
+            }
+            (Last::Source | Last::Target | Last::TakeBack, _) => missing(),
+        }
+    }
+
+    fn write(&mut self, change: Change, last: Last) -> Step {
+        self.last = last;
+        Step::Change(self.to.clone(), change)
+    }
+
+    /// The change, if the key still has the value that was moved.
+    fn unless_changed(&self, change: Change) -> Change {
+        let changes: Vec<Change> = vec![Change::IfUnchanged { digest: self.moved }, change];
+        Change::Transaction(changes)
+    }
+
+    fn done(&self, moved: bool) -> Step {
+        Step::Reply(if self.only_new { Reply::Integer(moved.into()) } else { ok() })
+    }
+}
+
+fn error_step(text: &'static [u8]) -> Step {
+    Step::Reply(Reply::Error(Bytes::from_static(text)))
+}

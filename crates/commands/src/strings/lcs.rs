@@ -1,0 +1,150 @@
+//! `LCS key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]`: the longest common subsequence of two values.
+//!
+//! If there are several of the same length, the answer is the one that Redis gives.
+
+use crate::{
+    Command, CommandSpec, Lcs, Metric,
+    args::{LimitedArgs, Params, is, syntax},
+    command::Handler::Parse,
+    limits::LCS_CELLS,
+};
+use alloc::{vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_wire::{
+    error::WireError,
+    resp::{Args, ReplyWriter},
+};
+use core::ops::RangeInclusive;
+
+pub(crate) static LCS: CommandSpec = CommandSpec {
+    name: "lcs",
+    metric: Metric::Lcs,
+    arity: -3,
+    flags: &["readonly"],
+    first: 1,
+    last: 2,
+    step: 1,
+    categories: &["@read", "@string", "@slow"],
+    key_flags: &["RO", "access"],
+    summary: "Answers the longest text that two values contain, with gaps",
+    syntax: "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
+    group: "string",
+    since: "7.0.0",
+    complexity: "O(N*M) for values of N and M bytes",
+    handler: Parse(parse_lcs),
+    ..CommandSpec::BASE
+};
+
+fn parse_lcs(args: &Args) -> Result<Command, WireError> {
+    let mut options = Lcs::default();
+    let mut params = Params::from(args, 3);
+    while let Some(word) = params.next() {
+        match word {
+            word if is(word, "len") => options.length = true,
+            word if is(word, "idx") => options.places = true,
+            word if is(word, "withmatchlen") => options.lengths = true,
+            word if is(word, "minmatchlen") => options.least = u64::try_from(params.integer()?).unwrap_or(0),
+            _ => return Err(syntax()),
+        }
+    }
+    if options.length && options.places {
+        let text = "ERR If you want both the length and indexes, please just use IDX.";
+        return Err(WireError::answer(text));
+    }
+    Ok(Command::Lcs { keys: [args.key(1)?, args.key(2)?].into_iter().collect(), options })
+}
+
+/// For all beginnings of two values, the length of their longest common subsequence.
+struct Lengths {
+    lengths: Vec<u32>,
+    width: usize,
+}
+
+impl Lengths {
+    fn new(a: &[u8], b: &[u8]) -> Lengths {
+        let width = b.len() + 1;
+        let mut all = Lengths { lengths: vec![0; (a.len() + 1) * width], width };
+        for (i, byte) in a.iter().enumerate() {
+            for (j, other) in b.iter().enumerate() {
+                let length = match byte == other {
+                    true => all.at(i, j) + 1,
+                    false => all.at(i, j + 1).max(all.at(i + 1, j)),
+                };
+                all.lengths[(i + 1) * width + j + 1] = length;
+            }
+        }
+        all
+    }
+
+    /// The length for the first `i` bytes of one value and the first `j` of the other.
+    fn at(&self, i: usize, j: usize) -> u32 {
+        self.lengths[i * self.width + j]
+    }
+}
+
+/// A part that both values contain without a gap: its bytes in each of them.
+type Match = (RangeInclusive<usize>, RangeInclusive<usize>);
+
+/// The parts of the subsequence, the last one first.
+fn parts(a: &[u8], b: &[u8], lengths: &Lengths) -> Vec<Match> {
+    let (mut parts, mut open) = (Vec::new(), None);
+    let (mut i, mut j) = (a.len(), b.len());
+    while i > 0 && j > 0 {
+        if a[i - 1] == b[j - 1] {
+            let (end_a, end_b) = *open.get_or_insert((i - 1, j - 1));
+            (i, j) = (i - 1, j - 1);
+            if i == 0 || j == 0 {
+                parts.push((i..=end_a, j..=end_b));
+                open = None;
+            }
+            continue;
+        }
+        if let Some((end_a, end_b)) = open.take() {
+            parts.push((i..=end_a, j..=end_b));
+        }
+        if lengths.at(i - 1, j) > lengths.at(i, j - 1) { i -= 1 } else { j -= 1 }
+    }
+    parts
+}
+
+impl Lcs {
+    /// Writes the answer for two values.
+    pub fn answer(self, a: &Bytes, b: &Bytes, writer: &mut ReplyWriter<'_>) {
+        if a.len().saturating_mul(b.len()) > LCS_CELLS {
+            return writer.error(
+                "ERR the values are too long for LCS: their lengths multiplied may be 4194304 at most",
+            );
+        }
+        let lengths = Lengths::new(a, b);
+        let length = i64::from(lengths.at(a.len(), b.len()));
+        if self.length {
+            return writer.integer(length);
+        }
+        let mut parts = parts(a, b, &lengths);
+        if !self.places {
+            let text: Vec<u8> =
+                parts.iter().rev().flat_map(|(bytes, _)| &a[bytes.clone()]).copied().collect();
+            return writer.bulk(&text);
+        }
+        parts.retain(|(bytes, _)| bytes.clone().count() as u64 >= self.least);
+        writer.map(2);
+        writer.bulk(b"matches");
+        writer.array(parts.len());
+        for (in_a, in_b) in parts {
+            writer.array(2 + usize::from(self.lengths));
+            for range in [&in_a, &in_b] {
+                writer.array(2);
+                writer.integer(*range.start() as i64);
+                writer.integer(*range.end() as i64);
+            }
+            if self.lengths {
+                writer.integer(in_a.count() as i64);
+            }
+        }
+        writer.bulk(b"len");
+        writer.integer(length);
+    }
+}
+
+// The error text above contains this number.
+const _: () = assert!(LCS_CELLS == 4_194_304);

@@ -1,0 +1,205 @@
+//! `INCR`, `DECR`, `INCRBY`, `DECRBY` and `INCRBYFLOAT`. Decimal numbers are exact, with up to 17 digits after the point,
+//! as many as Redis shows.
+
+use crate::{
+    Change, Command, CommandSpec, Draft, Metric,
+    args::{LimitedArgs, NOT_AN_INTEGER, not_an_integer},
+    command::Handler::Parse,
+    reply::error,
+    strings::get,
+};
+use alloc::{format, string::String, vec::Vec};
+use clockwise_wire::{
+    decimal,
+    error::WireError,
+    resp::{Args, Reply},
+};
+
+pub(crate) static INCR: CommandSpec = CommandSpec {
+    name: "incr",
+    metric: Metric::Incr,
+    summary: "Adds 1 to the number in a value, and answers the new number",
+    handler: Parse(|args| add_command(args, 1)),
+    ..INCR_BASE
+};
+
+pub(crate) static DECR: CommandSpec = CommandSpec {
+    name: "decr",
+    metric: Metric::Incr,
+    summary: "Subtracts 1 from the number in a value, and answers the new number",
+    handler: Parse(|args| add_command(args, -1)),
+    ..INCR_BASE
+};
+
+pub(crate) static INCRBY: CommandSpec = CommandSpec {
+    name: "incrby",
+    metric: Metric::Incr,
+    summary: "Adds to the number in a value, and answers the new number",
+    syntax: "key increment",
+    handler: Parse(|args| add_command(args, increment(args)?)),
+    ..INCRBY_BASE
+};
+
+pub(crate) static DECRBY: CommandSpec = CommandSpec {
+    name: "decrby",
+    metric: Metric::Incr,
+    summary: "Subtracts from the number in a value, and answers the new number",
+    syntax: "key decrement",
+    handler: Parse(|args| {
+        let negative = increment(args)?.checked_neg();
+        add_command(args, negative.ok_or(WireError::answer("ERR decrement would overflow"))?)
+    }),
+    ..INCRBY_BASE
+};
+
+pub(crate) static INCRBYFLOAT: CommandSpec = CommandSpec {
+    name: "incrbyfloat",
+    metric: Metric::Incr,
+    summary: "Adds to the number in a value, which may have a fraction, and answers the new number",
+    syntax: "key increment",
+    since: "2.6.0",
+    handler: Parse(|args| {
+        let by = args.value(2)?;
+        match is_decimal(&by) {
+            true => Ok(Command::Modify { key: args.key(1)?, change: Change::IncrByFloat { by } }),
+            false => Err(WireError::answer("ERR value is not a valid float")),
+        }
+    }),
+    ..INCRBY_BASE
+};
+
+const INCR_BASE: CommandSpec = CommandSpec {
+    arity: 2,
+    flags: &["write", "denyoom", "fast"],
+    categories: &["@write", "@string", "@fast"],
+    key_flags: &["RW", "access", "update"],
+    syntax: "key",
+    ..CommandSpec::ONE_KEY
+};
+
+const INCRBY_BASE: CommandSpec = CommandSpec { arity: 3, ..INCR_BASE };
+
+fn increment(args: &Args) -> Result<i64, WireError> {
+    args.get(2).and_then(decimal::parse_i64).ok_or_else(not_an_integer)
+}
+
+fn add_command(args: &Args, by: i64) -> Result<Command, WireError> {
+    Ok(Command::Modify { key: args.key(1)?, change: Change::IncrBy { by } })
+}
+
+pub(crate) fn incr_by(by: i64, draft: &mut Draft) -> Reply {
+    let Some(number) = draft.value().map_or(Some(0), |old| decimal::parse_i64(old)) else {
+        return error(NOT_AN_INTEGER);
+    };
+    let Some(sum) = number.checked_add(by) else {
+        return error("ERR increment or decrement would overflow");
+    };
+    let mut text = Vec::new();
+    decimal::push_i64(&mut text, sum);
+    draft.set(text.into(), draft.expires_ms());
+    Reply::Integer(sum)
+}
+
+pub(crate) fn incr_by_float(by: &[u8], draft: &mut Draft) -> Reply {
+    let old: &[u8] = draft.value().map_or(b"0", |old| old);
+    let sum = parse_decimal(old).zip(parse_decimal(by)).and_then(|(number, by)| number.checked_add(by));
+    match sum {
+        Some(sum) => {
+            draft.set(decimal_text(sum).into(), draft.expires_ms());
+            get(draft)
+        }
+        None if is_decimal(old) && is_decimal(by) => error("ERR increment would produce NaN or Infinity"),
+        None => error("ERR value is not a valid float"),
+    }
+}
+
+/// Whether Redis takes a text as a number.
+fn is_decimal(text: &[u8]) -> bool {
+    parse_decimal(text).is_some() || is_too_large(text)
+}
+
+const DIGITS: u32 = 17;
+const ONE: i128 = 10i128.pow(DIGITS);
+/// Larger exponents cannot be represented.
+const EXPONENT: u32 = 40;
+/// No number that can be represented needs a longer text, except for zeros.
+const TEXT_BYTES: usize = 256;
+
+/// The number in units of 10^-17. Further digits are rounded. `None` if it is no number, or too large.
+fn parse_decimal(text: &[u8]) -> Option<i128> {
+    if text.len() > TEXT_BYTES {
+        return None;
+    }
+    let text = core::str::from_utf8(text).ok()?;
+    let (text, negative) = match text.as_bytes().first()? {
+        b'-' => (&text[1..], true),
+        b'+' => (&text[1..], false),
+        _ => (text, false),
+    };
+    let (mantissa, exponent) = match text.split_once(['e', 'E']) {
+        Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok()?),
+        None => (text, 0),
+    };
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let all_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
+    if whole.len() + fraction.len() == 0 || !all_digits(whole) || !all_digits(fraction) {
+        return None;
+    }
+    if exponent.unsigned_abs() > EXPONENT || fraction.len() > 64 {
+        return None;
+    }
+    let mut number: i128 = 0;
+    // The place of the last digit that was taken, as a power of ten.
+    let mut place = exponent + whole.trim_start_matches('0').len() as i32;
+    let digits = whole.trim_start_matches('0').bytes().chain(fraction.bytes());
+    for digit in digits {
+        place -= 1;
+        let digit = i128::from(digit - b'0');
+        if place < -(DIGITS as i32) {
+            number += i128::from(place == -(DIGITS as i32) - 1 && digit >= 5);
+            break;
+        }
+        number =
+            number.checked_add(digit.checked_mul(10i128.checked_pow((place + DIGITS as i32) as u32)?)?)?;
+    }
+    Some(if negative { -number } else { number })
+}
+
+/// Whether the text is a number that is too large for [`parse_decimal`], or infinity, which Redis takes as a number.
+fn is_too_large(text: &[u8]) -> bool {
+    let number = core::str::from_utf8(text).ok().filter(|text| text.len() <= TEXT_BYTES);
+    number.and_then(|text| text.parse::<f64>().ok()).is_some_and(|number| number.abs() >= 1e20)
+}
+
+/// The shortest text of a number.
+fn decimal_text(number: i128) -> String {
+    let sign = if number < 0 { "-" } else { "" };
+    let (whole, fraction) = (number.unsigned_abs() / ONE as u128, number.unsigned_abs() % ONE as u128);
+    let text = format!("{sign}{whole}.{fraction:017}");
+    text.trim_end_matches('0').trim_end_matches('.').into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_read_and_written_exactly() {
+        for (given, shown) in [
+            ("0", "0"),
+            ("10.50", "10.5"),
+            ("-3", "-3"),
+            ("+.5", "0.5"),
+            ("5.0e3", "5000"),
+            ("12e-3", "0.012"),
+            ("1234567.891", "1234567.891"),
+            ("0.000000000000000014", "0.00000000000000001"),
+            ("0.000000000000000016", "0.00000000000000002"),
+        ] {
+            assert_eq!(decimal_text(parse_decimal(given.as_bytes()).unwrap()), shown, "{given}");
+        }
+        for bad in ["", "-", ".", "1x", " 1", "1 ", "e5", "nan", "inf", "1e99", "1e-2147483648", "0x10"] {
+            assert_eq!(parse_decimal(bad.as_bytes()), None, "{bad}");
+        }
+    }
+}

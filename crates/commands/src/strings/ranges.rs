@@ -1,0 +1,173 @@
+//! Commands on parts of a string value: `STRLEN`, `GETRANGE`, `APPEND`, `SETRANGE`.
+
+use crate::{
+    Change, Command, CommandSpec, Draft, Metric,
+    args::{LimitedArgs, Params, not_an_integer},
+    command::Handler::{Parse, Read},
+    reply::integer,
+};
+use bytes::Bytes;
+use clockwise_wire::{
+    decimal,
+    error::WireError,
+    resp::{Args, Reply},
+};
+use core::ops::Range;
+
+pub(crate) static STRLEN: CommandSpec = CommandSpec {
+    name: "strlen",
+    metric: Metric::Strlen,
+    arity: 2,
+    flags: &["readonly", "fast"],
+    categories: &["@read", "@string", "@fast"],
+    key_flags: &["RO"],
+    summary: "Answers the length of a value in bytes, 0 without the key",
+    syntax: "key",
+    since: "2.2.0",
+    handler: Read(strlen),
+    ..CommandSpec::ONE_KEY
+};
+
+fn strlen(_: &Args, draft: &Draft) -> Result<Reply, WireError> {
+    Ok(integer(draft.value().map_or(0, Bytes::len)))
+}
+
+pub(crate) static GETRANGE: CommandSpec = CommandSpec {
+    name: "getrange",
+    metric: Metric::Getrange,
+    summary: "Answers the bytes of a value from start to end, both included; negative ones count from the end",
+    since: "2.4.0",
+    ..GETRANGE_BASE
+};
+
+pub(crate) static SUBSTR: CommandSpec = CommandSpec {
+    name: "substr",
+    metric: Metric::Getrange,
+    summary: "The old name of GETRANGE",
+    since: "1.0.0",
+    ..GETRANGE_BASE
+};
+
+const GETRANGE_BASE: CommandSpec = CommandSpec {
+    arity: 4,
+    flags: &["readonly"],
+    categories: &["@read", "@string", "@slow"],
+    key_flags: &["RO", "access"],
+    syntax: "key start end",
+    complexity: "O(N) for N bytes answered",
+    handler: Read(get_range),
+    ..CommandSpec::ONE_KEY
+};
+
+/// The requested part of a value, as given by the client.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct ByteSpan {
+    /// The first byte; a negative number counts from the end.
+    start: i64,
+    /// The last byte, inclusive; a negative number counts from the end.
+    end: i64,
+}
+
+impl ByteSpan {
+    /// The indices in a value of this length; empty if the part lies outside.
+    fn within(self, length: usize) -> Range<usize> {
+        let length = i64::try_from(length).unwrap_or(i64::MAX);
+        let from_front = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
+        // Two negative numbers in the wrong order select nothing, even if both would be limited to the first byte.
+        let reversed = self.start < 0 && self.end < 0 && self.start > self.end;
+        let (start, end) = (from_front(self.start), from_front(self.end).min(length - 1));
+        if reversed || start > end { 0..0 } else { start as usize..end as usize + 1 }
+    }
+}
+
+fn get_range(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
+    let mut numbers = Params::from(args, 2);
+    let span = ByteSpan { start: numbers.integer()?, end: numbers.integer()? };
+    Ok(Reply::Bulk(draft.value().map(|value| value.slice(span.within(value.len()))).unwrap_or_default()))
+}
+
+pub(crate) static APPEND: CommandSpec = CommandSpec {
+    name: "append",
+    metric: Metric::Append,
+    arity: 3,
+    flags: &["write", "denyoom", "fast"],
+    categories: &["@write", "@string", "@fast"],
+    key_flags: &["RW", "insert"],
+    summary: "Appends to a value, and answers its new length",
+    syntax: "key value",
+    since: "2.0.0",
+    handler: Parse(parse_append),
+    ..CommandSpec::ONE_KEY
+};
+
+fn parse_append(args: &Args) -> Result<Command, WireError> {
+    Ok(Command::Modify { key: args.key(1)?, change: Change::Append { bytes: args.value(2)? } })
+}
+
+pub(crate) fn append(part: &[u8], draft: &mut Draft) -> Reply {
+    let end = draft.value().map_or(0, Bytes::len);
+    draft.edit(end + part.len(), part.len(), |value| {
+        value[end..].copy_from_slice(part);
+        (integer(value.len()), true)
+    })
+}
+
+pub(crate) static SETRANGE: CommandSpec = CommandSpec {
+    name: "setrange",
+    metric: Metric::Setrange,
+    arity: 4,
+    flags: &["write", "denyoom"],
+    categories: &["@write", "@string", "@slow"],
+    key_flags: &["RW", "update"],
+    summary: "Overwrites a part of a value, and answers the new length",
+    syntax: "key offset value",
+    since: "2.2.0",
+    handler: Parse(parse_setrange),
+    ..CommandSpec::ONE_KEY
+};
+
+fn parse_setrange(args: &Args) -> Result<Command, WireError> {
+    let offset = args.get(2).and_then(decimal::parse_i64).ok_or_else(not_an_integer)?;
+    if offset < 0 {
+        return Err(WireError::answer("ERR offset is out of range"));
+    }
+    // What is too far for a value gets the error for that.
+    let offset = u32::try_from(offset).unwrap_or(u32::MAX);
+    let change = Change::SetRange { offset, bytes: args.value(3)? };
+    Ok(Command::Modify { key: args.key(1)?, change })
+}
+
+pub(crate) fn set_range(offset: usize, part: &[u8], draft: &mut Draft) -> Reply {
+    if part.is_empty() {
+        return integer(draft.value().map_or(0, Bytes::len));
+    }
+    draft.edit(offset.saturating_add(part.len()), part.len(), |value| {
+        value[offset..offset + part.len()].copy_from_slice(part);
+        (integer(value.len()), true)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spans_count_from_both_ends_and_stay_within_the_value() {
+        let cases = [
+            ((0, 2), 0..3),
+            ((-3, -1), 2..5),
+            ((0, -1), 0..5),
+            ((3, 100), 3..5),
+            ((5, 9), 0..0),
+            ((-100, 0), 0..1),
+            ((-100, -50), 0..1),
+            ((-50, -100), 0..0),
+            ((2, 1), 0..0),
+            ((i64::MIN, i64::MAX), 0..5),
+        ];
+        for ((start, end), range) in cases {
+            assert_eq!(ByteSpan { start, end }.within(5), range, "{start} {end}");
+            assert!(ByteSpan { start, end }.within(0).is_empty());
+        }
+    }
+}

@@ -1,0 +1,310 @@
+//! `COMMAND` and the `HELP` of other commands: descriptions made from the table, with the structure of Redis 7.
+
+use crate::{
+    COMMANDS, Command, CommandQuery, CommandSpec, ListFilter, Metric, ServerCommand,
+    args::{Params, is, syntax},
+    command::Handler::Parse,
+    find,
+    table::{find_full, once::CW_ONCE, syntax::write_arguments},
+};
+use alloc::{format, vec::Vec};
+use bytes::Bytes;
+use clockwise_wire::{
+    error::WireError,
+    glob,
+    resp::{Args, ReplyWriter},
+};
+
+const SUB: CommandSpec = CommandSpec {
+    arity: -2,
+    flags: &["loading", "stale"],
+    categories: &["@slow", "@connection"],
+    group: "server",
+    since: "2.8.13",
+    complexity: "O(N) for N commands",
+    ..CommandSpec::BASE
+};
+
+const UNORDERED: CommandSpec = CommandSpec { tips: &["nondeterministic_output_order"], ..SUB };
+
+pub(crate) static COMMAND: CommandSpec = CommandSpec {
+    name: "command",
+    metric: Metric::Info,
+    arity: -1,
+    summary: "Describes every command",
+    subcommands: &[
+        &COMMAND_COUNT,
+        &COMMAND_DOCS,
+        &COMMAND_GETKEYS,
+        &COMMAND_GETKEYSANDFLAGS,
+        &COMMAND_INFO,
+        &COMMAND_LIST,
+    ],
+    handler: Parse(|_| Ok(Command::Server(ServerCommand::Command(CommandQuery::All)))),
+    ..UNORDERED
+};
+
+static COMMAND_COUNT: CommandSpec = CommandSpec {
+    name: "command|count",
+    metric: Metric::Info,
+    arity: 2,
+    summary: "Answers the number of commands",
+    complexity: "O(1)",
+    handler: Parse(|_| Ok(Command::Server(ServerCommand::Command(CommandQuery::Count)))),
+    ..SUB
+};
+
+static COMMAND_DOCS: CommandSpec = CommandSpec {
+    name: "command|docs",
+    metric: Metric::Info,
+    summary: "Answers what is written about commands",
+    syntax: "[command [command ...]]",
+    since: "7.0.0",
+    handler: Parse(|args| Ok(Command::Server(ServerCommand::Command(CommandQuery::Docs(names(args)))))),
+    ..UNORDERED
+};
+
+static COMMAND_GETKEYS: CommandSpec = CommandSpec {
+    name: "command|getkeys",
+    metric: Metric::Info,
+    arity: -3,
+    summary: "Answers the keys of a whole command",
+    syntax: "command [argument [argument ...]]",
+    complexity: "O(N) for N arguments",
+    handler: Parse(parse_getkeys),
+    ..SUB
+};
+
+static COMMAND_GETKEYSANDFLAGS: CommandSpec = CommandSpec {
+    name: "command|getkeysandflags",
+    metric: Metric::Info,
+    arity: -4,
+    summary: "Answers the keys of a whole command, and how it uses them",
+    syntax: "command [argument [argument ...]]",
+    since: "7.0.0",
+    complexity: "O(N) for N arguments",
+    handler: Parse(|args| {
+        let (keys, spec) = keys_of(args)?;
+        Ok(Command::Server(ServerCommand::Command(CommandQuery::GetKeysAndFlags(keys, spec))))
+    }),
+    ..SUB
+};
+
+static COMMAND_INFO: CommandSpec = CommandSpec {
+    name: "command|info",
+    metric: Metric::Info,
+    summary: "Answers the rows of some commands",
+    syntax: "[command [command ...]]",
+    handler: Parse(|args| Ok(Command::Server(ServerCommand::Command(CommandQuery::Info(names(args)))))),
+    ..UNORDERED
+};
+
+static COMMAND_LIST: CommandSpec = CommandSpec {
+    name: "command|list",
+    metric: Metric::Info,
+    summary: "Answers the names of commands",
+    syntax: "[FILTERBY MODULE module|ACLCAT category|PATTERN pattern]",
+    since: "7.0.0",
+    handler: Parse(parse_list),
+    ..UNORDERED
+};
+
+fn names(args: &Args) -> Vec<Bytes> {
+    (2..args.len()).filter_map(|index| args.bytes(index)).collect()
+}
+
+fn parse_list(args: &Args) -> Result<Command, WireError> {
+    let mut params = Params::from(args, 2);
+    let filter = match (args.len(), params.next()) {
+        (2, _) => ListFilter::All,
+        (5, Some(word)) if is(word, "filterby") => {
+            let by = params.value()?;
+            let what = params.bytes()?;
+            match by {
+                word if is(word, "aclcat") => ListFilter::Category(what),
+                word if is(word, "pattern") => ListFilter::Pattern(what),
+                word if is(word, "module") => ListFilter::Module,
+                _ => return Err(syntax()),
+            }
+        }
+        _ => return Err(syntax()),
+    };
+    Ok(Command::Server(ServerCommand::Command(CommandQuery::List(filter))))
+}
+
+fn parse_getkeys(args: &Args) -> Result<Command, WireError> {
+    Ok(Command::Server(ServerCommand::Command(CommandQuery::GetKeys(keys_of(args)?.0))))
+}
+
+/// The keys of the command that begins with the third argument, and its row.
+fn keys_of(args: &Args) -> Result<(Vec<Bytes>, &'static CommandSpec), WireError> {
+    let spec =
+        find(args.get(2).unwrap_or_default()).ok_or(WireError::answer("ERR Invalid command specified"))?;
+    let spec = args.get(3).and_then(|word| spec.subcommand(word)).unwrap_or(spec);
+    if !spec.has_keys() {
+        return Err(WireError::answer("ERR The command has no key arguments"));
+    }
+    if !spec.takes(args.len() - 2) {
+        return Err(WireError::answer("ERR Invalid number of arguments specified for command"));
+    }
+    // The keys of `CW.ONCE` are those of the command in it.
+    let inner = args.get(4).and_then(find).filter(|inner| *spec == CW_ONCE && *inner != spec);
+    Ok((inner.map_or_else(|| spec.keys(args, 2), |inner| inner.keys(args, 4)), spec))
+}
+
+impl CommandQuery {
+    /// Writes the answer.
+    pub fn write(&self, writer: &mut ReplyWriter<'_>) {
+        match self {
+            CommandQuery::All => write_all_infos(writer),
+            CommandQuery::Info(names) if names.is_empty() => write_all_infos(writer),
+            CommandQuery::Info(names) => write_infos(names, writer),
+            CommandQuery::Count => writer.integer(COMMANDS.len() as i64),
+            CommandQuery::Docs(names) => write_all_docs(names, writer),
+            CommandQuery::List(filter) => write_list(filter, writer),
+            CommandQuery::GetKeys(keys) => {
+                writer.array(keys.len());
+                keys.iter().for_each(|key| writer.bulk(key));
+            }
+            CommandQuery::GetKeysAndFlags(keys, spec) => {
+                writer.array(keys.len());
+                for key in keys {
+                    writer.array(2);
+                    writer.bulk(key);
+                    writer.set(spec.key_flags.len());
+                    spec.key_flags.iter().for_each(|flag| writer.simple(flag));
+                }
+            }
+        }
+    }
+}
+
+fn write_all_infos(writer: &mut ReplyWriter<'_>) {
+    writer.array(COMMANDS.len());
+    COMMANDS.iter().for_each(|spec| write_info(spec, writer));
+}
+
+fn write_infos(names: &[Bytes], writer: &mut ReplyWriter<'_>) {
+    writer.array(names.len());
+    for name in names {
+        match find_full(name) {
+            Some(spec) => write_info(spec, writer),
+            None => writer.null_array(),
+        }
+    }
+}
+
+fn write_info(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
+    writer.array(10);
+    writer.bulk(spec.name.as_bytes());
+    writer.integer(spec.arity);
+    simple_set(spec.flags, writer);
+    writer.integer(spec.first);
+    writer.integer(spec.last);
+    writer.integer(spec.step);
+    simple_set(spec.categories, writer);
+    writer.set(spec.tips.len());
+    spec.tips.iter().for_each(|tip| writer.bulk(tip.as_bytes()));
+    write_key_specs(spec, writer);
+    writer.array(spec.subcommands.len());
+    spec.subcommands.iter().for_each(|spec| write_info(spec, writer));
+}
+
+fn simple_set(words: &[&str], writer: &mut ReplyWriter<'_>) {
+    writer.set(words.len());
+    words.iter().for_each(|word| writer.simple(word));
+}
+
+fn write_key_specs(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
+    if !spec.has_keys() {
+        return writer.set(0);
+    }
+    writer.set(1);
+    writer.map(3);
+    writer.bulk(b"flags");
+    simple_set(spec.key_flags, writer);
+    writer.bulk(b"begin_search");
+    let begin = spec.counted_keys.map_or(spec.first, |index| index as i64);
+    write_spec("index", &[("index", begin)], writer);
+    writer.bulk(b"find_keys");
+    if spec.counted_keys.is_some() {
+        return write_spec("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)], writer);
+    }
+    let last = if spec.last < 0 { spec.last } else { spec.last - spec.first };
+    write_spec("range", &[("lastkey", last), ("keystep", spec.step), ("limit", 0)], writer);
+}
+
+fn write_spec(kind: &str, fields: &[(&str, i64)], writer: &mut ReplyWriter<'_>) {
+    writer.map(2);
+    writer.bulk(b"type");
+    writer.bulk(kind.as_bytes());
+    writer.bulk(b"spec");
+    writer.map(fields.len());
+    for (name, value) in fields {
+        writer.bulk(name.as_bytes());
+        writer.integer(*value);
+    }
+}
+
+fn write_all_docs(names: &[Bytes], writer: &mut ReplyWriter<'_>) {
+    let specs: Vec<&CommandSpec> = match names {
+        [] => COMMANDS.to_vec(),
+        names => names.iter().filter_map(|name| find_full(name)).collect(),
+    };
+    writer.map(specs.len());
+    specs.iter().for_each(|spec| write_docs(spec, writer));
+}
+
+fn write_docs(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
+    writer.bulk(spec.name.as_bytes());
+    let facts = [
+        ("summary", spec.summary),
+        ("since", spec.since),
+        ("group", spec.group),
+        ("complexity", spec.complexity),
+    ];
+    let more = [!spec.syntax.is_empty(), !spec.subcommands.is_empty()];
+    writer.map(facts.len() + more.into_iter().filter(|there| *there).count());
+    for (name, fact) in facts {
+        writer.bulk(name.as_bytes());
+        writer.bulk(fact.as_bytes());
+    }
+    if !spec.syntax.is_empty() {
+        writer.bulk(b"arguments");
+        write_arguments(spec.syntax, writer);
+    }
+    if !spec.subcommands.is_empty() {
+        writer.bulk(b"subcommands");
+        writer.map(spec.subcommands.len());
+        spec.subcommands.iter().for_each(|spec| write_docs(spec, writer));
+    }
+}
+
+fn write_list(filter: &ListFilter, writer: &mut ReplyWriter<'_>) {
+    let specs = || COMMANDS.iter().flat_map(|spec| core::iter::once(spec).chain(spec.subcommands));
+    let names: Vec<&str> = specs().filter(|spec| matches(filter, spec)).map(|spec| spec.name).collect();
+    writer.array(names.len());
+    names.iter().for_each(|name| writer.bulk(name.as_bytes()));
+}
+
+fn matches(filter: &ListFilter, spec: &CommandSpec) -> bool {
+    match filter {
+        ListFilter::All => true,
+        ListFilter::Module => false,
+        ListFilter::Pattern(pattern) => glob::matches(pattern, spec.name.as_bytes(), true),
+        ListFilter::Category(name) => spec.categories.iter().any(|category| {
+            category.strip_prefix('@').is_some_and(|category| category.as_bytes().eq_ignore_ascii_case(name))
+        }),
+    }
+}
+
+/// Writes the answer to `CLIENT HELP` and the `HELP` of other commands.
+pub fn write_help(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
+    writer.array(1 + 2 * spec.subcommands.len());
+    let name = spec.name.to_ascii_uppercase();
+    writer.simple(&format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
+    for spec in spec.subcommands {
+        writer.simple(format!("{} {}", spec.word().to_ascii_uppercase(), spec.syntax).trim_end());
+        writer.simple(&format!("    {}.", spec.summary));
+    }
+}

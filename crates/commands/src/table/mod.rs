@@ -1,0 +1,240 @@
+//! The table of all commands, and the parser that looks them up. The commands that are about other commands are here too.
+
+mod acl;
+pub(crate) mod describe;
+mod once;
+mod syntax;
+
+#[cfg(test)]
+mod reply_tests;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use crate::{
+    Call, Change, Command, CommandSpec, Draft, ServerCommand,
+    args::{LimitedArgs, is, too_long},
+    bits::{self, fields},
+    command::Handler,
+    cw::{self, admin},
+    keys::{self, dump, expire, keyspace},
+    limits::ENCODING_BYTES,
+    server::{self, client, connection, diagnostics, scripts},
+    strings::{self, lcs, numbers, ranges},
+};
+use alloc::format;
+use clockwise_wire::{
+    error::{Text, WireError, echo},
+    limits::{CHANGE_BYTES, ECHOED_BYTES},
+    resp::Args,
+};
+use core::cmp::Ordering;
+
+/// All commands, sorted by name.
+pub static COMMANDS: &[&CommandSpec] = &[
+    &acl::ACL,
+    &ranges::APPEND,
+    &connection::AUTH,
+    &bits::BITCOUNT,
+    &fields::BITFIELD,
+    &fields::BITFIELD_RO,
+    &bits::BITOP,
+    &bits::BITPOS,
+    &client::CLIENT,
+    &server::CLUSTER,
+    &describe::COMMAND,
+    &server::CONFIG,
+    &keys::COPY,
+    &admin::CW_BACKUP,
+    &admin::CW_CHANGE,
+    &cw::CW_DEL,
+    &cw::CW_EXPLAIN,
+    &admin::CW_FORCE_COMPLETE,
+    &cw::CW_GET,
+    &admin::CW_IDENTIFY,
+    &admin::CW_INSTALL,
+    &admin::CW_MEET,
+    &once::CW_ONCE,
+    &admin::CW_SCALE,
+    &cw::CW_SESSION,
+    &cw::CW_SET,
+    &admin::CW_STATUS,
+    &once::CW_TOKEN,
+    &keyspace::DBSIZE,
+    &diagnostics::DEBUG,
+    &numbers::DECR,
+    &numbers::DECRBY,
+    &keys::DEL,
+    &connection::DISCARD,
+    &dump::DUMP,
+    &connection::ECHO,
+    &scripts::EVAL,
+    &scripts::EVAL_RO,
+    &scripts::EVALSHA,
+    &scripts::EVALSHA_RO,
+    &connection::EXEC,
+    &keys::EXISTS,
+    &expire::EXPIRE,
+    &expire::EXPIREAT,
+    &expire::EXPIRETIME,
+    &keyspace::FLUSHALL,
+    &keyspace::FLUSHDB,
+    &scripts::FUNCTION,
+    &strings::GET,
+    &bits::GETBIT,
+    &strings::GETDEL,
+    &strings::GETEX,
+    &ranges::GETRANGE,
+    &strings::GETSET,
+    &connection::HELLO,
+    &numbers::INCR,
+    &numbers::INCRBY,
+    &numbers::INCRBYFLOAT,
+    &server::INFO,
+    &keyspace::KEYS,
+    &server::LASTSAVE,
+    &diagnostics::LATENCY,
+    &lcs::LCS,
+    &server::LOLWUT,
+    &diagnostics::MEMORY,
+    &strings::MGET,
+    &server::MODULE,
+    &strings::MSET,
+    &strings::MSETNX,
+    &connection::MULTI,
+    &keys::OBJECT,
+    &expire::PERSIST,
+    &expire::PEXPIRE,
+    &expire::PEXPIREAT,
+    &expire::PEXPIRETIME,
+    &connection::PING,
+    &strings::PSETEX,
+    &expire::PTTL,
+    &connection::QUIT,
+    &keyspace::RANDOMKEY,
+    &connection::READONLY,
+    &connection::READWRITE,
+    &keys::RENAME,
+    &keys::RENAMENX,
+    &connection::RESET,
+    &dump::RESTORE,
+    &dump::RESTORE_ASKING,
+    &server::ROLE,
+    &keyspace::SCAN,
+    &scripts::SCRIPT,
+    &connection::SELECT,
+    &strings::SET,
+    &bits::SETBIT,
+    &strings::SETEX,
+    &strings::SETNX,
+    &ranges::SETRANGE,
+    &diagnostics::SLOWLOG,
+    &ranges::STRLEN,
+    &ranges::SUBSTR,
+    &server::TIME,
+    &keys::TOUCH,
+    &expire::TTL,
+    &keys::TYPE,
+    &keys::UNLINK,
+    &connection::UNWATCH,
+    &connection::WAIT,
+    &connection::WATCH,
+];
+
+/// The command with this name, in any case.
+pub fn find(name: &[u8]) -> Option<&'static CommandSpec> {
+    COMMANDS.binary_search_by(|spec| compare(spec.name.as_bytes(), name)).ok().map(|at| COMMANDS[at])
+}
+
+/// The command or subcommand (`client|list`) with this name, in any case.
+pub(crate) fn find_full(name: &[u8]) -> Option<&'static CommandSpec> {
+    match name.iter().position(|&byte| byte == b'|') {
+        None => find(name),
+        Some(bar) => find(&name[..bar])?.subcommand(&name[bar + 1..]),
+    }
+}
+
+/// Compares a name in lower case with a name in any case.
+fn compare(lower: &[u8], any: &[u8]) -> Ordering {
+    lower.iter().copied().cmp(any.iter().map(u8::to_ascii_lowercase))
+}
+
+impl Call {
+    /// Parses a command. An error is the reply to it, and the connection stays open.
+    #[inline]
+    pub fn parse(args: &Args) -> Result<Call, WireError> {
+        // The most frequent commands need no search in the table.
+        if let Some(&[a, b, c]) = args.get(0) {
+            match (&[a | 0x20, b | 0x20, c | 0x20], args.len()) {
+                (b"get", 2) => {
+                    return Ok(Call { spec: &strings::GET, command: Command::Get { key: args.key(1)? } });
+                }
+                (b"set", 3) => {
+                    let command = Command::Set { key: args.key(1)?, value: args.value(2)?, expiry: None };
+                    return Ok(Call { spec: &strings::SET, command });
+                }
+                (b"del", 2) => {
+                    return Ok(Call { spec: &keys::DEL, command: Command::Delete { keys: args.keys()? } });
+                }
+                _ => {}
+            }
+        }
+        Call::parse_any(args)
+    }
+
+    pub(crate) fn parse_any(args: &Args) -> Result<Call, WireError> {
+        let spec = resolve(args)?;
+        let command = match spec.handler {
+            _ if args.len() > 1 && !spec.subcommands.is_empty() => Command::Server(ServerCommand::Help(spec)),
+            _ if core::ptr::eq(spec, &once::CW_ONCE) => return once::parse_once(args),
+            Handler::Parse(parse) => parse(args)?,
+            Handler::Read(function) => {
+                function(args, &Draft::default())?;
+                Command::read(args, spec.first as usize, function)?
+            }
+            Handler::Write(function) => {
+                function(args, &mut Draft::default())?;
+                let (key, change) = (args.key(spec.first as usize)?, Change::Command(args.clone()));
+                if change.value_bytes() + ENCODING_BYTES > CHANGE_BYTES {
+                    return Err(too_long("command", CHANGE_BYTES));
+                }
+                Command::Modify { key, change }
+            }
+        };
+        Ok(Call { spec, command })
+    }
+}
+
+/// The row of the command or subcommand, if it takes this many arguments. For `CLIENT HELP`, the row of `CLIENT`.
+pub(crate) fn resolve(args: &Args) -> Result<&'static CommandSpec, WireError> {
+    let spec = find(args.get(0).unwrap_or_default()).ok_or_else(|| unknown_command(args))?;
+    spec.check_arity(args.len())?;
+    match args.get(1).filter(|_| !spec.subcommands.is_empty()) {
+        Some(word) if !is(word, "help") || args.len() > 2 => {
+            let sub = spec.subcommand(word).ok_or_else(|| unknown_subcommand(spec, word))?;
+            sub.check_arity(args.len()).map(|()| sub)
+        }
+        _ => Ok(spec),
+    }
+}
+
+#[cold]
+fn unknown_command(args: &Args) -> WireError {
+    let mut text = format!(
+        "ERR unknown command '{}', with args beginning with: ",
+        echo(args.get(0).unwrap_or_default())
+    );
+    for argument in args.iter().skip(1) {
+        if text.len() >= 2 * ECHOED_BYTES {
+            break;
+        }
+        text.push_str(&format!("'{}' ", echo(argument)));
+    }
+    WireError::Refuse(Text::Owned(text))
+}
+
+#[cold]
+fn unknown_subcommand(spec: &CommandSpec, word: &[u8]) -> WireError {
+    let text =
+        format!("ERR unknown subcommand '{}'. Try {} HELP.", echo(word), spec.name.to_ascii_uppercase());
+    WireError::Refuse(Text::Owned(text))
+}

@@ -1,0 +1,102 @@
+//! `CW.ONCE token command …`: a change that takes effect once, however often the client sends it. `CW.TOKEN` answers a new
+//! token.
+
+use crate::{
+    Call, Change, Command, CommandSpec, Eval, Metric, ServerCommand,
+    args::{is, unhex},
+    command::Handler::Parse,
+};
+use clockwise_core::version::RetryToken;
+use clockwise_wire::{decimal, error::WireError, resp::Args};
+
+pub(crate) static CW_ONCE: CommandSpec = CommandSpec {
+    name: "cw.once",
+    metric: Metric::Set,
+    arity: -4,
+    flags: &["write", "denyoom"],
+    // The key of nearly all commands that change one.
+    first: 3,
+    last: 3,
+    step: 1,
+    categories: &["@write", "@string", "@slow"],
+    key_flags: &["RW", "access", "update"],
+    summary: "Executes a command that changes one key, unless it was executed with this token before",
+    syntax: "token command arg [arg ...]",
+    group: "string",
+    since: "0.1.0",
+    complexity: "That of the command",
+    ..CommandSpec::BASE
+};
+
+pub(crate) static CW_TOKEN: CommandSpec = CommandSpec {
+    name: "cw.token",
+    flags: &["loading", "stale", "fast"],
+    categories: &["@fast", "@connection"],
+    tips: &["nondeterministic_output"],
+    summary: "Answers a new token for CW.ONCE",
+    since: "0.1.0",
+    handler: Parse(|_| Ok(Command::Server(ServerCommand::NewToken))),
+    ..CommandSpec::BASE
+};
+
+/// The call of the inner command, with the token.
+pub(super) fn parse_once(args: &Args) -> Result<Call, WireError> {
+    let token = parse_token(args.get(1).unwrap_or_default()).ok_or(WireError::answer(
+        "ERR invalid token: expected a UUID of version 7, such as CW.TOKEN answers, or UUID:number",
+    ))?;
+    let refusal = WireError::answer("ERR CW.ONCE takes a command that changes one key");
+    // Commands in commands in commands would need a stack of any depth.
+    if args.get(2).is_some_and(|name| is(name, CW_ONCE.name)) {
+        return Err(refusal);
+    }
+    let Call { spec, command } = Call::parse(&args.tail(2))?;
+    let command = match command {
+        Command::Eval(eval) if !eval.reads_only => Command::Eval(Eval { once: Some(token), ..eval }),
+        command => {
+            let (key, change) = command.as_write().ok_or(refusal)?;
+            Command::Modify { key: key.clone(), change: Change::Once { token, change: change.into() } }
+        }
+    };
+    Ok(Call { spec, command })
+}
+
+/// A UUID of version 7, and a number behind a colon if it names several changes.
+fn parse_token(text: &[u8]) -> Option<RetryToken> {
+    let (uuid, number) = match text.iter().position(|byte| *byte == b':') {
+        Some(at) => (&text[..at], decimal::parse_u64(&text[at + 1..])?),
+        None => (text, 0),
+    };
+    let mut digits = [0; 32];
+    let places = [(0, 8), (9, 13), (14, 18), (19, 23), (24, 36)];
+    if uuid.len() != 36 || places[..4].iter().any(|(_, end)| uuid[*end] != b'-') {
+        return None;
+    }
+    let bytes = places.iter().flat_map(|(begin, end)| &uuid[*begin..*end]);
+    digits.iter_mut().zip(bytes).for_each(|(digit, byte)| *digit = *byte);
+    let name = u128::from_be_bytes(unhex(&digits)?.try_into().ok()?);
+    (name >> 76 & 0xf == 7).then_some(RetryToken { name, number })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_are_uuids_with_a_time() {
+        let token = |text: &str| parse_token(text.as_bytes()).map(|token| (token.name, token.number));
+        let name = 0x0190_3c1e_7a5b_7000_8000_0000_0000_0001;
+        assert_eq!(token("01903c1e-7a5b-7000-8000-000000000001"), Some((name, 0)));
+        assert_eq!(token("01903C1E-7A5B-7000-8000-000000000001:12"), Some((name, 12)));
+        assert_eq!(RetryToken::made_ms(name), 0x0190_3c1e_7a5b);
+        for wrong in [
+            "",
+            "01903c1e-7a5b-4000-8000-000000000001",
+            "01903c1e7a5b70008000000000000001",
+            "01903c1e-7a5b-7000-8000-00000000000g",
+            "01903c1e-7a5b-7000-8000-000000000001:",
+            "01903c1e-7a5b-7000-8000-000000000001:-1",
+        ] {
+            assert_eq!(token(wrong), None, "{wrong}");
+        }
+    }
+}
