@@ -10,7 +10,7 @@ pub(crate) mod ranges;
 use crate::{
     Change, Command, CommandSpec, Draft, Expiry, Metric, SetNew, SetReply, Steps,
     args::{LimitedArgs, NOT_AN_INTEGER, Params, is, once_or_again, syntax},
-    command::Handler::Parse,
+    command::Handler::{Parse, Write},
     expiry::Clause,
     reply::{error, integer, ok},
 };
@@ -255,6 +255,23 @@ pub(crate) fn get_ex(expiry: Option<Expiry>, draft: &mut Draft) -> Reply {
         draft.set_expiry(expires_ms);
     }
     old
+}
+
+pub(crate) static DELIFEQ: CommandSpec = CommandSpec {
+    name: "delifeq",
+    metric: Metric::Del,
+    arity: 3,
+    flags: &["write", "fast"],
+    key_flags: &["RM", "delete"],
+    summary: "Deletes a key if it has this value; answers 1 if it did",
+    syntax: "key value",
+    since: "9.0.0",
+    handler: Write(del_if_eq),
+    ..FAST_WRITE
+};
+
+fn del_if_eq(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
+    Ok(integer(draft.value() == Some(&args.value(2)?) && draft.delete()))
 }
 
 pub(crate) static MGET: CommandSpec = CommandSpec {

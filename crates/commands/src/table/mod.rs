@@ -64,6 +64,7 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &numbers::DECR,
     &numbers::DECRBY,
     &keys::DEL,
+    &strings::DELIFEQ,
     &connection::DISCARD,
     &dump::DUMP,
     &connection::ECHO,

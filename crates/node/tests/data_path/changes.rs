@@ -187,3 +187,34 @@ fn a_change_with_a_token_takes_effect_once() {
         assert!(answer.starts_with(error), "{line}: {answer}");
     }
 }
+
+#[test]
+fn delifeq_deletes_only_an_equal_value_alone_in_transactions_and_in_scripts() {
+    let cluster = Cluster::start([1, 1, 2]);
+    for server in &cluster.servers {
+        let mut client = server.plain_client();
+        for (line, reply) in [
+            ("DELIFEQ lock mine", "0"),
+            ("SET lock mine NX", "OK"),
+            ("DELIFEQ lock other", "0"),
+            ("GET lock", "mine"),
+            ("DELIFEQ lock mine", "1"),
+            ("EXISTS lock", "0"),
+            ("DELIFEQ lock", "ERR wrong number of arguments for 'delifeq' command"),
+            ("MULTI", "OK"),
+            ("SET lock mine", "QUEUED"),
+            ("DELIFEQ lock other", "QUEUED"),
+            ("DELIFEQ lock mine", "QUEUED"),
+            ("GET lock", "QUEUED"),
+            ("EXEC", "OK 0 1 (nil)"),
+            ("SET lock mine NX", "OK"),
+        ] {
+            assert_eq!(client.text(line), reply, "{line}");
+        }
+        let release = b"return redis.call('DELIFEQ', KEYS[1], ARGV[1])";
+        for (value, reply) in [("other", "0"), ("mine", "1"), ("mine", "0")] {
+            assert_eq!(text(&client.call(&[b"EVAL", release, b"1", b"lock", value.as_bytes()])), reply);
+        }
+        assert_eq!(client.text("GET lock"), "(nil)");
+    }
+}
