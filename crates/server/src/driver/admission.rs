@@ -161,7 +161,7 @@ impl Driver {
         }
     }
 
-    /// Whether a write may start at once.
+    /// Whether a write may start without queueing.
     pub(super) fn admits(&mut self, write: WriteIntent) -> bool {
         self.admission.queue(write).is_empty() && self.fits(write, 0)
     }

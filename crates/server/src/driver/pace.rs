@@ -28,7 +28,7 @@ impl Pace {
     }
 
     /// Whether a connection with `own` requests in flight may start another one. `in_flight` counts those of all
-    /// connections. A connection may have half as many as there is room for, so that the next connection finds room
+    /// connections. A connection may have half of the free capacity, so that the next connection finds some
     /// too.
     pub(crate) fn allows(&mut self, own: usize, in_flight: usize) -> bool {
         let share = self.limit.saturating_sub(in_flight) / 2;

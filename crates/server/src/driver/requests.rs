@@ -110,7 +110,7 @@ impl Driver {
         ReplySize::Known(0)
     }
 
-    /// Answers a read at once if this shard can do so alone and without the disk. Such a read needs no ticket.
+    /// Answers a read immediately if this shard can do so alone and without the disk. Such a read needs no ticket.
     pub(crate) fn read_from_memory(&mut self, key: &Bytes, level: Level) -> Option<ReadAnswer> {
         if self.stopping || self.owner_of(Slot::of(key)) != self.id {
             return None;

@@ -85,7 +85,7 @@ impl Delayed {
         }
     }
 
-    /// Reads what the socket has, as far as there is room.
+    /// Reads what the socket has, until the queue is full.
     fn fill(&mut self) {
         while self.end.is_none() && self.waiting.has_space() {
             self.waiting.bytes.reserve(PEER_READ_BYTES);

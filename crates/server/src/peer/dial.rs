@@ -2,7 +2,7 @@
 //!
 //! The other server dials too, but only when a connection has been missing for a while: it may have moved to an address
 //! that nobody else knows. A server that was away does so soon after its start, because the others dial it rarely by then,
-//! and its clients wait for a quorum. If both dial at once, both keep the connection with the higher session.
+//! and its clients wait for a quorum. If both dial together, both keep the connection with the higher session.
 //!
 //! The [book](crate::shared::PeerBook) says where to dial. If another member answers there, that member is dialled next at the
 //! address where it was found.

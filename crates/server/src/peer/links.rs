@@ -160,7 +160,7 @@ impl Links {
         self.peers.get_mut(&peer)?.remote_shards.get_mut(&shard).filter(|remote| !remote.leaving)
     }
 
-    /// Dials a peer at once, because it was found at some address.
+    /// Dials a peer without a pause, because it was found at some address.
     pub(super) fn dial_now(&self, peer: MemberNumber, shard: u16) {
         let remote = self.peers.get(&peer).and_then(|peer| peer.remote_shards.get(&shard));
         if let Some(remote) = remote.filter(|remote| remote.link.is_none()) {
