@@ -237,7 +237,8 @@ impl Coordinator {
                     self.hedged += u64::from(self.forward_to_next(op, cx));
                 }
                 OperationKind::List(list) => {
-                    if list.hedge() {
+                    let was_waiting = list.hedge();
+                    if was_waiting {
                         self.advance_list(op, cx);
                     }
                 }
