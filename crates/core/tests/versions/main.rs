@@ -7,6 +7,7 @@ mod codec;
 mod dots;
 mod forgetting;
 mod golden;
+mod histories;
 mod minting;
 mod scenes;
 mod tokens;

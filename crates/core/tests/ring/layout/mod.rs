@@ -1,10 +1,8 @@
 //! Layouts: which ones are refused, the placement rule, and the stored form.
 
-#[path = "ring/by_dc.rs"]
 mod by_dc;
-#[path = "ring/cluster.rs"]
-mod cluster;
 
+use crate::cluster::{layout, member, spec};
 use bytes::Bytes;
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
@@ -14,7 +12,6 @@ use clockwise_core::{
     varint::Malformed,
     version::{DigestKey, TokenKey},
 };
-use cluster::{layout, member, spec};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,13 +1,13 @@
 //! Layouts with numbers of replicas by data centre: which are refused, who owns what, and the stored form.
 
-use super::{cluster, decode, golden_spec, members, spread};
+use super::{decode, golden_spec, members, spread};
+use crate::cluster::{self, member};
 use clockwise_core::{
     ids::{Epoch, MemberNumber},
     layout::{Layout, LayoutError, LayoutSpec, Member},
     layout_log::LayoutRecord,
     slot::Slot,
 };
-use cluster::member;
 use proptest::{prelude::*, test_runner::RngSeed};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,6 +1,6 @@
 //! What a record must be, computed only from the set of its writes; and the laws of joins.
 
-use crate::history::{Ghost, Known, World, each, expand};
+use super::history::{Ghost, Known, World, each, expand};
 use clockwise_core::{
     hlc::Hlc,
     ids::{Actor, Dot},

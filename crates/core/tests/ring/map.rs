@@ -1,15 +1,12 @@
 //! The routing map: its rows cover all slots, name live owners, and are few and even.
 
-#[path = "ring/cluster.rs"]
-mod cluster;
-
+use crate::cluster::{layout, member};
 use clockwise_core::{
     ids::MemberNumber,
     layout::{Layout, Member, RoutingMap},
     limits::MAP_ROWS,
     slot::Slot,
 };
-use cluster::{layout, member};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
 //! The random steps of a run.
 
-use crate::{
+use super::{
     history::{Ghost, Given, Known, MAX_WRITES, Minted, Replica, World, each, expand},
     oracle::top,
 };
