@@ -55,7 +55,7 @@ pub(super) fn describe(client: &Connection, now_ms: u64) -> String {
         client.output.held(),
         client.output.held(),
         u8::from(waiting > 0),
-        client.held(),
+        client.memory_bytes(),
         if client.output.blocked { "rw" } else { "r" },
         client.last_command,
         session.protocol.number(),
@@ -89,12 +89,12 @@ impl Clients {
     fn describe_clients(&self, driver: &Driver, filter: &ClientFilter) -> Lines {
         let now_ms = driver.reading.now.mono_ms;
         let clients = self.iter().map(|(_, client)| client);
-        let wanted = clients.filter(|client| match filter {
+        let listed = clients.filter(|client| match filter {
             ClientFilter::All | ClientFilter::Normal => true,
             ClientFilter::Nobody => false,
             ClientFilter::Ids(ids) => ids.contains(&client.id),
         });
-        wanted.map(|client| (client.id, describe(client, now_ms))).collect()
+        listed.map(|client| (client.id, describe(client, now_ms))).collect()
     }
 
     /// Closes the connections of this shard that `CLIENT KILL` means, and returns their numbers. The one that has sent
@@ -108,7 +108,10 @@ impl Clients {
                 && !kill.nobody
                 && kill.id.is_none_or(|id| id == client.id)
                 && kill.address.as_ref().is_none_or(|address| **address == *remote.as_bytes())
-                && kill.local.as_ref().is_none_or(|wanted| local().is_ok_and(|it| **wanted == *it.as_bytes()))
+                && kill
+                    .local
+                    .as_ref()
+                    .is_none_or(|address| local().is_ok_and(|local| **address == *local.as_bytes()))
                 && !(kill.spare_me && client.id == by)
         };
         let mut closed = Vec::new();

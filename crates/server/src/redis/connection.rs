@@ -126,7 +126,7 @@ impl PendingWork {
         match self {
             PendingWork::Many(gather) => Some(gather),
             PendingWork::Wait(waiter) => waiter.reads.as_mut().map(|(_, gather)| gather),
-            PendingWork::KeyScan(walk) => walk.deletes.as_mut(),
+            PendingWork::KeyScan(scan) => scan.deletes.as_mut(),
             PendingWork::One(_) | PendingWork::ClientList(_) | PendingWork::Steps(_) => None,
         }
     }
@@ -182,7 +182,7 @@ pub(crate) fn outcome_bytes(outcome: &Outcome) -> usize {
         Outcome::Read(read) => record_bytes(&read.record),
         Outcome::Changed(answer) => answer.said.len(),
         Outcome::Explained(explanation) => {
-            explanation.holdings.iter().filter_map(|held| held.record.as_ref()).map(record_bytes).sum()
+            explanation.holdings.iter().filter_map(|holding| holding.record.as_ref()).map(record_bytes).sum()
         }
         _ => 0,
     }
@@ -292,7 +292,7 @@ impl Connection {
     }
 
     /// Whether the connection's budgets allow another command. `crowded`: all clients together hold much.
-    pub(crate) fn has_room(&self, is_write: bool, crowded: bool) -> bool {
+    pub(crate) fn has_budget(&self, is_write: bool, crowded: bool) -> bool {
         let (places, unsent) = match () {
             () if !self.session.authenticated => (CONNECTION_READS, UNAUTHENTICATED_REPLY_BYTES),
             () if is_write => (CONNECTION_OPERATIONS, CONNECTION_REPLY_BYTES),
@@ -334,7 +334,7 @@ impl Connection {
         self.replies.push(ready, bytes);
     }
 
-    /// The next reply whose turn it is, if there is room for it.
+    /// The next reply whose turn it is, if it fits the output.
     pub(crate) fn next_reply(&mut self) -> Option<Ready> {
         let bytes = self.replies.next_bytes()?;
         if self.takes_reply(bytes) { self.replies.next() } else { None }
@@ -347,18 +347,18 @@ impl Connection {
     }
 
     /// Memory that it holds, in bytes.
-    pub(crate) fn held(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         let gathered =
             self.barrier.and_then(|seq| self.replies.get(seq)).map_or(0, |pending| match &pending.work {
-                PendingWork::Many(gather) => gather.held(),
-                PendingWork::KeyScan(walk) => walk.held(),
-                PendingWork::Steps(steps) => steps.held(),
+                PendingWork::Many(gather) => gather.memory_bytes(),
+                PendingWork::KeyScan(scan) => scan.memory_bytes(),
+                PendingWork::Steps(steps) => steps.memory_bytes(),
                 _ => 0,
             });
         let queued = [&self.session.transaction, &self.due].into_iter().flatten();
         let queued: usize = queued.map(|transaction| transaction.bytes()).sum();
         let watched = watched_bytes(&self.session.watched);
-        self.output.held() + self.replies.held() + gathered + queued + watched + self.input
+        self.output.held() + self.replies.memory_bytes() + gathered + queued + watched + self.input
     }
 
     /// Whether `EXEC` reads watched values again. Until then nothing else may start.
@@ -384,7 +384,7 @@ impl Connection {
     pub(crate) fn is_writing(&self) -> bool {
         let writes = |pending: &Pending| match &pending.work {
             PendingWork::Many(_) => pending.metric.is_write(),
-            PendingWork::KeyScan(walk) => walk.is_flush(),
+            PendingWork::KeyScan(scan) => scan.is_flush(),
             PendingWork::Steps(_) => true,
             PendingWork::One(_) | PendingWork::ClientList(_) | PendingWork::Wait(_) => false,
         };
@@ -398,7 +398,7 @@ impl Connection {
             _ => None,
         };
         let commands = self.due.as_ref().map(|transaction| transaction.len()).or_else(compared);
-        // One more command of the transaction may be held.
+        // One more command of the transaction may be waiting.
         commands.map(|commands| self.replies.next_seq() + commands as Seq).or(self.barrier)
     }
 

@@ -35,7 +35,7 @@ pub(crate) enum Step {
     /// It is answered or in progress.
     Taken,
     /// It may not start yet. Execute it again when the connection is woken.
-    Held(Call),
+    Wait(Call),
     /// It belongs to a transaction that has not ended.
     Queued(Call),
     /// The connection is to be closed after its last reply.
@@ -110,10 +110,10 @@ impl Handler<'_> {
         let has_small_reply = written_key.is_some() && !returns_value(&call.command);
         // Commands that are answered immediately must wait too: while the client reads nothing, their replies would grow
         // without limit.
-        if !self.client.has_room(has_small_reply, self.driver.shared.client_memory.is_crowded())
+        if !self.client.has_budget(has_small_reply, self.driver.shared.client_memory.is_crowded())
             || self.client.waits_for_silence()
         {
-            return Step::Held(call);
+            return Step::Wait(call);
         }
         if !self.client.session.authenticated && !call.needs_no_authentication() {
             self.reply(|writer| writer.error(NOT_AUTHENTICATED));
@@ -126,7 +126,7 @@ impl Handler<'_> {
             || needs_map(&call.command) && self.waits_for_map()
             || self.is_paused(&call.command)
         {
-            return Step::Held(call);
+            return Step::Wait(call);
         }
         let admission = match (written_key, write_size(&call.command)) {
             (Some(key), (bytes, timeout_ms))
@@ -137,7 +137,7 @@ impl Handler<'_> {
             _ => Admission::Granted(0),
         };
         match admission {
-            Admission::Queued => return Step::Held(call),
+            Admission::Queued => return Step::Wait(call),
             Admission::Granted(0) => {}
             Admission::Granted(waited_ms) => self.client.waited_ms = waited_ms,
             Admission::Expired | Admission::None => {

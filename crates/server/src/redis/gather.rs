@@ -72,10 +72,10 @@ pub(crate) enum KeysLeft {
 /// Parts with this number or a higher one count keys that expire.
 pub(crate) const EXPIRING_PARTS: u32 = u32::MAX / 2;
 
-/// See the module.
+/// The progress of a command over several keys, and what its requests have returned.
 #[derive(Debug)]
 pub(crate) struct Gather {
-    wanted: GatherKind,
+    kind: GatherKind,
     requests: Requests,
     next: u32,
     running: usize,
@@ -141,10 +141,10 @@ impl Requests {
 }
 
 impl Gather {
-    pub(crate) fn new(wanted: GatherKind, requests: Requests) -> Gather {
-        let values = if wanted.keeps_values() { vec![None; requests.keys.len()] } else { Vec::new() };
+    pub(crate) fn new(kind: GatherKind, requests: Requests) -> Gather {
+        let values = if kind.keeps_values() { vec![None; requests.keys.len()] } else { Vec::new() };
         Gather {
-            wanted,
+            kind,
             next: 0,
             running: 0,
             running_bytes: 0,
@@ -163,9 +163,9 @@ impl Gather {
     }
 
     /// Collects the answers to `parts` requests that the caller has started.
-    pub(crate) fn of_started(wanted: GatherKind, parts: usize) -> Gather {
+    pub(crate) fn of_started(kind: GatherKind, parts: usize) -> Gather {
         let requests = Requests { keys: KeysLeft::Nothing, level: Level::DEFAULT, timeout_ms: 0 };
-        Gather { running: parts, ..Gather::new(wanted, requests) }
+        Gather { running: parts, ..Gather::new(kind, requests) }
     }
 
     /// Requests in flight.
@@ -228,7 +228,7 @@ impl Gather {
 
     /// The estimated bytes of the values whose requests have not started, from the average so far.
     pub(crate) fn to_come(&self) -> usize {
-        match self.wanted {
+        match self.kind {
             GatherKind::Values | GatherKind::Lcs(_) => {
                 self.requests.keys.len().saturating_mul(self.mean()).min(GATHER_BYTES)
             }
@@ -265,7 +265,7 @@ impl Gather {
         }
         match outcome {
             Outcome::Read(read) => match read.record.plain(wall_ms) {
-                Some(version) if self.wanted.keeps_values() => self.keep(part, &version.value),
+                Some(version) if self.kind.keeps_values() => self.keep(part, &version.value),
                 found => self.count += u64::from(found.is_some()),
             },
             Outcome::Written(written) => {
@@ -301,8 +301,8 @@ impl Gather {
     }
 
     /// How the answers are combined into the reply.
-    pub(crate) fn wanted(&self) -> GatherKind {
-        self.wanted
+    pub(crate) fn kind(&self) -> GatherKind {
+        self.kind
     }
 
     /// The failure of the command as a whole.
@@ -317,8 +317,8 @@ impl Gather {
     }
 
     /// Bytes of the received values, the expected ones and the command itself.
-    pub(crate) fn held(&self) -> usize {
-        self.value_bytes + self.running_bytes + self.input_bytes + self.resend.held()
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.value_bytes + self.running_bytes + self.input_bytes + self.resend.memory_bytes()
     }
 
     /// Requests that have started.
@@ -376,7 +376,7 @@ mod tests {
         }
         assert!(gather.is_finished());
         assert_eq!(gather.count(), GATHER_WINDOW as u64 / 2 + 1);
-        assert_eq!((gather.failure(), gather.held()), (None, 0));
+        assert_eq!((gather.failure(), gather.memory_bytes()), (None, 0));
     }
 
     #[test]

@@ -50,8 +50,8 @@ impl Handler<'_> {
             let mut bytes = Vec::new();
             write(&mut ReplyWriter::new(&mut bytes, protocol));
             self.driver.metrics.traffic.replied(&bytes);
-            let held = bytes.len();
-            self.client.replies.push(Ready::Bytes(bytes), held);
+            let length = bytes.len();
+            self.client.replies.push(Ready::Bytes(bytes), length);
         }
         self.mark_dirty();
     }

@@ -200,7 +200,7 @@ impl Handler<'_> {
             LayoutCommand::Pace { bytes_per_s } => {
                 self.driver.shared.copy_limit.set(bytes_per_s);
                 self.driver.shared.mailboxes.broadcast(|| ShardMessage::CopyLimit);
-                // If the control thread has no room, a restart lifts the limit.
+                // If the queue of the control thread is full, a restart lifts the limit.
                 let _kept = self.driver.shared.control.send(Control::CopyLimit);
                 self.reply(|writer| writer.ok());
             }

@@ -1,4 +1,4 @@
-//! Pages that a walk through the keys has asked for before it needs them.
+//! Pages that a scan of the keys has asked for before it needs them.
 //!
 //! A page never reaches beyond its cell. With few keys, one cell after another would take 16 round trips between the servers,
 //! which is slow across data centres. So once a whole cell has fitted into one page, the first pages of the next cells are asked
@@ -8,14 +8,14 @@ use crate::{limits::LOOKING_AHEAD, shared::Permits};
 use clockwise_core::request::{KeyPage, Outcome};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// See the module.
+/// The first pages of the next cells of one scan.
 #[derive(Debug, Default)]
 pub(super) struct LookAhead {
     /// The first page of each cell. `None`: it has not arrived.
     pages: BTreeMap<u16, Option<KeyPage>>,
-    /// The walk waits for the first page of this cell.
+    /// The scan waits for the first page of this cell.
     awaited: Option<u16>,
-    /// Kept until the walk ends: a walk looks ahead once.
+    /// Kept until the scan ends: a scan looks ahead once.
     permit: Option<Arc<()>>,
 }
 
@@ -39,7 +39,7 @@ impl LookAhead {
         true
     }
 
-    /// The walk has reached a cell.
+    /// The scan has reached a cell.
     pub(super) fn take(&mut self, cell: u16) -> FirstPage {
         match self.pages.remove(&cell) {
             Some(Some(page)) => FirstPage::Here(page),
@@ -51,7 +51,7 @@ impl LookAhead {
         }
     }
 
-    /// Takes the answer for a cell. Returns whether the walk waits for it.
+    /// Takes the answer for a cell. Returns whether the scan waits for it.
     pub(super) fn arrived(&mut self, cell: u16, outcome: Outcome) -> bool {
         match outcome {
             Outcome::Listed(page) => self.pages.insert(cell, Some(page)),
@@ -61,7 +61,7 @@ impl LookAhead {
     }
 
     /// Memory of the keys.
-    pub(super) fn held(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         let keys = self.pages.values().flatten().flat_map(|page| &page.keys);
         keys.map(|key| key.len() + size_of_val(key)).sum()
     }
@@ -87,10 +87,10 @@ mod tests {
     #[test]
     fn only_a_few_walks_look_ahead_at_a_time() {
         let permits = Permits::default();
-        let mut walks: Vec<LookAhead> = (0..LOOKING_AHEAD).map(|_| LookAhead::default()).collect();
-        assert!(walks.iter_mut().all(|walk| walk.begin(&[1, 2], &permits)));
+        let mut scans: Vec<LookAhead> = (0..LOOKING_AHEAD).map(|_| LookAhead::default()).collect();
+        assert!(scans.iter_mut().all(|scan| scan.begin(&[1, 2], &permits)));
         assert!(!LookAhead::default().begin(&[1, 2], &permits));
-        walks.pop();
+        scans.pop();
         assert!(LookAhead::default().begin(&[1, 2], &permits));
     }
 }

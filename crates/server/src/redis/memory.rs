@@ -30,8 +30,8 @@ use std::sync::atomic::Ordering::Relaxed;
 impl Connection {
     /// Updates the counted memory of the connection.
     pub(super) fn account(&mut self, memory: &ClientMemory) {
-        let held = self.held();
-        let counted = if held < UNCOUNTED_BYTES { 0 } else { held };
+        let bytes = self.memory_bytes();
+        let counted = if bytes < UNCOUNTED_BYTES { 0 } else { bytes };
         if counted.abs_diff(self.charged) >= UNCOUNTED_BYTES || (counted == 0 && self.charged > 0) {
             memory.change(self.charged, counted);
             self.charged = counted;
@@ -98,7 +98,7 @@ impl LargeGathers {
         let Some(Pending { work: PendingWork::Many(gather), .. }) = client.replies.get(seq) else {
             return false;
         };
-        if gather.held() <= OUTPUT_CROWDED_BYTES
+        if gather.memory_bytes() <= OUTPUT_CROWDED_BYTES
             || driver.shared.client_memory.may_go_on(client.id, gather.to_come(), waited, now_ms)
         {
             return false;
@@ -155,20 +155,20 @@ impl Clients {
             false if is_little => 0,
             false => client.charged / 8,
         };
-        let held = |key| self.connections.get(key).filter(|client| !client.broken).map_or(0, rank);
-        let mut clients: Vec<(usize, ConnectionId)> = keys.map(|key| (held(key), key)).collect();
-        clients.sort_unstable_by_key(|(held, _)| std::cmp::Reverse(*held));
-        let before = mine.swap(clients.first().map_or(0, |(held, _)| *held), Relaxed);
+        let bytes_of = |key| self.connections.get(key).filter(|client| !client.broken).map_or(0, rank);
+        let mut clients: Vec<(usize, ConnectionId)> = keys.map(|key| (bytes_of(key), key)).collect();
+        clients.sort_unstable_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
+        let before = mine.swap(clients.first().map_or(0, |(bytes, _)| *bytes), Relaxed);
         let largest = memory.largest.iter().map(|of| of.load(Relaxed)).max().unwrap_or(0);
         if before == 0 {
             // The other shards have not published their largest connections yet.
             return;
         }
-        for (held, connection) in clients {
-            if excess == 0 || held == 0 || held < largest / 2 {
+        for (bytes, connection) in clients {
+            if excess == 0 || bytes == 0 || bytes < largest / 2 {
                 return;
             }
-            excess = excess.saturating_sub(held);
+            excess = excess.saturating_sub(bytes);
             self.end_for_memory(driver, connection);
         }
     }

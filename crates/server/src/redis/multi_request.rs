@@ -74,7 +74,7 @@ impl Handler<'_> {
         }
     }
 
-    /// Continues a command that overload has held up until this tick.
+    /// Continues a command that overload has delayed until this tick.
     pub(super) fn retry(&mut self, seq: Seq) {
         // The connection may have been ended meanwhile.
         let Some(pending) = self.client.replies.get_mut(seq) else { return };
@@ -90,15 +90,15 @@ impl Handler<'_> {
     }
 
     /// Starts a command with one request for each key.
-    pub(super) fn start_many(&mut self, wanted: GatherKind, keys: KeysLeft, is_write: bool) {
+    pub(super) fn start_many(&mut self, kind: GatherKind, keys: KeysLeft, is_write: bool) {
         let level = if is_write { self.client.session.write } else { self.client.session.read };
         let timeout_ms = self.client.session.timeout_ms;
         if self.refuses_level(level) {
             return;
         }
         let requests = Requests { keys, level, timeout_ms };
-        let mut gather = Box::new(Gather::new(wanted, requests));
-        if wanted.keeps_values() {
+        let mut gather = Box::new(Gather::new(kind, requests));
+        if kind.keeps_values() {
             gather.first = Some(self.driver.shared.client_memory.set_aside(gather.values().len()));
         }
         let seq = self.begin_barrier(PendingWork::Many(gather));
@@ -121,7 +121,7 @@ impl Handler<'_> {
             if !self.driver.allows_request(running) {
                 return;
             }
-            let turn = write.map_or(Admission::Granted(0), |wanted| self.admit(wanted));
+            let turn = write.map_or(Admission::Granted(0), |write| self.admit(write));
             if turn == Admission::Queued {
                 return;
             }
@@ -233,7 +233,7 @@ impl Handler<'_> {
     }
 
     /// Starts a command that goes through the keys.
-    pub(super) fn start_scan(&mut self, wanted: ScanGoal, from: Cursor, pattern: Option<Bytes>) {
+    pub(super) fn start_scan(&mut self, goal: ScanGoal, from: Cursor, pattern: Option<Bytes>) {
         if let Err(text) = self.driver.shared.membership().require(ProtocolLevel::V2, "cannot list its keys")
         {
             return self.reply(|writer| writer.error(&text));
@@ -241,12 +241,12 @@ impl Handler<'_> {
         if self.refuses_level(self.client.session.read) {
             return;
         }
-        let (ranges, part) = match slots_of(self.client, self.driver, wanted, from) {
+        let (ranges, part) = match slots_of(self.client, self.driver, goal, from) {
             Ok(slots) => slots,
             Err(text) => return self.reply(|writer| writer.error(&text)),
         };
-        let walk = KeyScan::new(wanted, pattern, ranges, Cursor { part, ..from });
-        let seq = self.begin_barrier(PendingWork::KeyScan(Box::new(walk)));
+        let scan = KeyScan::new(goal, pattern, ranges, Cursor { part, ..from });
+        let seq = self.begin_barrier(PendingWork::KeyScan(Box::new(scan)));
         self.advance_scan(seq, |scan, cx| scan.list_from(cx, from.point));
     }
 

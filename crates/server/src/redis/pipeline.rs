@@ -17,8 +17,8 @@ use clockwise_wire::resp::{RequestParser, peek_keys};
 pub(super) enum NextStep {
     /// There is no complete command left.
     Read,
-    /// Nothing more starts for now; a command may be held.
-    Wait(Option<HeldCommand>),
+    /// Nothing more starts for now; a command may be waiting.
+    Wait(Option<WaitingCommand>),
     /// There are more commands, but it is the turn of other connections.
     Yield,
     /// The connection ends.
@@ -26,7 +26,7 @@ pub(super) enum NextStep {
 }
 
 /// A command that may not start yet, with about how much memory it holds, in bytes.
-pub(super) type HeldCommand = (Call, usize);
+pub(super) type WaitingCommand = (Call, usize);
 
 /// The turn of a connection, after which others go on.
 pub(super) struct Turn {
@@ -75,13 +75,13 @@ pub(super) fn run_commands(
     handler: &mut Handler<'_>,
     parser: &mut RequestParser,
     input: &mut BytesMut,
-    held: Option<HeldCommand>,
+    waiting: Option<WaitingCommand>,
     turn: &mut Turn,
 ) -> NextStep {
     if handler.client.is_closed() {
         return NextStep::Close;
     }
-    let (mut next, mut frame) = held.map_or((None, 0), |(call, frame)| (Some(call), frame));
+    let (mut next, mut frame) = waiting.map_or((None, 0), |(call, frame)| (Some(call), frame));
     let mut in_transaction = true;
     // Input that cannot be parsed is answered as well, so it must be limited while the client reads nothing.
     if next.is_none() && !may_reply(handler) {
@@ -138,7 +138,7 @@ pub(super) fn run_commands(
         handler.client.note_following(!input.is_empty());
         match handler.execute(call) {
             Step::Taken => {}
-            Step::Held(call) => return NextStep::Wait(Some((call, frame))),
+            Step::Wait(call) => return NextStep::Wait(Some((call, frame))),
             Step::Queued(call) => handler.queue(call, frame),
             Step::Close => return NextStep::Close,
         }
@@ -163,5 +163,5 @@ pub(super) fn prefetch_keys(driver: &mut Driver, input: &[u8]) -> usize {
 /// ends.
 fn may_reply(handler: &Handler<'_>) -> bool {
     let client = &handler.client;
-    client.broken || client.ended || client.has_room(true, handler.driver.shared.client_memory.is_crowded())
+    client.broken || client.ended || client.has_budget(true, handler.driver.shared.client_memory.is_crowded())
 }

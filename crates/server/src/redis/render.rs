@@ -55,7 +55,7 @@ struct RenderContext<'a> {
 }
 
 impl Handler<'_> {
-    /// Renders a reply and the replies that waited for it, as far as the output has room. `next` is `None` if the reply
+    /// Renders a reply and the replies that waited for it, as far as they fit the output. `next` is `None` if the reply
     /// itself must wait.
     pub(super) fn render(&mut self, mut next: Option<Ready>) {
         if next.is_none() {
@@ -74,7 +74,7 @@ impl Handler<'_> {
         while let Some(ready) = next {
             let (out, expected) = (self.client.output.buffer(), ready.bytes());
             if expected > CLIENT_READ_BYTES {
-                // A buffer that grows by itself takes up to twice the room.
+                // A buffer that grows by itself takes up to twice the memory.
                 out.reserve_exact(expected + expected / 64);
             }
             let begin = out.len();
@@ -239,7 +239,7 @@ fn many(gather: &Gather, writer: &mut ReplyWriter<'_>) -> Verdict {
     if let Some(failure) = gather.failure() {
         return fail(failure, writer);
     }
-    match gather.wanted() {
+    match gather.kind() {
         GatherKind::Done => writer.ok(),
         GatherKind::Present | GatherKind::Sum => {
             writer.integer(i64::try_from(gather.count()).unwrap_or(i64::MAX))

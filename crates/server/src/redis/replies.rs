@@ -36,7 +36,7 @@ enum ReplyState<O, D> {
     Moved,
 }
 
-/// See the module.
+/// The places of the replies that a connection owes.
 #[derive(Debug)]
 pub(crate) struct ReplyQueue<O, D> {
     first: Seq,
@@ -47,7 +47,7 @@ pub(crate) struct ReplyQueue<O, D> {
     unfinished_writes: usize,
     bytes: usize,
     /// Bytes of the replies that wait for their turn.
-    held: usize,
+    finished_bytes: usize,
 }
 
 impl<O, D> ReplyQueue<O, D> {
@@ -59,7 +59,7 @@ impl<O, D> ReplyQueue<O, D> {
             unfinished_reads: 0,
             unfinished_writes: 0,
             bytes: 0,
-            held: 0,
+            finished_bytes: 0,
         }
     }
 
@@ -87,8 +87,8 @@ impl<O, D> ReplyQueue<O, D> {
     }
 
     /// The memory of the queue, including the replies that wait in it.
-    pub(crate) fn held(&self) -> usize {
-        self.held + self.places.capacity() * size_of::<ReplyPlace<O, D>>()
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.finished_bytes + self.places.capacity() * size_of::<ReplyPlace<O, D>>()
     }
 
     /// The size of the first reply, if it is finished.
@@ -126,7 +126,7 @@ impl<O, D> ReplyQueue<O, D> {
     /// Takes a place for a reply that is already known, of this many bytes.
     pub(crate) fn push(&mut self, done: D, bytes: usize) {
         self.bytes += bytes;
-        self.held += bytes;
+        self.finished_bytes += bytes;
         self.places.push_back(ReplyPlace { state: ReplyState::Done(done), uses: None, bytes });
     }
 
@@ -202,7 +202,7 @@ impl<O, D> ReplyQueue<O, D> {
             return Some(done);
         }
         self.charge(seq, bytes);
-        self.held += bytes;
+        self.finished_bytes += bytes;
         self.place(seq)?.state = ReplyState::Done(done);
         None
     }
@@ -215,7 +215,7 @@ impl<O, D> ReplyQueue<O, D> {
         }
         let place = self.pop()?;
         let ReplyState::Done(done) = place.state else { return None };
-        self.held -= place.bytes;
+        self.finished_bytes -= place.bytes;
         Some(done)
     }
 
@@ -280,9 +280,9 @@ mod tests {
         assert_eq!(queue.bytes(), 154);
         finish(&mut queue, b);
         assert_eq!(queue.bytes(), 106, "the real size counts, not the expected one");
-        assert_eq!((queue.held, queue.next_bytes()), (6, None));
+        assert_eq!((queue.finished_bytes, queue.next_bytes()), (6, None));
         finish(&mut queue, a);
-        assert_eq!((queue.bytes(), queue.held), (0, 0));
+        assert_eq!((queue.bytes(), queue.finished_bytes), (0, 0));
     }
 
     #[test]

@@ -97,7 +97,7 @@ impl Resend {
     }
 
     /// Memory besides keys and values.
-    pub(super) fn held(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.sent.len() * size_of::<(KeyWrite, bool)>()
     }
 }

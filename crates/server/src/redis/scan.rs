@@ -39,7 +39,7 @@ const AHEAD_PARTS: u32 = u32::MAX - CELLS as u32;
 /// ... and plus this otherwise. Deletes have lower numbers.
 const PAGE_PARTS: u32 = AHEAD_PARTS - CELLS as u32;
 
-/// Whether a part of a walk is a request for a page.
+/// Whether a part of a scan is a request for a page.
 pub(crate) fn is_page(part: u32) -> bool {
     part >= PAGE_PARTS
 }
@@ -65,7 +65,7 @@ pub(super) enum ScanGoal {
 /// A command that goes through the keys.
 #[derive(Debug)]
 pub(crate) struct KeyScan {
-    wanted: ScanGoal,
+    goal: ScanGoal,
     pattern: Option<Pattern>,
     ranges: Ranges,
     /// As in the cursor.
@@ -86,9 +86,9 @@ pub(crate) struct KeyScan {
 }
 
 impl KeyScan {
-    pub(super) fn new(wanted: ScanGoal, pattern: Option<Bytes>, ranges: Ranges, from: Cursor) -> KeyScan {
+    pub(super) fn new(goal: ScanGoal, pattern: Option<Bytes>, ranges: Ranges, from: Cursor) -> KeyScan {
         KeyScan {
-            wanted,
+            goal,
             pattern: pattern.map(Pattern::new),
             ranges,
             part: from.part,
@@ -105,32 +105,32 @@ impl KeyScan {
 
     /// Whether it is `FLUSHALL`.
     pub(super) fn is_flush(&self) -> bool {
-        self.wanted == ScanGoal::Delete
+        self.goal == ScanGoal::Delete
     }
 
     /// The cells after `cell` that will probably be needed, if each has as many `keys`.
     fn cells_after(&self, cell: u16, keys: usize) -> Vec<u16> {
-        let wanted = match self.wanted {
+        let cells = match self.goal {
             ScanGoal::Some(_) | ScanGoal::Random => {
                 self.next_count().checked_div(keys).map_or(usize::MAX, |it| it + 1)
             }
             ScanGoal::All | ScanGoal::Delete => usize::MAX,
         };
-        let wraps = self.wanted == ScanGoal::Random && !self.began.1;
+        let wraps = self.goal == ScanGoal::Random && !self.began.1;
         let again = (0..=self.began.0).filter(|_| wraps);
-        (cell + 1..CELLS).chain(again).take(wanted).collect()
+        (cell + 1..CELLS).chain(again).take(cells).collect()
     }
 
     fn request(&self, from: Point, session: &Session) -> ListRequest {
-        let (ranges, wanted) = (self.ranges.clone(), self.next_count());
-        ListRequest { from, ranges, wanted, level: session.read, timeout_ms: session.timeout_ms }
+        let (ranges, count) = (self.ranges.clone(), self.next_count());
+        ListRequest { from, ranges, wanted: count, level: session.read, timeout_ms: session.timeout_ms }
     }
 
     /// Memory of the keys.
-    pub(crate) fn held(&self) -> usize {
-        let deletes = self.deletes.as_ref().map_or(0, Gather::held);
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let deletes = self.deletes.as_ref().map_or(0, Gather::memory_bytes);
         let pattern = self.pattern.as_ref().map_or(0, Pattern::held);
-        self.bytes + self.keys.len() * size_of::<Bytes>() + deletes + self.ahead.held() + pattern
+        self.bytes + self.keys.len() * size_of::<Bytes>() + deletes + self.ahead.memory_bytes() + pattern
     }
 
     /// Takes a page. Returns where the next one begins, if there is one.
@@ -143,7 +143,7 @@ impl KeyScan {
             }
         }
         let next = page.next.or_else(|| first_of(cell + 1));
-        match self.wanted {
+        match self.goal {
             ScanGoal::Random if next.is_none() && !self.began.1 => {
                 self.began.1 = true;
                 Some(Point::first(Slot::FIRST))
@@ -157,7 +157,7 @@ impl KeyScan {
     }
 
     fn is_done(&self) -> bool {
-        match self.wanted {
+        match self.goal {
             ScanGoal::Some(count) => self.looked >= count.min(SCAN_KEYS) || self.bytes > SCAN_BYTES,
             ScanGoal::All | ScanGoal::Delete => false,
             ScanGoal::Random => self.looked >= RANDOM_KEYS,
@@ -166,7 +166,7 @@ impl KeyScan {
 
     /// How many keys the next page should have.
     fn next_count(&self) -> usize {
-        let left = match self.wanted {
+        let left = match self.goal {
             ScanGoal::Some(count) => count.min(SCAN_KEYS).saturating_sub(self.looked),
             ScanGoal::All | ScanGoal::Delete => LIST_KEYS as u64,
             ScanGoal::Random => RANDOM_KEYS,
@@ -175,14 +175,14 @@ impl KeyScan {
     }
 
     fn write(&self, next: Option<Point>, random: u64, writer: &mut ReplyWriter<'_>) {
-        if self.wanted == ScanGoal::Random {
+        if self.goal == ScanGoal::Random {
             let at = random.checked_rem(self.keys.len() as u64).map(|at| at as usize);
             return writer.optional(at.map(|at| &self.keys[at][..]));
         }
-        if self.wanted == ScanGoal::Delete {
+        if self.goal == ScanGoal::Delete {
             return writer.ok();
         }
-        if let ScanGoal::Some(_) = self.wanted {
+        if let ScanGoal::Some(_) = self.goal {
             let cursor = next.map_or(0, |point| Cursor { point, part: self.part }.number());
             writer.array(2);
             writer.bulk(cursor.to_string().as_bytes());
@@ -290,7 +290,7 @@ impl KeyScan {
         if self.ahead.arrived(cell as u16, outcome) { self.resume(cx) } else { ScanStep::Wait }
     }
 
-    /// Takes the page that the walk waits for, of this cell.
+    /// Takes the page that the scan waits for, of this cell.
     fn on_page(&mut self, cx: &mut ScanContext<'_>, cell: u16, outcome: Outcome) -> ScanStep {
         let (wall_ms, deadline_ms) = (cx.driver.reading.now.wall_ms, cx.deadline_ms);
         let page = match (Failure::of(&outcome), outcome) {
@@ -314,7 +314,7 @@ impl KeyScan {
         let whole_cell = (page.next.is_none() && self.after == first_of(cell)).then_some(page.keys.len());
         let next = self.take(page, cell);
         self.progress_ms = self.progress_ms.map(|_| wall_ms);
-        if self.held() - self.ahead.held() > GATHER_BYTES {
+        if self.memory_bytes() - self.ahead.memory_bytes() > GATHER_BYTES {
             let text = format!("TOOLARGE more than {GATHER_BYTES} bytes of keys match: use SCAN");
             return cx.reply(|writer| writer.error(&text));
         }
@@ -352,15 +352,15 @@ pub(super) fn random_cursor() -> Cursor {
 pub(super) fn slots_of(
     client: &mut Connection,
     driver: &Driver,
-    wanted: ScanGoal,
+    goal: ScanGoal,
     from: Cursor,
 ) -> Result<(Ranges, u16), String> {
     let all = || (vec![(Slot::FIRST, Slot::LAST)], from.part);
     if client.port == Port::Plain {
         return Ok(all());
     }
-    let begins = from == Cursor::START || wanted == ScanGoal::Random;
-    let lists = begins && matches!(wanted, ScanGoal::Some(_) | ScanGoal::All);
+    let begins = from == Cursor::START || goal == ScanGoal::Random;
+    let lists = begins && matches!(goal, ScanGoal::Some(_) | ScanGoal::All);
     let part = client.slot_part(driver, if lists { KeylessCommand::List } else { KeylessCommand::Other })?;
     let choices = part.covering.into_iter().chain([part.own]);
     let mut choices = choices.map(|ranges| (part_of(&ranges), ranges));
@@ -372,9 +372,9 @@ pub(super) fn slots_of(
 mod tests {
     use super::*;
 
-    fn walk(wanted: ScanGoal, pattern: Option<&'static str>, cell: u16) -> KeyScan {
+    fn key_scan(goal: ScanGoal, pattern: Option<&'static str>, cell: u16) -> KeyScan {
         let from = Cursor { point: first_of(cell).expect("a cell"), part: 0 };
-        KeyScan::new(wanted, pattern.map(Bytes::from), Vec::new(), from)
+        KeyScan::new(goal, pattern.map(Bytes::from), Vec::new(), from)
     }
 
     fn page(keys: &[&'static str]) -> KeyPage {
@@ -383,7 +383,7 @@ mod tests {
 
     #[test]
     fn a_scan_counts_the_keys_that_it_looked_at_and_goes_from_cell_to_cell() {
-        let mut scan = walk(ScanGoal::Some(3), Some("a*"), 0);
+        let mut scan = key_scan(ScanGoal::Some(3), Some("a*"), 0);
         let next = scan.take(page(&["ab", "b"]), 0).expect("more cells");
         assert_eq!((next.slot.cell(), scan.keys.len(), scan.is_done()), (1, 1, false));
         assert!(scan.take(page(&["c"]), CELLS - 1).is_none());
@@ -392,7 +392,7 @@ mod tests {
 
     #[test]
     fn a_random_key_is_looked_for_in_every_cell_once() {
-        let mut any = walk(ScanGoal::Random, None, 5);
+        let mut any = key_scan(ScanGoal::Random, None, 5);
         let mut cell = 5;
         let mut seen = vec![cell];
         while let Some(next) = any.take(page(&[]), cell) {
@@ -405,10 +405,10 @@ mod tests {
 
     #[test]
     fn a_walk_looks_as_far_ahead_as_it_will_probably_go() {
-        assert_eq!(walk(ScanGoal::All, None, 0).cells_after(12, 100), [13, 14, 15]);
-        assert_eq!(walk(ScanGoal::Some(10), None, 0).cells_after(0, 4), [1, 2, 3]);
-        assert_eq!(walk(ScanGoal::Some(10), None, 0).cells_after(0, 0).len(), 15);
-        assert_eq!(walk(ScanGoal::Random, None, 2).cells_after(13, 0), [14, 15, 0, 1, 2]);
+        assert_eq!(key_scan(ScanGoal::All, None, 0).cells_after(12, 100), [13, 14, 15]);
+        assert_eq!(key_scan(ScanGoal::Some(10), None, 0).cells_after(0, 4), [1, 2, 3]);
+        assert_eq!(key_scan(ScanGoal::Some(10), None, 0).cells_after(0, 0).len(), 15);
+        assert_eq!(key_scan(ScanGoal::Random, None, 2).cells_after(13, 0), [14, 15, 0, 1, 2]);
     }
 
     #[test]

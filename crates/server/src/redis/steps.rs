@@ -52,7 +52,7 @@ enum StepKind {
 
 impl PendingSteps {
     /// Memory of what it has read, and of its transaction.
-    pub(super) fn held(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.steps.memory_bytes() + self.transaction.as_ref().map_or(0, |transaction| transaction.bytes())
     }
 

@@ -119,12 +119,12 @@ impl PendingWait {
         if known as u64 >= self.replicas || over {
             return WaitStep::Answer(known);
         }
-        let wanted = usize::try_from(self.replicas.saturating_add(1)).unwrap_or(owners).min(owners);
-        let wanted = self.alive.map_or(wanted, |alive| alive.min(wanted));
-        if self.reads.is_some() || now_ms < self.again_ms || wanted <= copies {
+        let needed = usize::try_from(self.replicas.saturating_add(1)).unwrap_or(owners).min(owners);
+        let needed = self.alive.map_or(needed, |alive| alive.min(needed));
+        if self.reads.is_some() || now_ms < self.again_ms || needed <= copies {
             return WaitStep::Nothing;
         }
-        WaitStep::Read(wanted)
+        WaitStep::Read(needed)
     }
 
     pub(super) fn new(replicas: u64, timeout_ms: u64, now_ms: u64) -> PendingWait {

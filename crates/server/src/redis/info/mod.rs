@@ -213,13 +213,13 @@ pub(crate) fn human(bytes: u64) -> String {
 }
 
 impl Report {
-    /// Writes the `wanted` sections.
-    pub(super) fn new(driver: &Driver, port: Port, wanted: &[Bytes]) -> Report {
-        let is = |wish: &Bytes, names: &[&str]| names.iter().any(|name| wish == name);
-        let everything = wanted.iter().any(|wish| is(wish, &["all", "everything"]));
-        let default = wanted.is_empty() || wanted.iter().any(|wish| is(wish, &["default"]));
-        let sections = SECTIONS.into_iter().filter(|(name, usual)| {
-            everything || *usual && default || wanted.iter().any(|wish| is(wish, &[name]))
+    /// Writes the `requested` sections.
+    pub(super) fn new(driver: &Driver, port: Port, requested: &[Bytes]) -> Report {
+        let is = |word: &Bytes, names: &[&str]| names.iter().any(|name| word == name);
+        let everything = requested.iter().any(|word| is(word, &["all", "everything"]));
+        let default = requested.is_empty() || requested.iter().any(|word| is(word, &["default"]));
+        let sections = SECTIONS.into_iter().filter(|(name, is_default)| {
+            everything || *is_default && default || requested.iter().any(|word| is(word, &[name]))
         });
         let metrics = snapshot(&driver.shared);
         let since = driver.shared.admin.since();

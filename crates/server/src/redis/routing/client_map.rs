@@ -7,7 +7,7 @@ use super::evidence::{Finding, KeyEvidence};
 use crate::shared::{map_fetches::Fetch, map_history::MapHistory};
 use clockwise_core::{ids::MemberNumber, slot::Slot};
 
-/// See the module. The numbers are those of maps.
+/// What is known of the routing map that a cluster client follows. The numbers are those of maps.
 #[derive(Debug)]
 pub(crate) struct ClientMap {
     since: u64,
@@ -18,7 +18,7 @@ pub(crate) struct ClientMap {
     /// The map under which its commands need no further look.
     pub(super) settled: Option<u64>,
     /// The live members in the map that it was last sent for routing.
-    pub(super) told: Option<Vec<MemberNumber>>,
+    pub(super) sent_members: Option<Vec<MemberNumber>>,
     evidence: Option<Box<KeyEvidence>>,
     /// More input has arrived behind the present command.
     pub(super) is_followed: bool,
@@ -32,7 +32,7 @@ impl ClientMap {
             is_confirmed: false,
             warned: 0,
             settled: None,
-            told: None,
+            sent_members: None,
             evidence: None,
             is_followed: false,
         }
@@ -49,7 +49,7 @@ impl ClientMap {
         (self.since, self.is_confirmed, self.evidence) = (number, true, None);
     }
 
-    /// Takes the slot of the next key. `has_fetched` says whether the client's program has fetched a map here.
+    /// Takes the slot of the next key. `has_fetched` returns whether the client's program has fetched a map here.
     pub(super) fn note(
         &mut self,
         history: &MapHistory,

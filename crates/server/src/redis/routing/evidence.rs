@@ -80,7 +80,7 @@ pub(super) enum Finding {
     Undecided,
 }
 
-/// See the module. It holds for one map of this server.
+/// What the keys of a connection show about the map that it follows. It holds for one map of this server.
 #[derive(Debug)]
 pub(super) struct KeyEvidence {
     /// The number of that map.

@@ -38,7 +38,7 @@ impl Connection {
         map.confirm(number);
         // People ask for `CLUSTER NODES` too, with tools that do not follow `MOVED`.
         if command != ClusterCommand::Nodes {
-            (map.told, map.settled) = (Some(topology.live.clone()), Some(number));
+            (map.sent_members, map.settled) = (Some(topology.live.clone()), Some(number));
         }
     }
 
@@ -57,7 +57,7 @@ impl Connection {
             (Program::of(self.remote.ip(), &self.session.library), &shared.admin.fetches);
         let map = self.map.as_mut()?;
         let master = history.map.row(slot).master;
-        let lacks = |member| map.told.as_ref().is_some_and(|told| !told.contains(member));
+        let lacks = |member| map.sent_members.as_ref().is_some_and(|sent| !sent.contains(member));
         let (lacks_any, lacks_master) = (topology.live.iter().any(lacks), lacks(&master));
         let has_fetched = || program.is_some_and(|it| fetches.get(it).is_some());
         let finding = map.note(&history, slot, has_fetched);
