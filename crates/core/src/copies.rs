@@ -34,8 +34,7 @@ impl Copies {
     }
 }
 
-/// For bytes that may point into the arena and are kept for long: a copy that does not pin the
-/// buffer.
+/// For bytes that may point into the arena and are kept for long: a copy that does not pin the buffer.
 pub fn detached(bytes: &Bytes) -> Bytes {
     if bytes.len() > COPIES_BYTES / 4 { bytes.clone() } else { Bytes::copy_from_slice(bytes) }
 }

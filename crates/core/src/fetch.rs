@@ -1,7 +1,6 @@
-//! Fetches the records of a slot that a peer has and this server lacks: lists the keys in differing
-//! sums, compares their digests, and joins the differing records. An anti-entropy exchange has a
-//! fetch for each differing slot, a GC round for each differing owner. The caller sends the
-//! requests and sets their pace.
+//! Fetches the records of a slot that a peer has and this server lacks: lists the keys in differing sums, compares
+//! their digests, and joins the differing records. An anti-entropy exchange has a fetch for each differing slot, a GC
+//! round for each differing owner. The caller sends the requests and sets their pace.
 //!
 //! The fetch of a GC round is **strict**: it succeeds only if every record that differs is joined (rule R7). Its lists
 //! also contain every key written after the round's instant, whichever sum the key is in: a write or a repair may have

@@ -10,8 +10,7 @@ pub const CELLS: u16 = 16;
 pub const KEY_BYTES: usize = 4 * 1024;
 /// Longest value, in bytes.
 pub const VALUE_BYTES: usize = 1024 * 1024;
-/// Longest encoded read-modify-write, and longest reply to one, in bytes. A transaction may carry
-/// several values.
+/// Longest encoded read-modify-write, and longest reply to one, in bytes. A transaction may carry several values.
 pub const CHANGE_BYTES: usize = 4 * 1024 * 1024;
 /// Smaller messages may overtake a message of this many bytes on a link between servers.
 pub const LARGE_MESSAGE_BYTES: usize = 16 * 1024;
@@ -47,8 +46,7 @@ pub const HINT_PAGE_BYTES: usize = 256 * 1024;
 pub const HINT_REST_MS: u64 = 500;
 /// After this time without an answer, a read asks other servers too and a sloppy write uses stand-ins, in milliseconds.
 pub const HEDGE_MS: u64 = 250;
-/// An acknowledged write is kept this long while a relay in another data centre passes it on, in
-/// milliseconds.
+/// An acknowledged write is kept this long while a relay in another data centre passes it on, in milliseconds.
 pub const RELAY_MS: u64 = 1_000;
 /// Most writes that a shard keeps for pending relays.
 pub const RELAY_WRITES: usize = 8_192;
@@ -57,18 +55,15 @@ pub const RELAY_BYTES: usize = 16 * 1024 * 1024;
 /// A forwarded read is hedged if its first owner is silent for this long, in milliseconds. That
 /// leaves the first owner time to ask a second one.
 pub const FORWARD_SILENT_MS: u64 = 20;
-/// A read that has asked only some owners asks the rest if an asked owner is silent for this long,
-/// in milliseconds.
+/// A read that has asked only some owners asks the rest if an asked owner is silent for this long, in milliseconds.
 pub const HEDGE_READ_SILENT_MS: u64 = 5;
 /// Such a read asks the remaining owners after this time in any case, in milliseconds.
 pub const HEDGE_READ_MS: u64 = 50;
-/// After a read had to ask the remaining owners, all reads ask all owners for this long, in
-/// milliseconds.
+/// After a read had to ask the remaining owners, all reads ask all owners for this long, in milliseconds.
 pub const ASK_ALL_MS: u64 = 5_000;
 /// An owner from which nothing was heard for this long is asked last, in milliseconds.
 pub const ASK_LAST_MS: u64 = 20;
-/// A stand-in that has refused hints for an owner is not asked again for this long, in
-/// milliseconds.
+/// A stand-in that has refused hints for an owner is not asked again for this long, in milliseconds.
 pub const REFUSAL_MS: u64 = 1_000;
 /// Most hints in one delivery.
 pub const DELIVERED_WRITES: usize = 256;
@@ -120,11 +115,9 @@ pub const SCRUB_WAITING: usize = 4_096;
 pub const EXCHANGE_GROUP: usize = 128;
 /// Slots that an exchange compares concurrently.
 pub const EXCHANGE_WINDOW: usize = 8;
-/// Most slots that an exchange with another data centre compares concurrently, to hide the round
-/// trips.
+/// Most slots that an exchange with another data centre compares concurrently, to hide the round trips.
 pub const EXCHANGE_FAR_WINDOW: usize = 128;
-/// An exchange with another data centre narrows its window when it overdraws its budget by this
-/// many bytes.
+/// An exchange with another data centre narrows its window when it overdraws its budget by this many bytes.
 pub const EXCHANGE_FAR_DEBT_BYTES: usize = 256 * 1024;
 /// Lists of keys and of records that a shard prepares for other servers' exchanges at a time.
 pub const EXCHANGE_SERVED: usize = 32;
@@ -153,8 +146,7 @@ pub const EXCHANGE_TIMEOUT_MS: u64 = 5_000;
 pub const EXCHANGE_TICK_BYTES: usize = 128 * 1024;
 /// Ticks per [`EXCHANGE_TICK_BYTES`] while the shard serves clients.
 pub const EXCHANGE_SERVING_TICKS: u32 = 8;
-/// Ticks per [`EXCHANGE_TICK_BYTES`] while the shard also receives hints, which may contain the
-/// same records.
+/// Ticks per [`EXCHANGE_TICK_BYTES`] while the shard also receives hints, which may contain the same records.
 pub const EXCHANGE_HINTED_TICKS: u32 = 32;
 /// Most unused budget that an exchange may save up, in bytes.
 pub const EXCHANGE_SAVED_BYTES: usize = 1024 * 1024;
@@ -167,8 +159,7 @@ pub const EXCHANGE_FULL_SCAN_MS: u64 = 60_000;
 pub const REBUILD_WINDOW: usize = 64;
 /// [`REBUILD_WINDOW`] while the shard is busy.
 pub const REBUILD_WINDOW_BUSY: usize = 8;
-/// [`REBUILD_WINDOW`] for a layout change while the shard serves clients, whose replies queue
-/// behind the pages.
+/// [`REBUILD_WINDOW`] for a layout change while the shard serves clients, whose replies queue behind the pages.
 pub const REBUILD_WINDOW_MOVING: usize = 4;
 /// Most requests for pages that a shard has queued or in progress.
 pub const REBUILD_SERVED: usize = 128;
@@ -217,8 +208,7 @@ pub const ROUND_PARTICIPATIONS: usize = 2_048;
 pub const ROUND_TIMEOUT_MS: u64 = 10_000;
 /// Back-off of the first owner in the preference list after a failed round, in milliseconds.
 pub const ROUND_BACKOFF_MS: u64 = 1_000;
-/// Additional back-off of each later owner, in milliseconds: more than a shard needs to scan all
-/// slots once.
+/// Additional back-off of each later owner, in milliseconds: more than a shard needs to scan all slots once.
 pub const ROUND_TURN_MS: u64 = 4_000;
 /// If a slot has waited for a GC round for this long, any owner may coordinate it, in milliseconds.
 pub const ROUND_SILENCE_MS: u64 = 60_000;
@@ -281,16 +271,14 @@ pub const ALL_OPERATIONS: usize = 2 * OPERATIONS;
 pub const RMW_BATCH: usize = 128;
 /// How often a read-modify-write is recomputed because others have written the key meanwhile.
 pub const RMW_TRIES: u8 = 8;
-/// Back-off of duelling proposers, in milliseconds: one retries after this time, others after up to
-/// four times as long.
+/// Back-off of duelling proposers, in milliseconds: one retries after this time, others after up to four times as long.
 pub const PAXOS_BACKOFF_MS: u64 = 10;
 /// After one acceptor has refused a Paxos round, the others are awaited for this long, in
 /// milliseconds. The time doubles with each of the first three failed rounds.
 pub const PAXOS_PATIENCE_MS: u64 = 50;
 /// Proposals of other servers that a proposer remembers, to find out whether one of its own has taken effect.
 pub const ATTEMPT_LINKS: usize = 4_096;
-/// If a proposer cannot tell after this many failed rounds whether its proposal took effect, the
-/// outcome is unknown.
+/// If a proposer cannot tell after this many failed rounds whether its proposal took effect, the outcome is unknown.
 pub const UNCLEAR_TRIES: u8 = 16;
 /// A write is neither forwarded nor proposed in the last third of its time, or in at most this many milliseconds.
 pub const LAST_START_MS: u64 = 500;
@@ -325,9 +313,8 @@ pub const PROMISES: usize = 65_536;
 pub const PROPOSALS: usize = 16_384;
 /// Another server completes a proposal that was accepted this long ago, in milliseconds.
 pub const SETTLE_MS: u64 = 1_000;
-/// A read-modify-write is answered as soon as a majority has accepted it only in slots with this
-/// many owners. Then a server that has lost data rebuilds from all other owners or not at all, and
-/// one of them has the write in its record.
+/// A read-modify-write is answered as soon as a majority has accepted it only in slots with this many owners. Then a
+/// server that has lost data rebuilds from all other owners or not at all, and one of them has the write in its record.
 pub const EARLY_OWNERS: usize = 3;
 /// The same as [`SETTLE_MS`] if a read waits for the decision. Longer than the proposer needs, also in another data centre.
 pub const SETTLE_AWAITED_MS: u64 = 250;
@@ -375,8 +362,7 @@ pub const STALLED_MS: u64 = 500;
 pub const GOSSIP_INTERVAL_MS: u64 = 200;
 /// A heartbeat that stands still for this long is stale by default, in milliseconds.
 pub const DOWN_AFTER_MS: u64 = 3_000;
-/// A heartbeat is stale only after this many of its mean intervals, if that is longer than
-/// [`DOWN_AFTER_MS`].
+/// A heartbeat is stale only after this many of its mean intervals, if that is longer than [`DOWN_AFTER_MS`].
 pub const GOSSIP_INTERVALS: u64 = 8;
 /// A single silence counts as at most this long in the usual interval, in milliseconds.
 pub const GOSSIP_WINDOW_MS: u64 = 3_000;

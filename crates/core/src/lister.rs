@@ -4,8 +4,7 @@
 //! slot must be read to its end before any of its keys is known to come next. Only as many keys are
 //! kept as fit into one answer. No state is kept between two requests.
 //!
-//! The lister does not decide whether a key exists. The coordinator does, by comparing the lists of
-//! several owners.
+//! The lister does not decide whether a key exists. The coordinator does, by comparing the lists of several owners.
 
 use crate::{
     limits::{

@@ -72,8 +72,7 @@ pub enum Event {
     SecondRound,
     /// A plain write below a majority met a later one. It is not written a second time: the later timestamp wins.
     BeatenBelowMajority,
-    /// A plain write has arrived late, and has replaced read-modify-writes that were applied after
-    /// it (rule R32).
+    /// A plain write has arrived late, and has replaced read-modify-writes that were applied after it (rule R32).
     ChangesUndone,
     /// A record was repaired by a read.
     ReadRepair,

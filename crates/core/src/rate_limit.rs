@@ -3,8 +3,7 @@
 /// A longer time between two ticks refills no more than this, in milliseconds.
 const MOST_MS: u64 = 1_000;
 
-/// A rate limit in bytes per second. Answers may be larger than expected, so it holds only on
-/// average.
+/// A rate limit in bytes per second. Answers may be larger than expected, so it holds only on average.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimit {
     /// `None`: no limit.

@@ -162,8 +162,7 @@ pub enum Mutation<'a> {
     },
     /// Replaces the slot metadata.
     SlotMeta(&'a [u8]),
-    /// Removes all records of the slot, with its sums and its number of live keys. The slot
-    /// metadata stays.
+    /// Removes all records of the slot, with its sums and its number of live keys. The slot metadata stays.
     DropSlot,
 }
 

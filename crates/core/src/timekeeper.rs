@@ -26,8 +26,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 
 /// Two clocks agree if these margins around them touch.
 const MARGIN_MS: i64 = CLOCK_SKEW_MS as i64 / 2;
-/// The margin for a clock that was wrong: hysteresis, so that the verdict on a clock near the limit
-/// does not flap.
+/// The margin for a clock that was wrong: hysteresis, so that the verdict on a clock near the limit does not flap.
 const RETURN_MARGIN_MS: i64 = MARGIN_MS / 2;
 
 /// The answer to a ping.
@@ -176,8 +175,7 @@ impl Timekeeper {
         self.own_ms - self.ahead_ms
     }
 
-    /// How far each recently measured clock is ahead of the time that the server goes by, in
-    /// milliseconds.
+    /// How far each recently measured clock is ahead of the time that the server goes by, in milliseconds.
     pub fn off_ms(&self, mono_ms: u64) -> impl Iterator<Item = (MemberNumber, i64)> + '_ {
         let fresh = self.clocks.iter().filter(move |(_, clock)| is_fresh(clock, mono_ms));
         fresh.map(|(&member, clock)| (member, clock.span.middle() - self.ahead_ms))

@@ -40,8 +40,7 @@ pub enum Event {
 /// The end of a fault.
 #[derive(Clone, Debug)]
 pub enum FaultEnd {
-    /// These servers, which have just restarted, lose their power at the same moment. That is
-    /// repeated `more` times.
+    /// These servers, which have just restarted, lose their power at the same moment. That is repeated `more` times.
     Relapse { servers: Vec<usize>, more: u8 },
     /// A disk has free space again.
     Room { server: usize },

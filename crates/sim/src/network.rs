@@ -108,8 +108,7 @@ pub struct Network {
     style: Style,
     rng: Rng,
     cuts: u64,
-    /// For each server: its processing time per frame, and until when earlier frames keep it busy,
-    /// in microseconds.
+    /// For each server: its processing time per frame, and until when earlier frames keep it busy, in microseconds.
     handling: Vec<(u64, u64)>,
 }
 

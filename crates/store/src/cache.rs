@@ -1,12 +1,11 @@
 //! A cache of what was read from tables, within a byte budget: single records and blocks. Each shard has its own, so
 //! there is no lock. Memory is taken as entries come in, and the cache's own lists count towards the budget.
 //!
-//! Records serve hot keys, and blocks serve their neighbours. While the budget lasts, both stay.
-//! After that a block is admitted only if it was read a second time soon after the first
-//! (`Cache::admits_block`). Eviction removes blocks that were unused for some rounds, as long as
-//! blocks take more than their part of the budget, and otherwise records. Each call does a bounded
-//! amount of work, however large the cache is; [`Cache::tend`] does the rest. The cache does not
-//! read files and does not know what blocks mean.
+//! Records serve hot keys, and blocks serve their neighbours. While the budget lasts, both stay. After that a block is
+//! admitted only if it was read a second time soon after the first (`Cache::admits_block`). Eviction removes blocks
+//! that were unused for some rounds, as long as blocks take more than their part of the budget, and otherwise records.
+//! Each call does a bounded amount of work, however large the cache is; [`Cache::tend`] does the rest. The cache does
+//! not read files and does not know what blocks mean.
 
 use crate::table::KeyRef;
 use blocks::{Blocks, Touched};

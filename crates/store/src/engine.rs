@@ -70,8 +70,7 @@ pub struct Engine {
     retained_bytes: usize,
     /// For the records that lookups find in memtables.
     copies: Copies,
-    /// Lookups to prefetch: the place of the cell, the hash of the key, and its slot if the record
-    /// changes.
+    /// Lookups to prefetch: the place of the cell, the hash of the key, and its slot if the record changes.
     expected: Vec<(usize, u64, Option<Slot>)>,
     next_job: u64,
     /// Lookups that [`Engine::take_jobs`] will return as jobs.
@@ -290,9 +289,8 @@ impl Engine {
         self.give_checkpoint_up();
     }
 
-    /// Backpressure: how far flushes and merges are behind, from 0 (not at all) to 1,000 (writes
-    /// are about to be refused). Callers slow writers down by it, a little at first, so that writes
-    /// do not stop all at once.
+    /// Backpressure: how far flushes and merges are behind, from 0 (not at all) to 1,000 (writes are about to be
+    /// refused). Callers slow writers down by it, a little at first, so that writes do not stop all at once.
     pub fn pressure(&self) -> u32 {
         let budget = self.settings.memtable_bytes;
         let over = (self.active_bytes + self.frozen_bytes).saturating_sub(budget);

@@ -48,8 +48,7 @@ pub const EXPECTED_KEYS: usize = 64;
 pub const COMPACT_RUNS: usize = 4;
 /// Tables with notes of forgotten keys are merged at once if that frees one in this many of their bytes.
 pub const ERASE_PART: u64 = 4;
-/// How many bytes an engine may rewrite beyond [`ERASE_PART`] in each tick, which is about a
-/// second.
+/// How many bytes an engine may rewrite beyond [`ERASE_PART`] in each tick, which is about a second.
 pub const ERASE_TICK_BYTES: u64 = 1024 * 1024;
 /// Most of that budget that an engine may save up, in bytes.
 pub const ERASE_SAVED_BYTES: u64 = 1024 * 1024 * 1024;

@@ -337,9 +337,8 @@ impl Log {
         })
     }
 
-    /// Writes a marker that the last batch was synced, unless a later frame already records that.
-    /// Without such a marker, damage to the batch would look like a torn tail. The marker itself
-    /// needs no sync.
+    /// Writes a marker that the last batch was synced, unless a later frame already records that. Without such a
+    /// marker, damage to the batch would look like a torn tail. The marker itself needs no sync.
     pub fn note_sync(&mut self) -> Result<(), LogError> {
         self.unless_failed(|log| {
             let is_new = log.current.end > segment::HEADER_BYTES && log.current.synced == log.current.end;
@@ -434,8 +433,7 @@ impl Log {
             .map_err(LogError::unless_it_waits("making the file of a segment"))?;
         let Some(mut blank) = next.blank.take() else { return Ok(()) };
         if let Err(error) = self.begin_segment(&mut blank, frame_bytes) {
-            // Keeps the prepared part for the next attempt, and frees space by removing the files
-            // that wait for reuse.
+            // Keeps the prepared part for the next attempt, and frees space by removing the files that wait for reuse.
             next.blank = Some(blank);
             self.remove_spares(0);
             return Err(error);

@@ -37,9 +37,8 @@ pub type SyncPart = fn(&dyn DiskFile) -> io::Result<()>;
 
 /// The log may grow to this many times the size of the memtables.
 const LOG_PER_MEMTABLES: u64 = 2;
-/// The bounds of that size. With a long log, cells with few changes are flushed less often. A short
-/// log frees its files early, and overwriting existing blocks costs a disk far less than writing
-/// new ones.
+/// The bounds of that size. With a long log, cells with few changes are flushed less often. A short log frees its files
+/// early, and overwriting existing blocks costs a disk far less than writing new ones.
 const LOG_BYTES: (u64, u64) = (128 << 20, 512 << 20);
 
 /// Settings of the engine. Sizes are for the whole server.

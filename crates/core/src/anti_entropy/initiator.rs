@@ -1,10 +1,8 @@
-//! The initiator of exchanges. It has one session at a time, with one peer. A round covers all
-//! peers and cells, and then the next round begins. Slots that are known to be behind go first,
-//! with each of their owners.
+//! The initiator of exchanges. It has one session at a time, with one peer. A round covers all peers and cells, and
+//! then the next round begins. Slots that are known to be behind go first, with each of their owners.
 //!
-//! With an owner in another data centre, round trips take most of the time, so a session compares
-//! many groups and slots concurrently (`window`). The limit on received bytes is the same as with
-//! near owners.
+//! With an owner in another data centre, round trips take most of the time, so a session compares many groups and slots
+//! concurrently (`window`). The limit on received bytes is the same as with near owners.
 
 use super::{
     AntiEntropy, GROUPS,
@@ -96,8 +94,7 @@ impl Initiator {
         Initiator { random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1, ..Initiator::default() }
     }
 
-    /// Whether a session needs ticks, or an urgent one is due. A session that only awaits roots
-    /// needs none.
+    /// Whether a session needs ticks, or an urgent one is due. A session that only awaits roots needs none.
     pub(crate) fn is_asking(&self) -> bool {
         let only_waits = |session: &Session| {
             let waits = session.awaits_groups || !session.asked.is_empty();
@@ -297,8 +294,7 @@ impl AntiEntropy {
         cx.send(peer, slot, 0, Body::Exchange(ask));
     }
 
-    /// Narrows the window if replies overdraw the budget: too many requests are in flight for their
-    /// size.
+    /// Narrows the window if replies overdraw the budget: too many requests are in flight for their size.
     fn narrow_if_overdrawn(&mut self) {
         if let Some(session) =
             self.initiator.session.as_mut().filter(|_| self.initiator.debt > EXCHANGE_FAR_DEBT_BYTES)

@@ -1,7 +1,6 @@
-//! The responder of exchanges. Roots and sums are answered from memory. A list of keys needs a scan
-//! of the slot, and records need lookups. Only a few such replies are prepared at a time; further
-//! requests get [`Exchange::Busy`]. No state is kept between requests, except for GC rounds
-//! (`watched`).
+//! The responder of exchanges. Roots and sums are answered from memory. A list of keys needs a scan of the slot, and
+//! records need lookups. Only a few such replies are prepared at a time; further requests get [`Exchange::Busy`]. No
+//! state is kept between requests, except for GC rounds (`watched`).
 
 use super::{
     AntiEntropy, GROUPS,
@@ -96,8 +95,7 @@ impl Responder {
         }
     }
 
-    /// Whether each record is still in the same sum as when the sums were sent, apart from records
-    /// written since.
+    /// Whether each record is still in the same sum as when the sums were sent, apart from records written since.
     fn is_unmoved(&self, requester: Requester) -> bool {
         self.watched.get(&(requester.from, requester.session)) == Some(&(requester.slot, false))
     }

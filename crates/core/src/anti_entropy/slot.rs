@@ -1,5 +1,4 @@
-//! The initiator's steps for one slot: compares the sums, and fetches records whose difference
-//! persists.
+//! The initiator's steps for one slot: compares the sums, and fetches records whose difference persists.
 
 use super::{AntiEntropy, initiator::Initiator};
 use crate::{

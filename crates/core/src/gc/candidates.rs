@@ -1,9 +1,8 @@
 //! Candidates: keys whose records become collectable soon. They spare a sweep, so the cost of GC
 //! depends on how much was deleted, not on how much the slot holds.
 //!
-//! The list is in memory, bounded and inexact. It may have a key twice, or a key whose record
-//! stays. It may lack a key after a restart or when it is full. Then the slot's sums show remaining
-//! garbage, and the slot is swept.
+//! The list is in memory, bounded and inexact. It may have a key twice, or a key whose record stays. It may lack a key
+//! after a restart or when it is full. Then the slot's sums show remaining garbage, and the slot is swept.
 
 use crate::{hlc::Hlc, slot::Slot};
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};

@@ -14,8 +14,7 @@ use crate::{
 use alloc::vec::Vec;
 
 impl GarbageCollector {
-    /// Scans the next slots: begins GC rounds, and starts to collect where the GC watermark allows
-    /// it.
+    /// Scans the next slots: begins GC rounds, and starts to collect where the GC watermark allows it.
     pub(super) fn scan_slots(&mut self, hints: &mut Hints, cx: &mut Context<'_>) {
         let end = self.scan_from + GC_TICK_SLOTS;
         // Most slots have no deleted or expiring records, and are skipped.

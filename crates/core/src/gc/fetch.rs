@@ -61,8 +61,7 @@ impl GarbageCollector {
         self.ask(spec.peer, spec.slot, ask, cx);
     }
 
-    /// Fetches the records of a slot that an old owner has and this server lacks. The result is
-    /// [`Step::CaughtUp`].
+    /// Fetches the records of a slot that an old owner has and this server lacks. The result is [`Step::CaughtUp`].
     pub(crate) fn catch_up(&mut self, slot: Slot, peer: MemberNumber, cx: &mut Context<'_>) {
         // All keys are compared, not only the keys in differing sums: without a write fence, a late
         // write can move a key to another sum meanwhile.

@@ -1,6 +1,5 @@
-//! Collects records (rule R8) in slots whose digest tree has a bucket at or below the GC watermark.
-//! Most of their keys are [`candidates`](super::candidates). If the tree shows more garbage, the
-//! slot is *swept*: scanned page by page.
+//! Collects records (rule R8) in slots whose digest tree has a bucket at or below the GC watermark. Most of their keys
+//! are [`candidates`](super::candidates). If the tree shows more garbage, the slot is *swept*: scanned page by page.
 //!
 //! Each record is checked again just before it is removed. The same batch stores in the slot how far this server's own
 //! counters went. A record with a version that does not expire is never removed.
@@ -29,8 +28,7 @@ pub(super) struct Sweep {
     /// The page that is awaited.
     job: Option<JobId>,
     after: Option<Bytes>,
-    /// The slot had no candidates when the sweep began, so the sweep adds the keys that become
-    /// collectable soon.
+    /// The slot had no candidates when the sweep began, so the sweep adds the keys that become collectable soon.
     lists: bool,
     /// How many records were read, and how many of them were collectable.
     read: usize,

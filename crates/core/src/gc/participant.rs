@@ -1,6 +1,5 @@
-//! The participant of a GC round that another owner coordinates. On a pull it raises its watermarks
-//! and replies. On a push it fetches the records that it lacks, and confirms when they and its
-//! write fence are on disk.
+//! The participant of a GC round that another owner coordinates. On a pull it raises its watermarks and replies. On a
+//! push it fetches the records that it lacks, and confirms when they and its write fence are on disk.
 //!
 //! An owner takes part in one round of a slot at a time. It refuses another coordinator until the first round ends or
 //! times out. Anything unexpected voids the round, above all a new incarnation of this server.
@@ -160,8 +159,7 @@ impl GarbageCollector {
             .is_some_and(|part| part.coordinator == coordinator && part.round == round && part.pushed)
     }
 
-    /// The fetch from the coordinator has ended. `ok`: this server has all of the coordinator's
-    /// records.
+    /// The fetch from the coordinator has ended. `ok`: this server has all of the coordinator's records.
     pub(super) fn pushed(
         &mut self,
         slot: Slot,

@@ -223,9 +223,8 @@ impl GarbageCollector {
         }
     }
 
-    /// Begins no round of the slot for a while. Later owners in the preference list back off
-    /// longer: otherwise two owners that both step in for a neglected slot would void each other's
-    /// rounds for ever.
+    /// Begins no round of the slot for a while. Later owners in the preference list back off longer: otherwise two
+    /// owners that both step in for a neglected slot would void each other's rounds for ever.
     fn back_off(&mut self, slot: Slot, cx: &Context<'_>) {
         let place = cx.record.holders(slot).iter().position(|owner| *owner == cx.config.me);
         let backoff_ms = ROUND_BACKOFF_MS + ROUND_TURN_MS * place.unwrap_or(0) as u64;

@@ -121,8 +121,7 @@ impl Gossip {
         }
     }
 
-    /// The answer to a digest: what its sender lacks, and which entries this server needs. `None`
-    /// if both agree.
+    /// The answer to a digest: what its sender lacks, and which entries this server needs. `None` if both agree.
     fn compare(
         &mut self,
         from: MemberNumber,

@@ -90,8 +90,7 @@ impl KnownMember {
         now_ms.saturating_sub(self.increased_ms) >= self.window_ms(down_after_ms)
     }
 
-    /// Another server confirms the stale heartbeat. This counts only after the local time limit has
-    /// run out.
+    /// Another server confirms the stale heartbeat. This counts only after the local time limit has run out.
     pub(super) fn agree(&mut self, witness: MemberNumber, down_after_ms: u64, now_ms: u64) {
         if self.is_stale(down_after_ms, now_ms) {
             self.agreed = Some((witness, now_ms));

@@ -124,9 +124,8 @@ impl Hints {
         cx.answer(requester.from, at.slot, at.lsn, body);
     }
 
-    /// The slot metadata with which this server mints a write as a stand-in. It includes `past`,
-    /// the metadata from this server's time as an owner. `None`: the hints of the slot are not all
-    /// counted yet.
+    /// The slot metadata with which this server mints a write as a stand-in. It includes `past`, the metadata from this
+    /// server's time as an owner. `None`: the hints of the slot are not all counted yet.
     pub(crate) fn meta_to_mint(&self, slot: Slot, past: &SlotMeta, cx: &Context<'_>) -> Option<SlotMeta> {
         if !self.ledger.knows(slot) {
             return None;
@@ -139,8 +138,7 @@ impl Hints {
         Some(meta)
     }
 
-    /// Stores a write that this server has minted as a stand-in. `None`: the hint budget is used
-    /// up.
+    /// Stores a write that this server has minted as a stand-in. `None`: the hint budget is used up.
     pub(crate) fn keep_own(&mut self, at: &StoredHints, write: &Write, cx: &mut Context<'_>) -> Option<Lsn> {
         let owners = cx.counted_owners(at.slot);
         let mut targets: Targets = owners.iter().copied().filter(|&owner| !cx.is_live(owner)).collect();
@@ -189,8 +187,7 @@ impl Hints {
         let mut after = at.held.clone();
         if after.delivered(dot, target) {
             if cx.record.leaves(cx.config.me) && !self.moving.holds_back(at.slot) {
-                // A quorum of the owners has the write on disk, so the remaining targets can do
-                // without the hint.
+                // A quorum of the owners has the write on disk, so the remaining targets can do without the hint.
                 after.drop_missed_by((cx.layout.owners(at.slot).len() - 1) / 2);
             }
             if let Some(lsn) = self.hold(at, &after, cx) {

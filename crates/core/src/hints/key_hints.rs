@@ -177,8 +177,7 @@ fn insert(targets: &mut Targets, target: MemberNumber) {
     }
 }
 
-/// Whether `later` supersedes `earlier`. An owner that gets `later` judges both writes by the later
-/// time.
+/// Whether `later` supersedes `earlier`. An owner that gets `later` judges both writes by the later time.
 fn supersedes(later: &Write, earlier: &Write) -> bool {
     let (later_delta, delta) = (later.delta(), earlier.delta());
     delta.seen.is_subset(&later_delta.seen) && delta.mark <= later_delta.mark && earlier.time < later.time

@@ -1,9 +1,8 @@
 //! The promise of a stand-in (rule R6): when it has told a GC round a floor, it neither takes nor creates anything
 //! below that floor for the slot.
 //!
-//! A promise must survive a restart, although it is not stored. So no promise is later than the
-//! time at which the durable clock reservation was made, and a new process treats everything up to
-//! that time as promised.
+//! A promise must survive a restart, although it is not stored. So no promise is later than the time at which the
+//! durable clock reservation was made, and a new process treats everything up to that time as promised.
 
 use super::Hints;
 use crate::{bug::Bug, hlc::Hlc, replica::Context, slot::Slot};

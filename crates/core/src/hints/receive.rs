@@ -176,8 +176,7 @@ impl Hints {
 
     /// Sends answers while the budget lasts.
     fn send_receipts(&mut self, cx: &mut Context<'_>) {
-        // An acknowledgement to another data centre waits for its own rate limit, without blocking
-        // other senders.
+        // An acknowledgement to another data centre waits for its own rate limit, without blocking other senders.
         let may_answer = |cx: &Context<'_>, receipt: &Receipt| cx.may_fetch_from(receipt.to);
         while self.receiving.budget > 0
             && let Some(next) = self.receiving.throttled.iter().position(|it| may_answer(cx, it))

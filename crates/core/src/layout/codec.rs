@@ -17,8 +17,7 @@ use siphasher::sip::SipHasher24;
 
 /// The version byte and the ring algorithm of layouts whose owners are spread evenly.
 const EVEN: [u8; 2] = [1, ring::EVEN];
-/// The version byte and the ring algorithm of layouts with numbers by data centre. Older versions
-/// cannot read them.
+/// The version byte and the ring algorithm of layouts with numbers by data centre. Older versions cannot read them.
 const BY_DC: [u8; 2] = [2, ring::BY_DC];
 
 /// The shortest member: number, node id, token seed, weight and six empty texts.

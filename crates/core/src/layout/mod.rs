@@ -198,8 +198,7 @@ impl Layout {
 
     /// The owners of a slot in any order.
     pub(crate) fn owner_set(&self, slot: Slot) -> &[MemberNumber] {
-        // If all slots have the same owners, the first slot's list serves for all, and stays in the
-        // processor's cache.
+        // If all slots have the same owners, the first slot's list serves for all, and stays in the processor's cache.
         let slot = if self.replicas() == self.spec.members.len() { Slot::FIRST } else { slot };
         self.owners(slot)
     }

@@ -1,10 +1,9 @@
 //! Single-decree Paxos among the members of the newest layout. One ballot decides the next record
 //! of the layout log (rule R20).
 //!
-//! In the prepare phase a proposer collects promises from a majority of the acceptors. In the
-//! accept phase it asks them to accept a record. If a promise reports an accepted record, that
-//! record may be decided already, so the proposer continues with it instead of its own. Records are
-//! opaque bytes here: the caller validates them.
+//! In the prepare phase a proposer collects promises from a majority of the acceptors. In the accept phase it asks them
+//! to accept a record. If a promise reports an accepted record, that record may be decided already, so the proposer
+//! continues with it instead of its own. Records are opaque bytes here: the caller validates them.
 
 use crate::{
     bug::Bug,
@@ -124,8 +123,7 @@ pub struct Ballot {
     highest_round: u64,
     /// The vote on disk is damaged: this member does not know what it has promised, so it does not vote on this epoch.
     abstains: bool,
-    /// When to take over a proposal that this member has accepted and whose proposer may have
-    /// stopped.
+    /// When to take over a proposal that this member has accepted and whose proposer may have stopped.
     take_over_ms: Option<u64>,
     random: Random,
 }
@@ -201,8 +199,7 @@ impl Ballot {
         out
     }
 
-    /// Handles a message of another member. `is_valid` tells whether a record may follow the newest
-    /// one.
+    /// Handles a message of another member. `is_valid` tells whether a record may follow the newest one.
     pub fn on_message(
         &mut self,
         from: MemberNumber,

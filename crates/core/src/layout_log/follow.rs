@@ -1,6 +1,5 @@
-//! One server's replica of the layout log. It fetches missing records, *enters* them in order
-//! (stores each, and has all shards work under it), and takes part in the ballot for the next
-//! record.
+//! One server's replica of the layout log. It fetches missing records, *enters* them in order (stores each, and has all
+//! shards work under it), and takes part in the ballot for the next record.
 
 use super::{Ballot, BallotOut, InvalidStep, LayoutRecord, Vote, leave::Removal};
 use crate::{
@@ -42,8 +41,7 @@ pub enum LayoutChange {
         /// Its new node id.
         node: NodeId,
     },
-    /// Go on without members that are gone for good, when the survivors are no majority. This
-    /// bypasses Paxos.
+    /// Go on without members that are gone for good, when the survivors are no majority. This bypasses Paxos.
     Recover {
         /// The newest epoch.
         on: Epoch,
@@ -88,8 +86,7 @@ pub struct LayoutLog {
     waiting: VecDeque<Bytes>,
     ballot: Ballot,
     reports: Reports,
-    /// Caches the last decoded record by its bytes: the acceptor, the proposer and the log all
-    /// decode the same record.
+    /// Caches the last decoded record by its bytes: the acceptor, the proposer and the log all decode the same record.
     decoded: Decoded,
     /// When this server proposes the next step of the change that is under way, in monotonic milliseconds; `None` while
     /// a member is awaited.
@@ -225,8 +222,7 @@ impl LayoutLog {
                 }
                 out
             }
-            // After leaving, this server fetches records only to learn which members know of its
-            // removal.
+            // After leaving, this server fetches records only to learn which members know of its removal.
             ChainMessage::Records(_) if self.has_left() => {
                 self.informed(from);
                 LayoutLogOut::default()
@@ -257,8 +253,7 @@ impl LayoutLog {
             self.advance_ms = None;
             return out;
         }
-        // After a random delay one member proposes first. The others see its proposal, or propose
-        // the same record.
+        // After a random delay one member proposes first. The others see its proposal, or propose the same record.
         let delay_ms = self.random.below(ADVANCE_MS as usize) as u64;
         if now_ms < *self.advance_ms.get_or_insert(now_ms + delay_ms) || out.vote.is_some() {
             return out;
@@ -369,8 +364,7 @@ fn decode(bytes: Bytes, newest: &LayoutRecord, last: &Decoded) -> Result<Arc<Lay
     Ok(record)
 }
 
-/// The acceptors' check that a record may follow the newest one. The proposer has checked who is
-/// ready (rule R21).
+/// The acceptors' check that a record may follow the newest one. The proposer has checked who is ready (rule R21).
 fn is_valid(newest: &LayoutRecord, last: &Decoded, record: &Bytes) -> bool {
     let record = decode(record.clone(), newest, last);
     record.is_ok_and(|record| newest.may_be_followed_by(&record, &|_| true).is_ok())

@@ -1,6 +1,5 @@
-//! A removed server stays until a majority of the members knows the record that removes it (rule
-//! R27). A member that was restarting may need this server to learn that record, because the
-//! members of the previous record decide it.
+//! A removed server stays until a majority of the members knows the record that removes it (rule R27). A member that
+//! was restarting may need this server to learn that record, because the members of the previous record decide it.
 
 use super::LayoutLog;
 use crate::{

@@ -1,5 +1,4 @@
-//! One record of the layout log: a step of a layout change, and which records may follow it (rule
-//! R19).
+//! One record of the layout log: a step of a layout change, and which records may follow it (rule R19).
 
 use crate::{
     ids::{Epoch, MemberNumber, NodeId},
@@ -248,8 +247,7 @@ impl LayoutRecord {
         hasher.finish128().as_u128()
     }
 
-    /// The record that begins a change to the `target` layout. `dead` are members that leave and
-    /// will not return.
+    /// The record that begins a change to the `target` layout. `dead` are members that leave and will not return.
     pub fn begin(&self, target: LayoutSpec, dead: Vec<MemberNumber>) -> Result<LayoutRecord, LayoutError> {
         let epoch = self.next_epoch();
         let layout = Arc::new(Layout::like(LayoutSpec { epoch, ..target }, &[&*self.layout])?);
@@ -420,8 +418,7 @@ impl LayoutRecord {
         LayoutRecord::decode_after(bytes, None)
     }
 
-    /// Like [`LayoutRecord::decode`], but reuses the placement tables of `newest` where they are
-    /// equal.
+    /// Like [`LayoutRecord::decode`], but reuses the placement tables of `newest` where they are equal.
     pub fn decode_after(bytes: Bytes, newest: Option<&LayoutRecord>) -> Result<LayoutRecord, Malformed> {
         let known = newest.map(|newest| {
             let next = newest.next.as_ref().map(|next| &next.layout);
@@ -484,8 +481,7 @@ fn fetchers<'a>(
     next: &'a Layout,
     slot: Slot,
 ) -> impl Iterator<Item = MemberNumber> + 'a {
-    // If the slot loses owners, a remaining owner may lack a write that only the removed owners
-    // have.
+    // If the slot loses owners, a remaining owner may lack a write that only the removed owners have.
     let all_catch_up = stage == Stage::Joint && present.loses_owners(next, slot);
     let before = present.owners(slot);
     next.owners(slot).iter().copied().filter(move |owner| all_catch_up || !before.contains(owner))

@@ -1,6 +1,5 @@
-//! The four messages of the fast path of `GET` and `SET`, in a form that borrows its bytes. A
-//! receiver handles them in its input buffer, without reference counts. They mean the same as the
-//! [`Message`] that they convert to.
+//! The four messages of the fast path of `GET` and `SET`, in a form that borrows its bytes. A receiver handles them in
+//! its input buffer, without reference counts. They mean the same as the [`Message`] that they convert to.
 
 use super::{Body, Message, OpId, ReadVerdict, Stamp, WriteVerdict};
 use crate::{hlc::Hlc, ids::Epoch, slot::Slot};

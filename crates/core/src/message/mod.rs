@@ -240,9 +240,8 @@ pub enum Body {
         /// The write; holds the key.
         write: Arc<Write>,
     },
-    /// The fast path of a plain write. An owner whose record equals the coordinator's old record
-    /// stores the new record as it is. Any other owner joins the write that the new record
-    /// contains.
+    /// The fast path of a plain write. An owner whose record equals the coordinator's old record stores the new record
+    /// as it is. Any other owner joins the write that the new record contains.
     Overwrite {
         /// The operation.
         op: OpId,
@@ -413,12 +412,10 @@ pub enum Body {
         op: OpId,
         /// The GC watermark under which the write was computed.
         watermark: Hlc,
-        /// The write only repeats the present plain value. All causal versions stay, also those
-        /// outside its context.
+        /// The write only repeats the present plain value. All causal versions stay, also those outside its context.
         repeats: bool,
-        /// The write was computed from a majority's state that was read after its
-        /// read-modify-writes arrived. So an unknown plain write that wins over it is concurrent
-        /// with them (rule R37).
+        /// The write was computed from a majority's state that was read after its read-modify-writes arrived. So an
+        /// unknown plain write that wins over it is concurrent with them (rule R37).
         current: bool,
         /// The write; holds the key and the number of the proposal.
         write: Arc<Write>,

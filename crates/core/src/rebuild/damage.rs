@@ -14,10 +14,9 @@ use crate::{
 use alloc::vec::Vec;
 
 impl Rebuilds {
-    /// The storage engine has found damage that may affect these slots. This server may have
-    /// forgotten its own writes there, so it takes a new incarnation. A slot with other owners is
-    /// rebuilt from them. A slot with no other owner serves what can still be read; other reads
-    /// fail.
+    /// The storage engine has found damage that may affect these slots. This server may have forgotten its own writes
+    /// there, so it takes a new incarnation. A slot with other owners is rebuilt from them. A slot with no other owner
+    /// serves what can still be read; other reads fail.
     pub(crate) fn slots_damaged(&mut self, slots: impl Iterator<Item = Slot>, cx: &mut Context<'_>) {
         self.load_states(cx);
         let begins = |slot: &Slot| !slot.keeps_hints() && cx.holds(*slot) && self.is_trusted(*slot);
@@ -45,8 +44,7 @@ impl Rebuilds {
         }
     }
 
-    /// Whether this server still relies on data that new damage may affect: the slot's own or
-    /// fetched records.
+    /// Whether this server still relies on data that new damage may affect: the slot's own or fetched records.
     fn is_trusted(&self, slot: Slot) -> bool {
         let phase = self.slots.get(&slot).map(|work| &work.phase);
         !matches!(phase, Some(Phase::Marking | Phase::Salvaging(_) | Phase::Dropping { .. }))
@@ -81,8 +79,7 @@ impl Rebuilds {
         }
     }
 
-    /// Reads the metadata of all slots once after a start, and resumes the slots that the last
-    /// process left incomplete.
+    /// Reads the metadata of all slots once after a start, and resumes the slots that the last process left incomplete.
     pub(super) fn load_states(&mut self, cx: &mut Context<'_>) {
         if self.known {
             return;

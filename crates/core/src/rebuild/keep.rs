@@ -1,10 +1,9 @@
 //! Slots whose copy is *set back*: older than what this owner has confirmed, because its data folder was replaced by a
 //! backup.
 //!
-//! The watermarks reveal it. An owner has a write fence on disk before any GC watermark may rise to
-//! it. So if another owner's GC watermark is above the write fence here, this copy is too old.
-//! Values in it may have been deleted since, and the tombstones collected. If the copy counted as
-//! complete, it would resurrect deleted values.
+//! The watermarks reveal it. An owner has a write fence on disk before any GC watermark may rise to it. So if another
+//! owner's GC watermark is above the write fence here, this copy is too old. Values in it may have been deleted since,
+//! and the tombstones collected. If the copy counted as complete, it would resurrect deleted values.
 //!
 //! Unlike damaged data, this data is correct, only old. All writes in it up to the other owner's GC watermark were at
 //! every owner when the watermark rose. So the others still have them, or have collected them. Later writes, deletes
@@ -46,8 +45,7 @@ impl Keeping {
 }
 
 impl Rebuilds {
-    /// Another owner's watermarks show that this copy of the slot is set back. The next tick
-    /// handles it.
+    /// Another owner's watermarks show that this copy of the slot is set back. The next tick handles it.
     pub(crate) fn note_set_back(&mut self, slot: Slot, theirs: Watermarks) {
         let known = self.set_back.entry(slot).or_insert(theirs);
         known.fence = known.fence.max(theirs.fence);

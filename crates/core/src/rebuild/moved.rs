@@ -121,9 +121,8 @@ impl Rebuilds {
     }
 }
 
-/// Whether this server has become an owner with a copy that has not caught up. That happens when
-/// owners were lost in the middle of a layout change (rule R28). If no old owner is left, the copy
-/// is the best there is.
+/// Whether this server has become an owner with a copy that has not caught up. That happens when owners were lost in
+/// the middle of a layout change (rule R28). If no old owner is left, the copy is the best there is.
 fn has_missed_writes(slot: Slot, before: &LayoutRecord, cx: &Context<'_>) -> bool {
     if before.stage() != Stage::Copy {
         return false;

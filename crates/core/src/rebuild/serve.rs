@@ -1,6 +1,5 @@
-//! Sends a slot to an owner that rebuilds it. A complete copy sends its records, stamped with the
-//! watermarks from before the read. A copy that is being rebuilt itself sends its buffer. No state
-//! is kept between two pages.
+//! Sends a slot to an owner that rebuilds it. A complete copy sends its records, stamped with the watermarks from
+//! before the read. A copy that is being rebuilt itself sends its buffer. No state is kept between two pages.
 
 use super::{Rebuilds, buffer::buffered_writes, moved::is_copying, work::Phase};
 use crate::{

@@ -1,9 +1,8 @@
 //! How much a shard may copy between two ticks, as the source of slots or as their new owner.
 //!
-//! Nobody waits for the copies of a layout change. So while clients are served, the rate starts
-//! low, grows while ticks are on time, and halves when a tick is late: a late tick means that the
-//! processor or the shard is overloaded. A rebuild restores lost copies, and is slowed down only by
-//! many clients.
+//! Nobody waits for the copies of a layout change. So while clients are served, the rate starts low, grows while ticks
+//! are on time, and halves when a tick is late: a late tick means that the processor or the shard is overloaded. A
+//! rebuild restores lost copies, and is slowed down only by many clients.
 
 use crate::{
     limits::{

@@ -71,9 +71,8 @@ impl Rebuilding {
         }
     }
 
-    /// The single source of a slot that a layout change copies. A source that has begun to send
-    /// stays. Otherwise the choice rotates by slot, to spread the work. Owners in the same data
-    /// centre come first.
+    /// The single source of a slot that a layout change copies. A source that has begun to send stays. Otherwise the
+    /// choice rotates by slot, to spread the work. Owners in the same data centre come first.
     fn only_source(&self, slot: Slot, mut live: Vec<MemberNumber>, cx: &Context<'_>) -> Option<MemberNumber> {
         if !live.is_empty() {
             let first = usize::from(slot.number() / CELLS) % live.len();
@@ -90,8 +89,7 @@ impl Rebuilding {
         begun.or_else(|| live.iter().find(usable)).copied()
     }
 
-    /// No source is complete: asks again later, because an operator may declare one complete or
-    /// restore it.
+    /// No source is complete: asks again later, because an operator may declare one complete or restore it.
     fn ask_again(&mut self, now_ms: u64) {
         if self.again_ms != 0 && now_ms >= self.again_ms {
             self.sources.retain(|_, source| !source.done);

@@ -113,8 +113,7 @@ impl Rebuilds {
         self.source_item_stored(slot, round, from, true, cx);
     }
 
-    /// Whether records with this stamp may be joined now. If so, the local watermarks are raised to
-    /// the stamp first.
+    /// Whether records with this stamp may be joined now. If so, the local watermarks are raised to the stamp first.
     fn may_take(&mut self, slot: Slot, from: MemberNumber, stamp: Stamp, cx: &mut Context<'_>) -> bool {
         let alive = stamp.sender == from && cx.incarnations.accept(stamp.sender, stamp.incarnation);
         if !alive || stamp.epoch != cx.layout.epoch() || cx.admits().is_err() {
@@ -150,8 +149,7 @@ impl Rebuilds {
         true
     }
 
-    /// Drops all fetched records and starts to fetch again. The buffer stays. A stamp raises the
-    /// watermarks.
+    /// Drops all fetched records and starts to fetch again. The buffer stays. A stamp raises the watermarks.
     pub(super) fn discard_fetched(&mut self, slot: Slot, stamp: Option<Stamp>, cx: &mut Context<'_>) -> Next {
         let mut meta = cx.stored_meta(slot);
         let mut has_watermarks = matches!(meta.state, SlotState::Rebuilding { has_watermarks: true });

@@ -76,8 +76,7 @@ fn grow(policy: &Policy, situation: &Situation, expected: &[(Pressure, u64)], no
     }
     let mut more: BTreeMap<u16, u64> = BTreeMap::new();
     for _ in 0..headroom {
-        // The next server goes to the data centre with the highest load, counting the servers
-        // assigned so far.
+        // The next server goes to the data centre with the highest load, counting the servers assigned so far.
         let with = |(pressure, servers): &(Pressure, u64)| {
             let coming = more.get(&pressure.dc).copied().unwrap_or(0);
             (u64::from(pressure.permille) * servers / (servers + coming), pressure.dc)

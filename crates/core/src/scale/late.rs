@@ -61,9 +61,8 @@ impl Late {
         self.came.iter().map(|(name, _)| name)
     }
 
-    /// Takes up to `servers` late servers to add them, after the members before `place` have had
-    /// their turn. The first member waits too: gossip may yet show that another member has ordered
-    /// these servers.
+    /// Takes up to `servers` late servers to add them, after the members before `place` have had their turn. The first
+    /// member waits too: gossip may yet show that another member has ordered these servers.
     pub(super) fn take_needed(&mut self, servers: usize, place: u64, now_ms: u64) -> Vec<String> {
         self.take(servers.min(self.came.len()), Direction::Grow, (place + 1) * SCALE_TURN_MS / 2, now_ms)
     }

@@ -1,5 +1,4 @@
-//! Smooths a server's own measurements, extrapolates their trend, and keeps the peaks of the last
-//! cool-down.
+//! Smooths a server's own measurements, extrapolates their trend, and keeps the peaks of the last cool-down.
 
 use super::load::{ResourceLoad, Usage};
 use crate::limits::{

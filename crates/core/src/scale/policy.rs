@@ -115,8 +115,7 @@ impl Policy {
         Ok(Policy { least, most, targets, cool_down_ms, spare_permille: SCALE_SPARE_PERMILLE })
     }
 
-    /// This policy with another threshold for shrinking: the load after a removal, in percent of
-    /// the target.
+    /// This policy with another threshold for shrinking: the load after a removal, in percent of the target.
     pub fn with_spare(self, percent: u32) -> Result<Policy, BadPolicy> {
         let spare_permille = percent.saturating_mul(10);
         match (SCALE_SPARE_LEAST_PERMILLE..=SCALE_SPARE_PERMILLE).contains(&spare_permille) {

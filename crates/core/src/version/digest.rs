@@ -36,8 +36,7 @@ impl DigestKey {
         self.digest_of(slot, key, &record.seen, record.mark, record.retries.as_ref().map(|(by, _)| *by))
     }
 
-    /// Like [`DigestKey::digest`], from the parts of a record. `by`: the write that carried the
-    /// retry tokens.
+    /// Like [`DigestKey::digest`], from the parts of a record. `by`: the write that carried the retry tokens.
     pub(crate) fn digest_of(
         &self,
         slot: Slot,

@@ -18,9 +18,8 @@ pub(crate) struct RecordHeader {
     pub(crate) has_version: bool,
     /// The instant from which the version is hidden, in wall-clock milliseconds.
     pub(crate) expires_ms: Option<u64>,
-    /// The length of the stored form before the version's dot, if the version is plain, does not
-    /// expire and has seen all other dots; otherwise 0. This prefix determines the whole record
-    /// except its value.
+    /// The length of the stored form before the version's dot, if the version is plain, does not expire and has seen
+    /// all other dots; otherwise 0. This prefix determines the whole record except its value.
     pub(crate) head: usize,
 }
 
@@ -48,9 +47,8 @@ impl RecordHeader {
         self.has_version && self.expires_ms.is_none_or(|at| at > wall_ms)
     }
 
-    /// Creates the plain write that [`super::mint()`] would create over the record, without
-    /// `learned`. `None`: the slow path is needed, because the write would claim unused counters or
-    /// have none left.
+    /// Creates the plain write that [`super::mint()`] would create over the record, without `learned`. `None`: the slow
+    /// path is needed, because the write would claim unused counters or have none left.
     pub(crate) fn mint(&self, input: MintInput<'_>) -> Option<Write> {
         let MintInput { key, me, meta, clock, intent: _, payload, epoch } = input;
         let top = self.seen.top(me);

@@ -1,9 +1,7 @@
-//! The retry tokens that a record remembers, so that a repeated read-modify-write takes effect once
-//! (rule R34).
+//! The retry tokens that a record remembers, so that a repeated read-modify-write takes effect once (rule R34).
 //!
-//! Only decided writes change the list, and each carries all of it. So of two records, the one with
-//! the later decision has the tokens of both. The list outlives plain writes and deletes of the
-//! key.
+//! Only decided writes change the list, and each carries all of it. So of two records, the one with the later decision
+//! has the tokens of both. The list outlives plain writes and deletes of the key.
 //!
 //! A name that is not in the list is either new or at most the floor. Older versions know only the first form, which has no
 //! times of use and so forgets names in the order in which they were made.
@@ -18,8 +16,7 @@ use bytes::Bytes;
 pub struct RetryToken {
     /// A UUID of version 7: its upper 48 bits say when it was made, in wall-clock milliseconds.
     pub name: u128,
-    /// The sequence number of the request. With rising numbers, a client needs one name for many
-    /// requests.
+    /// The sequence number of the request. With rising numbers, a client needs one name for many requests.
     pub number: u64,
 }
 
@@ -73,8 +70,7 @@ pub struct Retries {
     pub list: Vec<Retry>,
     /// The second form: names are forgotten by their last use. Only if all members can read it.
     pub by_use: bool,
-    /// Set if the write that carries this list only repeats the present value. Only in the second
-    /// form.
+    /// Set if the write that carries this list only repeats the present value. Only in the second form.
     pub repeated: Option<Repeated>,
 }
 
@@ -125,8 +121,7 @@ impl Retries {
         if !self.by_use {
             return self.forget(0);
         }
-        // Tokens without a number take at most half of a full list. The rest is for clients with
-        // sequence numbers.
+        // Tokens without a number take at most half of a full list. The rest is for clients with sequence numbers.
         let only_singles = self.singles() > RETRIES_IN_USE / 2;
         let may_go = |retry: &Retry| retry.name != token.name && (retry.is_single() || !only_singles);
         if let Some(at) = self.least_recently_used(may_go) {

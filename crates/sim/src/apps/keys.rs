@@ -7,8 +7,7 @@ use fastrand::Rng;
 
 /// After this many calls that were not rejected, a key gets no new work.
 const CALLS: usize = 80;
-/// The limit for calls that may take effect at any time. Each of them multiplies the possible
-/// orders.
+/// The limit for calls that may take effect at any time. Each of them multiplies the possible orders.
 const UNCLEAR: usize = 8;
 /// Most calls of a key that were not rejected, without the last read.
 pub const MOST_CALLS: usize = 120;

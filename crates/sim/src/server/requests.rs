@@ -1,5 +1,4 @@
-//! Gives requests to a shard on the same paths as a real server, and checks the fast path against
-//! the records.
+//! Gives requests to a shard on the same paths as a real server, and checks the fast path against the records.
 
 use clockwise_core::{
     hlc::Now,

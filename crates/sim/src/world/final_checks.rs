@@ -96,8 +96,7 @@ impl World {
         answers
     }
 
-    /// Reads every key that was used at all owners, then through other servers.
-    /// Then asks each owner what it holds.
+    /// Reads every key that was used at all owners, then through other servers. Then asks each owner what it holds.
     pub fn read_all(&mut self) {
         self.run_for(CALM_US);
         self.await_layout();
@@ -132,9 +131,8 @@ impl World {
             }
         }
         if !self.plan.exchange {
-            // An owner may have joined the repairs of the first reads with a tombstone that the
-            // other owners have collected. Without anti-entropy only a further read gives them the
-            // missing dots.
+            // An owner may have joined the repairs of the first reads with a tombstone that the other owners have
+            // collected. Without anti-entropy only a further read gives them the missing dots.
             let deletes = self
                 .history
                 .operations

@@ -33,8 +33,7 @@ impl World {
         }
     }
 
-    /// Whether two servers accept a connection with each other. A removed server learns of its
-    /// removal here.
+    /// Whether two servers accept a connection with each other. A removed server learns of its removal here.
     pub fn accept_each_other(&mut self, a: usize, b: usize) -> bool {
         for (by, other) in [(a, b), (b, a)] {
             let records =

@@ -1,5 +1,4 @@
-//! Clients that send a read-modify-write with a retry token, and repeat it until they know that it
-//! is done.
+//! Clients that send a read-modify-write with a retry token, and repeat it until they know that it is done.
 
 use crate::{
     client::ClientAnswer,
@@ -18,8 +17,7 @@ const REPEATS: u8 = 8;
 /// How long each try may take, in milliseconds.
 const TRY_MS: u64 = 400;
 
-/// The retry token of an operation. Some clients use one name with rising numbers, and some
-/// operations have no token.
+/// The retry token of an operation. Some clients use one name with rising numbers, and some operations have no token.
 fn token(operation: &Operation, number: u64) -> Option<RetryToken> {
     let name = |made_us: u64, rest: u64| {
         u128::from(WALL_BASE_MS + made_us / 1_000) << 80 | 7 << 76 | u128::from(rest)

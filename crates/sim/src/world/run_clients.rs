@@ -14,7 +14,7 @@ use clockwise_core::request::{Basis, Level, Need, Op, Rejected, Request};
 use clockwise_core::version::Token;
 
 /// The next operation of a client.
-struct Call {
+struct NextCall {
     key: usize,
     level: Level,
     /// `None` for a read or a change.
@@ -55,7 +55,7 @@ impl World {
         self.call(client, call);
     }
 
-    fn shared_call(&mut self, client: usize) -> Call {
+    fn shared_call(&mut self, client: usize) -> NextCall {
         let phase = self.history.phase;
         let keys: Vec<usize> = (0..self.history.keys.len())
             .filter(|key| self.history.keys[*key].phase == phase && !self.is_own(*key))
@@ -95,7 +95,7 @@ impl World {
         };
         let expires = intent == Intent::SetExpiring;
         let writing = (!nothing).then_some(Writing { plain, delete, expires, ttl_ms: None, direct });
-        Call { key, level, writing, append: intent == Intent::Append, context: sealed }
+        NextCall { key, level, writing, append: intent == Intent::Append, context: sealed }
     }
 
     /// Whether it is this shared key's turn to be used.
@@ -108,7 +108,7 @@ impl World {
         matches!(self.history.keys[key].class, Class::Chain | Class::Loner)
     }
 
-    fn own_call(&mut self, client: usize) -> Call {
+    fn own_call(&mut self, client: usize) -> NextCall {
         let stand_ins = self.servers.len() > usize::from(self.plan.replicas);
         let who = &mut self.clients[client];
         if who.own.is_none() || chance(&mut who.rng, 20) {
@@ -131,16 +131,16 @@ impl World {
             (_, false) => own.write_level,
         };
         if reads {
-            return Call { key: own.key, level, writing: None, append: false, context: None };
+            return NextCall { key: own.key, level, writing: None, append: false, context: None };
         }
         let context = own.context.clone();
         let direct = context.as_ref().map(|context| context.direct.clone()).unwrap_or_default();
         let writing = Writing { plain: false, delete: false, expires: false, ttl_ms: None, direct };
         let sealed = context.map(|context| context.sealed);
-        Call { key: own.key, level, writing: Some(writing), append: false, context: sealed }
+        NextCall { key: own.key, level, writing: Some(writing), append: false, context: sealed }
     }
 
-    fn call(&mut self, client: usize, mut call: Call) {
+    fn call(&mut self, client: usize, mut call: NextCall) {
         let now_us = self.queue.now_us();
         let who = &mut self.clients[client];
         let timeout_ms = who.rng.u64(200..1_500);

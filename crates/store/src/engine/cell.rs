@@ -53,8 +53,7 @@ pub(crate) struct Cell {
     live: Vec<i64>,
     /// The sums, by place of the slot.
     trees: Trees,
-    /// Slot metadata, by place of the slot. Every write looks it up and most slots have none, so it
-    /// has its own map.
+    /// Slot metadata, by place of the slot. Every write looks it up and most slots have none, so it has its own map.
     slot_meta: BTreeMap<usize, Bytes>,
     /// Dropped slots whose older entries may still exist, with the position of the drop. Usually empty.
     dropped: BTreeMap<usize, Lsn>,

@@ -2,10 +2,9 @@
 //! its cell. So neither the notes nor the entries that they hide are left. For the commit log,
 //! [`Log::turn_over`](crate::Log::turn_over) does the same.
 //!
-//! Such a merge also rewrites the entries that stay. That is free if a good part of the tables
-//! goes. Otherwise the merge is charged to a budget (`Savings`) that grows slowly. So a few deletes
-//! among many live records cost little, and wait if there were many before. On a full disk no merge
-//! waits for the budget.
+//! Such a merge also rewrites the entries that stay. That is free if a good part of the tables goes. Otherwise the
+//! merge is charged to a budget (`Savings`) that grows slowly. So a few deletes among many live records cost little,
+//! and wait if there were many before. On a full disk no merge waits for the budget.
 
 use super::{Engine, checkpoint::Making};
 use crate::{

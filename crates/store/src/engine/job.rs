@@ -216,8 +216,7 @@ impl Job {
         self.run_with_pauses(disk, &mut || {})
     }
 
-    /// Like [`Job::run`], but a [patient](Job::is_patient) job calls `pause` after each
-    /// [`PAUSE_BYTES`] of its work.
+    /// Like [`Job::run`], but a [patient](Job::is_patient) job calls `pause` after each [`PAUSE_BYTES`] of its work.
     pub fn run_with_pauses(self, disk: &dyn Disk, pause: &mut dyn FnMut()) -> JobDone {
         let pacer = &mut Pacer { pause: self.is_patient().then_some(pause), bytes: 0 };
         let done = match self.work {

@@ -7,8 +7,7 @@ use crate::{drops::Drops, table::Table};
 
 /// A table is rewritten when at least this part of its bytes is dropped.
 const DROPPED_PART: u64 = 4;
-/// [`DROPPED_PART`] on a full disk. One more server in a cluster of ten takes only an eleventh of
-/// each table.
+/// [`DROPPED_PART`] on a full disk. One more server in a cluster of ten takes only an eleventh of each table.
 const DROPPED_PART_WHEN_FULL: u64 = 128;
 
 /// A table that is worth rewriting or deleting.

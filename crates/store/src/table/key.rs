@@ -1,5 +1,4 @@
-//! Keys as tables store them: the slot in two big-endian bytes, then the key, so that byte order is
-//! (slot, key) order.
+//! Keys as tables store them: the slot in two big-endian bytes, then the key, so that byte order is (slot, key) order.
 
 use clockwise_core::slot::Slot;
 use std::cmp::Ordering;

@@ -1,5 +1,4 @@
-//! The fast path of decoding: reads the header and the value of a stored record with at most one
-//! version.
+//! The fast path of decoding: reads the header and the value of a stored record with at most one version.
 
 use super::{
     FIRST_INCARNATION,
@@ -154,8 +153,7 @@ impl Record {
         Some(value)
     }
 
-    /// Locates the value in a stored record. `None`: the record has several versions or retry
-    /// tokens, or is malformed.
+    /// Locates the value in a stored record. `None`: the record has several versions or retry tokens, or is malformed.
     pub fn glance(stored: &[u8]) -> Option<ValueView> {
         if stored.is_empty() {
             return Some(ValueView::default());
