@@ -1,56 +1,37 @@
-//! Which crates may depend on which: `node → wire → core ← store ← node`, `node → script → wire`, and `sim` on all but `node`.
+//! Which crates may depend on which.
 
 use crate::{
     code::{code, has_word},
     repository::{Finding, Repository},
 };
 
-/// The crates on which each crate may depend, not counting dev-dependencies. `None`: all that are not forbidden.
-const ALLOWED: [Wall; 8] = [
-    ("kernel", Some(&["bytes", "io-uring", "libc"]), &[]),
-    ("heap", Some(&[]), &[]),
-    ("core", Some(&["bytes", "siphasher", "smallvec"]), &[]),
-    ("wire", Some(&["clockwise-core", "base64", "bytes", "crc32c", "memchr", "smallvec"]), &[]),
+/// What only the crates with a runtime and sockets may use.
+const NETWORK: &[&str] = &["tokio", "mio", "socket2", "hyper", "axum"];
+
+/// Each crate, the crates of the workspace that it may use, and the outside ones. Dev-dependencies do not count.
+const ALLOWED: [(&str, &[&str], Outside); 11] = [
+    ("kernel", &[], Outside::Only(&["bytes", "io-uring", "libc"])),
+    ("heap", &[], Outside::Only(&[])),
+    ("core", &[], Outside::Only(&["bytes", "siphasher", "smallvec"])),
+    ("wire", &["core"], Outside::Only(&["base64", "bytes", "crc32c", "memchr", "smallvec"])),
+    ("commands", &["core", "wire"], Outside::Only(&["base64", "bytes", "memchr", "smallvec"])),
+    ("store", &["core"], Outside::Except(NETWORK)),
+    ("script", &["core", "wire", "commands"], Outside::Except(NETWORK)),
+    ("sim", &["core", "wire", "commands", "store"], Outside::Except(NETWORK)),
+    ("admin", &["core", "wire"], Outside::Except(&["tokio", "clap"])),
     (
-        "store",
-        None,
-        &[
-            "clockwise-wire",
-            "clockwise-heap",
-            "clockwise-kernel",
-            "clockwise-node",
-            "clockwise-sim",
-            "tokio",
-            "mio",
-            "socket2",
-            "hyper",
-            "axum",
-        ],
+        "server",
+        &["core", "wire", "commands", "store", "script", "admin", "heap", "kernel"],
+        Outside::Except(&[]),
     ),
-    (
-        "script",
-        None,
-        &[
-            "clockwise-heap",
-            "clockwise-kernel",
-            "clockwise-store",
-            "clockwise-node",
-            "clockwise-sim",
-            "tokio",
-            "mio",
-            "socket2",
-        ],
-    ),
-    (
-        "sim",
-        None,
-        &["clockwise-node", "clockwise-heap", "clockwise-kernel", "tokio", "mio", "socket2", "hyper", "axum"],
-    ),
-    ("node", None, &["clockwise-sim"]),
+    ("node", &["core", "wire", "store", "admin", "server", "heap"], Outside::Except(&[])),
 ];
 
-/// A crate, its allowed dependencies and its forbidden ones.
-type Wall = (&'static str, Option<&'static [&'static str]>, &'static [&'static str]);
+/// The crates from outside the workspace that a crate may use.
+enum Outside {
+    Only(&'static [&'static str]),
+    Except(&'static [&'static str]),
+}
 
 /// Words that must not appear in a crate's code.
 const FORBIDDEN_WORDS: [(&str, &[&str]); 2] = [
@@ -61,13 +42,21 @@ const FORBIDDEN_WORDS: [(&str, &[&str]); 2] = [
 /// Checks the dependencies of every crate, and the forbidden words of some.
 pub fn check(repository: &Repository) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (name, allowed, forbidden) in ALLOWED {
+    for name in repository.crates() {
         let path = format!("crates/{name}/Cargo.toml");
         let Some(text) = repository.files.get(&path) else { continue };
+        let Some((_, own, outside)) = ALLOWED.iter().find(|(listed, ..)| *listed == name) else {
+            findings.push(Finding { path, line: 0, what: "is not in the list of crates".to_owned() });
+            continue;
+        };
         let manifest: toml::Table = text.parse().expect("cargo reads it too");
         for dependency in dependencies(&manifest) {
-            let fine = allowed.is_none_or(|allowed| allowed.contains(&dependency.as_str()));
-            if !fine || forbidden.contains(&dependency.as_str()) {
+            let is_allowed = match (dependency.strip_prefix("clockwise-"), outside) {
+                (Some(other), _) => own.contains(&other),
+                (None, Outside::Only(names)) => names.contains(&dependency.as_str()),
+                (None, Outside::Except(names)) => !names.contains(&dependency.as_str()),
+            };
+            if !is_allowed {
                 let what = format!("{name} may not depend on {dependency}");
                 findings.push(Finding { path: path.clone(), line: 0, what });
             }
@@ -114,6 +103,8 @@ mod tests {
         assert_eq!(found(check, &[("crates/core/Cargo.toml", core)]).len(), 1);
         let store = "[target.'cfg(unix)'.dependencies]\ntokio = \"1\"\n[dependencies]\nlz4_flex = \"1\"\n";
         assert_eq!(found(check, &[("crates/store/Cargo.toml", store)]).len(), 1);
+        let admin = "[dependencies]\nclockwise-server.workspace = true\nclockwise-core.workspace = true\n";
+        assert_eq!(found(check, &[("crates/admin/Cargo.toml", admin)]).len(), 1);
         assert_eq!(found(check, &[("crates/store/src/a.rs", "//! A.\nuse std::net::TcpStream;\n")]).len(), 1);
     }
 }

@@ -13,6 +13,7 @@ mod modules;
 mod repository;
 mod sources;
 mod tiers;
+mod types;
 mod words;
 
 use repository::{Finding, Repository};
@@ -21,9 +22,12 @@ use repository::{Finding, Repository};
 type Rule = fn(&Repository) -> Vec<Finding>;
 
 /// Every rule, by name.
-const RULES: [(&str, Rule); 18] = [
+const RULES: [(&str, Rule); 21] = [
     ("dependencies", dependencies::check),
     ("circles", modules::circles),
+    ("layers", modules::layers),
+    ("spread", types::spread),
+    ("namesakes", types::namesakes),
     ("std-in-no-std", sources::std_in_no_std),
     ("floats", sources::floats),
     ("random-order", sources::random_order),

@@ -1,7 +1,7 @@
 //! The files of the repository, as text.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
 };
@@ -35,6 +35,11 @@ impl Repository {
         let mut files = BTreeMap::new();
         walk(&root(), "", &mut files);
         Repository { files }
+    }
+
+    /// The folder names of the crates.
+    pub fn crates(&self) -> BTreeSet<&str> {
+        self.files.keys().filter_map(|path| Some(path.strip_prefix("crates/")?.split_once('/')?.0)).collect()
     }
 
     /// The Rust files in the crates' `src` folders, without tests: path and text.

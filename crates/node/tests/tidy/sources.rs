@@ -130,12 +130,16 @@ pub fn glob(repository: &Repository) -> Vec<Finding> {
     })
 }
 
-/// No printing macros in `node`: they panic if the output is closed, and block while its reader is slow.
+/// No printing macros in the program: they panic if the output is closed, and block while its reader is slow.
 pub fn prints(repository: &Repository) -> Vec<Finding> {
-    lines(repository.crate_sources("node/"), |line| {
-        let prints = ["print!", "println!", "eprint!", "eprintln!"].iter().any(|name| line.contains(name));
-        prints.then_some("print with `cli::out`, or `stderr::say`")
-    })
+    lines(
+        ["node/", "server/", "admin/"].into_iter().flat_map(|name| repository.crate_sources(name)),
+        |line| {
+            let prints =
+                ["print!", "println!", "eprint!", "eprintln!"].iter().any(|name| line.contains(name));
+            prints.then_some("print with `cli::out`, or `stderr::say`")
+        },
+    )
 }
 
 /// Every crate must forbid unsafe code.
@@ -179,10 +183,14 @@ mod tests {
         assert_eq!(found(random_order, &[(CORE, "use std::HashMap;\n")]).len(), 1);
         let root = "crates/core/src/lib.rs";
         let wire = ("crates/wire/src/lib.rs", "#![no_std]\n");
+        let commands = ("crates/commands/src/lib.rs", "#![no_std]\n");
         let fine = "#![no_std]\n#[cfg(test)]\nextern crate std;\n";
-        assert!(found(std_in_no_std, &[(root, fine), wire]).is_empty());
-        assert_eq!(found(std_in_no_std, &[(root, "#![no_std]\nextern crate std;\n"), wire]).len(), 1);
-        assert_eq!(found(std_in_no_std, &[(root, ""), wire]).len(), 1);
+        assert!(found(std_in_no_std, &[(root, fine), wire, commands]).is_empty());
+        assert_eq!(
+            found(std_in_no_std, &[(root, "#![no_std]\nextern crate std;\n"), wire, commands]).len(),
+            1
+        );
+        assert_eq!(found(std_in_no_std, &[(root, ""), wire, commands]).len(), 1);
     }
 
     #[test]
