@@ -59,9 +59,9 @@ fn of_two_operators_one_wins_and_the_other_plans_again() {
     for round in 0..5 {
         let on = layout(&cluster, 0).epoch();
         let changes = [0, 1].map(|server| begin(&cluster, server, &format!("operator-{server}-{round}:80")));
-        let told =
-            [0, 1].map(|server| cluster.servers[server].handle().change_layout(changes[server].clone()));
-        assert!(told.iter().any(Result::is_ok), "{told:?}");
+        let propose = |server: usize| cluster.servers[server].handle().change_layout(changes[server].clone());
+        // A server refuses proposals until its shards have applied the last record durably.
+        wait_until("one is proposed", || [0, 1].map(propose).iter().any(Result::is_ok));
         wait_until("one is completed", || all_are_at(&cluster, on.0 + 3));
         let late = cluster.servers[2].handle().change_layout(changes[1].clone()).unwrap_err();
         assert!(late.contains("plan again"), "{late}");
