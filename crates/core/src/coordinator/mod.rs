@@ -304,9 +304,6 @@ impl Coordinator {
     pub(crate) fn timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let required = operation.required.min(255) as u8;
-        if self.read_phase.contains(&operation.key, op) {
-            return self.write_rejected(op, Rejected::Overloaded, cx);
-        }
         match &operation.kind {
             OperationKind::Write(write) if write.minted.is_none() => {
                 self.write_rejected(op, Rejected::Overloaded, cx)
@@ -323,12 +320,9 @@ impl Coordinator {
             OperationKind::Forward(forward) if forward.request.op.is_write() => {
                 self.finish(op, Outcome::Unknown { required, acked: 0 }, cx);
             }
-            OperationKind::Forward(_) => {
-                self.finish(op, Outcome::Rejected(Rejected::ReadTimeout { required, acked: 0 }), cx);
-            }
             OperationKind::Rmw(_) => self.proposer().timed_out(op, cx),
             OperationKind::Explain(_) => self.finish_explain(op, cx),
-            OperationKind::Count(_) | OperationKind::List(_) => {
+            OperationKind::Forward(_) | OperationKind::Count(_) | OperationKind::List(_) => {
                 self.finish(op, Outcome::Rejected(Rejected::ReadTimeout { required, acked: 0 }), cx);
             }
         }

@@ -99,18 +99,16 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         let me = cx.config.me;
-        let Some(operation) = self.operations.get(op) else { return };
+        let Some(operation) = self.operations.get_mut(op) else { return };
         if operation.level.strict && !cx.may_answer(lsn) {
             return cx.wait(lsn, Waiter::OwnRead(op, Box::new(record), encoded));
         }
-        let OperationKind::Read(read) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
-        let alone = cx.tally(operation.slot, operation.level, iter::once(me)) >= operation.required;
-        let (slot, asked) = (operation.slot, read.asked);
+        let (slot, read) = (operation.slot, operation.kind.read());
+        let alone = cx.tally(slot, operation.level, iter::once(me)) >= operation.required;
         // A sampled read asks the other owners although one answer is enough. The client does not wait for them.
-        let more = !asked && (!alone || self.sampler.count_unless(cx.load.busy, cx.now.mono_ms));
+        let more = !read.asked && (!alone || self.sampler.count_unless(cx.load.busy, cx.now.mono_ms));
         let digest = more.then(|| cx.layout.spec().digest_key.digest(slot, &operation.key, &record));
         let stamp = Some(cx.stamp(slot));
-        let read = self.operations.in_flight(op).kind.read();
         if !take(&mut read.outstanding, me) {
             return;
         }
@@ -162,7 +160,7 @@ impl Coordinator {
             }
             false => Members::new(),
         };
-        let read = self.operations.in_flight(op).kind.read();
+        let read = operation.kind.read();
         (read.asked, read.reserve) = (true, reserve);
         read.outstanding.extend(others.iter().copied());
         let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
@@ -256,18 +254,14 @@ impl Coordinator {
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let strict = level.strict;
         let is_read_phase = matches!(operation.origin, Origin::ReadPhase(_));
-        let enough = enough(required, cx);
-        let read = self.operations.in_flight(op).kind.read();
+        let read = operation.kind.read();
         if read.joined.is_some() {
             return self.late_answer(op, cx);
         }
         let answered = read.answers.iter().map(|answer| answer.member);
         let have = cx.tally(slot, level, answered.clone());
         let expected = cx.tally(slot, level, answered.chain(read.outstanding.iter().copied()));
-        if have >= enough {
-            drop_collectable(read);
-        }
-        if have < enough {
+        if have < enough(required, cx) {
             // The others may have stopped between the first check and the answer of this server's replica.
             if expected < required {
                 let reason = Rejected::NoQuorum { required: required as u8, alive: have as u8 };
@@ -275,6 +269,7 @@ impl Coordinator {
             }
             return;
         }
+        drop_collectable(read);
         let nothing = |answer: &ReplicaRead| {
             answer.stamp.is_none() && answer.record.as_ref().is_some_and(Record::is_empty)
         };
@@ -321,7 +316,7 @@ impl Coordinator {
     fn repaired(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
-        let read = self.operations.in_flight(op).kind.read();
+        let read = operation.kind.read();
         let present = |member: &&MemberNumber| cx.layout.owners(slot).contains(member);
         let half_repaired = cx.config.bug.is(Bug::NextOwnersNotRepaired)
             && read.fresh.iter().filter(present).count() >= level.need.of(cx.layout.owners(slot).len());
@@ -336,7 +331,7 @@ impl Coordinator {
     fn answer_now(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (origin, receipt) = (operation.origin, receipt(operation));
-        let read = self.operations.in_flight(op).kind.read();
+        let read = operation.kind.read();
         if read.answered {
             // The repair of this server's own replica can end immediately and has already sent the answer.
             return;
@@ -365,7 +360,7 @@ impl Coordinator {
     pub(crate) fn read_timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let required = operation.required.min(255) as u8;
-        let OperationKind::Read(read) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let read = operation.kind.read();
         if read.answered {
             self.operations.remove(op);
             return;

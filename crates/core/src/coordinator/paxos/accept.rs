@@ -4,7 +4,7 @@
 //! holds the proposal and can withdraw it.
 
 use super::{
-    Accept, Base, IN_FLIGHT, Phase, Proposer, Results, RmwResult,
+    Accept, Base, Phase, Proposer, Results, RmwResult,
     attempts::AttemptFate,
     commit::{accepted, final_write},
     prepare::{PrepareResult, known_watermarks, learn_watermarks, own},
@@ -78,7 +78,7 @@ impl Proposer<'_> {
         }
         let Batch { requests, early } = self.batch(op, prepared.map_or(0, |prepared| prepared.arrivals), cx);
         base.is_current |= early == requests.len();
-        let rmw = self.operation(op).rmw();
+        let rmw = self.operations.in_flight(op).kind.rmw();
         let is_decided = prepared.is_some_and(|prepared| !prepared.is_open);
         let is_final = is_decided && rmw.attempts.are_below(base.record.last_decided());
         let watermark = base.watermarks.watermark;
@@ -144,9 +144,9 @@ impl Proposer<'_> {
                 rmw.phase = Phase::Batched;
             }
         }
-        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
+        let operation = self.operations.in_flight(op);
         let (slot, key) = (operation.slot, operation.key.clone());
-        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let rmw = operation.kind.rmw();
         let applies = !applied.changes_nothing();
         let Applied { results, payload, retries, .. } = applied;
         let record = &base.record;
@@ -204,10 +204,10 @@ impl Proposer<'_> {
 
     /// Sends a proposal to the other owners. This server has accepted it, or cannot vote.
     pub(crate) fn ask_other_voters(&mut self, op: OpId, is_held_here: bool, cx: &mut Context<'_>) {
-        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
+        let operation = self.operations.in_flight(op);
         let (slot, level, required) = (operation.slot, operation.level, operation.required);
         let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
-        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let rmw = operation.kind.rmw();
         let Phase::Accept(accept) = &mut rmw.phase else { unreachable!("the caller has checked the phase") };
         accept.holders.extend(is_held_here.then_some(cx.config.me));
         let mut others = voters(slot, cx);
@@ -229,9 +229,9 @@ impl Proposer<'_> {
         vote: Option<Vote>,
         cx: &mut Context<'_>,
     ) {
-        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
+        let operation = self.operations.in_flight(op);
         let (slot, level, required) = (operation.slot, operation.level, operation.required);
-        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let rmw = operation.kind.rmw();
         let Phase::Accept(accept) = &mut rmw.phase else { unreachable!("the caller has checked the phase") };
         accept.outstanding.retain(|member| *member != from);
         let was_holder = accept.holders.contains(&from);
@@ -273,9 +273,9 @@ impl Proposer<'_> {
 
     /// The proposal of a request is decided.
     fn decided(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
+        let operation = self.operations.in_flight(op);
         let (slot, key, epoch) = (operation.slot, operation.key.clone(), operation.epoch);
-        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let rmw = operation.kind.rmw();
         let Phase::Accept(accept) = core::mem::replace(&mut rmw.phase, Phase::Queued) else {
             unreachable!("the caller has checked the phase")
         };

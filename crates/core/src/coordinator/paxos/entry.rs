@@ -126,7 +126,7 @@ impl Coordinator {
     fn delete_plainly(&mut self, op: OpId, slot: Slot, key: &Bytes, current: Current, cx: &mut Context<'_>) {
         self.paxos.dequeue(key, op);
         let operation = self.operations.in_flight(op);
-        let level = operation.rmw().client_level;
+        let level = operation.kind.rmw().client_level;
         match self.stand_ins.required_to_write(level, slot, SpaceUse::Delete, cx) {
             Err(reason) => self.finish(op, Outcome::Rejected(reason), cx),
             Ok(required) => {
@@ -145,7 +145,7 @@ impl Coordinator {
     /// its own disk, however long it takes.
     pub(crate) fn hedge_delete(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
-        let (slot, me, rmw) = (operation.slot, cx.config.me, operation.rmw());
+        let (slot, me, rmw) = (operation.slot, cx.config.me, operation.kind.rmw());
         let waits = matches!((&rmw.phase, &rmw.request), (Phase::Lookup, RmwRequest::Delete { .. }));
         if !waits || candidates(slot, cx).next() != Some(me) || cx.live_owners(slot) < 2 {
             return;
@@ -210,7 +210,7 @@ impl Coordinator {
     ) {
         let may_write = cx.owns(slot) && cx.config.confirmed;
         if may_write && cx.incarnations.is_changing() {
-            self.proposer().operation(op).rmw().retry_ms = Some(cx.now.mono_ms + PAXOS_BACKOFF_MS);
+            self.operations.in_flight(op).kind.rmw().retry_ms = Some(cx.now.mono_ms + PAXOS_BACKOFF_MS);
             return self.paxos.timers.push(op);
         }
         let clock = if may_write {
@@ -237,7 +237,7 @@ impl Coordinator {
             Ok(minted) => minted,
             Err(reason) => return self.finish(op, Outcome::Rejected(reason), cx),
         };
-        self.proposer().operation(op).kind =
+        self.operations.in_flight(op).kind =
             OperationKind::Write(Box::new(final_write(payload, epoch, results)));
         self.offer(op, minted, existed, None, cx);
     }

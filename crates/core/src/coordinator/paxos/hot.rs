@@ -6,10 +6,9 @@
 //!
 //! *Deletes*: at a sloppy level, a value that Paxos has not decided is deleted by a plain write (rule R38).
 
-use super::{Base, IN_FLIGHT, Phase, Proposer, request::RmwRequest};
+use super::{Base, Phase, Proposer, request::RmwRequest};
 use crate::{
     bug::Bug,
-    coordinator::operation::OperationKind,
     ids::{Actor, Dot},
     limits::{PREPARED_MS, RMW_TRIES},
     message::OpId,
@@ -50,9 +49,9 @@ impl HotKeys {
 impl Proposer<'_> {
     /// Begins a round of the first request in the queue of its key.
     pub(super) fn begin_round(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
+        let operation = self.operations.in_flight(op);
         let (slot, key) = (operation.slot, operation.key.clone());
-        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let rmw = operation.kind.rmw();
         let may_be_plain = matches!(rmw.request, RmwRequest::Delete { strict: false, .. });
         let is_hot = may_be_plain || self.paxos.hot.keys.contains_key(&key);
         if !is_hot || rmw.followers.is_some() || !cx.owns(slot) {

@@ -207,10 +207,10 @@ impl Paxos {
     }
 }
 
-impl Operation {
+impl OperationKind {
     /// The state of an operation that is known to be a read-modify-write.
     fn rmw(&mut self) -> &mut RmwOp {
-        let OperationKind::Rmw(rmw) = &mut self.kind else { unreachable!("{IN_FLIGHT}") };
+        let OperationKind::Rmw(rmw) = self else { unreachable!("{IN_FLIGHT}") };
         rmw
     }
 }
@@ -276,11 +276,6 @@ impl Proposer<'_> {
         }
         self.accept_answered(op, from, vote, cx);
         None
-    }
-
-    /// An operation that is known to be in flight.
-    fn operation(&mut self, op: OpId) -> &mut Operation {
-        self.operations.get_mut(op).expect(IN_FLIGHT)
     }
 
     /// A read-modify-write that is known to be in flight.

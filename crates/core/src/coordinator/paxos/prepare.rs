@@ -1,9 +1,9 @@
 //! The prepare phase: a majority promises to accept no proposal with a lower ballot, and returns its records of the key.
 
-use super::{Base, IN_FLIGHT, Phase, Prepare, Proposer, Results, roles::voters};
+use super::{Base, Phase, Prepare, Proposer, Results, roles::voters};
 use crate::{
     bug::Bug,
-    coordinator::{operation::OperationKind, remaining_ms},
+    coordinator::remaining_ms,
     ids::{Actor, Dot, MemberNumber},
     message::{Body, OpId, StampedRecord, Vote, Watermarks},
     replica::{Context, UNDER_ONE_PROMISE},
@@ -32,9 +32,9 @@ impl Proposer<'_> {
             return;
         }
         let now = cx.clock.read(cx.now).0 / UNDER_ONE_PROMISE;
-        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
+        let operation = self.operations.in_flight(op);
         let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
-        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let rmw = operation.kind.rmw();
         self.paxos.highest = now.max(self.paxos.highest.max(rmw.preempted / UNDER_ONE_PROMISE) + 1);
         let number = self.paxos.highest.saturating_mul(UNDER_ONE_PROMISE);
         let watermarks = known_watermarks(slot, rmw.watermarks, cx);
@@ -76,9 +76,9 @@ impl Proposer<'_> {
         vote: Vote,
         cx: &mut Context<'_>,
     ) -> Option<Results> {
-        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
+        let operation = self.operations.in_flight(op);
         let (slot, level, required) = (operation.slot, operation.level, operation.required);
-        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let rmw = operation.kind.rmw();
         let Phase::Prepare(prepare) = &mut rmw.phase else {
             unreachable!("the caller has checked the phase")
         };
@@ -117,7 +117,7 @@ impl Proposer<'_> {
 
     /// A majority has promised: proposes the request, together with those that wait for it.
     fn prepared(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<Results> {
-        let rmw = self.operation(op).rmw();
+        let rmw = self.operations.in_flight(op).kind.rmw();
         let Phase::Prepare(prepare) = core::mem::replace(&mut rmw.phase, Phase::Backoff) else {
             unreachable!("the caller has checked the phase")
         };

@@ -69,7 +69,7 @@ impl Proposer<'_> {
     /// An owner has not agreed in the present round. `may_succeed`: those that have not answered yet would be enough. They
     /// may be frozen, so they are not awaited for long.
     pub(super) fn round_refused(&mut self, op: OpId, may_succeed: bool, cx: &mut Context<'_>) {
-        let rmw = self.operation(op).rmw();
+        let rmw = self.operations.in_flight(op).kind.rmw();
         if !may_succeed {
             return self.round_failed(op, cx);
         }
@@ -83,7 +83,7 @@ impl Proposer<'_> {
     }
 
     fn round_failed(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let slot = self.operation(op).slot;
+        let slot = self.operations.in_flight(op).slot;
         let Some(accept) = self.abandon_round(op, cx) else { return self.back_off(op, cx) };
         let Accept { proposal, base, accepted, uncovered, needs_prepare, holders, .. } = *accept;
         if needs_prepare || uncovered.is_empty() || base.tries >= RMW_TRIES {
@@ -100,8 +100,8 @@ impl Proposer<'_> {
 
     /// Gives up the present round, so that no late vote counts. Returns it if it was an accept.
     fn abandon_round(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<Box<Accept>> {
-        let operation = self.operation(op);
-        let (slot, rmw) = (operation.slot, operation.rmw());
+        let operation = self.operations.in_flight(op);
+        let (slot, rmw) = (operation.slot, operation.kind.rmw());
         rmw.failures = rmw.failures.saturating_add(1);
         let Phase::Accept(mut accept) = core::mem::replace(&mut rmw.phase, Phase::Backoff) else {
             return None;
@@ -125,8 +125,8 @@ impl Proposer<'_> {
     /// Begins the next round after a pause. The pause differs between servers and rounds, so that two proposers do not
     /// go on in step.
     pub(super) fn back_off(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
-        let OperationKind::Rmw(rmw) = &mut operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let operation = self.operations.in_flight(op);
+        let rmw = operation.kind.rmw();
         let gives_up =
             cx.config.bug.is(Bug::RefusalLeavesDoubt) || cx.config.bug.is(Bug::AllPromisesForgotten);
         if gives_up && rmw.followers.is_some() {
@@ -146,7 +146,7 @@ impl Proposer<'_> {
     /// It is not known yet whether an earlier proposal of the batch has taken effect. The proposals that are missing for
     /// that may be on their way here.
     pub(super) fn fate_unclear(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let rmw = self.operation(op).rmw();
+        let rmw = self.operations.in_flight(op).kind.rmw();
         rmw.failures = rmw.failures.saturating_add(1);
         if rmw.failures < UNCLEAR_TRIES { self.back_off(op, cx) } else { self.timed_out(op, cx) }
     }
@@ -201,8 +201,8 @@ impl Proposer<'_> {
 
     /// Ends a request and its followers. The next request of the key begins.
     fn end_batch(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
-        let operation = self.operation(op);
-        let (key, followers) = (operation.key.clone(), operation.rmw().followers.take());
+        let operation = self.operations.in_flight(op);
+        let (key, followers) = (operation.key.clone(), operation.kind.rmw().followers.take());
         for op in core::iter::once(op).chain(followers.into_iter().flatten()) {
             self.paxos.dequeue(&key, op);
             // A follower may have ended at its own deadline.
@@ -217,8 +217,8 @@ impl Proposer<'_> {
     /// A new layout is valid. Votes under the old one do not count (rule R24). A batch that may have taken effect stays
     /// here, to find out. Any other request is returned, because it may have another proposer now.
     pub(crate) fn layout_changed(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<(Origin, Request)> {
-        let operation = self.operation(op);
-        let (slot, rmw) = (operation.slot, operation.rmw());
+        let operation = self.operations.in_flight(op);
+        let (slot, rmw) = (operation.slot, operation.kind.rmw());
         let is_led = rmw.followers.is_some();
         if !is_led && !matches!(rmw.phase, Phase::Batched) {
             return Some(self.withdraw(op, cx));
