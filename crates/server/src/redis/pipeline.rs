@@ -14,6 +14,7 @@ use clockwise_core::slot::Slot;
 use clockwise_wire::resp::{RequestParser, peek_keys};
 
 /// What the task does next.
+#[allow(clippy::large_enum_variant, reason = "a box would allocate for every command that waits")]
 pub(super) enum NextStep {
     /// There is no complete command left.
     Read,
