@@ -8,7 +8,7 @@ use crate::{
 use clap::Args;
 use clockwise::{
     BACKUP_MS,
-    folder::{BootError, Copied, NewFolder, damage, kept, last_backup},
+    folder::{Copied, NewFolder, Problem, damage, kept, last_backup},
 };
 use clockwise_admin::{
     backup::{BackupSource, Checkpoint, RETRY, Release, checkpoint},
@@ -216,9 +216,9 @@ fn open_checkpoint(kept: &Checkpoint, server: &Identified) -> Result<Copied, Str
         "its data folder {} cannot be read here: run `clockwise backup` on the server's machine, as its user",
         kept.path.parent().unwrap_or(&kept.path).display()
     );
-    let copy = Copied::open(&kept.path).map_err(|error| match error {
-        BootError::NotACopy { why, .. } => why,
-        error => format!("{elsewhere} ({error})"),
+    let copy = Copied::open(&kept.path).map_err(|error| match error.problem {
+        Problem::NotACopy(why) => why,
+        _ => format!("{elsewhere} ({error})"),
     })?;
     let same_cluster = server.cluster == Some(hex(&copy.layout().spec().cluster));
     if same_cluster && copy.member().node.to_string() == kept.node { Ok(copy) } else { Err(elsewhere) }

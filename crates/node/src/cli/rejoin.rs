@@ -5,7 +5,7 @@ use crate::{
     out::{self, CommandResult},
 };
 use clap::Args;
-use clockwise::folder::{self, BootError, KnownAddresses};
+use clockwise::folder::{self, BootError, KnownAddresses, Problem};
 use clockwise_admin::{error::ErrorKind, rejoin::LostMember};
 use clockwise_core::slot::Slot;
 use std::path::PathBuf;
@@ -38,11 +38,12 @@ pub struct Rejoin {
 impl Rejoin {
     /// Asks the other members, and makes the folder.
     pub fn run(self) -> CommandResult {
-        let explained = |error| match error {
-            BootError::InUse { .. } => format!("{error}: stop that one first"),
-            error => error.to_string(),
+        let explained = |error: BootError| match error.problem {
+            Problem::InUse => format!("{error}: stop that one first"),
+            _ => error.to_string(),
         };
-        if self.if_lost && matches!(folder::may_rejoin(&self.data), Err(BootError::NotEmpty { .. })) {
+        let has_data = |error: BootError| matches!(error.problem, Problem::NotEmpty);
+        if self.if_lost && folder::may_rejoin(&self.data).is_err_and(has_data) {
             return out::done(format!("nothing to do: {} has data", self.data.display()));
         }
         let mut lost = match LostMember::find(&self.server.server, self.server.password()?, &self.member) {

@@ -1,6 +1,6 @@
 //! Reads a copy of a server's data: a backup, or the data folder of a server that is not running. Changes nothing.
 
-use super::{BootError, IDENTITY, LAYOUT, check, format, layout_record};
+use super::{BootError, IDENTITY, LAYOUT, Problem, check, format, layout_record};
 use bytes::Bytes;
 use clockwise_core::{
     identity::Identity,
@@ -38,12 +38,12 @@ pub struct Copied {
 impl Copied {
     /// Opens a copy and reads its identity and layout.
     pub fn open(path: &Path) -> Result<Copied, BootError> {
-        let not_a_copy = |why| BootError::NotACopy { path: path.to_path_buf(), why };
+        let not_a_copy = |why| Problem::NotACopy(why).at(path);
         let disk = RealDisk::open_to_read(path).map_err(|error| match error.kind() {
             io::ErrorKind::ResourceBusy => {
                 not_a_copy("a server runs on it: `clockwise backup` copies it".to_owned())
             }
-            _ => BootError::Io { path: path.to_path_buf(), doing: "open it", error },
+            _ => Problem::Io("open it", error).at(path),
         })?;
         let is_backup = format::is_backup(&disk).map_err(not_a_copy)?;
         let stored = |name| match meta::read(&disk, name) {

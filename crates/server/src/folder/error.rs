@@ -8,204 +8,119 @@ use std::{
 
 /// The folder cannot be used.
 #[derive(Debug)]
-pub enum BootError {
+pub struct BootError {
+    path: PathBuf,
+    /// Why not.
+    pub problem: Problem,
+}
+
+/// What is wrong with a folder.
+#[derive(Debug)]
+pub enum Problem {
     /// Another process holds it.
-    InUse {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// It holds files that are not Clockwise's.
-    NotOurs {
-        /// The folder.
-        path: PathBuf,
-        /// One of them.
-        found: String,
-    },
+    InUse,
+    /// It holds this file, which is not Clockwise's.
+    NotOurs(String),
     /// It is a data folder already, but an empty folder is needed.
-    NotEmpty {
-        /// The folder.
-        path: PathBuf,
-    },
+    NotEmpty,
     /// It is a backup.
-    IsBackup {
-        /// The folder.
-        path: PathBuf,
-    },
+    IsBackup,
     /// It is not empty, but a new folder is needed.
-    Taken {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// It is no copy of a server's data.
-    NotACopy {
-        /// The folder.
-        path: PathBuf,
-        /// Why not.
-        why: String,
-    },
-    /// It could not be made from a copy.
-    Unwritten {
-        /// The folder.
-        path: PathBuf,
-        /// What was being done.
-        doing: &'static str,
-        /// The disk's answer.
-        error: io::Error,
-    },
-    /// It was written in another format.
-    OtherFormat {
-        /// The folder.
-        path: PathBuf,
-        /// What it says of itself.
-        found: String,
-    },
+    Taken,
+    /// It is no copy of a server's data, for this reason.
+    NotACopy(String),
+    /// It could not be made from a copy: the step that failed, and the disk's answer.
+    Unwritten(&'static str, io::Error),
+    /// It was written in this other format.
+    OtherFormat(String),
     /// It is not the folder of the node that was named.
     OtherNode {
-        /// The folder.
-        path: PathBuf,
         /// The node that was named.
         expected: NodeId,
         /// Whose folder it is; `None` if it is empty.
         found: Option<NodeId>,
     },
     /// The layout in it does not contain its node.
-    LayoutOfOthers {
-        /// The folder.
-        path: PathBuf,
-        /// Its node.
-        node: NodeId,
-    },
+    LayoutOfOthers(NodeId),
     /// The newest layout that was installed is missing.
     LayoutLost {
-        /// The folder.
-        path: PathBuf,
         /// The epoch that was installed.
         epoch: u64,
         /// The epoch that is there; 0 for none.
         found: u64,
     },
     /// Its server has left the cluster.
-    Left {
-        /// The folder.
-        path: PathBuf,
-    },
+    Left,
     /// Other servers have met a later process of its server, so its data is outdated.
-    Outlived {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// A record is damaged.
-    Damaged {
-        /// The folder.
-        path: PathBuf,
-        /// The record's name.
-        record: &'static str,
-    },
-    /// The disk answered with an error.
-    Io {
-        /// The folder.
-        path: PathBuf,
-        /// What was being done.
-        doing: &'static str,
-        /// The disk's answer.
-        error: io::Error,
-    },
+    Outlived,
+    /// The record of this name is damaged.
+    Damaged(&'static str),
+    /// The step that failed, and the disk's answer.
+    Io(&'static str, io::Error),
 }
 
-impl BootError {
-    pub(super) fn damaged(path: &Path, record: &'static str) -> BootError {
-        BootError::Damaged { path: path.to_path_buf(), record }
+impl Problem {
+    pub(super) fn at(self, path: &Path) -> BootError {
+        BootError { path: path.to_path_buf(), problem: self }
     }
 }
+
+const REJOIN: &str = "`clockwise rejoin` makes an empty folder that the others fill";
 
 impl fmt::Display for BootError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            BootError::InUse { path } => {
-                write!(f, "the data folder {} is in use by another server", path.display())
-            }
-            BootError::NotOurs { path, found } => write!(
-                f,
-                "{} is not a data folder: it holds `{found}`; name an empty or a new folder",
-                path.display()
+        use Problem::*;
+        let path = self.path.display();
+        f.write_str(&match &self.problem {
+            InUse => format!("the data folder {path} is in use by another server"),
+            NotOurs(found) => format!("{path} is not a data folder: it holds `{found}`; name an empty or a new folder"),
+            NotEmpty => format!("{path} is a data folder already; name an empty or a new one"),
+            IsBackup => format!(
+                "{path} is a backup, not a data folder: `clockwise restore` makes data folders of the backups of a cluster"
             ),
-            BootError::NotEmpty { path } => {
-                write!(f, "{} is a data folder already; name an empty or a new one", path.display())
-            }
-            BootError::IsBackup { path } => write!(
-                f,
-                "{} is a backup, not a data folder: `clockwise restore` makes data folders of the backups of a cluster",
-                path.display()
-            ),
-            BootError::Taken { path } => {
-                write!(f, "{} is not empty: name a folder in which it is not yet", path.display())
-            }
-            BootError::NotACopy { path, why } => write!(f, "{} cannot be restored: {why}", path.display()),
-            BootError::Unwritten { path, doing, error } => {
-                write!(f, "{}: cannot {doing}: {error}", path.display())
-            }
-            BootError::OtherFormat { path, found } => write!(
-                f,
-                "the data folder {} has the format `{found}`, which this version ({}) does not read",
-                path.display(),
+            Taken => format!("{path} is not empty: name a folder in which it is not yet"),
+            NotACopy(why) => format!("{path} cannot be restored: {why}"),
+            Unwritten(doing, error) => format!("{path}: cannot {doing}: {error}"),
+            OtherFormat(found) => format!(
+                "the data folder {path} has the format `{found}`, which this version ({}) does not read",
                 env!("CARGO_PKG_VERSION")
             ),
-            BootError::OtherNode { path, expected, found: Some(found) } => write!(
-                f,
-                "the data folder {} belongs to node {found}, not to {expected} as --node-id says",
-                path.display()
-            ),
-            BootError::OtherNode { path, expected, found: None } => {
-                write!(f, "the data folder {} is empty, not that of node {expected}", path.display())
+            OtherNode { expected, found: Some(found) } => {
+                format!("the data folder {path} belongs to node {found}, not to {expected} as --node-id says")
             }
-            BootError::Left { path } => write!(
-                f,
-                "the server of {} has left its cluster, and the others keep its data now: it serves nothing. To make this \
-                 machine a member again, start with an empty folder and `clockwise cluster plan --add`",
-                path.display()
+            OtherNode { expected, found: None } => format!("the data folder {path} is empty, not that of node {expected}"),
+            Left => format!(
+                "the server of {path} has left its cluster, and the others keep its data now: it serves nothing. To make \
+                 this machine a member again, start with an empty folder and `clockwise cluster plan --add`"
             ),
-            BootError::Outlived { path } => write!(
-                f,
-                "the data folder {} is a copy, or was set back to an older state: other servers have met a later \
-                 process of this one. Its data must not be served again: `clockwise rejoin` makes an empty folder that the \
-                 others fill",
-                path.display()
+            Outlived => format!(
+                "the data folder {path} is a copy, or was set back to an older state: other servers have met a later \
+                 process of this one. Its data must not be served again: {REJOIN}"
             ),
-            BootError::LayoutOfOthers { path, node } => write!(
-                f,
-                "the layout in the data folder {} does not contain its node {node}: the folder was put together \
-                 from those of different servers",
-                path.display()
+            LayoutOfOthers(node) => format!(
+                "the layout in the data folder {path} does not contain its node {node}: the folder was put together \
+                 from those of different servers"
             ),
-            BootError::LayoutLost { path, epoch, found } => layout_lost(f, path, *epoch, *found),
-            BootError::Damaged { path, record } => write!(
-                f,
-                "the record `{record}` in the data folder {} is damaged or missing; without it the server cannot \
-                 know who it is: `clockwise rejoin` makes an empty folder that the others fill",
-                path.display()
+            LayoutLost { epoch, found } => format!(
+                "the data folder {path} had installed the layout of epoch {epoch} but holds {}: it was put together \
+                 from different times. Its data must not be served: {REJOIN}",
+                if *found == 0 { "none".to_owned() } else { format!("that of epoch {found}") }
             ),
-            BootError::Io { path, doing, error } => io_failed(f, path, doing, error),
-        }
+            Damaged(record) => format!(
+                "the record `{record}` in the data folder {path} is damaged or missing; without it the server cannot \
+                 know who it is: {REJOIN}"
+            ),
+            Io(doing, error) => format!("the data folder {path}: cannot {doing}: {error}{}", advice(error)),
+        })
     }
 }
 
-fn layout_lost(f: &mut fmt::Formatter<'_>, path: &Path, epoch: u64, found: u64) -> fmt::Result {
-    write!(
-        f,
-        "the data folder {} had installed the layout of epoch {epoch} but holds {}: it was put together from different \
-         times. Its data must not be served: `clockwise rejoin` makes an empty folder that the others fill",
-        path.display(),
-        if found == 0 { "none".to_owned() } else { format!("that of epoch {found}") }
-    )
-}
-
-fn io_failed(f: &mut fmt::Formatter<'_>, path: &Path, doing: &str, error: &io::Error) -> fmt::Result {
-    write!(f, "the data folder {}: cannot {doing}: {error}", path.display())?;
+fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            f.write_str(". A start needs a few MB: free them, or give the volume or its quota more")
+            ". A start needs a few MB: free them, or give the volume or its quota more"
         }
-        _ => Ok(()),
+        _ => "",
     }
 }
 

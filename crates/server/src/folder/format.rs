@@ -1,6 +1,6 @@
 //! The record `format`: it distinguishes a data folder from other folders, and one version of the format from the next.
 
-use super::BootError;
+use super::{BootError, Problem};
 use clockwise_store::{Disk, MetaError, meta, spare, table};
 use std::{io, path::Path};
 
@@ -14,19 +14,19 @@ const BACKUP: &[u8] = b"clockwise backup 1";
 
 /// Whether the folder is new. A folder that is neither new nor of this format is refused.
 pub(super) fn check(disk: &dyn Disk, path: &Path) -> Result<bool, BootError> {
-    let io = |doing| move |error| BootError::Io { path: path.to_path_buf(), doing, error };
+    let io = |doing| move |error| Problem::Io(doing, error).at(path);
     match meta::load(disk, FORMAT) {
         Ok(Some(found)) if found[..] == *OURS => Ok(false),
-        Ok(Some(found)) if found[..] == *BACKUP => Err(BootError::IsBackup { path: path.to_path_buf() }),
+        Ok(Some(found)) if found[..] == *BACKUP => Err(Problem::IsBackup.at(path)),
         Ok(Some(found)) => {
             let found = String::from_utf8_lossy(&found[..found.len().min(64)]).into_owned();
-            Err(BootError::OtherFormat { path: path.to_path_buf(), found })
+            Err(Problem::OtherFormat(found).at(path))
         }
         Ok(None) => match foreign(disk).map_err(io("list it"))? {
             None => Ok(true),
-            Some(found) => Err(BootError::NotOurs { path: path.to_path_buf(), found }),
+            Some(found) => Err(Problem::NotOurs(found).at(path)),
         },
-        Err(MetaError::Damaged) => Err(BootError::damaged(path, FORMAT)),
+        Err(MetaError::Damaged) => Err(Problem::Damaged(FORMAT).at(path)),
         Err(MetaError::Io(error)) => Err(io("read its format")(error)),
     }
 }

@@ -3,8 +3,8 @@
 //! Whoever copies the folder holds a shared lock on its file `LOCK`, and the server removes the folder only under the
 //! exclusive lock. The system frees the lock of a reader that dies, so no owner has to time out.
 
-use super::{Folder, IDENTITY, LAYOUT, format, layout_record};
-use clockwise_store::{Disk, SubDisk, checkpoint, meta};
+use super::{Folder, format, save_membership};
+use clockwise_store::{Disk, SubDisk, checkpoint};
 use std::{
     fs::{self, File, TryLockError},
     io,
@@ -22,9 +22,7 @@ pub(crate) fn complete(folder: &Folder) -> io::Result<()> {
     let record = folder.record.as_ref().ok_or(io::ErrorKind::NotFound)?;
     let disk = SubDisk::new(&*folder.disk, BACKUP);
     disk.create(LOCK)?;
-    meta::save(&disk, &layout_record(record.epoch()), &record.encode())?;
-    meta::save(&disk, LAYOUT, &record.layout().encode())?;
-    meta::save(&disk, IDENTITY, &folder.identity.encode())?;
+    save_membership(&disk, record, &folder.identity)?;
     format::mark_backup(&disk)
 }
 

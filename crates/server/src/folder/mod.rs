@@ -22,7 +22,7 @@ mod tests;
 pub use addresses::KnownAddresses;
 pub use backup::Copied;
 pub use check::{Checked, check, damage};
-pub use error::BootError;
+pub use error::{BootError, Problem};
 pub use format::is_unfinished;
 pub use new_folder::NewFolder;
 pub use rejoin::{may_rejoin, rejoin};
@@ -105,11 +105,7 @@ impl Folder {
     /// reservation of the clock are durable.
     pub fn open(settings: &Settings) -> Result<Folder, BootError> {
         let path = &settings.data_dir;
-        let disk = RealDisk::open(path).map_err(|error| match error.kind() {
-            io::ErrorKind::ResourceBusy => BootError::InUse { path: path.clone() },
-            _ => BootError::Io { path: path.clone(), doing: "open it", error },
-        })?;
-        let disk = Arc::new(disk);
+        let disk = lock(path)?;
         let folder = Folder::begin(Arc::clone(&disk) as Arc<dyn Disk>, settings)?;
         // Only now is it certain that this is a data folder.
         match disk.make_private() {
@@ -126,29 +122,29 @@ impl Folder {
 
     fn begin(disk: Arc<dyn Disk>, settings: &Settings) -> Result<Folder, BootError> {
         let path = &settings.data_dir;
-        let io = |doing| move |error| BootError::Io { path: path.clone(), doing, error };
+        let io = |doing| move |error| Problem::Io(doing, error).at(path);
         let fresh = format::check(&*disk, path)?;
         let found = load(&*disk, path, IDENTITY)?;
         let layout = load(&*disk, path, LAYOUT)?;
         let witness = load_witness(&*disk, path);
         let addresses = load_addresses(&*disk, path);
         if meta::load(&*disk, OUTLIVED).is_ok_and(|found| found.is_some()) {
-            return Err(BootError::Outlived { path: path.clone() });
+            return Err(Problem::Outlived.at(path));
         }
         if meta::load(&*disk, LEFT).is_ok_and(|found| found.is_some()) {
-            return Err(BootError::Left { path: path.clone() });
+            return Err(Problem::Left.at(path));
         }
         let (before, clean_start) = match found {
             Some(bytes) => {
-                let identity = Identity::decode(bytes).map_err(|_| BootError::damaged(path, IDENTITY))?;
+                let identity = Identity::decode(bytes).map_err(|_| Problem::Damaged(IDENTITY).at(path))?;
                 (Some(identity), identity.clean)
             }
             // The identity is the first record after the format, so an empty folder has lost nothing.
             None if layout.is_none() && format::is_empty(&*disk).map_err(io("list it"))? => (None, true),
-            None => return Err(BootError::damaged(path, IDENTITY)),
+            None => return Err(Problem::Damaged(IDENTITY).at(path)),
         };
         expect_node(settings, before.map(|identity| identity.node))?;
-        let layout = layout.map(|bytes| Layout::decode(bytes).map_err(|_| BootError::damaged(path, LAYOUT)));
+        let layout = layout.map(|bytes| Layout::decode(bytes).map_err(|_| Problem::Damaged(LAYOUT).at(path)));
         let layout = layout.transpose()?.map(Arc::new);
         let record = layout.map(|layout| load_record(&*disk, path, layout)).transpose()?;
         if fresh {
@@ -160,18 +156,14 @@ impl Folder {
         };
         if let Some(record) = &record {
             if record.by_node(identity.node).is_none() {
-                return Err(BootError::LayoutOfOthers { path: path.clone(), node: identity.node });
+                return Err(Problem::LayoutOfOthers(identity.node).at(path));
             }
             // The layout is written before the identity, so it may be newer than the identity says, but not older.
             identity.epoch = identity.epoch.max(record.epoch());
         }
         let installed = record.as_ref().map_or(0, |record| record.epoch().0);
         if identity.epoch.0 > installed {
-            return Err(BootError::LayoutLost {
-                path: path.clone(),
-                epoch: identity.epoch.0,
-                found: installed,
-            });
+            return Err(Problem::LayoutLost { epoch: identity.epoch.0, found: installed }.at(path));
         }
         let mut folder = Folder { disk, identity, clock_floor, record, witness, addresses, clean_start };
         folder.save(identity).map_err(io("write its identity"))?;
@@ -307,12 +299,23 @@ impl Folder {
     }
 }
 
+/// Opens or creates a folder, and takes its lock.
+fn lock(path: &Path) -> Result<Arc<RealDisk>, BootError> {
+    RealDisk::open(path).map(Arc::new).map_err(|error| match error.kind() {
+        io::ErrorKind::ResourceBusy => Problem::InUse.at(path),
+        _ => Problem::Io("open it", error).at(path),
+    })
+}
+
+/// Writes a layout and its record, and then the identity, without which no server starts on the folder.
+fn save_membership(disk: &dyn Disk, record: &LayoutRecord, identity: &Identity) -> io::Result<()> {
+    meta::save(disk, &layout_record(record.epoch()), &record.encode())?;
+    meta::save(disk, LAYOUT, &record.layout().encode())?;
+    meta::save(disk, IDENTITY, &identity.encode())
+}
+
 /// Loads the record of the layout that the server works under.
-fn load_record(
-    disk: &dyn Disk,
-    path: &std::path::Path,
-    layout: Arc<Layout>,
-) -> Result<Arc<LayoutRecord>, BootError> {
+fn load_record(disk: &dyn Disk, path: &Path, layout: Arc<Layout>) -> Result<Arc<LayoutRecord>, BootError> {
     let name = layout_record(layout.epoch());
     let record = match meta::load(disk, &name) {
         Ok(Some(bytes)) => LayoutRecord::decode(bytes).ok(),
@@ -320,7 +323,7 @@ fn load_record(
         Ok(None) if layout.epoch() == Epoch(1) => Some(LayoutRecord::first(layout)),
         _ => None,
     };
-    record.map(Arc::new).ok_or_else(|| BootError::damaged(path, LAYOUT_RECORDS))
+    record.map(Arc::new).ok_or_else(|| Problem::Damaged(LAYOUT_RECORDS).at(path))
 }
 
 /// The name of the record of a layout.
@@ -330,7 +333,7 @@ fn layout_record(epoch: Epoch) -> String {
 
 /// Loads the record of met processes. Without it, this server may fail to notice that another server's folder is
 /// outdated. Nothing else depends on it.
-fn load_witness(disk: &dyn Disk, path: &std::path::Path) -> Witness {
+fn load_witness(disk: &dyn Disk, path: &Path) -> Witness {
     let found = match load(disk, path, WITNESS) {
         Ok(None) => return Witness::default(),
         Ok(Some(bytes)) => Witness::decode(bytes).ok(),
@@ -343,7 +346,7 @@ fn load_witness(disk: &dyn Disk, path: &std::path::Path) -> Witness {
 }
 
 /// Loads the last known addresses. Without them, this server looks for the others where the layout lists them.
-fn load_addresses(disk: &dyn Disk, path: &std::path::Path) -> KnownAddresses {
+fn load_addresses(disk: &dyn Disk, path: &Path) -> KnownAddresses {
     let found = load(disk, path, ADDRESSES).map(|found| found.map(KnownAddresses::decode));
     match found {
         Ok(None) => KnownAddresses::default(),
@@ -355,19 +358,17 @@ fn load_addresses(disk: &dyn Disk, path: &std::path::Path) -> KnownAddresses {
     }
 }
 
-fn load(disk: &dyn Disk, path: &std::path::Path, name: &'static str) -> Result<Option<Bytes>, BootError> {
+fn load(disk: &dyn Disk, path: &Path, name: &'static str) -> Result<Option<Bytes>, BootError> {
     meta::load(disk, name).map_err(|error| match error {
-        clockwise_store::MetaError::Damaged => BootError::damaged(path, name),
-        clockwise_store::MetaError::Io(error) => {
-            BootError::Io { path: path.to_path_buf(), doing: "read its records", error }
-        }
+        MetaError::Damaged => Problem::Damaged(name).at(path),
+        MetaError::Io(error) => Problem::Io("read its records", error).at(path),
     })
 }
 
 fn expect_node(settings: &Settings, found: Option<NodeId>) -> Result<(), BootError> {
     match (settings.node_id, found) {
         (Some(expected), found) if !found.is_some_and(|found| found.is_of_server(expected)) => {
-            Err(BootError::OtherNode { path: settings.data_dir.clone(), expected, found })
+            Err(Problem::OtherNode { expected, found }.at(&settings.data_dir))
         }
         _ => Ok(()),
     }

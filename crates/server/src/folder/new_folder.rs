@@ -4,10 +4,10 @@
 //! folder counts neither as a backup nor as a data folder. A folder that is dropped unfinished is removed.
 
 use super::{
-    BootError, Copied, IDENTITY, LAYOUT, LAYOUT_RECORDS,
+    BootError, Copied, IDENTITY, LAYOUT, LAYOUT_RECORDS, Problem,
     backup::is_complete,
     contents::{CONTENTS, DataSummary, ENGINE_FOLDERS},
-    format, layout_record, now,
+    format, layout_record, now, save_membership,
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -41,9 +41,9 @@ impl NewFolder {
         let disk = match RealDisk::open(&path) {
             Ok(disk) if matches!(format::check(&disk, &path), Ok(true)) => Arc::new(disk),
             Err(error) if error.kind() != io::ErrorKind::ResourceBusy => {
-                return Err(BootError::Unwritten { path, doing: "create it", error });
+                return Err(Problem::Unwritten("create it", error).at(&path));
             }
-            _ => return Err(BootError::Taken { path }),
+            _ => return Err(Problem::Taken.at(&path)),
         };
         Ok(NewFolder { path, disk, existed, finished: false, contents: DataSummary::default() })
     }
@@ -123,17 +123,12 @@ impl NewFolder {
     }
 
     fn save(&self, record: &LayoutRecord, identity: &Identity) -> Result<(), BootError> {
-        let save = |name: &str, bytes: Vec<u8>| {
-            meta::save(&*self.disk, name, &bytes).map_err(self.failed("write its records"))
-        };
-        save(&layout_record(record.epoch()), record.encode())?;
-        save(LAYOUT, record.layout().encode())?;
-        save(IDENTITY, identity.encode())
+        save_membership(&*self.disk, record, identity).map_err(self.failed("write its records"))
     }
 
     fn failed(&self, doing: &'static str) -> impl FnOnce(io::Error) -> BootError + use<> {
         let path = self.path.clone();
-        move |error| BootError::Unwritten { path, doing, error }
+        move |error| Problem::Unwritten(doing, error).at(&path)
     }
 }
 

@@ -4,10 +4,11 @@
 //! A folder that a server created by itself and that never had a layout has never held data, so it counts as empty.
 
 use super::{
-    ADDRESSES, BootError, IDENTITY, KnownAddresses, LAYOUT, OUTLIVED, format, layout_record, load, now,
+    ADDRESSES, BootError, IDENTITY, KnownAddresses, LAYOUT, OUTLIVED, Problem, format, layout_record, load,
+    lock, now,
 };
 use clockwise_core::{identity::Identity, ids::MemberNumber, layout_log::LayoutRecord, rebuild};
-use clockwise_store::{Disk, OpenError, Options, RealDisk, meta, vacant};
+use clockwise_store::{Disk, OpenError, Options, meta, vacant};
 use std::{io, path::Path, sync::Arc};
 
 /// Whether [`rejoin`] can create the folder.
@@ -18,14 +19,10 @@ pub fn may_rejoin(path: &Path) -> Result<(), BootError> {
 /// Opens the folder, which must be empty or that of a server that never belonged to a cluster. Returns whether it is
 /// the latter.
 fn open(path: &Path) -> Result<(Arc<dyn Disk>, bool), BootError> {
-    let disk = RealDisk::open(path).map_err(|error| match error.kind() {
-        io::ErrorKind::ResourceBusy => BootError::InUse { path: path.to_path_buf() },
-        _ => BootError::Io { path: path.to_path_buf(), doing: "open it", error },
-    })?;
-    let disk: Arc<dyn Disk> = Arc::new(disk);
+    let disk: Arc<dyn Disk> = lock(path)?;
     let is_new = format::check(&*disk, path)?;
     if !is_new && !never_served(&*disk, path)? {
-        return Err(BootError::NotEmpty { path: path.to_path_buf() });
+        return Err(Problem::NotEmpty.at(path));
     }
     Ok((disk, !is_new))
 }
@@ -41,7 +38,7 @@ pub fn rejoin(
     met: u32,
     addresses: &KnownAddresses,
 ) -> Result<(), BootError> {
-    let io = |doing| move |error| BootError::Io { path: path.to_path_buf(), doing, error };
+    let io = |doing| move |error| Problem::Io(doing, error).at(path);
     let (disk, was_started) = open(path)?;
     if was_started {
         // Without an identity no server starts on the folder until it is complete.
@@ -67,6 +64,6 @@ pub fn rejoin(
 /// Whether the folder is that of a server that never belonged to a cluster.
 fn never_served(disk: &dyn Disk, path: &Path) -> Result<bool, BootError> {
     let Some(identity) = load(disk, path, IDENTITY)? else { return Ok(false) };
-    let identity = Identity::decode(identity).map_err(|_| BootError::damaged(path, IDENTITY))?;
+    let identity = Identity::decode(identity).map_err(|_| Problem::Damaged(IDENTITY).at(path))?;
     Ok(identity.epoch.0 == 0 && load(disk, path, LAYOUT)?.is_none() && load(disk, path, OUTLIVED)?.is_none())
 }

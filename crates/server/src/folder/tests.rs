@@ -1,6 +1,6 @@
 //! Starts on a data folder after clean and unclean stops and after damage, and on folders that are not the server's.
 
-use super::{BootError, Folder};
+use super::{BootError, Folder, Problem};
 use crate::settings::Settings;
 use clockwise_core::{
     hlc::Hlc,
@@ -106,7 +106,7 @@ fn a_folder_serves_one_server_at_a_time() {
     let dir = tempfile::tempdir().unwrap();
     let folder = open(dir.path()).unwrap();
     let refused = open(dir.path()).unwrap_err();
-    assert!(matches!(refused, BootError::InUse { .. }), "{refused}");
+    assert!(matches!(refused.problem, Problem::InUse), "{refused}");
     drop(folder);
     // A lock file that came with a copy locks nothing.
     let copy = tempfile::tempdir().unwrap();
@@ -132,7 +132,10 @@ fn folders_with_foreign_files_are_refused_and_not_changed() {
     Folder::open(&expecting(node)).unwrap();
     let empty = tempfile::tempdir().unwrap();
     let on_empty = Settings { node_id: Some(node), ..settings(empty.path()) };
-    assert!(matches!(Folder::open(&on_empty), Err(BootError::OtherNode { found: None, .. })));
+    assert!(matches!(
+        Folder::open(&on_empty),
+        Err(BootError { problem: Problem::OtherNode { found: None, .. }, .. })
+    ));
 }
 
 #[test]
@@ -145,11 +148,11 @@ fn a_layout_without_this_node_is_refused() {
     drop(folder);
     fs::copy(other.path().join("layout"), mine.path().join("layout")).unwrap();
     let refused = open(mine.path()).unwrap_err();
-    assert!(matches!(refused, BootError::LayoutOfOthers { .. }), "{refused}");
+    assert!(matches!(refused.problem, Problem::LayoutOfOthers(_)), "{refused}");
     // If an installed layout is missing, the folder is refused.
     fs::remove_file(other.path().join("layout")).unwrap();
     let refused = open(other.path()).unwrap_err();
-    assert!(matches!(refused, BootError::LayoutLost { epoch: 1, found: 0, .. }), "{refused}");
+    assert!(matches!(refused.problem, Problem::LayoutLost { epoch: 1, found: 0 }), "{refused}");
 }
 
 #[test]
@@ -168,12 +171,12 @@ fn other_formats_and_damage_are_refused() {
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&path, &bytes).unwrap();
     let refused = open(dir.path()).unwrap_err();
-    assert!(matches!(refused, BootError::Damaged { record: "identity", .. }), "{refused}");
+    assert!(matches!(refused.problem, Problem::Damaged("identity")), "{refused}");
     // A folder that lost its identity but not its data must not get a new one.
     fs::remove_file(&path).unwrap();
     fs::create_dir(dir.path().join("log")).unwrap();
     let refused = open(dir.path()).unwrap_err();
-    assert!(matches!(refused, BootError::Damaged { record: "identity", .. }), "{refused}");
+    assert!(matches!(refused.problem, Problem::Damaged("identity")), "{refused}");
 }
 
 #[test]

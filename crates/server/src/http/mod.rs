@@ -5,17 +5,13 @@
 //! server through [`Served`]. The number of connections, the memory, and the time and size of requests are limited.
 
 mod accept;
-mod autoscale;
 mod connection;
 mod error;
 mod exposition;
-mod health;
 mod idle;
 mod keys;
 mod listener;
-mod members;
 mod metrics;
-mod numbers;
 mod plain_text;
 mod readers;
 mod routes;

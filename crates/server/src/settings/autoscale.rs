@@ -1,12 +1,11 @@
 //! The settings of automatic scaling, made into a policy.
 
-use super::{Settings, SettingsError, given};
+use super::{Settings, SettingsError};
 use clockwise_core::{
     limits::SCALE_OPERATIONS,
     scale::{BadPolicy, Policy, Resource, Targets},
 };
 use rustix::fs::{Access, access};
-use serde::{Deserializer, de};
 use std::{env, fs, path::Path};
 
 /// Shortest and longest time that the provider may have, in milliseconds.
@@ -47,17 +46,6 @@ pub(super) fn policy(settings: &Settings) -> Result<Option<Policy>, SettingsErro
     policy.map(Some).map_err(|bad| SettingsError(format!("{}: {bad}", flag(&bad))))
 }
 
-/// Reads a percentage, with or without its sign.
-pub(super) fn parse_percent(text: &str) -> Result<u32, String> {
-    let number = text.trim().strip_suffix('%').unwrap_or(text).trim();
-    number.parse().map_err(|_| format!("`{text}`: write a whole number of percent, such as 60 or 60%"))
-}
-
-/// The same for a value of the file.
-pub(super) fn percent<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
-    parse_percent(&given::name(deserializer)?).map_err(de::Error::custom)
-}
-
 /// A warning if the provider cannot be run. The server starts all the same: the program may be installed later.
 pub(super) fn provider_warning(settings: &Settings) -> Option<String> {
     let program = settings.autoscale_command.as_ref()?;
@@ -93,7 +81,7 @@ const _: () = assert!(SCALE_OPERATIONS > 1_000_000, "no server reaches the highe
 
 #[cfg(test)]
 mod tests {
-    use super::{Settings, parse_percent, policy, provider_warning};
+    use super::{super::syntax::parse_percent, Settings, policy, provider_warning};
 
     #[test]
     fn percentages_may_have_their_sign() {

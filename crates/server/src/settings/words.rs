@@ -38,7 +38,7 @@ pub fn durability_text(durability: Durability) -> &'static str {
 
 /// How changes of a value take effect, by name.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RmwName {
+pub(super) enum RmwName {
     /// A majority of the owners decides on each
     Linearizable,
     /// The first owner that is up applies them alone

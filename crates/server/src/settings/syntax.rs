@@ -1,0 +1,184 @@
+//! How the values of settings are written. In the file, words may have any letter case, and numbers and truth values may
+//! have quotes.
+
+use super::{ByteSize, DurabilityName, LogFormat, parse_compression, parse_level, parse_ms, words::RmwName};
+use clap::{
+    ValueEnum,
+    builder::{TypedValueParser, ValueParser},
+    value_parser,
+};
+use clockwise_core::{
+    ids::NodeId,
+    request::Level,
+    shard::{Durability, Rmw},
+};
+use clockwise_store::Compression;
+use serde::{Deserialize, Deserializer, de};
+use std::{
+    fmt,
+    marker::PhantomData,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    num::ParseIntError,
+    path::PathBuf,
+    str::FromStr,
+};
+
+/// A way to write a value. Most types have only one, and stand for it themselves.
+pub(super) trait Syntax {
+    type Value;
+    /// Reads flags and environment variables.
+    fn flag_parser() -> ValueParser;
+    fn from_file<'de, D: Deserializer<'de>>(value: D) -> Result<Self::Value, D::Error>;
+}
+
+/// A duration, such as `2s`.
+pub(super) struct Millis;
+/// A percentage, with or without its sign.
+pub(super) struct Percent;
+/// Text that needs no quotes in the file if it is a number.
+pub(super) struct Name;
+/// A number of bytes, such as `1GiB`.
+pub(super) struct Size<T>(PhantomData<T>);
+
+/// Each row: `syntax => value: parser of the flag, reader of the file`.
+macro_rules! syntaxes {
+    ($($syntax:ty => $value:ty: $flag:expr, $file:expr;)+) => {$(
+        impl Syntax for $syntax {
+            type Value = $value;
+
+            fn flag_parser() -> ValueParser {
+                $flag.into()
+            }
+
+            fn from_file<'de, D: Deserializer<'de>>(value: D) -> Result<$value, D::Error> {
+                $file(value)
+            }
+        }
+    )+};
+}
+
+syntaxes! {
+    bool => bool: parse_bool, scalar(parse_bool);
+    u16 => u16: value_parser!(u16), scalar(parse_number::<u16>);
+    u32 => u32: value_parser!(u32), scalar(parse_number::<u32>);
+    usize => usize: value_parser!(usize), scalar(parse_number::<usize>);
+    Millis => u64: parse_ms, scalar(parse_ms);
+    Percent => u32: parse_percent, scalar(parse_percent);
+    ByteSize => ByteSize: value_parser!(ByteSize), ByteSize::deserialize;
+    Size<u64> => u64: parse_size::<u64>, size;
+    Size<usize> => usize: parse_size::<usize>, size;
+    Name => String: value_parser!(String), scalar(|text| Ok(text.to_owned()));
+    String => String: value_parser!(String), String::deserialize;
+    Vec<String> => Vec<String>: value_parser!(String), Vec::deserialize;
+    PathBuf => PathBuf: value_parser!(PathBuf), PathBuf::deserialize;
+    IpAddr => IpAddr: parse_ip, scalar(parse_ip);
+    SocketAddr => SocketAddr: parse_socket, scalar(parse_socket);
+    NodeId => NodeId: parse_node, scalar(parse_node);
+    Level => Level: parse_level, scalar(parse_level);
+    Compression => Compression: parse_compression, scalar(parse_compression);
+    Durability => DurabilityName: value_parser!(DurabilityName).map(Durability::from), scalar(parse_word);
+    Rmw => RmwName: value_parser!(RmwName).map(Rmw::from), scalar(parse_word);
+    LogFormat => LogFormat: value_parser!(LogFormat), scalar(parse_word);
+}
+
+/// A value of the file.
+pub(super) struct FromFile<S: Syntax>(pub(super) S::Value);
+
+impl<'de, S: Syntax> Deserialize<'de> for FromFile<S> {
+    fn deserialize<D: Deserializer<'de>>(value: D) -> Result<FromFile<S>, D::Error> {
+        S::from_file(value).map(FromFile)
+    }
+}
+
+/// Turns a word, number or truth value of the file into text.
+struct Scalar;
+
+impl de::Visitor<'_> for Scalar {
+    type Value = String;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a word or a number")
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<String, E> {
+        Ok(text.trim().to_owned())
+    }
+
+    fn visit_i64<E: de::Error>(self, number: i64) -> Result<String, E> {
+        Ok(number.to_string())
+    }
+
+    fn visit_bool<E: de::Error>(self, yes: bool) -> Result<String, E> {
+        Ok(yes.to_string())
+    }
+}
+
+/// Reads a word, number or truth value of the file with a parser for text.
+fn scalar<'de, D: Deserializer<'de>, T>(
+    parse: fn(&str) -> Result<T, String>,
+) -> impl Fn(D) -> Result<T, D::Error> {
+    move |value| parse(&value.deserialize_any(Scalar)?).map_err(de::Error::custom)
+}
+
+fn size<'de, D: Deserializer<'de>, T: TryFrom<usize>>(value: D) -> Result<T, D::Error> {
+    T::try_from(ByteSize::deserialize(value)?.0).map_err(|_| de::Error::custom("too large a size"))
+}
+
+fn parse_number<T: FromStr<Err = ParseIntError>>(text: &str) -> Result<T, String> {
+    text.parse().map_err(|error| format!("`{text}` is no number for this: {error}"))
+}
+
+pub(super) fn parse_percent(text: &str) -> Result<u32, String> {
+    let number = text.trim().strip_suffix('%').unwrap_or(text).trim();
+    number.parse().map_err(|_| format!("`{text}`: write a whole number of percent, such as 60 or 60%"))
+}
+
+fn parse_size<T: TryFrom<usize>>(text: &str) -> Result<T, String> {
+    T::try_from(text.parse::<ByteSize>()?.0).map_err(|_| format!("`{text}` is too large a size"))
+}
+
+/// Reads one of a few words.
+fn parse_word<T: ValueEnum>(text: &str) -> Result<T, String> {
+    T::from_str(text, true).map_err(|_| {
+        let words = T::value_variants().iter().filter_map(ValueEnum::to_possible_value);
+        let words: Vec<String> = words.map(|word| word.get_name().to_owned()).collect();
+        format!("`{text}`: write {}", words.join(" or "))
+    })
+}
+
+fn parse_node(text: &str) -> Result<NodeId, String> {
+    NodeId::parse(text).ok_or_else(|| format!("`{text}` is not a node id: 40 hex digits"))
+}
+
+fn parse_bool(text: &str) -> Result<bool, String> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Ok(true),
+        "false" | "no" | "off" | "0" => Ok(false),
+        _ => Err(format!("`{text}`: write true or false")),
+    }
+}
+
+/// Reads an address to bind to. Names other than `localhost` are refused: they may have several addresses, which may
+/// change.
+fn parse_ip(text: &str) -> Result<IpAddr, String> {
+    if text.eq_ignore_ascii_case("localhost") {
+        return Ok(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    }
+    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
+    bare.parse().map_err(|_| {
+        format!("`{text}` is no IP address, such as 127.0.0.1; a host name belongs into --advertise-host")
+    })
+}
+
+/// Reads an address with a port to bind to.
+fn parse_socket(text: &str) -> Result<SocketAddr, String> {
+    let wrong = || format!("`{text}` is no IP address with a port, such as 127.0.0.1:7001");
+    let (ip, port) = text.rsplit_once(':').ok_or_else(wrong)?;
+    match text.parse() {
+        Ok(socket) => Ok(socket),
+        Err(_) if ip.eq_ignore_ascii_case("localhost") => {
+            Ok(SocketAddr::new(parse_ip(ip)?, port.parse().map_err(|_| wrong())?))
+        }
+        Err(_) => Err(wrong()),
+    }
+}
