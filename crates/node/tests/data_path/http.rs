@@ -29,7 +29,8 @@ impl Answer {
 fn listen(server: &RunningServer) -> (HttpListener, SocketAddr) {
     let socket = TcpListener::bind(server.settings.listen.http).unwrap();
     let address = socket.local_addr().unwrap();
-    (HttpListener::open(socket, Arc::new(server.handle().clone())).unwrap(), address)
+    let started = std::sync::OnceLock::from(server.handle().clone());
+    (HttpListener::open(socket, Arc::new(started)).unwrap(), address)
 }
 
 fn send(address: SocketAddr, line: &str, context: Option<&str>, body: &str) -> Answer {

@@ -48,13 +48,12 @@ impl LayoutLogHost {
         self.entering = None;
         self.chain = folder.record.clone().and_then(|newest| {
             let me = newest.by_node(self.shared.node)?.number;
-            let mut seed = [0; 8];
             // Without randomness two proposers may take longer to get out of each other's way.
-            let _ = getrandom::fill(&mut seed);
+            let seed = getrandom::u64().unwrap_or(0);
             let vote = folder.vote().map(|stored| stored.map(Vote::decode).transpose());
             let damaged = !matches!(vote, Ok(Ok(_)));
             let vote = vote.ok().and_then(Result::ok).flatten();
-            let mut chain = LayoutLog::new(me, newest, vote, u64::from_le_bytes(seed), Bug::None);
+            let mut chain = LayoutLog::new(me, newest, vote, seed, Bug::None);
             if damaged {
                 tracing::warn!("the record `vote` is damaged: this server does not vote on the next layout");
                 chain.abstain();

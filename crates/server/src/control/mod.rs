@@ -34,6 +34,8 @@ use std::{
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The longest sleep while nothing is under way. The next reservation of the clock wakes the thread earlier.
 const IDLE_WAIT: Duration = Duration::from_millis(HLC_RESERVE_MS);
+/// What the thread has failed to do if the layout log meets an error of the disk.
+const CHANGE_LAYOUT: &str = "take part in a change of the layout";
 
 /// Starts the thread. It returns the folder when it ends.
 pub(crate) fn start_control_thread(
@@ -128,16 +130,12 @@ impl ControlThread {
             }
             Control::ChangeLayout(proposal) => {
                 let propose = |change| self.chain.change(change, &mut self.folder);
-                ("take part in a change of the layout", proposal.make(&self.shared, propose))
+                (CHANGE_LAYOUT, proposal.make(&self.shared, propose))
             }
             Control::Chain(from, message) => {
-                let result = self.chain.on_message(from, message, &mut self.folder);
-                ("take part in a change of the layout", result)
+                (CHANGE_LAYOUT, self.chain.on_message(from, message, &mut self.folder))
             }
-            Control::ToldNewer(from) => {
-                let result = self.chain.told_newer(from, &mut self.folder);
-                ("take part in a change of the layout", result)
-            }
+            Control::ToldNewer(from) => (CHANGE_LAYOUT, self.chain.told_newer(from, &mut self.folder)),
             // Only wakes the thread, which polls the layout log after every step.
             Control::Entered => return,
             Control::Invited(record) => ("become a member", self.chain.join(record, &mut self.folder)),
@@ -198,12 +196,12 @@ impl ControlThread {
 
     fn start_chain(&mut self) {
         let result = self.chain.start(&mut self.folder);
-        self.handle_result("take part in a change of the layout", result, None);
+        self.handle_result(CHANGE_LAYOUT, result, None);
     }
 
     fn poll_chain(&mut self) {
         if let Err(error) = self.chain.poll(&mut self.folder) {
-            self.handle_result("take part in a change of the layout", Err(error), None);
+            self.handle_result(CHANGE_LAYOUT, Err(error), None);
         }
     }
 

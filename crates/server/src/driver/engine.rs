@@ -4,7 +4,7 @@ use super::Driver;
 use crate::{
     folder::kept::BACKUP,
     limits::{SETTLE_BYTES, SETTLE_MS},
-    shared::{LogMessage, ShardMessage},
+    shared::{LogMessage, ShardMessage, metrics::Gauges},
 };
 use clockwise_core::{ids::Lsn, shard::Durability};
 use clockwise_store::{Flushed, Job, JobDone, checkpoint::Part};
@@ -188,15 +188,15 @@ impl Driver {
         );
         self.store.engine.set_cache_bytes(part);
         let was_full = std::mem::replace(&mut self.engine_work.disk_full, engine.disk_full);
-        self.metrics.set_gauges(
-            core.record().epoch(),
-            core.stats(),
+        self.metrics.set_gauges(Gauges {
+            epoch: core.record().epoch(),
+            shard: core.stats(),
             engine,
             live_keys,
-            core.hints_held().collect(),
-            core.collect_waits(),
-            core.rebuilds_wait_for(),
-        );
+            hints_for: core.hints_held().collect(),
+            collect_waits: core.collect_waits(),
+            fill_waits: core.rebuilds_wait_for(),
+        });
         // All shards share one disk, so only one logs this.
         match (was_full, self.engine_work.disk_full) {
             (false, true) if self.id == 0 => {

@@ -11,10 +11,9 @@ mod contents;
 mod error;
 mod format;
 pub mod kept;
+pub mod last_backup;
 mod new_folder;
 mod rejoin;
-
-pub mod last_backup;
 
 #[cfg(test)]
 mod tests;
@@ -126,8 +125,11 @@ impl Folder {
         let fresh = format::check(&*disk, path)?;
         let found = load(&*disk, path, IDENTITY)?;
         let layout = load(&*disk, path, LAYOUT)?;
-        let witness = load_witness(&*disk, path);
-        let addresses = load_addresses(&*disk, path);
+        // Without it, this server may fail to notice that another server's folder is outdated.
+        let witness = load_or_default(&*disk, WITNESS, "whom this server has met", Witness::decode);
+        // Without them, this server looks for the others where the layout lists them.
+        let addresses =
+            load_or_default(&*disk, ADDRESSES, "the other servers' addresses", KnownAddresses::decode);
         if meta::load(&*disk, OUTLIVED).is_ok_and(|found| found.is_some()) {
             return Err(Problem::Outlived.at(path));
         }
@@ -331,31 +333,18 @@ fn layout_record(epoch: Epoch) -> String {
     format!("{LAYOUT_RECORDS}{}", epoch.0)
 }
 
-/// Loads the record of met processes. Without it, this server may fail to notice that another server's folder is
-/// outdated. Nothing else depends on it.
-fn load_witness(disk: &dyn Disk, path: &Path) -> Witness {
-    let found = match load(disk, path, WITNESS) {
-        Ok(None) => return Witness::default(),
-        Ok(Some(bytes)) => Witness::decode(bytes).ok(),
-        Err(_) => None,
-    };
+/// Loads a record that a server can do without. A damaged one is begun anew.
+fn load_or_default<T: Default, E>(
+    disk: &dyn Disk,
+    name: &str,
+    of: &str,
+    decode: fn(Bytes) -> Result<T, E>,
+) -> T {
+    let found = meta::load(disk, name).ok().and_then(|found| found.map_or(Ok(T::default()), decode).ok());
     found.unwrap_or_else(|| {
-        tracing::warn!("the record of whom this server has met is damaged: it begins a new one");
-        Witness::default()
+        tracing::warn!("the record of {of} is damaged: it begins a new one");
+        T::default()
     })
-}
-
-/// Loads the last known addresses. Without them, this server looks for the others where the layout lists them.
-fn load_addresses(disk: &dyn Disk, path: &Path) -> KnownAddresses {
-    let found = load(disk, path, ADDRESSES).map(|found| found.map(KnownAddresses::decode));
-    match found {
-        Ok(None) => KnownAddresses::default(),
-        Ok(Some(Ok(known))) => known,
-        Ok(Some(Err(_))) | Err(_) => {
-            tracing::warn!("the record of the other servers' addresses is damaged: it begins a new one");
-            KnownAddresses::default()
-        }
-    }
 }
 
 fn load(disk: &dyn Disk, path: &Path, name: &'static str) -> Result<Option<Bytes>, BootError> {

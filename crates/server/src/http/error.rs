@@ -48,7 +48,7 @@ impl ErrorBody {
 
     /// The response with this body.
     pub fn with_status(self, status: StatusCode) -> Response {
-        self.with_more(status, &Nothing {})
+        self.with_more(status, &())
     }
 
     /// The response with this body and the fields of `more`.
@@ -71,9 +71,6 @@ struct ExtendedError<'a, M> {
     #[serde(flatten)]
     more: &'a M,
 }
-
-#[derive(Serialize)]
-struct Nothing {}
 
 /// Unique across processes: random digits of this process, then a count.
 fn request_id() -> String {

@@ -16,7 +16,7 @@ use tokio::{
 #[derive(Debug)]
 pub struct HttpListener {
     stop: watch::Sender<bool>,
-    thread: Option<thread::JoinHandle<()>>,
+    thread: thread::JoinHandle<()>,
 }
 
 impl HttpListener {
@@ -35,16 +35,14 @@ impl HttpListener {
                 }
             });
         })?;
-        Ok(HttpListener { stop, thread: Some(thread) })
+        Ok(HttpListener { stop, thread })
     }
 
     /// Closes the listener. Requests whose answers are known have a moment to send them; then all connections are closed.
-    pub fn close(mut self) {
+    pub fn close(self) {
         // The receivers exist for as long as the thread runs.
         let _ = self.stop.send(true);
-        if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
+        if self.thread.join().is_err() {
             tracing::error!("the HTTP thread panicked");
         }
     }

@@ -3,7 +3,6 @@
 use super::served::HttpMemory;
 use crate::{
     limits::PROVIDER_SEEDS,
-    settings::Settings,
     shared::{
         Control, Exit, ExternalRequest, InstallError, InstallRequester, Proposal, ResourceGuard,
         ShardMessage, Shared, scaling,
@@ -80,11 +79,6 @@ impl ServerHandle {
             Err(_) if is_write => Outcome::Unknown { required: 1, acked: 0 },
             Err(_) => Outcome::Rejected(Rejected::NotReady),
         }
-    }
-
-    /// The settings of this server.
-    pub(crate) fn settings(&self) -> &Settings {
-        &self.shared.settings
     }
 
     /// Makes an encoded layout durable and adopts it. Installing the same layout again is allowed. Blocks until it is

@@ -6,7 +6,7 @@ use crate::{
     limits::{HTTP_MEMORY_PART, UNCOUNTED_BYTES},
     settings::Settings,
     shared::{ResourceGuard, Shared, scaling},
-    status::{change, health},
+    status::{change, health, status},
 };
 use clockwise_core::{
     gossip::ProtocolLevel,
@@ -23,24 +23,30 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// The listener opens before the server has read its data: until then the server is alive, but not ready.
 impl Served for OnceLock<ServerHandle> {
     fn check(&self, check: Check) -> Result<(), String> {
-        match self.get() {
-            Some(server) => server.check(check),
-            None if check == Check::Live => Ok(()),
-            None => Err(RECOVERING.to_owned()),
+        let Some(ServerHandle { shared, .. }) = self.get() else {
+            return if check == Check::Live { Ok(()) } else { Err(RECOVERING.to_owned()) };
+        };
+        match check {
+            Check::Live => health::live(shared),
+            Check::Ready => health::ready(shared),
+            Check::Quorum => health::quorum(shared),
+            Check::WriteQuorum => health::write_quorum(shared),
+            Check::SafeToStop => health::safe_to_stop(shared),
         }
     }
 
     fn disk_full(&self) -> bool {
-        self.get().is_some_and(Served::disk_full)
+        self.get().is_some_and(|server| server.shared.metrics.disk_full())
     }
 
     fn families(&self) -> Vec<Family> {
-        self.get().map(Served::families).unwrap_or_default()
+        let Some(ServerHandle { shared, .. }) = self.get() else { return Vec::new() };
+        http::families(&status(shared), &change(shared), &scaling::scaling(shared), &shared.settings.data_dir)
     }
 
     fn count_slow_client(&self) {
         if let Some(server) = self.get() {
-            Served::count_slow_client(server);
+            server.shared.metrics.http_slow_clients.fetch_add(1, Relaxed);
         }
     }
 
@@ -50,39 +56,6 @@ impl Served for OnceLock<ServerHandle> {
 }
 
 const RECOVERING: &str = "this server is reading its data";
-
-impl Served for ServerHandle {
-    fn check(&self, check: Check) -> Result<(), String> {
-        match check {
-            Check::Live => health::live(&self.shared),
-            Check::Ready => health::ready(&self.shared),
-            Check::Quorum => health::quorum(&self.shared),
-            Check::WriteQuorum => health::write_quorum(&self.shared),
-            Check::SafeToStop => health::safe_to_stop(&self.shared),
-        }
-    }
-
-    fn disk_full(&self) -> bool {
-        self.shared.metrics.disk_full()
-    }
-
-    fn families(&self) -> Vec<Family> {
-        http::families(
-            &self.status(),
-            &change(&self.shared),
-            &scaling::scaling(&self.shared),
-            &self.settings().data_dir,
-        )
-    }
-
-    fn count_slow_client(&self) {
-        self.shared.metrics.http_slow_clients.fetch_add(1, Relaxed);
-    }
-
-    fn keys(&self) -> Result<&dyn KeyService, String> {
-        Ok(self)
-    }
-}
 
 impl KeyService for ServerHandle {
     fn settings(&self) -> &Settings {

@@ -89,17 +89,10 @@ impl Server {
             clock_reserved: folder.identity.reserved,
         };
         let (control, steps) = ControlQueue::open();
-        let (process, witness) = (process(&folder).map_err(StartError::Machine)?, folder.witness.clone());
+        let process = Process { starts: folder.identity.starts, run: random()? };
+        let (node, witness) = (folder.identity.node, folder.witness.clone());
         let addresses = std::mem::take(&mut folder.addresses);
-        let shared = Arc::new(Shared::new(
-            settings,
-            folder.identity.node,
-            start,
-            process,
-            witness,
-            addresses,
-            control,
-        ));
+        let shared = Arc::new(Shared::new(settings, node, start, process, witness, addresses, control));
         shared.copy_limit.restore(&folder.copy_limit());
         shared.scaling.pause(folder.scaling_is_paused());
         shared.metrics.recovered(&opened.report);
@@ -122,11 +115,8 @@ impl Server {
     }
 }
 
-/// Creates the identity of this process.
-fn process(folder: &Folder) -> io::Result<Process> {
-    let mut run = [0; 8];
-    getrandom::fill(&mut run).map_err(|error| io::Error::other(error.to_string()))?;
-    Ok(Process { starts: folder.identity.starts, run: u64::from_le_bytes(run) })
+fn random() -> Result<u64, StartError> {
+    getrandom::u64().map_err(|error| StartError::Machine(io::Error::other(error.to_string())))
 }
 
 /// A clean stop promises that every write that this server created is in the data. If recovery finds that data is
@@ -157,14 +147,8 @@ fn report_recovery(report: &RecoveryReport) {
 }
 
 fn open(settings: &Settings, folder: &Folder) -> Result<Opened, StartError> {
-    let mut seed = [0; 8];
-    getrandom::fill(&mut seed).map_err(|error| StartError::Machine(io::Error::other(error.to_string())))?;
-    let options = Options {
-        hash_seed: u64::from_le_bytes(seed),
-        record_time,
-        sync_part: sync_and_rest,
-        ..settings.store_options()
-    };
+    let options =
+        Options { hash_seed: random()?, record_time, sync_part: sync_and_rest, ..settings.store_options() };
     clockwise_store::open(Arc::clone(&folder.disk), options).map_err(StartError::Open)
 }
 

@@ -1,4 +1,4 @@
-//! Checks `--advertise-host`: the host under which other servers and clients reach this server.
+//! Checks hosts: `--advertise-host`, under which others reach this server, and `--seeds`, where it looks for them.
 //!
 //! The host goes into the layout and to clients unchanged, so a wrong one would be noticed only much later, and on
 //! other machines. This check does not resolve names: in a container a name may resolve only a moment after the start.
@@ -7,6 +7,7 @@ use super::{
     Listen,
     check::{SettingsError, refuse},
 };
+use crate::limits::SEEDS;
 use clockwise_admin::address::without_password;
 use clockwise_core::{layout::Addresses, limits::NAME_BYTES};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -33,13 +34,7 @@ pub(super) fn advertise(listen: &Listen, host: Option<&str>) -> Result<Addresses
             without_password(host)
         ))
     })?;
-    let text = |address: SocketAddr| format!("{host}:{}", address.port());
-    let addresses = Addresses {
-        peer: text(listen.peer),
-        cluster: text(listen.cluster),
-        plain: text(listen.plain),
-        http: text(listen.http),
-    };
+    let addresses = listen.addresses_as(|socket| format!("{host}:{}", socket.port()));
     match addresses.peer.len().max(addresses.cluster.len()) <= NAME_BYTES {
         true => Ok(addresses),
         false => refuse("--advertise-host is too long"),
@@ -47,7 +42,7 @@ pub(super) fn advertise(listen: &Listen, host: Option<&str>) -> Result<Addresses
 }
 
 /// The host in a form that `:` and a port can follow. The error says what is wrong with it.
-pub(super) fn checked(host: &str) -> Result<String, String> {
+fn checked(host: &str) -> Result<String, String> {
     if host.trim().is_empty() {
         return Err("it is empty".to_owned());
     }
@@ -103,6 +98,34 @@ fn is_name(host: &str) -> bool {
     };
     let last = host.rsplit('.').next().unwrap_or_default();
     host.len() <= HOST_BYTES && host.split('.').all(fits) && !last.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// `HOST:PORT` of each seed. The default port is the one on which this server listens for other servers.
+pub(super) fn seeds(given: &[String], own_port: u16) -> Result<Vec<String>, SettingsError> {
+    if given.len() > SEEDS {
+        return refuse(format!("--seeds: {} addresses, at most {SEEDS}", given.len()));
+    }
+    given.iter().map(|seed| seed_address(seed, own_port)).collect()
+}
+
+fn seed_address(seed: &str, own_port: u16) -> Result<String, SettingsError> {
+    let seed = seed.trim();
+    let wrong = |why: &str| {
+        SettingsError(format!(
+            "--seeds {:?}: {why}. Give HOST or HOST:PORT, with the port for other servers",
+            without_password(seed)
+        ))
+    };
+    // An IPv6 address without brackets cannot have a port.
+    let bare = seed.matches(':').count() > 1 && !seed.starts_with('[');
+    let (host, port) = match seed.rsplit_once(':') {
+        Some((host, port)) if !bare && !seed.ends_with(']') => {
+            let port = port.parse::<u16>().ok().filter(|port| *port > 0);
+            (host, port.ok_or_else(|| wrong("the port is no number from 1 to 65535"))?)
+        }
+        _ => (seed, own_port),
+    };
+    Ok(format!("{}:{port}", checked(host).map_err(|why| wrong(&why))?))
 }
 
 #[cfg(test)]
@@ -172,6 +195,19 @@ mod tests {
         ] {
             let why = told(host).expect_err(host);
             assert!(why.contains(word) && why.contains("--advertise-host"), "{host}: {why}");
+        }
+    }
+
+    #[test]
+    fn a_seed_has_a_host_and_perhaps_a_port() {
+        let given =
+            ["10.0.0.5", "db1:9101", "[fd00::5]:9101", "fd00::5", "[fd00::5]", " db2"].map(str::to_owned);
+        let expected =
+            ["10.0.0.5:9001", "db1:9101", "[fd00::5]:9101", "[fd00::5]:9001", "[fd00::5]:9001", "db2:9001"];
+        assert_eq!(seeds(&given, 9001).unwrap(), expected);
+        for wrong in ["", "db1:", "db1:0", "db1:99999", "http://db1:9001", "0.0.0.0:9001", "db 1", ":9001"] {
+            let why = seeds(&[wrong.to_owned()], 9001).expect_err(wrong).to_string();
+            assert!(why.contains("--seeds"), "{wrong}: {why}");
         }
     }
 }

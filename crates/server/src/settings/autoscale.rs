@@ -1,6 +1,6 @@
 //! The settings of automatic scaling, made into a policy.
 
-use super::{Settings, SettingsError};
+use super::{Settings, SettingsError, check::within};
 use clockwise_core::{
     limits::SCALE_OPERATIONS,
     scale::{BadPolicy, Policy, Resource, Targets},
@@ -8,23 +8,15 @@ use clockwise_core::{
 use rustix::fs::{Access, access};
 use std::{env, fs, path::Path};
 
-/// Shortest and longest time that the provider may have, in milliseconds.
-const TIMEOUT_MS: std::ops::RangeInclusive<u64> = 1_000..=86_400_000;
-
 /// The policy. `None`: the number of servers does not change by itself.
-pub(super) fn policy(settings: &Settings) -> Result<Option<Policy>, SettingsError> {
-    let s = settings;
+pub(super) fn policy(s: &Settings) -> Result<Option<Policy>, SettingsError> {
     let Some(most) = s.autoscale_max else {
         return match s.autoscale_command {
             Some(_) => Err(SettingsError("--autoscale-command: give --autoscale-max too".to_owned())),
             None => Ok(None),
         };
     };
-    if !TIMEOUT_MS.contains(&s.autoscale_timeout_ms) {
-        let (least, most) = (TIMEOUT_MS.start(), TIMEOUT_MS.end());
-        let given = s.autoscale_timeout_ms;
-        return Err(SettingsError(format!("--autoscale-timeout-ms {given}: {least} to {most}")));
-    }
+    within("autoscale-timeout-ms", s.autoscale_timeout_ms, 1_000..=86_400_000)?;
     let targets = Targets {
         cpu_percent: s.autoscale_cpu,
         memory_percent: s.autoscale_memory,

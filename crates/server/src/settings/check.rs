@@ -1,15 +1,18 @@
 //! Checks the settings, and works out addresses and secrets from them.
 
 use super::{
-    ByteSize, Listen, LogFormat, Settings, advertise::advertise, autoscale::policy, filter::parse_filter,
-    machine, read_text, seeds::seeds,
+    ByteSize, Listen, LogFormat, Settings,
+    advertise::{advertise, seeds},
+    autoscale::policy,
+    filter::parse_filter,
+    machine, read_text,
 };
 use crate::limits::{CLIENT_MEMORY_LEAST_BYTES, DELAY_MS};
 use clap::Args;
 use clockwise_admin::names::one_form;
 use clockwise_core::limits::{CELLS, MAX_TIMEOUT_MS, NAME_BYTES, SILENT_MS};
 use clockwise_wire::limits::CREDENTIAL_BYTES;
-use std::{fmt, net::SocketAddr, os::unix::fs::PermissionsExt, path::Path};
+use std::{fmt, net::SocketAddr, ops::RangeInclusive, os::unix::fs::PermissionsExt, path::Path};
 
 /// Shortest cluster secret, in bytes.
 const SECRET_BYTES_MIN: usize = 16;
@@ -173,58 +176,49 @@ fn only_misspelt_names_are_reported() {
     assert!(matches!(told.as_slice(), [one] if one.contains("CLOCKWISE_MEMROY")), "{told:?}");
 }
 
-fn bounds(settings: &Settings) -> Result<(), SettingsError> {
-    let s = settings;
+fn bounds(s: &Settings) -> Result<(), SettingsError> {
     let secret = s.cluster_secret.len();
-    let rules = [
-        (
-            secret == 0 || secret >= SECRET_BYTES_MIN,
-            format!("the cluster secret has {secret} bytes: take at least {SECRET_BYTES_MIN}"),
-        ),
-        ((1..=usize::from(CELLS)).contains(&s.shards), format!("--shards {}: 1 to {CELLS}", s.shards)),
-        ((1..=60_000).contains(&s.sync_every_ms), format!("--sync-every-ms {}: 1 to 60000", s.sync_every_ms)),
-        (
-            s.memory_bytes >= MEMORY_BYTES_MIN,
-            format!("--memory {}: at least {}", ByteSize(s.memory_bytes), ByteSize(MEMORY_BYTES_MIN)),
-        ),
-        (!s.dc.is_empty() && s.dc.len() <= NAME_BYTES, format!("--dc: 1 to {NAME_BYTES} bytes")),
-        (
-            s.dc_copy_limit.is_none_or(|bytes| bytes >= DC_COPY_LIMIT_MIN),
-            format!("--dc-copy-limit: at least {}", ByteSize(DC_COPY_LIMIT_MIN as usize)),
-        ),
-        (!s.rack.is_empty() && s.rack.len() <= NAME_BYTES, format!("--rack: 1 to {NAME_BYTES} bytes")),
-        (s.weight != Some(0), "--weight 0: at least 1".to_owned()),
-        (
-            (1..=MAX_TIMEOUT_MS).contains(&s.timeout_ms),
-            format!("--timeout-ms {}: 1 to {MAX_TIMEOUT_MS}", s.timeout_ms),
-        ),
-        (s.clock_threshold >= 1, "--clock-threshold 0: at least 1".to_owned()),
-        (
-            (20..=10_000).contains(&s.gossip_interval_ms),
-            format!("--gossip-interval-ms {}: 20 to 10000", s.gossip_interval_ms),
-        ),
-        (
-            (SILENT_MS.max(5 * s.gossip_interval_ms)..=600_000).contains(&s.down_after_ms),
-            format!(
-                "--down-after-ms {}: {SILENT_MS} to 600000, and at least five --gossip-interval-ms",
-                s.down_after_ms
-            ),
-        ),
-        (s.delay_ms <= DELAY_MS, format!("--delay-ms {}: at most {DELAY_MS}", s.delay_ms)),
-        (s.max_connections >= 1, "--max-connections 0: at least 1".to_owned()),
-        (
-            s.client_memory_bytes >= CLIENT_MEMORY_LEAST_BYTES,
-            format!(
-                "--client-memory {}: at least {}",
-                ByteSize(s.client_memory_bytes),
-                ByteSize(CLIENT_MEMORY_LEAST_BYTES)
-            ),
-        ),
-    ];
-    match rules.into_iter().find(|(holds, _)| !holds) {
-        Some((_, message)) => Err(SettingsError(message)),
-        None => Ok(()),
-    }
+    ensure(
+        secret == 0 || secret >= SECRET_BYTES_MIN,
+        format!("the cluster secret has {secret} bytes: take at least {SECRET_BYTES_MIN}"),
+    )?;
+    within("shards", s.shards, 1..=usize::from(CELLS))?;
+    within("sync-every-ms", s.sync_every_ms, 1..=60_000)?;
+    at_least("memory", ByteSize(s.memory_bytes), ByteSize(MEMORY_BYTES_MIN))?;
+    ensure((1..=NAME_BYTES).contains(&s.dc.len()), format!("--dc: 1 to {NAME_BYTES} bytes"))?;
+    ensure(
+        s.dc_copy_limit.is_none_or(|bytes| bytes >= DC_COPY_LIMIT_MIN),
+        format!("--dc-copy-limit: at least {}", ByteSize(DC_COPY_LIMIT_MIN as usize)),
+    )?;
+    ensure((1..=NAME_BYTES).contains(&s.rack.len()), format!("--rack: 1 to {NAME_BYTES} bytes"))?;
+    at_least("weight", s.weight.unwrap_or(1), 1)?;
+    within("timeout-ms", s.timeout_ms, 1..=MAX_TIMEOUT_MS)?;
+    at_least("clock-threshold", s.clock_threshold, 1)?;
+    within("gossip-interval-ms", s.gossip_interval_ms, 20..=10_000)?;
+    let down = s.down_after_ms;
+    ensure(
+        (SILENT_MS.max(5 * s.gossip_interval_ms)..=600_000).contains(&down),
+        format!("--down-after-ms {down}: {SILENT_MS} to 600000, and at least five --gossip-interval-ms"),
+    )?;
+    ensure(s.delay_ms <= DELAY_MS, format!("--delay-ms {}: at most {DELAY_MS}", s.delay_ms))?;
+    at_least("max-connections", s.max_connections, 1)?;
+    at_least("client-memory", ByteSize(s.client_memory_bytes), ByteSize(CLIENT_MEMORY_LEAST_BYTES))
+}
+
+pub(super) fn within<T: Ord + fmt::Display>(
+    flag: &str,
+    value: T,
+    range: RangeInclusive<T>,
+) -> Result<(), SettingsError> {
+    ensure(range.contains(&value), format!("--{flag} {value}: {} to {}", range.start(), range.end()))
+}
+
+fn at_least<T: Ord + fmt::Display>(flag: &str, value: T, least: T) -> Result<(), SettingsError> {
+    ensure(value >= least, format!("--{flag} {value}: at least {least}"))
+}
+
+fn ensure(holds: bool, otherwise: String) -> Result<(), SettingsError> {
+    if holds { Ok(()) } else { refuse(otherwise) }
 }
 
 /// Ports that other machines can reach need a secret or a password.

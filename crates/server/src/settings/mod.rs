@@ -11,8 +11,6 @@ mod duration;
 mod filter;
 mod load;
 mod machine;
-mod secrets;
-mod seeds;
 mod size;
 mod syntax;
 mod text;
@@ -336,12 +334,12 @@ impl Listen {
 
     /// The addresses that are advertised by default.
     pub fn addresses(&self) -> Addresses {
-        Addresses {
-            peer: self.peer.to_string(),
-            cluster: self.cluster.to_string(),
-            plain: self.plain.to_string(),
-            http: self.http.to_string(),
-        }
+        self.addresses_as(|socket| socket.to_string())
+    }
+
+    fn addresses_as(&self, text: impl Fn(SocketAddr) -> String) -> Addresses {
+        let [peer, cluster, plain, http] = self.named().map(|(_, socket)| text(socket));
+        Addresses { peer, cluster, plain, http }
     }
 }
 

@@ -9,7 +9,7 @@ mod snapshot;
 mod table;
 mod traffic;
 
-pub(crate) use gauges::ServerLoad;
+pub(crate) use gauges::{Gauges, ServerLoad};
 pub(crate) use table::{Metric, NUMBERS};
 
 use crate::sync::Mutex;
@@ -18,7 +18,6 @@ use clockwise_commands::{Access, Metric as CommandMetric};
 use clockwise_core::outbox::Event;
 use clockwise_store::{LogStats, RecoveryReport};
 use counter::{Counter, Histogram};
-use gauges::Gauges;
 use std::sync::{Arc, OnceLock, atomic::AtomicU64};
 use traffic::{ServerTraffic, ShardTraffic};
 

@@ -11,15 +11,15 @@ use std::{collections::BTreeMap, sync::MutexGuard};
 
 /// What a shard reports once a second.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Gauges {
+pub(crate) struct Gauges {
     /// The epoch under which the shard worked.
-    pub(super) epoch: Epoch,
-    pub(super) shard: ShardStats,
-    pub(super) engine: EngineStats,
-    pub(super) live_keys: u64,
-    pub(super) hints_for: Vec<HintsFor>,
-    pub(super) collect_waits: BTreeMap<MemberNumber, u64>,
-    pub(super) fill_waits: BTreeMap<MemberNumber, u64>,
+    pub(crate) epoch: Epoch,
+    pub(crate) shard: ShardStats,
+    pub(crate) engine: EngineStats,
+    pub(crate) live_keys: u64,
+    pub(crate) hints_for: Vec<HintsFor>,
+    pub(crate) collect_waits: BTreeMap<MemberNumber, u64>,
+    pub(crate) fill_waits: BTreeMap<MemberNumber, u64>,
 }
 
 /// How much this server holds and has done. Gossip tells other servers about it.
@@ -43,17 +43,8 @@ pub(crate) struct ServerLoad {
 
 impl ShardMetrics {
     /// Takes a lock that readers share, so it must not be called for every request.
-    pub(crate) fn set_gauges(
-        &self,
-        epoch: Epoch,
-        shard: ShardStats,
-        engine: EngineStats,
-        live_keys: u64,
-        hints_for: Vec<HintsFor>,
-        collect_waits: BTreeMap<MemberNumber, u64>,
-        fill_waits: BTreeMap<MemberNumber, u64>,
-    ) {
-        *self.gauges() = Gauges { epoch, shard, engine, live_keys, hints_for, collect_waits, fill_waits };
+    pub(crate) fn set_gauges(&self, gauges: Gauges) {
+        *self.gauges() = gauges;
     }
 
     pub(super) fn gauges(&self) -> MutexGuard<'_, Gauges> {
