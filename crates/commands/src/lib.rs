@@ -4,8 +4,8 @@
 //! function over a [`Draft`], whether a connection, a transaction or a script sends it. Redis options that are not
 //! supported get an error that names them; none is ignored.
 //!
-//! To add a command on one key, write its function and its [`CommandSpec`] in the module of its family, and list the
-//! spec in `table`. Each module imports only those in the rows above it:
+//! To add a command on one key, write its function and its row (see `command::row`) in the module of its family, and
+//! list the row in `table`. Each module imports only those above it:
 //!
 //! | module | contents |
 //! |---|---|
@@ -13,7 +13,7 @@
 //! | `draft` | the value of one key while commands work on it |
 //! | `change` | read-modify-writes of one key and their results, as they travel between servers |
 //! | `steps` | commands that need several requests, and `WATCH` |
-//! | `command` | [`CommandSpec`], [`Call`] and the forms of parsed commands |
+//! | `command` | [`CommandSpec`] and its builders, [`Call`], and the forms of parsed commands |
 //! | `strings`, `bits`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
 //! | `table` | all commands by name, parsing, and the commands about other commands |
 //! | `execute` | applies changes at the proposer, in transactions and in scripts |
@@ -45,6 +45,7 @@ pub use args::Keys;
 pub use change::{Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Script, SetReply};
 pub use command::{
     Call, Command, Eval, Lcs, PipelineOrder, RequestOptions, Source,
+    attributes::{Category, Flag, Group, KeyFlag, Tip},
     connection::{
         ClientCommand, ClientFilter, ClientKill, ConnectionCommand, Hello, ReplyMode, SessionChange,
     },
@@ -69,4 +70,4 @@ pub use steps::{
     rename::Rename,
     watched::{Observation, Watch, Watched, watched_bytes},
 };
-pub use table::{COMMANDS, describe::write_help, find};
+pub use table::{COMMANDS, all_specs, describe::write_help, find};

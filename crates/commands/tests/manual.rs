@@ -1,6 +1,6 @@
 //! The table of commands in the manual: one line for every command of Redis, and the truth about each.
 
-use clockwise_commands::COMMANDS;
+use clockwise_commands::all_specs;
 use std::collections::BTreeMap;
 
 /// The commands of Redis 7.0 for strings, bits, keys, connections and the server. Those with subcommands are left out.
@@ -41,10 +41,7 @@ fn table() -> BTreeMap<String, String> {
 #[test]
 fn the_manual_has_every_command_and_says_whether_it_is_there() {
     let mut lines = table();
-    let all = COMMANDS.iter().flat_map(|row| {
-        let itself = row.subcommands.is_empty() || row.name == "command";
-        itself.then_some(row).into_iter().chain(row.subcommands)
-    });
+    let all = all_specs().filter(|row| row.subcommands.is_empty() || row.name == "command");
     for row in all.filter(|row| !row.name.starts_with("cw.")) {
         let state = lines.remove(row.name);
         assert!(state.as_deref().is_some_and(|state| state != "no"), "{}: {state:?}", row.name);

@@ -1,9 +1,9 @@
 //! `BITFIELD` and `BITFIELD_RO`: numbers of any width in the bits of a value.
 
 use crate::{
-    Change, Command, CommandSpec, Draft, FieldOp, FieldStep, Metric, Overflow,
+    Change, Command, Draft, FieldOp, FieldStep, Overflow,
     args::{LimitedArgs, Params, is, syntax},
-    command::Handler::Parse,
+    command::row::*,
     limits::CHANGES,
 };
 use alloc::vec::Vec;
@@ -14,38 +14,23 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
-pub(crate) static BITFIELD: CommandSpec = CommandSpec {
-    name: "bitfield",
-    metric: Metric::Bitfield,
-    arity: -2,
-    flags: &["write", "denyoom"],
-    key_flags: &["RW", "access", "update", "variable_flags"],
-    categories: &["@write", "@bitmap", "@slow"],
-    summary: "Reads and changes numbers in the bits of a value",
-    syntax: "key [GET encoding offset] [OVERFLOW WRAP|SAT|FAIL] [SET encoding offset value] \
-             [INCRBY encoding offset increment]",
-    group: "bitmap",
-    since: "3.2.0",
-    complexity: "O(1) for each subcommand",
-    handler: Parse(|args| parse_bitfield(args, false)),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static BITFIELD: CommandSpec = write("bitfield", Group::Bitmap, &[DenyOom], Metric::Bitfield)
+    .args(
+        -2,
+        "key [GET encoding offset] [OVERFLOW WRAP|SAT|FAIL] [SET encoding offset value] [INCRBY encoding \
+         offset increment]",
+    )
+    .docs("3.2.0", "Reads and changes numbers in the bits of a value")
+    .complexity("O(1) for each subcommand")
+    .key_flags(&[Rw, Access, Update, Variable])
+    .parse(|args| parse_bitfield(args, false));
 
-pub(crate) static BITFIELD_RO: CommandSpec = CommandSpec {
-    name: "bitfield_ro",
-    metric: Metric::Bitfield,
-    arity: -2,
-    flags: &["readonly", "fast"],
-    key_flags: &["RO", "access"],
-    categories: &["@read", "@bitmap", "@fast"],
-    summary: "Reads numbers in the bits of a value",
-    syntax: "key [GET encoding offset]",
-    group: "bitmap",
-    since: "6.0.0",
-    complexity: "O(1) for each subcommand",
-    handler: Parse(|args| parse_bitfield(args, true)),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static BITFIELD_RO: CommandSpec =
+    readonly("bitfield_ro", Group::Bitmap, &[Fast], Metric::Bitfield)
+        .args(-2, "key [GET encoding offset]")
+        .docs("6.0.0", "Reads numbers in the bits of a value")
+        .complexity("O(1) for each subcommand")
+        .parse(|args| parse_bitfield(args, true));
 
 fn parse_bitfield(args: &Args, reads_only: bool) -> Result<Command, WireError> {
     let key = args.key(1)?;

@@ -4,9 +4,9 @@
 pub(crate) mod fields;
 
 use crate::{
-    BitOperation, Change, Command, CommandSpec, Draft, Keys, Metric, Steps,
+    BitOperation, Change, Command, Draft, Keys, Steps,
     args::{LimitedArgs, Params, is, syntax},
-    command::Handler::{Parse, Read},
+    command::row::*,
     reply::integer,
 };
 use clockwise_wire::{
@@ -16,20 +16,10 @@ use clockwise_wire::{
 };
 use core::ops::Range;
 
-pub(crate) static GETBIT: CommandSpec = CommandSpec {
-    name: "getbit",
-    metric: Metric::Getbit,
-    arity: 3,
-    flags: &["readonly", "fast"],
-    categories: &["@read", "@bitmap", "@fast"],
-    key_flags: &["RO", "access"],
-    summary: "Answers a bit of a value; 0 behind its end",
-    syntax: "key offset",
-    group: "bitmap",
-    since: "2.2.0",
-    handler: Read(get_bit),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static GETBIT: CommandSpec = readonly("getbit", Group::Bitmap, &[Fast], Metric::Getbit)
+    .args(3, "key offset")
+    .docs("2.2.0", "Answers a bit of a value; 0 behind its end")
+    .read(get_bit);
 
 fn get_bit(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let offset = bit_offset(args)?;
@@ -43,20 +33,10 @@ fn bit_offset(args: &Args) -> Result<u32, WireError> {
     offset.ok_or(WireError::answer("ERR bit offset is not an integer or out of range"))
 }
 
-pub(crate) static SETBIT: CommandSpec = CommandSpec {
-    name: "setbit",
-    metric: Metric::Setbit,
-    arity: 4,
-    flags: &["write", "denyoom"],
-    categories: &["@write", "@bitmap", "@slow"],
-    key_flags: &["RW", "access", "update"],
-    summary: "Sets a bit of a value, and answers the old one",
-    syntax: "key offset value",
-    group: "bitmap",
-    since: "2.2.0",
-    handler: Parse(parse_setbit),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static SETBIT: CommandSpec = write("setbit", Group::Bitmap, &[DenyOom], Metric::Setbit)
+    .args(4, "key offset value")
+    .docs("2.2.0", "Sets a bit of a value, and answers the old one")
+    .parse(parse_setbit);
 
 fn parse_setbit(args: &Args) -> Result<Command, WireError> {
     let offset = bit_offset(args)?;
@@ -77,21 +57,11 @@ pub(crate) fn set_bit(offset: usize, bit: bool, draft: &mut Draft) -> Reply {
     })
 }
 
-pub(crate) static BITCOUNT: CommandSpec = CommandSpec {
-    name: "bitcount",
-    metric: Metric::Bitcount,
-    arity: -2,
-    flags: &["readonly"],
-    categories: &["@read", "@bitmap", "@slow"],
-    key_flags: &["RO", "access"],
-    summary: "Counts the bits of a value that are set",
-    syntax: "key [start end [BYTE|BIT]]",
-    group: "bitmap",
-    since: "2.6.0",
-    complexity: "O(N) for N bytes",
-    handler: Read(bit_count),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static BITCOUNT: CommandSpec = readonly("bitcount", Group::Bitmap, &[], Metric::Bitcount)
+    .args(-2, "key [start end [BYTE|BIT]]")
+    .docs("2.6.0", "Counts the bits of a value that are set")
+    .complexity("O(N) for N bytes")
+    .read(bit_count);
 
 fn bit_count(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let span = match args.len() {
@@ -105,21 +75,11 @@ fn bit_count(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     Ok(integer(bytes.map(|(_, byte, mask)| u64::from((byte & mask).count_ones())).sum::<u64>()))
 }
 
-pub(crate) static BITPOS: CommandSpec = CommandSpec {
-    name: "bitpos",
-    metric: Metric::Bitpos,
-    arity: -3,
-    flags: &["readonly"],
-    categories: &["@read", "@bitmap", "@slow"],
-    key_flags: &["RO", "access"],
-    summary: "Finds the first bit of a value that is set, or not set",
-    syntax: "key bit [start [end [BYTE|BIT]]]",
-    group: "bitmap",
-    since: "2.8.7",
-    complexity: "O(N) for N bytes",
-    handler: Read(bit_pos),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static BITPOS: CommandSpec = readonly("bitpos", Group::Bitmap, &[], Metric::Bitpos)
+    .args(-3, "key bit [start [end [BYTE|BIT]]]")
+    .docs("2.8.7", "Finds the first bit of a value that is set, or not set")
+    .complexity("O(N) for N bytes")
+    .read(bit_pos);
 
 fn bit_pos(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let bit = match Params::from(args, 2).integer()? {
@@ -209,24 +169,13 @@ fn masked_bytes(value: &[u8], part: Range<usize>) -> impl Iterator<Item = (usize
     })
 }
 
-pub(crate) static BITOP: CommandSpec = CommandSpec {
-    name: "bitop",
-    metric: Metric::Bitop,
-    arity: -4,
-    flags: &["write", "denyoom"],
-    first: 2,
-    last: -1,
-    step: 1,
-    key_flags: &["OW", "update"],
-    categories: &["@write", "@bitmap", "@slow"],
-    summary: "Combines the bits of values and keeps the result under another key",
-    syntax: "AND|OR|XOR|NOT destkey key [key ...]",
-    group: "bitmap",
-    since: "2.6.0",
-    complexity: "O(N) for N bytes",
-    handler: Parse(parse_bitop),
-    ..CommandSpec::BASE
-};
+pub(crate) static BITOP: CommandSpec = write("bitop", Group::Bitmap, &[DenyOom], Metric::Bitop)
+    .args(-4, "AND|OR|XOR|NOT destkey key [key ...]")
+    .docs("2.6.0", "Combines the bits of values and keeps the result under another key")
+    .complexity("O(N) for N bytes")
+    .key_range(2, -1, 1)
+    .key_flags(&[Ow, Update])
+    .parse(parse_bitop);
 
 fn parse_bitop(args: &Args) -> Result<Command, WireError> {
     let word = args.get(1).unwrap_or_default();

@@ -1,16 +1,18 @@
 //! Parsed commands. A parser has checked everything that depends on the arguments alone. What needs a connection, a
 //! cluster or a clock is left to the server.
 
+pub(crate) mod attributes;
 pub(crate) mod connection;
 pub(crate) mod keyspace;
+pub(crate) mod row;
 pub(crate) mod server;
 pub(crate) mod spec;
 
-pub(crate) use spec::{Handler, ReadFn};
+pub(crate) use spec::{Handler, ParseFn, ReadFn, WriteFn, wrong_arity};
 
 use crate::{
-    AdminCommand, Change, CommandSpec, ConnectionCommand, Expiry, KeyRead, Keys, KeyspaceCommand, Metric,
-    Script, ServerCommand, Steps, args::LimitedArgs,
+    AdminCommand, Change, CommandSpec, ConnectionCommand, Expiry, Flag, KeyRead, Keys, KeyspaceCommand,
+    Metric, Script, ServerCommand, Steps, args::LimitedArgs,
 };
 use alloc::{boxed::Box, format, vec::Vec};
 use bytes::Bytes;
@@ -154,7 +156,7 @@ impl Call {
     /// Whether the command is accepted before authentication.
     #[inline]
     pub fn needs_no_authentication(&self) -> bool {
-        self.spec.has_flag("no_auth")
+        self.spec.has_flag(Flag::NoAuth)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The description of a command. Parsing, `COMMAND`, metrics and the order in pipelines all follow from it.
 
-use crate::{Command, Draft, Metric, args::syntax};
+use crate::{Category, Command, Draft, Flag, Group, KeyFlag, Metric, Tip};
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
 use clockwise_wire::{
@@ -9,15 +9,15 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
-/// The row of one command or subcommand in the table.
+/// The row of one command or subcommand in the table. `command::row` builds it.
 #[derive(Debug)]
 pub struct CommandSpec {
     /// In lower case; a subcommand is `parent|name`.
     pub name: &'static str,
     /// Number of arguments, including the name. Negative: at least that many.
     pub arity: i64,
-    /// As in `COMMAND INFO`.
-    pub flags: &'static [&'static str],
+    /// One bit for each [`Flag`].
+    pub(crate) flag_bits: u32,
     /// Index of the first key; 0 if there is none.
     pub first: i64,
     /// Index of the last key; −1: the last argument.
@@ -26,24 +26,24 @@ pub struct CommandSpec {
     pub step: i64,
     /// The index of the argument with the number of keys that follow.
     pub counted_keys: Option<usize>,
-    /// ACL categories, with their `@`.
-    pub categories: &'static [&'static str],
+    /// The ACL categories that do not follow from the flags.
+    pub(crate) own_categories: &'static [Category],
     /// Tips for clients that send a command to several servers.
-    pub tips: &'static [&'static str],
+    pub tips: &'static [Tip],
     /// How the command uses its keys; empty if it has none.
-    pub key_flags: &'static [&'static str],
+    pub key_flags: &'static [KeyFlag],
     /// One line for people.
     pub summary: &'static str,
     /// Syntax of the arguments, for people.
     pub syntax: &'static str,
-    /// `string`, `generic`, `connection`, `server` or `cluster`.
-    pub group: &'static str,
+    /// The group in `COMMAND DOCS`.
+    pub group: Group,
     /// The first version of Redis with this command; for `CW.` commands, of Clockwise.
     pub since: &'static str,
     /// Time complexity.
     pub complexity: &'static str,
     /// Subcommands by name.
-    pub subcommands: &'static [&'static CommandSpec],
+    pub subcommands: &'static [CommandSpec],
     /// The label in the metrics, which also determines whether the command counts as a read or a write.
     pub metric: Metric,
     /// It waits for all earlier commands of its connection. Commands on several keys always do.
@@ -67,63 +67,6 @@ impl PartialEq for CommandSpec {
 impl Eq for CommandSpec {}
 
 impl CommandSpec {
-    /// A command without keys.
-    pub(crate) const BASE: CommandSpec = CommandSpec {
-        name: "",
-        arity: 1,
-        flags: &[],
-        first: 0,
-        last: 0,
-        step: 0,
-        counted_keys: None,
-        categories: &[],
-        tips: &[],
-        key_flags: &[],
-        summary: "",
-        syntax: "",
-        group: "connection",
-        since: "1.0.0",
-        complexity: "O(1)",
-        subcommands: &[],
-        metric: Metric::Connection,
-        barrier: false,
-        queued: true,
-        redirects: true,
-        reads_age: false,
-        // For commands that only have subcommands: the check of their arity fails first.
-        handler: Handler::Parse(|_| Err(syntax())),
-    };
-
-    /// A command with one key as its first argument.
-    pub(crate) const ONE_KEY: CommandSpec =
-        CommandSpec { first: 1, last: 1, step: 1, group: "string", ..CommandSpec::BASE };
-
-    /// A command whose arguments are all keys.
-    pub(crate) const ALL_KEYS: CommandSpec = CommandSpec {
-        first: 1,
-        last: -1,
-        step: 1,
-        group: "generic",
-        complexity: "O(N) for N keys",
-        ..CommandSpec::BASE
-    };
-
-    /// A command for operators.
-    pub(crate) const ADMIN: CommandSpec = CommandSpec {
-        flags: &["admin", "noscript", "loading", "stale"],
-        categories: &["@admin", "@slow", "@dangerous"],
-        group: "server",
-        ..CommandSpec::BASE
-    };
-
-    /// A command that only has subcommands.
-    pub(crate) const PARENT: CommandSpec = CommandSpec {
-        arity: -2,
-        categories: &["@slow"],
-        complexity: "Depends on subcommand.",
-        ..CommandSpec::BASE
-    };
-
     /// The part of the name after `|`, or the whole name.
     pub fn word(&self) -> &'static str {
         self.name.rsplit('|').next().unwrap_or(self.name)
@@ -131,7 +74,7 @@ impl CommandSpec {
 
     /// The subcommand with this name in any case.
     pub fn subcommand(&self, word: &[u8]) -> Option<&'static CommandSpec> {
-        self.subcommands.iter().find(|spec| spec.word().as_bytes().eq_ignore_ascii_case(word)).copied()
+        self.subcommands.iter().find(|spec| spec.word().as_bytes().eq_ignore_ascii_case(word))
     }
 
     /// Whether the command accepts this number of arguments, including the name.
@@ -141,23 +84,26 @@ impl CommandSpec {
     }
 
     pub(crate) fn check_arity(&self, arguments: usize) -> Result<(), WireError> {
-        if self.takes(arguments) { Ok(()) } else { Err(WireError::Refuse(self.wrong_count())) }
+        if self.takes(arguments) { Ok(()) } else { Err(WireError::Refuse(wrong_count(self.name))) }
     }
 
-    /// The error for a number of arguments that [`CommandSpec::arity`] allows, but not the command, as in Redis.
-    #[cold]
-    pub(crate) fn wrong_arity(&self) -> WireError {
-        WireError::Answer(self.wrong_count())
-    }
-
-    fn wrong_count(&self) -> Text {
-        Text::Owned(format!("ERR wrong number of arguments for '{}' command", self.name))
-    }
-
-    /// Whether `COMMAND INFO` lists this flag.
+    /// Whether the command has this flag.
     #[inline]
-    pub fn has_flag(&self, flag: &str) -> bool {
-        self.flags.contains(&flag)
+    pub fn has_flag(&self, flag: Flag) -> bool {
+        self.flag_bits & (1 << flag as u32) != 0
+    }
+
+    /// Whether the command is in this ACL category. Flags imply categories as in Redis.
+    pub fn is_in(&self, category: Category) -> bool {
+        let implied = match category {
+            Category::Read => self.has_flag(Flag::ReadOnly) && self.group != Group::Scripting,
+            Category::Write => self.has_flag(Flag::Write),
+            Category::Admin | Category::Dangerous => self.has_flag(Flag::Admin),
+            Category::Fast => self.has_flag(Flag::Fast),
+            Category::Slow => !self.has_flag(Flag::Fast),
+            _ => false,
+        };
+        implied || self.own_categories.contains(&category)
     }
 
     /// Whether the command may have keys.
@@ -179,6 +125,16 @@ impl CommandSpec {
     }
 }
 
+/// The error for a number of arguments that [`CommandSpec::arity`] allows, but not the command, as in Redis.
+#[cold]
+pub(crate) fn wrong_arity(name: &str) -> WireError {
+    WireError::Answer(wrong_count(name))
+}
+
+fn wrong_count(name: &str) -> Text {
+    Text::Owned(format!("ERR wrong number of arguments for '{name}' command"))
+}
+
 /// What a command does once its number of arguments is checked.
 ///
 /// The function of a command on one key runs twice. The server of the client first calls it for a key that does not
@@ -189,12 +145,14 @@ pub(crate) enum Handler {
     /// The command reads one key. It runs on a value that was read at the level of the connection.
     Read(ReadFn),
     /// The command changes one key. It travels as its arguments to the proposer, which runs it in a Paxos round.
-    Write(fn(&Args, &mut Draft) -> Result<Reply, WireError>),
+    Write(WriteFn),
     /// Any other command: it becomes a [`Command`] for the server to execute.
-    Parse(fn(&Args) -> Result<Command, WireError>),
+    Parse(ParseFn),
 }
 
 pub(crate) type ReadFn = fn(&Args, &Draft) -> Result<Reply, WireError>;
+pub(crate) type WriteFn = fn(&Args, &mut Draft) -> Result<Reply, WireError>;
+pub(crate) type ParseFn = fn(&Args) -> Result<Command, WireError>;
 
 /// A read of one key with its arguments.
 #[derive(Clone, Debug)]

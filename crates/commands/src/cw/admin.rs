@@ -1,9 +1,9 @@
 //! The own commands for operation, which the command line sends: status, layouts, scaling, backups, repair.
 
 use crate::{
-    AdminCommand, Command, CommandSpec, LayoutCommand, Metric, ScaleCommand,
+    AdminCommand, Command, LayoutCommand, ScaleCommand,
     args::{Params, is, not_an_integer, syntax, unhex},
-    command::Handler::Parse,
+    command::row::*,
 };
 use alloc::{string::String, vec::Vec};
 use bytes::Bytes;
@@ -14,43 +14,25 @@ use clockwise_core::{
 };
 use clockwise_wire::{decimal, error::WireError, resp::Args};
 
-pub(crate) static CW_STATUS: CommandSpec = CommandSpec {
-    name: "cw.status",
-    metric: Metric::CwStatus,
-    flags: &["loading", "stale"],
-    categories: &["@slow", "@connection"],
-    tips: &["nondeterministic_output"],
-    summary: "Answers the members and their state as this server sees them",
-    group: "cluster",
-    since: "0.1.0",
-    handler: Parse(|_| Ok(Command::Admin(AdminCommand::Status))),
-    ..CommandSpec::BASE
-};
+pub(crate) static CW_STATUS: CommandSpec = command("cw.status", Group::Cluster, &[Loading, Stale])
+    .docs("0.1.0", "Answers the members and their state as this server sees them")
+    .categories(&[Category::Connection])
+    .tips(&[Nondeterministic])
+    .metric(Metric::CwStatus)
+    .parse(|_| Ok(Command::Admin(AdminCommand::Status)));
 
-pub(crate) static CW_IDENTIFY: CommandSpec = CommandSpec {
-    name: "cw.identify",
-    metric: Metric::CwIdentify,
-    flags: &["loading", "stale", "fast"],
-    categories: &["@fast", "@connection"],
-    summary: "Answers node id, addresses, weight, data centre, rack and epoch of this server",
-    group: "cluster",
-    since: "0.1.0",
-    handler: Parse(|_| Ok(Command::Admin(AdminCommand::Identify))),
-    ..CommandSpec::BASE
-};
+pub(crate) static CW_IDENTIFY: CommandSpec = command("cw.identify", Group::Cluster, &[Loading, Stale, Fast])
+    .docs("0.1.0", "Answers node id, addresses, weight, data centre, rack and epoch of this server")
+    .categories(&[Category::Connection])
+    .metric(Metric::CwIdentify)
+    .parse(|_| Ok(Command::Admin(AdminCommand::Identify)));
 
-pub(crate) static CW_INSTALL: CommandSpec = CommandSpec {
-    name: "cw.install",
-    metric: Metric::CwInstall,
-    arity: 2,
-    summary: "Gives a server that has no layout its first one",
-    syntax: "layout-as-hex",
-    group: "cluster",
-    since: "0.1.0",
-    complexity: "O(N) for N members",
-    handler: Parse(parse_cw_install),
-    ..CommandSpec::ADMIN
-};
+pub(crate) static CW_INSTALL: CommandSpec = command("cw.install", Group::Cluster, ADMIN)
+    .args(2, "layout-as-hex")
+    .docs("0.1.0", "Gives a server that has no layout its first one")
+    .complexity("O(N) for N members")
+    .metric(Metric::CwInstall)
+    .parse(parse_cw_install);
 
 fn parse_cw_install(args: &Args) -> Result<Command, WireError> {
     let layout = unhex(args.get(1).unwrap_or_default())
@@ -58,17 +40,11 @@ fn parse_cw_install(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Admin(AdminCommand::Install { layout: Bytes::from(layout) }))
 }
 
-pub(crate) static CW_MEET: CommandSpec = CommandSpec {
-    name: "cw.meet",
-    arity: -2,
-    summary: "Names addresses at which other servers of the cluster may be found",
-    syntax: "host:port [host:port ...]",
-    group: "cluster",
-    since: "0.1.0",
-    complexity: "O(N) for N addresses",
-    handler: Parse(parse_cw_meet),
-    ..CommandSpec::ADMIN
-};
+pub(crate) static CW_MEET: CommandSpec = command("cw.meet", Group::Cluster, ADMIN)
+    .args(-2, "host:port [host:port ...]")
+    .docs("0.1.0", "Names addresses at which other servers of the cluster may be found")
+    .complexity("O(N) for N addresses")
+    .parse(parse_cw_meet);
 
 fn parse_cw_meet(args: &Args) -> Result<Command, WireError> {
     let addresses: Option<Vec<String>> = args.iter().skip(1).map(address).collect();
@@ -83,81 +59,40 @@ fn address(text: &[u8]) -> Option<String> {
     (fits && !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)).then(|| text.into())
 }
 
-const CHANGE_BASE: CommandSpec = CommandSpec { group: "cluster", since: "0.1.0", ..CommandSpec::ADMIN };
-
-pub(crate) static CW_CHANGE: CommandSpec = CommandSpec {
-    name: "cw.change",
-    arity: -2,
-    summary: "Changes members, weights and replicas while the cluster serves",
-    complexity: "Depends on subcommand.",
-    subcommands: &[
-        &CW_CHANGE_ABORT,
-        &CW_CHANGE_BEGIN,
-        &CW_CHANGE_PACE,
-        &CW_CHANGE_RECOVER,
-        &CW_CHANGE_RENEW,
-        &CW_CHANGE_STATUS,
-    ],
-    ..CHANGE_BASE
-};
-
-static CW_CHANGE_ABORT: CommandSpec = CommandSpec {
-    name: "cw.change|abort",
-    arity: 3,
-    summary: "Gives up the change that is under way",
-    syntax: "epoch",
-    handler: Parse(|args| {
-        Ok(Command::Admin(AdminCommand::Layout(LayoutCommand::Abort { on: epoch(args)? })))
-    }),
-    ..CHANGE_BASE
-};
-
-static CW_CHANGE_BEGIN: CommandSpec = CommandSpec {
-    name: "cw.change|begin",
-    arity: -4,
-    summary: "Proposes a change to another layout",
-    syntax: "epoch layout-as-hex [DEAD number [number ...]]",
-    complexity: "O(N) for N members",
-    handler: Parse(parse_begin),
-    ..CHANGE_BASE
-};
-
-static CW_CHANGE_PACE: CommandSpec = CommandSpec {
-    name: "cw.change|pace",
-    arity: 3,
-    summary: "Limits how many bytes the server copies in a second for changes; 0 pauses",
-    syntax: "bytes|NONE",
-    handler: Parse(parse_pace),
-    ..CHANGE_BASE
-};
-
-static CW_CHANGE_RECOVER: CommandSpec = CommandSpec {
-    name: "cw.change|recover",
-    arity: -4,
-    summary: "Goes on without a majority of the members that is gone for good",
-    syntax: "epoch number [number ...]",
-    complexity: "O(N) for N members",
-    handler: Parse(parse_recover),
-    ..CHANGE_BASE
-};
-
-static CW_CHANGE_RENEW: CommandSpec = CommandSpec {
-    name: "cw.change|renew",
-    arity: 5,
-    summary: "Proposes a new node id for a member that has lost its disk",
-    syntax: "epoch number node-id",
-    handler: Parse(parse_renew),
-    ..CHANGE_BASE
-};
-
-static CW_CHANGE_STATUS: CommandSpec = CommandSpec {
-    name: "cw.change|status",
-    arity: 2,
-    summary: "Answers how far a change has come, as JSON",
-    complexity: "O(N) for N members",
-    handler: Parse(|_| Ok(Command::Admin(AdminCommand::Layout(LayoutCommand::Status)))),
-    ..CHANGE_BASE
-};
+pub(crate) static CW_CHANGE: CommandSpec = command("cw.change", Group::Cluster, ADMIN)
+    .args(-2, "")
+    .docs("0.1.0", "Changes members, weights and replicas while the cluster serves")
+    .complexity("Depends on subcommand.")
+    .subcommands(&[
+        subcommand("cw.change|abort", Group::Cluster, ADMIN)
+            .args(3, "epoch")
+            .docs("0.1.0", "Gives up the change that is under way")
+            .parse(|args| {
+                Ok(Command::Admin(AdminCommand::Layout(LayoutCommand::Abort { on: epoch(args)? })))
+            }),
+        subcommand("cw.change|begin", Group::Cluster, ADMIN)
+            .args(-4, "epoch layout-as-hex [DEAD number [number ...]]")
+            .docs("0.1.0", "Proposes a change to another layout")
+            .complexity("O(N) for N members")
+            .parse(parse_begin),
+        subcommand("cw.change|pace", Group::Cluster, ADMIN)
+            .args(3, "bytes|NONE")
+            .docs("0.1.0", "Limits how many bytes the server copies in a second for changes; 0 pauses")
+            .parse(parse_pace),
+        subcommand("cw.change|recover", Group::Cluster, ADMIN)
+            .args(-4, "epoch number [number ...]")
+            .docs("0.1.0", "Goes on without a majority of the members that is gone for good")
+            .complexity("O(N) for N members")
+            .parse(parse_recover),
+        subcommand("cw.change|renew", Group::Cluster, ADMIN)
+            .args(5, "epoch number node-id")
+            .docs("0.1.0", "Proposes a new node id for a member that has lost its disk")
+            .parse(parse_renew),
+        subcommand("cw.change|status", Group::Cluster, ADMIN)
+            .docs("0.1.0", "Answers how far a change has come, as JSON")
+            .complexity("O(N) for N members")
+            .parse(|_| Ok(Command::Admin(AdminCommand::Layout(LayoutCommand::Status)))),
+    ]);
 
 fn epoch(args: &Args) -> Result<Epoch, WireError> {
     let number = decimal::parse_i64(args.get(2).unwrap_or_default());
@@ -221,49 +156,27 @@ fn parse_pace(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Admin(AdminCommand::Layout(LayoutCommand::Pace { bytes_per_s })))
 }
 
-const SCALE_BASE: CommandSpec =
-    CommandSpec { arity: 2, group: "cluster", since: "0.1.0", complexity: "O(1)", ..CommandSpec::ADMIN };
+pub(crate) static CW_SCALE: CommandSpec = command("cw.scale", Group::Cluster, ADMIN)
+    .args(-2, "")
+    .docs("0.1.0", "Shows, pauses and resumes automatic scaling")
+    .complexity("Depends on subcommand.")
+    .subcommands(&[
+        subcommand("cw.scale|pause", Group::Cluster, ADMIN)
+            .docs("0.1.0", "Keeps the whole cluster from adding and removing servers by itself")
+            .parse(|_| Ok(Command::Admin(AdminCommand::Scale(ScaleCommand::Pause)))),
+        subcommand("cw.scale|resume", Group::Cluster, ADMIN)
+            .docs("0.1.0", "Ends the pause at this server")
+            .parse(|_| Ok(Command::Admin(AdminCommand::Scale(ScaleCommand::Resume)))),
+        subcommand("cw.scale|status", Group::Cluster, ADMIN)
+            .docs("0.1.0", "Answers what this server decides and why, as JSON")
+            .parse(|_| Ok(Command::Admin(AdminCommand::Scale(ScaleCommand::Status)))),
+    ]);
 
-pub(crate) static CW_SCALE: CommandSpec = CommandSpec {
-    name: "cw.scale",
-    arity: -2,
-    summary: "Shows, pauses and resumes automatic scaling",
-    complexity: "Depends on subcommand.",
-    subcommands: &[&CW_SCALE_PAUSE, &CW_SCALE_RESUME, &CW_SCALE_STATUS],
-    ..SCALE_BASE
-};
-
-static CW_SCALE_PAUSE: CommandSpec = CommandSpec {
-    name: "cw.scale|pause",
-    summary: "Keeps the whole cluster from adding and removing servers by itself",
-    handler: Parse(|_| Ok(Command::Admin(AdminCommand::Scale(ScaleCommand::Pause)))),
-    ..SCALE_BASE
-};
-
-static CW_SCALE_RESUME: CommandSpec = CommandSpec {
-    name: "cw.scale|resume",
-    summary: "Ends the pause at this server",
-    handler: Parse(|_| Ok(Command::Admin(AdminCommand::Scale(ScaleCommand::Resume)))),
-    ..SCALE_BASE
-};
-
-static CW_SCALE_STATUS: CommandSpec = CommandSpec {
-    name: "cw.scale|status",
-    summary: "Answers what this server decides and why, as JSON",
-    handler: Parse(|_| Ok(Command::Admin(AdminCommand::Scale(ScaleCommand::Status)))),
-    ..SCALE_BASE
-};
-
-pub(crate) static CW_BACKUP: CommandSpec = CommandSpec {
-    name: "cw.backup",
-    arity: -1,
-    summary: "Keeps the server's data as of now in a folder beside it, until it is released",
-    syntax: "[RELEASE]",
-    since: "0.1.0",
-    complexity: "O(N) for N tables",
-    handler: Parse(parse_cw_backup),
-    ..CommandSpec::ADMIN
-};
+pub(crate) static CW_BACKUP: CommandSpec = command("cw.backup", Group::Server, ADMIN)
+    .args(-1, "[RELEASE]")
+    .docs("0.1.0", "Keeps the server's data as of now in a folder beside it, until it is released")
+    .complexity("O(N) for N tables")
+    .parse(parse_cw_backup);
 
 fn parse_cw_backup(args: &Args) -> Result<Command, WireError> {
     match (args.get(1), args.get(2)) {
@@ -275,17 +188,15 @@ fn parse_cw_backup(args: &Args) -> Result<Command, WireError> {
     }
 }
 
-pub(crate) static CW_FORCE_COMPLETE: CommandSpec = CommandSpec {
-    name: "cw.force-complete",
-    arity: -2,
-    summary: "Takes damaged slots for whole as they are: acknowledged writes may be lost, deleted keys may be back",
-    syntax: "slot [slot ...]|ALL",
-    group: "cluster",
-    since: "0.1.0",
-    complexity: "O(N) for N damaged slots",
-    handler: Parse(parse_cw_force_complete),
-    ..CommandSpec::ADMIN
-};
+pub(crate) static CW_FORCE_COMPLETE: CommandSpec = command("cw.force-complete", Group::Cluster, ADMIN)
+    .args(-2, "slot [slot ...]|ALL")
+    .docs(
+        "0.1.0",
+        "Takes damaged slots for whole as they are: acknowledged writes may be lost, deleted keys may be \
+         back",
+    )
+    .complexity("O(N) for N damaged slots")
+    .parse(parse_cw_force_complete);
 
 fn parse_cw_force_complete(args: &Args) -> Result<Command, WireError> {
     if args.len() == 2 && args.get(1).is_some_and(|text| text.eq_ignore_ascii_case(b"all")) {

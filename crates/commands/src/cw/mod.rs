@@ -3,9 +3,9 @@
 pub(crate) mod admin;
 
 use crate::{
-    Command, CommandSpec, ConnectionCommand, Expiry, Metric, RequestOptions, SessionChange,
+    Command, ConnectionCommand, Expiry, RequestOptions, SessionChange,
     args::{LimitedArgs, Params, is, syntax},
-    command::Handler::Parse,
+    command::row::*,
     expiry::Clause,
 };
 use bytes::Bytes;
@@ -15,20 +15,11 @@ use clockwise_core::{
 };
 use clockwise_wire::{context, decimal, error::WireError, resp::Args};
 
-pub(crate) static CW_GET: CommandSpec = CommandSpec {
-    name: "cw.get",
-    metric: Metric::CwGet,
-    redirects: false,
-    arity: -2,
-    flags: &["readonly", "fast"],
-    categories: &["@read", "@string", "@fast"],
-    key_flags: &["RO", "access"],
-    summary: "Answers all concurrent versions of a key with their context",
-    syntax: "key [R n|ONE|QUORUM|ALL] [STRICT|SLOPPY] [TIMEOUT ms]",
-    since: "0.1.0",
-    handler: Parse(parse_cw_get),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static CW_GET: CommandSpec = readonly("cw.get", Group::String, &[Fast], Metric::CwGet)
+    .args(-2, "key [R n|ONE|QUORUM|ALL] [STRICT|SLOPPY] [TIMEOUT ms]")
+    .docs("0.1.0", "Answers all concurrent versions of a key with their context")
+    .not_redirected()
+    .parse(parse_cw_get);
 
 const GET_ACCEPTS: Accepts = Accepts { command: "cw.get", need: "r", context: false, expiry: false };
 
@@ -37,21 +28,16 @@ fn parse_cw_get(args: &Args) -> Result<Command, WireError> {
     Ok(Command::CausalGet { key: args.key(1)?, options: options.request })
 }
 
-pub(crate) static CW_SET: CommandSpec = CommandSpec {
-    name: "cw.set",
-    metric: Metric::CwSet,
-    redirects: false,
-    arity: -3,
-    flags: &["write", "denyoom", "fast"],
-    categories: &["@write", "@string", "@fast"],
-    key_flags: &["RW", "update"],
-    summary: "Writes a version that replaces exactly what its context covers",
-    syntax: "key value [CONTEXT token] [IF] [W n|ONE|QUORUM|ALL] [STRICT|SLOPPY] \
-             [EX seconds|PX milliseconds|EXAT unix-seconds|PXAT unix-milliseconds] [TIMEOUT ms]",
-    since: "0.1.0",
-    handler: Parse(parse_cw_set),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static CW_SET: CommandSpec = write("cw.set", Group::String, &[DenyOom, Fast], Metric::CwSet)
+    .args(
+        -3,
+        "key value [CONTEXT token] [IF] [W n|ONE|QUORUM|ALL] [STRICT|SLOPPY] [EX seconds|PX \
+         milliseconds|EXAT unix-seconds|PXAT unix-milliseconds] [TIMEOUT ms]",
+    )
+    .docs("0.1.0", "Writes a version that replaces exactly what its context covers")
+    .key_flags(&[Rw, Update])
+    .not_redirected()
+    .parse(parse_cw_set);
 
 const SET_ACCEPTS: Accepts = Accepts { command: "cw.set", need: "w", context: true, expiry: true };
 
@@ -67,21 +53,12 @@ fn parse_cw_set(args: &Args) -> Result<Command, WireError> {
     })
 }
 
-pub(crate) static CW_DEL: CommandSpec = CommandSpec {
-    name: "cw.del",
-    metric: Metric::CwDel,
-    redirects: false,
-    arity: -2,
-    flags: &["write", "fast"],
-    categories: &["@keyspace", "@write", "@fast"],
-    key_flags: &["RM", "delete"],
-    summary: "Deletes exactly the versions that its context covers",
-    syntax: "key [CONTEXT token] [IF] [W n|ONE|QUORUM|ALL] [STRICT|SLOPPY] [TIMEOUT ms]",
-    group: "generic",
-    since: "0.1.0",
-    handler: Parse(parse_cw_del),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static CW_DEL: CommandSpec = write("cw.del", Group::Generic, &[Fast], Metric::CwDel)
+    .args(-2, "key [CONTEXT token] [IF] [W n|ONE|QUORUM|ALL] [STRICT|SLOPPY] [TIMEOUT ms]")
+    .docs("0.1.0", "Deletes exactly the versions that its context covers")
+    .key_flags(&[Rm, Delete])
+    .not_redirected()
+    .parse(parse_cw_del);
 
 const DEL_ACCEPTS: Accepts = Accepts { command: "cw.del", need: "w", context: true, expiry: false };
 
@@ -95,42 +72,30 @@ fn parse_cw_del(args: &Args) -> Result<Command, WireError> {
     })
 }
 
-pub(crate) static CW_EXPLAIN: CommandSpec = CommandSpec {
-    name: "cw.explain",
-    metric: Metric::CwExplain,
-    redirects: false,
-    arity: 2,
-    flags: &["readonly"],
-    categories: &["@read", "@slow"],
-    tips: &["nondeterministic_output"],
-    key_flags: &["RO"],
-    summary: "Answers slot and owners of a key, and what each of them holds",
-    syntax: "key",
-    group: "generic",
-    since: "0.1.0",
-    complexity: "O(N) for N owners",
-    handler: Parse(parse_cw_explain),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static CW_EXPLAIN: CommandSpec = readonly("cw.explain", Group::Generic, &[], Metric::CwExplain)
+    .args(2, "key")
+    .docs("0.1.0", "Answers slot and owners of a key, and what each of them holds")
+    .complexity("O(N) for N owners")
+    .key_flags(&[Ro])
+    .categories(&[])
+    .tips(&[Nondeterministic])
+    .not_redirected()
+    .parse(parse_cw_explain);
 
 fn parse_cw_explain(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Explain { key: args.key(1)? })
 }
 
-pub(crate) static CW_SESSION: CommandSpec = CommandSpec {
-    name: "cw.session",
-    metric: Metric::CwSession,
-    barrier: true,
-    arity: -1,
-    flags: &["loading", "stale", "fast"],
-    categories: &["@fast", "@connection"],
-    tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-    summary: "Sets R, W, level and deadline of the connection's plain commands; without arguments answers them",
-    syntax: "[R n|ONE|QUORUM|ALL] [W n|ONE|QUORUM|ALL] [LEVEL STRICT|SLOPPY] [TIMEOUT ms]",
-    since: "0.1.0",
-    handler: Parse(parse_cw_session),
-    ..CommandSpec::BASE
-};
+pub(crate) static CW_SESSION: CommandSpec = command("cw.session", Group::Connection, &[Loading, Stale, Fast])
+    .args(-1, "[R n|ONE|QUORUM|ALL] [W n|ONE|QUORUM|ALL] [LEVEL STRICT|SLOPPY] [TIMEOUT ms]")
+    .docs(
+        "0.1.0",
+        "Sets R, W, level and deadline of the connection's plain commands; without arguments answers them",
+    )
+    .tips(&[AllNodes, AllSucceeded])
+    .metric(Metric::CwSession)
+    .barrier()
+    .parse(parse_cw_session);
 
 fn parse_cw_session(args: &Args) -> Result<Command, WireError> {
     let mut change = SessionChange::default();

@@ -6,9 +6,9 @@
 //! format, so `RESTORE` ignores the version. It refuses other types.
 
 use crate::{
-    Change, Command, CommandSpec, Expiry, Metric, SetReply,
+    Change, Command, Expiry, SetReply,
     args::{LimitedArgs, Params, is, syntax, too_long},
-    command::Handler::{Parse, Read},
+    command::row::*,
     reply::error,
     strings::BUSY,
 };
@@ -29,24 +29,12 @@ const STRING: u8 = 0;
 /// The longest text of an integer that is stored as one.
 const INTEGER_BYTES: usize = 11;
 
-pub(crate) static DUMP: CommandSpec = CommandSpec {
-    name: "dump",
-    metric: Metric::Dump,
-    arity: 2,
-    flags: &["readonly"],
-    categories: &["@keyspace", "@read", "@slow"],
-    tips: &["nondeterministic_output"],
-    key_flags: &["RO", "access"],
-    summary: "Answers a value in the form that RESTORE of Redis takes",
-    syntax: "key",
-    group: "generic",
-    since: "2.6.0",
-    complexity: "O(N) for N bytes",
-    handler: Read(|_, draft| {
-        Ok(draft.value().map_or(Reply::Null, |value| Reply::Bulk(dumped(value).into())))
-    }),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static DUMP: CommandSpec = readonly("dump", Group::Generic, &[], Metric::Dump)
+    .args(2, "key")
+    .docs("2.6.0", "Answers a value in the form that RESTORE of Redis takes")
+    .complexity("O(N) for N bytes")
+    .tips(&[Nondeterministic])
+    .read(|_, draft| Ok(draft.value().map_or(Reply::Null, |value| Reply::Bulk(dumped(value).into()))));
 
 fn dumped(value: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(value.len() + 16);
@@ -105,32 +93,22 @@ static TABLE: [u64; 256] = {
 /// Bytes of the version and the checksum after the value.
 const FOOTER_BYTES: usize = 10;
 
-const RESTORE_BASE: CommandSpec = CommandSpec {
-    name: "restore",
-    metric: Metric::Set,
-    arity: -4,
-    flags: &["write", "denyoom"],
-    categories: &["@keyspace", "@write", "@slow", "@dangerous"],
-    key_flags: &["OW", "update"],
-    summary: "Creates a key from a value that DUMP has answered",
-    syntax: "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-    group: "generic",
-    since: "2.6.0",
-    complexity: "O(N) for N bytes",
-    handler: Parse(parse_restore),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static RESTORE: CommandSpec = write("restore", Group::Generic, &[DenyOom], Metric::Set)
+    .args(-4, "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]")
+    .docs("2.6.0", "Creates a key from a value that DUMP has answered")
+    .complexity("O(N) for N bytes")
+    .key_flags(&[Ow, Update])
+    .categories(&[Category::Keyspace, Category::Dangerous])
+    .parse(parse_restore);
 
-pub(crate) static RESTORE: CommandSpec = RESTORE_BASE;
-
-pub(crate) static RESTORE_ASKING: CommandSpec = CommandSpec {
-    name: "restore-asking",
-    flags: &["write", "denyoom", "asking"],
-    summary: "The same as RESTORE; MIGRATE of a Redis cluster sends it",
-    group: "server",
-    since: "3.0.0",
-    ..RESTORE_BASE
-};
+pub(crate) static RESTORE_ASKING: CommandSpec =
+    write("restore-asking", Group::Server, &[DenyOom, Asking], Metric::Set)
+        .args(-4, "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]")
+        .docs("3.0.0", "The same as RESTORE; MIGRATE of a Redis cluster sends it")
+        .complexity("O(N) for N bytes")
+        .key_flags(&[Ow, Update])
+        .categories(&[Category::Keyspace, Category::Dangerous])
+        .parse(parse_restore);
 
 /// Whether `REPLACE` and `ABSTTL` are given.
 fn restore_options(args: &Args) -> Result<(bool, bool), WireError> {

@@ -1,9 +1,9 @@
 //! Commands on the expiry of a key: `EXPIRE`, `PERSIST`, `TTL` and their relatives.
 
 use crate::{
-    Change, Command, CommandSpec, Draft, ExpireIf, Metric,
+    Change, Command, Draft, ExpireIf,
     args::{LimitedArgs, Params, is, not_an_integer},
-    command::Handler::{Parse, Read},
+    command::row::*,
     expiry::LATEST_WALL_MS,
     reply::integer,
 };
@@ -14,64 +14,35 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
-pub(crate) static EXPIRE: CommandSpec = CommandSpec {
-    name: "expire",
-    metric: Metric::Expire,
-    summary: "Has a key expire after so many seconds",
-    syntax: "key seconds [NX|XX|GT|LT]",
-    handler: Parse(|args| parse_expire(args, 1_000, true, "expire")),
-    ..EXPIRE_BASE
-};
+pub(crate) static EXPIRE: CommandSpec = write("expire", Group::Generic, &[Fast], Metric::Expire)
+    .args(-3, "key seconds [NX|XX|GT|LT]")
+    .docs("1.0.0", "Has a key expire after so many seconds")
+    .key_flags(&[Rw, Update])
+    .parse(|args| parse_expire(args, 1_000, true, "expire"));
 
-pub(crate) static PEXPIRE: CommandSpec = CommandSpec {
-    name: "pexpire",
-    metric: Metric::Expire,
-    summary: "Has a key expire after so many milliseconds",
-    syntax: "key milliseconds [NX|XX|GT|LT]",
-    since: "2.6.0",
-    handler: Parse(|args| parse_expire(args, 1, true, "pexpire")),
-    ..EXPIRE_BASE
-};
+pub(crate) static PEXPIRE: CommandSpec = write("pexpire", Group::Generic, &[Fast], Metric::Expire)
+    .args(-3, "key milliseconds [NX|XX|GT|LT]")
+    .docs("2.6.0", "Has a key expire after so many milliseconds")
+    .key_flags(&[Rw, Update])
+    .parse(|args| parse_expire(args, 1, true, "pexpire"));
 
-pub(crate) static EXPIREAT: CommandSpec = CommandSpec {
-    name: "expireat",
-    metric: Metric::Expire,
-    summary: "Has a key expire at an instant in seconds since 1970",
-    syntax: "key unix-seconds [NX|XX|GT|LT]",
-    since: "1.2.0",
-    handler: Parse(|args| parse_expire(args, 1_000, false, "expireat")),
-    ..EXPIRE_BASE
-};
+pub(crate) static EXPIREAT: CommandSpec = write("expireat", Group::Generic, &[Fast], Metric::Expire)
+    .args(-3, "key unix-seconds [NX|XX|GT|LT]")
+    .docs("1.2.0", "Has a key expire at an instant in seconds since 1970")
+    .key_flags(&[Rw, Update])
+    .parse(|args| parse_expire(args, 1_000, false, "expireat"));
 
-pub(crate) static PEXPIREAT: CommandSpec = CommandSpec {
-    name: "pexpireat",
-    metric: Metric::Expire,
-    summary: "Has a key expire at an instant in milliseconds since 1970",
-    syntax: "key unix-milliseconds [NX|XX|GT|LT]",
-    since: "2.6.0",
-    handler: Parse(|args| parse_expire(args, 1, false, "pexpireat")),
-    ..EXPIRE_BASE
-};
+pub(crate) static PEXPIREAT: CommandSpec = write("pexpireat", Group::Generic, &[Fast], Metric::Expire)
+    .args(-3, "key unix-milliseconds [NX|XX|GT|LT]")
+    .docs("2.6.0", "Has a key expire at an instant in milliseconds since 1970")
+    .key_flags(&[Rw, Update])
+    .parse(|args| parse_expire(args, 1, false, "pexpireat"));
 
-pub(crate) static PERSIST: CommandSpec = CommandSpec {
-    name: "persist",
-    metric: Metric::Persist,
-    arity: 2,
-    summary: "Has a key not expire any more",
-    syntax: "key",
-    since: "2.2.0",
-    handler: Parse(|args| Ok(Command::Modify { key: args.key(1)?, change: Change::Persist })),
-    ..EXPIRE_BASE
-};
-
-const EXPIRE_BASE: CommandSpec = CommandSpec {
-    arity: -3,
-    flags: &["write", "fast"],
-    categories: &["@keyspace", "@write", "@fast"],
-    key_flags: &["RW", "update"],
-    group: "generic",
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static PERSIST: CommandSpec = write("persist", Group::Generic, &[Fast], Metric::Persist)
+    .args(2, "key")
+    .docs("2.2.0", "Has a key not expire any more")
+    .key_flags(&[Rw, Update])
+    .parse(|args| Ok(Command::Modify { key: args.key(1)?, change: Change::Persist }));
 
 fn parse_expire(args: &Args, unit_ms: i64, from_now: bool, command: &str) -> Result<Command, WireError> {
     let only_if = condition(args)?;
@@ -134,53 +105,34 @@ pub(crate) fn persist(draft: &mut Draft) -> Reply {
     integer(expires)
 }
 
-pub(crate) static TTL: CommandSpec = CommandSpec {
-    name: "ttl",
-    metric: Metric::Ttl,
-    summary: "Answers the seconds until a key expires, -1 without an expiry, -2 without the key",
-    since: "1.0.0",
-    handler: Read(|_, draft| Ok(time_to_live(draft, draft.wall_ms(), 1_000))),
-    ..TTL_BASE
-};
+pub(crate) static TTL: CommandSpec = readonly("ttl", Group::Generic, &[Fast], Metric::Ttl)
+    .args(2, "key")
+    .docs("1.0.0", "Answers the seconds until a key expires, -1 without an expiry, -2 without the key")
+    .tips(&[Nondeterministic])
+    .read(|_, draft| Ok(time_to_live(draft, draft.wall_ms(), 1_000)));
 
-pub(crate) static PTTL: CommandSpec = CommandSpec {
-    name: "pttl",
-    metric: Metric::Ttl,
-    summary: "Answers the milliseconds until a key expires, -1 without an expiry, -2 without the key",
-    since: "2.6.0",
-    handler: Read(|_, draft| Ok(time_to_live(draft, draft.wall_ms(), 1))),
-    ..TTL_BASE
-};
-
-pub(crate) static EXPIRETIME: CommandSpec = CommandSpec {
-    name: "expiretime",
-    metric: Metric::Ttl,
-    summary: "Answers when a key expires, in seconds since 1970; -1 without an expiry, -2 without the key",
-    handler: Read(|_, draft| Ok(time_to_live(draft, 0, 1_000))),
-    ..EXPIRETIME_BASE
-};
-
-pub(crate) static PEXPIRETIME: CommandSpec = CommandSpec {
-    name: "pexpiretime",
-    metric: Metric::Ttl,
-    summary: "Answers when a key expires, in milliseconds since 1970; -1 without an expiry, -2 without the key",
-    handler: Read(|_, draft| Ok(time_to_live(draft, 0, 1))),
-    ..EXPIRETIME_BASE
-};
+pub(crate) static PTTL: CommandSpec = readonly("pttl", Group::Generic, &[Fast], Metric::Ttl)
+    .args(2, "key")
+    .docs("2.6.0", "Answers the milliseconds until a key expires, -1 without an expiry, -2 without the key")
+    .tips(&[Nondeterministic])
+    .read(|_, draft| Ok(time_to_live(draft, draft.wall_ms(), 1)));
 
 /// Unlike the time left, the instant changes only with a write, so the answer is deterministic.
-const EXPIRETIME_BASE: CommandSpec = CommandSpec { tips: &[], since: "7.0.0", ..TTL_BASE };
+pub(crate) static EXPIRETIME: CommandSpec = readonly("expiretime", Group::Generic, &[Fast], Metric::Ttl)
+    .args(2, "key")
+    .docs(
+        "7.0.0",
+        "Answers when a key expires, in seconds since 1970; -1 without an expiry, -2 without the key",
+    )
+    .read(|_, draft| Ok(time_to_live(draft, 0, 1_000)));
 
-const TTL_BASE: CommandSpec = CommandSpec {
-    arity: 2,
-    flags: &["readonly", "fast"],
-    categories: &["@keyspace", "@read", "@fast"],
-    tips: &["nondeterministic_output"],
-    key_flags: &["RO", "access"],
-    syntax: "key",
-    group: "generic",
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static PEXPIRETIME: CommandSpec = readonly("pexpiretime", Group::Generic, &[Fast], Metric::Ttl)
+    .args(2, "key")
+    .docs(
+        "7.0.0",
+        "Answers when a key expires, in milliseconds since 1970; -1 without an expiry, -2 without the key",
+    )
+    .read(|_, draft| Ok(time_to_live(draft, 0, 1)));
 
 /// The time from `since_ms` to the expiry, rounded as in Redis. −2 without the key, −1 without an expiry.
 fn time_to_live(draft: &Draft, since_ms: u64, unit_ms: u64) -> Reply {

@@ -1,43 +1,30 @@
 //! Commands about all keys: `DBSIZE`, `SCAN`, `KEYS`, `RANDOMKEY`, `FLUSHALL`, `FLUSHDB`. There is one database.
 
 use crate::{
-    Command, CommandSpec, Cursor, KeyspaceCommand, Metric, Scan,
+    Command, Cursor, KeyspaceCommand, Scan,
     args::{LimitedArgs, Params, is, syntax},
-    command::Handler::Parse,
+    command::row::*,
 };
 use clockwise_wire::{error::WireError, resp::Args};
 
-pub(crate) static DBSIZE: CommandSpec = CommandSpec {
-    name: "dbsize",
-    metric: Metric::Dbsize,
-    barrier: true,
-    flags: &["readonly", "fast"],
-    categories: &["@keyspace", "@read", "@fast"],
-    tips: &["request_policy:all_shards", "response_policy:agg_sum"],
-    summary: "Answers the number of keys",
-    group: "server",
-    handler: Parse(|_| Ok(Command::Keyspace(KeyspaceCommand::CountKeys))),
-    ..CommandSpec::BASE
-};
+pub(crate) static DBSIZE: CommandSpec = command("dbsize", Group::Server, &[ReadOnly, Fast])
+    .docs("1.0.0", "Answers the number of keys")
+    .categories(&[Category::Keyspace])
+    .tips(&[AllShards, AggSum])
+    .metric(Metric::Dbsize)
+    .barrier()
+    .parse(|_| Ok(Command::Keyspace(KeyspaceCommand::CountKeys)));
 
 const DEFAULT_COUNT: u64 = 10;
 
-pub(crate) static SCAN: CommandSpec = CommandSpec {
-    name: "scan",
-    metric: Metric::Scan,
-    barrier: true,
-    arity: -2,
-    flags: &["readonly"],
-    categories: &["@keyspace", "@read", "@slow"],
-    tips: &["nondeterministic_output", "request_policy:special"],
-    summary: "Answers some keys, and the cursor for the next ones; 0 at the end",
-    syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type]",
-    group: "generic",
-    since: "2.8.0",
-    complexity: "O(N) for N keys",
-    handler: Parse(parse_scan),
-    ..CommandSpec::BASE
-};
+pub(crate) static SCAN: CommandSpec = command("scan", Group::Generic, &[ReadOnly])
+    .args(-2, "cursor [MATCH pattern] [COUNT count] [TYPE type]")
+    .docs("2.8.0", "Answers some keys, and the cursor for the next ones; 0 at the end")
+    .complexity("O(N) for N keys")
+    .tips(&[Nondeterministic, SpecialRequest])
+    .metric(Metric::Scan)
+    .barrier()
+    .parse(parse_scan);
 
 fn parse_scan(args: &Args) -> Result<Command, WireError> {
     let cursor = Cursor::parse(args.get(1).unwrap_or_default());
@@ -61,53 +48,34 @@ fn parse_scan(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Keyspace(KeyspaceCommand::Scan(scan)))
 }
 
-pub(crate) static KEYS: CommandSpec = CommandSpec {
-    name: "keys",
-    metric: Metric::Keys,
-    barrier: true,
-    arity: 2,
-    flags: &["readonly"],
-    categories: &["@keyspace", "@read", "@slow", "@dangerous"],
-    tips: &["request_policy:all_shards", "nondeterministic_output_order"],
-    summary: "Answers all keys that match a pattern; SCAN does so in parts",
-    syntax: "pattern",
-    group: "generic",
-    complexity: "O(N) for N keys",
-    handler: Parse(|args| Ok(Command::Keyspace(KeyspaceCommand::Keys { pattern: args.pattern(1)? }))),
-    ..CommandSpec::BASE
-};
+pub(crate) static KEYS: CommandSpec = command("keys", Group::Generic, &[ReadOnly])
+    .args(2, "pattern")
+    .docs("1.0.0", "Answers all keys that match a pattern; SCAN does so in parts")
+    .complexity("O(N) for N keys")
+    .categories(&[Category::Keyspace, Category::Dangerous])
+    .tips(&[AllShards, Unordered])
+    .metric(Metric::Keys)
+    .barrier()
+    .parse(|args| Ok(Command::Keyspace(KeyspaceCommand::Keys { pattern: args.pattern(1)? })));
 
-pub(crate) static RANDOMKEY: CommandSpec = CommandSpec {
-    name: "randomkey",
-    metric: Metric::Randomkey,
-    barrier: true,
-    flags: &["readonly"],
-    categories: &["@keyspace", "@read", "@slow"],
-    tips: &["request_policy:all_shards", "nondeterministic_output"],
-    summary: "Answers any key",
-    group: "generic",
-    handler: Parse(|_| Ok(Command::Keyspace(KeyspaceCommand::RandomKey))),
-    ..CommandSpec::BASE
-};
+pub(crate) static RANDOMKEY: CommandSpec = command("randomkey", Group::Generic, &[ReadOnly])
+    .docs("1.0.0", "Answers any key")
+    .tips(&[AllShards, Nondeterministic])
+    .metric(Metric::Randomkey)
+    .barrier()
+    .parse(|_| Ok(Command::Keyspace(KeyspaceCommand::RandomKey)));
 
-const FLUSH_BASE: CommandSpec = CommandSpec {
-    arity: -1,
-    flags: &["write"],
-    categories: &["@keyspace", "@write", "@slow", "@dangerous"],
-    tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-    summary: "Deletes all keys, one after another",
-    syntax: "[ASYNC|SYNC]",
-    group: "server",
-    complexity: "O(N) for N keys",
-    handler: Parse(parse_flush),
-    ..CommandSpec::BASE
-};
+pub(crate) static FLUSHALL: CommandSpec = command("flushall", Group::Server, &[Write])
+    .args(-1, "[ASYNC|SYNC]")
+    .docs("1.0.0", "Deletes all keys, one after another")
+    .complexity("O(N) for N keys")
+    .categories(&[Category::Keyspace, Category::Dangerous])
+    .tips(&[AllShards, AllSucceeded])
+    .metric(Metric::Flushall)
+    .barrier()
+    .parse(parse_flush);
 
-pub(crate) static FLUSHALL: CommandSpec =
-    CommandSpec { name: "flushall", metric: Metric::Flushall, barrier: true, ..FLUSH_BASE };
-
-pub(crate) static FLUSHDB: CommandSpec =
-    CommandSpec { name: "flushdb", metric: Metric::Flushall, barrier: true, ..FLUSH_BASE };
+pub(crate) static FLUSHDB: CommandSpec = CommandSpec { name: "flushdb", ..FLUSHALL };
 
 fn parse_flush(args: &Args) -> Result<Command, WireError> {
     match args.get(1) {

@@ -4,9 +4,9 @@
 //! continue without them.
 
 use crate::{
-    ClientCommand, ClientFilter, ClientKill, Command, CommandSpec, ConnectionCommand, ReplyMode,
+    ClientCommand, ClientFilter, ClientKill, Command, ConnectionCommand, ReplyMode,
     args::{Params, is, not_an_integer, syntax},
-    command::{Handler::Parse, constant},
+    command::{constant, row::*, wrong_arity},
     reply::{bulk, ok},
 };
 use alloc::{format, vec, vec::Vec};
@@ -17,138 +17,100 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
-const SUB: CommandSpec = CommandSpec {
-    arity: 2,
-    flags: &["noscript", "loading", "stale"],
-    categories: &["@slow", "@connection"],
-    since: "5.0.0",
-    ..CommandSpec::BASE
-};
-
-const ADMIN: CommandSpec = CommandSpec {
-    flags: &["admin", "noscript", "loading", "stale"],
-    categories: &["@admin", "@slow", "@dangerous", "@connection"],
-    ..SUB
-};
-
-pub(crate) static CLIENT: CommandSpec = CommandSpec {
-    name: "client",
-    summary: "The connection's own data",
-    since: "2.4.0",
-    subcommands: &[
-        &CLIENT_CACHING,
-        &CLIENT_GETNAME,
-        &CLIENT_GETREDIR,
-        &CLIENT_ID,
-        &CLIENT_INFO,
-        &CLIENT_KILL,
-        &CLIENT_LIST,
-        &CLIENT_NO_EVICT,
-        &CLIENT_NO_TOUCH,
-        &CLIENT_PAUSE,
-        &CLIENT_REPLY,
-        &CLIENT_SETINFO,
-        &CLIENT_SETNAME,
-        &CLIENT_TRACKING,
-        &CLIENT_TRACKINGINFO,
-        &CLIENT_UNBLOCK,
-        &CLIENT_UNPAUSE,
-    ],
-    ..CommandSpec::PARENT
-};
-
-static CLIENT_GETNAME: CommandSpec = CommandSpec {
-    name: "client|getname",
-    summary: "Answers the connection's name",
-    since: "2.6.9",
-    handler: Parse(|_| Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::GetName)))),
-    ..SUB
-};
-
-static CLIENT_ID: CommandSpec = CommandSpec {
-    name: "client|id",
-    summary: "Answers the connection's number",
-    handler: Parse(|_| Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Id)))),
-    ..SUB
-};
-
-static CLIENT_INFO: CommandSpec = CommandSpec {
-    name: "client|info",
-    tips: &["nondeterministic_output"],
-    summary: "Describes this connection",
-    since: "6.2.0",
-    handler: Parse(|_| Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Info)))),
-    ..SUB
-};
-
-static CLIENT_LIST: CommandSpec = CommandSpec {
-    name: "client|list",
-    arity: -2,
-    tips: &["nondeterministic_output"],
-    summary: "Describes all connections of the server",
-    syntax: "[TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id [id ...]]",
-    since: "2.4.0",
-    complexity: "O(N) for N connections",
-    handler: Parse(parse_list),
-    ..ADMIN
-};
-
-static CLIENT_NO_EVICT: CommandSpec = CommandSpec {
-    name: "client|no-evict",
-    arity: 3,
-    summary: "Keeps the connection when memory is short; always so here",
-    syntax: "ON|OFF",
-    since: "7.0.0",
-    handler: Parse(|args| {
-        Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::NoEvict(on_or_off(args)?))))
-    }),
-    ..ADMIN
-};
-
-static CLIENT_NO_TOUCH: CommandSpec = CommandSpec {
-    name: "client|no-touch",
-    arity: 3,
-    summary: "Lets reads leave no trace on keys; always so here",
-    syntax: "ON|OFF",
-    since: "7.2.0",
-    handler: Parse(|args| {
-        Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::NoTouch(on_or_off(args)?))))
-    }),
-    ..SUB
-};
-
-static CLIENT_REPLY: CommandSpec = CommandSpec {
-    name: "client|reply",
-    barrier: true,
-    arity: 3,
-    summary: "Chooses which replies the connection gets",
-    syntax: "ON|OFF|SKIP",
-    since: "3.2.0",
-    handler: Parse(parse_reply),
-    ..SUB
-};
-
-static CLIENT_SETINFO: CommandSpec = CommandSpec {
-    name: "client|setinfo",
-    arity: 4,
-    tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-    summary: "Names the client library or its version",
-    syntax: "LIB-NAME name|LIB-VER version",
-    since: "7.2.0",
-    handler: Parse(parse_setinfo),
-    ..SUB
-};
-
-static CLIENT_SETNAME: CommandSpec = CommandSpec {
-    name: "client|setname",
-    arity: 3,
-    tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-    summary: "Names the connection",
-    syntax: "name",
-    since: "2.6.9",
-    handler: Parse(parse_setname),
-    ..SUB
-};
+pub(crate) static CLIENT: CommandSpec = container("client", Group::Connection)
+    .docs("2.4.0", "The connection's own data")
+    .subcommands(&[
+        subcommand("client|caching", Group::Connection, &[NoScript, Loading, Stale])
+            .args(3, "YES|NO")
+            .docs("6.0.0", "Refused: keys are not tracked")
+            .parse(|_| {
+                Err(WireError::answer(
+                    "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
+                ))
+            }),
+        subcommand("client|getname", Group::Connection, &[NoScript, Loading, Stale])
+            .docs("2.6.9", "Answers the connection's name")
+            .parse(|_| Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::GetName)))),
+        subcommand("client|getredir", Group::Connection, &[NoScript, Loading, Stale])
+            .docs("6.0.0", "Answers -1: keys are not tracked")
+            .parse(|_| constant(Reply::Integer(-1))),
+        subcommand("client|id", Group::Connection, &[NoScript, Loading, Stale])
+            .docs("5.0.0", "Answers the connection's number")
+            .parse(|_| Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Id)))),
+        subcommand("client|info", Group::Connection, &[NoScript, Loading, Stale])
+            .docs("6.2.0", "Describes this connection")
+            .tips(&[Nondeterministic])
+            .parse(|_| Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Info)))),
+        subcommand("client|kill", Group::Connection, ADMIN)
+            .args(
+                -3,
+                "ip:port|[ID id] [TYPE NORMAL|MASTER|REPLICA|PUBSUB] [USER username] [ADDR ip:port] [LADDR \
+                 ip:port] [SKIPME YES|NO]",
+            )
+            .docs("2.4.0", "Closes connections")
+            .complexity("O(N) for N connections")
+            .parse(parse_kill),
+        subcommand("client|list", Group::Connection, ADMIN)
+            .args(-2, "[TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id [id ...]]")
+            .docs("2.4.0", "Describes all connections of the server")
+            .complexity("O(N) for N connections")
+            .tips(&[Nondeterministic])
+            .parse(parse_list),
+        subcommand("client|no-evict", Group::Connection, ADMIN)
+            .args(3, "ON|OFF")
+            .docs("7.0.0", "Keeps the connection when memory is short; always so here")
+            .parse(|args| {
+                Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::NoEvict(on_or_off(args)?))))
+            }),
+        subcommand("client|no-touch", Group::Connection, &[NoScript, Loading, Stale])
+            .args(3, "ON|OFF")
+            .docs("7.2.0", "Lets reads leave no trace on keys; always so here")
+            .parse(|args| {
+                Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::NoTouch(on_or_off(args)?))))
+            }),
+        subcommand("client|pause", Group::Connection, ADMIN)
+            .args(-3, "timeout-ms [WRITE|ALL]")
+            .docs("3.0.0", "Lets the commands of all clients of the server wait, or only writes")
+            .parse(parse_pause),
+        subcommand("client|reply", Group::Connection, &[NoScript, Loading, Stale])
+            .args(3, "ON|OFF|SKIP")
+            .docs("3.2.0", "Chooses which replies the connection gets")
+            .barrier()
+            .parse(parse_reply),
+        subcommand("client|setinfo", Group::Connection, &[NoScript, Loading, Stale])
+            .args(4, "LIB-NAME name|LIB-VER version")
+            .docs("7.2.0", "Names the client library or its version")
+            .tips(&[AllNodes, AllSucceeded])
+            .parse(parse_setinfo),
+        subcommand("client|setname", Group::Connection, &[NoScript, Loading, Stale])
+            .args(3, "name")
+            .docs("2.6.9", "Names the connection")
+            .tips(&[AllNodes, AllSucceeded])
+            .parse(parse_setname),
+        subcommand("client|tracking", Group::Connection, &[NoScript, Loading, Stale])
+            .args(-3, "ON|OFF")
+            .docs("6.0.0", "Can only be switched off: keys are not tracked")
+            .parse(parse_tracking),
+        subcommand("client|trackinginfo", Group::Connection, &[NoScript, Loading, Stale])
+            .docs("6.2.0", "Answers that keys are not tracked")
+            .parse(|_| {
+                let fields = vec![
+                    (bulk("flags"), Reply::Set(vec![bulk("off")])),
+                    (bulk("redirect"), Reply::Integer(-1)),
+                    (bulk("prefixes"), Reply::Array(Vec::new())),
+                ];
+                constant(Reply::Map(fields))
+            }),
+        subcommand("client|unblock", Group::Connection, ADMIN)
+            .args(-3, "id [TIMEOUT|ERROR]")
+            .docs("5.0.0", "Ends the WAIT of another connection")
+            .parse(parse_unblock),
+        subcommand("client|unpause", Group::Connection, ADMIN)
+            .docs("6.2.0", "Ends a pause")
+            .parse(|_| {
+                Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Pause { ms: 0, writes_only: false })))
+            }),
+    ]);
 
 /// Printable ASCII without spaces, so that lists of connections stay readable.
 pub(crate) fn check_name(name: &[u8]) -> Result<(), WireError> {
@@ -231,47 +193,6 @@ fn client_type(word: &[u8]) -> Result<ClientFilter, WireError> {
     }
 }
 
-static CLIENT_KILL: CommandSpec = CommandSpec {
-    name: "client|kill",
-    arity: -3,
-    summary: "Closes connections",
-    syntax: "ip:port|[ID id] [TYPE NORMAL|MASTER|REPLICA|PUBSUB] [USER username] [ADDR ip:port] [LADDR ip:port] \
-             [SKIPME YES|NO]",
-    since: "2.4.0",
-    complexity: "O(N) for N connections",
-    handler: Parse(parse_kill),
-    ..ADMIN
-};
-
-static CLIENT_PAUSE: CommandSpec = CommandSpec {
-    name: "client|pause",
-    arity: -3,
-    summary: "Lets the commands of all clients of the server wait, or only writes",
-    syntax: "timeout-ms [WRITE|ALL]",
-    since: "3.0.0",
-    handler: Parse(parse_pause),
-    ..ADMIN
-};
-
-static CLIENT_UNBLOCK: CommandSpec = CommandSpec {
-    name: "client|unblock",
-    arity: -3,
-    summary: "Ends the WAIT of another connection",
-    syntax: "id [TIMEOUT|ERROR]",
-    handler: Parse(parse_unblock),
-    ..ADMIN
-};
-
-static CLIENT_UNPAUSE: CommandSpec = CommandSpec {
-    name: "client|unpause",
-    summary: "Ends a pause",
-    since: "6.2.0",
-    handler: Parse(|_| {
-        Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Pause { ms: 0, writes_only: false })))
-    }),
-    ..ADMIN
-};
-
 fn parse_kill(args: &Args) -> Result<Command, WireError> {
     let none =
         ClientKill { id: None, address: None, local: None, nobody: false, spare_me: true, counted: true };
@@ -311,7 +232,7 @@ fn parse_kill(args: &Args) -> Result<Command, WireError> {
 
 fn parse_pause(args: &Args) -> Result<Command, WireError> {
     let writes_only = match args.get(3) {
-        _ if args.len() > 4 => return Err(CLIENT_PAUSE.wrong_arity()),
+        _ if args.len() > 4 => return Err(wrong_arity("client|pause")),
         None => false,
         Some(word) if is(word, "all") => false,
         Some(word) if is(word, "write") => true,
@@ -329,7 +250,7 @@ fn parse_pause(args: &Args) -> Result<Command, WireError> {
 
 fn parse_unblock(args: &Args) -> Result<Command, WireError> {
     let error = match args.get(3) {
-        _ if args.len() > 4 => return Err(CLIENT_UNBLOCK.wrong_arity()),
+        _ if args.len() > 4 => return Err(wrong_arity("client|unblock")),
         None => false,
         Some(word) if is(word, "timeout") => false,
         Some(word) if is(word, "error") => true,
@@ -338,53 +259,6 @@ fn parse_unblock(args: &Args) -> Result<Command, WireError> {
     let id = decimal::parse_i64(args.get(2).unwrap_or_default()).ok_or_else(not_an_integer)?;
     Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Unblock { id: id as u64, error })))
 }
-
-static CLIENT_CACHING: CommandSpec = CommandSpec {
-    name: "client|caching",
-    arity: 3,
-    summary: "Refused: keys are not tracked",
-    syntax: "YES|NO",
-    since: "6.0.0",
-    handler: Parse(|_| {
-        Err(WireError::answer(
-            "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
-        ))
-    }),
-    ..SUB
-};
-
-static CLIENT_GETREDIR: CommandSpec = CommandSpec {
-    name: "client|getredir",
-    summary: "Answers -1: keys are not tracked",
-    since: "6.0.0",
-    handler: Parse(|_| constant(Reply::Integer(-1))),
-    ..SUB
-};
-
-static CLIENT_TRACKING: CommandSpec = CommandSpec {
-    name: "client|tracking",
-    arity: -3,
-    summary: "Can only be switched off: keys are not tracked",
-    syntax: "ON|OFF",
-    since: "6.0.0",
-    handler: Parse(parse_tracking),
-    ..SUB
-};
-
-static CLIENT_TRACKINGINFO: CommandSpec = CommandSpec {
-    name: "client|trackinginfo",
-    summary: "Answers that keys are not tracked",
-    since: "6.2.0",
-    handler: Parse(|_| {
-        let fields = vec![
-            (bulk("flags"), Reply::Set(vec![bulk("off")])),
-            (bulk("redirect"), Reply::Integer(-1)),
-            (bulk("prefixes"), Reply::Array(Vec::new())),
-        ];
-        constant(Reply::Map(fields))
-    }),
-    ..SUB
-};
 
 fn parse_tracking(args: &Args) -> Result<Command, WireError> {
     match args.get(2) {

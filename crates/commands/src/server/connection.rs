@@ -3,9 +3,9 @@
 //! A connection may still write after `READONLY`, because several clients rely on it.
 
 use crate::{
-    Command, CommandSpec, ConnectionCommand, Hello, Metric, Steps, Watched,
+    Command, ConnectionCommand, Flag, Hello, Steps, Watched,
     args::{LimitedArgs, Params, is, syntax},
-    command::{Handler::Parse, constant},
+    command::{constant, row::*, wrong_arity},
     reply::{ok, simple},
     server::client::check_name,
 };
@@ -17,48 +17,35 @@ use clockwise_wire::{
     resp::{Args, Protocol, Reply, ReplyWriter},
 };
 
-pub(crate) static PING: CommandSpec = CommandSpec {
-    name: "ping",
-    metric: Metric::Ping,
-    arity: -1,
-    flags: &["fast"],
-    categories: &["@fast", "@connection"],
-    tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-    summary: "Answers PONG, or the message",
-    syntax: "[message]",
-    handler: Parse(parse_ping),
-    ..CommandSpec::BASE
-};
+/// The flags of commands that need no authentication.
+const BEFORE_AUTH: &[Flag] = &[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy];
+/// The flags of commands that prepare or discard a transaction.
+const TRANSACTION: &[Flag] = &[NoScript, Loading, Stale, Fast, AllowBusy];
+
+pub(crate) static PING: CommandSpec = command("ping", Group::Connection, &[Fast])
+    .args(-1, "[message]")
+    .docs("1.0.0", "Answers PONG, or the message")
+    .tips(&[AllShards, AllSucceeded])
+    .metric(Metric::Ping)
+    .parse(parse_ping);
 
 fn parse_ping(args: &Args) -> Result<Command, WireError> {
     if args.len() > 2 {
-        return Err(PING.wrong_arity());
+        return Err(wrong_arity("ping"));
     }
     constant(args.bytes(1).map_or(simple("PONG"), Reply::Bulk))
 }
 
-pub(crate) static ECHO: CommandSpec = CommandSpec {
-    name: "echo",
-    metric: Metric::Ping,
-    arity: 2,
-    flags: &["loading", "stale", "fast"],
-    categories: &["@fast", "@connection"],
-    summary: "Answers the message",
-    syntax: "message",
-    handler: Parse(|args| constant(Reply::Bulk(Params::from(args, 1).bytes()?))),
-    ..CommandSpec::BASE
-};
+pub(crate) static ECHO: CommandSpec = command("echo", Group::Connection, &[Loading, Stale, Fast])
+    .args(2, "message")
+    .docs("1.0.0", "Answers the message")
+    .metric(Metric::Ping)
+    .parse(|args| constant(Reply::Bulk(Params::from(args, 1).bytes()?)));
 
-pub(crate) static AUTH: CommandSpec = CommandSpec {
-    name: "auth",
-    arity: -2,
-    flags: &["noscript", "loading", "stale", "fast", "no_auth", "allow_busy"],
-    categories: &["@fast", "@connection"],
-    summary: "Authenticates the connection",
-    syntax: "[user] password",
-    handler: Parse(parse_auth),
-    ..CommandSpec::BASE
-};
+pub(crate) static AUTH: CommandSpec = command("auth", Group::Connection, BEFORE_AUTH)
+    .args(-2, "[user] password")
+    .docs("1.0.0", "Authenticates the connection")
+    .parse(parse_auth);
 
 fn parse_auth(args: &Args) -> Result<Command, WireError> {
     let mut params = Params::from(args, 1);
@@ -76,18 +63,11 @@ fn parse_auth(args: &Args) -> Result<Command, WireError> {
 /// The version of Redis that the server reports. Clients use it to decide which features to use.
 pub const REDIS_VERSION: &str = "7.2.0";
 
-pub(crate) static HELLO: CommandSpec = CommandSpec {
-    name: "hello",
-    barrier: true,
-    arity: -1,
-    flags: &["noscript", "loading", "stale", "fast", "no_auth", "allow_busy"],
-    categories: &["@fast", "@connection"],
-    summary: "Chooses the protocol version, and authenticates and names the connection",
-    syntax: "[protover [AUTH user password] [SETNAME name]]",
-    since: "6.0.0",
-    handler: Parse(parse_hello),
-    ..CommandSpec::BASE
-};
+pub(crate) static HELLO: CommandSpec = command("hello", Group::Connection, BEFORE_AUTH)
+    .args(-1, "[protover [AUTH user password] [SETNAME name]]")
+    .docs("6.0.0", "Chooses the protocol version, and authenticates and names the connection")
+    .barrier()
+    .parse(parse_hello);
 
 /// The answer to `HELLO`.
 #[derive(Clone, Copy, Debug)]
@@ -155,77 +135,44 @@ impl HelloReply {
     }
 }
 
-pub(crate) static SELECT: CommandSpec = CommandSpec {
-    name: "select",
-    arity: 2,
-    flags: &["loading", "stale", "fast"],
-    categories: &["@fast", "@connection"],
-    summary: "Selects the database; there is only number 0",
-    syntax: "index",
-    handler: Parse(|args| Params::from(args, 1).database().and(constant(ok()))),
-    ..CommandSpec::BASE
-};
+pub(crate) static SELECT: CommandSpec = command("select", Group::Connection, &[Loading, Stale, Fast])
+    .args(2, "index")
+    .docs("1.0.0", "Selects the database; there is only number 0")
+    .parse(|args| Params::from(args, 1).database().and(constant(ok())));
 
-pub(crate) static READONLY: CommandSpec = CommandSpec {
-    name: "readonly",
-    summary: "Welcomes reads from any replica on this connection",
-    handler: Parse(|_| Ok(Command::Connection(ConnectionCommand::ReadOnly))),
-    ..READONLY_BASE
-};
+pub(crate) static READONLY: CommandSpec = command("readonly", Group::Cluster, &[Loading, Stale, Fast])
+    .docs("3.0.0", "Welcomes reads from any replica on this connection")
+    .categories(&[Category::Connection])
+    .parse(|_| Ok(Command::Connection(ConnectionCommand::ReadOnly)));
 
-pub(crate) static READWRITE: CommandSpec = CommandSpec {
-    name: "readwrite",
-    summary: "Takes READONLY back",
-    handler: Parse(|_| Ok(Command::Connection(ConnectionCommand::ReadOnly))),
-    ..READONLY_BASE
-};
+pub(crate) static READWRITE: CommandSpec = command("readwrite", Group::Cluster, &[Loading, Stale, Fast])
+    .docs("3.0.0", "Takes READONLY back")
+    .categories(&[Category::Connection])
+    .parse(|_| Ok(Command::Connection(ConnectionCommand::ReadOnly)));
 
-const READONLY_BASE: CommandSpec = CommandSpec {
-    flags: &["loading", "stale", "fast"],
-    categories: &["@fast", "@connection"],
-    group: "cluster",
-    since: "3.0.0",
-    ..CommandSpec::BASE
-};
+pub(crate) static RESET: CommandSpec = command("reset", Group::Connection, BEFORE_AUTH)
+    .docs("6.2.0", "Makes the connection as it was when it was new")
+    .barrier()
+    .not_queued()
+    .parse(|_| Ok(Command::Connection(ConnectionCommand::Reset)));
 
-pub(crate) static RESET: CommandSpec = CommandSpec {
-    name: "reset",
-    barrier: true,
-    queued: false,
-    flags: &["noscript", "loading", "stale", "fast", "no_auth", "allow_busy"],
-    categories: &["@fast", "@connection"],
-    summary: "Makes the connection as it was when it was new",
-    since: "6.2.0",
-    handler: Parse(|_| Ok(Command::Connection(ConnectionCommand::Reset))),
-    ..CommandSpec::BASE
-};
+pub(crate) static QUIT: CommandSpec = command("quit", Group::Connection, BEFORE_AUTH)
+    .args(-1, "")
+    .docs("1.0.0", "Closes the connection")
+    .not_queued()
+    .parse(|_| Ok(Command::Connection(ConnectionCommand::Quit)));
 
-pub(crate) static QUIT: CommandSpec = CommandSpec {
-    name: "quit",
-    queued: false,
-    arity: -1,
-    flags: &["noscript", "loading", "stale", "fast", "no_auth", "allow_busy"],
-    categories: &["@fast", "@connection"],
-    summary: "Closes the connection",
-    handler: Parse(|_| Ok(Command::Connection(ConnectionCommand::Quit))),
-    ..CommandSpec::BASE
-};
-
-pub(crate) static WAIT: CommandSpec = CommandSpec {
-    name: "wait",
-    metric: Metric::Wait,
-    barrier: true,
-    arity: 3,
-    flags: &["noscript"],
-    categories: &["@slow", "@connection"],
-    tips: &["request_policy:all_shards", "response_policy:agg_min"],
-    summary: "Waits until the connection's writes are on that many replicas, and answers on how many they are",
-    syntax: "replicas timeout-ms",
-    group: "generic",
-    since: "3.0.0",
-    handler: Parse(parse_wait),
-    ..CommandSpec::BASE
-};
+pub(crate) static WAIT: CommandSpec = command("wait", Group::Generic, &[NoScript])
+    .args(3, "replicas timeout-ms")
+    .docs(
+        "3.0.0",
+        "Waits until the connection's writes are on that many replicas, and answers on how many they are",
+    )
+    .categories(&[Category::Connection])
+    .tips(&[AllShards, AggMin])
+    .metric(Metric::Wait)
+    .barrier()
+    .parse(parse_wait);
 
 fn parse_wait(args: &Args) -> Result<Command, WireError> {
     let mut params = Params::from(args, 1);
@@ -239,64 +186,32 @@ fn parse_wait(args: &Args) -> Result<Command, WireError> {
     }
 }
 
-const MULTI_BASE: CommandSpec = CommandSpec {
-    flags: &["noscript", "loading", "stale", "fast", "allow_busy"],
-    categories: &["@fast", "@transaction"],
-    group: "transactions",
-    since: "1.2.0",
-    ..CommandSpec::BASE
-};
+pub(crate) static MULTI: CommandSpec = command("multi", Group::Transactions, TRANSACTION)
+    .docs("1.2.0", "Begins a transaction: the next commands are queued until EXEC or DISCARD")
+    .not_queued()
+    .parse(|_| Ok(Command::Connection(ConnectionCommand::Multi)));
 
-pub(crate) static MULTI: CommandSpec = CommandSpec {
-    name: "multi",
-    queued: false,
-    summary: "Begins a transaction: the next commands are queued until EXEC or DISCARD",
-    handler: Parse(|_| Ok(Command::Connection(ConnectionCommand::Multi))),
-    ..MULTI_BASE
-};
+pub(crate) static EXEC: CommandSpec =
+    command("exec", Group::Transactions, &[NoScript, Loading, Stale, SkipSlowLog])
+        .docs("1.2.0", "Executes the commands of a transaction; at once if they all have the same key")
+        .metric(Metric::Exec)
+        .not_queued()
+        .parse(|_| Ok(Command::Connection(ConnectionCommand::Exec)));
 
-pub(crate) static EXEC: CommandSpec = CommandSpec {
-    name: "exec",
-    metric: Metric::Exec,
-    queued: false,
-    flags: &["noscript", "loading", "stale", "skip_slowlog"],
-    categories: &["@slow", "@transaction"],
-    summary: "Executes the commands of a transaction; at once if they all have the same key",
-    handler: Parse(|_| Ok(Command::Connection(ConnectionCommand::Exec))),
-    ..MULTI_BASE
-};
+pub(crate) static DISCARD: CommandSpec = command("discard", Group::Transactions, TRANSACTION)
+    .docs("2.0.0", "Ends a transaction without executing it")
+    .not_queued()
+    .parse(|_| Ok(Command::Connection(ConnectionCommand::Discard)));
 
-pub(crate) static DISCARD: CommandSpec = CommandSpec {
-    name: "discard",
-    queued: false,
-    summary: "Ends a transaction without executing it",
-    since: "2.0.0",
-    handler: Parse(|_| Ok(Command::Connection(ConnectionCommand::Discard))),
-    ..MULTI_BASE
-};
+pub(crate) static WATCH: CommandSpec = command("watch", Group::Transactions, TRANSACTION)
+    .args(-2, "key [key ...]")
+    .docs("2.2.0", "Executes the next transaction only if these keys have not changed until then")
+    .key_range(1, -1, 1)
+    .key_flags(&[Ro])
+    .metric(Metric::Watch)
+    .not_queued()
+    .parse(|args| Ok(Command::Steps(Steps::Watch { keys: args.keys()?, read: 0, watched: Watched::new() })));
 
-pub(crate) static WATCH: CommandSpec = CommandSpec {
-    name: "watch",
-    metric: Metric::Watch,
-    queued: false,
-    arity: -2,
-    first: 1,
-    last: -1,
-    step: 1,
-    key_flags: &["RO"],
-    summary: "Executes the next transaction only if these keys have not changed until then",
-    syntax: "key [key ...]",
-    since: "2.2.0",
-    handler: Parse(|args| {
-        Ok(Command::Steps(Steps::Watch { keys: args.keys()?, read: 0, watched: Watched::new() }))
-    }),
-    ..MULTI_BASE
-};
-
-pub(crate) static UNWATCH: CommandSpec = CommandSpec {
-    name: "unwatch",
-    summary: "Forgets the watched keys",
-    since: "2.2.0",
-    handler: Parse(|_| Ok(Command::Connection(ConnectionCommand::Unwatch))),
-    ..MULTI_BASE
-};
+pub(crate) static UNWATCH: CommandSpec = command("unwatch", Group::Transactions, TRANSACTION)
+    .docs("2.2.0", "Forgets the watched keys")
+    .parse(|_| Ok(Command::Connection(ConnectionCommand::Unwatch)));

@@ -4,12 +4,9 @@
 //! commands take is in `INFO commandstats`, `SLOWLOG` and the metrics.
 
 use crate::{
-    Command, CommandSpec, Draft, Metric, ServerCommand, SlowLogCommand,
+    Command, Draft, ServerCommand, SlowLogCommand,
     args::{Params, is, not_an_integer, syntax},
-    command::{
-        Handler::{Parse, Read},
-        constant,
-    },
+    command::{constant, row::*, wrong_arity},
     reply::{bulk, empty_array, integer, ok, verbatim},
 };
 use alloc::{format, vec::Vec};
@@ -22,54 +19,27 @@ use clockwise_wire::{
 /// How many commands `SLOWLOG GET` returns without a number.
 const DEFAULT_COUNT: usize = 10;
 
-pub(crate) static SLOWLOG: CommandSpec = CommandSpec {
-    name: "slowlog",
-    summary: "The last slow commands",
-    group: "server",
-    since: "2.2.12",
-    subcommands: &[&SLOWLOG_GET, &SLOWLOG_LEN, &SLOWLOG_RESET],
-    ..CommandSpec::PARENT
-};
-
-const SLOWLOG_BASE: CommandSpec = CommandSpec {
-    arity: 2,
-    flags: &["admin", "loading", "stale"],
-    categories: &["@admin", "@slow", "@dangerous"],
-    group: "server",
-    since: "2.2.12",
-    ..CommandSpec::BASE
-};
-
-static SLOWLOG_GET: CommandSpec = CommandSpec {
-    name: "slowlog|get",
-    arity: -2,
-    tips: &["request_policy:all_nodes", "nondeterministic_output"],
-    summary: "Answers slow commands, the latest first",
-    syntax: "[count]",
-    complexity: "O(N) for N commands",
-    handler: Parse(parse_slowlog_get),
-    ..SLOWLOG_BASE
-};
-
-static SLOWLOG_LEN: CommandSpec = CommandSpec {
-    name: "slowlog|len",
-    tips: &["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"],
-    summary: "Answers how many slow commands are remembered",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::SlowLog(SlowLogCommand::Length)))),
-    ..SLOWLOG_BASE
-};
-
-static SLOWLOG_RESET: CommandSpec = CommandSpec {
-    name: "slowlog|reset",
-    tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-    summary: "Forgets all slow commands",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::SlowLog(SlowLogCommand::Reset)))),
-    ..SLOWLOG_BASE
-};
+pub(crate) static SLOWLOG: CommandSpec =
+    container("slowlog", Group::Server).docs("2.2.12", "The last slow commands").subcommands(&[
+        subcommand("slowlog|get", Group::Server, &[Admin, Loading, Stale])
+            .args(-2, "[count]")
+            .docs("2.2.12", "Answers slow commands, the latest first")
+            .complexity("O(N) for N commands")
+            .tips(&[AllNodes, Nondeterministic])
+            .parse(parse_slowlog_get),
+        subcommand("slowlog|len", Group::Server, &[Admin, Loading, Stale])
+            .docs("2.2.12", "Answers how many slow commands are remembered")
+            .tips(&[AllNodes, AggSum, Nondeterministic])
+            .parse(|_| Ok(Command::Server(ServerCommand::SlowLog(SlowLogCommand::Length)))),
+        subcommand("slowlog|reset", Group::Server, &[Admin, Loading, Stale])
+            .docs("2.2.12", "Forgets all slow commands")
+            .tips(&[AllNodes, AllSucceeded])
+            .parse(|_| Ok(Command::Server(ServerCommand::SlowLog(SlowLogCommand::Reset)))),
+    ]);
 
 fn parse_slowlog_get(args: &Args) -> Result<Command, WireError> {
     let count = match args.get(2) {
-        _ if args.len() > 3 => return Err(SLOWLOG_GET.wrong_arity()),
+        _ if args.len() > 3 => return Err(wrong_arity("slowlog|get")),
         None => DEFAULT_COUNT,
         Some(count) => match decimal::parse_i64(count).ok_or_else(not_an_integer) {
             Ok(-1) => usize::MAX,
@@ -80,73 +50,36 @@ fn parse_slowlog_get(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Server(ServerCommand::SlowLog(SlowLogCommand::Get(count))))
 }
 
-pub(crate) static MEMORY: CommandSpec = CommandSpec {
-    name: "memory",
-    summary: "Memory of the server and of keys",
-    group: "server",
-    since: "4.0.0",
-    subcommands: &[&MEMORY_DOCTOR, &MEMORY_MALLOC_STATS, &MEMORY_PURGE, &MEMORY_STATS, &MEMORY_USAGE],
-    ..CommandSpec::PARENT
-};
-
-const MEMORY_BASE: CommandSpec = CommandSpec {
-    arity: 2,
-    categories: &["@slow"],
-    tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
-    group: "server",
-    since: "4.0.0",
-    ..CommandSpec::BASE
-};
-
-static MEMORY_DOCTOR: CommandSpec = CommandSpec {
-    name: "memory|doctor",
-    summary: "Says where to look",
-    handler: Parse(|_| {
-        let text = "Data may be larger than memory: the setting `memory` limits caches and memtables, and \
-                    `client-memory` what clients hold. MEMORY STATS has what is used.\n";
-        constant(verbatim(text))
-    }),
-    ..MEMORY_BASE
-};
-
-static MEMORY_MALLOC_STATS: CommandSpec = CommandSpec {
-    name: "memory|malloc-stats",
-    summary: "Answers that the allocator has no statistics",
-    handler: Parse(|_| constant(bulk("Stats not supported for the current allocator"))),
-    ..MEMORY_BASE
-};
-
-static MEMORY_PURGE: CommandSpec = CommandSpec {
-    name: "memory|purge",
-    tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-    summary: "Has no effect: free memory is returned to the system all the time",
-    handler: Parse(|_| constant(ok())),
-    ..MEMORY_BASE
-};
-
-static MEMORY_STATS: CommandSpec = CommandSpec {
-    name: "memory|stats",
-    summary: "Answers what the memory of the server is used for",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::MemoryStats))),
-    ..MEMORY_BASE
-};
-
-static MEMORY_USAGE: CommandSpec = CommandSpec {
-    name: "memory|usage",
-    metric: Metric::Memory,
-    arity: -3,
-    flags: &["readonly"],
-    first: 2,
-    last: 2,
-    step: 1,
-    categories: &["@read", "@slow"],
-    tips: &[],
-    key_flags: &["RO"],
-    summary: "Answers about how many bytes one copy of a key takes",
-    syntax: "key [SAMPLES count]",
-    handler: Read(memory_usage),
-    ..MEMORY_BASE
-};
+pub(crate) static MEMORY: CommandSpec = container("memory", Group::Server)
+    .docs("4.0.0", "Memory of the server and of keys")
+    .subcommands(&[
+        subcommand("memory|doctor", Group::Server, &[])
+            .docs("4.0.0", "Says where to look")
+            .tips(&[Nondeterministic, AllShards, SpecialResponse])
+            .parse(|_| {
+                let text = "Data may be larger than memory: the setting `memory` limits caches and memtables, and \
+                            `client-memory` what clients hold. MEMORY STATS has what is used.\n";
+                constant(verbatim(text))
+            }),
+        subcommand("memory|malloc-stats", Group::Server, &[])
+            .docs("4.0.0", "Answers that the allocator has no statistics")
+            .tips(&[Nondeterministic, AllShards, SpecialResponse])
+            .parse(|_| constant(bulk("Stats not supported for the current allocator"))),
+        subcommand("memory|purge", Group::Server, &[])
+            .docs("4.0.0", "Has no effect: free memory is returned to the system all the time")
+            .tips(&[AllShards, AllSucceeded])
+            .parse(|_| constant(ok())),
+        subcommand("memory|stats", Group::Server, &[])
+            .docs("4.0.0", "Answers what the memory of the server is used for")
+            .tips(&[Nondeterministic, AllShards, SpecialResponse])
+            .parse(|_| Ok(Command::Server(ServerCommand::MemoryStats))),
+        readonly("memory|usage", Group::Server, &[], Metric::Memory)
+            .args(-3, "key [SAMPLES count]")
+            .docs("4.0.0", "Answers about how many bytes one copy of a key takes")
+            .key_range(2, 2, 1)
+            .key_flags(&[Ro])
+            .read(memory_usage),
+    ]);
 
 /// About what a key costs beside its name and value: the version with its dot, context and time, and its place in the
 /// storage engine.
@@ -164,93 +97,47 @@ fn memory_usage(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     Ok(draft.value().map_or(Reply::Null, |value| integer(OVERHEAD_BYTES + key_bytes + value.len())))
 }
 
-pub(crate) static LATENCY: CommandSpec = CommandSpec {
-    name: "latency",
-    summary: "Slow events; they are not recorded",
-    group: "server",
-    since: "2.8.13",
-    subcommands: &[
-        &LATENCY_DOCTOR,
-        &LATENCY_GRAPH,
-        &LATENCY_HISTOGRAM,
-        &LATENCY_HISTORY,
-        &LATENCY_LATEST,
-        &LATENCY_RESET,
-    ],
-    ..CommandSpec::PARENT
-};
+pub(crate) static LATENCY: CommandSpec = container("latency", Group::Server)
+    .docs("2.8.13", "Slow events; they are not recorded")
+    .subcommands(&[
+        subcommand("latency|doctor", Group::Server, ADMIN)
+            .docs("2.8.13", "Says where the times of commands are")
+            .tips(&[Nondeterministic, AllNodes, SpecialResponse])
+            .parse(|_| {
+                let text = "There is no monitor for single events. INFO commandstats has the time of each command, SLOWLOG GET \
+                            the slow ones, and clockwise status what the server waits for.\n";
+                constant(verbatim(text))
+            }),
+        subcommand("latency|graph", Group::Server, ADMIN)
+            .args(3, "event")
+            .docs("2.8.13", "Answers an error: no event is recorded")
+            .tips(&[Nondeterministic, AllNodes, SpecialResponse])
+            .parse(|args| {
+                let event = echo(args.get(2).unwrap_or_default());
+                Err(WireError::Answer(Text::Owned(format!("ERR No samples available for event '{event}'"))))
+            }),
+        subcommand("latency|histogram", Group::Server, ADMIN)
+            .args(-2, "[command [command ...]]")
+            .docs("7.0.0", "Answers nothing: there are no distributions for single commands")
+            .tips(&[Nondeterministic, AllNodes, SpecialResponse])
+            .parse(|_| constant(Reply::Map(Vec::new()))),
+        subcommand("latency|history", Group::Server, ADMIN)
+            .args(3, "event")
+            .docs("2.8.13", "Answers nothing: no event is recorded")
+            .tips(&[Nondeterministic, AllNodes, SpecialResponse])
+            .parse(|_| constant(empty_array())),
+        subcommand("latency|latest", Group::Server, ADMIN)
+            .docs("2.8.13", "Answers nothing: no event is recorded")
+            .tips(&[Nondeterministic, AllNodes, SpecialResponse])
+            .parse(|_| constant(empty_array())),
+        subcommand("latency|reset", Group::Server, ADMIN)
+            .args(-2, "[event [event ...]]")
+            .docs("2.8.13", "Answers 0: there is no event to forget")
+            .tips(&[AllNodes, AllSucceeded])
+            .parse(|_| constant(Reply::Integer(0))),
+    ]);
 
-const LATENCY_BASE: CommandSpec = CommandSpec {
-    arity: 2,
-    tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
-    since: "2.8.13",
-    ..CommandSpec::ADMIN
-};
-
-static LATENCY_DOCTOR: CommandSpec = CommandSpec {
-    name: "latency|doctor",
-    summary: "Says where the times of commands are",
-    handler: Parse(|_| {
-        let text = "There is no monitor for single events. INFO commandstats has the time of each command, SLOWLOG GET \
-                    the slow ones, and clockwise status what the server waits for.\n";
-        constant(verbatim(text))
-    }),
-    ..LATENCY_BASE
-};
-
-static LATENCY_GRAPH: CommandSpec = CommandSpec {
-    name: "latency|graph",
-    arity: 3,
-    summary: "Answers an error: no event is recorded",
-    syntax: "event",
-    handler: Parse(|args| {
-        let event = echo(args.get(2).unwrap_or_default());
-        Err(WireError::Answer(Text::Owned(format!("ERR No samples available for event '{event}'"))))
-    }),
-    ..LATENCY_BASE
-};
-
-static LATENCY_HISTOGRAM: CommandSpec = CommandSpec {
-    name: "latency|histogram",
-    arity: -2,
-    summary: "Answers nothing: there are no distributions for single commands",
-    syntax: "[command [command ...]]",
-    since: "7.0.0",
-    handler: Parse(|_| constant(Reply::Map(Vec::new()))),
-    ..LATENCY_BASE
-};
-
-static LATENCY_HISTORY: CommandSpec = CommandSpec {
-    name: "latency|history",
-    arity: 3,
-    summary: "Answers nothing: no event is recorded",
-    syntax: "event",
-    handler: Parse(|_| constant(empty_array())),
-    ..LATENCY_BASE
-};
-
-static LATENCY_LATEST: CommandSpec = CommandSpec {
-    name: "latency|latest",
-    summary: "Answers nothing: no event is recorded",
-    handler: Parse(|_| constant(empty_array())),
-    ..LATENCY_BASE
-};
-
-static LATENCY_RESET: CommandSpec = CommandSpec {
-    name: "latency|reset",
-    arity: -2,
-    tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-    summary: "Answers 0: there is no event to forget",
-    syntax: "[event [event ...]]",
-    handler: Parse(|_| constant(Reply::Integer(0))),
-    ..LATENCY_BASE
-};
-
-pub(crate) static DEBUG: CommandSpec = CommandSpec {
-    name: "debug",
-    arity: -2,
-    summary: "Refused, as by a Redis with its default settings",
-    syntax: "subcommand [argument [argument ...]]",
-    handler: Parse(|_| Err(WireError::answer("ERR DEBUG command not allowed."))),
-    ..CommandSpec::ADMIN
-};
+pub(crate) static DEBUG: CommandSpec = command("debug", Group::Server, ADMIN)
+    .args(-2, "subcommand [argument [argument ...]]")
+    .docs("1.0.0", "Refused, as by a Redis with its default settings")
+    .parse(|_| Err(WireError::answer("ERR DEBUG command not allowed.")));

@@ -10,9 +10,9 @@ pub(crate) mod diagnostics;
 pub(crate) mod scripts;
 
 use crate::{
-    ClusterCommand, Command, CommandSpec, Metric, ServerCommand,
+    ClusterCommand, Command, ServerCommand,
     args::{LimitedArgs, Params, is, not_an_integer},
-    command::{Handler::Parse, constant},
+    command::{constant, row::*, wrong_arity},
     reply::{bulk, empty_array, verbatim},
 };
 use alloc::vec;
@@ -24,66 +24,38 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
-pub(crate) static INFO: CommandSpec = CommandSpec {
-    name: "info",
-    metric: Metric::Info,
-    barrier: true,
-    arity: -1,
-    flags: &["loading", "stale"],
-    categories: &["@slow", "@dangerous"],
-    tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
-    summary: "Answers facts and figures about the server",
-    syntax: "[section [section ...]]",
-    group: "server",
-    handler: Parse(parse_info),
-    ..CommandSpec::BASE
-};
+pub(crate) static INFO: CommandSpec = command("info", Group::Server, &[Loading, Stale])
+    .args(-1, "[section [section ...]]")
+    .docs("1.0.0", "Answers facts and figures about the server")
+    .categories(&[Category::Dangerous])
+    .tips(&[Nondeterministic, AllShards, SpecialResponse])
+    .metric(Metric::Info)
+    .barrier()
+    .parse(parse_info);
 
 fn parse_info(args: &Args) -> Result<Command, WireError> {
     let sections = args.iter().skip(1).map(|section| Bytes::from(section.to_ascii_lowercase())).collect();
     Ok(Command::Server(ServerCommand::Info { sections }))
 }
 
-pub(crate) static CONFIG: CommandSpec = CommandSpec {
-    name: "config",
-    summary: "Settings of the server",
-    group: "server",
-    since: "2.0.0",
-    subcommands: &[&CONFIG_GET, &CONFIG_RESETSTAT, &CONFIG_SET],
-    ..CommandSpec::PARENT
-};
-
-const CONFIG_BASE: CommandSpec = CommandSpec { since: "2.0.0", ..CommandSpec::ADMIN };
-
-static CONFIG_GET: CommandSpec = CommandSpec {
-    name: "config|get",
-    metric: Metric::Info,
-    arity: -3,
-    summary: "Answers names and values of the settings that match a pattern",
-    syntax: "pattern [pattern ...]",
-    complexity: "O(N) for N patterns",
-    handler: Parse(parse_config_get),
-    ..CONFIG_BASE
-};
-
-static CONFIG_RESETSTAT: CommandSpec = CommandSpec {
-    name: "config|resetstat",
-    arity: 2,
-    summary: "Lets the counters of INFO begin at 0 again",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::ResetStatistics))),
-    ..CONFIG_BASE
-};
-
-static CONFIG_SET: CommandSpec = CommandSpec {
-    name: "config|set",
-    arity: -4,
-    tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-    summary: "Changes settings that can change while the server runs, until it stops",
-    syntax: "parameter value [parameter value ...]",
-    complexity: "O(N) for N settings",
-    handler: Parse(parse_config_set),
-    ..CONFIG_BASE
-};
+pub(crate) static CONFIG: CommandSpec =
+    container("config", Group::Server).docs("2.0.0", "Settings of the server").subcommands(&[
+        subcommand("config|get", Group::Server, ADMIN)
+            .args(-3, "pattern [pattern ...]")
+            .docs("2.0.0", "Answers names and values of the settings that match a pattern")
+            .complexity("O(N) for N patterns")
+            .metric(Metric::Info)
+            .parse(parse_config_get),
+        subcommand("config|resetstat", Group::Server, ADMIN)
+            .docs("2.0.0", "Lets the counters of INFO begin at 0 again")
+            .parse(|_| Ok(Command::Server(ServerCommand::ResetStatistics))),
+        subcommand("config|set", Group::Server, ADMIN)
+            .args(-4, "parameter value [parameter value ...]")
+            .docs("2.0.0", "Changes settings that can change while the server runs, until it stops")
+            .complexity("O(N) for N settings")
+            .tips(&[AllNodes, AllSucceeded])
+            .parse(parse_config_set),
+    ]);
 
 fn parse_config_get(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Server(ServerCommand::ConfigGet {
@@ -93,7 +65,7 @@ fn parse_config_get(args: &Args) -> Result<Command, WireError> {
 
 fn parse_config_set(args: &Args) -> Result<Command, WireError> {
     if !args.len().is_multiple_of(2) {
-        return Err(CONFIG_SET.wrong_arity());
+        return Err(wrong_arity("config|set"));
     }
     let pair = |at| Some((args.bytes(at)?, args.bytes(at + 1)?));
     Ok(Command::Server(ServerCommand::ConfigSet {
@@ -101,102 +73,48 @@ fn parse_config_set(args: &Args) -> Result<Command, WireError> {
     }))
 }
 
-const CLUSTER_BASE: CommandSpec = CommandSpec {
-    arity: 2,
-    flags: &["stale"],
-    categories: &["@slow"],
-    group: "cluster",
-    since: "3.0.0",
-    ..CommandSpec::BASE
-};
-
-const CLUSTER_MAP: CommandSpec = CommandSpec {
-    tips: &["nondeterministic_output"],
-    complexity: "O(N) for N rows of the map",
-    ..CLUSTER_BASE
-};
-
-pub(crate) static CLUSTER: CommandSpec = CommandSpec {
-    name: "cluster",
-    arity: -2,
-    flags: &[],
-    summary: "The map of slots and servers",
-    complexity: "Depends on subcommand.",
-    subcommands: &[
-        &CLUSTER_COUNTKEYSINSLOT,
-        &CLUSTER_INFO,
-        &CLUSTER_KEYSLOT,
-        &CLUSTER_MYID,
-        &CLUSTER_NODES,
-        &CLUSTER_SHARDS,
-        &CLUSTER_SLOTS,
-    ],
-    ..CLUSTER_BASE
-};
-
-static CLUSTER_COUNTKEYSINSLOT: CommandSpec = CommandSpec {
-    name: "cluster|countkeysinslot",
-    metric: Metric::Cluster,
-    barrier: true,
-    arity: 3,
-    summary: "Answers the number of keys in a slot",
-    syntax: "slot",
-    handler: Parse(parse_countkeysinslot),
-    ..CLUSTER_BASE
-};
-
-static CLUSTER_INFO: CommandSpec = CommandSpec {
-    name: "cluster|info",
-    metric: Metric::Cluster,
-    tips: &["nondeterministic_output"],
-    summary: "Answers the state of the cluster",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::Info)))),
-    ..CLUSTER_BASE
-};
-
-static CLUSTER_KEYSLOT: CommandSpec = CommandSpec {
-    name: "cluster|keyslot",
-    metric: Metric::Cluster,
-    arity: 3,
-    summary: "Answers the slot of a key",
-    syntax: "key",
-    complexity: "O(N) for N bytes",
-    handler: Parse(parse_keyslot),
-    ..CLUSTER_BASE
-};
-
-static CLUSTER_MYID: CommandSpec = CommandSpec {
-    name: "cluster|myid",
-    metric: Metric::Cluster,
-    summary: "Answers the server's node id",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::MyId)))),
-    ..CLUSTER_BASE
-};
-
-static CLUSTER_NODES: CommandSpec = CommandSpec {
-    name: "cluster|nodes",
-    metric: Metric::Cluster,
-    summary: "Answers the servers with their slots, as lines of text",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::Nodes)))),
-    ..CLUSTER_MAP
-};
-
-static CLUSTER_SHARDS: CommandSpec = CommandSpec {
-    name: "cluster|shards",
-    metric: Metric::Cluster,
-    summary: "Answers groups of servers with their slots",
-    since: "7.0.0",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::Shards)))),
-    ..CLUSTER_MAP
-};
-
-static CLUSTER_SLOTS: CommandSpec = CommandSpec {
-    name: "cluster|slots",
-    metric: Metric::Cluster,
-    summary: "Answers ranges of slots with their servers",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::Slots)))),
-    ..CLUSTER_MAP
-};
+pub(crate) static CLUSTER: CommandSpec =
+    container("cluster", Group::Cluster).docs("3.0.0", "The map of slots and servers").subcommands(&[
+        subcommand("cluster|countkeysinslot", Group::Cluster, &[Stale])
+            .args(3, "slot")
+            .docs("3.0.0", "Answers the number of keys in a slot")
+            .metric(Metric::Cluster)
+            .barrier()
+            .parse(parse_countkeysinslot),
+        subcommand("cluster|info", Group::Cluster, &[Stale])
+            .docs("3.0.0", "Answers the state of the cluster")
+            .tips(&[Nondeterministic])
+            .metric(Metric::Cluster)
+            .parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::Info)))),
+        subcommand("cluster|keyslot", Group::Cluster, &[Stale])
+            .args(3, "key")
+            .docs("3.0.0", "Answers the slot of a key")
+            .complexity("O(N) for N bytes")
+            .metric(Metric::Cluster)
+            .parse(parse_keyslot),
+        subcommand("cluster|myid", Group::Cluster, &[Stale])
+            .docs("3.0.0", "Answers the server's node id")
+            .metric(Metric::Cluster)
+            .parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::MyId)))),
+        subcommand("cluster|nodes", Group::Cluster, &[Stale])
+            .docs("3.0.0", "Answers the servers with their slots, as lines of text")
+            .complexity("O(N) for N rows of the map")
+            .tips(&[Nondeterministic])
+            .metric(Metric::Cluster)
+            .parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::Nodes)))),
+        subcommand("cluster|shards", Group::Cluster, &[Stale])
+            .docs("7.0.0", "Answers groups of servers with their slots")
+            .complexity("O(N) for N rows of the map")
+            .tips(&[Nondeterministic])
+            .metric(Metric::Cluster)
+            .parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::Shards)))),
+        subcommand("cluster|slots", Group::Cluster, &[Stale])
+            .docs("3.0.0", "Answers ranges of slots with their servers")
+            .complexity("O(N) for N rows of the map")
+            .tips(&[Nondeterministic])
+            .metric(Metric::Cluster)
+            .parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::Slots)))),
+    ]);
 
 fn parse_keyslot(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::KeySlot(Slot::of(&args.key(2)?)))))
@@ -208,52 +126,26 @@ fn parse_countkeysinslot(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::CountKeysInSlot(slot))))
 }
 
-pub(crate) static TIME: CommandSpec = CommandSpec {
-    name: "time",
-    flags: &["loading", "stale", "fast"],
-    categories: &["@fast"],
-    tips: &["nondeterministic_output"],
-    summary: "Answers the server's clock: seconds since 1970, and the microseconds of this second",
-    group: "server",
-    since: "2.6.0",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::Time))),
-    ..CommandSpec::BASE
-};
+pub(crate) static TIME: CommandSpec = command("time", Group::Server, &[Loading, Stale, Fast])
+    .docs("2.6.0", "Answers the server's clock: seconds since 1970, and the microseconds of this second")
+    .tips(&[Nondeterministic])
+    .parse(|_| Ok(Command::Server(ServerCommand::Time)));
 
-pub(crate) static LASTSAVE: CommandSpec = CommandSpec {
-    name: "lastsave",
-    flags: &["loading", "stale", "fast"],
-    categories: &["@admin", "@fast", "@dangerous"],
-    tips: &["nondeterministic_output"],
-    summary: "Answers when the server started: there are no snapshots",
-    group: "server",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::LastSave))),
-    ..CommandSpec::BASE
-};
+pub(crate) static LASTSAVE: CommandSpec = command("lastsave", Group::Server, &[Loading, Stale, Fast])
+    .docs("1.0.0", "Answers when the server started: there are no snapshots")
+    .categories(&[Category::Admin, Category::Dangerous])
+    .tips(&[Nondeterministic])
+    .parse(|_| Ok(Command::Server(ServerCommand::LastSave)));
 
-pub(crate) static ROLE: CommandSpec = CommandSpec {
-    name: "role",
-    flags: &["noscript", "loading", "stale", "fast"],
-    categories: &["@admin", "@fast", "@dangerous"],
-    summary: "Answers master, because all servers are equal",
-    group: "server",
-    since: "2.8.12",
-    handler: Parse(|_| constant(Reply::Array(vec![bulk("master"), Reply::Integer(0), empty_array()]))),
-    ..CommandSpec::BASE
-};
+pub(crate) static ROLE: CommandSpec = command("role", Group::Server, &[NoScript, Loading, Stale, Fast])
+    .docs("2.8.12", "Answers master, because all servers are equal")
+    .categories(&[Category::Admin, Category::Dangerous])
+    .parse(|_| constant(Reply::Array(vec![bulk("master"), Reply::Integer(0), empty_array()])));
 
-pub(crate) static LOLWUT: CommandSpec = CommandSpec {
-    name: "lolwut",
-    arity: -1,
-    flags: &["readonly", "fast"],
-    categories: &["@read", "@fast"],
-    summary: "Answers the version of the server",
-    syntax: "[VERSION version]",
-    group: "server",
-    since: "5.0.0",
-    handler: Parse(parse_lolwut),
-    ..CommandSpec::BASE
-};
+pub(crate) static LOLWUT: CommandSpec = command("lolwut", Group::Server, &[ReadOnly, Fast])
+    .args(-1, "[VERSION version]")
+    .docs("5.0.0", "Answers the version of the server")
+    .parse(parse_lolwut);
 
 fn parse_lolwut(args: &Args) -> Result<Command, WireError> {
     let mut params = Params::from(args, 1);
@@ -263,24 +155,9 @@ fn parse_lolwut(args: &Args) -> Result<Command, WireError> {
     constant(verbatim(concat!("Clockwise ver. ", env!("CARGO_PKG_VERSION"), "\n")))
 }
 
-pub(crate) static MODULE: CommandSpec = CommandSpec {
-    name: "module",
-    summary: "Modules of the server; there are none",
-    group: "server",
-    since: "4.0.0",
-    subcommands: &[&MODULE_LIST],
-    ..CommandSpec::PARENT
-};
-
-static MODULE_LIST: CommandSpec = CommandSpec {
-    name: "module|list",
-    arity: 2,
-    flags: &["admin", "noscript"],
-    categories: &["@admin", "@slow", "@dangerous"],
-    tips: &["nondeterministic_output_order"],
-    summary: "Answers the loaded modules: none",
-    group: "server",
-    since: "4.0.0",
-    handler: Parse(|_| constant(empty_array())),
-    ..CommandSpec::BASE
-};
+pub(crate) static MODULE: CommandSpec = container("module", Group::Server)
+    .docs("4.0.0", "Modules of the server; there are none")
+    .subcommands(&[subcommand("module|list", Group::Server, &[Admin, NoScript])
+        .docs("4.0.0", "Answers the loaded modules: none")
+        .tips(&[Unordered])
+        .parse(|_| constant(empty_array()))]);

@@ -1,9 +1,9 @@
 //! `EVAL`, its relatives, `SCRIPT` and `FUNCTION`. There are no functions. The crate `script` runs scripts.
 
 use crate::{
-    Command, CommandSpec, Eval, Keys, Metric, ScriptCommand, ServerCommand, Source,
+    Command, Eval, Flag, KeyFlag, Keys, ScriptCommand, ServerCommand, Source,
     args::{LimitedArgs, Params, is},
-    command::{Handler::Parse, constant},
+    command::{constant, row::*},
     reply::{empty_array, ok},
 };
 use alloc::format;
@@ -18,60 +18,35 @@ pub const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
 const DIGEST_DIGITS: usize = 40;
 
-const EVAL_BASE: CommandSpec = CommandSpec {
-    arity: -3,
-    flags: &["noscript", "stale", "skip_monitor", "no_mandatory_keys", "movablekeys"],
-    counted_keys: Some(2),
-    key_flags: &["RW", "access", "update"],
-    categories: &["@slow", "@scripting"],
-    group: "scripting",
-    since: "2.6.0",
-    complexity: "Depends on the script.",
-    ..CommandSpec::BASE
-};
+/// What the rows of `EVAL` and its relatives have in common.
+const fn eval(name: &'static str, flags: &[Flag], key_flags: &'static [KeyFlag]) -> CommandSpec {
+    command(name, Group::Scripting, flags)
+        .add_flags(&[NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys])
+        .complexity("Depends on the script.")
+        .counted_keys(2)
+        .key_flags(key_flags)
+        .metric(Metric::Eval)
+}
 
-const EVAL_RO_BASE: CommandSpec = CommandSpec {
-    flags: &["readonly", "noscript", "stale", "skip_monitor", "no_mandatory_keys", "movablekeys"],
-    key_flags: &["RO", "access"],
-    since: "7.0.0",
-    ..EVAL_BASE
-};
+pub(crate) static EVAL: CommandSpec = eval("eval", &[], &[Rw, Access, Update])
+    .args(-3, "script numkeys [key [key ...]] [arg [arg ...]]")
+    .docs("2.6.0", "Runs a Lua script on one key; all that it writes takes effect at once")
+    .parse(|args| parse_eval(args, Source::Text, false));
 
-pub(crate) static EVAL: CommandSpec = CommandSpec {
-    name: "eval",
-    metric: Metric::Eval,
-    summary: "Runs a Lua script on one key; all that it writes takes effect at once",
-    syntax: "script numkeys [key [key ...]] [arg [arg ...]]",
-    handler: Parse(|args| parse_eval(args, Source::Text, false)),
-    ..EVAL_BASE
-};
+pub(crate) static EVALSHA: CommandSpec = eval("evalsha", &[], &[Rw, Access, Update])
+    .args(-3, "sha1 numkeys [key [key ...]] [arg [arg ...]]")
+    .docs("2.6.0", "Runs a script that this server knows, by its SHA-1 digest")
+    .parse(|args| parse_eval(args, Source::Digest, false));
 
-pub(crate) static EVALSHA: CommandSpec = CommandSpec {
-    name: "evalsha",
-    metric: Metric::Eval,
-    summary: "Runs a script that this server knows, by its SHA-1 digest",
-    syntax: "sha1 numkeys [key [key ...]] [arg [arg ...]]",
-    handler: Parse(|args| parse_eval(args, Source::Digest, false)),
-    ..EVAL_BASE
-};
+pub(crate) static EVAL_RO: CommandSpec = eval("eval_ro", &[ReadOnly], &[Ro, Access])
+    .args(-3, "script numkeys [key [key ...]] [arg [arg ...]]")
+    .docs("7.0.0", "Runs a Lua script that only reads")
+    .parse(|args| parse_eval(args, Source::Text, true));
 
-pub(crate) static EVAL_RO: CommandSpec = CommandSpec {
-    name: "eval_ro",
-    metric: Metric::Eval,
-    summary: "Runs a Lua script that only reads",
-    syntax: "script numkeys [key [key ...]] [arg [arg ...]]",
-    handler: Parse(|args| parse_eval(args, Source::Text, true)),
-    ..EVAL_RO_BASE
-};
-
-pub(crate) static EVALSHA_RO: CommandSpec = CommandSpec {
-    name: "evalsha_ro",
-    metric: Metric::Eval,
-    summary: "Runs a script that only reads, by its SHA-1 digest",
-    syntax: "sha1 numkeys [key [key ...]] [arg [arg ...]]",
-    handler: Parse(|args| parse_eval(args, Source::Digest, true)),
-    ..EVAL_RO_BASE
-};
+pub(crate) static EVALSHA_RO: CommandSpec = eval("evalsha_ro", &[ReadOnly], &[Ro, Access])
+    .args(-3, "sha1 numkeys [key [key ...]] [arg [arg ...]]")
+    .docs("7.0.0", "Runs a script that only reads, by its SHA-1 digest")
+    .parse(|args| parse_eval(args, Source::Digest, true));
 
 fn parse_eval(args: &Args, source: fn(Bytes) -> Source, reads_only: bool) -> Result<Command, WireError> {
     let mut params = Params::from(args, 1);
@@ -94,84 +69,43 @@ fn parse_eval(args: &Args, source: fn(Bytes) -> Source, reads_only: bool) -> Res
     Ok(Command::Eval(Eval { source, keys, args, reads_only, once: None }))
 }
 
-pub(crate) static SCRIPT: CommandSpec = CommandSpec {
-    name: "script",
-    summary: "Lua scripts that this server knows",
-    group: "scripting",
-    since: "2.6.0",
-    subcommands: &[&SCRIPT_DEBUG, &SCRIPT_EXISTS, &SCRIPT_FLUSH, &SCRIPT_KILL, &SCRIPT_LOAD],
-    ..CommandSpec::PARENT
-};
-
-const SCRIPT_BASE: CommandSpec = CommandSpec {
-    flags: &["noscript"],
-    categories: &["@slow", "@scripting"],
-    group: "scripting",
-    since: "2.6.0",
-    ..CommandSpec::BASE
-};
-
-static SCRIPT_DEBUG: CommandSpec = CommandSpec {
-    name: "script|debug",
-    arity: 3,
-    summary: "Accepts NO; there is no debugger",
-    syntax: "NO",
-    since: "3.2.0",
-    handler: Parse(|args| match args.get(2) {
-        Some(word) if is(word, "no") => constant(ok()),
-        _ => Err(WireError::answer("ERR there is no debugger for scripts: use SCRIPT DEBUG NO")),
-    }),
-    ..SCRIPT_BASE
-};
-
-static SCRIPT_EXISTS: CommandSpec = CommandSpec {
-    name: "script|exists",
-    metric: Metric::Script,
-    arity: -3,
-    tips: &["request_policy:all_shards", "response_policy:agg_logical_and"],
-    summary: "Answers which scripts this server knows",
-    syntax: "sha1 [sha1 ...]",
-    complexity: "O(N) for N digests",
-    handler: Parse(|args| {
-        Ok(script(ScriptCommand::Exists((2..args.len()).filter_map(|at| args.bytes(at)).collect())))
-    }),
-    ..SCRIPT_BASE
-};
-
-static SCRIPT_FLUSH: CommandSpec = CommandSpec {
-    name: "script|flush",
-    metric: Metric::Script,
-    arity: -2,
-    tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-    summary: "Makes this server forget all scripts",
-    syntax: "[ASYNC|SYNC]",
-    complexity: "O(N) for N scripts",
-    handler: Parse(parse_script_flush),
-    ..SCRIPT_BASE
-};
-
-static SCRIPT_KILL: CommandSpec = CommandSpec {
-    name: "script|kill",
-    arity: 2,
-    flags: &["noscript", "allow_busy"],
-    tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
-    summary: "Finds nothing to end: scripts that take too long end by themselves",
-    handler: Parse(|_| Err(WireError::answer("NOTBUSY No scripts in execution right now."))),
-    ..SCRIPT_BASE
-};
-
-static SCRIPT_LOAD: CommandSpec = CommandSpec {
-    name: "script|load",
-    metric: Metric::Script,
-    arity: 3,
-    flags: &["noscript", "stale"],
-    tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-    summary: "Keeps a script and answers its SHA-1 digest",
-    syntax: "script",
-    complexity: "O(N) for N bytes",
-    handler: Parse(|args| Ok(script(ScriptCommand::Load(args.bytes(2).unwrap_or_default())))),
-    ..SCRIPT_BASE
-};
+pub(crate) static SCRIPT: CommandSpec =
+    container("script", Group::Scripting).docs("2.6.0", "Lua scripts that this server knows").subcommands(&[
+        subcommand("script|debug", Group::Scripting, &[NoScript])
+            .args(3, "NO")
+            .docs("3.2.0", "Accepts NO; there is no debugger")
+            .parse(|args| match args.get(2) {
+                Some(word) if is(word, "no") => constant(ok()),
+                _ => Err(WireError::answer("ERR there is no debugger for scripts: use SCRIPT DEBUG NO")),
+            }),
+        subcommand("script|exists", Group::Scripting, &[NoScript])
+            .args(-3, "sha1 [sha1 ...]")
+            .docs("2.6.0", "Answers which scripts this server knows")
+            .complexity("O(N) for N digests")
+            .tips(&[AllShards, AggAnd])
+            .metric(Metric::Script)
+            .parse(|args| {
+                Ok(script(ScriptCommand::Exists((2..args.len()).filter_map(|at| args.bytes(at)).collect())))
+            }),
+        subcommand("script|flush", Group::Scripting, &[NoScript])
+            .args(-2, "[ASYNC|SYNC]")
+            .docs("2.6.0", "Makes this server forget all scripts")
+            .complexity("O(N) for N scripts")
+            .tips(&[AllNodes, AllSucceeded])
+            .metric(Metric::Script)
+            .parse(parse_script_flush),
+        subcommand("script|kill", Group::Scripting, &[NoScript, AllowBusy])
+            .docs("2.6.0", "Finds nothing to end: scripts that take too long end by themselves")
+            .tips(&[AllShards, OneSucceeded])
+            .parse(|_| Err(WireError::answer("NOTBUSY No scripts in execution right now."))),
+        subcommand("script|load", Group::Scripting, &[NoScript, Stale])
+            .args(3, "script")
+            .docs("2.6.0", "Keeps a script and answers its SHA-1 digest")
+            .complexity("O(N) for N bytes")
+            .tips(&[AllNodes, AllSucceeded])
+            .metric(Metric::Script)
+            .parse(|args| Ok(script(ScriptCommand::Load(args.bytes(2).unwrap_or_default())))),
+    ]);
 
 fn script(command: ScriptCommand) -> Command {
     Command::Server(ServerCommand::Script(command))
@@ -186,42 +120,20 @@ fn parse_script_flush(args: &Args) -> Result<Command, WireError> {
     Ok(script(ScriptCommand::Flush))
 }
 
-pub(crate) static FUNCTION: CommandSpec = CommandSpec {
-    name: "function",
-    summary: "Functions of the server; there are none",
-    group: "scripting",
-    since: "7.0.0",
-    subcommands: &[&FUNCTION_FLUSH, &FUNCTION_LIST],
-    ..CommandSpec::PARENT
-};
-
-static FUNCTION_FLUSH: CommandSpec = CommandSpec {
-    name: "function|flush",
-    arity: -2,
-    flags: &["write", "noscript"],
-    categories: &["@write", "@slow", "@scripting"],
-    tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-    summary: "Removes all functions; there are none",
-    syntax: "[ASYNC|SYNC]",
-    group: "scripting",
-    since: "7.0.0",
-    handler: Parse(parse_function_flush),
-    ..CommandSpec::BASE
-};
-
-static FUNCTION_LIST: CommandSpec = CommandSpec {
-    name: "function|list",
-    arity: -2,
-    flags: &["noscript"],
-    categories: &["@slow", "@scripting"],
-    tips: &["nondeterministic_output_order"],
-    summary: "Answers all functions: none",
-    syntax: "[LIBRARYNAME library-name-pattern] [WITHCODE]",
-    group: "scripting",
-    since: "7.0.0",
-    handler: Parse(parse_function_list),
-    ..CommandSpec::BASE
-};
+pub(crate) static FUNCTION: CommandSpec = container("function", Group::Scripting)
+    .docs("7.0.0", "Functions of the server; there are none")
+    .subcommands(&[
+        subcommand("function|flush", Group::Scripting, &[Write, NoScript])
+            .args(-2, "[ASYNC|SYNC]")
+            .docs("7.0.0", "Removes all functions; there are none")
+            .tips(&[AllShards, AllSucceeded])
+            .parse(parse_function_flush),
+        subcommand("function|list", Group::Scripting, &[NoScript])
+            .args(-2, "[LIBRARYNAME library-name-pattern] [WITHCODE]")
+            .docs("7.0.0", "Answers all functions: none")
+            .tips(&[Unordered])
+            .parse(parse_function_list),
+    ]);
 
 fn parse_function_flush(args: &Args) -> Result<Command, WireError> {
     match args.get(2) {

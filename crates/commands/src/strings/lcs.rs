@@ -3,9 +3,9 @@
 //! If there are several of the same length, the answer is the one that Redis gives.
 
 use crate::{
-    Command, CommandSpec, Lcs, Metric,
+    Command, Lcs,
     args::{LimitedArgs, Params, is, syntax},
-    command::Handler::Parse,
+    command::row::*,
     limits::LCS_CELLS,
 };
 use alloc::{vec, vec::Vec};
@@ -16,24 +16,12 @@ use clockwise_wire::{
 };
 use core::ops::RangeInclusive;
 
-pub(crate) static LCS: CommandSpec = CommandSpec {
-    name: "lcs",
-    metric: Metric::Lcs,
-    arity: -3,
-    flags: &["readonly"],
-    first: 1,
-    last: 2,
-    step: 1,
-    categories: &["@read", "@string", "@slow"],
-    key_flags: &["RO", "access"],
-    summary: "Answers the longest text that two values contain, with gaps",
-    syntax: "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
-    group: "string",
-    since: "7.0.0",
-    complexity: "O(N*M) for values of N and M bytes",
-    handler: Parse(parse_lcs),
-    ..CommandSpec::BASE
-};
+pub(crate) static LCS: CommandSpec = readonly("lcs", Group::String, &[], Metric::Lcs)
+    .args(-3, "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]")
+    .docs("7.0.0", "Answers the longest text that two values contain, with gaps")
+    .complexity("O(N*M) for values of N and M bytes")
+    .key_range(1, 2, 1)
+    .parse(parse_lcs);
 
 fn parse_lcs(args: &Args) -> Result<Command, WireError> {
     let mut options = Lcs::default();

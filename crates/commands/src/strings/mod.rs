@@ -8,9 +8,9 @@ pub(crate) mod numbers;
 pub(crate) mod ranges;
 
 use crate::{
-    Change, Command, CommandSpec, Draft, Expiry, Metric, SetNew, SetReply, Steps,
+    Change, Command, Draft, Expiry, SetNew, SetReply, Steps,
     args::{LimitedArgs, NOT_AN_INTEGER, Params, is, once_or_again, syntax},
-    command::Handler::{Parse, Write},
+    command::{row::*, wrong_arity},
     expiry::Clause,
     reply::{error, integer, ok},
 };
@@ -22,36 +22,25 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
-pub(crate) static GET: CommandSpec = CommandSpec {
-    name: "get",
-    metric: Metric::Get,
-    arity: 2,
-    flags: &["readonly", "fast"],
-    categories: &["@read", "@string", "@fast"],
-    key_flags: &["RO", "access"],
-    summary: "Answers the value of a key, or null",
-    syntax: "key",
-    handler: Parse(|args| Ok(Command::Get { key: args.key(1)? })),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static GET: CommandSpec = readonly("get", Group::String, &[Fast], Metric::Get)
+    .args(2, "key")
+    .docs("1.0.0", "Answers the value of a key, or null")
+    .parse(|args| Ok(Command::Get { key: args.key(1)? }));
 
 /// The value, or null.
 pub(crate) fn get(draft: &Draft) -> Reply {
     draft.value().cloned().map_or(Reply::Null, Reply::Bulk)
 }
 
-pub(crate) static SET: CommandSpec = CommandSpec {
-    name: "set",
-    metric: Metric::Set,
-    arity: -3,
-    flags: &["write", "denyoom"],
-    categories: &["@write", "@string", "@slow"],
-    key_flags: &["RW", "access", "update", "variable_flags"],
-    summary: "Sets a key to a value, with or without an expiry",
-    syntax: "key value [NX|XX] [GET] [EX seconds|PX milliseconds|EXAT unix-seconds|PXAT unix-milliseconds|KEEPTTL]",
-    handler: Parse(parse_set),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static SET: CommandSpec = write("set", Group::String, &[DenyOom], Metric::Set)
+    .args(
+        -3,
+        "key value [NX|XX] [GET] [EX seconds|PX milliseconds|EXAT unix-seconds|PXAT \
+         unix-milliseconds|KEEPTTL]",
+    )
+    .docs("1.0.0", "Sets a key to a value, with or without an expiry")
+    .key_flags(&[Rw, Access, Update, Variable])
+    .parse(parse_set);
 
 fn parse_set(args: &Args) -> Result<Command, WireError> {
     let SetOptions { expiry, keeps_expiry, only_if, returns_old } = set_options(args)?;
@@ -124,91 +113,44 @@ pub(crate) fn set(
     reply
 }
 
-pub(crate) static SETEX: CommandSpec = CommandSpec {
-    name: "setex",
-    metric: Metric::Set,
-    summary: "Sets a key to a value that expires after so many seconds",
-    syntax: "key seconds value",
-    since: "2.0.0",
-    handler: Parse(|args| parse_setex(args, Clause::Ex, "setex")),
-    ..SETEX_BASE
-};
+pub(crate) static SETEX: CommandSpec = write("setex", Group::String, &[DenyOom], Metric::Set)
+    .args(4, "key seconds value")
+    .docs("2.0.0", "Sets a key to a value that expires after so many seconds")
+    .key_flags(&[Ow, Update])
+    .parse(|args| parse_setex(args, Clause::Ex, "setex"));
 
-pub(crate) static PSETEX: CommandSpec = CommandSpec {
-    name: "psetex",
-    metric: Metric::Set,
-    summary: "Sets a key to a value that expires after so many milliseconds",
-    syntax: "key milliseconds value",
-    since: "2.6.0",
-    handler: Parse(|args| parse_setex(args, Clause::Px, "psetex")),
-    ..SETEX_BASE
-};
-
-const SETEX_BASE: CommandSpec = CommandSpec {
-    arity: 4,
-    flags: &["write", "denyoom"],
-    categories: &["@write", "@string", "@slow"],
-    key_flags: &["OW", "update"],
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static PSETEX: CommandSpec = write("psetex", Group::String, &[DenyOom], Metric::Set)
+    .args(4, "key milliseconds value")
+    .docs("2.6.0", "Sets a key to a value that expires after so many milliseconds")
+    .key_flags(&[Ow, Update])
+    .parse(|args| parse_setex(args, Clause::Px, "psetex"));
 
 fn parse_setex(args: &Args, clause: Clause, command: &str) -> Result<Command, WireError> {
     let expiry = Some(clause.read(args.get(2).ok_or_else(syntax)?, command)?);
     Ok(Command::Set { key: args.key(1)?, value: args.value(3)?, expiry })
 }
 
-pub(crate) static GETSET: CommandSpec = CommandSpec {
-    name: "getset",
-    metric: Metric::Set,
-    arity: 3,
-    flags: &["write", "denyoom", "fast"],
-    key_flags: &["RW", "access", "update"],
-    summary: "Sets a key to a value, and answers the old one",
-    syntax: "key value",
-    handler: Parse(|args| conditional_set(args, None, SetReply::Old)),
-    ..FAST_WRITE
-};
+pub(crate) static GETSET: CommandSpec = write("getset", Group::String, &[DenyOom, Fast], Metric::Set)
+    .args(3, "key value")
+    .docs("1.0.0", "Sets a key to a value, and answers the old one")
+    .parse(|args| conditional_set(args, None, SetReply::Old));
 
-pub(crate) static SETNX: CommandSpec = CommandSpec {
-    name: "setnx",
-    metric: Metric::Set,
-    arity: 3,
-    flags: &["write", "denyoom", "fast"],
-    key_flags: &["OW", "insert"],
-    summary: "Sets a key to a value if the key does not exist; answers 1 if it did",
-    syntax: "key value",
-    handler: Parse(|args| conditional_set(args, Some(false), SetReply::Number)),
-    ..FAST_WRITE
-};
+pub(crate) static SETNX: CommandSpec = write("setnx", Group::String, &[DenyOom, Fast], Metric::Set)
+    .args(3, "key value")
+    .docs("1.0.0", "Sets a key to a value if the key does not exist; answers 1 if it did")
+    .key_flags(&[Ow, Insert])
+    .parse(|args| conditional_set(args, Some(false), SetReply::Number));
 
-pub(crate) static GETDEL: CommandSpec = CommandSpec {
-    name: "getdel",
-    metric: Metric::Getdel,
-    arity: 2,
-    flags: &["write", "fast"],
-    key_flags: &["RW", "access", "delete"],
-    summary: "Answers a value, and deletes the key",
-    syntax: "key",
-    since: "6.2.0",
-    handler: Parse(|args| Ok(Command::Modify { key: args.key(1)?, change: Change::GetDel })),
-    ..FAST_WRITE
-};
+pub(crate) static GETDEL: CommandSpec = write("getdel", Group::String, &[Fast], Metric::Getdel)
+    .args(2, "key")
+    .docs("6.2.0", "Answers a value, and deletes the key")
+    .key_flags(&[Rw, Access, Delete])
+    .parse(|args| Ok(Command::Modify { key: args.key(1)?, change: Change::GetDel }));
 
-pub(crate) static GETEX: CommandSpec = CommandSpec {
-    name: "getex",
-    metric: Metric::Getex,
-    arity: -2,
-    flags: &["write", "fast"],
-    key_flags: &["RW", "access", "update"],
-    summary: "Answers a value, and changes when it expires",
-    syntax: "key [EX seconds|PX milliseconds|EXAT unix-seconds|PXAT unix-milliseconds|PERSIST]",
-    since: "6.2.0",
-    handler: Parse(parse_getex),
-    ..FAST_WRITE
-};
-
-const FAST_WRITE: CommandSpec =
-    CommandSpec { categories: &["@write", "@string", "@fast"], ..CommandSpec::ONE_KEY };
+pub(crate) static GETEX: CommandSpec = write("getex", Group::String, &[Fast], Metric::Getex)
+    .args(-2, "key [EX seconds|PX milliseconds|EXAT unix-seconds|PXAT unix-milliseconds|PERSIST]")
+    .docs("6.2.0", "Answers a value, and changes when it expires")
+    .parse(parse_getex);
 
 fn conditional_set(args: &Args, only_if: Option<bool>, reply: SetReply) -> Result<Command, WireError> {
     let value: Bytes = args.value(2)?;
@@ -257,73 +199,45 @@ pub(crate) fn get_ex(expiry: Option<Expiry>, draft: &mut Draft) -> Reply {
     old
 }
 
-pub(crate) static DELIFEQ: CommandSpec = CommandSpec {
-    name: "delifeq",
-    metric: Metric::Del,
-    arity: 3,
-    flags: &["write", "fast"],
-    key_flags: &["RM", "delete"],
-    summary: "Deletes a key if it has this value; answers 1 if it did",
-    syntax: "key value",
-    since: "9.0.0",
-    handler: Write(del_if_eq),
-    ..FAST_WRITE
-};
+pub(crate) static DELIFEQ: CommandSpec = write("delifeq", Group::String, &[Fast], Metric::Del)
+    .args(3, "key value")
+    .docs("9.0.0", "Deletes a key if it has this value; answers 1 if it did")
+    .key_flags(&[Rm, Delete])
+    .modify(del_if_eq);
 
 fn del_if_eq(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     Ok(integer(draft.value() == Some(&args.value(2)?) && draft.delete()))
 }
 
-pub(crate) static MGET: CommandSpec = CommandSpec {
-    name: "mget",
-    metric: Metric::Mget,
-    arity: -2,
-    flags: &["readonly", "fast"],
-    categories: &["@read", "@string", "@fast"],
-    tips: &["request_policy:multi_shard"],
-    key_flags: &["RO", "access"],
-    summary: "Answers the values of several keys",
-    syntax: "key [key ...]",
-    group: "string",
-    handler: Parse(|args| Ok(Command::MultiGet { keys: args.keys()? })),
-    ..CommandSpec::ALL_KEYS
-};
+pub(crate) static MGET: CommandSpec = readonly("mget", Group::String, &[Fast], Metric::Mget)
+    .args(-2, "key [key ...]")
+    .docs("1.0.0", "Answers the values of several keys")
+    .complexity("O(N) for N keys")
+    .key_range(1, -1, 1)
+    .tips(&[MultiShard])
+    .parse(|args| Ok(Command::MultiGet { keys: args.keys()? }));
 
-/// What `MSET` and `MSETNX` have in common.
-const MSET_BASE: CommandSpec = CommandSpec {
-    arity: -3,
-    flags: &["write", "denyoom"],
-    step: 2,
-    categories: &["@write", "@string", "@slow"],
-    syntax: "key value [key value ...]",
-    group: "string",
-    since: "1.0.1",
-    ..CommandSpec::ALL_KEYS
-};
-
-pub(crate) static MSET: CommandSpec = CommandSpec {
-    name: "mset",
-    metric: Metric::Mset,
-    tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
-    key_flags: &["OW", "update"],
-    summary: "Sets several keys, each by itself",
-    handler: Parse(|args| Ok(Command::MultiSet { pairs: pairs(args, &MSET)? })),
-    ..MSET_BASE
-};
+pub(crate) static MSET: CommandSpec = write("mset", Group::String, &[DenyOom], Metric::Mset)
+    .args(-3, "key value [key value ...]")
+    .docs("1.0.1", "Sets several keys, each by itself")
+    .complexity("O(N) for N keys")
+    .key_range(1, -1, 2)
+    .key_flags(&[Ow, Update])
+    .tips(&[MultiShard, AllSucceeded])
+    .parse(|args| Ok(Command::MultiSet { pairs: pairs(args, "mset")? }));
 
 /// The keys with their values, in order.
-fn pairs(args: &Args, spec: &CommandSpec) -> Result<Vec<(Bytes, Bytes)>, WireError> {
+fn pairs(args: &Args, name: &str) -> Result<Vec<(Bytes, Bytes)>, WireError> {
     if args.len().is_multiple_of(2) {
-        return Err(spec.wrong_arity());
+        return Err(wrong_arity(name));
     }
     (1..args.len()).step_by(2).map(|at| Ok((args.key(at)?, args.value(at + 1)?))).collect()
 }
 
-pub(crate) static MSETNX: CommandSpec = CommandSpec {
-    name: "msetnx",
-    metric: Metric::Set,
-    key_flags: &["OW", "insert"],
-    summary: "Sets several keys if none of them exists, in several steps",
-    handler: Parse(|args| Ok(Command::Steps(Steps::SetNew(SetNew::new(pairs(args, &MSETNX)?))))),
-    ..MSET_BASE
-};
+pub(crate) static MSETNX: CommandSpec = write("msetnx", Group::String, &[DenyOom], Metric::Set)
+    .args(-3, "key value [key value ...]")
+    .docs("1.0.1", "Sets several keys if none of them exists, in several steps")
+    .complexity("O(N) for N keys")
+    .key_range(1, -1, 2)
+    .key_flags(&[Ow, Insert])
+    .parse(|args| Ok(Command::Steps(Steps::SetNew(SetNew::new(pairs(args, "msetnx")?)))));

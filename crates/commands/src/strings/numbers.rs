@@ -2,9 +2,9 @@
 //! as many as Redis shows.
 
 use crate::{
-    Change, Command, CommandSpec, Draft, Metric,
+    Change, Command, Draft,
     args::{LimitedArgs, NOT_AN_INTEGER, not_an_integer},
-    command::Handler::Parse,
+    command::row::*,
     reply::error,
     strings::get,
 };
@@ -15,69 +15,40 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
-pub(crate) static INCR: CommandSpec = CommandSpec {
-    name: "incr",
-    metric: Metric::Incr,
-    summary: "Adds 1 to the number in a value, and answers the new number",
-    handler: Parse(|args| add_command(args, 1)),
-    ..INCR_BASE
-};
+pub(crate) static INCR: CommandSpec = write("incr", Group::String, &[DenyOom, Fast], Metric::Incr)
+    .args(2, "key")
+    .docs("1.0.0", "Adds 1 to the number in a value, and answers the new number")
+    .parse(|args| add_command(args, 1));
 
-pub(crate) static DECR: CommandSpec = CommandSpec {
-    name: "decr",
-    metric: Metric::Incr,
-    summary: "Subtracts 1 from the number in a value, and answers the new number",
-    handler: Parse(|args| add_command(args, -1)),
-    ..INCR_BASE
-};
+pub(crate) static DECR: CommandSpec = write("decr", Group::String, &[DenyOom, Fast], Metric::Incr)
+    .args(2, "key")
+    .docs("1.0.0", "Subtracts 1 from the number in a value, and answers the new number")
+    .parse(|args| add_command(args, -1));
 
-pub(crate) static INCRBY: CommandSpec = CommandSpec {
-    name: "incrby",
-    metric: Metric::Incr,
-    summary: "Adds to the number in a value, and answers the new number",
-    syntax: "key increment",
-    handler: Parse(|args| add_command(args, increment(args)?)),
-    ..INCRBY_BASE
-};
+pub(crate) static INCRBY: CommandSpec = write("incrby", Group::String, &[DenyOom, Fast], Metric::Incr)
+    .args(3, "key increment")
+    .docs("1.0.0", "Adds to the number in a value, and answers the new number")
+    .parse(|args| add_command(args, increment(args)?));
 
-pub(crate) static DECRBY: CommandSpec = CommandSpec {
-    name: "decrby",
-    metric: Metric::Incr,
-    summary: "Subtracts from the number in a value, and answers the new number",
-    syntax: "key decrement",
-    handler: Parse(|args| {
+pub(crate) static DECRBY: CommandSpec = write("decrby", Group::String, &[DenyOom, Fast], Metric::Incr)
+    .args(3, "key decrement")
+    .docs("1.0.0", "Subtracts from the number in a value, and answers the new number")
+    .parse(|args| {
         let negative = increment(args)?.checked_neg();
         add_command(args, negative.ok_or(WireError::answer("ERR decrement would overflow"))?)
-    }),
-    ..INCRBY_BASE
-};
+    });
 
-pub(crate) static INCRBYFLOAT: CommandSpec = CommandSpec {
-    name: "incrbyfloat",
-    metric: Metric::Incr,
-    summary: "Adds to the number in a value, which may have a fraction, and answers the new number",
-    syntax: "key increment",
-    since: "2.6.0",
-    handler: Parse(|args| {
-        let by = args.value(2)?;
-        match is_decimal(&by) {
-            true => Ok(Command::Modify { key: args.key(1)?, change: Change::IncrByFloat { by } }),
-            false => Err(WireError::answer("ERR value is not a valid float")),
-        }
-    }),
-    ..INCRBY_BASE
-};
-
-const INCR_BASE: CommandSpec = CommandSpec {
-    arity: 2,
-    flags: &["write", "denyoom", "fast"],
-    categories: &["@write", "@string", "@fast"],
-    key_flags: &["RW", "access", "update"],
-    syntax: "key",
-    ..CommandSpec::ONE_KEY
-};
-
-const INCRBY_BASE: CommandSpec = CommandSpec { arity: 3, ..INCR_BASE };
+pub(crate) static INCRBYFLOAT: CommandSpec =
+    write("incrbyfloat", Group::String, &[DenyOom, Fast], Metric::Incr)
+        .args(3, "key increment")
+        .docs("2.6.0", "Adds to the number in a value, which may have a fraction, and answers the new number")
+        .parse(|args| {
+            let by = args.value(2)?;
+            match is_decimal(&by) {
+                true => Ok(Command::Modify { key: args.key(1)?, change: Change::IncrByFloat { by } }),
+                false => Err(WireError::answer("ERR value is not a valid float")),
+            }
+        });
 
 fn increment(args: &Args) -> Result<i64, WireError> {
     args.get(2).and_then(decimal::parse_i64).ok_or_else(not_an_integer)

@@ -1,9 +1,9 @@
 //! Commands on parts of a string value: `STRLEN`, `GETRANGE`, `APPEND`, `SETRANGE`.
 
 use crate::{
-    Change, Command, CommandSpec, Draft, Metric,
+    Change, Command, Draft,
     args::{LimitedArgs, Params, not_an_integer},
-    command::Handler::{Parse, Read},
+    command::row::*,
     reply::integer,
 };
 use bytes::Bytes;
@@ -14,50 +14,30 @@ use clockwise_wire::{
 };
 use core::ops::Range;
 
-pub(crate) static STRLEN: CommandSpec = CommandSpec {
-    name: "strlen",
-    metric: Metric::Strlen,
-    arity: 2,
-    flags: &["readonly", "fast"],
-    categories: &["@read", "@string", "@fast"],
-    key_flags: &["RO"],
-    summary: "Answers the length of a value in bytes, 0 without the key",
-    syntax: "key",
-    since: "2.2.0",
-    handler: Read(strlen),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static STRLEN: CommandSpec = readonly("strlen", Group::String, &[Fast], Metric::Strlen)
+    .args(2, "key")
+    .docs("2.2.0", "Answers the length of a value in bytes, 0 without the key")
+    .key_flags(&[Ro])
+    .read(strlen);
 
 fn strlen(_: &Args, draft: &Draft) -> Result<Reply, WireError> {
     Ok(integer(draft.value().map_or(0, Bytes::len)))
 }
 
-pub(crate) static GETRANGE: CommandSpec = CommandSpec {
-    name: "getrange",
-    metric: Metric::Getrange,
-    summary: "Answers the bytes of a value from start to end, both included; negative ones count from the end",
-    since: "2.4.0",
-    ..GETRANGE_BASE
-};
+pub(crate) static GETRANGE: CommandSpec = readonly("getrange", Group::String, &[], Metric::Getrange)
+    .args(4, "key start end")
+    .docs(
+        "2.4.0",
+        "Answers the bytes of a value from start to end, both included; negative ones count from the end",
+    )
+    .complexity("O(N) for N bytes answered")
+    .read(get_range);
 
-pub(crate) static SUBSTR: CommandSpec = CommandSpec {
-    name: "substr",
-    metric: Metric::Getrange,
-    summary: "The old name of GETRANGE",
-    since: "1.0.0",
-    ..GETRANGE_BASE
-};
-
-const GETRANGE_BASE: CommandSpec = CommandSpec {
-    arity: 4,
-    flags: &["readonly"],
-    categories: &["@read", "@string", "@slow"],
-    key_flags: &["RO", "access"],
-    syntax: "key start end",
-    complexity: "O(N) for N bytes answered",
-    handler: Read(get_range),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static SUBSTR: CommandSpec = readonly("substr", Group::String, &[], Metric::Getrange)
+    .args(4, "key start end")
+    .docs("1.0.0", "The old name of GETRANGE")
+    .complexity("O(N) for N bytes answered")
+    .read(get_range);
 
 /// The requested part of a value, as given by the client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,19 +66,11 @@ fn get_range(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     Ok(Reply::Bulk(draft.value().map(|value| value.slice(span.within(value.len()))).unwrap_or_default()))
 }
 
-pub(crate) static APPEND: CommandSpec = CommandSpec {
-    name: "append",
-    metric: Metric::Append,
-    arity: 3,
-    flags: &["write", "denyoom", "fast"],
-    categories: &["@write", "@string", "@fast"],
-    key_flags: &["RW", "insert"],
-    summary: "Appends to a value, and answers its new length",
-    syntax: "key value",
-    since: "2.0.0",
-    handler: Parse(parse_append),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static APPEND: CommandSpec = write("append", Group::String, &[DenyOom, Fast], Metric::Append)
+    .args(3, "key value")
+    .docs("2.0.0", "Appends to a value, and answers its new length")
+    .key_flags(&[Rw, Insert])
+    .parse(parse_append);
 
 fn parse_append(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Modify { key: args.key(1)?, change: Change::Append { bytes: args.value(2)? } })
@@ -112,19 +84,11 @@ pub(crate) fn append(part: &[u8], draft: &mut Draft) -> Reply {
     })
 }
 
-pub(crate) static SETRANGE: CommandSpec = CommandSpec {
-    name: "setrange",
-    metric: Metric::Setrange,
-    arity: 4,
-    flags: &["write", "denyoom"],
-    categories: &["@write", "@string", "@slow"],
-    key_flags: &["RW", "update"],
-    summary: "Overwrites a part of a value, and answers the new length",
-    syntax: "key offset value",
-    since: "2.2.0",
-    handler: Parse(parse_setrange),
-    ..CommandSpec::ONE_KEY
-};
+pub(crate) static SETRANGE: CommandSpec = write("setrange", Group::String, &[DenyOom], Metric::Setrange)
+    .args(4, "key offset value")
+    .docs("2.2.0", "Overwrites a part of a value, and answers the new length")
+    .key_flags(&[Rw, Update])
+    .parse(parse_setrange);
 
 fn parse_setrange(args: &Args) -> Result<Command, WireError> {
     let offset = args.get(2).and_then(decimal::parse_i64).ok_or_else(not_an_integer)?;

@@ -1,8 +1,8 @@
 //! `ACL …`: there is one user, `default`, who may do everything. Users cannot be added or changed.
 
 use crate::{
-    COMMANDS, Command, CommandSpec, ServerCommand, UserQuery,
-    command::{Handler::Parse, constant},
+    Command, ServerCommand, UserQuery, all_specs,
+    command::{constant, row::*, wrong_arity},
     reply::bulk,
 };
 use alloc::{format, vec, vec::Vec};
@@ -12,112 +12,40 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
-/// The categories of Redis, in its order.
-const CATEGORIES: [&str; 21] = [
-    "keyspace",
-    "read",
-    "write",
-    "set",
-    "sortedset",
-    "list",
-    "hash",
-    "string",
-    "bitmap",
-    "hyperloglog",
-    "geo",
-    "stream",
-    "pubsub",
-    "admin",
-    "fast",
-    "slow",
-    "blocking",
-    "dangerous",
-    "connection",
-    "transaction",
-    "scripting",
-];
-
-pub(crate) static ACL: CommandSpec = CommandSpec {
-    name: "acl",
-    summary: "Users and categories of commands",
-    group: "server",
-    since: "6.0.0",
-    subcommands: &[&ACL_CAT, &ACL_GETUSER, &ACL_LIST, &ACL_USERS, &ACL_WHOAMI],
-    ..CommandSpec::PARENT
-};
-
-const ACL_BASE: CommandSpec = CommandSpec {
-    arity: 2,
-    flags: &["noscript", "loading", "stale"],
-    categories: &["@slow"],
-    group: "server",
-    since: "6.0.0",
-    ..CommandSpec::BASE
-};
-
-const ACL_ADMIN: CommandSpec = CommandSpec {
-    flags: &["admin", "noscript", "loading", "stale"],
-    categories: &["@admin", "@slow", "@dangerous"],
-    ..ACL_BASE
-};
-
-static ACL_CAT: CommandSpec = CommandSpec {
-    name: "acl|cat",
-    arity: -2,
-    summary: "Answers the categories, or the commands of one",
-    syntax: "[category]",
-    complexity: "O(N) for N commands",
-    handler: Parse(acl_categories),
-    ..ACL_BASE
-};
-
-static ACL_GETUSER: CommandSpec = CommandSpec {
-    name: "acl|getuser",
-    arity: 3,
-    summary: "Answers what a user may do",
-    syntax: "username",
-    handler: Parse(|args| match args.get(2) {
-        Some(b"default") => Ok(Command::Server(ServerCommand::Users(UserQuery::Default))),
-        _ => constant(Reply::Null),
-    }),
-    ..ACL_ADMIN
-};
-
-static ACL_LIST: CommandSpec = CommandSpec {
-    name: "acl|list",
-    summary: "Answers all users with their rules",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::Users(UserQuery::List)))),
-    ..ACL_ADMIN
-};
-
-static ACL_USERS: CommandSpec = CommandSpec {
-    name: "acl|users",
-    summary: "Answers the names of all users",
-    handler: Parse(|_| constant(Reply::Array(vec![bulk("default")]))),
-    ..ACL_ADMIN
-};
-
-static ACL_WHOAMI: CommandSpec = CommandSpec {
-    name: "acl|whoami",
-    summary: "Answers the user of the connection",
-    handler: Parse(|_| constant(bulk("default"))),
-    ..ACL_BASE
-};
+pub(crate) static ACL: CommandSpec =
+    container("acl", Group::Server).docs("6.0.0", "Users and categories of commands").subcommands(&[
+        subcommand("acl|cat", Group::Server, &[NoScript, Loading, Stale])
+            .args(-2, "[category]")
+            .docs("6.0.0", "Answers the categories, or the commands of one")
+            .complexity("O(N) for N commands")
+            .parse(acl_categories),
+        subcommand("acl|getuser", Group::Server, ADMIN)
+            .args(3, "username")
+            .docs("6.0.0", "Answers what a user may do")
+            .parse(|args| match args.get(2) {
+                Some(b"default") => Ok(Command::Server(ServerCommand::Users(UserQuery::Default))),
+                _ => constant(Reply::Null),
+            }),
+        subcommand("acl|list", Group::Server, ADMIN)
+            .docs("6.0.0", "Answers all users with their rules")
+            .parse(|_| Ok(Command::Server(ServerCommand::Users(UserQuery::List)))),
+        subcommand("acl|users", Group::Server, ADMIN)
+            .docs("6.0.0", "Answers the names of all users")
+            .parse(|_| constant(Reply::Array(vec![bulk("default")]))),
+        subcommand("acl|whoami", Group::Server, &[NoScript, Loading, Stale])
+            .docs("6.0.0", "Answers the user of the connection")
+            .parse(|_| constant(bulk("default"))),
+    ]);
 
 fn acl_categories(args: &Args) -> Result<Command, WireError> {
     let names: Vec<&str> = match args.get(2) {
-        _ if args.len() > 3 => return Err(ACL_CAT.wrong_arity()),
-        None => CATEGORIES.to_vec(),
+        _ if args.len() > 3 => return Err(wrong_arity("acl|cat")),
+        None => Category::ALL.iter().map(|category| category.name()).collect(),
         Some(name) => {
-            let category = CATEGORIES.iter().find(|category| category.as_bytes().eq_ignore_ascii_case(name));
-            let Some(category) = category else {
+            let Some(category) = Category::find(name) else {
                 return Err(WireError::Answer(Text::Owned(format!("ERR Unknown category '{}'", echo(name)))));
             };
-            let specs = COMMANDS.iter().flat_map(|spec| core::iter::once(spec).chain(spec.subcommands));
-            let is_in = |spec: &&&CommandSpec| {
-                spec.categories.iter().any(|its| its.strip_prefix('@') == Some(category))
-            };
-            specs.filter(is_in).map(|spec| spec.name).collect()
+            all_specs().filter(|spec| spec.is_in(category)).map(|spec| spec.name).collect()
         }
     };
     let names = names.into_iter().map(|name| Reply::Bulk(Bytes::from_static(name.as_bytes())));

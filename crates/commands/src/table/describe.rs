@@ -1,9 +1,9 @@
 //! `COMMAND` and the `HELP` of other commands: descriptions made from the table, with the structure of Redis 7.
 
 use crate::{
-    COMMANDS, Command, CommandQuery, CommandSpec, ListFilter, Metric, ServerCommand,
+    COMMANDS, Command, CommandQuery, Flag, ListFilter, ServerCommand, all_specs,
     args::{Params, is, syntax},
-    command::Handler::Parse,
+    command::row::*,
     find,
     table::{find_full, once::CW_ONCE, syntax::write_arguments},
 };
@@ -15,99 +15,62 @@ use clockwise_wire::{
     resp::{Args, ReplyWriter},
 };
 
-const SUB: CommandSpec = CommandSpec {
-    arity: -2,
-    flags: &["loading", "stale"],
-    categories: &["@slow", "@connection"],
-    group: "server",
-    since: "2.8.13",
-    complexity: "O(N) for N commands",
-    ..CommandSpec::BASE
-};
-
-const UNORDERED: CommandSpec = CommandSpec { tips: &["nondeterministic_output_order"], ..SUB };
-
-pub(crate) static COMMAND: CommandSpec = CommandSpec {
-    name: "command",
-    metric: Metric::Info,
-    arity: -1,
-    summary: "Describes every command",
-    subcommands: &[
-        &COMMAND_COUNT,
-        &COMMAND_DOCS,
-        &COMMAND_GETKEYS,
-        &COMMAND_GETKEYSANDFLAGS,
-        &COMMAND_INFO,
-        &COMMAND_LIST,
-    ],
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::Command(CommandQuery::All)))),
-    ..UNORDERED
-};
-
-static COMMAND_COUNT: CommandSpec = CommandSpec {
-    name: "command|count",
-    metric: Metric::Info,
-    arity: 2,
-    summary: "Answers the number of commands",
-    complexity: "O(1)",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::Command(CommandQuery::Count)))),
-    ..SUB
-};
-
-static COMMAND_DOCS: CommandSpec = CommandSpec {
-    name: "command|docs",
-    metric: Metric::Info,
-    summary: "Answers what is written about commands",
-    syntax: "[command [command ...]]",
-    since: "7.0.0",
-    handler: Parse(|args| Ok(Command::Server(ServerCommand::Command(CommandQuery::Docs(names(args)))))),
-    ..UNORDERED
-};
-
-static COMMAND_GETKEYS: CommandSpec = CommandSpec {
-    name: "command|getkeys",
-    metric: Metric::Info,
-    arity: -3,
-    summary: "Answers the keys of a whole command",
-    syntax: "command [argument [argument ...]]",
-    complexity: "O(N) for N arguments",
-    handler: Parse(parse_getkeys),
-    ..SUB
-};
-
-static COMMAND_GETKEYSANDFLAGS: CommandSpec = CommandSpec {
-    name: "command|getkeysandflags",
-    metric: Metric::Info,
-    arity: -4,
-    summary: "Answers the keys of a whole command, and how it uses them",
-    syntax: "command [argument [argument ...]]",
-    since: "7.0.0",
-    complexity: "O(N) for N arguments",
-    handler: Parse(|args| {
-        let (keys, spec) = keys_of(args)?;
-        Ok(Command::Server(ServerCommand::Command(CommandQuery::GetKeysAndFlags(keys, spec))))
-    }),
-    ..SUB
-};
-
-static COMMAND_INFO: CommandSpec = CommandSpec {
-    name: "command|info",
-    metric: Metric::Info,
-    summary: "Answers the rows of some commands",
-    syntax: "[command [command ...]]",
-    handler: Parse(|args| Ok(Command::Server(ServerCommand::Command(CommandQuery::Info(names(args)))))),
-    ..UNORDERED
-};
-
-static COMMAND_LIST: CommandSpec = CommandSpec {
-    name: "command|list",
-    metric: Metric::Info,
-    summary: "Answers the names of commands",
-    syntax: "[FILTERBY MODULE module|ACLCAT category|PATTERN pattern]",
-    since: "7.0.0",
-    handler: Parse(parse_list),
-    ..UNORDERED
-};
+pub(crate) static COMMAND: CommandSpec = command("command", Group::Server, &[Loading, Stale])
+    .args(-1, "")
+    .docs("2.8.13", "Describes every command")
+    .complexity("O(N) for N commands")
+    .categories(&[Category::Connection])
+    .tips(&[Unordered])
+    .metric(Metric::Info)
+    .parse(|_| Ok(Command::Server(ServerCommand::Command(CommandQuery::All))))
+    .subcommands(&[
+        subcommand("command|count", Group::Server, &[Loading, Stale])
+            .docs("2.8.13", "Answers the number of commands")
+            .categories(&[Category::Connection])
+            .metric(Metric::Info)
+            .parse(|_| Ok(Command::Server(ServerCommand::Command(CommandQuery::Count)))),
+        subcommand("command|docs", Group::Server, &[Loading, Stale])
+            .args(-2, "[command [command ...]]")
+            .docs("7.0.0", "Answers what is written about commands")
+            .complexity("O(N) for N commands")
+            .categories(&[Category::Connection])
+            .tips(&[Unordered])
+            .metric(Metric::Info)
+            .parse(|args| Ok(Command::Server(ServerCommand::Command(CommandQuery::Docs(names(args)))))),
+        subcommand("command|getkeys", Group::Server, &[Loading, Stale])
+            .args(-3, "command [argument [argument ...]]")
+            .docs("2.8.13", "Answers the keys of a whole command")
+            .complexity("O(N) for N arguments")
+            .categories(&[Category::Connection])
+            .metric(Metric::Info)
+            .parse(parse_getkeys),
+        subcommand("command|getkeysandflags", Group::Server, &[Loading, Stale])
+            .args(-4, "command [argument [argument ...]]")
+            .docs("7.0.0", "Answers the keys of a whole command, and how it uses them")
+            .complexity("O(N) for N arguments")
+            .categories(&[Category::Connection])
+            .metric(Metric::Info)
+            .parse(|args| {
+                let (keys, spec) = keys_of(args)?;
+                Ok(Command::Server(ServerCommand::Command(CommandQuery::GetKeysAndFlags(keys, spec))))
+            }),
+        subcommand("command|info", Group::Server, &[Loading, Stale])
+            .args(-2, "[command [command ...]]")
+            .docs("2.8.13", "Answers the rows of some commands")
+            .complexity("O(N) for N commands")
+            .categories(&[Category::Connection])
+            .tips(&[Unordered])
+            .metric(Metric::Info)
+            .parse(|args| Ok(Command::Server(ServerCommand::Command(CommandQuery::Info(names(args)))))),
+        subcommand("command|list", Group::Server, &[Loading, Stale])
+            .args(-2, "[FILTERBY MODULE module|ACLCAT category|PATTERN pattern]")
+            .docs("7.0.0", "Answers the names of commands")
+            .complexity("O(N) for N commands")
+            .categories(&[Category::Connection])
+            .tips(&[Unordered])
+            .metric(Metric::Info)
+            .parse(parse_list),
+    ]);
 
 fn names(args: &Args) -> Vec<Bytes> {
     (2..args.len()).filter_map(|index| args.bytes(index)).collect()
@@ -171,8 +134,7 @@ impl CommandQuery {
                 for key in keys {
                     writer.array(2);
                     writer.bulk(key);
-                    writer.set(spec.key_flags.len());
-                    spec.key_flags.iter().for_each(|flag| writer.simple(flag));
+                    write_key_flags(spec, writer);
                 }
             }
         }
@@ -198,21 +160,25 @@ fn write_info(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
     writer.array(10);
     writer.bulk(spec.name.as_bytes());
     writer.integer(spec.arity);
-    simple_set(spec.flags, writer);
+    let flags = Flag::ALL.iter().filter(|&&flag| spec.has_flag(flag));
+    writer.set(flags.clone().count());
+    flags.for_each(|flag| writer.simple(flag.name()));
     writer.integer(spec.first);
     writer.integer(spec.last);
     writer.integer(spec.step);
-    simple_set(spec.categories, writer);
+    let categories = Category::ALL.iter().filter(|&&category| spec.is_in(category));
+    writer.set(categories.clone().count());
+    categories.for_each(|category| writer.simple(&format!("@{}", category.name())));
     writer.set(spec.tips.len());
-    spec.tips.iter().for_each(|tip| writer.bulk(tip.as_bytes()));
+    spec.tips.iter().for_each(|tip| writer.bulk(tip.name().as_bytes()));
     write_key_specs(spec, writer);
     writer.array(spec.subcommands.len());
     spec.subcommands.iter().for_each(|spec| write_info(spec, writer));
 }
 
-fn simple_set(words: &[&str], writer: &mut ReplyWriter<'_>) {
-    writer.set(words.len());
-    words.iter().for_each(|word| writer.simple(word));
+fn write_key_flags(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
+    writer.set(spec.key_flags.len());
+    spec.key_flags.iter().for_each(|flag| writer.simple(flag.name()));
 }
 
 fn write_key_specs(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
@@ -222,7 +188,7 @@ fn write_key_specs(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
     writer.set(1);
     writer.map(3);
     writer.bulk(b"flags");
-    simple_set(spec.key_flags, writer);
+    write_key_flags(spec, writer);
     writer.bulk(b"begin_search");
     let begin = spec.counted_keys.map_or(spec.first, |index| index as i64);
     write_spec("index", &[("index", begin)], writer);
@@ -260,7 +226,7 @@ fn write_docs(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
     let facts = [
         ("summary", spec.summary),
         ("since", spec.since),
-        ("group", spec.group),
+        ("group", spec.group.name()),
         ("complexity", spec.complexity),
     ];
     let more = [!spec.syntax.is_empty(), !spec.subcommands.is_empty()];
@@ -281,8 +247,7 @@ fn write_docs(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
 }
 
 fn write_list(filter: &ListFilter, writer: &mut ReplyWriter<'_>) {
-    let specs = || COMMANDS.iter().flat_map(|spec| core::iter::once(spec).chain(spec.subcommands));
-    let names: Vec<&str> = specs().filter(|spec| matches(filter, spec)).map(|spec| spec.name).collect();
+    let names: Vec<&str> = all_specs().filter(|spec| matches(filter, spec)).map(|spec| spec.name).collect();
     writer.array(names.len());
     names.iter().for_each(|name| writer.bulk(name.as_bytes()));
 }
@@ -292,9 +257,7 @@ fn matches(filter: &ListFilter, spec: &CommandSpec) -> bool {
         ListFilter::All => true,
         ListFilter::Module => false,
         ListFilter::Pattern(pattern) => glob::matches(pattern, spec.name.as_bytes(), true),
-        ListFilter::Category(name) => spec.categories.iter().any(|category| {
-            category.strip_prefix('@').is_some_and(|category| category.as_bytes().eq_ignore_ascii_case(name))
-        }),
+        ListFilter::Category(name) => Category::find(name).is_some_and(|category| spec.is_in(category)),
     }
 }
 

@@ -141,6 +141,11 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &connection::WATCH,
 ];
 
+/// All commands, each followed by its subcommands.
+pub fn all_specs() -> impl Iterator<Item = &'static CommandSpec> {
+    COMMANDS.iter().flat_map(|&spec| core::iter::once(spec).chain(spec.subcommands))
+}
+
 /// The command with this name, in any case.
 pub fn find(name: &[u8]) -> Option<&'static CommandSpec> {
     COMMANDS.binary_search_by(|spec| compare(spec.name.as_bytes(), name)).ok().map(|at| COMMANDS[at])

@@ -2,42 +2,24 @@
 //! token.
 
 use crate::{
-    Call, Change, Command, CommandSpec, Eval, Metric, ServerCommand,
+    Call, Change, Command, Eval, ServerCommand,
     args::{is, unhex},
-    command::Handler::Parse,
+    command::row::*,
 };
 use clockwise_core::version::RetryToken;
 use clockwise_wire::{decimal, error::WireError, resp::Args};
 
-pub(crate) static CW_ONCE: CommandSpec = CommandSpec {
-    name: "cw.once",
-    metric: Metric::Set,
-    arity: -4,
-    flags: &["write", "denyoom"],
+pub(crate) static CW_ONCE: CommandSpec = write("cw.once", Group::String, &[DenyOom], Metric::Set)
+    .args(-4, "token command arg [arg ...]")
+    .docs("0.1.0", "Executes a command that changes one key, unless it was executed with this token before")
+    .complexity("That of the command")
     // The key of nearly all commands that change one.
-    first: 3,
-    last: 3,
-    step: 1,
-    categories: &["@write", "@string", "@slow"],
-    key_flags: &["RW", "access", "update"],
-    summary: "Executes a command that changes one key, unless it was executed with this token before",
-    syntax: "token command arg [arg ...]",
-    group: "string",
-    since: "0.1.0",
-    complexity: "That of the command",
-    ..CommandSpec::BASE
-};
+    .key_range(3, 3, 1);
 
-pub(crate) static CW_TOKEN: CommandSpec = CommandSpec {
-    name: "cw.token",
-    flags: &["loading", "stale", "fast"],
-    categories: &["@fast", "@connection"],
-    tips: &["nondeterministic_output"],
-    summary: "Answers a new token for CW.ONCE",
-    since: "0.1.0",
-    handler: Parse(|_| Ok(Command::Server(ServerCommand::NewToken))),
-    ..CommandSpec::BASE
-};
+pub(crate) static CW_TOKEN: CommandSpec = command("cw.token", Group::Connection, &[Loading, Stale, Fast])
+    .docs("0.1.0", "Answers a new token for CW.ONCE")
+    .tips(&[Nondeterministic])
+    .parse(|_| Ok(Command::Server(ServerCommand::NewToken)));
 
 /// The call of the inner command, with the token.
 pub(super) fn parse_once(args: &Args) -> Result<Call, WireError> {

@@ -175,7 +175,7 @@ fn one(mut row: Vec<Argument>) -> Argument {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table::COMMANDS;
+    use crate::table::all_specs;
     use alloc::format;
 
     /// The syntax text of a tree, as `redis-cli` prints it.
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn every_syntax_can_be_printed_from_its_tree() {
-        for row in COMMANDS.iter().flat_map(|row| core::iter::once(row).chain(row.subcommands)) {
+        for row in all_specs() {
             assert_eq!(print(&read(row.syntax)), row.syntax, "{}", row.name);
         }
     }

@@ -63,25 +63,30 @@ fn scaling_is_shown_paused_and_resumed() {
 #[test]
 fn rows_are_sorted_consistent_and_found_in_any_case() {
     assert!(COMMANDS.is_sorted_by(|a, b| a.name < b.name));
-    let all = COMMANDS.iter().flat_map(|row| core::iter::once(row).chain(row.subcommands));
-    for row in all {
-        assert_eq!(find_full(row.name.to_ascii_uppercase().as_bytes()), Some(*row));
+    for row in all_specs() {
+        assert_eq!(find_full(row.name.to_ascii_uppercase().as_bytes()), Some(row));
         assert_eq!(row.name, row.name.to_ascii_lowercase());
-        assert!(row.arity != 0 && !row.summary.is_empty() && !row.group.is_empty(), "{}", row.name);
+        assert!(row.arity != 0 && !row.summary.is_empty() && !row.since.is_empty(), "{}", row.name);
         assert_eq!(row.has_keys(), !row.key_flags.is_empty(), "{}", row.name);
         assert_eq!(row.first > 0, row.step > 0 && row.last != 0, "{}", row.name);
-        assert!(row.flags.contains(&"readonly") as u8 + row.flags.contains(&"write") as u8 <= 1);
+        assert!(row.has_flag(Flag::ReadOnly) as u8 + row.has_flag(Flag::Write) as u8 <= 1);
         if row.has_keys() {
             assert_ne!(row.metric, Metric::Connection, "{} needs a metric", row.name);
-            assert!(row.metric.is_write() || !row.has_flag("write"), "{} must count as a write", row.name);
+            assert!(
+                row.metric.is_write() || !row.has_flag(Flag::Write),
+                "{} must count as a write",
+                row.name
+            );
         }
         match row.handler {
-            Handler::Read(_) => assert!(row.has_flag("readonly") && !row.metric.is_write(), "{}", row.name),
-            Handler::Write(_) => assert!(row.has_flag("write"), "{}", row.name),
+            Handler::Read(_) => {
+                assert!(row.has_flag(Flag::ReadOnly) && !row.metric.is_write(), "{}", row.name)
+            }
+            Handler::Write(_) => assert!(row.has_flag(Flag::Write), "{}", row.name),
             Handler::Parse(_) => {}
         }
-        let fast = row.flags.contains(&"fast");
-        assert!(row.categories.contains(&if fast { "@fast" } else { "@slow" }), "{}", row.name);
+        let fast = row.has_flag(Flag::Fast);
+        assert!(row.is_in(Category::Fast) == fast && row.is_in(Category::Slow) != fast, "{}", row.name);
         assert!(row.subcommands.is_sorted_by(|a, b| a.name < b.name));
         let prefix = alloc::format!("{}|", row.name);
         assert!(row.subcommands.iter().all(|sub| sub.name.starts_with(&prefix)));

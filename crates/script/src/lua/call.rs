@@ -3,7 +3,7 @@
 use super::{State, budget::Excess, convert::to_lua, native::raised, number};
 use crate::limits::STRING_BYTES;
 use bytes::Bytes;
-use clockwise_commands::{Call, Draft, ScriptRefusal, find};
+use clockwise_commands::{Call, Draft, Flag, ScriptRefusal, find};
 use clockwise_wire::resp::{Args, Reply};
 use mlua::{BorrowedBytes, Error, Lua, MultiValue, Result, Value};
 
@@ -85,10 +85,10 @@ impl Running {
         if !spec.takes(arguments.len()) {
             return refuse(b"ERR Wrong number of args calling Redis command from script");
         }
-        if spec.has_flag("noscript") {
+        if spec.has_flag(Flag::NoScript) {
             return refuse(NOT_ALLOWED);
         }
-        if self.reads_only && spec.has_flag("write") {
+        if self.reads_only && spec.has_flag(Flag::Write) {
             return refuse(b"ERR Write commands are not allowed from read-only scripts.");
         }
         let call = Call::parse(arguments).map_err(|error| Refusal::Error(error.text().to_owned().into()))?;

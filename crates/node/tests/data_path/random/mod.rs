@@ -15,7 +15,7 @@ mod generate;
 mod pair;
 
 use crate::harness::{Cluster, RedisServer};
-use clockwise_commands::COMMANDS;
+use clockwise_commands::all_specs;
 use clockwise_core::shard::Durability;
 use generate::{MADE, sequence};
 use pair::Pair;
@@ -86,11 +86,10 @@ fn random_commands_are_answered_as_by_redis() {
 
 #[test]
 fn every_command_is_compared_with_redis_or_has_a_reason() {
-    let rows = COMMANDS.iter().flat_map(|row| std::iter::once(row).chain(row.subcommands));
     let is_made = |name: &str| MADE.iter().any(|(made, ..)| *made == name);
-    for row in rows {
+    for row in all_specs() {
         let is_left_out = LEFT_OUT.iter().any(|(name, _)| *name == row.name)
-            || GROUPS_LEFT_OUT.iter().any(|(group, _)| *group == row.group)
+            || GROUPS_LEFT_OUT.iter().any(|(group, _)| *group == row.group.name())
             || row.name.starts_with("cw.")
             // The Redis beside this one has version 7.
             || row.since.split('.').next().is_some_and(|major| major.parse::<u32>().unwrap() > 7);
