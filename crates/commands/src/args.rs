@@ -1,6 +1,6 @@
 //! Reads the arguments of a command, with the errors of Redis.
 
-use alloc::{format, vec::Vec};
+use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
 use clockwise_wire::{
@@ -59,6 +59,12 @@ pub(crate) fn too_long(what: &str, limit_bytes: usize) -> WireError {
     WireError::Refuse(Text::Owned(format!("ERR {what} is too long (at most {limit_bytes} bytes)")))
 }
 
+/// [`WireError::answer`] for a formatted text.
+#[cold]
+pub(crate) fn answer(text: String) -> WireError {
+    WireError::Answer(Text::Owned(text))
+}
+
 #[cold]
 pub(crate) fn syntax() -> WireError {
     WireError::answer("ERR syntax error")
@@ -69,6 +75,21 @@ pub(crate) const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of r
 #[cold]
 pub(crate) fn not_an_integer() -> WireError {
     WireError::answer(NOT_AN_INTEGER)
+}
+
+pub(crate) fn integer_at(args: &Args, index: usize) -> Result<i64, WireError> {
+    args.get(index).and_then(decimal::parse_i64).ok_or_else(not_an_integer)
+}
+
+/// The arguments from this index on, sharing the buffer.
+pub(crate) fn bytes_from(args: &Args, first: usize) -> Vec<Bytes> {
+    (first..args.len()).filter_map(|index| args.bytes(index)).collect()
+}
+
+/// Checks that the arguments end with `[ASYNC|SYNC]` at this index. The mode has no effect.
+pub(crate) fn flush_mode(args: &Args, index: usize, error: WireError) -> Result<(), WireError> {
+    let is_mode = |word| args.len() == index + 1 && (is(word, "sync") || is(word, "async"));
+    if args.get(index).is_none_or(is_mode) { Ok(()) } else { Err(error) }
 }
 
 /// Reads arguments in order.

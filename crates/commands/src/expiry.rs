@@ -1,11 +1,8 @@
 //! The options for the expiry of a value: `EX`, `PX`, `EXAT`, `PXAT`.
 
-use crate::args::{is, not_an_integer};
+use crate::args::{answer, is, not_an_integer};
 use alloc::format;
-use clockwise_wire::{
-    decimal,
-    error::{Text, WireError},
-};
+use clockwise_wire::{decimal, error::WireError};
 
 /// When a value expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,9 +65,12 @@ impl Clause {
         match number.checked_mul(unit_ms).filter(|ms| (1..=latest_ms).contains(ms)) {
             Some(ms) if matches!(self, Clause::Ex | Clause::Px) => Ok(Expiry::InMs(ms as u64)),
             Some(ms) => Ok(Expiry::AtMs(ms as u64)),
-            None => {
-                Err(WireError::Answer(Text::Owned(format!("ERR invalid expire time in '{command}' command"))))
-            }
+            None => Err(invalid_expire_time(command)),
         }
     }
+}
+
+#[cold]
+pub(crate) fn invalid_expire_time(command: &str) -> WireError {
+    answer(format!("ERR invalid expire time in '{command}' command"))
 }

@@ -12,7 +12,8 @@ pub(crate) use spec::{Handler, ParseFn, ReadFn, WriteFn, wrong_arity};
 
 use crate::{
     AdminCommand, Change, CommandSpec, ConnectionCommand, Expiry, Flag, KeyRead, Keys, KeyspaceCommand,
-    Metric, Script, ServerCommand, Steps, args::LimitedArgs,
+    Metric, Script, ServerCommand, Steps,
+    args::{LimitedArgs, answer},
 };
 use alloc::{boxed::Box, format, vec::Vec};
 use bytes::Bytes;
@@ -21,7 +22,7 @@ use clockwise_core::{
     version::RetryToken,
 };
 use clockwise_wire::{
-    error::{Text, WireError},
+    error::WireError,
     limits::CHANGE_BYTES,
     resp::{Args, Reply},
 };
@@ -101,6 +102,28 @@ pub enum Command {
     Server(ServerCommand),
     /// A `CW.` command with which tools operate a server or the cluster.
     Admin(AdminCommand),
+}
+
+/// Lets a parser wrap a subcommand with `.into()`.
+macro_rules! from_subcommands {
+    ($($type:ty => $variant:ident($inner:path),)*) => {
+        $(impl From<$type> for Command {
+            fn from(subcommand: $type) -> Command {
+                Command::$variant($inner(subcommand))
+            }
+        })*
+    };
+}
+
+from_subcommands! {
+    connection::ClientCommand => Connection(ConnectionCommand::Client),
+    server::CommandQuery => Server(ServerCommand::Command),
+    server::ClusterCommand => Server(ServerCommand::Cluster),
+    server::ScriptCommand => Server(ServerCommand::Script),
+    server::SlowLogCommand => Server(ServerCommand::SlowLog),
+    server::UserQuery => Server(ServerCommand::Users),
+    server::LayoutCommand => Admin(AdminCommand::Layout),
+    server::ScaleCommand => Admin(AdminCommand::Scale),
 }
 
 /// A parsed command with its row of the table.
@@ -309,8 +332,7 @@ impl Eval {
         let bytes = script.text.len() + script.args.iter().map(|arg| arg.len() + 8).sum::<usize>();
         if bytes > CHANGE_BYTES / 2 {
             let most = CHANGE_BYTES / 2 / 1024 / 1024;
-            let text = format!("ERR a script and its arguments may have at most {most} MiB");
-            return Err(WireError::Answer(Text::Owned(text)));
+            return Err(answer(format!("ERR a script and its arguments may have at most {most} MiB")));
         }
         Ok(script)
     }

@@ -2,7 +2,7 @@
 
 use crate::{
     AdminCommand, Command, LayoutCommand, ScaleCommand,
-    args::{Params, is, not_an_integer, syntax, unhex},
+    args::{is, not_an_integer, syntax, unhex},
     command::row::*,
 };
 use alloc::{string::String, vec::Vec};
@@ -35,9 +35,14 @@ pub(crate) static CW_INSTALL: CommandSpec = command("cw.install", Group::Cluster
     .parse(parse_cw_install);
 
 fn parse_cw_install(args: &Args) -> Result<Command, WireError> {
-    let layout = unhex(args.get(1).unwrap_or_default())
-        .ok_or(WireError::answer("ERR invalid layout: expected an even number of hex digits"))?;
-    Ok(Command::Admin(AdminCommand::Install { layout: Bytes::from(layout) }))
+    let layout = layout(args.get(1).unwrap_or_default())?;
+    Ok(Command::Admin(AdminCommand::Install { layout }))
+}
+
+fn layout(hex: &[u8]) -> Result<Bytes, WireError> {
+    unhex(hex)
+        .map(Bytes::from)
+        .ok_or(WireError::answer("ERR invalid layout: expected an even number of hex digits"))
 }
 
 pub(crate) static CW_MEET: CommandSpec = command("cw.meet", Group::Cluster, ADMIN)
@@ -67,9 +72,7 @@ pub(crate) static CW_CHANGE: CommandSpec = command("cw.change", Group::Cluster, 
         subcommand("cw.change|abort", Group::Cluster, ADMIN)
             .args(3, "epoch")
             .docs("0.1.0", "Gives up the change that is under way")
-            .parse(|args| {
-                Ok(Command::Admin(AdminCommand::Layout(LayoutCommand::Abort { on: epoch(args)? })))
-            }),
+            .parse(|args| Ok(LayoutCommand::Abort { on: epoch(args)? }.into())),
         subcommand("cw.change|begin", Group::Cluster, ADMIN)
             .args(-4, "epoch layout-as-hex [DEAD number [number ...]]")
             .docs("0.1.0", "Proposes a change to another layout")
@@ -91,7 +94,7 @@ pub(crate) static CW_CHANGE: CommandSpec = command("cw.change", Group::Cluster, 
         subcommand("cw.change|status", Group::Cluster, ADMIN)
             .docs("0.1.0", "Answers how far a change has come, as JSON")
             .complexity("O(N) for N members")
-            .parse(|_| Ok(Command::Admin(AdminCommand::Layout(LayoutCommand::Status)))),
+            .parse(|_| Ok(LayoutCommand::Status.into())),
     ]);
 
 fn epoch(args: &Args) -> Result<Epoch, WireError> {
@@ -102,17 +105,13 @@ fn epoch(args: &Args) -> Result<Epoch, WireError> {
 
 fn parse_begin(args: &Args) -> Result<Command, WireError> {
     let on = epoch(args)?;
-    let mut params = Params::from(args, 3);
-    let layout = unhex(params.value()?)
-        .ok_or(WireError::answer("ERR invalid layout: expected an even number of hex digits"))?;
-    let mut dead = Vec::new();
-    if let Some(word) = params.next() {
-        if !is(word, "dead") || args.len() == 5 {
-            return Err(syntax());
-        }
-        dead = members(args, params, 5)?;
-    }
-    Ok(Command::Admin(AdminCommand::Layout(LayoutCommand::Begin { on, layout: Bytes::from(layout), dead })))
+    let layout = layout(args.get(3).unwrap_or_default())?;
+    let dead = match args.get(4) {
+        None => Vec::new(),
+        Some(word) if is(word, "dead") && args.len() > 5 => members(args, 5)?,
+        Some(_) => return Err(syntax()),
+    };
+    Ok(LayoutCommand::Begin { on, layout, dead }.into())
 }
 
 fn member(number: &[u8]) -> Result<MemberNumber, WireError> {
@@ -120,21 +119,17 @@ fn member(number: &[u8]) -> Result<MemberNumber, WireError> {
     number.map(MemberNumber).ok_or_else(not_an_integer)
 }
 
-/// The numbers of members from this argument on, which is the next one.
-fn members(args: &Args, mut params: Params<'_>, from: usize) -> Result<Vec<MemberNumber>, WireError> {
+/// The numbers of members from this argument on.
+fn members(args: &Args, from: usize) -> Result<Vec<MemberNumber>, WireError> {
     if args.len() - from > MEMBERS {
         return Err(WireError::answer("ERR too many members"));
     }
-    let mut members = Vec::new();
-    while let Some(number) = params.next() {
-        members.push(member(number)?);
-    }
-    Ok(members)
+    args.iter().skip(from).map(member).collect()
 }
 
 fn parse_recover(args: &Args) -> Result<Command, WireError> {
-    let (on, lost) = (epoch(args)?, members(args, Params::from(args, 3), 3)?);
-    Ok(Command::Admin(AdminCommand::Layout(LayoutCommand::Recover { on, lost })))
+    let (on, lost) = (epoch(args)?, members(args, 3)?);
+    Ok(LayoutCommand::Recover { on, lost }.into())
 }
 
 fn parse_renew(args: &Args) -> Result<Command, WireError> {
@@ -142,7 +137,7 @@ fn parse_renew(args: &Args) -> Result<Command, WireError> {
     let member = member(args.get(3).unwrap_or_default())?;
     let node = core::str::from_utf8(args.get(4).unwrap_or_default()).ok().and_then(NodeId::parse);
     let node = node.ok_or(WireError::answer("ERR invalid node id: expected 40 hex digits"))?;
-    Ok(Command::Admin(AdminCommand::Layout(LayoutCommand::Renew { on, member, node })))
+    Ok(LayoutCommand::Renew { on, member, node }.into())
 }
 
 fn parse_pace(args: &Args) -> Result<Command, WireError> {
@@ -153,7 +148,7 @@ fn parse_pace(args: &Args) -> Result<Command, WireError> {
         let number = decimal::parse_i64(text).and_then(|number| u64::try_from(number).ok());
         Some(number.ok_or(WireError::answer("ERR invalid pace: expected bytes a second, or NONE"))?)
     };
-    Ok(Command::Admin(AdminCommand::Layout(LayoutCommand::Pace { bytes_per_s })))
+    Ok(LayoutCommand::Pace { bytes_per_s }.into())
 }
 
 pub(crate) static CW_SCALE: CommandSpec = command("cw.scale", Group::Cluster, ADMIN)
@@ -163,13 +158,13 @@ pub(crate) static CW_SCALE: CommandSpec = command("cw.scale", Group::Cluster, AD
     .subcommands(&[
         subcommand("cw.scale|pause", Group::Cluster, ADMIN)
             .docs("0.1.0", "Keeps the whole cluster from adding and removing servers by itself")
-            .parse(|_| Ok(Command::Admin(AdminCommand::Scale(ScaleCommand::Pause)))),
+            .parse(|_| Ok(ScaleCommand::Pause.into())),
         subcommand("cw.scale|resume", Group::Cluster, ADMIN)
             .docs("0.1.0", "Ends the pause at this server")
-            .parse(|_| Ok(Command::Admin(AdminCommand::Scale(ScaleCommand::Resume)))),
+            .parse(|_| Ok(ScaleCommand::Resume.into())),
         subcommand("cw.scale|status", Group::Cluster, ADMIN)
             .docs("0.1.0", "Answers what this server decides and why, as JSON")
-            .parse(|_| Ok(Command::Admin(AdminCommand::Scale(ScaleCommand::Status)))),
+            .parse(|_| Ok(ScaleCommand::Status.into())),
     ]);
 
 pub(crate) static CW_BACKUP: CommandSpec = command("cw.backup", Group::Server, ADMIN)
@@ -181,10 +176,10 @@ pub(crate) static CW_BACKUP: CommandSpec = command("cw.backup", Group::Server, A
 fn parse_cw_backup(args: &Args) -> Result<Command, WireError> {
     match (args.get(1), args.get(2)) {
         (None, _) => Ok(Command::Admin(AdminCommand::Backup { release: false })),
-        (Some(word), None) if word.eq_ignore_ascii_case(b"release") => {
+        (Some(word), None) if is(word, "release") => {
             Ok(Command::Admin(AdminCommand::Backup { release: true }))
         }
-        _ => Err(WireError::answer("ERR syntax error")),
+        _ => Err(syntax()),
     }
 }
 
@@ -199,7 +194,7 @@ pub(crate) static CW_FORCE_COMPLETE: CommandSpec = command("cw.force-complete", 
     .parse(parse_cw_force_complete);
 
 fn parse_cw_force_complete(args: &Args) -> Result<Command, WireError> {
-    if args.len() == 2 && args.get(1).is_some_and(|text| text.eq_ignore_ascii_case(b"all")) {
+    if args.len() == 2 && args.get(1).is_some_and(|text| is(text, "all")) {
         return Ok(Command::Admin(AdminCommand::ForceComplete { slots: None }));
     }
     let slot = |at: usize| {

@@ -80,11 +80,7 @@ pub(crate) static CW_EXPLAIN: CommandSpec = readonly("cw.explain", Group::Generi
     .categories(&[])
     .tips(&[Nondeterministic])
     .not_redirected()
-    .parse(parse_cw_explain);
-
-fn parse_cw_explain(args: &Args) -> Result<Command, WireError> {
-    Ok(Command::Explain { key: args.key(1)? })
-}
+    .parse(|args| Ok(Command::Explain { key: args.key(1)? }));
 
 pub(crate) static CW_SESSION: CommandSpec = command("cw.session", Group::Connection, &[Loading, Stale, Fast])
     .args(-1, "[R n|ONE|QUORUM|ALL] [W n|ONE|QUORUM|ALL] [LEVEL STRICT|SLOPPY] [TIMEOUT ms]")

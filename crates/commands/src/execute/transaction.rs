@@ -2,16 +2,13 @@
 
 use crate::{
     Call, Change, ChangeResult, Command, ConnectionCommand, Watched,
+    args::answer,
     limits::{CHANGES, ENCODING_BYTES},
     server::connection,
 };
 use alloc::{format, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_wire::{
-    error::{Text, WireError},
-    limits::CHANGE_BYTES,
-    resp::Reply,
-};
+use clockwise_wire::{error::WireError, limits::CHANGE_BYTES, resp::Reply};
 
 /// Whether a transaction of this many changes is within the limits.
 fn fits(all: &Change, count: usize) -> bool {
@@ -50,9 +47,9 @@ impl Call {
             return Some(Ok(Call { spec: &connection::EXEC, command: Command::Modify { key, change } }));
         }
         let most = CHANGE_BYTES / 1024 / 1024;
-        Some(Err(WireError::Answer(Text::Owned(format!(
+        Some(Err(answer(format!(
             "ERR a transaction on one key has at most {CHANGES} commands and {most} MiB; nothing was applied"
-        )))))
+        ))))
     }
 
     /// What a transaction queues in place of a command with wrong arguments: Redis reports those in `EXEC`.

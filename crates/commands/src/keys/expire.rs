@@ -2,15 +2,14 @@
 
 use crate::{
     Change, Command, Draft, ExpireIf,
-    args::{LimitedArgs, Params, is, not_an_integer},
+    args::{LimitedArgs, Params, answer, integer_at, is},
     command::row::*,
-    expiry::LATEST_WALL_MS,
+    expiry::{LATEST_WALL_MS, invalid_expire_time},
     reply::integer,
 };
 use alloc::format;
 use clockwise_wire::{
-    decimal,
-    error::{Text, WireError, echo},
+    error::{WireError, echo},
     resp::{Args, Reply},
 };
 
@@ -46,11 +45,12 @@ pub(crate) static PERSIST: CommandSpec = write("persist", Group::Generic, &[Fast
 
 fn parse_expire(args: &Args, unit_ms: i64, from_now: bool, command: &str) -> Result<Command, WireError> {
     let only_if = condition(args)?;
-    let number = args.get(2).and_then(decimal::parse_i64).ok_or_else(not_an_integer)?;
+    let number = integer_at(args, 2)?;
     let latest_ms = if from_now { i64::MAX - LATEST_WALL_MS } else { i64::MAX };
-    let ms = number.checked_mul(unit_ms).filter(|ms| *ms <= latest_ms).ok_or_else(|| {
-        WireError::Answer(Text::Owned(format!("ERR invalid expire time in '{command}' command")))
-    })?;
+    let ms = number
+        .checked_mul(unit_ms)
+        .filter(|ms| *ms <= latest_ms)
+        .ok_or_else(|| invalid_expire_time(command))?;
     Ok(Command::Modify { key: args.key(1)?, change: Change::Expire { ms, from_now, only_if } })
 }
 
@@ -59,7 +59,7 @@ fn condition(args: &Args) -> Result<Option<ExpireIf>, WireError> {
     let mut params = Params::from(args, 3);
     while let Some(word) = params.next() {
         let known = ["nx", "xx", "gt", "lt"].iter().position(|name| is(word, name));
-        let text = || WireError::Answer(Text::Owned(format!("ERR Unsupported option {}", echo(word))));
+        let text = || answer(format!("ERR Unsupported option {}", echo(word)));
         given[known.ok_or_else(text)?] = true;
     }
     match given {

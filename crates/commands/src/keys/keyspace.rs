@@ -2,7 +2,7 @@
 
 use crate::{
     Command, Cursor, KeyspaceCommand, Scan,
-    args::{LimitedArgs, Params, is, syntax},
+    args::{LimitedArgs, Params, flush_mode, is, syntax},
     command::row::*,
 };
 use clockwise_wire::{error::WireError, resp::Args};
@@ -78,11 +78,6 @@ pub(crate) static FLUSHALL: CommandSpec = command("flushall", Group::Server, &[W
 pub(crate) static FLUSHDB: CommandSpec = CommandSpec { name: "flushdb", ..FLUSHALL };
 
 fn parse_flush(args: &Args) -> Result<Command, WireError> {
-    match args.get(1) {
-        None => Ok(Command::Keyspace(KeyspaceCommand::DeleteAll)),
-        Some(word) if args.len() == 2 && (is(word, "sync") || is(word, "async")) => {
-            Ok(Command::Keyspace(KeyspaceCommand::DeleteAll))
-        }
-        Some(_) => Err(syntax()),
-    }
+    flush_mode(args, 1, syntax())?;
+    Ok(Command::Keyspace(KeyspaceCommand::DeleteAll))
 }

@@ -4,15 +4,15 @@
 //! continue without them.
 
 use crate::{
-    ClientCommand, ClientFilter, ClientKill, Command, ConnectionCommand, ReplyMode,
-    args::{Params, is, not_an_integer, syntax},
+    ClientCommand, ClientFilter, ClientKill, Command, ReplyMode,
+    args::{Params, answer, integer_at, is, syntax},
     command::{constant, row::*, wrong_arity},
     reply::{bulk, ok},
 };
 use alloc::{format, vec, vec::Vec};
 use clockwise_wire::{
     decimal,
-    error::{Text, WireError, echo},
+    error::{WireError, echo},
     limits::CLIENT_NAME_BYTES,
     resp::{Args, Reply},
 };
@@ -30,17 +30,17 @@ pub(crate) static CLIENT: CommandSpec = container("client", Group::Connection)
             }),
         subcommand("client|getname", Group::Connection, &[NoScript, Loading, Stale])
             .docs("2.6.9", "Answers the connection's name")
-            .parse(|_| Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::GetName)))),
+            .parse(|_| Ok(ClientCommand::GetName.into())),
         subcommand("client|getredir", Group::Connection, &[NoScript, Loading, Stale])
             .docs("6.0.0", "Answers -1: keys are not tracked")
             .parse(|_| constant(Reply::Integer(-1))),
         subcommand("client|id", Group::Connection, &[NoScript, Loading, Stale])
             .docs("5.0.0", "Answers the connection's number")
-            .parse(|_| Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Id)))),
+            .parse(|_| Ok(ClientCommand::Id.into())),
         subcommand("client|info", Group::Connection, &[NoScript, Loading, Stale])
             .docs("6.2.0", "Describes this connection")
             .tips(&[Nondeterministic])
-            .parse(|_| Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Info)))),
+            .parse(|_| Ok(ClientCommand::Info.into())),
         subcommand("client|kill", Group::Connection, ADMIN)
             .args(
                 -3,
@@ -60,13 +60,13 @@ pub(crate) static CLIENT: CommandSpec = container("client", Group::Connection)
             .args(3, "ON|OFF")
             .docs("7.0.0", "Keeps the connection when memory is short; always so here")
             .parse(|args| {
-                Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::NoEvict(on_or_off(args)?))))
+                Ok(ClientCommand::NoEvict(on_or_off(args)?).into())
             }),
         subcommand("client|no-touch", Group::Connection, &[NoScript, Loading, Stale])
             .args(3, "ON|OFF")
             .docs("7.2.0", "Lets reads leave no trace on keys; always so here")
             .parse(|args| {
-                Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::NoTouch(on_or_off(args)?))))
+                Ok(ClientCommand::NoTouch(on_or_off(args)?).into())
             }),
         subcommand("client|pause", Group::Connection, ADMIN)
             .args(-3, "timeout-ms [WRITE|ALL]")
@@ -108,7 +108,7 @@ pub(crate) static CLIENT: CommandSpec = container("client", Group::Connection)
         subcommand("client|unpause", Group::Connection, ADMIN)
             .docs("6.2.0", "Ends a pause")
             .parse(|_| {
-                Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Pause { ms: 0, writes_only: false })))
+                Ok(ClientCommand::Pause { ms: 0, writes_only: false }.into())
             }),
     ]);
 
@@ -127,7 +127,7 @@ fn is_plain(name: &[u8]) -> bool {
 fn parse_setname(args: &Args) -> Result<Command, WireError> {
     let name = Params::from(args, 2).bytes()?;
     check_name(&name)?;
-    Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::SetName(name))))
+    Ok(ClientCommand::SetName(name).into())
 }
 
 fn parse_setinfo(args: &Args) -> Result<Command, WireError> {
@@ -138,14 +138,13 @@ fn parse_setinfo(args: &Args) -> Result<Command, WireError> {
         word if is(word, "lib-name") => ("lib-name", ClientCommand::SetLibraryName(value.clone())),
         word if is(word, "lib-ver") => ("lib-ver", ClientCommand::SetLibraryVersion(value.clone())),
         other => {
-            return Err(WireError::Answer(Text::Owned(format!("ERR Unrecognized option '{}'", echo(other)))));
+            return Err(answer(format!("ERR Unrecognized option '{}'", echo(other))));
         }
     };
     if is_plain(&value) {
-        return Ok(Command::Connection(ConnectionCommand::Client(command)));
+        return Ok(command.into());
     }
-    let text = format!("ERR {name} cannot contain spaces, newlines or special characters.");
-    Err(WireError::Answer(Text::Owned(text)))
+    Err(answer(format!("ERR {name} cannot contain spaces, newlines or special characters.")))
 }
 
 fn parse_reply(args: &Args) -> Result<Command, WireError> {
@@ -155,7 +154,7 @@ fn parse_reply(args: &Args) -> Result<Command, WireError> {
         word if is(word, "skip") => ReplyMode::Skip,
         _ => return Err(syntax()),
     };
-    Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Reply(mode))))
+    Ok(ClientCommand::Reply(mode).into())
 }
 
 fn on_or_off(args: &Args) -> Result<bool, WireError> {
@@ -180,7 +179,7 @@ fn parse_list(args: &Args) -> Result<Command, WireError> {
         }
         Some(_) => return Err(syntax()),
     };
-    Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::List(filter))))
+    Ok(ClientCommand::List(filter).into())
 }
 
 fn client_type(word: &[u8]) -> Result<ClientFilter, WireError> {
@@ -189,7 +188,7 @@ fn client_type(word: &[u8]) -> Result<ClientFilter, WireError> {
         word if ["master", "replica", "slave", "pubsub"].iter().any(|kind| is(word, kind)) => {
             Ok(ClientFilter::Nobody)
         }
-        other => Err(WireError::Answer(Text::Owned(format!("ERR Unknown client type '{}'", echo(other))))),
+        other => Err(answer(format!("ERR Unknown client type '{}'", echo(other)))),
     }
 }
 
@@ -198,7 +197,7 @@ fn parse_kill(args: &Args) -> Result<Command, WireError> {
         ClientKill { id: None, address: None, local: None, nobody: false, spare_me: true, counted: true };
     if args.len() == 3 {
         let old = ClientKill { address: args.bytes(2), spare_me: false, counted: false, ..none };
-        return Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Kill(old))));
+        return Ok(ClientCommand::Kill(old).into());
     }
     let (mut kill, mut params) = (none, Params::from(args, 2));
     while let Some(word) = params.next() {
@@ -215,8 +214,7 @@ fn parse_kill(args: &Args) -> Result<Command, WireError> {
             word if is(word, "user") => match params.value()? {
                 b"default" => {}
                 user => {
-                    let text = format!("ERR No such user '{}'", echo(user));
-                    return Err(WireError::Answer(Text::Owned(text)));
+                    return Err(answer(format!("ERR No such user '{}'", echo(user))));
                 }
             },
             word if is(word, "skipme") => match params.value()? {
@@ -227,7 +225,7 @@ fn parse_kill(args: &Args) -> Result<Command, WireError> {
             _ => return Err(syntax()),
         }
     }
-    Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Kill(kill))))
+    Ok(ClientCommand::Kill(kill).into())
 }
 
 fn parse_pause(args: &Args) -> Result<Command, WireError> {
@@ -239,10 +237,7 @@ fn parse_pause(args: &Args) -> Result<Command, WireError> {
         Some(_) => return Err(WireError::answer("ERR CLIENT PAUSE mode must be WRITE or ALL")),
     };
     match decimal::parse_i64(args.get(2).unwrap_or_default()) {
-        Some(ms @ 0..) => Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Pause {
-            ms: ms as u64,
-            writes_only,
-        }))),
+        Some(ms @ 0..) => Ok(ClientCommand::Pause { ms: ms as u64, writes_only }.into()),
         Some(_) => Err(WireError::answer("ERR timeout is negative")),
         None => Err(WireError::answer("ERR timeout is not an integer or out of range")),
     }
@@ -256,8 +251,8 @@ fn parse_unblock(args: &Args) -> Result<Command, WireError> {
         Some(word) if is(word, "error") => true,
         Some(_) => return Err(WireError::answer("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
     };
-    let id = decimal::parse_i64(args.get(2).unwrap_or_default()).ok_or_else(not_an_integer)?;
-    Ok(Command::Connection(ConnectionCommand::Client(ClientCommand::Unblock { id: id as u64, error })))
+    let id = integer_at(args, 2)?;
+    Ok(ClientCommand::Unblock { id: id as u64, error }.into())
 }
 
 fn parse_tracking(args: &Args) -> Result<Command, WireError> {

@@ -4,7 +4,7 @@
 
 use crate::{
     Command, ConnectionCommand, Flag, Hello, Steps, Watched,
-    args::{LimitedArgs, Params, is, syntax},
+    args::{LimitedArgs, Params, answer, is, syntax},
     command::{constant, row::*, wrong_arity},
     reply::{ok, simple},
     server::client::check_name,
@@ -12,7 +12,7 @@ use crate::{
 use alloc::format;
 use clockwise_wire::{
     decimal,
-    error::{Text, WireError, echo},
+    error::{WireError, echo},
     limits::CREDENTIAL_BYTES,
     resp::{Args, Protocol, Reply, ReplyWriter},
 };
@@ -54,10 +54,15 @@ fn parse_auth(args: &Args) -> Result<Command, WireError> {
         3 => (Some(params.bytes()?), params.bytes()?),
         _ => return Err(syntax()),
     };
-    if password.len().max(user.as_ref().map_or(0, |user| user.len())) > CREDENTIAL_BYTES {
+    check_credentials(user.as_deref().unwrap_or_default(), &password)?;
+    Ok(Command::Connection(ConnectionCommand::Auth { user, password }))
+}
+
+fn check_credentials(user: &[u8], password: &[u8]) -> Result<(), WireError> {
+    if user.len().max(password.len()) > CREDENTIAL_BYTES {
         return Err(WireError::answer("WRONGPASS invalid username-password pair or user is disabled."));
     }
-    Ok(Command::Connection(ConnectionCommand::Auth { user, password }))
+    Ok(())
 }
 
 /// The version of Redis that the server reports. Clients use it to decide which features to use.
@@ -91,16 +96,11 @@ fn parse_hello(args: &Args) -> Result<Command, WireError> {
         None => return Err(WireError::answer("ERR Protocol version is not an integer or out of range")),
     });
     while let Some(word) = params.next() {
-        let bad_option =
-            || WireError::Answer(Text::Owned(format!("ERR Syntax error in HELLO option '{}'", echo(word))));
+        let bad_option = || answer(format!("ERR Syntax error in HELLO option '{}'", echo(word)));
         if is(word, "auth") {
             let user = params.bytes().map_err(|_| bad_option())?;
             let password = params.bytes().map_err(|_| bad_option())?;
-            if user.len().max(password.len()) > CREDENTIAL_BYTES {
-                return Err(WireError::answer(
-                    "WRONGPASS invalid username-password pair or user is disabled.",
-                ));
-            }
+            check_credentials(&user, &password)?;
             hello.credentials = Some((user, password));
         } else if is(word, "setname") {
             let name = params.bytes().map_err(|_| bad_option())?;

@@ -5,14 +5,14 @@
 
 use crate::{
     Command, Draft, ServerCommand, SlowLogCommand,
-    args::{Params, is, not_an_integer, syntax},
+    args::{Params, answer, is, not_an_integer, syntax},
     command::{constant, row::*, wrong_arity},
     reply::{bulk, empty_array, integer, ok, verbatim},
 };
 use alloc::{format, vec::Vec};
 use clockwise_wire::{
     decimal,
-    error::{Text, WireError, echo},
+    error::{WireError, echo},
     resp::{Args, Reply},
 };
 
@@ -30,11 +30,11 @@ pub(crate) static SLOWLOG: CommandSpec =
         subcommand("slowlog|len", Group::Server, &[Admin, Loading, Stale])
             .docs("2.2.12", "Answers how many slow commands are remembered")
             .tips(&[AllNodes, AggSum, Nondeterministic])
-            .parse(|_| Ok(Command::Server(ServerCommand::SlowLog(SlowLogCommand::Length)))),
+            .parse(|_| Ok(SlowLogCommand::Length.into())),
         subcommand("slowlog|reset", Group::Server, &[Admin, Loading, Stale])
             .docs("2.2.12", "Forgets all slow commands")
             .tips(&[AllNodes, AllSucceeded])
-            .parse(|_| Ok(Command::Server(ServerCommand::SlowLog(SlowLogCommand::Reset)))),
+            .parse(|_| Ok(SlowLogCommand::Reset.into())),
     ]);
 
 fn parse_slowlog_get(args: &Args) -> Result<Command, WireError> {
@@ -47,7 +47,7 @@ fn parse_slowlog_get(args: &Args) -> Result<Command, WireError> {
             _ => return Err(WireError::answer("ERR count should be greater than or equal to -1")),
         },
     };
-    Ok(Command::Server(ServerCommand::SlowLog(SlowLogCommand::Get(count))))
+    Ok(SlowLogCommand::Get(count).into())
 }
 
 pub(crate) static MEMORY: CommandSpec = container("memory", Group::Server)
@@ -114,7 +114,7 @@ pub(crate) static LATENCY: CommandSpec = container("latency", Group::Server)
             .tips(&[Nondeterministic, AllNodes, SpecialResponse])
             .parse(|args| {
                 let event = echo(args.get(2).unwrap_or_default());
-                Err(WireError::Answer(Text::Owned(format!("ERR No samples available for event '{event}'"))))
+                Err(answer(format!("ERR No samples available for event '{event}'")))
             }),
         subcommand("latency|histogram", Group::Server, ADMIN)
             .args(-2, "[command [command ...]]")

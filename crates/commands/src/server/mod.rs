@@ -11,7 +11,7 @@ pub(crate) mod scripts;
 
 use crate::{
     ClusterCommand, Command, ServerCommand,
-    args::{LimitedArgs, Params, is, not_an_integer},
+    args::{LimitedArgs, Params, bytes_from, integer_at, is},
     command::{constant, row::*, wrong_arity},
     reply::{bulk, empty_array, verbatim},
 };
@@ -19,7 +19,6 @@ use alloc::vec;
 use bytes::Bytes;
 use clockwise_core::slot::Slot;
 use clockwise_wire::{
-    decimal,
     error::WireError,
     resp::{Args, Reply},
 };
@@ -45,7 +44,7 @@ pub(crate) static CONFIG: CommandSpec =
             .docs("2.0.0", "Answers names and values of the settings that match a pattern")
             .complexity("O(N) for N patterns")
             .metric(Metric::Info)
-            .parse(parse_config_get),
+            .parse(|args| Ok(Command::Server(ServerCommand::ConfigGet { patterns: bytes_from(args, 2) }))),
         subcommand("config|resetstat", Group::Server, ADMIN)
             .docs("2.0.0", "Lets the counters of INFO begin at 0 again")
             .parse(|_| Ok(Command::Server(ServerCommand::ResetStatistics))),
@@ -56,12 +55,6 @@ pub(crate) static CONFIG: CommandSpec =
             .tips(&[AllNodes, AllSucceeded])
             .parse(parse_config_set),
     ]);
-
-fn parse_config_get(args: &Args) -> Result<Command, WireError> {
-    Ok(Command::Server(ServerCommand::ConfigGet {
-        patterns: (2..args.len()).filter_map(|index| args.bytes(index)).collect(),
-    }))
-}
 
 fn parse_config_set(args: &Args) -> Result<Command, WireError> {
     if !args.len().is_multiple_of(2) {
@@ -85,45 +78,41 @@ pub(crate) static CLUSTER: CommandSpec =
             .docs("3.0.0", "Answers the state of the cluster")
             .tips(&[Nondeterministic])
             .metric(Metric::Cluster)
-            .parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::Info)))),
+            .parse(|_| Ok(ClusterCommand::Info.into())),
         subcommand("cluster|keyslot", Group::Cluster, &[Stale])
             .args(3, "key")
             .docs("3.0.0", "Answers the slot of a key")
             .complexity("O(N) for N bytes")
             .metric(Metric::Cluster)
-            .parse(parse_keyslot),
+            .parse(|args| Ok(ClusterCommand::KeySlot(Slot::of(&args.key(2)?)).into())),
         subcommand("cluster|myid", Group::Cluster, &[Stale])
             .docs("3.0.0", "Answers the server's node id")
             .metric(Metric::Cluster)
-            .parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::MyId)))),
+            .parse(|_| Ok(ClusterCommand::MyId.into())),
         subcommand("cluster|nodes", Group::Cluster, &[Stale])
             .docs("3.0.0", "Answers the servers with their slots, as lines of text")
             .complexity("O(N) for N rows of the map")
             .tips(&[Nondeterministic])
             .metric(Metric::Cluster)
-            .parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::Nodes)))),
+            .parse(|_| Ok(ClusterCommand::Nodes.into())),
         subcommand("cluster|shards", Group::Cluster, &[Stale])
             .docs("7.0.0", "Answers groups of servers with their slots")
             .complexity("O(N) for N rows of the map")
             .tips(&[Nondeterministic])
             .metric(Metric::Cluster)
-            .parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::Shards)))),
+            .parse(|_| Ok(ClusterCommand::Shards.into())),
         subcommand("cluster|slots", Group::Cluster, &[Stale])
             .docs("3.0.0", "Answers ranges of slots with their servers")
             .complexity("O(N) for N rows of the map")
             .tips(&[Nondeterministic])
             .metric(Metric::Cluster)
-            .parse(|_| Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::Slots)))),
+            .parse(|_| Ok(ClusterCommand::Slots.into())),
     ]);
 
-fn parse_keyslot(args: &Args) -> Result<Command, WireError> {
-    Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::KeySlot(Slot::of(&args.key(2)?)))))
-}
-
 fn parse_countkeysinslot(args: &Args) -> Result<Command, WireError> {
-    let number = decimal::parse_i64(args.get(2).unwrap_or_default()).ok_or_else(not_an_integer)?;
+    let number = integer_at(args, 2)?;
     let slot = u16::try_from(number).ok().and_then(Slot::new).ok_or(WireError::answer("ERR Invalid slot"))?;
-    Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::CountKeysInSlot(slot))))
+    Ok(ClusterCommand::CountKeysInSlot(slot).into())
 }
 
 pub(crate) static TIME: CommandSpec = command("time", Group::Server, &[Loading, Stale, Fast])

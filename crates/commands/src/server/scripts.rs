@@ -1,15 +1,15 @@
 //! `EVAL`, its relatives, `SCRIPT` and `FUNCTION`. There are no functions. The crate `script` runs scripts.
 
 use crate::{
-    Command, Eval, Flag, KeyFlag, Keys, ScriptCommand, ServerCommand, Source,
-    args::{LimitedArgs, Params, is},
+    Command, Eval, Flag, KeyFlag, Keys, ScriptCommand, Source,
+    args::{LimitedArgs, Params, answer, bytes_from, flush_mode, is},
     command::{constant, row::*},
     reply::{empty_array, ok},
 };
 use alloc::format;
 use bytes::Bytes;
 use clockwise_wire::{
-    error::{Text, WireError, echo},
+    error::{WireError, echo},
     resp::Args,
 };
 
@@ -65,7 +65,7 @@ fn parse_eval(args: &Args, source: fn(Bytes) -> Source, reads_only: bool) -> Res
     };
     let keys = (3..3 + count).map(|index| args.key(index)).collect::<Result<Keys, _>>()?;
     // An argument is no value, so it may be longer than one.
-    let args = (3 + count..args.len()).filter_map(|index| args.bytes(index)).collect();
+    let args = bytes_from(args, 3 + count);
     Ok(Command::Eval(Eval { source, keys, args, reads_only, once: None }))
 }
 
@@ -84,9 +84,7 @@ pub(crate) static SCRIPT: CommandSpec =
             .complexity("O(N) for N digests")
             .tips(&[AllShards, AggAnd])
             .metric(Metric::Script)
-            .parse(|args| {
-                Ok(script(ScriptCommand::Exists((2..args.len()).filter_map(|at| args.bytes(at)).collect())))
-            }),
+            .parse(|args| Ok(ScriptCommand::Exists(bytes_from(args, 2)).into())),
         subcommand("script|flush", Group::Scripting, &[NoScript])
             .args(-2, "[ASYNC|SYNC]")
             .docs("2.6.0", "Makes this server forget all scripts")
@@ -104,20 +102,12 @@ pub(crate) static SCRIPT: CommandSpec =
             .complexity("O(N) for N bytes")
             .tips(&[AllNodes, AllSucceeded])
             .metric(Metric::Script)
-            .parse(|args| Ok(script(ScriptCommand::Load(args.bytes(2).unwrap_or_default())))),
+            .parse(|args| Ok(ScriptCommand::Load(args.bytes(2).unwrap_or_default()).into())),
     ]);
 
-fn script(command: ScriptCommand) -> Command {
-    Command::Server(ServerCommand::Script(command))
-}
-
 fn parse_script_flush(args: &Args) -> Result<Command, WireError> {
-    match args.get(2) {
-        None => {}
-        Some(word) if args.len() == 3 && (is(word, "sync") || is(word, "async")) => {}
-        Some(_) => return Err(WireError::answer("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
-    }
-    Ok(script(ScriptCommand::Flush))
+    flush_mode(args, 2, WireError::answer("ERR SCRIPT FLUSH only support SYNC|ASYNC option"))?;
+    Ok(ScriptCommand::Flush.into())
 }
 
 pub(crate) static FUNCTION: CommandSpec = container("function", Group::Scripting)
@@ -136,11 +126,7 @@ pub(crate) static FUNCTION: CommandSpec = container("function", Group::Scripting
     ]);
 
 fn parse_function_flush(args: &Args) -> Result<Command, WireError> {
-    match args.get(2) {
-        None => {}
-        Some(word) if args.len() == 3 && (is(word, "sync") || is(word, "async")) => {}
-        Some(_) => return Err(WireError::answer("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
-    }
+    flush_mode(args, 2, WireError::answer("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"))?;
     constant(ok())
 }
 
@@ -150,7 +136,7 @@ fn parse_function_list(args: &Args) -> Result<Command, WireError> {
         if is(word, "libraryname") {
             params.next().ok_or(WireError::answer("ERR library name argument was not given"))?;
         } else if !is(word, "withcode") {
-            return Err(WireError::Answer(Text::Owned(format!("ERR Unknown argument {}", echo(word)))));
+            return Err(answer(format!("ERR Unknown argument {}", echo(word))));
         }
     }
     constant(empty_array())

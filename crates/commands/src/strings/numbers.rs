@@ -3,7 +3,7 @@
 
 use crate::{
     Change, Command, Draft,
-    args::{LimitedArgs, NOT_AN_INTEGER, not_an_integer},
+    args::{LimitedArgs, NOT_AN_INTEGER, integer_at},
     command::row::*,
     reply::error,
     strings::get,
@@ -28,13 +28,13 @@ pub(crate) static DECR: CommandSpec = write("decr", Group::String, &[DenyOom, Fa
 pub(crate) static INCRBY: CommandSpec = write("incrby", Group::String, &[DenyOom, Fast], Metric::Incr)
     .args(3, "key increment")
     .docs("1.0.0", "Adds to the number in a value, and answers the new number")
-    .parse(|args| add_command(args, increment(args)?));
+    .parse(|args| add_command(args, integer_at(args, 2)?));
 
 pub(crate) static DECRBY: CommandSpec = write("decrby", Group::String, &[DenyOom, Fast], Metric::Incr)
     .args(3, "key decrement")
     .docs("1.0.0", "Subtracts from the number in a value, and answers the new number")
     .parse(|args| {
-        let negative = increment(args)?.checked_neg();
+        let negative = integer_at(args, 2)?.checked_neg();
         add_command(args, negative.ok_or(WireError::answer("ERR decrement would overflow"))?)
     });
 
@@ -49,10 +49,6 @@ pub(crate) static INCRBYFLOAT: CommandSpec =
                 false => Err(WireError::answer("ERR value is not a valid float")),
             }
         });
-
-fn increment(args: &Args) -> Result<i64, WireError> {
-    args.get(2).and_then(decimal::parse_i64).ok_or_else(not_an_integer)
-}
 
 fn add_command(args: &Args, by: i64) -> Result<Command, WireError> {
     Ok(Command::Modify { key: args.key(1)?, change: Change::IncrBy { by } })

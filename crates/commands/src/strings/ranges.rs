@@ -2,13 +2,12 @@
 
 use crate::{
     Change, Command, Draft,
-    args::{LimitedArgs, Params, not_an_integer},
+    args::{LimitedArgs, Params, integer_at},
     command::row::*,
     reply::integer,
 };
 use bytes::Bytes;
 use clockwise_wire::{
-    decimal,
     error::WireError,
     resp::{Args, Reply},
 };
@@ -70,11 +69,9 @@ pub(crate) static APPEND: CommandSpec = write("append", Group::String, &[DenyOom
     .args(3, "key value")
     .docs("2.0.0", "Appends to a value, and answers its new length")
     .key_flags(&[Rw, Insert])
-    .parse(parse_append);
-
-fn parse_append(args: &Args) -> Result<Command, WireError> {
-    Ok(Command::Modify { key: args.key(1)?, change: Change::Append { bytes: args.value(2)? } })
-}
+    .parse(|args| {
+        Ok(Command::Modify { key: args.key(1)?, change: Change::Append { bytes: args.value(2)? } })
+    });
 
 pub(crate) fn append(part: &[u8], draft: &mut Draft) -> Reply {
     let end = draft.value().map_or(0, Bytes::len);
@@ -91,7 +88,7 @@ pub(crate) static SETRANGE: CommandSpec = write("setrange", Group::String, &[Den
     .parse(parse_setrange);
 
 fn parse_setrange(args: &Args) -> Result<Command, WireError> {
-    let offset = args.get(2).and_then(decimal::parse_i64).ok_or_else(not_an_integer)?;
+    let offset = integer_at(args, 2)?;
     if offset < 0 {
         return Err(WireError::answer("ERR offset is out of range"));
     }

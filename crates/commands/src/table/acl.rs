@@ -1,14 +1,15 @@
 //! `ACL …`: there is one user, `default`, who may do everything. Users cannot be added or changed.
 
 use crate::{
-    Command, ServerCommand, UserQuery, all_specs,
+    Command, UserQuery, all_specs,
+    args::answer,
     command::{constant, row::*, wrong_arity},
     reply::bulk,
 };
 use alloc::{format, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_wire::{
-    error::{Text, WireError, echo},
+    error::{WireError, echo},
     resp::{Args, Reply},
 };
 
@@ -23,12 +24,12 @@ pub(crate) static ACL: CommandSpec =
             .args(3, "username")
             .docs("6.0.0", "Answers what a user may do")
             .parse(|args| match args.get(2) {
-                Some(b"default") => Ok(Command::Server(ServerCommand::Users(UserQuery::Default))),
+                Some(b"default") => Ok(UserQuery::Default.into()),
                 _ => constant(Reply::Null),
             }),
         subcommand("acl|list", Group::Server, ADMIN)
             .docs("6.0.0", "Answers all users with their rules")
-            .parse(|_| Ok(Command::Server(ServerCommand::Users(UserQuery::List)))),
+            .parse(|_| Ok(UserQuery::List.into())),
         subcommand("acl|users", Group::Server, ADMIN)
             .docs("6.0.0", "Answers the names of all users")
             .parse(|_| constant(Reply::Array(vec![bulk("default")]))),
@@ -43,7 +44,7 @@ fn acl_categories(args: &Args) -> Result<Command, WireError> {
         None => Category::ALL.iter().map(|category| category.name()).collect(),
         Some(name) => {
             let Some(category) = Category::find(name) else {
-                return Err(WireError::Answer(Text::Owned(format!("ERR Unknown category '{}'", echo(name)))));
+                return Err(answer(format!("ERR Unknown category '{}'", echo(name))));
             };
             all_specs().filter(|spec| spec.is_in(category)).map(|spec| spec.name).collect()
         }

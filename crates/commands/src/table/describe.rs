@@ -1,8 +1,8 @@
 //! `COMMAND` and the `HELP` of other commands: descriptions made from the table, with the structure of Redis 7.
 
 use crate::{
-    COMMANDS, Command, CommandQuery, Flag, ListFilter, ServerCommand, all_specs,
-    args::{Params, is, syntax},
+    COMMANDS, Command, CommandQuery, Flag, ListFilter, all_specs,
+    args::{Params, bytes_from, is, syntax},
     command::row::*,
     find,
     table::{find_full, once::CW_ONCE, syntax::write_arguments},
@@ -22,13 +22,13 @@ pub(crate) static COMMAND: CommandSpec = command("command", Group::Server, &[Loa
     .categories(&[Category::Connection])
     .tips(&[Unordered])
     .metric(Metric::Info)
-    .parse(|_| Ok(Command::Server(ServerCommand::Command(CommandQuery::All))))
+    .parse(|_| Ok(CommandQuery::All.into()))
     .subcommands(&[
         subcommand("command|count", Group::Server, &[Loading, Stale])
             .docs("2.8.13", "Answers the number of commands")
             .categories(&[Category::Connection])
             .metric(Metric::Info)
-            .parse(|_| Ok(Command::Server(ServerCommand::Command(CommandQuery::Count)))),
+            .parse(|_| Ok(CommandQuery::Count.into())),
         subcommand("command|docs", Group::Server, &[Loading, Stale])
             .args(-2, "[command [command ...]]")
             .docs("7.0.0", "Answers what is written about commands")
@@ -36,14 +36,14 @@ pub(crate) static COMMAND: CommandSpec = command("command", Group::Server, &[Loa
             .categories(&[Category::Connection])
             .tips(&[Unordered])
             .metric(Metric::Info)
-            .parse(|args| Ok(Command::Server(ServerCommand::Command(CommandQuery::Docs(names(args)))))),
+            .parse(|args| Ok(CommandQuery::Docs(bytes_from(args, 2)).into())),
         subcommand("command|getkeys", Group::Server, &[Loading, Stale])
             .args(-3, "command [argument [argument ...]]")
             .docs("2.8.13", "Answers the keys of a whole command")
             .complexity("O(N) for N arguments")
             .categories(&[Category::Connection])
             .metric(Metric::Info)
-            .parse(parse_getkeys),
+            .parse(|args| Ok(CommandQuery::GetKeys(keys_of(args)?.0).into())),
         subcommand("command|getkeysandflags", Group::Server, &[Loading, Stale])
             .args(-4, "command [argument [argument ...]]")
             .docs("7.0.0", "Answers the keys of a whole command, and how it uses them")
@@ -52,7 +52,7 @@ pub(crate) static COMMAND: CommandSpec = command("command", Group::Server, &[Loa
             .metric(Metric::Info)
             .parse(|args| {
                 let (keys, spec) = keys_of(args)?;
-                Ok(Command::Server(ServerCommand::Command(CommandQuery::GetKeysAndFlags(keys, spec))))
+                Ok(CommandQuery::GetKeysAndFlags(keys, spec).into())
             }),
         subcommand("command|info", Group::Server, &[Loading, Stale])
             .args(-2, "[command [command ...]]")
@@ -61,7 +61,7 @@ pub(crate) static COMMAND: CommandSpec = command("command", Group::Server, &[Loa
             .categories(&[Category::Connection])
             .tips(&[Unordered])
             .metric(Metric::Info)
-            .parse(|args| Ok(Command::Server(ServerCommand::Command(CommandQuery::Info(names(args)))))),
+            .parse(|args| Ok(CommandQuery::Info(bytes_from(args, 2)).into())),
         subcommand("command|list", Group::Server, &[Loading, Stale])
             .args(-2, "[FILTERBY MODULE module|ACLCAT category|PATTERN pattern]")
             .docs("7.0.0", "Answers the names of commands")
@@ -71,10 +71,6 @@ pub(crate) static COMMAND: CommandSpec = command("command", Group::Server, &[Loa
             .metric(Metric::Info)
             .parse(parse_list),
     ]);
-
-fn names(args: &Args) -> Vec<Bytes> {
-    (2..args.len()).filter_map(|index| args.bytes(index)).collect()
-}
 
 fn parse_list(args: &Args) -> Result<Command, WireError> {
     let mut params = Params::from(args, 2);
@@ -92,11 +88,7 @@ fn parse_list(args: &Args) -> Result<Command, WireError> {
         }
         _ => return Err(syntax()),
     };
-    Ok(Command::Server(ServerCommand::Command(CommandQuery::List(filter))))
-}
-
-fn parse_getkeys(args: &Args) -> Result<Command, WireError> {
-    Ok(Command::Server(ServerCommand::Command(CommandQuery::GetKeys(keys_of(args)?.0))))
+    Ok(CommandQuery::List(filter).into())
 }
 
 /// The keys of the command that begins with the third argument, and its row.
