@@ -419,6 +419,10 @@ fn causal_commands_are_parsed() {
         Ok(Command::CausalDelete { key: "k".into(), context: None, checked: false, options })
     );
     assert_eq!(parse("cw.explain k"), Ok(Command::Explain { key: "k".into() }));
+}
+
+#[test]
+fn admin_commands_are_parsed() {
     assert_eq!(
         parse("cw.force-complete all"),
         Ok(Command::Admin(AdminCommand::ForceComplete { slots: None }))
@@ -465,6 +469,10 @@ fn causal_commands_are_parsed() {
     for wrong in ["db1", "db1:", ":9001", "db1:0", "db1:65536"] {
         assert_eq!(error(&format!("cw.meet {wrong}")), "ERR invalid address: expected host:port");
     }
+}
+
+#[test]
+fn session_options_are_parsed() {
     let Ok(Command::Connection(ConnectionCommand::Session(change))) =
         parse("CW.SESSION R one W all LEVEL strict TIMEOUT 60000")
     else {
