@@ -73,7 +73,9 @@ struct QueuedWrite {
 pub(crate) struct AdmissionControl {
     large: VecDeque<QueuedWrite>,
     small: VecDeque<QueuedWrite>,
-    /// Bytes of large frames that wait for the slowest peer, as this shard last published them.
+    /// Bytes of large values that are being written.
+    pub(super) large_bytes: usize,
+    /// Bytes of large frames that wait for the slowest peer, as last measured.
     link_backlog: usize,
     /// No large value starts before this time, in monotonic milliseconds.
     large_from_ms: u64,
@@ -87,6 +89,7 @@ impl AdmissionControl {
         AdmissionControl {
             large: VecDeque::new(),
             small: VecDeque::new(),
+            large_bytes: 0,
             link_backlog: 0,
             large_from_ms: 0,
             small_ms: 0,
@@ -118,7 +121,7 @@ impl Driver {
     /// Whether a connection with `own` requests in flight may start another one.
     #[inline]
     pub(crate) fn allows_request(&mut self, own: usize) -> bool {
-        self.admission.pace.allows(own, self.tickets.len())
+        self.admission.pace.allows(own, self.requests.len())
     }
 
     /// Whether a write of this many bytes may start without [`Driver::admit`]: it is small, and no other one waits.
@@ -147,18 +150,17 @@ impl Driver {
         }
     }
 
-    /// Whether a peer answers in time. If a single server is slow, the others serve writes without it.
-    pub(crate) fn keeps_up(&self, peer: MemberNumber) -> bool {
-        self.core
-            .as_ref()
-            .is_some_and(|core| core.is_live(peer) && !core.is_left_behind(peer, self.reading.now))
+    /// Whether large values are being written, so that the link backlog may grow.
+    pub(crate) fn writes_large_values(&self) -> bool {
+        self.admission.large_bytes > 0
     }
 
-    /// Publishes the bytes of large frames that wait for the slowest of the peers that [keep up](Driver::keeps_up).
-    pub(crate) fn set_link_backlog(&mut self, bytes: usize) {
-        if std::mem::replace(&mut self.admission.link_backlog, bytes) != bytes {
-            self.shared.crowding.behind[usize::from(self.id)].store(bytes, Relaxed);
-        }
+    /// Notes the bytes of large frames that wait for the slowest peer. `measure` gets the test for the peers that count:
+    /// those that answer in time. If a single server is slow, the others serve writes without it.
+    pub(crate) fn note_link_backlog(&mut self, measure: impl FnOnce(&dyn Fn(MemberNumber) -> bool) -> usize) {
+        let Some(core) = &self.core else { return };
+        let now = self.reading.now;
+        self.admission.link_backlog = measure(&|peer| core.is_live(peer) && !core.is_left_behind(peer, now));
     }
 
     /// Whether a write may start without queueing.
@@ -181,7 +183,7 @@ impl Driver {
             true => self.admission.link_backlog,
             false => self.shared.crowding.behind[usize::from(owner)].load(Relaxed),
         };
-        let in_flight = self.tickets.large_bytes() + promised;
+        let in_flight = self.admission.large_bytes + promised;
         let disk_keeps_up =
             self.shared.log.backlog_bytes() < LOG_LARGE_BYTES && self.store.pressure() < LARGE_PRESSURE;
         let most = if disk_keeps_up { LARGE_WRITES_BYTES } else { 0 };
@@ -201,6 +203,10 @@ impl Driver {
         }
         let full = self.store.pressure() >= WRITE_PRESSURE;
         self.shared.crowding.set_full(self.id, full);
+        let published = &self.shared.crowding.behind[usize::from(self.id)];
+        if published.load(Relaxed) != self.admission.link_backlog {
+            published.store(self.admission.link_backlog, Relaxed);
+        }
         if !self.admission.has_waiters() {
             return Vec::new();
         }

@@ -47,7 +47,7 @@ impl Driver {
 
     /// Whether no flush is due and no request of this shard's clients is in flight.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.flush_is_due && !self.has_requests()
+        !self.flush_is_due && self.requests.len() == 0
     }
 
     pub(crate) fn has_effects(&self) -> bool {

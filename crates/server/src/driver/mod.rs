@@ -30,7 +30,7 @@ use clockwise_core::{
 };
 use clockwise_store::Engine;
 use engine::EngineWork;
-use requests::Tickets;
+use requests::OpenRequest;
 use std::{cell::RefCell, rc::Rc, sync::Arc, task::Waker};
 use store::Store;
 
@@ -59,7 +59,8 @@ pub(crate) struct Driver {
     core: Option<Shard>,
     store: Store,
     outbox: Outbox,
-    tickets: Tickets,
+    /// The requests that have no outcome yet, by ticket.
+    requests: Arena<u64, OpenRequest>,
     admission: AdmissionControl,
     /// One for each shard of this server.
     outgoing: Vec<Outgoing>,
@@ -85,7 +86,7 @@ impl Driver {
             core: None,
             store: Store::new(engine, Arc::clone(&shared.log)),
             outbox: Outbox::default(),
-            tickets: Tickets::new(),
+            requests: Arena::new(),
             admission: AdmissionControl::new(),
             outgoing: (0..shared.shards).map(|_| Outgoing::default()).collect(),
             flush_is_due: false,
@@ -131,7 +132,7 @@ impl Driver {
     /// Whether nothing is in flight, so that the next tick may come later.
     pub(crate) fn rests(&self) -> bool {
         let core_rests = self.core.as_ref().is_some_and(|core| core.rests(self.reading.now));
-        core_rests && !self.has_requests() && !self.admission.has_waiters() && !self.stopping
+        core_rests && self.requests.len() == 0 && !self.admission.has_waiters() && !self.stopping
     }
 
     /// Passes the time to `core`.
@@ -158,7 +159,7 @@ impl Driver {
 
     /// Whether nothing is in flight and no effect waits.
     pub(crate) fn is_drained(&self) -> bool {
-        !self.has_requests()
+        self.requests.len() == 0
             && !self.admission.has_waiters()
             && !self.flush_is_due
             && self.core.as_ref().is_none_or(Shard::is_drained)

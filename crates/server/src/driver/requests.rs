@@ -1,6 +1,6 @@
 //! Sends requests to the shards that own their keys, remembers who made each request, and delivers the outcome.
 
-use super::{Arena, Driver, ReplySize, external::ExternalReply};
+use super::{Driver, ReplySize, external::ExternalReply};
 use crate::{
     limits::LARGE_BYTES,
     shared::{ConnectionId, CountTargets, Seq, ShardMessage},
@@ -36,42 +36,18 @@ pub(crate) enum Requester {
 
 /// A request without an outcome.
 #[derive(Debug)]
-struct OpenRequest {
+pub(super) struct OpenRequest {
     requester: Requester,
     large_bytes: usize,
     /// When the request started, in monotonic milliseconds.
     since_ms: u64,
 }
 
-/// The requests of a shard that have no outcome yet.
-#[derive(Debug)]
-pub(crate) struct Tickets {
-    open: Arena<u64, OpenRequest>,
-    /// Bytes of large values that are being written.
-    large_bytes: usize,
-}
-
-impl Tickets {
-    pub(crate) fn new() -> Tickets {
-        Tickets { open: Arena::new(), large_bytes: 0 }
-    }
-
-    /// Requests without an outcome.
-    pub(crate) fn len(&self) -> usize {
-        self.open.len()
-    }
-
-    /// Large values that are being written, in bytes.
-    pub(crate) fn large_bytes(&self) -> usize {
-        self.large_bytes
-    }
-}
-
 impl Driver {
     /// Sends a request to the shard that owns the key. The outcome goes to `requester`, which needs this much `detail`.
     /// Returns the expected size of the answer.
     pub(crate) fn submit(&mut self, detail: Detail, requester: Requester, request: Request) -> ReplySize {
-        let is_overloaded = self.tickets.len() >= OPERATIONS;
+        let is_overloaded = self.requests.len() >= OPERATIONS;
         let large_bytes = match &request.op {
             Op::Set { value, .. } if value.len() >= LARGE_BYTES => value.len(),
             _ => 0,
@@ -142,24 +118,19 @@ impl Driver {
         self.outbox.replies.push((ticket, Outcome::Rejected(why)));
     }
 
-    /// Whether any request has no outcome yet.
-    pub(super) fn has_requests(&self) -> bool {
-        self.tickets.len() > 0
-    }
-
     #[inline]
     fn open_ticket(&mut self, requester: Requester, large_bytes: usize) -> Ticket {
         self.flush_later();
-        self.tickets.large_bytes += large_bytes;
+        self.admission.large_bytes += large_bytes;
         let open = OpenRequest { requester, large_bytes, since_ms: self.reading.now.mono_ms };
-        Ticket(self.tickets.open.insert(open))
+        Ticket(self.requests.insert(open))
     }
 
     /// Notes that a request has ended, and returns its requester. `None` for a second outcome, which an injected bug can cause.
     #[inline]
     fn close_ticket(&mut self, ticket: Ticket) -> Option<Requester> {
-        let OpenRequest { requester, large_bytes, since_ms } = self.tickets.open.remove(ticket.0)?;
-        self.tickets.large_bytes -= large_bytes;
+        let OpenRequest { requester, large_bytes, since_ms } = self.requests.remove(ticket.0)?;
+        self.admission.large_bytes -= large_bytes;
         let now_ms = self.reading.now.mono_ms;
         let took_ms = now_ms.saturating_sub(since_ms);
         self.admission.ended(large_bytes > 0, took_ms, now_ms);

@@ -119,7 +119,7 @@ impl Clients {
             let Some(client) = self.connections.get(key).filter(|client| is_meant(client)) else { continue };
             closed.push(client.id);
             if client.id != by {
-                self.disconnect(driver, key);
+                self.with(driver, key, |handler| handler.disconnect());
             }
         }
         closed

@@ -6,12 +6,11 @@
 
 use super::{connection::Connection, handler::Handler, memory::LargeGathers, reads::ReadBatcher};
 use crate::{
-    driver::{Admission, Arena, Driver, DriverRef, RequestPart},
-    shared::{ConnectionId, InstallError, Seq},
+    driver::{Arena, Driver, DriverRef},
+    shared::{ConnectionId, Seq},
     transport::{Output, WriteResult},
 };
 use clockwise_commands::Metric;
-use clockwise_core::request::{FastOutcome, Outcome};
 use std::{
     cell::{RefCell, RefMut},
     rc::Rc,
@@ -97,7 +96,7 @@ impl Clients {
 
     /// Passes an input to a connection. Inputs for a closed connection are dropped.
     #[inline]
-    pub(super) fn with(
+    pub(crate) fn with(
         &mut self,
         driver: &mut Driver,
         connection: ConnectionId,
@@ -113,53 +112,6 @@ impl Clients {
             .keys()
             .into_iter()
             .filter_map(|connection| Some((connection, self.connections.get(connection)?)))
-    }
-
-    pub(crate) fn on_outcome(&mut self, driver: &mut Driver, request: RequestPart, outcome: Outcome) {
-        self.with(driver, request.connection, |handler| {
-            handler.on_outcome(request.seq, request.part, outcome)
-        });
-    }
-
-    pub(crate) fn on_fast_outcome(
-        &mut self,
-        driver: &mut Driver,
-        request: RequestPart,
-        outcome: FastOutcome,
-    ) {
-        self.with(driver, request.connection, |handler| handler.on_fast_outcome(request.seq, outcome));
-    }
-
-    /// A write that has waited may start, or has waited for too long.
-    pub(crate) fn on_admission(
-        &mut self,
-        driver: &mut Driver,
-        connection: ConnectionId,
-        admission: Admission,
-    ) {
-        self.with(driver, connection, |handler| handler.on_admission(admission));
-    }
-
-    /// The answer to a command that the control thread has worked on.
-    pub(crate) fn on_answer(
-        &mut self,
-        driver: &mut Driver,
-        connection: ConnectionId,
-        seq: Seq,
-        result: Result<String, String>,
-    ) {
-        self.with(driver, connection, |handler| handler.on_answer(seq, result));
-    }
-
-    /// The answer to `CW.INSTALL`.
-    pub(crate) fn on_installed(
-        &mut self,
-        driver: &mut Driver,
-        connection: ConnectionId,
-        seq: Seq,
-        result: Result<(), InstallError>,
-    ) {
-        self.with(driver, connection, |handler| handler.on_installed(seq, result));
     }
 
     /// Swaps the list of connections with something to write for an empty one.
@@ -186,16 +138,6 @@ impl Clients {
         }
         handler.after_write();
         result
-    }
-
-    /// See [`Handler::after_write`].
-    pub(crate) fn after_write(&mut self, driver: &mut Driver, connection: ConnectionId) {
-        self.with(driver, connection, |handler| handler.after_write());
-    }
-
-    /// See [`Handler::disconnect`].
-    pub(crate) fn disconnect(&mut self, driver: &mut Driver, connection: ConnectionId) {
-        self.with(driver, connection, |handler| handler.disconnect());
     }
 
     /// Records how long the commands took whose replies are about to be sent.
@@ -253,9 +195,11 @@ impl Clients {
     /// Whether no connection needs the next tick.
     pub(crate) fn rests(&self, driver: &Driver) -> bool {
         let Queues { waits, retries, paused, map_waits, leaving, large_gathers, .. } = &self.queues;
-        waits.is_empty() && retries.is_empty() && paused.is_empty() && map_waits.is_empty() && leaving.is_empty() && large_gathers.is_empty()
-// Clients whose memory is counted are checked with every tick.
-&& driver.shared.client_memory.held() == 0
+        // Clients whose memory is counted are checked with every tick.
+        [waits, retries].iter().all(|queue| queue.is_empty())
+            && [paused, map_waits, leaving].iter().all(|queue| queue.is_empty())
+            && large_gathers.is_empty()
+            && driver.shared.client_memory.held() == 0
     }
 
     /// The server stops: only commands that have begun may still start requests.

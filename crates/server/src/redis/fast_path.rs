@@ -151,7 +151,7 @@ impl Handler<'_> {
 
     /// Takes the outcome of a `GET` or `SET`.
     #[inline]
-    pub(super) fn on_fast_outcome(&mut self, seq: Seq, outcome: FastOutcome) {
+    pub(crate) fn on_fast_outcome(&mut self, seq: Seq, outcome: FastOutcome) {
         let (bytes, read) = match &outcome.kind {
             BareKind::Read(value) => {
                 self.driver.metrics.traffic.looked_up(value.is_some());

@@ -15,7 +15,7 @@ use clockwise_core::request::{Detail, Rejected, Request};
 use clockwise_wire::resp::ReplyWriter;
 
 /// One connection with the parts of its shard, borrowed for one input.
-pub(super) struct Handler<'a> {
+pub(crate) struct Handler<'a> {
     pub(super) connection: ConnectionId,
     pub(super) client: &'a mut Connection,
     pub(super) driver: &'a mut Driver,
@@ -149,7 +149,7 @@ impl Handler<'_> {
     }
 
     /// After a write to the socket: wakes the connection's task, or closes the connection if too many bytes wait.
-    pub(super) fn after_write(&mut self) {
+    pub(crate) fn after_write(&mut self) {
         if self.client.is_over() {
             self.driver.metrics.slow_clients.one();
             return self.disconnect();
@@ -164,7 +164,7 @@ impl Handler<'_> {
     }
 
     /// Closes the socket; the connection's task sees the end and cleans up.
-    pub(super) fn disconnect(&mut self) {
+    pub(crate) fn disconnect(&mut self) {
         self.client.broken = true;
         self.client.output.shut_down();
         self.client.wake();

@@ -238,7 +238,7 @@ impl Handler<'_> {
     }
 
     /// The answer to a command that the control thread has worked on.
-    pub(super) fn on_answer(&mut self, seq: Seq, result: Result<String, String>) {
+    pub(crate) fn on_answer(&mut self, seq: Seq, result: Result<String, String>) {
         self.finish_with(seq, Counted::No, |writer| match result {
             Ok(text) => writer.bulk(text.as_bytes()),
             Err(why) => writer.error(&format!("ERR {why}")),
@@ -246,7 +246,7 @@ impl Handler<'_> {
     }
 
     /// The answer to `CW.INSTALL`.
-    pub(super) fn on_installed(&mut self, seq: Seq, result: Result<(), InstallError>) {
+    pub(crate) fn on_installed(&mut self, seq: Seq, result: Result<(), InstallError>) {
         self.finish_with(seq, Counted::No, |writer| match result {
             Ok(()) => writer.ok(),
             Err(why) => writer.error(&format!("ERR {why}")),

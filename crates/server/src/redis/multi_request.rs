@@ -31,7 +31,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 impl Handler<'_> {
     /// Passes the outcome of a request to the command at `seq`.
-    pub(super) fn on_outcome(&mut self, seq: Seq, part: u32, outcome: Outcome) {
+    pub(crate) fn on_outcome(&mut self, seq: Seq, part: u32, outcome: Outcome) {
         let wall_ms = self.driver.reading.now.wall_ms;
         let work = self.client.replies.get_mut(seq).map(|pending| &mut pending.work);
         if !matches!(work, Some(PendingWork::Wait(_))) {
@@ -66,7 +66,7 @@ impl Handler<'_> {
     }
 
     /// A write that has waited may start, or has waited for too long.
-    pub(super) fn on_admission(&mut self, admission: Admission) {
+    pub(crate) fn on_admission(&mut self, admission: Admission) {
         self.client.admission = admission;
         match self.client.barrier.filter(|&seq| self.gather(seq).is_some()) {
             Some(seq) => self.start_parts(seq),

@@ -7,6 +7,7 @@
 
 use super::{EventLoop, ShardThread};
 use crate::{
+    driver::RequestPart,
     limits::FLUSH_ROUNDS,
     peer::Unsent,
     shared::ConnectionId,
@@ -65,7 +66,8 @@ async fn write_when_possible(shard: Rc<ShardThread>, writer: Writer) {
         };
         output.blocked = false;
         let result = if writable.is_ok() { step.write(writer) } else { WriteResult::Broken };
-        step.publish_link_backlog();
+        let EventLoop { driver, links, .. } = &mut step;
+        driver.note_link_backlog(|counts| links.large_bytes(counts));
         match result {
             WriteResult::Blocked => {}
             WriteResult::Done => return,
@@ -117,9 +119,15 @@ impl EventLoop<'_> {
         let (driver, clients, links) = (&mut *self.driver, &mut *self.clients, &mut *self.links);
         let (dirty, mut failed) = (&mut self.io.dirty_links, Vec::new());
         driver.drain_sends(|to, message| links.send(to, message, dirty, &mut failed));
-        driver.drain_outcomes(|driver, request, outcome| clients.on_outcome(driver, request, outcome));
-        driver.drain_fast_outcomes(|driver, request, outcome| {
-            clients.on_fast_outcome(driver, request, outcome)
+        if driver.writes_large_values() {
+            // An outcome may start the next large write of its command, which must see these frames.
+            driver.note_link_backlog(|counts| links.large_bytes(counts));
+        }
+        driver.drain_outcomes(|driver, RequestPart { connection, seq, part }, outcome| {
+            clients.with(driver, connection, |client| client.on_outcome(seq, part, outcome))
+        });
+        driver.drain_fast_outcomes(|driver, RequestPart { connection, seq, .. }, outcome| {
+            clients.with(driver, connection, |client| client.on_fast_outcome(seq, outcome))
         });
         driver.drain_actions();
         for (peer, message, why) in failed {
@@ -129,15 +137,10 @@ impl EventLoop<'_> {
 
     /// Lets waiting writes start. `all`: see [`Driver::admit_waiters`].
     pub(super) fn admit_waiters(&mut self, all: bool) {
-        self.publish_link_backlog();
+        self.driver.note_link_backlog(|counts| self.links.large_bytes(counts));
         for (connection, admission) in self.driver.admit_waiters(all) {
-            self.clients.on_admission(&mut self.driver, connection, admission);
+            self.clients.with(&mut self.driver, connection, |client| client.on_admission(admission));
         }
-    }
-
-    fn publish_link_backlog(&mut self) {
-        let bytes = self.links.large_bytes(|peer| self.driver.keeps_up(peer));
-        self.driver.set_link_backlog(bytes);
     }
 
     /// Gives each socket with new bytes one write. Returns the outputs whose sockets are full.
@@ -158,7 +161,9 @@ impl EventLoop<'_> {
             output.dirty = false;
             match (output.blocked, writer) {
                 // A task already waits for the socket, but the output may have grown too large meanwhile.
-                (true, Writer::Client(connection)) => self.clients.after_write(&mut self.driver, connection),
+                (true, Writer::Client(id)) => {
+                    self.clients.with(&mut self.driver, id, |client| client.after_write())
+                }
                 (true, Writer::Link(..)) => {}
                 (false, _) => match self.write(writer) {
                     WriteResult::Done => {}
@@ -216,7 +221,7 @@ impl EventLoop<'_> {
     /// Closes a broken connection; its task sees the end and cleans up.
     fn disconnect(&mut self, writer: Writer) {
         match writer {
-            Writer::Client(connection) => self.clients.disconnect(&mut self.driver, connection),
+            Writer::Client(id) => self.clients.with(&mut self.driver, id, |client| client.disconnect()),
             Writer::Link(peer, shard) => {
                 self.links.output(peer, shard).into_iter().for_each(Output::shut_down)
             }
