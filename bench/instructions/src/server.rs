@@ -13,7 +13,7 @@ use clockwise_core::{
     layout::RoutingMap,
     layout_log::LayoutRecord,
     outbox::{Outbox, Send},
-    request::{BareKind, Basis, Detail, Level, Op, Outcome, Request, Ticket},
+    request::{Basis, Detail, FastKind, Level, Op, Outcome, Request, Ticket},
     shard::{Durability, LinkState, Rmw, Shard, ShardConfig},
     slot::Slot,
     version::Value,
@@ -65,8 +65,8 @@ fn config(at: usize) -> ShardConfig {
         hints: HintBudget::default(),
         far_bytes_per_s: None,
         capacity: Default::default(),
-        exchange: false,
-        collect: false,
+        anti_entropy: false,
+        gc: false,
         rmw: Rmw::Linearizable,
         apply: |change, old, wall_ms| apply(change, old, wall_ms, no_scripts),
         bug: Bug::None,
@@ -150,7 +150,7 @@ impl Server {
         let (key, length) =
             self.commands.peek_get(&self.input).filter(|_| level.need.of(self.links.len()) == 1)?;
         let value =
-            self.shard.value_at_once(Slot::of(key), key, level, now, &mut self.engine, &mut self.out)?;
+            self.shard.value_from_memory(Slot::of(key), key, level, now, &mut self.engine, &mut self.out)?;
         self.writer().optional(value.as_deref());
         self.input.advance(length);
         Some(())
@@ -158,9 +158,9 @@ impl Server {
 
     fn request(&mut self, key: Bytes, op: Op, level: Level, now: Now) {
         self.tickets += 1;
-        let detail = if matches!(op, Op::Rmw { .. }) { Detail::Whole } else { Detail::ValueOnly };
+        let detail = if matches!(op, Op::Rmw { .. }) { Detail::Full } else { Detail::ValueOnly };
         let request = Request { key, op, level, timeout_ms: 1_500 };
-        self.shard.on_routed(
+        self.shard.on_request(
             (Ticket(self.tickets), detail),
             request.slot(),
             request,
@@ -246,11 +246,11 @@ impl Server {
             let mut replies = std::mem::take(&mut self.out.replies);
             replies.drain(..).for_each(|(_, outcome)| self.reply(&outcome, now));
             self.out.replies = replies;
-            for (_, outcome) in self.out.bare_replies.drain(..) {
+            for (_, outcome) in self.out.fast_replies.drain(..) {
                 let mut writer = ReplyWriter::new(&mut self.replies, Protocol::Resp2);
                 match outcome.kind {
-                    BareKind::Written => writer.ok(),
-                    BareKind::Read(_) => writer.optional(outcome.into_value().as_deref()),
+                    FastKind::Written => writer.ok(),
+                    FastKind::Read(_) => writer.optional(outcome.into_value().as_deref()),
                 }
             }
             self.out.actions.clear();
@@ -265,7 +265,7 @@ impl Server {
     fn reply(&mut self, outcome: &Outcome, now: Now) {
         match outcome {
             Outcome::Written(_) => self.writer().ok(),
-            Outcome::Changed(answer) => match ChangeResult::decode(&answer.said) {
+            Outcome::Changed(answer) => match ChangeResult::decode(&answer.reply) {
                 Some(result) => result.write(&mut self.writer()),
                 None => self.writer().error("ERR a change has no answer"),
             },

@@ -3,7 +3,7 @@
 
 use crate::{
     survey::{StatusReply, Survey},
-    view::{Part, StatusView},
+    view::{MetricGroup, StatusView},
 };
 
 /// The health of a cluster.
@@ -88,7 +88,7 @@ pub fn not_ready(view: &StatusView) -> Option<String> {
 
 /// Slots that a server owns and cannot answer reads from. An older server also counts those that a change copies to it.
 pub fn incomplete_slots(view: &StatusView, changes: bool) -> u64 {
-    let total = |name| view.metrics.total(Part::Fill, name);
+    let total = |name| view.metrics.total(MetricGroup::Fill, name);
     match &view.health {
         Some(health) => health.incomplete_slots,
         None if changes => 0,

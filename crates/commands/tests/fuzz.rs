@@ -37,7 +37,7 @@ fn check(input: &[u8], rng: &mut Rng) {
             assert_eq!(Change::decode(&encoded.clone().into()), Some(change));
             for _ in 0..3 {
                 let changed = apply(&Bytes::copy_from_slice(&encoded), old.as_ref(), 1_000, no_scripts);
-                one_reply(|writer| ChangeResult::decode(&changed.said).expect("a result").write(writer));
+                one_reply(|writer| ChangeResult::decode(&changed.reply).expect("a result").write(writer));
                 mutate::mutate(&mut encoded, input, rng);
             }
         }

@@ -68,12 +68,12 @@ impl CatchUp {
     /// A new record is valid.
     pub(crate) fn enter(&mut self, cx: &Context<'_>) {
         *self = CatchUp { begun: true, ..CatchUp::default() };
-        if cx.record.stage() != Stage::Joint || cx.config.bug.is(Bug::CaughtUpEarly) {
+        if cx.layout_record.stage() != Stage::Joint || cx.config.bug.is(Bug::CaughtUpEarly) {
             return;
         }
         let own = Slot::all().filter(|slot| slot.cell() % cx.config.shards == cx.config.shard);
         let rests = |slot: &Slot| cx.config.bug.is(Bug::RestNotCaughtUp) && cx.owns(*slot);
-        for slot in own.filter(|slot| cx.record.must_fetch(cx.config.me, *slot) && !rests(slot)) {
+        for slot in own.filter(|slot| cx.layout_record.must_fetch(cx.config.me, *slot) && !rests(slot)) {
             self.slots.insert(slot, Members::new());
             let (cell, group) = (slot.cell(), (slot.number() / CELLS / EXCHANGE_GROUP as u16) as u8);
             let groups = cx.other_owners(slot).into_iter().map(|owner| (Group { owner, cell, group }, 0));

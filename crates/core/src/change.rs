@@ -43,7 +43,7 @@ pub struct Changed {
     /// What it does to the value.
     pub effect: Effect,
     /// The answer for the client, in a form that only the program knows.
-    pub said: Bytes,
+    pub reply: Bytes,
 }
 
 /// Applies a change to a value; `None` if the key does not exist. The last argument is the wall clock in milliseconds.
@@ -51,5 +51,5 @@ pub type Apply = fn(&Bytes, Option<&Entry>, u64) -> Changed;
 
 /// Refuses to change anything. For programs without changes.
 pub fn nothing(_: &Bytes, _: Option<&Entry>, _: u64) -> Changed {
-    Changed { effect: Effect::None, said: Bytes::new() }
+    Changed { effect: Effect::None, reply: Bytes::new() }
 }

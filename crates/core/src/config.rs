@@ -54,9 +54,9 @@ pub struct ShardConfig {
     /// layout.
     pub far_bytes_per_s: Option<u64>,
     /// Whether anti-entropy runs.
-    pub exchange: bool,
+    pub anti_entropy: bool,
     /// Whether the shard collects deleted and expired records and coordinates GC rounds.
-    pub collect: bool,
+    pub gc: bool,
     /// How read-modify-writes take effect.
     pub rmw: Rmw,
     /// Computes a read-modify-write. All servers must get the same results.

@@ -412,7 +412,7 @@ pub const SCALE_SPARE_PERMILLE: u32 = 700;
 /// See [`SCALE_SPARE_PERMILLE`].
 pub const SCALE_SPARE_LEAST_PERMILLE: u32 = 100;
 /// Most servers that are added by one decision.
-pub const SCALE_AT_ONCE: u16 = 32;
+pub const SCALE_STEP_SERVERS: u16 = 32;
 /// After a change, servers are added after the cool-down divided by this.
 pub const SCALE_GROW_PART: u64 = 5;
 /// Growth within this many cool-downs after shrinking counts as oscillation.
@@ -492,7 +492,7 @@ const _: () = assert!(
     SCALE_AIM_PERMILLE * 1_000 / SCALE_EXPECT_PERMILLE > SCALE_SPARE_PERMILLE,
     "servers that were added for nothing more than a trend are not removed at once"
 );
-const _: () = assert!(SCALE_HELD >= SCALE_AT_ONCE as usize && SCALE_TURN_MS > 2 * GOSSIP_LOAD_MS);
+const _: () = assert!(SCALE_HELD >= SCALE_STEP_SERVERS as usize && SCALE_TURN_MS > 2 * GOSSIP_LOAD_MS);
 const _: () = assert!(SCALE_SETTLE_MS >= 3 * SCALE_SMOOTH_MS && SCALE_COOL_DOWN_LEAST_MS >= SCALE_SETTLE_MS);
 const _: () = assert!(RETRIES <= RETRIES_IN_USE / 2 && RETRY_SINGLE_MS < RETRY_MS);
 const _: () = assert!(HLC_RESERVE_MS > 4 * CLOCK_SKEW_MS);

@@ -5,7 +5,7 @@ use crate::{
     gossip::GossipMessage,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
-    message::{ChainMessage, Message},
+    message::{LayoutMessage, Message},
     request::{FastOutcome, Outcome, Ticket},
     timekeeper::Pong,
 };
@@ -26,11 +26,11 @@ pub struct Send {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
     /// Pass this message of a peer to the server's [`LayoutLog`](crate::layout_log::LayoutLog).
-    Chain(MemberNumber, ChainMessage),
+    LayoutLog(MemberNumber, LayoutMessage),
     /// Remember this script of a client.
     Script(Bytes),
     /// This peer works under a newer layout: tell the server's [`LayoutLog`](crate::layout_log::LayoutLog).
-    ToldNewer(MemberNumber),
+    PeerHasNewer(MemberNumber),
     /// This shard has done its part under the record of this epoch. When all shards have, tell the other members.
     Ready(Epoch),
     /// Write this incarnation to disk, then call `on_incarnation` of every shard.
@@ -92,7 +92,7 @@ pub struct Outbox {
     /// Replies to clients of this shard.
     pub replies: Vec<(Ticket, Outcome)>,
     /// The same, for requests that need no whole outcome.
-    pub bare_replies: Vec<(Ticket, FastOutcome)>,
+    pub fast_replies: Vec<(Ticket, FastOutcome)>,
     /// What must be written to disk outside the storage engine.
     pub actions: Vec<Action>,
     /// For metrics and logs.
@@ -109,7 +109,7 @@ impl Outbox {
     pub fn is_empty(&self) -> bool {
         self.sends.is_empty()
             && self.replies.is_empty()
-            && self.bare_replies.is_empty()
+            && self.fast_replies.is_empty()
             && self.actions.is_empty()
             && self.events.is_empty()
     }

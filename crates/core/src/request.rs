@@ -315,9 +315,9 @@ pub struct WriteAnswer {
 
 /// The answer to a read-modify-write.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ChangeAnswer {
+pub struct RmwAnswer {
     /// What [`Apply`](crate::change::Apply) has returned for the client.
-    pub said: Bytes,
+    pub reply: Bytes,
     /// The servers that acknowledged the write; none if the value has not changed.
     pub receipt: Receipt,
 }
@@ -352,7 +352,7 @@ pub enum Outcome {
     /// A write.
     Written(WriteAnswer),
     /// A read-modify-write.
-    Changed(ChangeAnswer),
+    Changed(RmwAnswer),
     /// A number of live keys.
     Counted(u64),
     /// Keys that exist.
@@ -374,7 +374,7 @@ pub enum Outcome {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Detail {
     /// The full [`Outcome`].
-    Whole,
+    Full,
     /// A [`FastOutcome`] is enough. The request may still end with a full one.
     ValueOnly,
 }
@@ -388,12 +388,12 @@ pub struct FastOutcome {
     /// The owners that have it.
     pub acks: [Ack; 2],
     /// Whether it was read or written.
-    pub kind: BareKind,
+    pub kind: FastKind,
 }
 
 /// What a request with a [`FastOutcome`] has done.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum BareKind {
+pub enum FastKind {
     /// A read, with the place of the value in the record if there is one.
     Read(Option<Range<usize>>),
     /// A write.
@@ -404,7 +404,7 @@ impl FastOutcome {
     /// The value that a read has found.
     #[inline]
     pub fn into_value(self) -> Option<Bytes> {
-        let BareKind::Read(value) = self.kind else { return None };
+        let FastKind::Read(value) = self.kind else { return None };
         Some(narrow(self.record, value?))
     }
 }

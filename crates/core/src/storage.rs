@@ -214,7 +214,7 @@ pub trait Storage {
 
     /// The fast path of a lookup: the key's record, or empty bytes if there is none. `None`: the
     /// disk must be read, or the engine has no fast path. Then no job was started.
-    fn get_at_once(&mut self, _slot: Slot, _key: &[u8]) -> Option<Bytes> {
+    fn get_from_memory(&mut self, _slot: Slot, _key: &[u8]) -> Option<Bytes> {
         None
     }
 
@@ -233,7 +233,7 @@ pub trait Storage {
     fn apply(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn;
 
     /// The slot metadata as it was last applied. It is always in memory.
-    fn lines(&self, slot: Slot) -> Option<Bytes>;
+    fn slot_meta(&self, slot: Slot) -> Option<Bytes>;
 
     /// How many keys of the slot have a live version, as counted by [`Mutation`]s.
     fn live(&self, slot: Slot) -> u64;

@@ -25,4 +25,4 @@ mod policy;
 mod sockets;
 
 pub use policy::Policy;
-pub use sockets::{CALLS_AT_ONCE, Results, SocketCalls};
+pub use sockets::{BATCH_CALLS, Results, SocketCalls};

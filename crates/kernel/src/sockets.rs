@@ -12,7 +12,7 @@ use std::{
 };
 
 /// The most calls in one batch.
-pub const CALLS_AT_ONCE: usize = 64;
+pub const BATCH_CALLS: usize = 64;
 
 /// An io_uring that submits the calls for many sockets with one system call.
 pub struct SocketCalls {
@@ -27,7 +27,7 @@ pub struct SocketCalls {
 impl SocketCalls {
     /// Fails before Linux 5.18, and where io_uring is forbidden.
     pub fn new() -> io::Result<SocketCalls> {
-        let ring = IoUring::builder().setup_submit_all().dontfork().build(CALLS_AT_ONCE as u32)?;
+        let ring = IoUring::builder().setup_submit_all().dontfork().build(BATCH_CALLS as u32)?;
         Ok(SocketCalls { ring: Some(ring), calls: Vec::new(), results: Vec::new() })
     }
 
@@ -37,13 +37,13 @@ impl SocketCalls {
     }
 
     /// Sends as much as each socket accepts. Returns the results in order. Calls without a result were not made: those after
-    /// the first [`CALLS_AT_ONCE`], and those that the kernel has refused.
+    /// the first [`BATCH_CALLS`], and those that the kernel has refused.
     pub fn send<'a, I>(&mut self, sends: I) -> Results<'_>
     where
         I: IntoIterator<Item = (BorrowedFd<'a>, &'a [u8])>,
     {
         self.calls.clear();
-        for (socket, bytes) in sends.into_iter().take(CALLS_AT_ONCE) {
+        for (socket, bytes) in sends.into_iter().take(BATCH_CALLS) {
             let call = opcode::Send::new(Fd(socket.as_raw_fd()), bytes.as_ptr(), length(bytes.len()));
             self.calls.push(call.flags(libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL).build());
         }
@@ -59,7 +59,7 @@ impl SocketCalls {
         I: IntoIterator<Item = (BorrowedFd<'a>, &'a mut BytesMut)>,
     {
         self.calls.clear();
-        let mut buffers = [const { None }; CALLS_AT_ONCE];
+        let mut buffers = [const { None }; BATCH_CALLS];
         for (kept, (socket, buffer)) in buffers.iter_mut().zip(receives) {
             let room = kept.insert(buffer).spare_capacity_mut();
             let call =
@@ -150,14 +150,14 @@ mod tests {
     #[test]
     fn each_socket_gets_its_bytes_and_a_batch_has_a_limit() {
         let Some(mut calls) = calls() else { return };
-        let (near, far) = pairs(CALLS_AT_ONCE + 1);
+        let (near, far) = pairs(BATCH_CALLS + 1);
         let texts: Vec<_> = (1..=near.len()).map(|length| vec![length as u8; length]).collect();
         let sent = calls.send(near.iter().map(AsFd::as_fd).zip(texts.iter().map(Vec::as_slice)));
-        assert_eq!(kinds(sent), (1..=CALLS_AT_ONCE).map(Ok).collect::<Vec<_>>());
+        assert_eq!(kinds(sent), (1..=BATCH_CALLS).map(Ok).collect::<Vec<_>>());
         let mut buffers: Vec<_> = far.iter().map(|_| BytesMut::with_capacity(40)).collect();
         buffers.iter_mut().for_each(|buffer| buffer.extend_from_slice(b"old"));
         let received = calls.receive(far.iter().map(AsFd::as_fd).zip(&mut buffers));
-        assert_eq!(kinds(received), (1..=CALLS_AT_ONCE).map(|it| Ok(it.min(37))).collect::<Vec<_>>());
+        assert_eq!(kinds(received), (1..=BATCH_CALLS).map(|it| Ok(it.min(37))).collect::<Vec<_>>());
         assert_eq!(buffers.pop().as_deref(), Some(&b"old"[..]));
         for (buffer, text) in buffers.iter().zip(texts) {
             assert_eq!(buffer[..], [b"old", &text[..text.len().min(37)]].concat());

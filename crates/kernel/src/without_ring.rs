@@ -5,7 +5,7 @@ use bytes::BytesMut;
 use std::{io, os::fd::BorrowedFd};
 
 /// The most calls in one batch.
-pub const CALLS_AT_ONCE: usize = 64;
+pub const BATCH_CALLS: usize = 64;
 
 /// How many bytes each call of a batch has moved.
 pub type Results<'a> = std::iter::Empty<io::Result<usize>>;

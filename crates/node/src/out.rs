@@ -42,7 +42,7 @@ pub fn raw(bytes: &[u8]) -> io::Result<()> {
 /// Prints an error or a warning to standard error.
 pub fn complain(why: &str) {
     let why = if io::stderr().is_terminal() { visible(why) } else { Cow::Borrowed(why) };
-    stderr::say(&format!("clockwise: {why}"));
+    stderr::write_line(&format!("clockwise: {why}"));
 }
 
 /// Escapes control characters, and those that change the direction of text, like `\u001b`. Line feeds stay.

@@ -83,7 +83,7 @@ pub const TURN_LEAST_US: u64 = 50;
 /// Commands of a turn after which the clock is checked.
 pub const TURN_COMMANDS: usize = 16;
 /// Commands of a connection, or messages of a link, whose records are prefetched together.
-pub const EXPECTED_AT_ONCE: usize = 32;
+pub const PREFETCH_KEYS: usize = 32;
 /// How often a shard or the log thread chooses its scheduling policy.
 pub const POLICY_LOOK_MS: u64 = 20;
 /// The thread does not preempt others while it handles requests in at least so many of these milliseconds, ...
@@ -101,7 +101,7 @@ pub const POLICY_SLEEP_US: u64 = 150;
 /// The longest time until a thread that had to wait for its core tries that again.
 pub const POLICY_PAUSE_MS: u64 = 4_000;
 /// The commands of an input up to this length are announced together with those of other connections.
-pub const EXPECTED_FEW_BYTES: usize = 256;
+pub const PREFETCH_INPUT_BYTES: usize = 256;
 /// Read buffers of all connections of a shard together, in bytes. Each connection gets its share, within the two limits
 /// for one.
 pub const READS_BYTES: usize = 16 * 1024 * 1024;

@@ -62,7 +62,7 @@ fn queue() -> &'static Queue {
 }
 
 /// Queues a line.
-pub fn say(line: &str) {
+pub fn write_line(line: &str) {
     queue().push(format!("{line}\n").into_bytes());
 }
 

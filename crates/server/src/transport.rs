@@ -5,7 +5,7 @@
 
 use crate::limits::{KEEP_BUFFER_BYTES, KEEP_CLIENT_BUFFER_BYTES};
 use bytes::{BufMut, BytesMut};
-use clockwise_kernel::{CALLS_AT_ONCE, SocketCalls};
+use clockwise_kernel::{BATCH_CALLS, SocketCalls};
 use smallvec::SmallVec;
 use std::{
     future::poll_fn,
@@ -257,7 +257,7 @@ impl Drop for Output {
     }
 }
 
-/// The io_uring of a shard: reads or writes up to [`CALLS_AT_ONCE`] sockets in one system call.
+/// The io_uring of a shard: reads or writes up to [`BATCH_CALLS`] sockets in one system call.
 pub(crate) struct Ring {
     shard: u16,
     /// `None` without io_uring.
@@ -290,7 +290,7 @@ impl Ring {
     pub(crate) fn send<'a>(
         &mut self,
         outputs: impl Iterator<Item = &'a Output>,
-    ) -> SmallVec<[usize; CALLS_AT_ONCE]> {
+    ) -> SmallVec<[usize; BATCH_CALLS]> {
         let Some(calls) = &mut self.calls else { return SmallVec::new() };
         let sends = outputs.map(|output| (output.transport.0.as_fd(), &output.bytes[output.sent..]));
         calls.send(sends).map(|result| result.unwrap_or(0)).collect()

@@ -261,7 +261,7 @@ pub fn append(change: &Bytes, old: Option<&Entry>, _: u64) -> Changed {
     let mut bytes = old.map(|old| old.bytes.to_vec()).unwrap_or_default();
     bytes.extend_from_slice(change);
     let bytes = Bytes::from(bytes);
-    Changed { said: bytes.clone(), effect: Effect::Set(Entry { bytes, expires_ms: None }) }
+    Changed { reply: bytes.clone(), effect: Effect::Set(Entry { bytes, expires_ms: None }) }
 }
 
 /// What a client sees of a record.

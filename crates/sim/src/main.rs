@@ -151,7 +151,7 @@ struct Totals {
     frames: u64,
     batches: u64,
     large_frames: u64,
-    bare_replies: u64,
+    fast_replies: u64,
     second_rounds: u64,
     read_repairs: u64,
     hints: u64,
@@ -196,7 +196,7 @@ fn run_seeds(arguments: &Arguments, bug: Bug) -> bool {
     );
     println!(
         "            {} batches, {} large frames, {} replies on a fast path",
-        totals.batches, totals.large_frames, totals.bare_replies
+        totals.batches, totals.large_frames, totals.fast_replies
     );
     println!("simulated   {:.1} s in {seconds:.1} s", totals.simulated_us as f64 / 1e6);
     println!("speed       {:.0} operations a second", operations as f64 / seconds);
@@ -213,7 +213,7 @@ impl Totals {
         self.frames += report.frames;
         self.batches += report.batches;
         self.large_frames += report.large_frames;
-        self.bare_replies += report.bare_replies;
+        self.fast_replies += report.fast_replies;
         self.second_rounds += report.second_rounds;
         self.read_repairs += report.read_repairs;
         self.hints += report.hints;

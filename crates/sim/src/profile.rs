@@ -202,9 +202,9 @@ pub struct RunPlan {
     /// Whether every lookup waits for the disk, even if the record is in memory.
     pub cold: bool,
     /// Whether servers run anti-entropy.
-    pub exchange: bool,
+    pub anti_entropy: bool,
     /// Whether servers collect what is deleted or expired.
-    pub collect: bool,
+    pub gc: bool,
     /// Whether the run ends only when everything deleted or expired is collected.
     pub awaits_collection: bool,
     /// Keys take turns: each is used for this long, then left alone for twice as long. With 0 all keys are used all the
@@ -312,9 +312,9 @@ impl RunPlan {
             sync_us: [(200, 2_000), (1_000, 20_000)][rng.usize(0..2)],
             // With anti-entropy, replicas seldom differ so much that a plain write is beaten. So most seeds of `clock`
             // run without it.
-            exchange: (rng.bool() || deletes || storm)
+            anti_entropy: (rng.bool() || deletes || storm)
                 && (profile != Profile::Clock || seed.is_multiple_of(3)),
-            collect: true,
+            gc: true,
             awaits_collection: deletes || storm,
             turn_us: if deletes { 12_000_000 } else { 0 },
             hints: budget(profile, seed),
@@ -345,8 +345,8 @@ impl RunPlan {
             spares: 0,
             replicas: 3,
             style,
-            exchange: false,
-            collect: false,
+            anti_entropy: false,
+            gc: false,
             clients: 0,
             skew_us: 0,
             beyond_per_mille: 0,

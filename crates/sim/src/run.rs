@@ -55,7 +55,7 @@ pub struct RunReport {
     /// How many of them were so large that small ones could overtake them.
     pub large_frames: u64,
     /// Requests that ended on the fast path.
-    pub bare_replies: u64,
+    pub fast_replies: u64,
     /// Plain writes that needed a second round.
     pub second_rounds: u64,
     /// Records that reads repaired.
@@ -170,7 +170,7 @@ pub fn run(options: RunOptions) -> RunReport {
         frames: world.stats.frames,
         batches: world.stats.batches,
         large_frames: world.stats.large_frames,
-        bare_replies: world.servers.iter().map(|server| server.bare_replies).sum(),
+        fast_replies: world.servers.iter().map(|server| server.fast_replies).sum(),
         second_rounds: world.stats.second_rounds,
         read_repairs: world.stats.read_repairs,
         repeats: world.stats.repeats,
@@ -178,7 +178,7 @@ pub fn run(options: RunOptions) -> RunReport {
         hints_refused: world.servers.iter().map(SimServer::hints_refused).sum(),
         collected: world.stats.collected,
         rounds: world.stats.rounds,
-        downs: world.verdicts.iter().filter(|said| said.verdict == Verdict::Down).count() as u64,
+        downs: world.verdicts.iter().filter(|logged| logged.verdict == Verdict::Down).count() as u64,
         amnesia: world.stats.amnesia,
         simulated_us: world.queue.now_us(),
         hash: world.trace.hash(),

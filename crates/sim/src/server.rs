@@ -25,7 +25,7 @@ use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
     layout::RoutingMap,
     layout_log::{LayoutLog, LayoutRecord},
-    message::{ChainMessage, Message},
+    message::{LayoutMessage, Message},
     outbox::Outbox,
     request::{Request, Ticket},
     shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig, ShardStats},
@@ -63,7 +63,7 @@ pub enum ShardInput {
     /// The next layout record is durable.
     Record(Arc<LayoutRecord>),
     /// Messages about layout records, for other servers.
-    Chain(Vec<(MemberNumber, ChainMessage)>),
+    LayoutLog(Vec<(MemberNumber, LayoutMessage)>),
     /// An incarnation is durable.
     Incarnation(u32),
     /// A reservation of the clock is durable.
@@ -143,15 +143,15 @@ pub struct SimServer {
     /// After the disk was lost: the next node id, and how many processes have started before.
     pub lost: Option<(NodeId, u32)>,
     shards: u16,
-    exchange: bool,
-    collect: bool,
+    anti_entropy: bool,
+    gc: bool,
     hints: HintBudget,
     capacity: Capacity,
     rmw: Rmw,
     apply: Apply,
     map: Option<Arc<RoutingMap>>,
     /// Requests that its processes ended on the fast path.
-    pub bare_replies: u64,
+    pub fast_replies: u64,
     /// Hints that its earlier processes refused.
     refused: u64,
     pub(crate) bug: Bug,
@@ -178,9 +178,9 @@ pub struct ServerConfig {
     /// How many shards each of its processes has.
     pub shards: u16,
     /// Whether it runs anti-entropy.
-    pub exchange: bool,
+    pub anti_entropy: bool,
     /// Whether it collects what is deleted or expired.
-    pub collect: bool,
+    pub gc: bool,
     /// The most bytes of hints that a shard holds.
     pub hints: HintBudget,
     /// The sizes of the tables of each shard.
@@ -214,14 +214,14 @@ impl SimServer {
             sync_fails: false,
             lost: None,
             shards: config.shards,
-            exchange: config.exchange,
-            collect: config.collect,
+            anti_entropy: config.anti_entropy,
+            gc: config.gc,
             hints: config.hints,
             capacity: config.capacity,
             rmw: config.rmw,
             apply: config.apply,
             map: config.map,
-            bare_replies: 0,
+            fast_replies: 0,
             refused: 0,
             bug: config.bug,
         }
@@ -269,8 +269,8 @@ impl SimServer {
                     capacity: self.capacity,
                     hints: self.hints,
                     far_bytes_per_s: Some(FAR_BYTES_PER_S),
-                    exchange: self.exchange,
-                    collect: self.collect,
+                    anti_entropy: self.anti_entropy,
+                    gc: self.gc,
                     rmw: self.rmw,
                     apply: self.apply,
                     bug: self.bug,
@@ -393,12 +393,12 @@ impl SimServer {
             ShardInput::SendFailed(peer, message) => shard.on_send_failed(peer, &message, now, store, out),
             ShardInput::LinkFull(peer, message) => shard.on_link_full(peer, &message, now, store, out),
             ShardInput::Record(record) => shard.on_record(record, now, store, out),
-            ShardInput::Chain(sends) => shard.send_chain(sends, now, store, out),
+            ShardInput::LayoutLog(sends) => shard.send_layout_messages(sends, now, store, out),
             ShardInput::Incarnation(incarnation) => shard.on_incarnation(incarnation),
             ShardInput::Stop => shard.begin_stop(now, store, out),
             ShardInput::Reserved(reserved) => shard.on_hlc_reserved(reserved),
         }
-        self.bare_replies += out.bare_replies.len() as u64;
+        self.fast_replies += out.fast_replies.len() as u64;
         requests::complete_replies(shard.record().epoch(), now, out);
         if hosts {
             process.host_gossip(tick, now);

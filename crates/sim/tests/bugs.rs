@@ -228,7 +228,7 @@ fn refusal_leaves_doubt() {
 fn an_injected_bug_leaves_the_fast_paths_on() {
     let (profile, bug) = (Profile::AppsHealthy, Bug::AckBeforeSync);
     let reports = [1, 2, 3].map(|seed| run(RunOptions { profile, seed, bug, operations: 0, trace: false }));
-    assert!(reports.iter().any(|report| report.bare_replies > 0 && report.batches > 0));
+    assert!(reports.iter().any(|report| report.fast_replies > 0 && report.batches > 0));
 }
 
 #[test]

@@ -59,7 +59,7 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
     if profile.has_apps() {
         assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");
         assert!(sum(|it| it.large_frames) > 0 && sum(|it| it.batches) > 0, "frames have all forms");
-        assert!(sum(|it| it.bare_replies) > 0 || profile == Profile::AppsStrict, "fast paths are taken");
+        assert!(sum(|it| it.fast_replies) > 0 || profile == Profile::AppsStrict, "fast paths are taken");
     }
 }
 

@@ -21,12 +21,12 @@ const BLOCK_PART: usize = 8;
 /// With a budget below this, in bytes, no single records are kept.
 const LEAST_FOR_RECORDS: usize = 8 * 1_024;
 /// How many blocks one call removes at most.
-const EVICTED_AT_ONCE: usize = 1_024;
+const EVICTION_BATCH: usize = 1_024;
 /// How many segments of records one call removes at most. The second half of them is removed even if the records were
 /// used.
-const SEGMENTS_AT_ONCE: usize = 8;
+const SEGMENT_BATCH: usize = 8;
 
-/// Like [`SEGMENTS_AT_ONCE`], after a change of the budget, which is rare.
+/// Like [`SEGMENT_BATCH`], after a change of the budget, which is rare.
 const SEGMENTS_OF_A_NEW_BUDGET: usize = 64;
 
 /// A shard's cache of records and blocks.
@@ -139,14 +139,14 @@ impl Cache {
     /// Removes blocks and records until this much is free. False if that would be too much work for one call.
     #[inline]
     fn evict_for(&mut self, cost: usize) -> bool {
-        self.used_bytes() + cost <= self.budget_bytes || self.evict(cost, SEGMENTS_AT_ONCE)
+        self.used_bytes() + cost <= self.budget_bytes || self.evict(cost, SEGMENT_BATCH)
     }
 
     #[cold]
     fn evict(&mut self, cost: usize, most_segments: usize) -> bool {
         let (mut blocks, mut segments) = (0, 0);
         while self.used_bytes() + cost > self.budget_bytes {
-            if blocks == EVICTED_AT_ONCE || segments == most_segments {
+            if blocks == EVICTION_BATCH || segments == most_segments {
                 return false;
             }
             let many = self.blocks.used_bytes() > self.budget_bytes / BLOCK_PART;

@@ -426,7 +426,7 @@ impl Storage for Engine {
         }
     }
 
-    fn get_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
+    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
         let (skips, false_blocks) = (self.stats.bloom_skips, self.stats.bloom_false);
         let looked = self.look(self.place(slot), KeyRef { slot, key });
         if looked.is_err() {
@@ -482,8 +482,8 @@ impl Storage for Engine {
         lsn
     }
 
-    fn lines(&self, slot: Slot) -> Option<Bytes> {
-        self.cells[self.place(slot)].lines(slot)
+    fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
+        self.cells[self.place(slot)].slot_meta(slot)
     }
 
     fn live(&self, slot: Slot) -> u64 {

@@ -51,7 +51,7 @@ pub use disk::{Disk, DiskFile, RealDisk, SimDisk, Space, SubDisk};
 pub use engine::job::{Job, JobDone, JobKind, Lane};
 pub use engine::{Engine, EngineStats, Scan, ScanRange, Scanned};
 pub use error::{LogError, MetaError, OpenError, takes_nothing};
-pub use log::{AtOnce, Flushed, Log, LogBatch, LogStats, Preparing, Syncing};
+pub use log::{Flushed, Log, LogBatch, LogStats, Preparing, Syncing, TryWrite};
 pub use open::{Opened, RecoveryReport, open};
 pub use options::{Compression, Options, RecordTime, SyncPart};
 pub use vacant::vacant;

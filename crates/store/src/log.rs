@@ -150,9 +150,9 @@ pub(crate) struct Start {
     pub(crate) found: recover::Recovered,
 }
 
-/// The result of [`Log::write_at_once`].
+/// The result of [`Log::try_write`].
 #[derive(Debug)]
-pub enum AtOnce {
+pub enum TryWrite {
     /// The operating system has the batch. It is for [`Engine::reuse`](crate::Engine::reuse).
     Written(LogBatch),
     /// The disk did not accept it. [`Log::write`] tries again, or returns the error.
@@ -270,18 +270,18 @@ impl Log {
 
     /// The fast path of periodic durability: writes a batch without a sync, if that takes only one
     /// write to the current segment.
-    pub fn write_at_once(&mut self, batch: LogBatch) -> AtOnce {
+    pub fn try_write(&mut self, batch: LogBatch) -> TryWrite {
         let waiting = !self.pending.is_empty() || !self.frames.is_empty();
         if waiting || self.failed.is_some() || !self.has_room(&batch) {
-            return AtOnce::Refused(batch);
+            return TryWrite::Refused(batch);
         }
         if !batch.is_empty() {
             self.note_appended(&batch);
             self.add_frame(&batch);
         }
         match self.write() {
-            Ok(()) => AtOnce::Written(batch),
-            Err(_) => AtOnce::Kept,
+            Ok(()) => TryWrite::Written(batch),
+            Err(_) => TryWrite::Kept,
         }
     }
 

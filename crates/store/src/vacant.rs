@@ -43,7 +43,7 @@ mod tests {
         let opened = open(Arc::new(disk), Options { shards: 2, ..Options::default() }).unwrap();
         assert!(opened.report.clean && !opened.report.created, "{:?}", opened.report);
         for slot in Slot::all() {
-            let found = opened.engines[usize::from(slot.cell()) % 2].lines(slot);
+            let found = opened.engines[usize::from(slot.cell()) % 2].slot_meta(slot);
             let expected = (slot.number() % 3 == 1).then(|| slot_meta(&slot).1);
             assert_eq!(found.map(|found| found.to_vec()), expected, "{slot:?}");
         }

@@ -4,7 +4,7 @@ use crate::{
     client::{Client, connect},
     error::{Error, ErrorKind, Result, err},
     members::{Answers, Members},
-    view::{Capacity, Identified, Part, StatusView},
+    view::{Capacity, Identified, MetricGroup, StatusView},
 };
 use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord};
 use std::collections::BTreeMap;
@@ -75,17 +75,17 @@ impl ClusterFacts {
 
 fn member_facts(member: MemberNumber, views: &Answers<StatusView>) -> MemberFacts {
     if let Some(Ok(view)) = views.get(&member) {
-        let of_engine = |name| view.metrics.total(Part::Engine, name);
-        let one = |name| view.metrics.each(Part::Engine, name).max();
+        let of_engine = |name| view.metrics.total(MetricGroup::Engine, name);
+        let one = |name| view.metrics.each(MetricGroup::Engine, name).max();
         return MemberFacts {
             up: true,
-            keys: view.metrics.total(Part::Own, "live_keys"),
+            keys: view.metrics.total(MetricGroup::Own, "live_keys"),
             bytes: of_engine("table_bytes") + of_engine("active_bytes") + of_engine("frozen_bytes"),
             hints: None,
             free_bytes: one("disk_free_bytes")
                 .map(|free| free.saturating_sub(one("disk_reserve_bytes").unwrap_or(0))),
-            slots_filling: view.metrics.total(Part::Fill, "slots_filling")
-                + view.metrics.total(Part::Fill, "slots_salvaging"),
+            slots_filling: view.metrics.total(MetricGroup::Fill, "slots_filling")
+                + view.metrics.total(MetricGroup::Fill, "slots_salvaging"),
             capacity: view.identity.capacity,
             identity: Some(view.identity.clone()),
             stranger: None,

@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 /// Where a number stands in `CW.STATUS`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Part {
+pub enum MetricGroup {
     /// A field of the shard.
     Own,
     /// In the list of the storage engine.
@@ -99,13 +99,13 @@ pub struct ShardNumbers {
 
 impl ShardNumbers {
     /// The numbers of one part.
-    pub fn part(&self, part: Part) -> &Numbers {
+    pub fn part(&self, part: MetricGroup) -> &Numbers {
         match part {
-            Part::Own => &self.own,
-            Part::Engine => &self.engine,
-            Part::Exchange => &self.exchange,
-            Part::Fill => &self.fill,
-            Part::Collect => &self.collect,
+            MetricGroup::Own => &self.own,
+            MetricGroup::Engine => &self.engine,
+            MetricGroup::Exchange => &self.exchange,
+            MetricGroup::Fill => &self.fill,
+            MetricGroup::Collect => &self.collect,
         }
     }
 }
@@ -162,18 +162,18 @@ pub struct MetricsSnapshot {
 
 impl MetricsSnapshot {
     /// A number of each shard that has it.
-    pub fn each(&self, part: Part, name: &str) -> impl Iterator<Item = u64> {
+    pub fn each(&self, part: MetricGroup, name: &str) -> impl Iterator<Item = u64> {
         self.shards.iter().filter_map(move |shard| shard.part(part).get(name))
     }
 
     /// A number of all shards together.
-    pub fn total(&self, part: Part, name: &str) -> u64 {
+    pub fn total(&self, part: MetricGroup, name: &str) -> u64 {
         self.each(part, name).sum()
     }
 
     /// Whether writes are refused because the disk is nearly full, as of about a second ago.
     pub fn disk_full(&self) -> bool {
-        self.each(Part::Engine, "disk_full").any(|on| on > 0)
+        self.each(MetricGroup::Engine, "disk_full").any(|on| on > 0)
     }
 
     /// Slots whose data recovery found damaged.

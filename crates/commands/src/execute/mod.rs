@@ -35,7 +35,7 @@ pub fn apply(change: &Bytes, old: Option<&Entry>, wall_ms: u64, run: RunScript) 
         Some(change) => change.apply(old, wall_ms, run),
         None => Abort::UnknownCommand.outcome(),
     };
-    Changed { effect, said: result.encode() }
+    Changed { effect, reply: result.encode() }
 }
 
 /// Refuses all scripts. For programs that run none.

@@ -156,7 +156,7 @@ fn a_proposer_applies_nothing_of_a_change_with_an_unknown_command() {
         }
     }
     let changed = apply(&Bytes::from_static(b"\x13"), None, 1_000, no_scripts);
-    assert_eq!((ChangeResult::decode(&changed.said), changed.effect), (Some(refusal), Effect::None));
+    assert_eq!((ChangeResult::decode(&changed.reply), changed.effect), (Some(refusal), Effect::None));
 }
 
 fn lasting(text: &'static str) -> Entry {

@@ -216,7 +216,7 @@ impl AntiEntropy {
             } else {
                 self.advance_session(cx);
             }
-        } else if cx.config.exchange && now_ms >= initiator.next_ms {
+        } else if cx.config.anti_entropy && now_ms >= initiator.next_ms {
             // While many records are written or hints are delivered, slots differ because writes are under way.
             // Comparing them all would be useless work.
             let changes = cx.take_changes();

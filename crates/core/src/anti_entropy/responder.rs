@@ -110,7 +110,7 @@ impl AntiEntropy {
     pub(crate) fn asked(&mut self, from: MemberNumber, slot: Slot, ask: Exchange, cx: &mut Context<'_>) {
         self.update_shared_slots(cx);
         let requester = Requester { from, session: ask.session(), slot };
-        let both = cx.holds(slot) && cx.record.holders(slot).contains(&from);
+        let both = cx.holds(slot) && cx.layout_record.holders(slot).contains(&from);
         let session = requester.session;
         match ask {
             Exchange::Roots { root, .. } => {

@@ -87,13 +87,14 @@ impl AntiEntropy {
             return;
         }
         self.initiator.shared_slots.clear();
-        let members: Vec<MemberNumber> = cx.record.everyone().iter().map(|member| member.number).collect();
+        let members: Vec<MemberNumber> =
+            cx.layout_record.everyone().iter().map(|member| member.number).collect();
         for cell in (cx.config.shard..CELLS).step_by(usize::from(cx.config.shards)) {
             let Ok(me) = members.binary_search(&cx.config.me) else { break };
             // For each member: the slots that it holds, and the slots that it owns in the present layout.
             let mut slots = alloc::vec![(SlotSet::default(), SlotSet::default()); members.len()];
             for slot in Slot::of_cell(cell) {
-                for (rank, holder) in cx.record.holders(slot).iter().enumerate() {
+                for (rank, holder) in cx.layout_record.holders(slot).iter().enumerate() {
                     let (kept, owned) = &mut slots[members.partition_point(|member| member < holder)];
                     kept.insert(slot);
                     // The present owners come first.

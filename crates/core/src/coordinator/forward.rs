@@ -235,7 +235,7 @@ pub(super) fn forward_target(
     let stand_in = || healthy_stand_ins(slot, cx).find(|member| !level.is_owners_only() && usable(member));
     // A member that leaves may be gone before it answers.
     let stays =
-        |owner: &MemberNumber| cx.is_right(*owner) && !cx.record.leaves(*owner) && !cx.is_full(*owner);
+        |owner: &MemberNumber| cx.is_right(*owner) && !cx.layout_record.leaves(*owner) && !cx.is_full(*owner);
     owners()
         .find(|owner| stays(owner) && !cx.is_slow(*owner))
         .or_else(|| owners().find(stays))

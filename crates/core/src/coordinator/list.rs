@@ -187,7 +187,7 @@ fn slots(request: &ListRequest, cx: &Context<'_>) -> Vec<Slot> {
 
 /// Whether the answer of a member counts for a slot at this level.
 fn counts(member: MemberNumber, slot: Slot, level: Level, cx: &Context<'_>) -> bool {
-    let stands_in = || !level.is_owners_only() && cx.record.stand_ins(slot).contains(&member);
+    let stands_in = || !level.is_owners_only() && cx.layout_record.stand_ins(slot).contains(&member);
     cx.counted_owners(slot).contains(&member) || stands_in()
 }
 

@@ -104,7 +104,7 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         let me = cx.config.me;
-        let owners = cx.record.holders(slot);
+        let owners = cx.layout_record.holders(slot);
         let up: Members = owners.iter().copied().filter(|&o| o != me && cx.liveness.is_up(o)).collect();
         let mut outstanding = up.clone();
         outstanding.push(me);
@@ -143,7 +143,7 @@ impl Coordinator {
         let OperationKind::Explain(explain) = operation.kind else { unreachable!("{IN_FLIGHT}") };
         let mut heard = explain.holdings;
         let mut holdings = Vec::new();
-        for &member in cx.record.holders(operation.slot) {
+        for &member in cx.layout_record.holders(operation.slot) {
             let at = heard.iter().position(|holding| holding.member == member);
             let silent = Holding { member, record: None, probe: Probe::default() };
             holdings.push(at.map_or(silent, |at| heard.swap_remove(at)));

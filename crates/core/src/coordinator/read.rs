@@ -140,7 +140,7 @@ impl Coordinator {
         let strict = level.strict;
         let needed = required - usize::from(digest.is_some()).min(required);
         let mut others = owners_to_ask(slot, needed, cx);
-        if level.need == Need::LocalQuorum && cx.record.joint_owners(slot).is_none() {
+        if level.need == Need::LocalQuorum && cx.layout_record.joint_owners(slot).is_none() {
             others.retain(|member| cx.may_coordinate(slot, level.need, *member));
         }
         let live = cx.counted_owners(slot).iter().copied().filter(|&owner| cx.is_live(owner));
@@ -506,6 +506,6 @@ fn owners_to_ask(slot: Slot, needed: usize, cx: &Context<'_>) -> Members {
     let others = || owners.iter().copied().filter(|&owner| owner != cx.config.me);
     let live: Members = others().filter(|&owner| cx.liveness.is_live(owner)).collect();
     // While two layouts are valid, the healthy owners may be enough in one of them only.
-    let enough = live.len() >= needed && cx.record.joint_owners(slot).is_none();
+    let enough = live.len() >= needed && cx.layout_record.joint_owners(slot).is_none();
     if enough { live } else { others().collect() }
 }

@@ -53,8 +53,8 @@ impl SpeculativeReads {
         cx: &Context<'_>,
     ) -> Members {
         // While two layouts are valid, the level must be met in both; some levels need owners in each data centre.
-        let any_will_do =
-            cx.record.joint_owners(operation.slot).is_none() && operation.level.need != Need::EachQuorum;
+        let any_will_do = cx.layout_record.joint_owners(operation.slot).is_none()
+            && operation.level.need != Need::EachQuorum;
         if needed == 0
             || others.len() <= needed
             || !self.allows(cx)

@@ -60,7 +60,7 @@ impl StandIns {
     /// A stand-in has no space for hints. For [`REFUSAL_MS`], writes that would need it are rejected before anything is
     /// applied. After that it is tried again.
     pub(super) fn note_refusal(&mut self, slot: Slot, from: MemberNumber, cx: &Context<'_>) {
-        if !cx.record.stand_ins(slot).contains(&from) {
+        if !cx.layout_record.stand_ins(slot).contains(&from) {
             return;
         }
         let until_ms = cx.now.mono_ms + REFUSAL_MS;
@@ -209,5 +209,5 @@ pub(super) fn healthy_stand_ins<'a>(
     slot: Slot,
     cx: &'a Context<'_>,
 ) -> impl Iterator<Item = MemberNumber> + 'a {
-    cx.record.stand_ins(slot).iter().copied().filter(|&member| cx.is_live(member))
+    cx.layout_record.stand_ins(slot).iter().copied().filter(|&member| cx.is_live(member))
 }

@@ -146,8 +146,10 @@ impl Coordinator {
         write.sent_ms = cx.now.mono_ms;
         // Mostly enough owners are expected to take the write, so no stand-in is needed.
         let expected = up.iter().filter(|&&owner| cx.is_live(owner)).count() + usize::from(own);
-        let owners_suffice =
-            own && expected >= operation.required && cx.record.next().is_none() && !level.need.is_by_dc();
+        let owners_suffice = own
+            && expected >= operation.required
+            && cx.layout_record.next().is_none()
+            && !level.need.is_by_dc();
         match overwrite {
             Some(overwrite) => cx.send_all(up, Some(slot), left_ms, overwrite),
             None => write.relays = Relays::send(up, slot, left_ms, op, sent, cx),
@@ -217,7 +219,7 @@ impl Coordinator {
         let OperationKind::Write(write) = &mut operation.kind else { return };
         let Some(at) = write.outstanding.iter().position(|&m| m == from) else { return };
         write.outstanding.swap_remove(at);
-        let owner = cx.record.holders(slot).contains(&from);
+        let owner = cx.layout_record.holders(slot).contains(&from);
         write.acks.push(Ack { member: from, owner, durable });
         if let Some(token) = beaten_by.filter(|_| write.asked.is_none()) {
             learn(&mut write.learned, *token);

@@ -88,5 +88,5 @@ impl GarbageCollector {
 
 /// Whether this server is the first healthy owner in the preference list.
 fn is_first_live_owner(slot: Slot, cx: &Context<'_>) -> bool {
-    cx.record.holders(slot).iter().copied().find(|&owner| cx.is_live(owner)) == Some(cx.config.me)
+    cx.layout_record.holders(slot).iter().copied().find(|&owner| cx.is_live(owner)) == Some(cx.config.me)
 }

@@ -108,7 +108,7 @@ impl GarbageCollector {
 
     /// Time passed.
     pub(crate) fn tick(&mut self, hints: &mut Hints, cx: &mut Context<'_>) {
-        if cx.config.collect {
+        if cx.config.gc {
             self.scan_slots(hints, cx);
             self.advance_sweeps(cx);
         }
@@ -164,7 +164,7 @@ impl GarbageCollector {
     ) {
         match step {
             RoundStep::Ask { round } => {
-                if cx.record.holders(slot).contains(&from) {
+                if cx.layout_record.holders(slot).contains(&from) {
                     let (incarnation, floor) = (cx.actor().incarnation, hints.floor(slot, cx));
                     self.queue_step(from, slot, RoundStep::Floor { round, incarnation, floor }, cx);
                 }

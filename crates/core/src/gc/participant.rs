@@ -62,7 +62,7 @@ impl GarbageCollector {
         cx: &mut Context<'_>,
     ) {
         let me = cx.config.me;
-        let owners = cx.record.holders(slot);
+        let owners = cx.layout_record.holders(slot);
         let incarnation_of =
             |of| incarnations.iter().find(|(member, _)| *member == of).map(|(_, incarnation)| *incarnation);
         let (Some(own_incarnation), Some(coordinator_incarnation), true) = (

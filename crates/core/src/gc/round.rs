@@ -109,7 +109,7 @@ impl GarbageCollector {
         floor: Option<Hlc>,
         cx: &mut Context<'_>,
     ) {
-        let owner = cx.record.holders(slot).contains(&from);
+        let owner = cx.layout_record.holders(slot).contains(&from);
         let Some(it) = self.round(slot, round, RoundPhase::Asking) else { return };
         let Some(at) = it.left.iter().position(|&member| member == from) else { return };
         it.left.swap_remove(at);
@@ -226,7 +226,7 @@ impl GarbageCollector {
     /// Begins no round of the slot for a while. Later owners in the preference list back off longer: otherwise two
     /// owners that both step in for a neglected slot would void each other's rounds for ever.
     fn back_off(&mut self, slot: Slot, cx: &Context<'_>) {
-        let place = cx.record.holders(slot).iter().position(|owner| *owner == cx.config.me);
+        let place = cx.layout_record.holders(slot).iter().position(|owner| *owner == cx.config.me);
         let backoff_ms = ROUND_BACKOFF_MS + ROUND_TURN_MS * place.unwrap_or(0) as u64;
         self.backoffs.insert(slot, cx.now.mono_ms + backoff_ms);
     }
@@ -277,7 +277,7 @@ impl GarbageCollector {
         (it.upto, it.phase) = (upto, RoundPhase::Pulling);
         it.left = it.incarnations.iter().map(|(member, _)| *member).filter(|&member| member != me).collect();
         let (round, incarnations, left) = (it.round, it.incarnations.clone(), it.left.clone());
-        let all_take_part = cx.record.holders(slot).len() == incarnations.len();
+        let all_take_part = cx.layout_record.holders(slot).len() == incarnations.len();
         let undecided = cx.oldest_proposal(slot).is_some_and(|time| time <= upto);
         if undecided || !all_take_part || !cx.admits_cleanup() || !cx.is_complete(slot) {
             return self.void_round(slot, cx);
@@ -332,13 +332,13 @@ impl GarbageCollector {
 /// may hold hints from it. They are asked until they report that they hold none: after that they take none either.
 fn asked_for_floors(slot: Slot, cx: &Context<'_>) -> Members {
     let me = cx.config.me;
-    let (holders, stand_ins) = (cx.record.holders(slot), cx.record.stand_ins(slot));
+    let (holders, stand_ins) = (cx.layout_record.holders(slot), cx.layout_record.stand_ins(slot));
     let mut asked: Members = holders.iter().chain(stand_ins).copied().filter(|&it| it != me).collect();
     if cx.layout.epoch() > Epoch(1) {
         let in_place = |member: &MemberNumber| {
-            cx.record.next().is_none() && cx.reports.get(member) == Some(&cx.layout.epoch())
+            cx.layout_record.next().is_none() && cx.reports.get(member) == Some(&cx.layout.epoch())
         };
-        let members = cx.record.everyone().into_iter().map(|member| member.number);
+        let members = cx.layout_record.everyone().into_iter().map(|member| member.number);
         let others = members.filter(|it| *it != me && !asked.contains(it) && !in_place(it));
         let others: Members = others.collect();
         asked.extend(others);

@@ -34,7 +34,7 @@ impl Behind {
     }
 
     /// The owner was told that it is behind in the slot.
-    pub(crate) fn told(&mut self, owner: MemberNumber, slot: Slot) {
+    pub(crate) fn notified(&mut self, owner: MemberNumber, slot: Slot) {
         self.slots.remove(&(owner, slot));
     }
 }

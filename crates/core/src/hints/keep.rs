@@ -186,7 +186,7 @@ impl Hints {
         }
         let mut after = at.held.clone();
         if after.delivered(dot, target) {
-            if cx.record.leaves(cx.config.me) && !self.moving.holds_back(at.slot) {
+            if cx.layout_record.leaves(cx.config.me) && !self.moving.holds_back(at.slot) {
                 // A quorum of the owners has the write on disk, so the remaining targets can do without the hint.
                 after.drop_missed_by((cx.layout.owners(at.slot).len() - 1) / 2);
             }

@@ -56,10 +56,10 @@ impl Hints {
     pub(super) fn begin_moving(&mut self, cx: &mut Context<'_>) {
         let me = cx.config.me;
         self.moving = Moving { until: cx.clock.read(cx.now), ..Moving::default() };
-        let widens = cx.record.stage() == Stage::Joint && !cx.config.bug.is(Bug::HintsNotForNewOwners);
+        let widens = cx.layout_record.stage() == Stage::Joint && !cx.config.bug.is(Bug::HintsNotForNewOwners);
         let moves = |slot: &Slot| match widens {
-            true => cx.record.holders(*slot).len() > cx.layout.owners(*slot).len(),
-            false => cx.record.leaves(me) && cx.record.stage() == Stage::Copy,
+            true => cx.layout_record.holders(*slot).len() > cx.layout.owners(*slot).len(),
+            false => cx.layout_record.leaves(me) && cx.layout_record.stage() == Stage::Copy,
         };
         self.moving.slots = self.ledger.slots().into_iter().filter(moves).collect();
     }
@@ -69,8 +69,8 @@ impl Hints {
         let owners = cx.layout.owners(slot);
         match () {
             () if !self.moving.holds_back(slot) => Targets::new(),
-            () if cx.record.leaves(cx.config.me) => owners.iter().copied().collect(),
-            () => cx.record.holders(slot).iter().copied().filter(|it| !owners.contains(it)).collect(),
+            () if cx.layout_record.leaves(cx.config.me) => owners.iter().copied().collect(),
+            () => cx.layout_record.holders(slot).iter().copied().filter(|it| !owners.contains(it)).collect(),
         }
     }
 
@@ -117,7 +117,7 @@ impl Hints {
 
     /// Whether this server may leave: it holds no hint.
     pub(crate) fn are_handed_over(&self, cx: &Context<'_>) -> bool {
-        let leaves = cx.record.leaves(cx.config.me) && !cx.config.bug.is(Bug::LeavesWithHints);
+        let leaves = cx.layout_record.leaves(cx.config.me) && !cx.config.bug.is(Bug::LeavesWithHints);
         !leaves || self.ledger.is_empty() && self.handed_over <= cx.durable()
     }
 

@@ -131,7 +131,7 @@ impl Hints {
         let live = self.behind.iter().filter(|(owner, _)| cx.liveness.is_live(*owner));
         let told: Vec<(MemberNumber, Slot)> = live.take(BEHIND_PER_TICK).collect();
         for (owner, slot) in told {
-            self.behind.told(owner, slot);
+            self.behind.notified(owner, slot);
             cx.send(owner, Some(slot), 0, Body::Behind);
         }
     }

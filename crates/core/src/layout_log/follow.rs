@@ -7,7 +7,7 @@ use crate::{
     ids::{Epoch, MemberNumber, NodeId},
     layout::LayoutSpec,
     limits::{ADVANCE_MS, BALLOT_FINISH_MS, LAYOUT_AGAIN_MS, RECORDS, RECORDS_BYTES},
-    message::ChainMessage,
+    message::LayoutMessage,
     random::Random,
     varint::Malformed,
 };
@@ -68,7 +68,7 @@ pub struct LayoutLogOut {
     /// Write this record to disk, and have all shards work under it. Then call [`LayoutLog::entered`].
     pub enter: Option<Arc<LayoutRecord>>,
     /// Send these messages.
-    pub sends: Vec<(MemberNumber, ChainMessage)>,
+    pub sends: Vec<(MemberNumber, LayoutMessage)>,
     /// A peer has sent a record that follows none of this server's: it belongs to another cluster, or two records were
     /// forced for one epoch.
     pub conflict: Option<MemberNumber>,
@@ -191,11 +191,11 @@ impl LayoutLog {
     }
 
     /// A peer works under a newer record.
-    pub fn told_newer(&mut self, from: MemberNumber, now_ms: u64) -> LayoutLogOut {
+    pub fn peer_has_newer(&mut self, from: MemberNumber, now_ms: u64) -> LayoutLogOut {
         let mut out = LayoutLogOut::default();
         if now_ms >= self.asked_until_ms && self.entering.is_none() {
             self.asked_until_ms = now_ms + LAYOUT_AGAIN_MS;
-            out.sends.push((from, ChainMessage::Fetch { after: self.newest.epoch() }));
+            out.sends.push((from, LayoutMessage::Fetch { after: self.newest.epoch() }));
         }
         out
     }
@@ -204,34 +204,34 @@ impl LayoutLog {
     pub fn on_message(
         &mut self,
         from: MemberNumber,
-        message: ChainMessage,
+        message: LayoutMessage,
         now_ms: u64,
         stored: &dyn Fn(Epoch) -> Option<Bytes>,
     ) -> LayoutLogOut {
         match message {
-            ChainMessage::Ballot(message) => {
+            LayoutMessage::Ballot(message) => {
                 let is_valid = |record: &Bytes| is_valid(&self.newest, &self.decoded, record);
                 let out = self.ballot.on_message(from, message, now_ms, &is_valid);
                 self.voted(out)
             }
-            ChainMessage::Fetch { after } => {
+            LayoutMessage::Fetch { after } => {
                 let mut out = LayoutLogOut::default();
                 let records = self.records_after(after, stored);
                 if !records.is_empty() {
-                    out.sends.push((from, ChainMessage::Records(records)));
+                    out.sends.push((from, LayoutMessage::Records(records)));
                 }
                 out
             }
             // After leaving, this server fetches records only to learn which members know of its removal.
-            ChainMessage::Records(_) if self.has_left() => {
+            LayoutMessage::Records(_) if self.has_left() => {
                 self.informed(from);
                 LayoutLogOut::default()
             }
-            ChainMessage::Records(records) if self.entering.is_none() => {
+            LayoutMessage::Records(records) if self.entering.is_none() => {
                 self.waiting = records.into();
                 self.enter_next(Some(from))
             }
-            ChainMessage::Records(_) => LayoutLogOut::default(),
+            LayoutMessage::Records(_) => LayoutLogOut::default(),
         }
     }
 
@@ -303,7 +303,7 @@ impl LayoutLog {
                 // Records before this one are missing, so it is asked for again together with them.
                 Ok(record) if record.epoch().0 > self.newest.epoch().0 + 1 => {
                     self.waiting.clear();
-                    let fetch = ChainMessage::Fetch { after: self.newest.epoch() };
+                    let fetch = LayoutMessage::Fetch { after: self.newest.epoch() };
                     out.sends.extend(from.map(|from| (from, fetch)));
                 }
                 _ => {
@@ -322,7 +322,7 @@ impl LayoutLog {
         let everyone = self.newest.everyone();
         let others = everyone.iter().map(|member| member.number).filter(|member| *member != self.me);
         out.sends =
-            others.map(|member| (member, ChainMessage::Records(alloc::vec![record.clone()]))).collect();
+            others.map(|member| (member, LayoutMessage::Records(alloc::vec![record.clone()]))).collect();
         out
     }
 
@@ -330,7 +330,7 @@ impl LayoutLog {
     fn voted(&mut self, voted: BallotOut) -> LayoutLogOut {
         let mut out = voted.decided.map(|record| self.decided(&record)).unwrap_or_default();
         out.vote = voted.vote_changed.then(|| self.ballot.vote().encode());
-        out.sends.extend(voted.sends.into_iter().map(|(to, message)| (to, ChainMessage::Ballot(message))));
+        out.sends.extend(voted.sends.into_iter().map(|(to, message)| (to, LayoutMessage::Ballot(message))));
         out
     }
 }

@@ -5,7 +5,7 @@ use super::LayoutLog;
 use crate::{
     ids::{Epoch, MemberNumber},
     limits::LAYOUT_AGAIN_MS,
-    message::ChainMessage,
+    message::LayoutMessage,
 };
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -36,7 +36,7 @@ impl LayoutLog {
     }
 
     /// Asks the uninformed members for the newest record. A reply proves that the member has it.
-    pub(super) fn poll_members(&mut self, now_ms: u64) -> Vec<(MemberNumber, ChainMessage)> {
+    pub(super) fn poll_members(&mut self, now_ms: u64) -> Vec<(MemberNumber, LayoutMessage)> {
         if self.leaving.asked_ms.is_some_and(|asked_ms| now_ms < asked_ms + LAYOUT_AGAIN_MS) {
             return Vec::new();
         }
@@ -44,6 +44,6 @@ impl LayoutLog {
         let members = self.newest.members().into_iter();
         let unknown = members.filter(|member| !self.leaving.informed.contains(member));
         let before = Epoch(self.newest.epoch().0 - 1);
-        unknown.map(|member| (member, ChainMessage::Fetch { after: before })).collect()
+        unknown.map(|member| (member, LayoutMessage::Fetch { after: before })).collect()
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 /// A message about the layout log. It is valid under any layout.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ChainMessage {
+pub enum LayoutMessage {
     /// A Paxos message for the next record.
     Ballot(BallotMessage),
     /// Asks for the records after this epoch.

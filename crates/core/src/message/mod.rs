@@ -19,7 +19,7 @@ pub use gossip::{
 };
 pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, READY, REPORT, first_load, member_bytes};
 pub use keys::KeyList;
-pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, ChainMessage, ProposalNumber};
+pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
 pub use rounds::RoundStep;
 pub use vote::Vote;
 
@@ -457,7 +457,7 @@ pub enum Body {
     /// Heartbeats and entries of members. Valid under any layout.
     Gossip(GossipMessage),
     /// Layout records, and the ballot for the next one. Valid under any layout.
-    Chain(ChainMessage),
+    LayoutLog(LayoutMessage),
     /// A script that a client has sent, so that it can be named by its digest everywhere. Valid under any layout.
     Script(Bytes),
 }

@@ -154,7 +154,7 @@ impl Rebuilds {
     /// questions are asked again. Otherwise it starts again with its present owners.
     pub(super) fn resume_under(&mut self, slot: Slot, before: &LayoutRecord, cx: &mut Context<'_>) {
         if before.layout().owners(slot) == cx.layout.owners(slot)
-            && before.holders(slot) == cx.record.holders(slot)
+            && before.holders(slot) == cx.layout_record.holders(slot)
         {
             self.forget_open(slot);
             return self.give_up_open(slot);

@@ -135,12 +135,12 @@ fn has_missed_writes(slot: Slot, before: &LayoutRecord, cx: &Context<'_>) -> boo
 /// An injected bug: whether this server deletes a slot that it will lose, although two layouts are valid.
 fn forgets_early(slot: Slot, cx: &Context<'_>) -> bool {
     cx.config.bug.is(Bug::OldOwnerForgetsEarly)
-        && cx.record.joint_owners(slot).is_some_and(|next| !next.contains(&cx.config.me))
+        && cx.layout_record.joint_owners(slot).is_some_and(|next| !next.contains(&cx.config.me))
 }
 
 /// Whether new owners copy slots for a layout change.
 pub(super) fn is_copying(cx: &Context<'_>) -> bool {
-    cx.record.stage() == Stage::Copy
+    cx.layout_record.stage() == Stage::Copy
 }
 
 /// Whether a single complete owner is enough as the source of a slot.

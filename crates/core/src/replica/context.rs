@@ -30,7 +30,7 @@ pub(crate) struct Context<'a> {
     pub(crate) now: Now,
     pub(crate) config: &'a ShardConfig,
     /// The record that is valid now: the layout, and the change that is under way.
-    pub(crate) record: &'a LayoutRecord,
+    pub(crate) layout_record: &'a LayoutRecord,
     /// Its present layout.
     pub(crate) layout: &'a Layout,
     pub(crate) liveness: &'a Liveness,
@@ -55,7 +55,7 @@ pub(crate) struct Context<'a> {
 #[derive(Debug)]
 pub(crate) struct ShardEnv {
     pub(crate) config: ShardConfig,
-    pub(crate) record: Arc<LayoutRecord>,
+    pub(crate) layout_record: Arc<LayoutRecord>,
     pub(crate) liveness: Liveness,
     pub(crate) reports: BTreeMap<MemberNumber, Epoch>,
     pub(crate) protocol: ClusterProtocol,
@@ -84,7 +84,7 @@ impl ShardEnv {
             replica: Replica::new(config.clock_floor),
             steps: Steps::new(),
             config,
-            record,
+            layout_record: record,
         }
     }
 
@@ -99,8 +99,8 @@ impl ShardEnv {
         Context {
             now,
             config: &self.config,
-            record: &self.record,
-            layout: self.record.layout(),
+            layout_record: &self.layout_record,
+            layout: self.layout_record.layout(),
             liveness: &self.liveness,
             reports: &self.reports,
             protocol: self.protocol,
@@ -193,9 +193,9 @@ impl Context<'_> {
 
     /// Whether this server keeps a slot: as an owner, or because a change of the layout makes it one.
     pub(crate) fn holds(&self, slot: Slot) -> bool {
-        match self.record.next() {
+        match self.layout_record.next() {
             None => self.owns(slot),
-            Some(_) => self.record.holders(slot).contains(&self.config.me),
+            Some(_) => self.layout_record.holders(slot).contains(&self.config.me),
         }
     }
 
@@ -213,20 +213,20 @@ impl Context<'_> {
 
     /// Whether this server copies a slot that it will own.
     pub(crate) fn gains(&self, slot: Slot) -> bool {
-        self.record.gains(self.config.me, slot)
+        self.layout_record.gains(self.config.me, slot)
     }
 
     /// The owners whose answers count: the present ones, and the next ones while operations need both.
     pub(crate) fn counted_owners(&self, slot: Slot) -> &[MemberNumber] {
-        match self.record.joint_owners(slot) {
+        match self.layout_record.joint_owners(slot) {
             None => self.layout.owners(slot),
-            Some(_) => self.record.holders(slot),
+            Some(_) => self.layout_record.holders(slot),
         }
     }
 
     /// Whether this server is one of the slot's stand-ins.
     pub(crate) fn stands_in(&self, slot: Slot) -> bool {
-        self.record.stand_ins(slot).contains(&self.config.me)
+        self.layout_record.stand_ins(slot).contains(&self.config.me)
     }
 
     /// The other owners of a slot.

@@ -69,7 +69,7 @@ impl Context<'_> {
         let parked = &self.replica.parked.keys;
         let is_parked = !parked.is_empty() && parked.contains_key(&(slot, self.replica.copies.of(key)));
         SlowReason::Queued.unless(self.steps.is_empty() && !is_parked)?;
-        self.store.get_at_once(slot, key).ok_or(SlowReason::NotInMemory)
+        self.store.get_from_memory(slot, key).ok_or(SlowReason::NotInMemory)
     }
 
     /// Counts a request of another server that takes the slow path.

@@ -43,20 +43,20 @@ impl Context<'_> {
         let count = members.clone().count();
         let by_dc = level.need.is_by_dc();
         if by_dc {
-            let joint = self.record.next().filter(|_| self.record.stage() == Stage::Joint);
+            let joint = self.layout_record.next().filter(|_| self.layout_record.stage() == Stage::Joint);
             let lacks = |layout: &Layout| self.lacking_by_dc(layout, slot, level.need, members.clone());
             let lacking = lacks(self.layout).max(joint.map_or(0, |next| lacks(&next.layout)));
             let required = self.needed(slot, level.need);
             return if lacking > 0 { required.saturating_sub(lacking) } else { count.max(required) };
         }
-        let Some(next) = self.record.next() else { return count };
+        let Some(next) = self.layout_record.next() else { return count };
         let (present, next) = (self.layout.owners(slot), next.layout.owners(slot));
-        let holders = self.record.holders(slot);
+        let holders = self.layout_record.holders(slot);
         let lacks = |set: &[MemberNumber]| {
             let counts = |member: &MemberNumber| set.contains(member) || !holders.contains(member);
             level.need.of(set.len()).min(set.len()).saturating_sub(members.clone().filter(counts).count())
         };
-        let joint = self.record.stage() == Stage::Joint;
+        let joint = self.layout_record.stage() == Stage::Joint;
         let lacking = match self.config.bug {
             Bug::JointNeedsPresentOnly => lacks(present),
             Bug::JointNeedsNextOnly if joint => lacks(next),
@@ -100,12 +100,12 @@ impl Context<'_> {
 
     /// Whether all members are in one data centre, those of the next layout included.
     pub(crate) fn has_one_dc(&self) -> bool {
-        self.layout.has_one_dc() && self.record.next().is_none()
+        self.layout.has_one_dc() && self.layout_record.next().is_none()
     }
 
     /// Whether two members are in the same data centre. One of them may only be in the next layout.
     pub(crate) fn is_same_dc(&self, one: MemberNumber, other: MemberNumber) -> bool {
-        let dc = |member| self.record.member(member).map(|member| &member.dc);
+        let dc = |member| self.layout_record.member(member).map(|member| &member.dc);
         one == other || dc(one).is_some_and(|name| Some(name) == dc(other))
     }
 
@@ -139,7 +139,7 @@ impl Context<'_> {
     /// The data centre of this server, as a layout numbers it.
     fn own_dc(&self, layout: &Layout) -> Option<u16> {
         let me = self.config.me;
-        layout.dc(me).or_else(|| layout.dc_named(&self.record.member(me)?.dc))
+        layout.dc(me).or_else(|| layout.dc_named(&self.layout_record.member(me)?.dc))
     }
 
     /// The data centres in which a level needs a majority of the owners.

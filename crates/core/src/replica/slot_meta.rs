@@ -47,7 +47,7 @@ impl Context<'_> {
         // The storage engine has verified the checksum. So metadata that cannot be decoded has another format, and what
         // it promised is unknown. The slot counts as damaged and is rebuilt.
         let unknown = || SlotMeta { state: SlotState::Salvaging, ..SlotMeta::default() };
-        let meta = self.store.lines(slot);
+        let meta = self.store.slot_meta(slot);
         meta.map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).unwrap_or_else(|_| unknown()))
     }
 

@@ -110,7 +110,7 @@ impl Context<'_> {
             return Deltas::new();
         }
         self.replica.trees.changes += 1;
-        if let Some(end) = new.ends().filter(|end| self.config.collect && self.expires_soon(*end)) {
+        if let Some(end) = new.ends().filter(|end| self.config.gc && self.expires_soon(*end)) {
             self.leave(Step::Expires(slot, key.into(), end));
         }
         let depth = self.store.tree_depth(slot);

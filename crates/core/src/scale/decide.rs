@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     ids::MemberNumber,
-    limits::{SCALE_AIM_PERMILLE, SCALE_AT_ONCE, SCALE_GROW_PART, SCALE_SETTLE_MS},
+    limits::{SCALE_AIM_PERMILLE, SCALE_GROW_PART, SCALE_SETTLE_MS, SCALE_STEP_SERVERS},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 
@@ -29,7 +29,7 @@ pub fn decide(policy: &Policy, situation: &Situation) -> Decision {
     let count = servers.len() as u16;
     let least = least(policy, situation);
     if count < least.min(policy.most()) {
-        let missing = (least.min(policy.most()) - count).min(SCALE_AT_ONCE);
+        let missing = (least.min(policy.most()) - count).min(SCALE_STEP_SERVERS);
         return Decision::Grow { more: spread(servers, missing), need: Need::TooFew { least } };
     }
     match situation.dcs() {
@@ -61,7 +61,7 @@ fn by_load(policy: &Policy, situation: &Situation, dcs: &[DataCentre<'_>], least
 }
 
 fn grow(policy: &Policy, situation: &Situation, expected: &[(Pressure, u64)], now: Pressure) -> Decision {
-    let headroom = policy.most().saturating_sub(situation.servers.len() as u16).min(SCALE_AT_ONCE);
+    let headroom = policy.most().saturating_sub(situation.servers.len() as u16).min(SCALE_STEP_SERVERS);
     if headroom == 0 {
         return Decision::Stay(Stay::AtMost(now));
     }

@@ -38,11 +38,11 @@ pub(super) fn refuse_epoch(
 
 impl Layouts {
     /// A message of a peer carries a newer epoch.
-    pub(super) fn told_newer(&mut self, from: MemberNumber, epoch: Epoch, cx: &mut Context<'_>) {
+    pub(super) fn peer_has_newer(&mut self, from: MemberNumber, epoch: Epoch, cx: &mut Context<'_>) {
         let again = epoch <= self.epoch && cx.now.mono_ms < self.until_ms;
         if epoch > cx.layout.epoch() && !again {
             *self = Layouts { epoch, until_ms: cx.now.mono_ms + LAYOUT_AGAIN_MS };
-            cx.out.actions.push(Action::ToldNewer(from));
+            cx.out.actions.push(Action::PeerHasNewer(from));
         }
     }
 }
@@ -75,7 +75,7 @@ impl Machines {
     }
 
     fn is_ready(&self, cx: &Context<'_>) -> bool {
-        match cx.record.stage() {
+        match cx.layout_record.stage() {
             Stage::Copy => self.rebuilds.has_copied(cx) && self.hints.are_handed_over(cx),
             Stage::Joint => self.catch_up.is_over(cx),
             Stage::Stable => self.hints.are_in_place(cx),

@@ -111,7 +111,7 @@ impl Machines {
         let old_is_fine = cx.config.bug.is(Bug::StaleEpochAccepted);
         if let Some(op) = asks(&message.body) {
             if message.epoch != epoch && !(message.epoch < epoch && old_is_fine) {
-                self.layouts.told_newer(from, message.epoch, cx);
+                self.layouts.peer_has_newer(from, message.epoch, cx);
                 let requester = match message.body {
                     Body::PassedWrite { coordinator, .. } => coordinator,
                     _ => from,
@@ -237,7 +237,7 @@ impl Machines {
             }
             Body::Deliver { op, writes } => self.hints.take_delivery(from, op, slot, writes, cx),
             Body::Exchange(Exchange::Rebuild { session, watermarks, after })
-                if cx.holds(slot) && cx.record.holders(slot).contains(&from) =>
+                if cx.holds(slot) && cx.layout_record.holders(slot).contains(&from) =>
             {
                 self.rebuilds.asked_for(PageQuestion { from, slot, session, watermarks, after }, cx);
             }
@@ -303,7 +303,7 @@ impl Machines {
                 }
             }
             Body::StaleEpoch { op } => {
-                self.layouts.told_newer(from, message.epoch, cx);
+                self.layouts.peer_has_newer(from, message.epoch, cx);
                 if let Some(op) = op {
                     // If the newer layout was installed in the meantime, the refused request can be sent again.
                     self.coordinator.offer_later(op, from, message.epoch <= cx.layout.epoch(), cx);
@@ -336,7 +336,9 @@ impl Machines {
                 cx.out.pongs.push(Pong { from, sent_ms, heard_ms: cx.now.mono_ms, wall_ms });
             }
             Body::Gossip(body) if message.slot.is_none() => cx.out.gossip.push((from, body)),
-            Body::Chain(body) if message.slot.is_none() => cx.out.actions.push(Action::Chain(from, body)),
+            Body::LayoutLog(body) if message.slot.is_none() => {
+                cx.out.actions.push(Action::LayoutLog(from, body))
+            }
             Body::Script(text) if message.slot.is_none() => cx.out.actions.push(Action::Script(text)),
             _ => {}
         }

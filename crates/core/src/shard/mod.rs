@@ -38,7 +38,7 @@ use crate::{
     layout_log::LayoutRecord,
     limits::{CELLS, SERVING_MS},
     lister::Lister,
-    message::{Body, ChainMessage, Message},
+    message::{Body, LayoutMessage, Message},
     outbox::{Action, Event, Outbox},
     rebuild::Rebuilds,
     replica::{Context, Load, ShardEnv},
@@ -129,12 +129,12 @@ impl Shard {
 
     /// The layout that this shard uses.
     pub fn layout(&self) -> &Arc<Layout> {
-        self.env.record.layout()
+        self.env.layout_record.layout()
     }
 
     /// The record that is valid now.
     pub fn record(&self) -> &Arc<LayoutRecord> {
-        &self.env.record
+        &self.env.layout_record
     }
 
     /// The disk has returned the result of a lookup or a scan.
@@ -174,7 +174,7 @@ impl Shard {
             cx.earn_far();
             machines.coordinator.begin_tick(cx);
             machines.rebuilds.tick(cx);
-            if cx.config.exchange {
+            if cx.config.anti_entropy {
                 cx.scrub();
                 machines.comparer.tick(&machines.hints, cx);
             }
@@ -262,11 +262,11 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
-        if record.epoch() <= self.env.record.epoch() {
+        if record.epoch() <= self.env.layout_record.epoch() {
             return;
         }
         self.env.liveness.retain(|peer| record.member(peer).is_some());
-        let before = core::mem::replace(&mut self.env.record, record);
+        let before = core::mem::replace(&mut self.env.layout_record, record);
         self.input(now, store, out, |machines, cx| machines.follow(&before, cx));
     }
 
@@ -413,21 +413,21 @@ impl Shard {
             for (to, message) in effects.sends.drain(..) {
                 cx.send_all(to, None, 0, Body::Gossip(message));
             }
-            cx.out.actions.extend(effects.pulls.drain(..).map(Action::ToldNewer));
+            cx.out.actions.extend(effects.pulls.drain(..).map(Action::PeerHasNewer));
         });
         effects
     }
 
     /// Sends messages of this server's [`LayoutLog`](crate::layout_log::LayoutLog).
-    pub fn send_chain(
+    pub fn send_layout_messages(
         &mut self,
-        sends: Vec<(MemberNumber, ChainMessage)>,
+        sends: Vec<(MemberNumber, LayoutMessage)>,
         now: Now,
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
         self.input(now, store, out, |_, cx| {
-            sends.into_iter().for_each(|(to, message)| cx.send(to, None, 0, Body::Chain(message)));
+            sends.into_iter().for_each(|(to, message)| cx.send(to, None, 0, Body::LayoutLog(message)));
         });
     }
 
@@ -448,7 +448,7 @@ impl Shard {
     /// Whether a member in this data centre answers much later than others, so that no write should wait for it. Servers
     /// in other data centres may only have a narrow link.
     pub fn is_left_behind(&self, peer: MemberNumber, now: Now) -> bool {
-        let (layout, me) = (self.env.record.layout(), self.env.config.me);
+        let (layout, me) = (self.env.layout_record.layout(), self.env.config.me);
         self.env.liveness.is_slow(peer, now) && layout.dc(peer) == layout.dc(me)
     }
 
@@ -497,7 +497,7 @@ impl Shard {
             exchange,
             rebuild: rebuilds.stats(),
             collect: gc.stats(),
-            slots_to_copy: rebuilds.slots_to_copy(self.env.config.me, &self.env.record),
+            slots_to_copy: rebuilds.slots_to_copy(self.env.config.me, &self.env.layout_record),
             slots_behind: self.machines.catch_up.left() as u64,
         }
     }

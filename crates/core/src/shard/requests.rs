@@ -15,8 +15,8 @@ use bytes::Bytes;
 
 impl Shard {
     /// A client's request for a key of this shard. The ticket comes back exactly once: in `out.replies`, or with
-    /// [`Detail::ValueOnly`] possibly in `out.bare_replies`.
-    pub fn on_routed(
+    /// [`Detail::ValueOnly`] possibly in `out.fast_replies`.
+    pub fn on_request(
         &mut self,
         (ticket, detail): (Ticket, Detail),
         slot: Slot,
@@ -36,7 +36,7 @@ impl Shard {
 
     /// The fast path of a read: answers it if one answer is enough and the record is in memory. `None`: nothing has changed,
     /// and the read must be begun as a request.
-    pub fn read_at_once(
+    pub fn read_from_memory(
         &mut self,
         key: &Bytes,
         level: Level,
@@ -53,7 +53,7 @@ impl Shard {
     }
 
     /// The fast path of a read that needs only the value. The inner `None` means that there is none.
-    pub fn value_at_once(
+    pub fn value_from_memory(
         &mut self,
         slot: Slot,
         key: &[u8],

@@ -210,7 +210,7 @@ mod tests {
         RetryToken { name: u128::from(made_ms) << 80 | 7, number }
     }
 
-    fn said(text: &'static str) -> RetryStatus {
+    fn replied(text: &'static str) -> RetryStatus {
         RetryStatus::Before(RetryOutcome::Replied(text.into()))
     }
 
@@ -218,7 +218,7 @@ mod tests {
     fn a_change_is_known_by_name_and_number() {
         let mut retries = Retries::default();
         retries.note(token(5, 0), &"a".into(), 0);
-        assert_eq!(retries.look(token(5, 0)), said("a"));
+        assert_eq!(retries.look(token(5, 0)), replied("a"));
         assert_eq!(
             (retries.look(token(5, 2)), retries.look(token(4, 0))),
             (RetryStatus::New, RetryStatus::New)
@@ -239,11 +239,11 @@ mod tests {
             [1, 2].map(|made_ms| retries.look(token(made_ms, 0))),
             [RetryStatus::Forgotten, RetryStatus::Forgotten]
         );
-        assert_eq!((retries.look(token(3, 0)), retries.look(token(3, 1))), (said("x"), RetryStatus::New));
+        assert_eq!((retries.look(token(3, 0)), retries.look(token(3, 1))), (replied("x"), RetryStatus::New));
         retries.carry_on(false, RETRY_MS + 6);
         assert_eq!(
             (retries.look(token(5, 0)), retries.look(token(6, 0))),
-            (RetryStatus::Forgotten, said("x"))
+            (RetryStatus::Forgotten, replied("x"))
         );
         retries.carry_on(false, 3 * RETRY_MS);
         assert_eq!((retries.list.len(), retries.look(token(6, 0))), (0, RetryStatus::Forgotten));
@@ -256,7 +256,7 @@ mod tests {
         retries.carry_on(false, 0);
         retries.note(token(2, 0), &"b".into(), 0);
         retries.carry_on(true, 0);
-        assert_eq!(retries.look(token(1, 0)), said("a"));
+        assert_eq!(retries.look(token(1, 0)), replied("a"));
         assert_eq!(retries.look(token(2, 0)), RetryStatus::Before(RetryOutcome::Unclear));
     }
 
@@ -273,7 +273,7 @@ mod tests {
         assert!(retries.is_well_formed());
         assert_eq!(
             [1, 2, 3].map(|number| retries.look(token(1, number))),
-            [RetryStatus::Forgotten, said("y"), RetryStatus::New]
+            [RetryStatus::Forgotten, replied("y"), RetryStatus::New]
         );
         assert_eq!(
             [1, 2].map(|number| retries.look(token(2, number))),
@@ -291,7 +291,7 @@ mod tests {
         (2..=last_ms).for_each(|made_ms| retries.note(token(made_ms, 0), &"x".into(), made_ms));
         assert_eq!(
             (retries.look(token(1, 1)), retries.look(token(2, 0))),
-            (said("a"), RetryStatus::Forgotten)
+            (replied("a"), RetryStatus::Forgotten)
         );
         assert_eq!(retries.look(token(last_ms + 1, 0)), RetryStatus::New);
         retries.carry_on(false, last_ms + RETRY_SINGLE_MS + 1);
@@ -308,7 +308,7 @@ mod tests {
         retries.carry_on(false, 2 * RETRY_MS);
         assert_eq!(
             (retries.look(token(1, 1)), retries.look(token(2, 2))),
-            (said("a"), RetryStatus::Forgotten)
+            (replied("a"), RetryStatus::Forgotten)
         );
         retries.carry_on(false, 2 * RETRY_MS + 1);
         assert_eq!(retries.look(token(1, 2)), RetryStatus::Forgotten);

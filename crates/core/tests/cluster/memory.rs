@@ -111,7 +111,7 @@ impl Storage for Memory {
         }
     }
 
-    fn get_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
+    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
         let name = (slot, key.to_vec());
         if self.damaged.contains(&name) {
             return None;
@@ -203,7 +203,7 @@ impl Storage for Memory {
         Lsn(self.last)
     }
 
-    fn lines(&self, slot: Slot) -> Option<Bytes> {
+    fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
         self.meta.get(&slot).cloned()
     }
 

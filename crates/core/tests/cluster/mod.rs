@@ -50,7 +50,7 @@ pub struct Cluster {
     pub mono_ms: u64,
     pub queue: VecDeque<Sent>,
     pub replies: BTreeMap<Ticket, Outcome>,
-    pub bare_replies: BTreeMap<Ticket, FastOutcome>,
+    pub fast_replies: BTreeMap<Ticket, FastOutcome>,
     pub events: Vec<(MemberNumber, Event)>,
     /// Links that lose every message, as (from, to).
     pub cut: Vec<(u32, u32)>,
@@ -102,9 +102,9 @@ fn apply(change: &Bytes, old: Option<&Entry>, _: u64) -> Changed {
     let new = match (change[0], &old) {
         (b'+', _) => (number(old.as_deref().unwrap_or(b"0")) + number(&change[1..])).to_string().into(),
         (b'?', None) => change.slice(1..),
-        _ => return Changed { effect: Effect::None, said: old.unwrap_or_default() },
+        _ => return Changed { effect: Effect::None, reply: old.unwrap_or_default() },
     };
-    Changed { said: Bytes::clone(&new), effect: Effect::Set(Entry { bytes: new, expires_ms: None }) }
+    Changed { reply: Bytes::clone(&new), effect: Effect::Set(Entry { bytes: new, expires_ms: None }) }
 }
 
 fn config(number: u32, bug: Bug) -> ShardConfig {
@@ -121,8 +121,8 @@ fn config(number: u32, bug: Bug) -> ShardConfig {
         hints: HintBudget::default(),
         far_bytes_per_s: None,
         capacity: Default::default(),
-        exchange: false,
-        collect: false,
+        anti_entropy: false,
+        gc: false,
         rmw: Rmw::Linearizable,
         apply,
         bug,
@@ -150,7 +150,7 @@ impl Cluster {
             mono_ms: 0,
             queue: VecDeque::new(),
             replies: BTreeMap::new(),
-            bare_replies: BTreeMap::new(),
+            fast_replies: BTreeMap::new(),
             events: Vec::new(),
             cut: Vec::new(),
             lost: None,
@@ -194,20 +194,20 @@ impl Cluster {
             assert!(self.answered.insert(ticket), "{ticket:?} is answered twice, now with {outcome:?}");
             self.replies.insert(ticket, outcome);
         }
-        for (ticket, outcome) in out.bare_replies {
+        for (ticket, outcome) in out.fast_replies {
             assert!(self.answered.insert(ticket), "{ticket:?} is answered twice, now with {outcome:?}");
-            self.bare_replies.insert(ticket, outcome);
+            self.fast_replies.insert(ticket, outcome);
         }
         self.events.extend(out.events.into_iter().map(|event| (from, event)));
         for action in out.actions {
             match action {
                 Action::TakeIncarnation(incarnation, _) => server.shard.on_incarnation(incarnation),
                 Action::ReserveHlc(reserved) => server.shard.on_hlc_reserved(reserved),
-                Action::ToldNewer(peer) => newer.push(peer.0),
+                Action::PeerHasNewer(peer) => newer.push(peer.0),
                 Action::Ready(epoch) => {
                     self.ready.insert((number, epoch.0));
                 }
-                Action::Chain(..) | Action::Script(_) => {}
+                Action::LayoutLog(..) | Action::Script(_) => {}
             }
         }
         self.asked_for_layouts += newer.len();
@@ -301,14 +301,14 @@ impl Cluster {
     /// Restarts all servers with anti-entropy switched on.
     pub fn exchange(&mut self, bug: Bug) {
         for number in 1..=self.servers.len() as u32 {
-            self.start_process(number, ShardConfig { exchange: true, ..config(number, bug) });
+            self.start_process(number, ShardConfig { anti_entropy: true, ..config(number, bug) });
         }
     }
 
     /// Restarts all servers with anti-entropy and a limit for what they fetch from other data centres.
     pub fn exchange_with_limit(&mut self, far_bytes_per_s: Option<u64>) {
         for number in 1..=self.servers.len() as u32 {
-            let config = ShardConfig { exchange: true, far_bytes_per_s, ..config(number, Bug::None) };
+            let config = ShardConfig { anti_entropy: true, far_bytes_per_s, ..config(number, Bug::None) };
             self.start_process(number, config);
         }
     }
@@ -316,7 +316,7 @@ impl Cluster {
     /// Restarts all servers with anti-entropy and collection switched on.
     pub fn collect(&mut self, bug: Bug) {
         for number in 1..=self.servers.len() as u32 {
-            self.start_process(number, ShardConfig { exchange: true, collect: true, ..config(number, bug) });
+            self.start_process(number, ShardConfig { anti_entropy: true, gc: true, ..config(number, bug) });
         }
     }
 
@@ -324,7 +324,7 @@ impl Cluster {
     pub fn collect_as(&mut self, incarnation: u32) {
         for number in 1..=self.servers.len() as u32 {
             let config =
-                ShardConfig { incarnation, exchange: true, collect: true, ..config(number, Bug::None) };
+                ShardConfig { incarnation, anti_entropy: true, gc: true, ..config(number, Bug::None) };
             self.start_process(number, config);
         }
     }
@@ -422,7 +422,7 @@ impl Cluster {
 
     /// Starts a request.
     pub fn begin(&mut self, at: u32, key: &str, op: Op, level: Level) -> Ticket {
-        self.begin_for(Detail::Whole, at, key, op, level)
+        self.begin_for(Detail::Full, at, key, op, level)
     }
 
     pub fn begin_for(&mut self, detail: Detail, at: u32, key: &str, op: Op, level: Level) -> Ticket {
@@ -430,7 +430,7 @@ impl Cluster {
         let ticket = Ticket(self.next);
         let request = Request { key: Bytes::copy_from_slice(key.as_bytes()), op, level, timeout_ms: 5_000 };
         self.with(at, |shard, now, store, out| {
-            shard.on_routed((ticket, detail), request.slot(), request, now, store, out)
+            shard.on_request((ticket, detail), request.slot(), request, now, store, out)
         });
         ticket
     }

@@ -285,7 +285,7 @@ fn watermarks_are_raised_before_anything_is_read() {
     cluster.pass_with_disks(ROUND_MS);
     assert!(are_the_same(&cluster));
     let slot_meta = |number: usize| {
-        let bytes: Option<Bytes> = cluster.servers[number].store.lines(slot);
+        let bytes: Option<Bytes> = cluster.servers[number].store.slot_meta(slot);
         bytes.map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).expect("they were encoded"))
     };
     assert!(

@@ -353,7 +353,7 @@ fn slot_meta_rises_with_the_step_that_forgets_a_record() {
         pass(&mut cluster, 3_000);
         assert_eq!(all_held(&cluster), 0);
         let store = &cluster.servers[others[0] as usize - 1].store;
-        let meta = store.lines(Slot::of(b"k").hints()).expect("it minted there");
+        let meta = store.slot_meta(Slot::of(b"k").hints()).expect("it minted there");
         let meta = clockwise_core::version::SlotMeta::decode(meta).expect("as core wrote them");
         assert_eq!(meta.gone, if bug == Bug::None { 1 } else { 0 });
         assert_eq!(meta.used, 1);

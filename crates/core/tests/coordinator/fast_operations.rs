@@ -4,7 +4,7 @@ use super::cluster::{Cluster, layout};
 use clockwise_core::{
     bug::Bug,
     gossip::{ClusterProtocol, ProtocolLevel},
-    request::{BareKind, Basis, Detail, Level, Op, Outcome},
+    request::{Basis, Detail, FastKind, Level, Op, Outcome},
     shard::LinkState,
     version::Record,
 };
@@ -50,7 +50,7 @@ fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
                 seen.extend(deliver(&mut cluster, next, rng.usize(1..4), detail == Detail::ValueOnly));
             }
         }
-        fast += cluster.bare_replies.len();
+        fast += cluster.fast_replies.len();
         seen.extend(take_replies(&mut cluster).into_iter().map(|reply| format!("{step}: {reply}")));
     }
     (seen, fast)
@@ -73,11 +73,11 @@ fn deliver(cluster: &mut Cluster, next: usize, most: usize, as_batch: bool) -> O
 /// The replies in a form that is the same for fast and full ones.
 fn take_replies(cluster: &mut Cluster) -> Vec<String> {
     let mut replies = Vec::new();
-    for (ticket, fast) in std::mem::take(&mut cluster.bare_replies) {
+    for (ticket, fast) in std::mem::take(&mut cluster.fast_replies) {
         let record = Record::decode(fast.record).expect("a record");
         replies.push(match fast.kind {
-            BareKind::Read(_) => format!("{ticket:?} {:?} {record:?}", fast.acks),
-            BareKind::Written => format!("{ticket:?} {:?} {:?}", fast.acks, record.token()),
+            FastKind::Read(_) => format!("{ticket:?} {:?} {record:?}", fast.acks),
+            FastKind::Written => format!("{ticket:?} {:?} {:?}", fast.acks, record.token()),
         });
     }
     for (ticket, outcome) in std::mem::take(&mut cluster.replies) {
@@ -96,7 +96,7 @@ fn take_replies(cluster: &mut Cluster) -> Vec<String> {
 #[test]
 fn servers_and_clients_see_the_same_as_with_general_operations() {
     for seed in 0..20 {
-        let ((general, none), (seen, fast)) = (run(seed, Detail::Whole), run(seed, Detail::ValueOnly));
+        let ((general, none), (seen, fast)) = (run(seed, Detail::Full), run(seed, Detail::ValueOnly));
         assert_eq!(general.iter().zip(&seen).find(|(left, right)| left != right), None, "seed {seed}");
         assert_eq!((general.len(), none), (seen.len(), 0), "seed {seed}");
         assert!(fast > 50, "seed {seed}: {fast} fast outcomes");

@@ -14,7 +14,7 @@ use clockwise_core::{
 const ONE: Level = level(1, false);
 
 fn from_memory(cluster: &mut Cluster, at: u32, key: &'static str, level: Level) -> Option<ReadAnswer> {
-    cluster.with(at, |shard, now, store, out| shard.read_at_once(&key.into(), level, now, store, out))
+    cluster.with(at, |shard, now, store, out| shard.read_from_memory(&key.into(), level, now, store, out))
 }
 
 /// Three servers that have run for a while, so that no request waits for others.
@@ -43,7 +43,7 @@ fn it_has_the_same_answer_as_a_request() {
     assert_eq!(from_memory(&mut cluster, 1, "siblings", ONE).unwrap().record.versions.len(), 2);
     let mut value = |key: &'static str| {
         cluster.with(1, |shard, now, store, out| {
-            shard.value_at_once(Slot::of(key.as_bytes()), key.as_bytes(), ONE, now, store, out)
+            shard.value_from_memory(Slot::of(key.as_bytes()), key.as_bytes(), ONE, now, store, out)
         })
     };
     for key in ["plain", "expiring"] {

@@ -52,7 +52,7 @@ fn assert_equal(cluster: &mut Cluster, value: Option<&str>) {
         .iter_mut()
         .map(|server| {
             let sums = server.store.sums(slot).map(|sums| sums.to_vec());
-            (server.store.get_at_once(slot, b"k"), sums, server.store.live(slot))
+            (server.store.get_from_memory(slot, b"k"), sums, server.store.live(slot))
         })
         .collect();
     assert!(held.iter().all(|it| *it == held[0]), "{held:?}");

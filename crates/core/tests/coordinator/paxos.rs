@@ -24,7 +24,7 @@ fn set(value: &str) -> Op {
 
 pub(super) fn rmw_reply(cluster: &Cluster, ticket: Ticket) -> String {
     match cluster.replies.get(&ticket) {
-        Some(Outcome::Changed(answer)) => String::from_utf8_lossy(&answer.said).into_owned(),
+        Some(Outcome::Changed(answer)) => String::from_utf8_lossy(&answer.reply).into_owned(),
         other => panic!("{other:?}"),
     }
 }
@@ -141,7 +141,7 @@ fn compete(bug: Bug) -> [Option<String>; 2] {
     cluster.queue.extend(seconds);
     cluster.settle();
     [first, second].map(|ticket| match cluster.replies.get(&ticket)? {
-        Outcome::Changed(answer) => Some(String::from_utf8_lossy(&answer.said).into_owned()),
+        Outcome::Changed(answer) => Some(String::from_utf8_lossy(&answer.reply).into_owned()),
         _ => None,
     })
 }

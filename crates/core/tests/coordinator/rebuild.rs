@@ -44,7 +44,7 @@ fn damaged(cluster: &mut Cluster, number: u32) {
 }
 
 fn slot_meta(cluster: &Cluster, number: u32) -> SlotMeta {
-    let bytes: Option<Bytes> = cluster.servers[number as usize - 1].store.lines(slot());
+    let bytes: Option<Bytes> = cluster.servers[number as usize - 1].store.slot_meta(slot());
     bytes.map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).expect("they were encoded"))
 }
 

@@ -28,7 +28,7 @@ fn numbered(made_ms: u64, number: u64, text: &str) -> Op {
 /// The answer of a change; `None` if its outcome is unknown.
 fn answer(outcome: &Outcome) -> Option<String> {
     match outcome {
-        Outcome::Changed(answer) => Some(String::from_utf8_lossy(&answer.said).into_owned()),
+        Outcome::Changed(answer) => Some(String::from_utf8_lossy(&answer.reply).into_owned()),
         Outcome::Unknown { .. } => None,
         other => panic!("{other:?}"),
     }

@@ -64,7 +64,7 @@ fn set_back(cluster: &Cluster) -> Vec<u64> {
 
 fn slot_meta(store: &Memory, key: &str) -> SlotMeta {
     store
-        .lines(Slot::of(key.as_bytes()))
+        .slot_meta(Slot::of(key.as_bytes()))
         .map_or(SlotMeta::default(), |it| SlotMeta::decode(it).expect("sound"))
 }
 

@@ -5,7 +5,7 @@ use clockwise_core::{
     bug::Bug,
     ids::{Epoch, MemberNumber},
     layout_log::{LayoutLog, LayoutRecord},
-    message::ChainMessage,
+    message::LayoutMessage,
 };
 use std::sync::Arc;
 
@@ -24,10 +24,10 @@ fn a_server_that_has_left_stays_until_most_members_know() {
     assert!(left.has_left() && !left.may_stop());
 
     let asked = left.on_tick(0).sends;
-    let fetch = |member| (MemberNumber(member), ChainMessage::Fetch { after: Epoch(3) });
+    let fetch = |member| (MemberNumber(member), LayoutMessage::Fetch { after: Epoch(3) });
     assert_eq!(asked, [fetch(1), fetch(2), fetch(3)]);
     assert!(left.on_tick(1).sends.is_empty(), "it waits for answers");
-    let records = || ChainMessage::Records(vec![last.encode().into()]);
+    let records = || LayoutMessage::Records(vec![last.encode().into()]);
     assert!(left.on_message(MemberNumber(2), records(), 2, &|_| None).enter.is_none());
     assert!(!left.may_stop(), "one of three");
     assert_eq!(left.on_tick(1_000).sends, [fetch(1), fetch(3)]);
@@ -42,6 +42,6 @@ fn a_member_without_the_record_does_not_answer() {
     let before = first(0..4);
     let joint = begin(&before, members(0..3)).advance().unwrap();
     let mut behind = LayoutLog::new(MemberNumber(1), Arc::new(joint), None, 1, Bug::None);
-    let fetch = ChainMessage::Fetch { after: Epoch(3) };
+    let fetch = LayoutMessage::Fetch { after: Epoch(3) };
     assert!(behind.on_message(MemberNumber(4), fetch, 0, &|_| None).sends.is_empty());
 }

@@ -8,7 +8,7 @@ use clockwise_core::{
     layout_log::{
         AcceptedRecord, InvalidStep, LayoutChange, LayoutLog, LayoutRecord, ProposalNumber, Stage, Vote,
     },
-    message::{BallotMessage, BallotStep, ChainMessage},
+    message::{BallotMessage, BallotStep, LayoutMessage},
 };
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -186,7 +186,7 @@ fn old_report_counts(bug: Bug) -> bool {
     assert_eq!(chain.waits_for().collect::<Vec<_>>(), [newcomer]);
     chain.reported_ready(newcomer, copy.epoch());
     assert_eq!(chain.waits_for().count(), 0);
-    let records = ChainMessage::Records(vec![joint.encode().into()]);
+    let records = LayoutMessage::Records(vec![joint.encode().into()]);
     assert!(chain.on_message(MemberNumber(2), records, 0, &|_| None).enter.is_some());
     chain.entered();
     let counts = chain.waits_for().count() == 0;
@@ -213,9 +213,9 @@ fn skips_a_record(bug: Bug) -> bool {
     let copy = begin(&before, members(0..4));
     let given_up = copy.give_up().unwrap();
     let mut chain = LayoutLog::new(MemberNumber(1), Arc::new(before), None, 1, bug);
-    let records = ChainMessage::Records(vec![given_up.encode().into()]);
+    let records = LayoutMessage::Records(vec![given_up.encode().into()]);
     let out = chain.on_message(MemberNumber(2), records, 0, &|_| None);
-    let fetch = ChainMessage::Fetch { after: Epoch(1) };
+    let fetch = LayoutMessage::Fetch { after: Epoch(1) };
     assert!(out.enter.is_some() || out.sends == [(MemberNumber(2), fetch)], "it asks for both");
     out.enter.is_some()
 }
@@ -234,7 +234,7 @@ fn a_voter_accepts_a_step_without_reports() {
     let joint = copy.advance().unwrap();
     let mut chain = LayoutLog::new(MemberNumber(1), Arc::new(copy.clone()), None, 1, Bug::None);
     let number = ProposalNumber { round: 1, proposer: MemberNumber(2) };
-    let message = |step| ChainMessage::Ballot(BallotMessage { epoch: joint.epoch(), number, step });
+    let message = |step| LayoutMessage::Ballot(BallotMessage { epoch: joint.epoch(), number, step });
     let ask = message(BallotStep::Accept(joint.encode().into()));
     let out = chain.on_message(MemberNumber(2), ask, 0, &|_| None);
     assert_eq!(out.sends, [(MemberNumber(2), message(BallotStep::Accepted))]);

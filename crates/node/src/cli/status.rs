@@ -11,7 +11,7 @@ use clockwise_admin::{
     names::find_member,
     replicas::shown,
     survey::{StatusReply, Survey, Surveyed, ask_first},
-    view::{HintsView, MemberView, Part, StatusView},
+    view::{HintsView, MemberView, MetricGroup, StatusView},
 };
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, process::ExitCode};
@@ -142,7 +142,7 @@ fn health(name: &str, view: &StatusView) -> String {
 }
 
 fn disk(name: &str, view: &StatusView) -> String {
-    let most = |name| view.metrics.each(Part::Engine, name).max().unwrap_or(0);
+    let most = |name| view.metrics.each(MetricGroup::Engine, name).max().unwrap_or(0);
     if !view.metrics.disk_full() {
         return String::new();
     }
@@ -171,8 +171,8 @@ fn clock(name: &str, view: &StatusView) -> String {
 
 /// Anti-entropy, and slots that are not complete.
 fn anti_entropy(name: &str, view: &StatusView) -> String {
-    let sum = |name| view.metrics.total(Part::Exchange, name);
-    let most = |name| view.metrics.each(Part::Exchange, name).max();
+    let sum = |name| view.metrics.total(MetricGroup::Exchange, name);
+    let most = |name| view.metrics.each(MetricGroup::Exchange, name).max();
     let Some(age_ms) = most("round_age_ms") else { return String::new() };
     let round = match age_ms {
         u64::MAX => "not compared with all others yet".to_owned(),
@@ -194,7 +194,7 @@ fn anti_entropy(name: &str, view: &StatusView) -> String {
 /// Slots that are not complete after damage or the loss of a disk.
 fn fill(name: &str, view: &StatusView) -> String {
     let [salvaging, filling] =
-        ["slots_salvaging", "slots_filling"].map(|name| view.metrics.total(Part::Fill, name));
+        ["slots_salvaging", "slots_filling"].map(|name| view.metrics.total(MetricGroup::Fill, name));
     if salvaging + filling == 0 {
         return String::new();
     }
@@ -225,11 +225,11 @@ fn hints(name: &str, view: &StatusView) -> String {
 
 /// Garbage collection that waits.
 fn gc(name: &str, view: &StatusView) -> String {
-    let slots = view.metrics.total(Part::Collect, "slots_waiting");
+    let slots = view.metrics.total(MetricGroup::Collect, "slots_waiting");
     if slots == 0 {
         return String::new();
     }
-    let oldest = span(view.metrics.each(Part::Collect, "oldest_wait_ms").max().unwrap_or(0));
+    let oldest = span(view.metrics.each(MetricGroup::Collect, "oldest_wait_ms").max().unwrap_or(0));
     let members: Vec<String> =
         view.collection_waits.iter().map(|wait| format!("{} in {}", wait.member, wait.slots)).collect();
     let members = if members.is_empty() { String::new() } else { format!(", for {}", members.join(", ")) };
@@ -259,7 +259,7 @@ fn row(server: &Surveyed, survey: &Survey) -> Vec<(&'static str, String)> {
         ("epoch", own(|view| view.identity.epoch.to_string())),
         ("life", own(|view| view.incarnation.to_string())),
         ("shards", own(|view| view.shards.to_string())),
-        ("keys", own(|view| view.metrics.total(Part::Own, "live_keys").to_string())),
+        ("keys", own(|view| view.metrics.total(MetricGroup::Own, "live_keys").to_string())),
         ("clients", own(|view| view.metrics.clients.to_string())),
         ("durability", own(|view| view.durability.clone())),
         ("up", own(|view| span(view.uptime_ms))),

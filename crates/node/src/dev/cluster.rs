@@ -100,7 +100,7 @@ impl<'a> DevCluster<'a> {
         let server = &self.servers[at];
         let last = end_message(server, ended);
         if folder::is_outlived(&server.member.folder) {
-            stderr::say(&last);
+            stderr::write_line(&last);
             self.refill_or_report(at);
             return true;
         }
@@ -111,14 +111,14 @@ impl<'a> DevCluster<'a> {
             Some(then) => then,
             None => &format!("To bring it back: {}", command(self.plan, server)),
         };
-        stderr::say(&format!("{last}\n{then}"));
+        stderr::write_line(&format!("{last}\n{then}"));
         false
     }
 
     fn refill_or_report(&mut self, at: usize) {
         if let Err(why) = self.refill(at) {
             let number = self.servers[at].member.number;
-            stderr::say(&format!("server {number} cannot be filled again: {why}"));
+            stderr::write_line(&format!("server {number} cannot be filled again: {why}"));
         }
     }
 
@@ -194,7 +194,10 @@ impl Drop for DevCluster<'_> {
         let deadline = Instant::now() + STOP_TIMEOUT;
         for server in &mut self.servers {
             if !server.ends_by(deadline) {
-                stderr::say(&format!("server {} did not stop in time and was killed", server.member.number));
+                stderr::write_line(&format!(
+                    "server {} did not stop in time and was killed",
+                    server.member.number
+                ));
                 server.kill();
             }
         }

@@ -124,7 +124,7 @@ impl DevCluster<'_> {
             })
         });
         if let Err(error) = done {
-            stderr::say(&format!("automatic scaling cannot be served: {error}"));
+            stderr::write_line(&format!("automatic scaling cannot be served: {error}"));
         }
     }
 
@@ -151,7 +151,7 @@ impl DevCluster<'_> {
                 clear(&member).and_then(|()| ServerProcess::start(&self.plan.program, &member, self.verbose));
             match server {
                 Ok(server) => {
-                    stderr::say(&format!("server {} starts (pid {})", member.number, server.pid()));
+                    stderr::write_line(&format!("server {} starts (pid {})", member.number, server.pid()));
                     started.push(address(&server));
                     self.servers.push(server);
                 }
@@ -186,7 +186,7 @@ impl DevCluster<'_> {
         };
         let mut server = self.servers.remove(first + at);
         server.end();
-        stderr::say(&format!("server {} is not needed any more", server.member.number));
+        stderr::write_line(&format!("server {} is not needed any more", server.member.number));
         Ok(clear(&server.member).map_err(|error| format!("{}: {error}", server.member.folder.display()))?)
     }
 }

@@ -71,7 +71,7 @@ impl ServerProcess {
             let number = member.number;
             thread::Builder::new().name(format!("log {number}")).spawn(move || {
                 for line in BufReader::new(log).lines().map_while(Result::ok) {
-                    stderr::say(&format!("server {number} | {line}"));
+                    stderr::write_line(&format!("server {number} | {line}"));
                 }
             })?;
         }

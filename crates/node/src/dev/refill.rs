@@ -104,13 +104,13 @@ fn clear(member: &ServerSpec) -> CommandResult<()> {
     let done = if folder::is_outlived(path) {
         let mut names = (1..).map(|copy| path.with_file_name(format!("server{number}-old-{copy}")));
         let kept = names.find(|name| !name.exists()).expect("the names do not end");
-        stderr::say(&format!(
+        stderr::write_line(&format!(
             "server {number} had an old copy of its data, now in {}: the others fill an empty folder",
             kept.display()
         ));
         fs::rename(path, kept)
     } else {
-        stderr::say(&format!("server {number} has lost its data: the others fill it again"));
+        stderr::write_line(&format!("server {number} has lost its data: the others fill it again"));
         // The server belongs to no cluster, so this folder has never held data.
         fs::remove_dir_all(path)
     };

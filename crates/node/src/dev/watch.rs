@@ -52,11 +52,11 @@ impl DevCluster<'_> {
                 self.serve_orders();
             }
             if self.stopping {
-                stderr::say("stopping all servers");
+                stderr::write_line("stopping all servers");
                 return true;
             }
             if !restart && self.servers.iter_mut().all(ServerProcess::has_ended) {
-                stderr::say("all servers have ended");
+                stderr::write_line("all servers have ended");
                 return false;
             }
         }
@@ -81,7 +81,7 @@ impl DevCluster<'_> {
         }
         if let Some(pid) = find(&member, self.plan.password()) {
             *server = ServerProcess::found(&member, pid);
-            stderr::say(&format!(
+            stderr::write_line(&format!(
                 "server {} runs again (pid {}); Ctrl-C stops it too",
                 member.number,
                 server.pid()
@@ -89,7 +89,7 @@ impl DevCluster<'_> {
         } else if restart {
             backoff.pause = (backoff.pause * 2).min(LONGEST_PAUSE);
             if let Err(why) = self.start_again(at) {
-                stderr::say(&format!("server {} cannot be started: {why}", member.number));
+                stderr::write_line(&format!("server {} cannot be started: {why}", member.number));
             }
         }
         backoff.next = Instant::now() + if restart { backoff.pause } else { FIRST_PAUSE };
@@ -101,7 +101,7 @@ impl DevCluster<'_> {
             return self.refill(at);
         }
         self.servers[at] = ServerProcess::start(&self.plan.program, &member, self.verbose)?;
-        stderr::say(&format!("server {} runs again (pid {})", member.number, self.servers[at].pid()));
+        stderr::write_line(&format!("server {} runs again (pid {})", member.number, self.servers[at].pid()));
         Ok(())
     }
 }

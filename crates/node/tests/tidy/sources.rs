@@ -137,7 +137,7 @@ pub fn prints(repository: &Repository) -> Vec<Finding> {
         |line| {
             let prints =
                 ["print!", "println!", "eprint!", "eprintln!"].iter().any(|name| line.contains(name));
-            prints.then_some("print with `cli::out`, or `stderr::say`")
+            prints.then_some("print with `cli::out`, or `stderr::write_line`")
         },
     )
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     ids::{Epoch, MemberNumber},
-    layout_log::{ChainMessage, LayoutChange, LayoutLog, LayoutLogOut, LayoutRecord, Vote},
+    layout_log::{LayoutChange, LayoutLog, LayoutLogOut, LayoutMessage, LayoutRecord, Vote},
 };
 use std::{
     io,
@@ -74,7 +74,7 @@ impl LayoutLogHost {
         }
         match folder.layout_record(Epoch(newest.epoch().0 + 1)) {
             Some(record) => self.step(folder, |chain, now_ms, stored| {
-                chain.on_message(MemberNumber(0), ChainMessage::Records(vec![record]), now_ms, stored)
+                chain.on_message(MemberNumber(0), LayoutMessage::Records(vec![record]), now_ms, stored)
             }),
             None => Ok(()),
         }
@@ -113,7 +113,7 @@ impl LayoutLogHost {
     pub(super) fn on_message(
         &mut self,
         from: MemberNumber,
-        message: ChainMessage,
+        message: LayoutMessage,
         folder: &mut Folder,
     ) -> io::Result<()> {
         self.active_at = Some(Instant::now());
@@ -121,9 +121,9 @@ impl LayoutLogHost {
     }
 
     /// A peer works under a newer layout.
-    pub(super) fn told_newer(&mut self, from: MemberNumber, folder: &mut Folder) -> io::Result<()> {
+    pub(super) fn peer_has_newer(&mut self, from: MemberNumber, folder: &mut Folder) -> io::Result<()> {
         self.active_at = Some(Instant::now());
-        self.step(folder, |chain, now_ms, _| chain.told_newer(from, now_ms))
+        self.step(folder, |chain, now_ms, _| chain.peer_has_newer(from, now_ms))
     }
 
     /// An operator wants to change the layout. The inner result tells why the change cannot be proposed.
@@ -217,7 +217,7 @@ impl LayoutLogHost {
             tracing::error!(%member, "this member has another layout of the same epoch: stop it and find out why");
         }
         if !out.sends.is_empty() {
-            self.shared.mailboxes[0].post(ShardMessage::Chain(out.sends));
+            self.shared.mailboxes[0].post(ShardMessage::LayoutLog(out.sends));
         }
         Ok(())
     }

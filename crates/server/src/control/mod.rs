@@ -98,8 +98,8 @@ impl Control {
             Control::ReserveClock(up_to) => Some(Control::ReserveClock(*up_to)),
             // The operator or the peer repeats the request.
             Control::ChangeLayout(_)
-            | Control::Chain(..)
-            | Control::ToldNewer(_)
+            | Control::LayoutLog(..)
+            | Control::PeerHasNewer(_)
             | Control::Entered
             | Control::Invited(_)
             | Control::Left(_) => None,
@@ -132,10 +132,10 @@ impl ControlThread {
                 let propose = |change| self.chain.change(change, &mut self.folder);
                 (CHANGE_LAYOUT, proposal.make(&self.shared, propose))
             }
-            Control::Chain(from, message) => {
+            Control::LayoutLog(from, message) => {
                 (CHANGE_LAYOUT, self.chain.on_message(from, message, &mut self.folder))
             }
-            Control::ToldNewer(from) => (CHANGE_LAYOUT, self.chain.told_newer(from, &mut self.folder)),
+            Control::PeerHasNewer(from) => (CHANGE_LAYOUT, self.chain.peer_has_newer(from, &mut self.folder)),
             // Only wakes the thread, which polls the layout log after every step.
             Control::Entered => return,
             Control::Invited(record) => ("become a member", self.chain.join(record, &mut self.folder)),

@@ -80,10 +80,10 @@ impl Driver {
         for action in std::mem::take(&mut self.outbox.actions) {
             let (step, may_drop) = match action {
                 // Peers send these again.
-                Action::Chain(from, message) => (Control::Chain(from, message), true),
-                Action::ToldNewer(from) => (Control::ToldNewer(from), true),
+                Action::LayoutLog(from, message) => (Control::LayoutLog(from, message), true),
+                Action::PeerHasNewer(from) => (Control::PeerHasNewer(from), true),
                 Action::Script(text) => {
-                    self.shared.admin.scripts.told(&text);
+                    self.shared.admin.scripts.on_shared(&text);
                     continue;
                 }
                 Action::Ready(epoch) => {

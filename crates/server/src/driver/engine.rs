@@ -63,7 +63,7 @@ impl Driver {
     pub(crate) fn write_log(&mut self) -> bool {
         if self.shared.settings.durability == Durability::Periodic
             && let Some(batch) = self.store.engine.take_batch()
-            && let Some((written, batch)) = self.shared.log.write_at_once(usize::from(self.id), batch)
+            && let Some((written, batch)) = self.shared.log.try_write(usize::from(self.id), batch)
         {
             self.store.engine.reuse(batch);
             self.store.on_written(written);

@@ -53,7 +53,7 @@ impl Driver {
         {
             return self.answer_external(reply_to, Outcome::Read(answer));
         }
-        self.submit(Detail::Whole, Requester::External(reply_to), request);
+        self.submit(Detail::Full, Requester::External(reply_to), request);
     }
 
     /// Refuses a write that has waited for too long.

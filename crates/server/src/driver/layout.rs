@@ -37,8 +37,8 @@ impl Driver {
                     far_bytes_per_s: (self.shared.settings.dc_copy_limit)
                         .map(|bytes| (bytes / u64::from(self.shared.shards)).max(1)),
                     capacity: Default::default(),
-                    exchange: true,
-                    collect: true,
+                    anti_entropy: true,
+                    gc: true,
                     rmw: self.shared.settings.rmw,
                     apply: |change, old, wall_ms| {
                         // A step of the shard reads the clock once.

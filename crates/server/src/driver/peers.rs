@@ -8,7 +8,7 @@ use bytes::Bytes;
 use clockwise_core::{
     gossip::{Gossip, GossipOut},
     ids::MemberNumber,
-    message::{ChainMessage, Message, MessageRef},
+    message::{LayoutMessage, Message, MessageRef},
     shard::LinkState,
     slot::Slot,
     timekeeper::Judgement,
@@ -103,9 +103,9 @@ impl Driver {
     }
 
     /// Sends messages about records of layouts.
-    pub(crate) fn send_chain(&mut self, sends: Vec<(MemberNumber, ChainMessage)>) {
+    pub(crate) fn send_layout_messages(&mut self, sends: Vec<(MemberNumber, LayoutMessage)>) {
         if let Some(core) = &mut self.core {
-            core.send_chain(sends, self.reading.now, &mut self.store, &mut self.outbox);
+            core.send_layout_messages(sends, self.reading.now, &mut self.store, &mut self.outbox);
             self.flush_later();
         }
     }
@@ -140,7 +140,7 @@ impl Driver {
     }
 
     /// Tells the other shards that this shard lost a link, which may have carried answers for them.
-    pub(crate) fn tell_of_loss(&mut self, peer: MemberNumber) {
+    pub(crate) fn report_link_loss(&mut self, peer: MemberNumber) {
         for (shard, outgoing) in self.outgoing.iter_mut().enumerate() {
             if shard != usize::from(self.id) {
                 outgoing.answers.push(ShardMessage::LinkLost(peer));

@@ -66,7 +66,7 @@ impl Driver {
                 self.store.take_found();
                 if owner == self.id {
                     let core = self.core.as_mut().expect("checked above");
-                    core.on_routed(
+                    core.on_request(
                         (ticket, detail),
                         slot,
                         request,
@@ -92,7 +92,8 @@ impl Driver {
             return None;
         }
         let now = self.reading.now;
-        let answer = self.core.as_mut()?.read_at_once(key, level, now, &mut self.store, &mut self.outbox)?;
+        let answer =
+            self.core.as_mut()?.read_from_memory(key, level, now, &mut self.store, &mut self.outbox)?;
         self.admission.ended(false, 0, now.mono_ms);
         self.admission.pace.ended(0);
         Some(answer)
@@ -105,8 +106,14 @@ impl Driver {
             return None;
         }
         let now = self.reading.now;
-        let value =
-            self.core.as_mut()?.value_at_once(slot, key, level, now, &mut self.store, &mut self.outbox)?;
+        let value = self.core.as_mut()?.value_from_memory(
+            slot,
+            key,
+            level,
+            now,
+            &mut self.store,
+            &mut self.outbox,
+        )?;
         self.admission.ended(false, 0, now.mono_ms);
         self.admission.pace.ended(0);
         Some(value)
@@ -148,7 +155,7 @@ impl Driver {
 
     /// Takes another shard's answer on the fast path.
     pub(crate) fn on_fast_reply(&mut self, ticket: Ticket, outcome: FastOutcome) {
-        self.outbox.bare_replies.push((ticket, outcome));
+        self.outbox.fast_replies.push((ticket, outcome));
         self.flush_later();
     }
 
@@ -176,7 +183,7 @@ impl Driver {
         &mut self,
         mut deliver: impl FnMut(&mut Driver, RequestPart, FastOutcome),
     ) {
-        let mut replies = std::mem::take(&mut self.outbox.bare_replies);
+        let mut replies = std::mem::take(&mut self.outbox.fast_replies);
         for (ticket, outcome) in replies.drain(..) {
             match self.close_ticket(ticket) {
                 Some(Requester::Client(request)) => deliver(self, request, outcome),
@@ -187,8 +194,8 @@ impl Driver {
                 None => {}
             }
         }
-        if self.outbox.bare_replies.is_empty() {
-            self.outbox.bare_replies = replies;
+        if self.outbox.fast_replies.is_empty() {
+            self.outbox.fast_replies = replies;
         }
     }
 

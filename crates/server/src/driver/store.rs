@@ -113,8 +113,8 @@ impl Storage for Store {
         lookup
     }
 
-    fn get_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
-        self.engine.get_at_once(slot, key).inspect(|record| self.found = ReplySize::Known(record.len()))
+    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
+        self.engine.get_from_memory(slot, key).inspect(|record| self.found = ReplySize::Known(record.len()))
     }
 
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
@@ -131,8 +131,8 @@ impl Storage for Store {
         self.engine.apply(slot, mutations)
     }
 
-    fn lines(&self, slot: Slot) -> Option<Bytes> {
-        self.engine.lines(slot)
+    fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
+        self.engine.slot_meta(slot)
     }
 
     fn live(&self, slot: Slot) -> u64 {

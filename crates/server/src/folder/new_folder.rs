@@ -117,7 +117,7 @@ impl NewFolder {
         let opened =
             open(Arc::clone(&self.disk), Options::default()).map_err(|error| failed(other(error)))?;
         let engine = |slot: Slot| &opened.engines[usize::from(slot.cell()) % opened.engines.len()];
-        let lines = Slot::all().filter_map(|slot| Some((slot, engine(slot).lines(slot)?))).collect();
+        let lines = Slot::all().filter_map(|slot| Some((slot, engine(slot).slot_meta(slot)?))).collect();
         opened.log.close().map_err(|error| failed(other(error)))?;
         Ok(lines)
     }

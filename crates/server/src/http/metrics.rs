@@ -11,7 +11,7 @@ use crate::{
     stderr,
 };
 use clockwise_admin::view::{
-    ChangeView, ClockView, GossipView, HintsView, HistogramSnapshot, MetricsSnapshot, Numbers, Part,
+    ChangeView, ClockView, GossipView, HintsView, HistogramSnapshot, MetricGroup, MetricsSnapshot, Numbers,
     ScaleLoad, ScaleView, StatusView, WaitView,
 };
 use std::path::Path;
@@ -126,11 +126,11 @@ fn latency(name: &'static str, help: &'static str, histogram: &HistogramSnapshot
         .in_unit("seconds")
 }
 
-const PARTS: [(Part, &str, &str); 4] = [
-    (Part::Engine, "engine", "Numbers of the storage engine, by name"),
-    (Part::Exchange, "exchange", "Numbers of anti-entropy, by name"),
-    (Part::Fill, "fill", "Numbers of slots being rebuilt, by name"),
-    (Part::Collect, "collect", "Numbers of the garbage collection of deletes, by name"),
+const PARTS: [(MetricGroup, &str, &str); 4] = [
+    (MetricGroup::Engine, "engine", "Numbers of the storage engine, by name"),
+    (MetricGroup::Exchange, "exchange", "Numbers of anti-entropy, by name"),
+    (MetricGroup::Fill, "fill", "Numbers of slots being rebuilt, by name"),
+    (MetricGroup::Collect, "collect", "Numbers of the garbage collection of deletes, by name"),
 ];
 
 /// Each metric that the table of numbers declares has its own family. Each part of a server also has one family with

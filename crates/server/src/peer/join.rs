@@ -54,7 +54,7 @@ async fn tell_any(shared: &Shared) -> Result<Hello, String> {
             }
         };
         for place in places {
-            match timeout(Duration::from_millis(HANDSHAKE_MS), tell(place, shared)).await {
+            match timeout(Duration::from_millis(HANDSHAKE_MS), announce(place, shared)).await {
                 Ok(Ok(member)) => return Ok(member),
                 Ok(Err(why)) => last = format!("{seed}: {why}"),
                 Err(_) => last = format!("{seed}: no answer in {HANDSHAKE_MS} ms"),
@@ -64,7 +64,7 @@ async fn tell_any(shared: &Shared) -> Result<Hello, String> {
     Err(last)
 }
 
-async fn tell(place: SocketAddr, shared: &Shared) -> Result<Hello, Refusal> {
+async fn announce(place: SocketAddr, shared: &Shared) -> Result<Hello, Refusal> {
     let transport = socket::prepare(TcpStream::connect(place).await?)?;
     handshake::ask_to_join(&transport, shared).await
 }

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     driver::Driver,
-    limits::{EXPECTED_AT_ONCE, PEER_READ_BYTES, PEER_SPARE_BYTES, SLOW_PEER_MS},
+    limits::{PEER_READ_BYTES, PEER_SPARE_BYTES, PREFETCH_KEYS, SLOW_PEER_MS},
     shared::{Crossed, Handover, wait_for_gates},
     transport::{Output, Transport},
 };
@@ -78,7 +78,7 @@ fn report(driver: &mut Driver, peer: MemberNumber, change: LinkChange) {
         driver.on_link(peer, to);
     }
     if change.concerns_all {
-        driver.tell_of_loss(peer);
+        driver.report_link_loss(peer);
     }
 }
 
@@ -157,7 +157,7 @@ fn handle_all(
             }
             owner => driver.pass_message(owner, peer, message, before - input.len(), crossed),
         }
-        if parsed.len() == EXPECTED_AT_ONCE {
+        if parsed.len() == PREFETCH_KEYS {
             driver.on_messages(peer, parsed.drain(..));
         }
     };
@@ -173,7 +173,7 @@ fn handle_batch(
     batch: &Batch,
     crossed: &mut Crossed,
 ) -> Result<(), WireError> {
-    let mut parsed = SmallVec::<[_; EXPECTED_AT_ONCE]>::new();
+    let mut parsed = SmallVec::<[_; PREFETCH_KEYS]>::new();
     for message in batch.messages() {
         let message = message?;
         driver.metrics.messages_in.one();
@@ -186,7 +186,7 @@ fn handle_batch(
             driver.prefetch_key(message.slot, key, changes);
         }
         parsed.push(message);
-        if parsed.len() == EXPECTED_AT_ONCE {
+        if parsed.len() == PREFETCH_KEYS {
             driver.on_batch(peer, &parsed);
             parsed.clear();
         }

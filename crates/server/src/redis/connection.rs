@@ -180,7 +180,7 @@ impl Ready {
 pub(crate) fn outcome_bytes(outcome: &Outcome) -> usize {
     match outcome {
         Outcome::Read(read) => record_bytes(&read.record),
-        Outcome::Changed(answer) => answer.said.len(),
+        Outcome::Changed(answer) => answer.reply.len(),
         Outcome::Explained(explanation) => {
             explanation.holdings.iter().filter_map(|holding| holding.record.as_ref()).map(record_bytes).sum()
         }

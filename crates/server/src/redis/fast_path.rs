@@ -16,7 +16,7 @@ use crate::{
     shared::{Seq, metrics::SlowReason},
 };
 use clockwise_commands::{Call, Command, Metric};
-use clockwise_core::request::{BareKind, Basis, Detail, FastOutcome, Level, Op, Request};
+use clockwise_core::request::{Basis, Detail, FastKind, FastOutcome, Level, Op, Request};
 use clockwise_wire::resp::{ReplyWriter, RequestParser};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -103,11 +103,8 @@ impl Handler<'_> {
     pub(super) fn begin_request(&mut self, request: Request, kind: ReplyKind) {
         let hash = short_hash(&request.key);
         let uses = if request.op.is_write() { KeyUse::Writes(hash) } else { KeyUse::Reads(hash) };
-        let detail = if matches!(kind, ReplyKind::Value | ReplyKind::Done) {
-            Detail::ValueOnly
-        } else {
-            Detail::Whole
-        };
+        let detail =
+            if matches!(kind, ReplyKind::Value | ReplyKind::Done) { Detail::ValueOnly } else { Detail::Full };
         let pending = Pending {
             metric: self.metric,
             started_us: self.driver.reading.mono_us,
@@ -153,11 +150,11 @@ impl Handler<'_> {
     #[inline]
     pub(crate) fn on_fast_outcome(&mut self, seq: Seq, outcome: FastOutcome) {
         let (bytes, read) = match &outcome.kind {
-            BareKind::Read(value) => {
+            FastKind::Read(value) => {
                 self.driver.metrics.traffic.looked_up(value.is_some());
                 (outcome.record.len(), Some(outcome))
             }
-            BareKind::Written => {
+            FastKind::Written => {
                 self.client.written.acknowledged(outcome.acks.len());
                 (0, None)
             }

@@ -117,7 +117,7 @@ impl Handler<'_> {
             AdminCommand::Scale(command) => self.scale(command),
             AdminCommand::Backup { release } => self.back_up(release),
             AdminCommand::Meet { addresses } => {
-                self.driver.shared.book.tell(&addresses);
+                self.driver.shared.book.add_given(&addresses);
                 self.driver.shared.keep_addresses();
                 self.reply(|writer| writer.ok());
             }

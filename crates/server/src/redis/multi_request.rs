@@ -135,7 +135,7 @@ impl Handler<'_> {
             if request.op == Op::Get && self.client.session.watches(&request.key) {
                 request.level = watch_level(self.driver, request.level);
             }
-            let bytes = self.submit(Detail::Whole, seq, part, request);
+            let bytes = self.submit(Detail::Full, seq, part, request);
             if let Some(gather) = self.gather(seq) {
                 gather.charge(bytes);
             }

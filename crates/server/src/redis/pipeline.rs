@@ -4,7 +4,7 @@ use super::{execute::Step, handler::Handler, transaction::Due};
 use crate::{
     driver::Driver,
     limits::{
-        CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES, EXPECTED_AT_ONCE, READS_BYTES, ROUND_US, TURN_COMMANDS,
+        CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES, PREFETCH_KEYS, READS_BYTES, ROUND_US, TURN_COMMANDS,
         TURN_LEAST_US, TURN_MOST_US,
     },
 };
@@ -153,7 +153,7 @@ pub(super) fn run_commands(
 /// Announces the keys of the next commands in a client's input to the engine. Returns how many commands that were.
 pub(super) fn prefetch_keys(driver: &mut Driver, input: &[u8]) -> usize {
     let mut commands = 0;
-    for (key, changes) in peek_keys(input).take(EXPECTED_AT_ONCE) {
+    for (key, changes) in peek_keys(input).take(PREFETCH_KEYS) {
         driver.prefetch_key(Slot::of(key), key, changes);
         commands += 1;
     }

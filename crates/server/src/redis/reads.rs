@@ -7,12 +7,12 @@
 use super::{Clients, handler::Handler, pipeline::prefetch_keys, serve::ConnectionTask};
 use crate::{
     driver::Driver,
-    limits::{CLIENT_READ_BYTES, EXPECTED_FEW_BYTES},
+    limits::{CLIENT_READ_BYTES, PREFETCH_INPUT_BYTES},
     shared::ConnectionId,
     transport::{Input, Ring},
 };
 use bytes::{Buf, BytesMut};
-use clockwise_kernel::CALLS_AT_ONCE;
+use clockwise_kernel::BATCH_CALLS;
 use std::{
     collections::VecDeque,
     future::poll_fn,
@@ -134,7 +134,7 @@ impl Clients {
     pub(crate) fn read_ready(&mut self, cx: &Context<'_>, driver: &mut Driver, ring: &mut Ring) -> usize {
         let mut batch = std::mem::take(&mut self.reads.batch);
         let mut ready = self.reads.ready.lock();
-        let count = ready.connections.len().min(CALLS_AT_ONCE);
+        let count = ready.connections.len().min(BATCH_CALLS);
         batch.extend(ready.connections.drain(..count).filter_map(|connection| {
             let reader =
                 self.connections.get_mut(connection)?.reader.take_if(|reader| reader.task.is_some())?;
@@ -150,7 +150,7 @@ impl Clients {
         batch.iter_mut().for_each(|(_, reader)| reader.input.buffer.reserve(reader.request.space));
         ring.receive(&mut batch, |(_, reader)| &mut reader.input);
         for (_, reader) in &mut batch {
-            let are_few = reader.input.buffer.len() <= EXPECTED_FEW_BYTES;
+            let are_few = reader.input.buffer.len() <= PREFETCH_INPUT_BYTES;
             reader.prefetched = if are_few { prefetch_keys(driver, &reader.input.buffer) } else { 0 };
         }
         driver.begin();

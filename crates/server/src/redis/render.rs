@@ -183,7 +183,7 @@ fn one(kind: &ReplyKind, outcome: &Outcome, cx: &RenderContext<'_>, writer: &mut
         (ReplyKind::Number, Outcome::Counted(keys)) => {
             writer.integer(i64::try_from(*keys).unwrap_or(i64::MAX))
         }
-        (ReplyKind::Change, Outcome::Changed(changed)) => return change_result(&changed.said, writer),
+        (ReplyKind::Change, Outcome::Changed(changed)) => return change_result(&changed.reply, writer),
         (ReplyKind::Change, Outcome::Written(_)) => {
             writer.error("APPLIED the command took effect before, and its answer is not known any more");
         }

@@ -161,7 +161,7 @@ impl Handler<'_> {
             }
             Outcome::Changed(changed) => {
                 pending.wrote = true;
-                StepOutcome::Changed(ChangeResult::decode(&changed.said).unwrap_or(Reply::Null.into()))
+                StepOutcome::Changed(ChangeResult::decode(&changed.reply).unwrap_or(Reply::Null.into()))
             }
             _ => StepOutcome::Changed(Reply::Null.into()),
         };
@@ -218,7 +218,7 @@ impl Handler<'_> {
             StepKind::Value | StepKind::SloppyWatch => majority_level(self.driver, session.read),
         };
         let timeout_ms = session.timeout_ms;
-        self.submit(Detail::Whole, seq, 0, Request { key, op, level, timeout_ms });
+        self.submit(Detail::Full, seq, 0, Request { key, op, level, timeout_ms });
         self.account();
     }
 }

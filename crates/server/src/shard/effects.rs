@@ -14,7 +14,7 @@ use crate::{
     transport::{Output, WriteResult},
 };
 use clockwise_core::ids::MemberNumber;
-use clockwise_kernel::CALLS_AT_ONCE;
+use clockwise_kernel::BATCH_CALLS;
 use smallvec::SmallVec;
 use std::{future::poll_fn, rc::Rc, task::Poll};
 use tokio::task::spawn_local;
@@ -184,8 +184,8 @@ impl EventLoop<'_> {
             let has_bytes = |writer: &Writer| {
                 self.output(*writer).is_some_and(|output| !output.blocked && output.waiting() > 0)
             };
-            let batch: SmallVec<[Writer; CALLS_AT_ONCE]> =
-                writers.by_ref().filter(has_bytes).take(CALLS_AT_ONCE).collect();
+            let batch: SmallVec<[Writer; BATCH_CALLS]> =
+                writers.by_ref().filter(has_bytes).take(BATCH_CALLS).collect();
             if batch.len() < 2 {
                 return;
             }

@@ -91,7 +91,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         Flush => driver().on_flush(),
         JobDone(done) => driver().on_job_done(*done),
         Checkpoint(to) => driver().on_checkpoint(to),
-        Chain(sends) => driver().send_chain(sends),
+        LayoutLog(sends) => driver().send_layout_messages(sends),
         Script(text) => driver().share_script(text),
         CopyLimit => driver().limit_copies(),
         Record(record) => on_record(shard, record, false),
@@ -99,12 +99,12 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         Entered(record) => gossip().follow_layout(&driver(), &record),
         Ready(epoch) => gossip().set_ready(epoch),
         VersionsKnown => gossip().learn_versions(&mut driver()),
-        Reported(member, epoch) => tell_core(shard, |core| core.on_report(member, epoch)),
-        Incarnation(incarnation) => tell_core(shard, |core| core.on_incarnation(incarnation)),
-        Confirmed => tell_core(shard, |core| core.on_confirmed()),
-        ClockReserved(reserved) => tell_core(shard, |core| core.on_hlc_reserved(reserved)),
-        Verdict(member, verdict) => tell_core(shard, |core| core.on_verdict(member, verdict)),
-        Clocks(judgement) => tell_core(shard, |core| core.on_clocks(judgement)),
+        Reported(member, epoch) => with_core(shard, |core| core.on_report(member, epoch)),
+        Incarnation(incarnation) => with_core(shard, |core| core.on_incarnation(incarnation)),
+        Confirmed => with_core(shard, |core| core.on_confirmed()),
+        ClockReserved(reserved) => with_core(shard, |core| core.on_hlc_reserved(reserved)),
+        Verdict(member, verdict) => with_core(shard, |core| core.on_verdict(member, verdict)),
+        Clocks(judgement) => with_core(shard, |core| core.on_clocks(judgement)),
         Installed { connection, seq, result } => {
             clients().with(&mut driver(), connection, |client| client.on_installed(seq, result))
         }
@@ -129,9 +129,9 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
 }
 
 /// A shard without a layout has no `core` yet, and reads the present state when it gets one.
-fn tell_core(shard: &ShardThread, tell: impl FnOnce(&mut Shard)) {
+fn with_core(shard: &ShardThread, step: impl FnOnce(&mut Shard)) {
     if let Some(core) = shard.driver.borrow_mut().core_mut() {
-        tell(core);
+        step(core);
     }
 }
 

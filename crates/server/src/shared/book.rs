@@ -121,7 +121,7 @@ impl PeerBook {
     }
 
     /// Notes addresses that an operator named, at which peers may be.
-    pub(crate) fn tell(&self, addresses: &[String]) {
+    pub(crate) fn add_given(&self, addresses: &[String]) {
         let mut book = self.0.lock();
         let earlier = std::mem::take(&mut book.given);
         let kept = earlier.into_iter().filter(|address| !addresses.contains(address));

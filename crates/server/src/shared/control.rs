@@ -8,7 +8,7 @@ use crate::folder::KnownAddresses;
 use bytes::Bytes;
 use clockwise_commands::LayoutCommand;
 use clockwise_core::{
-    hlc::Hlc, ids::MemberNumber, layout_log::LayoutChange, message::ChainMessage, outbox::Forgets,
+    hlc::Hlc, ids::MemberNumber, layout_log::LayoutChange, message::LayoutMessage, outbox::Forgets,
 };
 use std::{
     io,
@@ -38,9 +38,9 @@ pub(crate) enum Control {
     /// Propose a change of the layout.
     ChangeLayout(Proposal),
     /// A message of a peer about records of layouts.
-    Chain(MemberNumber, ChainMessage),
+    LayoutLog(MemberNumber, LayoutMessage),
     /// This peer works under a newer layout.
-    ToldNewer(MemberNumber),
+    PeerHasNewer(MemberNumber),
     /// A shard has changed to a new layout.
     Entered,
     /// A cluster has made this server a member: the record of its layout.

@@ -62,7 +62,7 @@ impl JobQueue {
             let (mut needed, mut taken_along, mut last) = (0, 0, None);
             for job in jobs.extract_if(.., |job| job.kind().lane() == lane) {
                 let kind = job.kind();
-                if last == Some(kind) && taken_along + 1 < kind.at_once() {
+                if last == Some(kind) && taken_along + 1 < kind.concurrency() {
                     taken_along += 1;
                 } else {
                     (needed, taken_along, last) = (needed + 1, 0, Some(kind));
@@ -86,7 +86,7 @@ impl JobQueue {
         let Some((_, first)) = waiting.jobs.front().filter(|_| !waiting.closed) else { return false };
         // The first job, and the following ones that one thread should run at once.
         let kind = first.kind();
-        let same = waiting.jobs.iter().take(kind.at_once()).take_while(|(_, job)| job.kind() == kind);
+        let same = waiting.jobs.iter().take(kind.concurrency()).take_while(|(_, job)| job.kind() == kind);
         let count = same.count();
         jobs.extend(waiting.jobs.drain(..count));
         true

@@ -6,7 +6,7 @@ use crate::{
     sync::Mutex,
 };
 use clockwise_core::ids::Lsn;
-use clockwise_store::{AtOnce, Log, LogBatch};
+use clockwise_store::{Log, LogBatch, TryWrite};
 use std::{
     fmt,
     sync::{
@@ -83,7 +83,7 @@ impl LogQueue {
 
     /// Writes a batch to the operating system now. Returns the position up to which this shard's changes are written,
     /// and the batch. `None` means that the log thread will write the batch and then report it in a message.
-    pub(crate) fn write_at_once(&self, shard: usize, batch: LogBatch) -> Option<(Lsn, LogBatch)> {
+    pub(crate) fn try_write(&self, shard: usize, batch: LogBatch) -> Option<(Lsn, LogBatch)> {
         // Batches that this shard has left for the thread come first. They count in the backlog until they are written.
         let free = if self.backlog_bytes() == 0 { self.log.try_lock() } else { None };
         let Some(mut guard) = free else {
@@ -92,8 +92,8 @@ impl LogQueue {
         };
         let log = guard.as_mut()?;
         let needed_sync = log.wants_sync();
-        let message = match log.write_at_once(batch) {
-            AtOnce::Written(batch) => {
+        let message = match log.try_write(batch) {
+            TryWrite::Written(batch) => {
                 let (written, look) =
                     (log.written(shard), log.wants_preparing() || !needed_sync && log.wants_sync());
                 drop(guard);
@@ -102,8 +102,8 @@ impl LogQueue {
                 }
                 return Some((written, batch));
             }
-            AtOnce::Kept => LogMessage::Touched,
-            AtOnce::Refused(batch) => LogMessage::Batch(batch),
+            TryWrite::Kept => LogMessage::Touched,
+            TryWrite::Refused(batch) => LogMessage::Batch(batch),
         };
         drop(guard);
         self.post(message);

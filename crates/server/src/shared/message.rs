@@ -9,7 +9,7 @@ use clockwise_core::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
     layout_log::LayoutRecord,
-    message::ChainMessage,
+    message::LayoutMessage,
     request::{Detail, FastOutcome, ListRequest, Outcome, Request, Ticket},
     slot::Slot,
     timekeeper::Judgement,
@@ -94,7 +94,7 @@ pub(crate) enum ShardMessage {
     /// All shards have done their part for a change of the layout, under the record of this epoch.
     Ready(Epoch),
     /// Messages about records of layouts, for other servers.
-    Chain(Vec<(MemberNumber, ChainMessage)>),
+    LayoutLog(Vec<(MemberNumber, LayoutMessage)>),
     /// A client has sent a new script, which the other servers should know.
     Script(Bytes),
     /// An incarnation is durable.

@@ -122,7 +122,7 @@ impl Scripts {
     }
 
     /// Keeps a script that another server has sent. One that comes again was loaded.
-    pub(crate) fn told(&self, text: &[u8]) {
+    pub(crate) fn on_shared(&self, text: &[u8]) {
         let digest = clockwise_script::digest(text);
         let mut known = self.known.lock();
         if !known.keep(&digest, text) {
@@ -140,16 +140,16 @@ mod tests {
         let scripts = Scripts::default();
         let has = |text: &str| scripts.find(clockwise_script::digest(text.as_bytes()).as_bytes()).is_some();
         for text in ["return 0", "return 'used'", "return 'loaded'", "return 'loaded'"] {
-            scripts.told(text.as_bytes());
+            scripts.on_shared(text.as_bytes());
         }
         let first = scripts.find(b"06D3D9B2060DD51343D5F19F0E531F15C507E3D1");
         assert_eq!(first, Some(Bytes::from_static(b"return 0")));
         for number in 1..=SCRIPTS {
-            scripts.told(format!("return {number}").as_bytes());
+            scripts.on_shared(format!("return {number}").as_bytes());
             assert!(has("return 'used'"));
         }
         assert_eq!((has("return 0"), scripts.known.lock().evaluated.by_use.len()), (false, SCRIPTS));
-        scripts.told(&vec![b' '; SCRIPTS_BYTES]);
+        scripts.on_shared(&vec![b' '; SCRIPTS_BYTES]);
         assert_eq!(scripts.known.lock().evaluated.by_use.len(), 1);
         assert!(has("return 'loaded'"));
     }

@@ -80,7 +80,7 @@ pub fn reply(command: &Command, outcome: &Outcome, wall_ms: u64) -> Result<(Repl
         (Command::Get | Command::Set | Command::Del, _) => None,
         // A repeated change whose answer is not known any more.
         (_, Outcome::Written(_)) => Some((Reply::Done, false)),
-        (_, Outcome::Changed(changed)) => ChangeResult::decode(&changed.said)
+        (_, Outcome::Changed(changed)) => ChangeResult::decode(&changed.reply)
             .and_then(|result| reply_of(command, result))
             .map(|reply| (reply, false)),
         _ => None,

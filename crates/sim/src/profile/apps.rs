@@ -55,7 +55,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
         weights: if links_stay { weights(APPS_LINKS_STAY) } else { base.weights },
         // Time costs more than operations. So a run has many clients, and only some dozens of faults.
         operations: base.operations / 2,
-        exchange: chance(&mut rng, 250),
+        anti_entropy: chance(&mut rng, 250),
         clients: 2 * base.clients,
         think_us: if health == Health::Restarts { 2 * base.think_us } else { base.think_us },
         gap_us: 2 * base.gap_us,
@@ -76,23 +76,25 @@ pub fn plan(base: RunPlan) -> RunPlan {
 
 /// In three of four seeds, some tables are so small that they fill.
 fn capacity(rng: &mut Rng) -> Capacity {
-    let usual = Capacity::default();
+    let defaults = Capacity::default();
     let shrunk_per_mille = if chance(rng, 750) { 500 } else { 0 };
-    let mut size = |small: RangeInclusive<usize>, usual| {
-        if chance(rng, shrunk_per_mille) { rng.usize(small) } else { usual }
+    let mut size = |small: RangeInclusive<usize>, defaults| {
+        if chance(rng, shrunk_per_mille) { rng.usize(small) } else { defaults }
     };
     Capacity {
-        operations: size(4..=32, usual.operations),
-        promises: size(1..=24, usual.promises),
-        proposals: size(1..=12, usual.proposals),
-        prepared_keys: size(0..=8, usual.prepared_keys),
-        rmw_batch: size(1..=4, usual.rmw_batch),
+        operations: size(4..=32, defaults.operations),
+        promises: size(1..=24, defaults.promises),
+        proposals: size(1..=12, defaults.proposals),
+        prepared_keys: size(0..=8, defaults.prepared_keys),
+        rmw_batch: size(1..=4, defaults.rmw_batch),
     }
 }
 
 /// Half of the seeds leave out some kinds of work, so that the others meet more often.
 fn works(rng: &mut Rng) -> [u32; WORKS] {
-    const USUAL: [u32; WORKS] = [16, 8, 1, 3, 8, 5, 24];
+    const DEFAULT_WEIGHTS: [u32; WORKS] = [16, 8, 1, 3, 8, 5, 24];
     let (all, kept) = (rng.bool(), rng.usize(0..WORKS));
-    std::array::from_fn(|work| if all || work == kept || chance(rng, 300) { USUAL[work] } else { 0 })
+    std::array::from_fn(
+        |work| if all || work == kept || chance(rng, 300) { DEFAULT_WEIGHTS[work] } else { 0 },
+    )
 }

@@ -4,7 +4,7 @@ use clockwise_core::{
     hlc::Now,
     ids::Epoch,
     outbox::Outbox,
-    request::{BareKind, Detail, Op, Outcome, ReadAnswer, Receipt, Request, Ticket, WriteAnswer},
+    request::{Detail, FastKind, Op, Outcome, ReadAnswer, Receipt, Request, Ticket, WriteAnswer},
     shard::Shard,
     storage::Storage,
     version::{Record, Value},
@@ -24,28 +24,28 @@ pub fn begin(
 ) {
     let (slot, key, level) = (request.slot(), &request.key, request.level);
     if request.op == Op::Get {
-        let value = shard.value_at_once(slot, key, level, now, store, out);
-        if let Some(answer) = shard.read_at_once(key, level, now, store, out) {
+        let value = shard.value_from_memory(slot, key, level, now, store, out);
+        if let Some(answer) = shard.read_from_memory(key, level, now, store, out) {
             value.inspect(|value| check_value(value.as_deref(), &answer.record, now));
             return out.replies.push((ticket, Outcome::Read(answer)));
         }
     }
-    let detail = if ticket.0.is_multiple_of(WHOLE_EVERY) { Detail::Whole } else { Detail::ValueOnly };
-    shard.on_routed((ticket, detail), slot, request, now, store, out);
+    let detail = if ticket.0.is_multiple_of(WHOLE_EVERY) { Detail::Full } else { Detail::ValueOnly };
+    shard.on_request((ticket, detail), slot, request, now, store, out);
 }
 
 /// Turns outcomes of the fast path into full outcomes, so that the checkers judge both alike.
 pub fn complete_replies(epoch: Epoch, now: Now, out: &mut Outbox) {
-    for (ticket, bare) in out.bare_replies.drain(..) {
+    for (ticket, bare) in out.fast_replies.drain(..) {
         assert_ne!(bare.acks[0].member, bare.acks[1].member, "an owner counts once");
         let record = Record::decode(bare.record.clone()).expect("an owner has stored it");
         let receipt = Receipt { epoch, required: 2, acks: bare.acks.into_iter().collect() };
         let outcome = match bare.kind {
-            BareKind::Read(_) => {
+            FastKind::Read(_) => {
                 check_value(bare.into_value().as_deref(), &record, now);
                 Outcome::Read(ReadAnswer { record, receipt })
             }
-            BareKind::Written => Outcome::Written(WriteAnswer {
+            FastKind::Written => Outcome::Written(WriteAnswer {
                 reply: record.token().into(),
                 time: record.hi,
                 existed: true,

@@ -192,8 +192,8 @@ impl Storage for ShardStore {
         Lookup::Job(job)
     }
 
-    fn get_at_once(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
-        if self.cold { None } else { self.engine.get_at_once(slot, key) }
+    fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
+        if self.cold { None } else { self.engine.get_from_memory(slot, key) }
     }
 
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
@@ -208,8 +208,8 @@ impl Storage for ShardStore {
         self.engine.apply(slot, mutations)
     }
 
-    fn lines(&self, slot: Slot) -> Option<Bytes> {
-        self.engine.lines(slot)
+    fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
+        self.engine.slot_meta(slot)
     }
 
     fn live(&self, slot: Slot) -> u64 {

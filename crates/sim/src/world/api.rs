@@ -117,7 +117,7 @@ impl World {
             Outcome::Written(written) => {
                 ClientAnswer::Written { time: written.time, context: seal(&written.reply.token()) }
             }
-            Outcome::Changed(changed) => ClientAnswer::Changed(list_in(&changed.said)),
+            Outcome::Changed(changed) => ClientAnswer::Changed(list_in(&changed.reply)),
             Outcome::Explained(explained) => {
                 let holdings = explained.holdings.into_iter();
                 ClientAnswer::Explained(holdings.map(|holding| (holding.member.0, holding.record)).collect())

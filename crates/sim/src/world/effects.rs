@@ -152,8 +152,8 @@ impl World {
 
     pub fn acted(&mut self, server: usize, action: Action) {
         match action {
-            Action::Chain(from, message) => self.layout_message(server, from, message),
-            Action::ToldNewer(from) => self.told_newer(server, from),
+            Action::LayoutLog(from, message) => self.layout_message(server, from, message),
+            Action::PeerHasNewer(from) => self.peer_has_newer(server, from),
             Action::Script(_) => {}
             Action::Ready(epoch) => self.shard_ready(server, epoch),
             Action::TakeIncarnation(incarnation, _) => {

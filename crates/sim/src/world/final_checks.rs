@@ -108,7 +108,7 @@ impl World {
         let collected = self.await_collection();
         let used: BTreeSet<usize> = self.history.operations.iter().map(|operation| operation.key).collect();
         let keys: Vec<usize> = used.into_iter().collect();
-        let mut unread = if self.plan.exchange { self.look_everywhere(&keys) } else { BTreeMap::new() };
+        let mut unread = if self.plan.anti_entropy { self.look_everywhere(&keys) } else { BTreeMap::new() };
         let mut reads = BTreeMap::new();
         for attempt in 0..TRIES {
             if attempt > 0 && reads.len() < keys.len() {
@@ -130,7 +130,7 @@ impl World {
                 }
             }
         }
-        if !self.plan.exchange {
+        if !self.plan.anti_entropy {
             // An owner may have joined the repairs of the first reads with a tombstone that the other owners have
             // collected. Without anti-entropy only a further read gives them the missing dots.
             let deletes = self
@@ -224,7 +224,7 @@ impl World {
     /// Waits until every server has compared all its slots with all other owners since the healing and found no
     /// difference.
     fn await_exchange(&mut self) {
-        if !self.plan.exchange {
+        if !self.plan.anti_entropy {
             return;
         }
         let began_us = self.queue.now_us();
@@ -318,7 +318,7 @@ impl World {
                 self.record.layout().owners(*slot).iter().map(|owner| &self.servers[owner.0 as usize - 1]);
             let roots = owners.filter_map(|server| {
                 let unit = &server.process.as_ref()?.units[server.shard_of(Some(*slot))];
-                let meta = unit.store.lines(*slot).and_then(|bytes| SlotMeta::decode(bytes).ok());
+                let meta = unit.store.slot_meta(*slot).and_then(|bytes| SlotMeta::decode(bytes).ok());
                 let collect = meta.unwrap_or_default().watermark;
                 Some(tree::total(&unit.store.sums(*slot)?, collect))
             });

@@ -9,7 +9,7 @@ use clockwise_core::{
     gossip::{ClusterProtocol, ProtocolLevel},
     ids::{Epoch, MemberNumber},
     layout_log::{InvalidStep, LayoutChange, LayoutLogOut, LayoutRecord, Stage},
-    message::ChainMessage,
+    message::LayoutMessage,
 };
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -22,7 +22,7 @@ const STEP_US: u64 = 100_000;
 
 impl World {
     /// A peer has sent a message about layout records.
-    pub fn layout_message(&mut self, server: usize, from: MemberNumber, message: ChainMessage) {
+    pub fn layout_message(&mut self, server: usize, from: MemberNumber, message: LayoutMessage) {
         let at_us = self.queue.now_us();
         let out = self.servers[server].on_layout_log(at_us, |layout_log, now_ms, stored| {
             layout_log.on_message(from, message, now_ms, stored)
@@ -31,10 +31,10 @@ impl World {
     }
 
     /// A peer works under a newer layout.
-    pub fn told_newer(&mut self, server: usize, from: MemberNumber) {
+    pub fn peer_has_newer(&mut self, server: usize, from: MemberNumber) {
         let at_us = self.queue.now_us();
         let out = self.servers[server]
-            .on_layout_log(at_us, |layout_log, now_ms, _| layout_log.told_newer(from, now_ms));
+            .on_layout_log(at_us, |layout_log, now_ms, _| layout_log.peer_has_newer(from, now_ms));
         self.carry_out_layout_log(server, out);
     }
 
@@ -56,7 +56,7 @@ impl World {
         let Some(process) = &self.servers[server].process else { return };
         if process.record.epoch() > process.layout_log.newest().epoch() {
             let records = vec![process.record.encode().into()];
-            self.layout_message(server, MemberNumber(0), ChainMessage::Records(records));
+            self.layout_message(server, MemberNumber(0), LayoutMessage::Records(records));
         }
     }
 
@@ -190,7 +190,7 @@ impl World {
             self.broken = Some(format!("s{} and {member} have two layouts of one epoch", server + 1));
         }
         if !out.sends.is_empty() {
-            self.drive(server, 0, ShardInput::Chain(out.sends));
+            self.drive(server, 0, ShardInput::LayoutLog(out.sends));
         }
         if let Some(record) = out.enter {
             let begun = self.servers[server].begin_to_enter(&record);

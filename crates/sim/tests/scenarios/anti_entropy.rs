@@ -12,7 +12,7 @@ use clockwise_sim::{client::ClientAnswer, profile::RunPlan, server::Stop};
 const ROUND_MS: u64 = 8_000;
 
 fn lab(bug: Bug) -> Lab {
-    Lab::planned(RunPlan { exchange: true, ..RunPlan::quiet(3, bug) })
+    Lab::planned(RunPlan { anti_entropy: true, ..RunPlan::quiet(3, bug) })
 }
 
 impl Lab {

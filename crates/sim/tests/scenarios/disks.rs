@@ -88,7 +88,7 @@ fn a_full_disk_refuses_writes_and_delays_nobody() {
 
 #[test]
 fn a_lost_disk_is_rebuilt_from_the_others_and_no_dot_is_used_twice() {
-    let mut lab = Lab::planned(RunPlan { exchange: true, ..RunPlan::quiet(3, Bug::None) });
+    let mut lab = Lab::planned(RunPlan { anti_entropy: true, ..RunPlan::quiet(3, Bug::None) });
     let mut written = Vec::new();
     for number in 0..KEYS {
         lab.use_key(&format!("key-{number}"));
@@ -124,7 +124,7 @@ fn a_lost_disk_is_rebuilt_from_the_others_and_no_dot_is_used_twice() {
 
 #[test]
 fn stand_ins_lose_their_disks() {
-    let mut lab = Lab::planned(RunPlan { exchange: true, ..RunPlan::quiet(5, Bug::None) });
+    let mut lab = Lab::planned(RunPlan { anti_entropy: true, ..RunPlan::quiet(5, Bug::None) });
     let owners = lab.owners();
     let others: Vec<usize> = (1..=5).filter(|server| !owners.contains(server)).collect();
     lab.stop(owners[1], Stop::Kill);

@@ -34,7 +34,7 @@ fn without(first: &LayoutSpec, leaver: MemberNumber, slot: Slot) -> LayoutSpec {
 /// and collected before the repair arrives. Returns the values that are then read, and the number of slots in which
 /// servers found old data.
 fn repaired_too_late() -> (Vec<u64>, usize) {
-    let mut lab = Lab::planned(RunPlan { exchange: true, collect: true, ..RunPlan::quiet(5, Bug::None) });
+    let mut lab = Lab::planned(RunPlan { anti_entropy: true, gc: true, ..RunPlan::quiet(5, Bug::None) });
     let all = Level { need: Need::All, strict: true };
     let (owners, slot) = (lab.owners(), Slot::of(&lab.world.history.keys[lab.key].name));
     let (sender, leaver) = (MemberNumber(owners[0] as u32), MemberNumber(owners[2] as u32));
@@ -79,7 +79,7 @@ fn a_repair_of_an_old_layout_brings_nothing_back() {
 /// A server loses the slot of a key. The key is deleted and collected, and then the server gets the slot back. Returns
 /// the values that are read after that through each owner.
 fn away_and_back(bug: Bug) -> Vec<Vec<u64>> {
-    let mut lab = Lab::planned(RunPlan { exchange: true, collect: true, ..RunPlan::quiet(5, bug) });
+    let mut lab = Lab::planned(RunPlan { anti_entropy: true, gc: true, ..RunPlan::quiet(5, bug) });
     let all = Level { need: Need::All, strict: true };
     lab.set(1, all);
     let (owners, slot) = (lab.owners(), Slot::of(&lab.world.history.keys[lab.key].name));

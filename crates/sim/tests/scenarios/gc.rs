@@ -15,12 +15,12 @@ const ALL: Level = Level { need: Need::All, strict: true };
 const COLLECTED_MS: u64 = 28_000;
 
 fn lab(servers: usize, bug: Bug) -> Lab {
-    Lab::planned(RunPlan { exchange: true, collect: true, ..RunPlan::quiet(servers, bug) })
+    Lab::planned(RunPlan { anti_entropy: true, gc: true, ..RunPlan::quiet(servers, bug) })
 }
 
 /// Servers that collect, but run no anti-entropy: only GC rounds find differences.
 fn without_exchange(seed: u64, bug: Bug) -> Lab {
-    Lab::planned(RunPlan { seed, collect: true, ..RunPlan::quiet(3, bug) })
+    Lab::planned(RunPlan { seed, gc: true, ..RunPlan::quiet(3, bug) })
 }
 
 impl Lab {

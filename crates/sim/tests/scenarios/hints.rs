@@ -297,7 +297,7 @@ const MEGABYTE: HintBudget = HintBudget { target_bytes: 1 << 20, total_bytes: 4 
 
 #[test]
 fn more_writes_are_missed_than_there_is_room_for_and_none_is_lost() {
-    let plan = RunPlan { exchange: true, hints: MEGABYTE, ..RunPlan::quiet(5, Bug::None) };
+    let plan = RunPlan { anti_entropy: true, hints: MEGABYTE, ..RunPlan::quiet(5, Bug::None) };
     let mut lab = Lab::planned(plan);
     lab.padding = 16 * 1024;
     lab.use_key("{tag}");

@@ -16,7 +16,7 @@ const ALL: Level = Level { need: Need::All, strict: true };
 const KEYS: [&str; 5] = ["{tag}a", "{tag}b", "{tag}c", "{tag}d", "{tag}e"];
 
 fn lab(bug: Bug) -> Lab {
-    Lab::planned(RunPlan { exchange: true, ..RunPlan::quiet(3, bug) })
+    Lab::planned(RunPlan { anti_entropy: true, ..RunPlan::quiet(3, bug) })
 }
 
 impl Lab {

@@ -16,7 +16,7 @@ const ALL: Level = Level { need: Need::All, strict: true };
 
 /// Servers that also run anti-entropy and collect, as in production.
 fn lab(servers: usize) -> Lab {
-    let plan = RunPlan { exchange: true, collect: true, ..RunPlan::quiet(servers, Bug::None) };
+    let plan = RunPlan { anti_entropy: true, gc: true, ..RunPlan::quiet(servers, Bug::None) };
     let mut lab = Lab::planned(plan);
     lab.wait_ms(500);
     lab

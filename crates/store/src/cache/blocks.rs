@@ -16,7 +16,7 @@ pub(super) const CANDIDATES: usize = 64;
 /// Among how many blocks an unused one is searched before something other than a block is removed.
 const FEW_CANDIDATES: usize = 8;
 /// How many blocks one call checks for whether their table is gone.
-pub(super) const SWEPT_AT_ONCE: usize = 256;
+pub(super) const SWEEP_BATCH: usize = 256;
 
 /// The blocks of a cache.
 pub(super) struct Blocks {
@@ -104,7 +104,7 @@ impl Blocks {
     pub(super) fn sweep(&mut self) {
         let Some(Sweep { tables, from }) = self.sweeps.pop_front() else { return };
         let from = from.min(self.list.len());
-        let to = from.saturating_sub(SWEPT_AT_ONCE);
+        let to = from.saturating_sub(SWEEP_BATCH);
         for at in (to..from).rev() {
             if tables.contains(&self.list.get(at).table) {
                 self.remove(at);

@@ -168,7 +168,7 @@ impl Cell {
         }
     }
 
-    pub(crate) fn lines(&self, slot: Slot) -> Option<Bytes> {
+    pub(crate) fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
         self.slot_meta.get(&place(slot)).cloned()
     }
 

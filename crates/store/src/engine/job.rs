@@ -29,7 +29,7 @@ pub(crate) use scan::ScanJob;
 
 /// How many lookups a thread takes at a time. With more of them the first one would wait for the last, for little gain:
 /// with 32 lookups in flight, 8 at a time took the same CPU time and 5 % more elapsed time.
-const READS_AT_ONCE: usize = 4;
+const CONCURRENT_READS: usize = 4;
 
 /// A piece of work for the disk.
 pub struct Job {
@@ -85,9 +85,9 @@ impl Lane {
 impl JobKind {
     /// How many waiting jobs of this kind a thread should take at a time. Several lookups cost hardly more wake-ups
     /// than one, and [`Job::announce`] lets the disk work on all of them.
-    pub const fn at_once(self) -> usize {
+    pub const fn concurrency(self) -> usize {
         match self {
-            JobKind::Read => READS_AT_ONCE,
+            JobKind::Read => CONCURRENT_READS,
             _ => 1,
         }
     }

@@ -68,7 +68,7 @@ impl Judge {
         let engine = &mut engines[0];
         let mut highest = told;
         for cell in 0..CELLS {
-            let shown = engine.lines(slot(cell)).map_or(0, |slot_meta| {
+            let shown = engine.slot_meta(slot(cell)).map_or(0, |slot_meta| {
                 String::from_utf8_lossy(&slot_meta).parse::<u64>().expect("the metadata is a serial number")
             });
             self.check_cell(cell, shown, told);

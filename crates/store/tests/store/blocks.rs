@@ -5,7 +5,7 @@ use crate::{
     tap::{Tap, Tapped},
 };
 use clockwise_core::slot::Slot;
-use clockwise_store::{AtOnce, SimDisk};
+use clockwise_store::{SimDisk, TryWrite};
 use std::{
     ops::Range,
     sync::{Arc, Mutex},
@@ -60,7 +60,7 @@ fn batches_in_reused_buffers_are_recovered() {
     for number in (1..=12).rev() {
         server.apply(&put(number));
         let batch = server.engines[0].take_batch().expect("there is a change");
-        let AtOnce::Written(batch) = server.log.write_at_once(batch) else { panic!("there is room") };
+        let TryWrite::Written(batch) = server.log.try_write(batch) else { panic!("there is room") };
         server.engines[0].reuse(batch);
     }
     drop(server);

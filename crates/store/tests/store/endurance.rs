@@ -153,7 +153,7 @@ impl Run {
         }
         let engine = self.server.engine(slot);
         assert_eq!(engine.live(slot), self.model.live.get(&slot).copied().unwrap_or(0));
-        assert_eq!(engine.lines(slot).as_deref(), self.model.slot_meta.get(&slot).map(Vec::as_slice));
+        assert_eq!(engine.slot_meta(slot).as_deref(), self.model.slot_meta.get(&slot).map(Vec::as_slice));
     }
 
     /// Scans a slot or a part of one, in pages, and compares the result with the map.

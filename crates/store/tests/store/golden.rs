@@ -116,7 +116,7 @@ fn read_golden() -> Option<Vec<Sum>> {
     assert_eq!(get("long").map(|record| record.len()), Some(312));
     assert_eq!((get("pear"), get("gone")), (None, None));
     assert_eq!(server.engines[0].live(slot()), 3);
-    assert_eq!(server.engines[0].lines(slot()).as_deref(), Some(&b"newer"[..]));
+    assert_eq!(server.engines[0].slot_meta(slot()).as_deref(), Some(&b"newer"[..]));
     server.engines[0].sums(slot()).map(std::borrow::Cow::into_owned)
 }
 

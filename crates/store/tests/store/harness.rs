@@ -316,7 +316,7 @@ pub fn dump(server: &mut Server) -> Result<BTreeMap<u16, State>, LoadError> {
             continue;
         }
         let engine = server.engine(slot);
-        if let Some(slot_meta) = engine.lines(slot) {
+        if let Some(slot_meta) = engine.slot_meta(slot) {
             state.slot_meta.insert(slot.number(), slot_meta.to_vec());
         }
         for sum in engine.sums(slot).unwrap_or_default().iter() {

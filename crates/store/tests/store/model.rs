@@ -215,6 +215,6 @@ fn live_keys_are_counted_through_flush_and_restart() {
         disk.kill();
         server = Server::open(Arc::new(disk.clone()), &small(1)).expect("recovers");
     }
-    assert_eq!(server.engines[0].lines(slot).as_deref(), Some(&b"l"[..]));
+    assert_eq!(server.engines[0].slot_meta(slot).as_deref(), Some(&b"l"[..]));
     assert_eq!(server.get(slot, &key).expect("no fault"), None);
 }

@@ -29,7 +29,11 @@ fn server() -> Server {
     let mut server = Server::open(Arc::new(SimDisk::new(1)), &small(1)).expect("an empty disk opens");
     put(&mut server, SLOT, "key", 1);
     fill_log(&mut server);
-    assert_eq!(server.engines[0].get_at_once(SLOT, b"key"), Some(vec![1; 400].into()), "it needs no disk");
+    assert_eq!(
+        server.engines[0].get_from_memory(SLOT, b"key"),
+        Some(vec![1; 400].into()),
+        "it needs no disk"
+    );
     assert!(server.engines[0].stats().retained_bytes > 0);
     server
 }

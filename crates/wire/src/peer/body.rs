@@ -16,8 +16,8 @@ use clockwise_core::{
     ids::MemberNumber,
     limits::{DELIVERED_WRITES, REPLICAS},
     message::{
-        Body, ChainMessage, Delivered, Exchange, KeyList, OpId, ReadVerdict, RepairVerdict, RoundStep, Stamp,
-        Vote, Watermarks, WriteVerdict,
+        Body, Delivered, Exchange, KeyList, LayoutMessage, OpId, ReadVerdict, RepairVerdict, RoundStep,
+        Stamp, Vote, Watermarks, WriteVerdict,
     },
     point::Point,
     request::{Outcome, Request},
@@ -57,7 +57,7 @@ variants! {
         22 => Exchange(step: Exchange),
         23 => Behind,
         24 => Rounds(steps: List<(Slot, RoundStep), ROUND_STEPS>),
-        25 => Chain(message: ChainMessage),
+        25 => LayoutLog(message: LayoutMessage),
         26 => SharedWrite {
             op: OpId,
             pass_to: List<MemberNumber, REPLICAS, SmallVec<[MemberNumber; 2]>>,

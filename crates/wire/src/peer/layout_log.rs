@@ -8,14 +8,14 @@ use crate::limits::{LAYOUT_RECORD_BYTES, RECORDS};
 use alloc::vec::Vec;
 use clockwise_core::{
     ids::{Epoch, MemberNumber},
-    message::{AcceptedRecord, BallotMessage, BallotStep, ChainMessage, ProposalNumber},
+    message::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber},
     varint::{Malformed, Reader},
 };
 
 type LayoutRecord = Prefixed<LAYOUT_RECORD_BYTES>;
 
 variants! {
-    ChainMessage {
+    LayoutMessage {
         0 => Ballot(message: BallotMessage),
         1 => Fetch { after: Epoch },
         2 => Records(records: List<LayoutRecord, RECORDS>),

@@ -12,8 +12,8 @@ use clockwise_core::{
     limits::REPLICAS,
     point::Point,
     request::{
-        Ack, Acks, ChangeAnswer, Explanation, Holding, KeyPage, Outcome, ReadAnswer, Receipt, Rejected,
-        Reply, WriteAnswer,
+        Ack, Acks, Explanation, Holding, KeyPage, Outcome, ReadAnswer, Receipt, Rejected, Reply, RmwAnswer,
+        WriteAnswer,
     },
     slot::Slot,
     storage::Probe,
@@ -30,14 +30,14 @@ variants! {
         4 => Unknown { required: u8, acked: u8 },
         5 => Counted(keys: u64),
         6 => Listed(page: KeyPage),
-        7 => Changed(answer: ChangeAnswer),
+        7 => Changed(answer: RmwAnswer),
     }
 }
 
 fields! { KeyPage { keys: List<Key, LISTED_KEYS>, next: Option<Point> } }
 fields! { ReadAnswer { receipt: Receipt, record: Record } }
 fields! { WriteAnswer { receipt: Receipt, time: Hlc, existed: bool, reply: Reply } }
-fields! { ChangeAnswer { receipt: Receipt, said: Prefixed<CHANGE_BYTES> } }
+fields! { RmwAnswer { receipt: Receipt, reply: Prefixed<CHANGE_BYTES> } }
 fields! { Explanation { epoch: Epoch, slot: Slot, holdings: List<Holding, REPLICAS> } }
 fields! { Holding { member: MemberNumber, probe: Probe, record: Option<Record> } }
 fields! { Receipt { epoch: Epoch, required: u8, acks: AckList } }

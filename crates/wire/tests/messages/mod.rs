@@ -10,13 +10,13 @@ use clockwise_core::{
     ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
     layout::Addresses,
     message::{
-        AcceptedRecord, BallotMessage, BallotStep, Body, ChainMessage, Delivered, KeyList, Message, OpId,
+        AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyList, LayoutMessage, Message, OpId,
         ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord, Vote, WriteVerdict,
     },
     point::{POINT_HASH_BITS, Point},
     request::{
-        Ack, Basis, ChangeAnswer, Explanation, Holding, Level, Need, Op, Outcome, ReadAnswer, Receipt,
-        Rejected, Request, WriteAnswer,
+        Ack, Basis, Explanation, Holding, Level, Need, Op, Outcome, ReadAnswer, Receipt, Rejected, Request,
+        RmwAnswer, WriteAnswer,
     },
     slot::Slot,
     storage::Probe,
@@ -95,7 +95,7 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
         9 => Body::ProbeAck { op, record: rng.bool().then(|| encoded_record(rng)), probe: probe(rng) },
         10 => Body::StaleEpoch { op: rng.bool().then_some(op) },
         11 => Body::NeedLayout { op: rng.bool().then_some(op) },
-        12 => Body::Chain(chain(rng)),
+        12 => Body::LayoutLog(chain(rng)),
         13 => Body::Count { op, ranges: ranges(rng) },
         14 => Body::CountAck { op, keys: number(rng) },
         15 => Body::Ping { sent_ms: number(rng) },
@@ -155,7 +155,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             Body::Forward { op, request: Request { op: change, ..request(rng) }.into() }
         }
         32 => {
-            let answer = ChangeAnswer { said: bytes(rng, 200), receipt: receipt(rng) };
+            let answer = RmwAnswer { reply: bytes(rng, 200), receipt: receipt(rng) };
             Body::ForwardAck { op, outcome: Outcome::Changed(answer).into() }
         }
         33 => Body::Script(bytes(rng, 200)),
@@ -180,7 +180,7 @@ fn vote(rng: &mut Rng) -> Vote {
     }
 }
 
-fn chain(rng: &mut Rng) -> ChainMessage {
+fn chain(rng: &mut Rng) -> LayoutMessage {
     let proposal = |rng: &mut Rng| ProposalNumber { round: number(rng), proposer: member(rng) };
     let step = match rng.u8(..7) {
         0 => BallotStep::Prepare,
@@ -189,11 +189,11 @@ fn chain(rng: &mut Rng) -> ChainMessage {
         3 => BallotStep::Accept(bytes(rng, 300)),
         4 => BallotStep::Accepted,
         5 => BallotStep::Denied(proposal(rng)),
-        _ => return ChainMessage::Records((0..rng.usize(..4)).map(|_| bytes(rng, 300)).collect()),
+        _ => return LayoutMessage::Records((0..rng.usize(..4)).map(|_| bytes(rng, 300)).collect()),
     };
     match rng.u8(..9) {
-        0 => ChainMessage::Fetch { after: Epoch(number(rng)) },
-        _ => ChainMessage::Ballot(BallotMessage { epoch: Epoch(number(rng)), number: proposal(rng), step }),
+        0 => LayoutMessage::Fetch { after: Epoch(number(rng)) },
+        _ => LayoutMessage::Ballot(BallotMessage { epoch: Epoch(number(rng)), number: proposal(rng), step }),
     }
 }
 

@@ -103,7 +103,7 @@ impl Shared {
             self.lanes[job.kind().lane() as usize].push(job);
         }
         if !jobs.is_empty() {
-            self.lanes[Lane::Read as usize].push_all(jobs.drain(..), JobKind::Read.at_once());
+            self.lanes[Lane::Read as usize].push_all(jobs.drain(..), JobKind::Read.concurrency());
         }
     }
 
@@ -178,8 +178,9 @@ struct LaneThread {
 
 impl LaneThread {
     fn run(&self) {
-        let joins_batch =
-            |first: &Job, job: &Job, count: usize| job.kind() == first.kind() && count < job.kind().at_once();
+        let joins_batch = |first: &Job, job: &Job, count: usize| {
+            job.kind() == first.kind() && count < job.kind().concurrency()
+        };
         let mut jobs = Vec::new();
         let mut done: Vec<Vec<JobDone>> = self.inboxes.iter().map(|_| Vec::new()).collect();
         while self.shared.lanes[self.lane as usize].pop_some(&mut jobs, joins_batch) {

@@ -70,7 +70,7 @@ impl Coordinator {
             SlowReason::NotOwner.unless(cx.tally(slot, level, iter::once(cx.config.me)) >= 1)?;
         } else {
             SlowReason::Level.unless(!level.is_owners_only())?;
-            SlowReason::LayoutChange.unless(cx.record.next().is_none())?;
+            SlowReason::LayoutChange.unless(cx.layout_record.next().is_none())?;
             SlowReason::Backpressure.unless(self.operations.has_capacity())?;
         }
         SlowReason::Command.unless(key.len() <= KEY_BYTES)?;

@@ -15,7 +15,7 @@ use crate::{
     ids::{Lsn, MemberNumber},
     message::{OpId, Stamp},
     replica::Context,
-    request::{Ack, BareKind, Basis, FastOutcome, Ticket},
+    request::{Ack, Basis, FastKind, FastOutcome, Ticket},
     version::{Record, Write},
 };
 use alloc::{boxed::Box, sync::Arc};
@@ -132,8 +132,8 @@ impl Operations {
         }
         let record = core::mem::take(&mut fast.record);
         cx.out
-            .bare_replies
-            .push((ticket, FastOutcome { record, acks: [first, ack], kind: BareKind::Written }));
+            .fast_replies
+            .push((ticket, FastOutcome { record, acks: [first, ack], kind: FastKind::Written }));
         self.remove(op);
         true
     }
@@ -155,7 +155,7 @@ impl Operations {
         let Some(value) = Record::value_at(&fast.record, cx.now.wall_ms, watermark) else { return false };
         let acks = [fast.me, from].map(|member| Ack { member, owner: true, durable: false });
         let record = core::mem::take(&mut fast.record);
-        cx.out.bare_replies.push((ticket, FastOutcome { record, acks, kind: BareKind::Read(value) }));
+        cx.out.fast_replies.push((ticket, FastOutcome { record, acks, kind: FastKind::Read(value) }));
         self.remove(op);
         true
     }

@@ -12,7 +12,7 @@ use crate::{
     limits::EARLY_OWNERS,
     message::OpId,
     replica::{Context, Current, Fate},
-    request::{Ack, Acks, Basis, ChangeAnswer, Outcome, Reply, Request, WriteAnswer},
+    request::{Ack, Acks, Basis, Outcome, Reply, Request, RmwAnswer, WriteAnswer},
     slot::Slot,
     storage::{LoadError, Refusal},
     version::{Payload, Token, Write},
@@ -75,7 +75,7 @@ impl Coordinator {
         let may_answer_early = cx.layout.owners(operation.slot).len() == EARLY_OWNERS
             && operation.required < EARLY_OWNERS
             && !operation.level.need.is_by_dc()
-            && cx.record.next().is_none()
+            && cx.layout_record.next().is_none()
             && !done.first_acks.is_empty();
         if !may_answer_early || done.results.is_empty() {
             return None;
@@ -149,9 +149,7 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         let outcome = match result {
-            RmwResult::Reply(reply) => {
-                Outcome::Changed(ChangeAnswer { said: reply, receipt: answer.receipt })
-            }
+            RmwResult::Reply(reply) => Outcome::Changed(RmwAnswer { reply, receipt: answer.receipt }),
             RmwResult::Written(None) | RmwResult::Done => Outcome::Written(answer),
             RmwResult::Written(Some(write)) => {
                 Outcome::Written(WriteAnswer { time: write.time, reply: Reply::To(write), ..answer })

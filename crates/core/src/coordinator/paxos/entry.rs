@@ -22,7 +22,7 @@ use crate::{
     limits::{PAXOS_BACKOFF_MS, SETTLE_MS},
     message::{OpId, Vote},
     replica::{Context, Current, Fate},
-    request::{Basis, ChangeAnswer, Level, Op, Outcome, Rejected, Request},
+    request::{Basis, Level, Op, Outcome, Rejected, Request, RmwAnswer},
     slot::Slot,
     storage::{LoadError, SpaceUse},
     task::{Members, Task},
@@ -194,7 +194,7 @@ impl Coordinator {
         }
         let receipt = operation.receipt(Default::default());
         if let Some((_, RmwResult::Reply(reply))) = results.pop() {
-            self.finish(op, Outcome::Changed(ChangeAnswer { said: reply, receipt }), cx);
+            self.finish(op, Outcome::Changed(RmwAnswer { reply, receipt }), cx);
         }
     }
 

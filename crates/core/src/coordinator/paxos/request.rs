@@ -202,13 +202,13 @@ fn apply_each(requests: &[(OpId, RmwRequest)], base: &Record, watermark: Hlc, cx
             let retries = Arc::make_mut(retries.get_or_insert_default());
             let floor = retries.floor;
             retries.by_use |= cx.all_speak(ProtocolLevel::V3);
-            retries.note(*token, &result.said, wall_ms);
+            retries.note(*token, &result.reply, wall_ms);
             if cx.config.bug.is(Bug::RetryFloorStays) {
                 retries.floor = floor;
             }
             has_new_token = true;
         }
-        results.push((*op, RmwResult::Reply(result.said)));
+        results.push((*op, RmwResult::Reply(result.reply)));
         match result.effect {
             Effect::None => continue,
             Effect::Set(new) => value = Some(new),

@@ -58,7 +58,7 @@ pub(crate) fn proposer(
     };
     // An owner that leaves may be gone before it knows the outcome.
     let is_fit = |owner: &MemberNumber| {
-        let leaves = cx.config.rmw == Rmw::Linearizable && cx.record.leaves(*owner);
+        let leaves = cx.config.rmw == Rmw::Linearizable && cx.layout_record.leaves(*owner);
         serves(owner) && !lags(*owner) && !leaves && !is_full(*owner, cx)
     };
     owners()
@@ -69,7 +69,7 @@ pub(crate) fn proposer(
 
 /// Paxos rounds need a majority of all owners at least, in each layout that is valid. Stand-ins do not vote.
 pub(super) fn level(client_level: Level, slot: Slot, cx: &Context<'_>) -> Level {
-    let next = cx.record.next().map_or(0, |next| next.layout.owners(slot).len());
+    let next = cx.layout_record.next().map_or(0, |next| next.layout.owners(slot).len());
     let owners = cx.layout.owners(slot).len().max(next);
     let need = match client_level.need {
         Need::All | Need::EachQuorum => client_level.need,

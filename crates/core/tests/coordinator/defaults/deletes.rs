@@ -96,7 +96,7 @@ fn a_change_after_a_collection_wins_over_the_delete_that_one_owner_still_has() {
         let (mut cluster, [first, second, third]) = collecting(bug);
         run(&mut cluster, first, DELETE);
         let watermark = |cluster: &Cluster| {
-            let meta = cluster.servers[third as usize - 1].store.lines(Slot::of(b"k"));
+            let meta = cluster.servers[third as usize - 1].store.slot_meta(Slot::of(b"k"));
             meta.map(|meta| SlotMeta::decode(meta).unwrap().watermark).unwrap_or_default()
         };
         while watermark(&cluster) == Hlc::ZERO {

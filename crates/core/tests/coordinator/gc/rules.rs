@@ -22,7 +22,7 @@ use clockwise_core::{
 const ONE: Level = Level { need: Need::One, strict: false };
 
 fn slot_meta(cluster: &Cluster, number: u32, key: &str) -> SlotMeta {
-    let stored = cluster.servers[number as usize - 1].store.lines(Slot::of(key.as_bytes()));
+    let stored = cluster.servers[number as usize - 1].store.slot_meta(Slot::of(key.as_bytes()));
     stored.and_then(|bytes| SlotMeta::decode(bytes).ok()).unwrap_or_default()
 }
 

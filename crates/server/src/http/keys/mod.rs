@@ -92,9 +92,9 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
         Method::DELETE => Verb::Delete,
         _ => Verb::Get,
     };
-    let Target { key, wish, expiry } = target::read(&head.uri, verb)?;
+    let Target { key, options, expiry } = target::read(&head.uri, verb)?;
     let settings = keys.settings();
-    let level = wish.level(if verb == Verb::Get { settings.read_level } else { settings.write_level });
+    let level = options.level(if verb == Verb::Get { settings.read_level } else { settings.write_level });
     if let Some(member) = keys.lacks_level(level) {
         return Err(Failure::old_member(member));
     }
@@ -114,9 +114,9 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
             Op::Delete { basis: basis(keys, &key, &head.headers)? }
         }
     };
-    let timeout_ms = wish.timeout_ms.unwrap_or(settings.timeout_ms);
+    let timeout_ms = options.timeout_ms.unwrap_or(settings.timeout_ms);
     let request = KeyRequest { key: key.clone(), op, level, timeout_ms };
-    let outcome = keys.request(request, wish.timeout_ms, guard).await;
+    let outcome = keys.request(request, options.timeout_ms, guard).await;
     match outcome {
         Outcome::Read(read) => answer::read(keys, state, &key, read, form).await,
         Outcome::Written(written) => Ok(answer::written(keys, &key, &written, form)),

@@ -19,7 +19,7 @@ pub(super) enum Verb {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Target {
     pub(super) key: Bytes,
-    pub(super) wish: RequestOptions,
+    pub(super) options: RequestOptions,
     pub(super) expiry: Option<Expiry>,
 }
 
@@ -48,7 +48,7 @@ pub(super) fn read(uri: &Uri, verb: Verb) -> Result<Target, Failure> {
             key.len()
         )));
     }
-    let mut target = Target { key: key.into(), wish: RequestOptions::default(), expiry: None };
+    let mut target = Target { key: key.into(), options: RequestOptions::default(), expiry: None };
     let mut seen = Vec::new();
     for parameter in uri.query().unwrap_or_default().split('&').filter(|parameter| !parameter.is_empty()) {
         let (name, text) = parameter.split_once('=').unwrap_or((parameter, ""));
@@ -72,14 +72,14 @@ impl Target {
     fn set(&mut self, name: &str, value: &[u8]) -> Result<(), String> {
         let message = |error| without_code(&error).to_owned();
         match name {
-            "r" | "w" => self.wish.need = Some(read_need(value).map_err(message)?),
-            "timeout_ms" => self.wish.timeout_ms = Some(read_timeout_ms(value).map_err(message)?),
+            "r" | "w" => self.options.need = Some(read_need(value).map_err(message)?),
+            "timeout_ms" => self.options.timeout_ms = Some(read_timeout_ms(value).map_err(message)?),
             "ttl_ms" => {
                 self.expiry =
                     Some(Expiry::after_ms(value).ok_or("expected a number of milliseconds, at least 1")?);
             }
             _ => {
-                self.wish.strict = match value {
+                self.options.strict = match value {
                     value if value.eq_ignore_ascii_case(b"strict") => Some(true),
                     value if value.eq_ignore_ascii_case(b"sloppy") => Some(false),
                     _ => return Err("expected strict or sloppy".to_owned()),
@@ -128,8 +128,8 @@ mod tests {
     #[test]
     fn parameters_are_read_or_refused_with_a_reason() {
         let target = of("/v1/kv/k?w=ALL&level=strict&timeout_ms=500&ttl_ms=1000", Verb::Put).unwrap();
-        let wish = RequestOptions { need: Some(Need::All), strict: Some(true), timeout_ms: Some(500) };
-        assert_eq!((target.wish, target.expiry), (wish, Some(Expiry::InMs(1_000))));
+        let options = RequestOptions { need: Some(Need::All), strict: Some(true), timeout_ms: Some(500) };
+        assert_eq!((target.options, target.expiry), (options, Some(Expiry::InMs(1_000))));
         for (query, verb, why) in [
             (
                 "r=2",

@@ -1,12 +1,12 @@
 //! The sections of `INFO` with totals over all shards, since the start or the last `CONFIG RESETSTAT`.
 
 use super::Lines;
-use clockwise_admin::view::{CommandCounts, MetricsSnapshot, Part};
+use clockwise_admin::view::{CommandCounts, MetricGroup, MetricsSnapshot};
 use std::fmt::Write;
 
 /// `since` has the numbers from which on is counted.
 pub(super) fn totals(metrics: &MetricsSnapshot, since: &MetricsSnapshot) -> Lines {
-    let total = |part: Part, name: &str| {
+    let total = |part: MetricGroup, name: &str| {
         metrics.total(part, name).saturating_sub(since.total(part, name)).to_string()
     };
     let less = |now: u64, before: u64| now.saturating_sub(before).to_string();
@@ -18,12 +18,12 @@ pub(super) fn totals(metrics: &MetricsSnapshot, since: &MetricsSnapshot) -> Line
         ("total_connections_received", less(traffic.accepted, before.accepted)),
         ("total_commands_processed", less(commands(metrics), commands(since))),
         ("instantaneous_ops_per_sec", traffic.rates.commands.to_string()),
-        ("total_net_input_bytes", total(Part::Own, "client_bytes_in")),
-        ("total_net_output_bytes", total(Part::Own, "client_bytes_out")),
+        ("total_net_input_bytes", total(MetricGroup::Own, "client_bytes_in")),
+        ("total_net_output_bytes", total(MetricGroup::Own, "client_bytes_out")),
         ("instantaneous_input_kbps", kib(traffic.rates.bytes_in)),
         ("instantaneous_output_kbps", kib(traffic.rates.bytes_out)),
         ("rejected_connections", less(metrics.refused_clients, since.refused_clients)),
-        ("expired_keys", total(Part::Collect, "records_expired")),
+        ("expired_keys", total(MetricGroup::Collect, "records_expired")),
         ("evicted_keys", "0".to_owned()),
         ("keyspace_hits", less(traffic.hits, before.hits)),
         ("keyspace_misses", less(traffic.misses, before.misses)),

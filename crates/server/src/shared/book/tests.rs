@@ -80,8 +80,8 @@ fn announced_and_named_addresses_are_kept_for_the_next_process() {
     let first = book("a", &[], KnownAddresses::default());
     assert_eq!(first.unsaved(), None);
     first.hear(B, &at("b2"));
-    first.tell(&["x".to_owned(), "y".to_owned()]);
-    first.tell(&["y".to_owned(), "z".to_owned()]);
+    first.add_given(&["x".to_owned(), "y".to_owned()]);
+    first.add_given(&["y".to_owned(), "z".to_owned()]);
     let kept = first.unsaved().unwrap();
     assert_eq!(kept.given, ["y", "z", "x"]);
     assert_eq!(first.unsaved(), None, "once");

@@ -1,7 +1,7 @@
 //! Reads all numbers at one moment.
 
 use super::{EVENTS, Metrics, ShardMetrics, SlowReason, table};
-use clockwise_admin::view::{CommandCounts, MetricsSnapshot, Numbers, Part, ShardNumbers};
+use clockwise_admin::view::{CommandCounts, MetricGroup, MetricsSnapshot, Numbers, ShardNumbers};
 use clockwise_core::shard::SlowPathStats;
 use clockwise_store::{LogStats, RecoveryReport};
 use std::sync::atomic::Ordering::Relaxed;
@@ -67,12 +67,12 @@ impl ShardMetrics {
             shard,
             // One for the whole server: [`crate::status::snapshot`] fills it in.
             own_clock_skewed: false,
-            own: part(Part::Own),
-            engine: part(Part::Engine),
-            exchange: part(Part::Exchange),
-            fill: part(Part::Fill),
+            own: part(MetricGroup::Own),
+            engine: part(MetricGroup::Engine),
+            exchange: part(MetricGroup::Exchange),
+            fill: part(MetricGroup::Fill),
             fill_waits: gauges.fill_waits.iter().map(|(owner, slots)| (owner.to_string(), *slots)).collect(),
-            collect: part(Part::Collect),
+            collect: part(MetricGroup::Collect),
         }
     }
 }

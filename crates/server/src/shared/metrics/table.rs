@@ -1,13 +1,13 @@
 //! Every number of a shard, declared once: `CW.STATUS`, `/metrics` and `INFO` take their numbers from this table.
 
 use super::{ShardMetrics, gauges::Gauges};
-use clockwise_admin::view::Part;
+use clockwise_admin::view::MetricGroup;
 use clockwise_core::hlc::Hlc;
 
 /// One number of a shard.
 #[derive(Debug)]
 pub(crate) struct Number {
-    pub(crate) part: Part,
+    pub(crate) part: MetricGroup,
     /// Its name in `CW.STATUS`.
     pub(crate) name: &'static str,
     pub(super) read: fn(&ShardMetrics, &Gauges) -> u64,
@@ -52,7 +52,7 @@ macro_rules! numbers {
         $($name:literal $read:expr $(=> $($metric:expr),+)?;)+
     })+) => {
         pub(crate) static NUMBERS: &[Number] = &[$($(Number {
-            part: Part::$part,
+            part: MetricGroup::$part,
             name: $name,
             read: |$counters, $gauges| $read,
             metrics: &[$($($metric),+)?],
