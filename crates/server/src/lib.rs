@@ -13,11 +13,11 @@
 //! | [`settings`] | flags, environment, file and defaults, made into one checked value |
 //! | [`logging`] | structured logs |
 //! | [`folder`] | the data folder: its lock, the identity and the layout, durable before they are used |
+//! | `transport` | buffers and sockets |
 //! | `shared` | what all threads share: mailboxes, queues, metrics, the published layout |
 //! | `status` | health checks and status reports, read from `shared` |
 //! | `disk` | the threads of the commit log and of the engine's jobs |
 //! | `control` | the thread that writes the folder's records: layouts, incarnations, clock reservations |
-//! | `transport` | buffers and sockets |
 //! | `driver` | `core` and the storage engine of one shard, and admission of requests |
 //! | `peer`, `redis`, [`http`] | links between servers, and the two client protocols |
 //! | `shard` | one thread that owns cells, client connections and links |

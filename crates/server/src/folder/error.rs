@@ -69,48 +69,47 @@ const REJOIN: &str = "`clockwise rejoin` makes an empty folder that the others f
 
 impl fmt::Display for BootError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        use Problem::*;
         let path = self.path.display();
         f.write_str(&match &self.problem {
-            InUse => format!("the data folder {path} is in use by another server"),
-            NotOurs(found) => format!("{path} is not a data folder: it holds `{found}`; name an empty or a new folder"),
-            NotEmpty => format!("{path} is a data folder already; name an empty or a new one"),
-            IsBackup => format!(
+            Problem::InUse => format!("the data folder {path} is in use by another server"),
+            Problem::NotOurs(found) => format!("{path} is not a data folder: it holds `{found}`; name an empty or a new folder"),
+            Problem::NotEmpty => format!("{path} is a data folder already; name an empty or a new one"),
+            Problem::IsBackup => format!(
                 "{path} is a backup, not a data folder: `clockwise restore` makes data folders of the backups of a cluster"
             ),
-            Taken => format!("{path} is not empty: name a folder in which it is not yet"),
-            NotACopy(why) => format!("{path} cannot be restored: {why}"),
-            Unwritten(doing, error) => format!("{path}: cannot {doing}: {error}"),
-            OtherFormat(found) => format!(
+            Problem::Taken => format!("{path} is not empty: name a folder in which it is not yet"),
+            Problem::NotACopy(why) => format!("{path} cannot be restored: {why}"),
+            Problem::Unwritten(doing, error) => format!("{path}: cannot {doing}: {error}"),
+            Problem::OtherFormat(found) => format!(
                 "the data folder {path} has the format `{found}`, which this version ({}) does not read",
                 env!("CARGO_PKG_VERSION")
             ),
-            OtherNode { expected, found: Some(found) } => {
+            Problem::OtherNode { expected, found: Some(found) } => {
                 format!("the data folder {path} belongs to node {found}, not to {expected} as --node-id says")
             }
-            OtherNode { expected, found: None } => format!("the data folder {path} is empty, not that of node {expected}"),
-            Left => format!(
+            Problem::OtherNode { expected, found: None } => format!("the data folder {path} is empty, not that of node {expected}"),
+            Problem::Left => format!(
                 "the server of {path} has left its cluster, and the others keep its data now: it serves nothing. To make \
                  this machine a member again, start with an empty folder and `clockwise cluster plan --add`"
             ),
-            Outlived => format!(
+            Problem::Outlived => format!(
                 "the data folder {path} is a copy, or was set back to an older state: other servers have met a later \
                  process of this one. Its data must not be served again: {REJOIN}"
             ),
-            LayoutOfOthers(node) => format!(
+            Problem::LayoutOfOthers(node) => format!(
                 "the layout in the data folder {path} does not contain its node {node}: the folder was put together \
                  from those of different servers"
             ),
-            LayoutLost { epoch, found } => format!(
+            Problem::LayoutLost { epoch, found } => format!(
                 "the data folder {path} had installed the layout of epoch {epoch} but holds {}: it was put together \
                  from different times. Its data must not be served: {REJOIN}",
                 if *found == 0 { "none".to_owned() } else { format!("that of epoch {found}") }
             ),
-            Damaged(record) => format!(
+            Problem::Damaged(record) => format!(
                 "the record `{record}` in the data folder {path} is damaged or missing; without it the server cannot \
                  know who it is: {REJOIN}"
             ),
-            Io(doing, error) => format!("the data folder {path}: cannot {doing}: {error}{}", advice(error)),
+            Problem::Io(doing, error) => format!("the data folder {path}: cannot {doing}: {error}{}", advice(error)),
         })
     }
 }

@@ -66,8 +66,22 @@ fn write_size(command: &Command) -> (usize, Option<u64>) {
         Command::Modify { change, .. } => (change.value_bytes(), None),
         Command::CausalSet { value, options, .. } => (value.len(), options.timeout_ms),
         Command::CausalDelete { options, .. } => (0, options.timeout_ms),
-        // `DEL`.
-        _ => (0, None),
+        Command::Delete { .. } => (0, None),
+        Command::Get { .. }
+        | Command::Read { .. }
+        | Command::Exists { .. }
+        | Command::MultiGet { .. }
+        | Command::MultiSet { .. }
+        | Command::Lcs { .. }
+        | Command::CausalGet { .. }
+        | Command::Explain { .. }
+        | Command::Eval(_)
+        | Command::Steps(_)
+        | Command::Reply(_)
+        | Command::Keyspace(_)
+        | Command::Connection(_)
+        | Command::Server(_)
+        | Command::Admin(_) => (0, None),
     }
 }
 

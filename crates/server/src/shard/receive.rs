@@ -63,62 +63,70 @@ pub(super) async fn receive(shard: &ShardThread) {
 
 /// Each message borrows only the parts that it needs: requests and replies of other shards are frequent.
 fn handle(shard: &ShardThread, message: ShardMessage) {
-    use ShardMessage::*;
     let driver = || shard.driver.borrow_mut();
     let (clients, gossip) = (|| shard.clients.borrow_mut(), || shard.gossip.borrow_mut());
-    let changes_links = matches!(message, Record(_) | Joined(_) | Entered(_) | Reported(..) | Ready(_));
+    let changes_links = matches!(
+        message,
+        ShardMessage::Record(_)
+            | ShardMessage::Joined(_)
+            | ShardMessage::Entered(_)
+            | ShardMessage::Reported(..)
+            | ShardMessage::Ready(_)
+    );
     match message {
-        Request { from, ticket, detail, request } => {
+        ShardMessage::Request { from, ticket, detail, request } => {
             driver().submit(detail, Requester::Shard(from, ticket), request);
         }
-        Count { from, ticket, cell, targets, expiring } => {
+        ShardMessage::Count { from, ticket, cell, targets, expiring } => {
             driver().submit_count(Requester::Shard(from, ticket), cell, &targets, expiring);
         }
-        List { from, ticket, request } => driver().submit_list(Requester::Shard(from, ticket), request),
-        Reply { ticket, outcome } => driver().on_reply(ticket, outcome),
-        FastReply { ticket, outcome } => driver().on_fast_reply(ticket, outcome),
-        External(request) => driver().on_external(*request),
-        Crossing(crossing) => driver().on_crossing(crossing),
+        ShardMessage::List { from, ticket, request } => {
+            driver().submit_list(Requester::Shard(from, ticket), request)
+        }
+        ShardMessage::Reply { ticket, outcome } => driver().on_reply(ticket, outcome),
+        ShardMessage::FastReply { ticket, outcome } => driver().on_fast_reply(ticket, outcome),
+        ShardMessage::External(request) => driver().on_external(*request),
+        ShardMessage::Crossing(crossing) => driver().on_crossing(crossing),
         // Requests that wait for the peer stop waiting, as after the loss of a link of this shard.
-        LinkLost(peer) if shard.links.borrow_mut().is_up(peer) => {
+        ShardMessage::LinkLost(peer) if shard.links.borrow_mut().is_up(peer) => {
             driver().on_link(peer, LinkState::Down);
             driver().on_link(peer, LinkState::Up);
         }
-        LinkLost(_) => {}
-        ForceComplete(slots) => driver().on_force_complete(slots.as_deref()),
-        Durable(lsn) => driver().on_durable(lsn),
-        Written(lsn) => driver().on_written(lsn),
-        Flush => driver().on_flush(),
-        JobDone(done) => driver().on_job_done(*done),
-        Checkpoint(to) => driver().on_checkpoint(to),
-        LayoutLog(sends) => driver().send_layout_messages(sends),
-        Script(text) => driver().share_script(text),
-        CopyLimit => driver().limit_copies(),
-        Record(record) => on_record(shard, record, false),
-        Joined(record) => on_record(shard, record, true),
-        Entered(record) => gossip().follow_layout(&driver(), &record),
-        Ready(epoch) => gossip().set_ready(epoch),
-        VersionsKnown => gossip().learn_versions(&mut driver()),
-        Reported(member, epoch) => with_core(shard, |core| core.on_report(member, epoch)),
-        Incarnation(incarnation) => with_core(shard, |core| core.on_incarnation(incarnation)),
-        Confirmed => with_core(shard, |core| core.on_confirmed()),
-        ClockReserved(reserved) => with_core(shard, |core| core.on_hlc_reserved(reserved)),
-        Verdict(member, verdict) => with_core(shard, |core| core.on_verdict(member, verdict)),
-        Clocks(judgement) => with_core(shard, |core| core.on_clocks(judgement)),
-        Installed { connection, seq, result } => {
+        ShardMessage::LinkLost(_) => {}
+        ShardMessage::ForceComplete(slots) => driver().on_force_complete(slots.as_deref()),
+        ShardMessage::Durable(lsn) => driver().on_durable(lsn),
+        ShardMessage::Written(lsn) => driver().on_written(lsn),
+        ShardMessage::Flush => driver().on_flush(),
+        ShardMessage::JobDone(done) => driver().on_job_done(*done),
+        ShardMessage::Checkpoint(to) => driver().on_checkpoint(to),
+        ShardMessage::LayoutLog(sends) => driver().send_layout_messages(sends),
+        ShardMessage::Script(text) => driver().share_script(text),
+        ShardMessage::CopyLimit => driver().limit_copies(),
+        ShardMessage::Record(record) => on_record(shard, record, false),
+        ShardMessage::Joined(record) => on_record(shard, record, true),
+        ShardMessage::Entered(record) => gossip().follow_layout(&driver(), &record),
+        ShardMessage::Ready(epoch) => gossip().set_ready(epoch),
+        ShardMessage::VersionsKnown => gossip().learn_versions(&mut driver()),
+        ShardMessage::Reported(member, epoch) => with_core(shard, |core| core.on_report(member, epoch)),
+        ShardMessage::Incarnation(incarnation) => with_core(shard, |core| core.on_incarnation(incarnation)),
+        ShardMessage::Confirmed => with_core(shard, |core| core.on_confirmed()),
+        ShardMessage::ClockReserved(reserved) => with_core(shard, |core| core.on_hlc_reserved(reserved)),
+        ShardMessage::Verdict(member, verdict) => with_core(shard, |core| core.on_verdict(member, verdict)),
+        ShardMessage::Clocks(judgement) => with_core(shard, |core| core.on_clocks(judgement)),
+        ShardMessage::Installed { connection, seq, result } => {
             clients().with(&mut driver(), connection, |client| client.on_installed(seq, result))
         }
-        Answer { connection, seq, result } => {
+        ShardMessage::Answer { connection, seq, result } => {
             clients().with(&mut driver(), connection, |client| client.on_answer(seq, result))
         }
-        ListClients(query) => clients().on_list_query(&mut driver(), &query),
-        ClientLines { connection, seq, lines } => {
+        ShardMessage::ListClients(query) => clients().on_list_query(&mut driver(), &query),
+        ShardMessage::ClientLines { connection, seq, lines } => {
             clients().on_list_part(&mut driver(), connection, seq, lines)
         }
-        Client(socket, port) => redis::welcome(&shard.clients, socket, port),
-        Link(handover) => peer::take_over(&shard.links, *handover),
-        PeerShards => peer::follow(&shard.links),
-        Stop => {
+        ShardMessage::Client(socket, port) => redis::welcome(&shard.clients, socket, port),
+        ShardMessage::Link(handover) => peer::take_over(&shard.links, *handover),
+        ShardMessage::PeerShards => peer::follow(&shard.links),
+        ShardMessage::Stop => {
             driver().stop();
             clients().stop();
         }
