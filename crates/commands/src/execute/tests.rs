@@ -139,6 +139,26 @@ fn every_read_joins_a_transaction_if_all_members_can_decode_it() {
 }
 
 #[test]
+fn reads_that_would_make_a_change_too_large_stay_apart() {
+    let key = Bytes::from("k");
+    let calls = |read, times| [vec![call("incr k").unwrap()], vec![call(read).unwrap(); times]].concat();
+    let joined = |calls: &[Call]| match Guarded::plan(calls, &key, None, true) {
+        Some((_, Change::Transaction(changes))) => changes.len() - 1,
+        other => panic!("{other:?}"),
+    };
+    let most_scans = calls("bitcount k", limits::SCANS);
+    assert!(matches!(Call::atomic(most_scans.iter(), &Watched::new(), true), Some(Ok(_))));
+    assert_eq!(joined(&most_scans), most_scans.len());
+    let too_many = limits::SCANS + 1;
+    for (read, times) in [("getbit k 7", limits::CHANGES), ("bitcount k", too_many), ("bitpos k 1", too_many)]
+    {
+        let calls = calls(read, times);
+        assert!(Call::atomic(calls.iter(), &Watched::new(), true).is_none(), "{read}");
+        assert_eq!(joined(&calls), 1, "the write still compares the watched value: {read}");
+    }
+}
+
+#[test]
 fn the_dump_of_the_longest_value_fits_a_result() {
     let old = Entry { bytes: vec![b'x'; VALUE_BYTES].into(), expires_ms: None };
     let (result, _) = command("dump k").apply(Some(&old), 1_000, no_scripts);

@@ -1,26 +1,28 @@
 //! Turns the commands of a transaction into one change of a key, as far as that is possible.
 
 use crate::{
-    Call, Change, ChangeResult, Command, ConnectionCommand, Watched,
+    Call, Change, ChangeResult, Command, ConnectionCommand, Metric, Watched,
     args::answer,
-    limits::{CHANGES, ENCODING_BYTES},
+    limits::{CHANGES, ENCODING_BYTES, SCANS},
     server::connection,
 };
 use alloc::{format, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_wire::{error::WireError, limits::CHANGE_BYTES, resp::Reply};
 
-/// Whether a transaction of this many changes is within the limits.
-fn fits(all: &Change, count: usize) -> bool {
-    count <= CHANGES && all.value_bytes() + count * ENCODING_BYTES <= CHANGE_BYTES
+/// Whether a transaction of `count` changes, made from these calls, is within the limits.
+fn fits<'a>(all: &Change, count: usize, calls: impl Iterator<Item = &'a Call>) -> bool {
+    let scans = calls.filter(|call| matches!(call.spec.metric, Metric::Bitcount | Metric::Bitpos)).count();
+    count <= CHANGES && scans <= SCANS && all.value_bytes() + count * ENCODING_BYTES <= CHANGE_BYTES
 }
 
 impl Call {
     /// One call that does the same as these atomically, if the watched value is still the same. `None`: they do not all
     /// have the same key, or one of them can only be executed by itself. `has_command_code`: whether all members decode
-    /// [commands as arguments](Change::needs_command_code).
+    /// [commands as arguments](Change::needs_command_code). Reads that need this stay apart if the change would exceed a
+    /// limit, as they do while a member is older.
     pub fn atomic<'a>(
-        calls: impl ExactSizeIterator<Item = &'a Call>,
+        calls: impl ExactSizeIterator<Item = &'a Call> + Clone,
         watched: &Watched,
         has_command_code: bool,
     ) -> Option<Result<Call, WireError>> {
@@ -31,7 +33,7 @@ impl Call {
         let mut only_key = watched.keys().next();
         let mut changes = Vec::with_capacity(count);
         changes.extend(watched.values().map(|watch| Change::IfUnchanged { digest: watch.digest() }));
-        for call in calls {
+        for call in calls.clone() {
             if let Command::Reply(Reply::Error(error)) = &call.command {
                 changes.push(Change::Error { error: error.clone() });
                 continue;
@@ -43,8 +45,11 @@ impl Call {
             changes.push(change);
         }
         let (key, change) = (only_key?.clone(), Change::Transaction(changes));
-        if fits(&change, count) {
+        if fits(&change, count, calls.clone()) {
             return Some(Ok(Call { spec: &connection::EXEC, command: Command::Modify { key, change } }));
+        }
+        if has_command_code {
+            return Call::atomic(calls, watched, false);
         }
         let most = CHANGE_BYTES / 1024 / 1024;
         Some(Err(answer(format!(
@@ -110,8 +115,10 @@ impl Guarded {
         }
         let count = changes.len();
         let change = Change::Transaction(changes);
-        (!positions.is_empty() && fits(&change, count))
-            .then(|| (Guarded { key: key.clone(), positions }, change))
+        if !fits(&change, count, positions.iter().map(|&position| &calls[position])) {
+            return if has_command_code { Guarded::plan(calls, key, digest, false) } else { None };
+        }
+        (!positions.is_empty()).then(|| (Guarded { key: key.clone(), positions }, change))
     }
 
     /// The change has taken effect: replaces its commands with their replies.
