@@ -1,4 +1,4 @@
-//! Whether a planned change can come to its end. Does no I/O.
+//! Whether a planned change can complete. Does no I/O.
 
 use super::facts::ClusterFacts;
 use crate::{
@@ -29,7 +29,7 @@ pub(super) fn check_versions(facts: &ClusterFacts, next: &LayoutSpec) -> Result<
 
 /// Fails if the change that begins with this record cannot complete.
 pub(super) fn check(facts: &ClusterFacts, copy: &LayoutRecord) -> Result<()> {
-    // A member may seem to run, because another server does at its address.
+    // A member that is down may seem to run, because a different server answers at its address. The error names such members.
     let strangers =
         facts.members.iter().filter_map(|(member, state)| Some((member, state.stranger.as_ref()?)));
     let strangers = strangers.take(MOST_LISTED).map(|(member, why)| format!("\n{member}: {why}"));
@@ -76,7 +76,7 @@ fn enough_are_up(facts: &ClusterFacts, copy: &LayoutRecord) -> Result<()> {
     }
 }
 
-/// How many of the old owners a new one must ask, so that it learns of every write that a quorum has.
+/// How many old owners a new owner must ask to intersect every write quorum.
 fn enough(owners: usize) -> usize {
     owners - owners / 2
 }

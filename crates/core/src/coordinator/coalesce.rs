@@ -1,12 +1,12 @@
 //! Coalesces reads of hot keys: if reads of a key come faster than they can be answered one by one, one read at the
 //! owners serves several clients.
 //!
-//! A [`HotKey`] has a queue. One read is under way for it. Reads that arrive meanwhile wait for the next
-//! one, which starts when that one ends and serves all of them.
+//! A [`HotKey`] has a queue. At most one read of the key is in flight for that queue. Client reads that arrive meanwhile wait.
+//! When the read in flight ends, the next read starts and serves all waiting clients.
 //!
-//! A coalesced read starts after all reads that it serves have arrived. So each of them returns what it could have
-//! returned alone, at strict levels too. Each keeps its own deadline. The number of waiting reads is limited; beyond
-//! it, reads are not coalesced.
+//! A coalesced read starts after all reads that it serves have arrived. So each client gets a result that its own read could have
+//! returned, at strict levels too. Each client read keeps its own deadline. The number of waiting reads is limited; beyond
+//! the limit, reads are not coalesced.
 //!
 //! Writes are never coalesced, because each creates a version of its own. Nor are reads that need only one answer.
 
@@ -38,9 +38,9 @@ struct HotKey {
     slot: Slot,
     key: Bytes,
     level: Level,
-    /// Reads that the read under way serves.
+    /// Client reads that the read in flight will answer.
     served: Vec<WaitingRead>,
-    /// Reads that arrived later.
+    /// Client reads that arrived after the read in flight started.
     waiting: Vec<WaitingRead>,
 }
 
@@ -128,8 +128,8 @@ impl CoalescedReads {
         ReadPlace::First(Origin::Coalesced(id))
     }
 
-    /// A coalesced read has ended: answers the reads that it served. Returns the next one, which has the latest deadline
-    /// of the reads that it serves.
+    /// A coalesced read has ended: answers the reads that it served. Returns the next coalesced read, if any reads
+    /// are waiting. Its deadline is the latest deadline of the waiting reads.
     pub(super) fn answer(&mut self, id: u64, outcome: &Outcome, cx: &mut Context<'_>) -> Option<Request> {
         let at = self.keys.iter().position(|hot| hot.id == id)?;
         let hot = &mut self.keys[at];
@@ -145,7 +145,7 @@ impl CoalescedReads {
         Some(Request { key: hot.key.clone(), op: Op::Get, level: hot.level, timeout_ms })
     }
 
-    /// Rejects reads whose deadline has passed, and counts reads from 0 again.
+    /// Rejects reads whose deadline has passed, and resets the read counters.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         self.heat.fill(0);
         let now_ms = cx.now.mono_ms;

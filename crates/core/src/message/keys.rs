@@ -12,6 +12,6 @@ pub struct KeyList {
     pub keys: Vec<(Bytes, u64)>,
     /// The list ends before this point. `None`: nothing follows in the slots that were asked for.
     pub upto: Option<Point>,
-    /// Slots of which the server cannot tell the keys.
+    /// Slots whose keys the server cannot list, for example because its copy is incomplete or a read failed.
     pub lacking: Vec<Slot>,
 }

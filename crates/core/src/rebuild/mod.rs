@@ -1,31 +1,31 @@
 //! Rebuilds slots whose copy at this owner may be damaged, lost or outdated (rule R9).
 //!
-//! Damage may have replaced any record of the slot by an older one, in which deleted values still exist. So once damage
+//! Damage may have replaced any record of the slot by an older record that still has deleted values. So once damage
 //! is known, the copy is not read, compared or sent, and no write is created over it. The slot goes through these
 //! steps:
 //!
-//! 1. **Salvage.** Each live version that can be read is offered to the other owners as the write that created it. They
-//!    judge it by its time (R4), like any late write. Deletes are not offered, because a record does not say which
+//! 1. **Salvage.** Each live version that can be read is offered to the other owners as the write that created it. The owners
+//!    accept or refuse the write by its timestamp (R4), like any late write. Deletes are not offered, because a record does not say which
 //!    write deleted a version.
 //! 2. **Fetching.** One batch removes the old copy and marks the slot. The other owners send all their records. Writes
-//!    that arrive meanwhile go to a **buffer**: hints for this server itself, stored beside the slot. They are
+//!    that arrive meanwhile go to a **buffer**: hints for this server itself, stored beside the slot. Buffered writes are
 //!    acknowledged once the slot has the write fence and GC watermark of a complete owner.
-//! 3. **Joining the buffer.** Buffered writes above the GC watermark are joined. Then the slot is complete.
+//! 3. **Joining the buffer.** Buffered writes above the GC watermark are joined (merged into the records). Then the slot is complete.
 //!
 //! | file | owns |
 //! |---|---|
 //! | `work` | the phase of each slot that is not complete, and the order of work |
 //! | `damage` | damaged slots; rebuilds that start again after a restart or under a new layout |
 //! | `moved` | slots that a layout change gives to this server or takes from it |
-//! | `keep` | copies that are older than what this server had confirmed |
+//! | `keep` | copies that are older than what this server had confirmed, as after a restore from a backup |
 //! | `vacant` | the slots of a server whose data folder is lost |
 //! | `salvage` | offering readable versions to the other owners |
 //! | `source` | asking the other owners for their records |
-//! | `take` | storing what they send |
+//! | `take` | storing the records that the other owners send |
 //! | `share` | how fast slots are copied while clients are served |
 //! | `serve` | sending a slot to another owner that rebuilds it |
 //! | `buffer` | writes that arrive during a rebuild |
-//! | `end` | how a slot becomes complete: once all is joined, or by an operator |
+//! | `end` | how a slot becomes complete: when the records and the buffer are joined, or by an operator's command |
 //! | `stats` | progress, and which owners are waited for |
 //!
 //! What always holds:
@@ -34,7 +34,7 @@
 //! - Fetched records may be dropped and fetched again at any time. The buffer is never dropped.
 //! - No write is created in a slot that is being rebuilt. Before the old copy is removed, this server takes a new
 //!   incarnation, unless it has created no write under the present one.
-//! - A slot with a single owner cannot be rebuilt. Its owner serves what can be read. If a piece of the log is lost, it
+//! - A slot with a single owner cannot be rebuilt. Its owner serves what can be read. If part of the commit log is lost, the owner
 //!   refuses the slot until an operator accepts the loss.
 //!
 //! Everything else is in memory: after a restart, salvage and fetching start again.

@@ -29,17 +29,17 @@ use smallvec::smallvec;
 pub(crate) struct Context<'a> {
     pub(crate) now: Now,
     pub(crate) config: &'a ShardConfig,
-    /// The record that is valid now: the layout, and the change that is under way.
+    /// The current layout record: the layout, and any layout change in progress.
     pub(crate) layout_record: &'a LayoutRecord,
-    /// Its present layout.
+    /// The current layout of `layout_record`.
     pub(crate) layout: &'a Layout,
     pub(crate) liveness: &'a Liveness,
-    /// For each member the last epoch under which it has done its part for a change of the layout.
+    /// For each member, the last epoch in which the member finished its part of a layout change.
     pub(crate) reports: &'a BTreeMap<MemberNumber, Epoch>,
     pub(crate) protocol: ClusterProtocol,
     /// The routing map that this server shows to cluster clients.
     pub(crate) map: Option<&'a RoutingMap>,
-    /// What is known of the clocks of this server and of the others.
+    /// Which servers' wall clocks are considered wrong, including this server's.
     pub(crate) clocks: &'a Judgement,
     pub(crate) load: Load,
     pub(crate) clock: &'a mut Clock,
@@ -63,7 +63,7 @@ pub(crate) struct ShardEnv {
     pub(crate) clocks: Judgement,
     pub(crate) clock: Clock,
     pub(crate) incarnations: Incarnations,
-    /// For what is fetched from other data centres.
+    /// Limits the bytes per second fetched from other data centres.
     far: RateLimit,
     pub(crate) replica: Replica,
     steps: Steps,
@@ -123,7 +123,7 @@ impl ShardEnv {
 pub(crate) struct Load {
     /// Background work should wait.
     pub(crate) busy: bool,
-    /// The shard serves clients, even if only a few. Background work in bulk should be slow.
+    /// The shard serves clients, even if only a few. Bulk background work should be throttled.
     pub(crate) serving: bool,
 }
 
@@ -153,8 +153,8 @@ impl Context<'_> {
         self.out.sends.push(Send { to, message });
     }
 
-    /// A number that identifies a question. This server never uses it twice, not even after a restart. Within a process
-    /// the numbers rise.
+    /// A new id for a request to a peer. This server never uses an id twice, not even after a restart. Within a process
+    /// the ids increase.
     pub(crate) fn name(&mut self) -> u64 {
         self.replica.names = self.replica.names.wrapping_add(1);
         u64::from(self.config.starts) << 32 | u64::from(self.replica.names)
@@ -199,13 +199,13 @@ impl Context<'_> {
         }
     }
 
-    /// Whether this server keeps a slot that another server owns.
+    /// Whether this server keeps a slot, and at least one other server owns the slot.
     pub(crate) fn holds_with_others(&self, slot: Slot) -> bool {
         self.holds(slot) && self.layout.owners(slot).iter().any(|owner| *owner != self.config.me)
     }
 
-    /// Whether one of these servers was in every quorum of the present owners, so that together they have all that was
-    /// acknowledged there.
+    /// Whether `servers` intersect every quorum of the slot's current owners. If so, together they have every write that a
+    /// quorum has acknowledged.
     pub(crate) fn cover_quorums(&self, slot: Slot, servers: &[MemberNumber]) -> bool {
         let owners = self.layout.owners(slot);
         owners.iter().filter(|owner| servers.contains(owner)).count() >= owners.len() - owners.len() / 2
@@ -216,7 +216,7 @@ impl Context<'_> {
         self.layout_record.gains(self.config.me, slot)
     }
 
-    /// The owners whose answers count: the present ones, and the next ones while operations need both.
+    /// The owners whose answers count: the current owners, plus the next owners while a layout change needs joint quorums.
     pub(crate) fn counted_owners(&self, slot: Slot) -> &[MemberNumber] {
         match self.layout_record.joint_owners(slot) {
             None => self.layout.owners(slot),
@@ -235,7 +235,7 @@ impl Context<'_> {
         self.layout.owners(slot).iter().copied().filter(|&owner| owner != me).collect()
     }
 
-    /// Takes a new incarnation, because this server may not know all writes of its own any more. It creates no writes
+    /// Takes a new incarnation, because this server may have forgotten some of its own writes. The server creates no writes
     /// until the incarnation is on disk.
     pub(crate) fn take_incarnation(&mut self, why: Forgets) {
         if let Some(next) = self.incarnations.take_next() {
@@ -245,7 +245,7 @@ impl Context<'_> {
         }
     }
 
-    /// Whether a record that may be collected from `end` on is due so soon that its key is kept in memory until then.
+    /// Whether a record becomes collectable (at `end`) soon enough to list its key in memory as a GC candidate.
     pub(crate) fn expires_soon(&self, end: Hlc) -> bool {
         end.wall_ms() <= self.clock.read(self.now).wall_ms() + GC_CANDIDATE_MS
     }
@@ -260,14 +260,15 @@ impl Context<'_> {
         self.store.admits()
     }
 
-    /// Whether storage accepts a write for this use. Deletes use the reserve only if all members let them.
+    /// Whether storage accepts a write for this use. Deletes may use the reserved disk space only if all members have
+    /// protocol level 3.
     pub(crate) fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
         let is_older = usage == SpaceUse::Delete && !self.all_speak(ProtocolLevel::V3);
         self.store.admits_for(if is_older { SpaceUse::Data } else { usage })
     }
 
-    /// Whether storage accepts the removal of records and slots. Only a disk that takes no log refuses that for lack of
-    /// space.
+    /// Whether storage accepts the removal of records and slots. Lack of space prevents removal only if the commit log
+    /// cannot be written.
     pub(crate) fn admits_cleanup(&self) -> bool {
         self.store.admits_for(SpaceUse::Cleanup).is_ok()
     }
@@ -280,8 +281,8 @@ impl Context<'_> {
         is_full
     }
 
-    /// Whether storage accepts a write or proposal that another server has begun. Its reserve of space takes those that were
-    /// begun before that server could know of a full disk.
+    /// Whether storage accepts a write or proposal that another server has begun. A full disk still accepts them for
+    /// [`FULL_GRACE_MS`], from its reserved space, because the sender may not know yet that the disk is full.
     pub(crate) fn admits_begun(&mut self, usage: SpaceUse) -> bool {
         self.admits_for(usage).is_ok()
             || self.reports_full()
@@ -316,12 +317,12 @@ impl Context<'_> {
         self.store.live(slot)
     }
 
-    /// The sums of a slot, if they are known.
+    /// The sums of a slot's digest tree (see [`crate::tree`]), if they are known.
     pub(crate) fn sums(&self, slot: Slot) -> Option<Cow<'_, [Sum]>> {
         self.store.sums(slot)
     }
 
-    /// The total of the slot's sums, if they are known and no bucket is among them.
+    /// The total of the slot's sums, if they are known and all are leaves: no record is a tombstone or will become collectable.
     pub(crate) fn leaves_total(&self, slot: Slot) -> Option<u128> {
         self.store.leaves_total(slot)
     }

@@ -1,5 +1,6 @@
-//! The slow path of other servers' requests: judges their writes (each is known, too old, or joined as a whole; rule R4),
-//! joins their records (rule R5), and answers their reads.
+//! The slow path for requests from other servers: writes, read repairs and reads. To *join* is to merge into the local record.
+//!
+//! A write is either already known, refused, or joined as a whole (rule R4). Records are joined under rule R5.
 
 use super::{Context, Current, Fate};
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
 use alloc::boxed::Box;
 
 impl Context<'_> {
-    /// Judges a write of another server and answers it.
+    /// Applies or refuses another server's write, and sends the answer.
     pub(crate) fn take_write(
         &mut self,
         from: MemberNumber,
@@ -47,7 +48,7 @@ impl Context<'_> {
     }
 
     /// Joins a write if rule R4 allows it, whoever has sent it. Returns the log position that the answer relies on. If
-    /// a later plain write beats this one, it also returns the context of the record. After an error nothing was
+    /// a later plain write supersedes `write`, also returns the causal context of the record. After an error nothing was
     /// applied.
     pub(crate) fn take(
         &mut self,
@@ -81,14 +82,14 @@ impl Context<'_> {
         if write.kind != version::Kind::Register {
             return Ok((lsn, None));
         }
-        // A read-modify-write may have been answered whose write is not here yet. The plain write must be later than
-        // that too.
+        // A read-modify-write may have been acknowledged while this server has only its proposal. The plain write must be
+        // later than that proposal too.
         let proposed = self.proposal_above(slot, write);
         if proposed.is_none() && current.record.mark <= Some(write.rank()) {
             return Ok((lsn, None));
         }
         if !write.dot.actor.decides() {
-            // The write has had its effect here before it arrived itself (rule R40).
+            // A proposal, delete or repair that included this write may have arrived first. Then the write is not beaten (rule R40).
             let is_known =
                 !is_new || self.open_proposal(&write.key).is_some_and(|it| it.ctx.contains(write.dot));
             let was_latest = is_known && self.fate_of(write).is_some_and(|fate| fate != Fate::Beaten);
@@ -102,7 +103,7 @@ impl Context<'_> {
         Ok((lsn, Some(token)))
     }
 
-    /// Notes what a write that is about to be joined shows about the plain write before it.
+    /// Before `write` is joined, records the [`Fate`] of the plain write that `write` replaces.
     fn observe_predecessor(&mut self, write: &Write, record: &Record) {
         if write.dot.actor.decides() {
             self.observe(&write.key, write.cmark, &write.ctx, Fate::Decided);
@@ -117,8 +118,8 @@ impl Context<'_> {
         }
     }
 
-    /// Counts a plain write that comes late and replaces read-modify-writes that were made after it, as one that
-    /// stand-ins have acknowledged can. One that is only a moment older is concurrent with them.
+    /// Counts a late plain write that overwrites the results of newer read-modify-writes. A write that stand-ins have
+    /// acknowledged can do so. A write less than [`HEDGE_MS`] old is considered concurrent, and is not counted.
     pub(crate) fn count_undone_rmws(&mut self, record: &Record, mark: Mark, has_value: bool) {
         let Some(((time, dot), (_, replaced))) = mark.zip(record.mark) else { return };
         let wins = !dot.actor.decides() && !record.seen.contains(dot) && mark > record.mark;
@@ -136,7 +137,7 @@ impl Context<'_> {
             && write.dot.counter > meta.used(self.actor())
     }
 
-    /// Answers another server's read: the record, or "the same as yours".
+    /// Answers another server's read: with the record, or with `Same` if the record matches the requester's digest.
     pub(crate) fn answer_read(
         &mut self,
         requester: Requester,

@@ -1,9 +1,9 @@
-//! What a script may still spend. Once a limit is exceeded, every further check fails, so a script cannot catch the error
+//! The time and memory that a script may still use. Once a limit is exceeded, every further check fails, so a script cannot catch the error
 //! and go on.
 //!
-//! Lua can only be stopped between instructions, and one instruction takes as long as its operands are large. So the budget
-//! watches how much the memory grows from one look to the next, which bounds the largest object, and looks more often when
-//! that is large.
+//! Lua can only be stopped between instructions, and an instruction's time grows with the size of its operands. So the budget
+//! samples the interpreter's memory ([`Budget::look`]). The growth between two samples bounds the size of the largest object.
+//! The larger that bound, the more often the budget samples.
 
 use crate::limits::{INLINE_OBJECT_BYTES, LOOK_EVERY, MEMORY_BYTES, STRING_BYTES, TIME_MS, UNWATCHED_BYTES};
 use clockwise_commands::limits::DRAFT_BYTES;
@@ -42,25 +42,26 @@ impl Excess {
 /// The limits of the running script on time and memory, and which of them it has exceeded.
 #[derive(Default)]
 pub(super) struct Budget {
-    /// When the script has to end, in the thread's time of the processor.
+    /// When the script has to end, in CPU time of the thread.
     deadline: Cell<Duration>,
-    /// The script has time at least until then. To ask for the time of the processor takes longer.
+    /// The deadline cannot pass before this instant. Checked first, because reading the CPU time is slower.
     sure_until: Cell<Option<Instant>>,
     excess: Cell<Option<Excess>>,
     /// The script runs on a worker, where its objects may be large.
     pub(super) is_on_worker: Cell<bool>,
-    /// The memory of the interpreter at the last look.
+    /// The memory of the interpreter at the last sample.
     used_bytes: Cell<usize>,
-    /// No string or table of the script is much larger.
+    /// An approximate upper bound on the size of the script's strings and tables.
     largest_bytes: Cell<usize>,
-    /// Instructions between two looks.
+    /// Instructions between two samples.
     interval: Cell<u32>,
-    /// Unfinished strings outside of the interpreter, of functions that have called the script back.
+    /// Bytes of unfinished strings that Rust functions such as `gsub` hold while they call back into the script.
     outside_bytes: Cell<usize>,
 }
 
 impl Budget {
-    /// Begins a run at the time `began` of [`busy`]. `text_bytes`: the length of the source, which bounds its constants.
+    /// Begins a run that may use `left` of CPU time, counted from `began`, a reading of [`busy`]. `text_bytes` is the length of
+    /// the source, which bounds the size of its constants.
     pub(super) fn begin(
         self: &Rc<Self>,
         lua: &Lua,
@@ -101,7 +102,7 @@ impl Budget {
         if left.is_zero() { Err(self.exceed(Excess::Time)) } else { Ok(()) }
     }
 
-    /// The same, after something that may have made a large object.
+    /// Samples the memory, then calls [`Budget::check`]. For use after any step that may have created a large object.
     pub(super) fn look(self: &Rc<Self>, lua: &Lua) -> Result<()> {
         let used_bytes = lua.used_memory();
         let grown_bytes = used_bytes.saturating_sub(self.used_bytes.replace(used_bytes));
@@ -117,7 +118,7 @@ impl Budget {
         self.check()
     }
 
-    /// Gives the running coroutine the present interval. Each one counts its instructions by itself.
+    /// Sets the running coroutine's hook to the current interval. Each coroutine counts its own instructions.
     pub(super) fn arm(self: &Rc<Self>, lua: &Lua) -> Result<()> {
         let (budget, triggers) = (Rc::clone(self), HookTriggers::new());
         lua.set_global_hook(triggers.every_nth_instruction(self.interval.get()), move |lua, _| {
@@ -125,7 +126,7 @@ impl Budget {
         })
     }
 
-    /// No string or table of the script is much larger.
+    /// An approximate upper bound on the size of the script's strings and tables.
     pub(super) fn largest_bytes(&self) -> usize {
         self.largest_bytes.get()
     }
@@ -140,7 +141,7 @@ impl Budget {
         STRING_BYTES.saturating_sub(self.outside_bytes.get())
     }
 
-    /// Calls the script back while a string of this length waits outside of the interpreter.
+    /// Runs `act`, a call back into the script, and meanwhile counts `bytes` as held outside of the interpreter.
     pub(super) fn holding<T>(&self, bytes: usize, act: impl FnOnce() -> T) -> T {
         let before = self.outside_bytes.replace(self.outside_bytes.get() + bytes);
         let result = act();
@@ -149,7 +150,7 @@ impl Budget {
     }
 }
 
-/// How long this thread has used the processor. A script is not to blame for what other programs do meanwhile.
+/// The CPU time of this thread. Unlike wall time, it does not charge a script for the load of other programs.
 pub(super) fn busy() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32)

@@ -1,18 +1,20 @@
-//! Patterns of Lua, with a limit on the time and the depth of a search. The matcher of Lua itself has neither: one search
-//! could take for ever, or use up the stack of the thread.
+//! Lua pattern matching, with limits on time and recursion depth. Lua's own matcher has neither limit: one search
+//! could run for ever, or overflow the thread's stack.
+//!
+//! In the private methods, `place` is an offset into the text, and `at` is an offset into the pattern.
 
 use crate::limits::{PATTERN_CAPTURES, PATTERN_DEPTH, PATTERN_STEPS};
 use mlua::{Error, Result};
 use std::cell::Cell;
 
-/// A part of the text that a pattern has found.
+/// A captured part of the text, as byte offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Capture {
-    /// Begins here, and has no end yet.
+    /// The start of a capture that is not closed yet.
     Open(usize),
-    /// From here to there.
+    /// The start and the exclusive end.
     Text(usize, usize),
-    /// `()`: only where it is.
+    /// A position capture, `()`.
     Position(usize),
 }
 
@@ -22,7 +24,7 @@ pub(crate) struct Search<'a> {
     pattern: &'a [u8],
     captures: Vec<Capture>,
     depth: usize,
-    /// Bytes that were compared since the last look at the clock.
+    /// Bytes compared since the last call of `may_go_on`.
     steps: Cell<usize>,
     /// Fails if the script has to end.
     may_go_on: &'a dyn Fn() -> Result<()>,
@@ -37,13 +39,13 @@ impl<'a> Search<'a> {
         Search { text, pattern, captures: Vec::new(), depth: 0, steps: Cell::new(0), may_go_on }
     }
 
-    /// Where the match ends that begins exactly here.
+    /// Matches the pattern at exactly `start`. Returns the end of the match.
     pub(crate) fn at(&mut self, start: usize) -> Result<Option<usize>> {
         self.captures.clear();
         self.rest(start, 0)
     }
 
-    /// The capture with this number, from 0 on. A pattern without captures has one: the whole match.
+    /// The capture with this zero-based index. A pattern without captures has one: the whole match.
     pub(crate) fn capture(&self, number: usize, start: usize, end: usize) -> Result<Capture> {
         match self.captures.get(number) {
             Some(Capture::Open(_)) => Err(Error::runtime("unfinished capture")),
@@ -166,7 +168,7 @@ impl<'a> Search<'a> {
         Ok(found)
     }
 
-    /// `%bxy`: from an `x` to the `y` that belongs to it.
+    /// `%bxy`: from an `x` to its matching `y`.
     fn balanced(&mut self, place: usize, at: usize) -> Result<Option<usize>> {
         let (Some(&open), Some(&close)) = (self.pattern.get(at), self.pattern.get(at + 1)) else {
             return Err(Error::runtime("unbalanced pattern"));
@@ -189,7 +191,7 @@ impl<'a> Search<'a> {
         Ok(None)
     }
 
-    /// Takes as many as possible, and fewer until the rest of the pattern fits.
+    /// Greedy repetition (`*`, `+`): repeats the item as often as possible, then backtracks until the rest of the pattern matches.
     fn longest(&mut self, place: usize, at: usize, end: usize) -> Result<Option<usize>> {
         let mut last = place;
         while self.fits(last, at, end) {
@@ -204,7 +206,7 @@ impl<'a> Search<'a> {
         Ok(None)
     }
 
-    /// Takes as few as possible, and more until the rest of the pattern fits.
+    /// Lazy repetition (`-`): repeats the item only until the rest of the pattern matches.
     fn shortest(&mut self, mut place: usize, at: usize, end: usize) -> Result<Option<usize>> {
         loop {
             if let Some(found) = self.rest(place, end + 1)? {
@@ -239,7 +241,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether the character at `place` is one of those that the item from `at` to `end` means.
+    /// Whether the character at `place` matches the pattern item from `at` to `end`.
     fn fits(&self, place: usize, at: usize, end: usize) -> bool {
         let Some(&byte) = self.text.get(place) else { return false };
         match self.pattern[at] {

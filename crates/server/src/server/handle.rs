@@ -41,12 +41,12 @@ impl ServerHandle {
         status(&self.shared)
     }
 
-    /// All numbers.
+    /// A snapshot of all metrics.
     pub fn metrics(&self) -> MetricsSnapshot {
         snapshot(&self.shared)
     }
 
-    /// Whether every slot has a quorum of owners that can serve; else why not.
+    /// Checks that every slot has a quorum of owners that can serve. The error gives the reason.
     pub fn quorum(&self) -> Result<(), String> {
         health::quorum(&self.shared)
     }
@@ -81,7 +81,7 @@ impl ServerHandle {
         }
     }
 
-    /// Makes an encoded layout durable and adopts it. Installing the same layout again is allowed. Blocks until it is
+    /// Makes an encoded layout durable and adopts it. Installing the same layout again is allowed. Blocks until the layout is
     /// on disk.
     pub fn install_layout(&self, layout: Bytes) -> Result<(), InstallError> {
         let (reply, answer) = std::sync::mpsc::sync_channel(1);
@@ -91,8 +91,8 @@ impl ServerHandle {
         answer.recv_timeout(INSTALL_TIMEOUT).unwrap_or(Err(InstallError::Unavailable))
     }
 
-    /// Proposes a change of the layout to the other members. Returns when the proposal has begun, or why it cannot
-    /// begin. Another change may be decided instead: [`ServerHandle::layout`] tells.
+    /// Proposes a change of the layout to the other members. Returns once the proposal has begun, or fails with the
+    /// reason. A competing change may be decided instead: check [`ServerHandle::layout`].
     pub fn change_layout(&self, change: LayoutChange) -> Result<(), String> {
         let (reply, answer) = std::sync::mpsc::sync_channel(1);
         let busy = || Err("the server is stopping or busy".to_owned());
@@ -107,7 +107,7 @@ impl ServerHandle {
         self.shared.layout()
     }
 
-    /// Whether the server stops or has stopped.
+    /// Whether the server is stopping or has stopped.
     pub(crate) fn is_stopping(&self) -> bool {
         self.shared.lifecycle.stopping()
     }
@@ -117,12 +117,12 @@ impl ServerHandle {
         self.shared.clock.read().now.mono_ms
     }
 
-    /// The cluster as automatic scaling sees it, and this server's number. `None` while it is no member.
+    /// The cluster as automatic scaling sees it, and this server's number. `None` while this server is not a member.
     pub(crate) fn scale_view(&self) -> Option<(MemberNumber, View)> {
         scaling::view(&self.shared)
     }
 
-    /// Publishes how automatic scaling stands, and whether this server acts.
+    /// Publishes the state of automatic scaling. `acts`: the other servers must leave the next change to this server.
     pub(crate) fn publish_scaling(&self, view: ScaleView, acts: bool) {
         self.shared.scaling.publish(view, acts);
     }
@@ -139,7 +139,7 @@ impl ServerHandle {
         member.map(|member| member.dc.clone()).unwrap_or_default()
     }
 
-    /// The peer ports of some members, beginning with this server, for new ones.
+    /// Seed addresses for a new server: the peer addresses of some members, this server first.
     pub(crate) fn seeds(&self) -> Vec<String> {
         let own = self.shared.settings.advertise.peer.clone();
         let layout = self.shared.layout();
@@ -148,7 +148,7 @@ impl ServerHandle {
         std::iter::once(own.clone()).chain(others).take(PROVIDER_SEEDS).collect()
     }
 
-    /// Begins a clean stop: no new requests are accepted, those in flight have about two seconds, then the log is
+    /// Begins a clean stop: no new requests are accepted, requests in flight have about two seconds, then the log is
     /// synced and the folder is marked as cleanly stopped.
     pub fn shutdown(&self) {
         self.shared.lifecycle.stop();

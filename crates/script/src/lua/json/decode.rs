@@ -1,4 +1,4 @@
-//! `cjson.decode`. Like the library of Redis it takes more than JSON: any bytes in strings, and the numbers of C.
+//! `cjson.decode`. Like Redis's cjson, it accepts more than JSON: any bytes in strings, and C number syntax such as `0x1F`.
 //!
 //! Lua values are made while the text is read, so the memory limit of the interpreter holds for all of them.
 
@@ -19,7 +19,7 @@ pub(super) fn value(lua: &Lua, budget: &Rc<Budget>, settings: Settings, text: &[
     if decoder.peek().is_some() { Err(decoder.expected("the end")) } else { Ok(value) }
 }
 
-/// Values between two looks at the budget.
+/// Values decoded between two checks of the budget.
 const LOOK_EVERY: usize = 16;
 
 struct Decoder<'a> {
@@ -32,7 +32,7 @@ struct Decoder<'a> {
 }
 
 impl Decoder<'_> {
-    /// The next byte that is no white space.
+    /// The next byte that is not white space.
     fn peek(&mut self) -> Option<u8> {
         while matches!(self.text.get(self.at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
             self.at += 1;
@@ -59,7 +59,7 @@ impl Decoder<'_> {
         }
     }
 
-    /// This function and [`Decoder::value`] are on the stack once for each level, so they leave all work to others.
+    /// This function and [`Decoder::value`] recurse once per nesting level. Helpers do all other work, to keep the stack frames small.
     fn table(&mut self, depth: i32) -> Result<Table> {
         let (table, is_array) = self.open(depth)?;
         let mut count = 0;
@@ -162,7 +162,7 @@ fn put(table: &Table, key: Value, value: Result<Value>) -> Result<()> {
     table.raw_set(key, value?)
 }
 
-/// The character that the escape at the beginning means, and the length of the escape.
+/// Decodes the escape sequence at the start of `text`. Returns the character and the length of the sequence.
 fn escape(text: &[u8]) -> Option<(char, usize)> {
     let unit = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
