@@ -86,7 +86,7 @@ pub fn not_ready(view: &StatusView) -> Option<String> {
     }
 }
 
-/// Slots that a server owns and cannot answer reads from. An older server also counts those that a change copies to it.
+/// Slots that a server owns and cannot answer reads from. An older release also counts slots that a layout change copies to the server.
 pub fn incomplete_slots(view: &StatusView, changes: bool) -> u64 {
     let total = |name| view.metrics.total(MetricGroup::Fill, name);
     match &view.health {

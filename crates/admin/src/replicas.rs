@@ -174,12 +174,12 @@ fn list(by_dc: &BTreeMap<String, u8>) -> String {
     by_dc.iter().map(|(dc, copies)| format!("{dc}={copies}")).collect::<Vec<_>>().join(",")
 }
 
-/// For people: the number in all, with those of the data centres.
+/// For display: the total number of replicas, followed by the number in each data centre.
 pub fn shown(replicas: u8, by_dc: &BTreeMap<String, u8>) -> String {
     format!("{replicas}{}", in_brackets(by_dc))
 }
 
-/// The numbers of the data centres, to be put behind the number in all.
+/// The number of replicas in each data centre, as a suffix for the total.
 pub fn in_brackets(by_dc: &BTreeMap<String, u8>) -> String {
     if by_dc.is_empty() { String::new() } else { format!(" ({})", list(by_dc)) }
 }

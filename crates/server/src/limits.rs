@@ -17,7 +17,7 @@ pub const CONNECTION_READS: usize = 256;
 pub const CONNECTION_REPLY_BYTES: usize = 4 * 1024 * 1024;
 /// The lowest estimate for a reply that needs a read from disk. Its size is known only after that read.
 pub const COLD_REPLY_BYTES: usize = 128 * 1024;
-/// The same for a reply from another shard or server, where the value is probably in memory.
+/// The lowest estimate for a reply from another shard or server, where the value is probably in memory.
 pub const FOREIGN_REPLY_BYTES: usize = 40 * 1024;
 /// Requests in flight for one command over many keys.
 pub const GATHER_WINDOW: usize = 256;
@@ -59,9 +59,9 @@ pub const WATCH_AGAIN_MS: u64 = 400;
 pub const SHARD_STACK_BYTES: usize = clockwise_script::STACK_BYTES;
 /// Most Lua scripts of `EVAL` that a server remembers for `EVALSHA`, ...
 pub const SCRIPTS: usize = 1_000;
-/// ... most of `SCRIPT LOAD`, ...
+/// ... most scripts of `SCRIPT LOAD`, ...
 pub const LOADED_SCRIPTS: usize = 10_000;
-/// ... and how long those of each kind may be together, in bytes.
+/// ... and the most bytes that the scripts of each kind may have in total.
 pub const SCRIPTS_BYTES: usize = 16 * 1024 * 1024;
 /// Clients that read their replies may exceed the limit for a while by the limit divided by this.
 pub const CLIENT_MEMORY_EXCESS: usize = 8;
@@ -100,7 +100,7 @@ pub const POLICY_FULL_BATCH: u64 = 8;
 pub const POLICY_SLEEP_US: u64 = 150;
 /// The longest time until a thread that had to wait for its core tries that again.
 pub const POLICY_PAUSE_MS: u64 = 4_000;
-/// The commands of an input up to this length are announced together with those of other connections.
+/// The keys in an input up to this length are prefetched together with the keys of other connections.
 pub const PREFETCH_INPUT_BYTES: usize = 256;
 /// Read buffers of all connections of a shard together, in bytes. Each connection gets its share, within the two limits
 /// for one.
@@ -109,7 +109,7 @@ pub const READS_BYTES: usize = 16 * 1024 * 1024;
 pub const SCAN_KEYS: u64 = 100_000;
 /// ... and bytes of keys after which it ends.
 pub const SCAN_BYTES: usize = 1024 * 1024;
-/// Commands of a server that list several cells at once. Others list one cell after another.
+/// Most key scans on a server that list several cells concurrently. Further scans list one cell after another.
 pub const LOOKING_AHEAD: usize = 8;
 /// Most commands in the slow log.
 pub const SLOW_COMMANDS: usize = 1_024;
@@ -117,7 +117,7 @@ pub const SLOW_COMMANDS: usize = 1_024;
 pub const SLOW_ARGUMENT_BYTES: usize = 128;
 /// Reply bytes of one command with many keys.
 pub const GATHER_BYTES: usize = 48 * 1024 * 1024;
-/// Values that a command over many keys may always read at once while their sizes are not known.
+/// Values that a command over many keys may always read concurrently while their sizes are not known.
 pub const GATHER_FIRST: usize = 4;
 /// While clients hold much memory, an incomplete command of more than this many bytes waits for others.
 pub const INPUT_LARGE_BYTES: usize = 1024 * 1024;
@@ -178,13 +178,13 @@ pub const LINK_LEAVES_MS: u64 = 5_000;
 pub const CROSSING_BYTES: usize = 8 * 1024 * 1024;
 /// Empty buffers for peers that are larger than this are freed.
 pub const KEEP_BUFFER_BYTES: usize = 256 * 1024;
-/// The same for clients, which may be many.
+/// Empty buffers for clients that are larger than this are freed. The limit is lower because clients may be many.
 pub const KEEP_CLIENT_BUFFER_BYTES: usize = 16 * 1024;
 /// First size of a client's read buffer, and the least free space in it. Glibc's allocator is fast up to this size.
 pub const CLIENT_READ_BYTES: usize = 1024;
 /// Most space that is added to a client's read buffer at a time.
 pub const CLIENT_READ_MOST_BYTES: usize = 64 * 1024;
-/// A link gets batches once gossip has said so often, a second apart, that its peer reads them.
+/// A link sends batches once this many consecutive checks of gossip, a second apart, show that the peer can read batches.
 pub const BATCHES_AFTER_LOOKS: u8 = 3;
 /// Space that is added to a peer's read buffer when there is too little.
 pub const PEER_READ_BYTES: usize = 64 * 1024;
@@ -212,7 +212,7 @@ pub const SLOW_READ_BYTES: usize = 16 * 1024;
 pub const SLOW_PEER_MS: u64 = 20;
 /// Keys that a connection has written and that are remembered for a later `WAIT`, in bytes.
 pub const WRITTEN_CONNECTION_BYTES: usize = 1024 * 1024;
-/// The same for all connections of a shard together, in equal parts.
+/// Keys remembered for `WAIT` by all connections of a shard together, in bytes. The connections get equal shares.
 pub const WRITTEN_SHARD_BYTES: usize = 8 * 1024 * 1024;
 /// A `WAIT` that finds too few owners tries again after this long, in milliseconds.
 pub const WAIT_AGAIN_MS: u64 = 50;
@@ -243,7 +243,7 @@ pub const PROVIDER_BYTES: usize = 64 * 1024;
 pub const PROVIDER_SEEDS: usize = 16;
 /// New servers that a member remembers while they wait to be added.
 pub const NEW_SERVERS: usize = 64;
-/// How often a new server says that it waits, in milliseconds.
+/// How often a new server repeats its request to join, in milliseconds.
 pub const JOIN_AGAIN_MS: u64 = 3_000;
 /// Time limit of a connection attempt to a peer with its handshake, and of a handshake that a peer begins, in
 /// milliseconds.
@@ -257,7 +257,7 @@ pub const REDIAL_LAST_MS: u64 = 1_000;
 /// If a peer should dial a connection but does not, this server dials it after a random time between half of this and
 /// all of it, in milliseconds.
 pub const DIAL_BACK_MS: u64 = 3_000;
-/// The same for the first time after a restart.
+/// Replaces [`DIAL_BACK_MS`] for the first attempt after a restart.
 pub const DIAL_AFTER_START_MS: u64 = 100;
 /// A server that comes back must answer this long before the routing map names it again, in milliseconds.
 pub const MAP_RETURN_MS: u64 = 1_000;
@@ -284,8 +284,8 @@ pub const DRAIN_MS: u64 = 2_000;
 /// After that, memtables are written to tables for at most this long, in milliseconds. The next start reads the rest
 /// from the log. Together with [`DRAIN_MS`] this stays well below the 10 seconds after which containers are killed.
 pub const SETTLE_MS: u64 = 4_000;
-/// A server with less than this in its memtables stops at once, in bytes: the next start reads that quickly from the
-/// log.
+/// A server with fewer bytes than this in its memtables stops without flushing them: the next start can replay that
+/// much of the log quickly.
 pub const SETTLE_BYTES: u64 = 16 * 1024 * 1024;
 /// Time limit for each shard to write its memory to tables for a backup, in milliseconds.
 pub const BACKUP_MS: u64 = 600_000;

@@ -1,4 +1,4 @@
-//! Follows a change until it ends or stands still.
+//! Follows a change until it ends or stalls.
 
 use super::{
     progress::{ChangeProgress, Obstacle},
@@ -16,9 +16,9 @@ use std::{
 };
 
 const POLL: Duration = Duration::from_millis(500);
-/// How long a change may stand still while a member does not answer.
+/// How long a change may make no progress while a member does not answer.
 const STALL_WITH_SILENT: Duration = Duration::from_secs(60);
-/// How long it may stand still while all members answer: a disk may be full, or the machine very slow.
+/// How long a change may make no progress while all members answer: a disk may be full, or the machine very slow.
 const STALL: Duration = Duration::from_secs(600);
 /// Time over which the speed is measured.
 const MEASURED: Duration = Duration::from_secs(20);

@@ -56,7 +56,7 @@ pub struct Share {
     pub part: &'static str,
     /// Its data centre.
     pub dc: String,
-    /// 0 while it is no member.
+    /// The weight; 0 while the server is not a member.
     pub weight: [u16; 2],
     /// Slots that it owns.
     pub slots: [u32; 2],

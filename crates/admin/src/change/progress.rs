@@ -42,7 +42,7 @@ pub struct MemberProgress {
     pub silent: Option<Error>,
     /// The change waits for it.
     pub awaited: bool,
-    /// It is no member after the change.
+    /// The change removes the member.
     pub leaves: bool,
     /// Slots that it gains.
     pub slots: u64,
@@ -155,7 +155,7 @@ impl ChangeProgress {
         if waits.is_empty() { String::new() } else { format!("; waits for {}{more}", waits.join(", ")) }
     }
 
-    /// Why the change may stand still, and what helps: a sentence for each reason.
+    /// Why the change may be stalled, and what helps: a sentence for each reason.
     pub fn reasons(&self) -> Vec<String> {
         let paused = (self.pace == Some(0))
             .then(|| "copying is paused: `clockwise cluster resume` goes on".to_owned());

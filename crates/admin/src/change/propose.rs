@@ -84,7 +84,7 @@ pub(crate) fn renew(members: &mut Members, member: MemberNumber, node: NodeId) -
     }
 }
 
-/// Checks that the new servers are still those of the plan, and gives them the pace of the members.
+/// Checks that the new servers still have the node ids in the plan, and gives them the members' rate limit for copying.
 fn prepare_new(members: &Members, target: &TargetLayout, pace: Option<u64>) -> Result<()> {
     let is_new = |member: &&Member| members.record.member(member.number).is_none();
     for member in target.spec.members.iter().filter(is_new) {
@@ -175,7 +175,7 @@ fn submit(members: &Members, command: &[String]) -> Result<()> {
             // Newer servers name all members that run such a version.
             Some(reply) if reply.contains("unknown command") => refusal
                 .or(Some(err!(Incompatible, "{address} runs a version that cannot do this: upgrade it"))),
-            // The server may be behind, or no member. Another member may accept the proposal.
+            // The server may be behind, or not a member. Another member may accept the proposal.
             Some(reply) => {
                 Some(Error { message: reply.strip_prefix("ERR ").unwrap_or(reply).to_owned(), ..error })
             }

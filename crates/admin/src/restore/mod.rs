@@ -1,4 +1,4 @@
-//! Chooses the layout of a restored cluster among those of the copies, or refuses the copies. Reads and writes no files.
+//! Chooses the layout of a restored cluster among the layouts of the backup copies, or refuses the copies. Reads and writes no files.
 
 mod slots;
 
@@ -93,7 +93,7 @@ pub fn plan(copies: &[CopyFacts<'_>], request: &RestoreRequest<'_>) -> Result<Re
     spec.cluster = match request.name {
         None => draw(&mut os_random)?,
         Some(name) if spec.epoch == Epoch(1) => derive(&[&spec.cluster, name.as_bytes()]),
-        // A machine cannot judge the copies that are restored elsewhere. If those are of another layout, they get
+        // A machine cannot check the copies that are restored elsewhere. Copies with another layout get
         // another id, and the servers refuse each other.
         Some(name) => {
             let contents = layout.at(spec.epoch).encode();

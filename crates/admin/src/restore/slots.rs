@@ -102,7 +102,7 @@ fn may_miss(owners: usize) -> usize {
 }
 
 /// Whether every read at quorum and every rebuild finds all acknowledged writes, if only these copies count as complete.
-/// The oldest copy is the first, and its layout says how many of them can have missed a write.
+/// `trusted` begins with the oldest copy, whose layout determines how many copies can have missed a write.
 fn suffice(trusted: &[&CopyFacts<'_>], slot: Slot, owners: usize) -> bool {
     let missed = may_miss(trusted[0].layout.owners(slot).len());
     // A rebuild counts owners that are rebuilding too among its sources. So with two of them it could hear only from

@@ -45,7 +45,7 @@ pub struct PartView {
     pub own: bool,
     /// It has done its part of the present stage, or has none.
     pub ready: bool,
-    /// It is no member any more after the change.
+    /// The change removes the member.
     pub leaves: bool,
     /// Slots that it gains.
     pub slots: u64,

@@ -142,7 +142,7 @@ pub struct LoadView {
 /// What gossip knows about a member.
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub struct GossipView {
-    /// `up`; `stale`: its heartbeat stands still for too long; or `down`: others say so too, and it does not answer.
+    /// `up`; `stale`: its heartbeat has not advanced for too long; or `down`: another server confirms that, and it does not answer.
     pub state: String,
     /// Other servers that have seen no newer heartbeat of it either.
     pub said_by: Vec<String>,
@@ -194,17 +194,17 @@ impl StatusView {
     }
 }
 
-/// What the health checks of one server answer. A reason is `null` while its check says yes.
+/// What the health checks of one server answer. A reason is `null` while its check passes.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 #[serde(default)]
 pub struct HealthView {
-    /// Why `/health/ready` says no.
+    /// Why `/health/ready` fails.
     pub not_ready: Option<String>,
-    /// Why `/health/quorum` says no.
+    /// Why `/health/quorum` fails.
     pub no_quorum: Option<String>,
     /// Why not every slot has a quorum of owners that also take writes.
     pub no_write_quorum: Option<String>,
-    /// Why `/health/safe-to-stop` says no.
+    /// Why `/health/safe-to-stop` fails.
     pub not_safe_to_stop: Option<String>,
     /// Slots that may have no quorum of owners that can serve.
     pub slots_without_quorum: u64,

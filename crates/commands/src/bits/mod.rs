@@ -88,7 +88,7 @@ fn bit_pos(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
         _ => return Err(WireError::answer("ERR The bit argument must be 1 or 0.")),
     };
     if let (Some(unit), 6) = (args.get(5), args.len()) {
-        // Redis looks at the unit before the end.
+        // Redis validates the unit argument before the end argument.
         Params::from(args, 3).integer()?;
         BitSpan::is_in_bits(unit)?;
     }
@@ -111,7 +111,7 @@ struct BitSpan {
     start: i64,
     /// The last one, inclusive. `None`: up to the end, and the bits behind it count as 0.
     end: Option<i64>,
-    /// The numbers are those of bits, not of bytes.
+    /// `start` and `end` count bits, not bytes.
     in_bits: bool,
 }
 

@@ -22,7 +22,7 @@ use clockwise_wire::{
 const COMMAND_CODE: u8 = 18;
 /// The code of the reads that have a form of their own.
 const READ_CODE: u8 = 10;
-/// Those reads, with the bytes after the code. They are decoded with an empty key, as the first name that fits.
+/// The reads with `READ_CODE`, each with the bytes after the code. They are decoded with an empty key, as the first name that fits.
 const READS: [(&str, &[u8]); 11] = [
     ("get", &[0]),
     ("exists", &[1]),

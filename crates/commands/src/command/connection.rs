@@ -117,18 +117,18 @@ pub enum ClientFilter {
     Normal,
     /// A type that does not exist here (replica, pub/sub): none.
     Nobody,
-    /// Those with these numbers.
+    /// The connections with these ids.
     Ids(Vec<u64>),
 }
 
 /// Which connections `CLIENT KILL` closes: those for which all conditions hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientKill {
-    /// The one with this number.
+    /// The connection with this id.
     pub id: Option<u64>,
-    /// Those from this address.
+    /// Connections from this remote address.
     pub address: Option<Bytes>,
-    /// Those to this address.
+    /// Connections to this local address.
     pub local: Option<Bytes>,
     /// None, because a type was named that does not exist here.
     pub nobody: bool,

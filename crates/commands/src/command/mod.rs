@@ -140,7 +140,7 @@ pub struct Call {
 pub enum PipelineOrder<'a> {
     /// None: it uses no key.
     Free,
-    /// Those that conflict with it on this key.
+    /// The conflicting commands on this key.
     Key(&'a Bytes),
     /// All of them.
     Barrier,

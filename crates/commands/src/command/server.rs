@@ -93,11 +93,11 @@ pub enum CommandQuery {
 pub enum ListFilter {
     /// All.
     All,
-    /// Those in an ACL category, named without `@`.
+    /// The commands in an ACL category, named without `@`.
     Category(Bytes),
-    /// Those that match a glob.
+    /// The commands that match a glob.
     Pattern(Bytes),
-    /// Those of a module: none, because there are no modules.
+    /// The commands of a module: none, because there are no modules.
     Module,
 }
 

@@ -57,7 +57,7 @@ impl Call {
         ))))
     }
 
-    /// What a transaction queues in place of a command with wrong arguments: Redis reports those in `EXEC`.
+    /// What a transaction queues in place of a command with wrong arguments: Redis reports such errors in the reply to `EXEC`.
     pub fn failed(error: &WireError) -> Call {
         Call { spec: &connection::EXEC, command: Command::Reply(error.into()) }
     }

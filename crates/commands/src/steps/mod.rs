@@ -39,7 +39,7 @@ pub enum Steps {
         from: Keys,
         /// How many have been read.
         read: usize,
-        /// The result for those.
+        /// The result for the keys read so far.
         result: Option<Vec<u8>>,
     },
     /// `MSETNX`.

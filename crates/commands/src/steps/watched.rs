@@ -89,7 +89,7 @@ impl Watch {
         is_needed.then(|| Watch::next_due_ms(self.last.asked_ms))
     }
 
-    /// That time for a read that begins now. Tombstones go in batches, so it is the same for many seconds.
+    /// [`Watch::due_ms`] for a read that begins at `wall_ms`. Tombstones are removed in batches, so the result rarely changes.
     pub fn next_due_ms(wall_ms: u64) -> u64 {
         batch_end_ms(wall_ms) + CLOCK_SKEW_MS
     }

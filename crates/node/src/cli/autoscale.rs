@@ -127,7 +127,7 @@ fn summary(views: &Views) -> String {
     text
 }
 
-/// A line for each server that runs and is no member, with what becomes of it.
+/// A line for each server that runs and is not a member, with what becomes of it.
 fn new_servers(views: &Views) -> String {
     let waiting: BTreeSet<&String> = views.values().flat_map(|view| &view.waiting).collect();
     let line = |name: &String| {

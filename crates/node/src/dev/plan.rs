@@ -235,7 +235,7 @@ const NOT_PASSED_ON: [&str; 11] = [
     "CLOCKWISE_PASSWORD_FILE",
 ];
 
-/// The settings of the environment as flags, except those that a flag sets already. With them, the command that `dev`
+/// Turns settings from environment variables into flags, unless `given` has the flag. With these flags, the command that `dev`
 /// prints starts the same server from any shell.
 fn from_environment(given: &[OsString]) -> Vec<OsString> {
     let known = Settings::augment_args(clap::Command::new("start"));

@@ -62,7 +62,7 @@ fn run_lane(shared: &Shared, disk: &dyn Disk, lane: JobLane) {
     let mut jobs = Vec::new();
     let mut done: Vec<Vec<ShardMessage>> = shared.mailboxes.iter().map(|_| Vec::new()).collect();
     while shared.jobs.take(lane, &mut jobs) {
-        // The first job reads at once, so only the others are announced.
+        // The first job runs immediately, so only the later jobs ask the disk to prefetch.
         jobs.iter().skip(1).for_each(|(_, job)| job.announce());
         let mut since = Instant::now();
         for (shard, job) in jobs.drain(..) {

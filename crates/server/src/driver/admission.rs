@@ -155,8 +155,8 @@ impl Driver {
         self.admission.large_bytes > 0
     }
 
-    /// Notes the bytes of large frames that wait for the slowest peer. `measure` gets the test for the peers that count:
-    /// those that answer in time. If a single server is slow, the others serve writes without it.
+    /// Notes the bytes of large frames that wait for the slowest peer. `measure` gets a predicate that selects the
+    /// peers that answer in time. If a single server is slow, the others serve writes without it.
     pub(crate) fn note_link_backlog(&mut self, measure: impl FnOnce(&dyn Fn(MemberNumber) -> bool) -> usize) {
         let Some(core) = &self.core else { return };
         let now = self.reading.now;
@@ -175,7 +175,7 @@ impl Driver {
         self.metrics.slowed_writes.one();
     }
 
-    /// Whether a write may start now, given those in flight and the bytes just `promised` to others.
+    /// Whether a write may start now, given the writes in flight and the bytes just `promised` to other writes.
     fn fits(&self, write: WriteIntent, promised: usize) -> bool {
         let Some(slot) = write.slot else { return !self.shared.crowding.is_full() };
         let owner = self.owner_of(slot);

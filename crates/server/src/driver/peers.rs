@@ -42,7 +42,7 @@ impl Driver {
         self.flush_later();
     }
 
-    /// The same for messages of a batch.
+    /// Like [`Self::on_messages`], for the messages of a batch.
     pub(crate) fn on_batch(&mut self, from: MemberNumber, messages: &[MessageRef<'_>]) {
         let Some(core) = self.core.as_mut().filter(|_| !messages.is_empty()) else { return };
         core.on_batch(from, messages, self.reading.now, &mut self.store, &mut self.outbox);

@@ -61,7 +61,7 @@ impl Driver {
             () => {
                 let slot = request.slot();
                 let owner = self.owner_of(slot);
-                // Answers to writes are small, except those to changes that return a value.
+                // Answers to writes are small, but a read-modify-write may return a value.
                 let is_small = request.op.is_write() && !request.op.is_decided();
                 self.store.take_found();
                 if owner == self.id {
@@ -159,7 +159,7 @@ impl Driver {
         self.flush_later();
     }
 
-    /// Passes each outcome to its requester. Those for this shard's clients go to `deliver`, which may submit more.
+    /// Passes each outcome to its requester. Outcomes for this shard's clients go to `deliver`, which may submit more.
     pub(crate) fn drain_outcomes(&mut self, mut deliver: impl FnMut(&mut Driver, RequestPart, Outcome)) {
         let mut replies = std::mem::take(&mut self.outbox.replies);
         for (ticket, outcome) in replies.drain(..) {

@@ -254,7 +254,7 @@ impl Folder {
         self.save_record(SCALE_PAUSED, &[u8::from(paused)])
     }
 
-    /// Whether automatic scaling is paused. With a damaged record it is: an operator may have wanted that.
+    /// Whether automatic scaling is paused. A damaged record counts as paused, because an operator may have paused scaling.
     pub(crate) fn scaling_is_paused(&self) -> bool {
         meta::load(&*self.disk, SCALE_PAUSED).map_or(true, |record| record.is_some_and(|it| it[..] != [0]))
     }

@@ -367,8 +367,8 @@ impl Peer {
         closed
     }
 
-    /// As [`Peer::keep_only`], but open connections stay for the messages under way. Returns those that are leaving
-    /// from now on.
+    /// As [`Peer::keep_only`], but open connections stay for the messages under way. Returns the remote shards whose
+    /// links this call marks as leaving.
     fn mark_leaving(&mut self, needed: &[u16]) -> Vec<u16> {
         let mut leaving = Vec::new();
         self.remote_shards.retain(|&shard, remote| {

@@ -32,7 +32,7 @@ pub(super) enum Form {
 pub(super) struct Pairing {
     /// How many shards this server has, from 1 to the number of cells.
     ours: u16,
-    /// How many shards the other one has, in the same range.
+    /// How many shards the peer has, in the same range.
     theirs: u16,
     form: Form,
 }

@@ -48,7 +48,7 @@ pub(crate) struct Clients {
     pub(super) refusals_seen: u64,
 }
 
-/// What the connections of a shard share: mostly lists of those that wait for the next flush or tick.
+/// What the connections of a shard share: mostly lists of the connections that wait for the next flush or tick.
 #[derive(Default)]
 pub(super) struct Queues {
     /// Connections with something to write.

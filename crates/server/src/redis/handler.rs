@@ -67,7 +67,7 @@ impl Handler<'_> {
         self.client.replies.start(Pending::new(self.metric, self.driver.reading.mono_us, work), None)
     }
 
-    /// The same for a command that holds back all later ones until it is finished.
+    /// Like [`Self::begin`], for a command that holds back all later commands until it is finished.
     pub(super) fn begin_barrier(&mut self, work: PendingWork) -> Seq {
         let seq = self.begin(work);
         self.client.barrier = Some(seq);

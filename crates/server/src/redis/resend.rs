@@ -19,9 +19,9 @@ pub(super) fn has_patience(progress_ms: u64, deadline_ms: Option<u64>, wall_ms: 
 /// The writes of one command that may have to be sent again.
 #[derive(Debug, Default)]
 pub(crate) struct Resend {
-    /// From the first one that has not ended: those that have started, and whether each has ended.
+    /// The started writes, from the oldest unfinished write on, each with whether it has finished.
     sent: VecDeque<(KeyWrite, bool)>,
-    /// The number of the first one.
+    /// The index of the first write in `sent`.
     first: u32,
     refused: BTreeSet<u32>,
     /// Nothing starts until the next tick.

@@ -1,4 +1,4 @@
-//! The reads behind `WATCH`: their level, and those that keep the watch of an absent key alive.
+//! The reads behind `WATCH`: their level, and the repeated reads that keep the watch of an absent key alive.
 //!
 //! `WATCH` reads a majority of the owners, and leaves what it finds on a majority. The connection's further reads of the key and
 //! the read of `EXEC` do the same. So none of them returns something older than the one before, and `EXEC` finds every write

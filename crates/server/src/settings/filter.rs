@@ -15,7 +15,7 @@ pub(super) fn parse_filter(text: &str) -> Result<String, String> {
     Ok(if directives.is_empty() { "error".to_owned() } else { directives })
 }
 
-/// Splits at commas. Those within brackets belong to a filter by spans.
+/// Splits at commas. Commas within brackets belong to a span filter, and do not split.
 fn parts(text: &str) -> Vec<&str> {
     let mut depth = 0;
     let separates = |letter: char| {

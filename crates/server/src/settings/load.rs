@@ -15,7 +15,7 @@ const FILE_BYTES: u64 = 1 << 20;
 /// The keys that the file sets.
 type FileKeys = BTreeMap<String, IgnoredAny>;
 
-/// The settings that flags and environment variables give. Only those that are given replace the ones of the file.
+/// The settings that flags and environment variables give. A setting that is not given keeps its value from the file.
 pub struct Flags(ArgMatches);
 
 impl Args for Flags {

@@ -189,8 +189,8 @@ impl GossipHost {
         driver.shared.set_membership(MembershipView::of(gossip, driver.reading.now.mono_ms));
     }
 
-    /// After a start, tells `core` as soon as gossip knows that no member is older. Until then `core` keeps to the rules of older
-    /// versions, and a second is enough for a busy key to forget a retry token by them.
+    /// After a start, tells `core` as soon as gossip knows that no member runs an older release. Until then `core` follows the rules
+    /// of older releases, under which a busy key can forget a retry token within a second.
     pub(super) fn learn_versions(&mut self, driver: &mut Driver) {
         if self.knows_versions || driver.core().is_none() {
             return;

@@ -57,7 +57,7 @@ impl Pause {
     }
 }
 
-/// Limits how many walks of a server look ahead, so that they leave room for the lists of others.
+/// Limits how many key scans on a server prefetch pages, so that they leave capacity for other scans.
 #[derive(Debug, Default)]
 pub(crate) struct Permits(pub(crate) Arc<()>);
 

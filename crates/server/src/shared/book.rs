@@ -198,8 +198,8 @@ impl Book {
         }
     }
 
-    /// Addresses other than the peer's `own`: those that operators named, and those of members that are not known to be
-    /// in use now.
+    /// Addresses other than the peer's `own`: addresses that operators named, and members' addresses that are not known
+    /// to be in use.
     fn elsewhere(&self, own: &[String]) -> Vec<String> {
         let taken = |address: &String| {
             let announced = |entry: &PeerEntry| {

@@ -46,7 +46,7 @@ impl ClientMemory {
     }
 
     /// Whether a connection may go on with a large command or reply over several keys. While much memory is in use,
-    /// only one connection at a time may, and only if there is room for the rest of its bytes: all together would not
+    /// only one connection at a time may, and only if the rest of its bytes fit: all connections together would not
     /// fit, and none would finish. A connection that has `waited` for long goes on in any case, and a slow one keeps
     /// its turn only for a while.
     pub(crate) fn may_go_on(&self, client: u64, to_come: usize, waited: bool, now_ms: u64) -> bool {

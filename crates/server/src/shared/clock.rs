@@ -59,7 +59,7 @@ impl Clock {
         Reading { now: Now { mono_ms, wall_ms: self.shown_ms(mono_ms), machine_ms }, mono_us }
     }
 
-    /// The server's time. After a small step back, it stands still until the clock has caught up.
+    /// The server's time. After a small step back, the time does not advance until the clock has caught up.
     fn shown_ms(&self, mono_ms: u64) -> u64 {
         let latest_ms = self.latest_ms.load(Ordering::Acquire);
         let shown_ms =

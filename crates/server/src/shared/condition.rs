@@ -8,7 +8,7 @@ use clockwise_core::slot::Slot;
 pub(crate) struct Condition {
     /// It has just started, and takes no writes yet.
     pub(crate) starting: bool,
-    /// One of its shards stands still.
+    /// One of the server's shards is stalled.
     pub(crate) stalled: bool,
     pub(crate) disk_full: bool,
     pub(crate) incomplete: Incomplete,

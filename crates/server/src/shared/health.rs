@@ -1,5 +1,5 @@
-//! What the shards report for health checks. Other threads read it without waiting for a shard, so that a shard which
-//! stands still is seen.
+//! What the shards report for health checks. Other threads read it without waiting for a shard, so that they can
+//! detect a stalled shard.
 
 use super::{
     Shared,
@@ -83,8 +83,8 @@ impl HealthBoard {
         })
     }
 
-    /// Takes the incomplete slots of a shard; `owns` selects those that count. The first and the last one show at once.
-    /// In between they are counted once a second, because there may be thousands.
+    /// Publishes a shard's incomplete slots; `owns` selects the slots that count. A change from or to none is published immediately.
+    /// Otherwise the slots are counted once a second, because there may be thousands.
     pub(crate) fn note_incomplete(
         &self,
         shard: u16,

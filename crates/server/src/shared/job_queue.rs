@@ -84,7 +84,7 @@ impl JobQueue {
             waiting = lane.sleep(waiting);
         }
         let Some((_, first)) = waiting.jobs.front().filter(|_| !waiting.closed) else { return false };
-        // The first job, and the following ones that one thread should run at once.
+        // The first job, and the following jobs of the same kind, up to the number that one thread should take in a batch.
         let kind = first.kind();
         let same = waiting.jobs.iter().take(kind.concurrency()).take_while(|(_, job)| job.kind() == kind);
         let count = same.count();

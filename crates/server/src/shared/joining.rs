@@ -1,4 +1,4 @@
-//! New servers that wait to be added to a cluster. A member remembers those that have told it so. A new server remembers
+//! New servers that wait to be added to a cluster. A member remembers the servers that have asked it to join. A new server remembers
 //! the cluster, so that `init` does not make a new one with this server.
 
 use super::Shared;

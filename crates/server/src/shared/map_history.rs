@@ -44,7 +44,7 @@ pub(crate) struct MapHistory {
     /// The number of the present map.
     pub(crate) number: u64,
     pub(crate) map: Arc<RoutingMap>,
-    /// `None` if this server is no member.
+    /// `None` if this server is not a member.
     me: Option<MemberNumber>,
     /// The masters of the present map, each with the number of the map since which it is named. 0: since the first one.
     named_since: BTreeMap<MemberNumber, u64>,
@@ -145,7 +145,7 @@ impl MapHistory {
         now_ms >= self.grown_ms + MAP_SPREAD_MS
     }
 
-    /// The slots for which the present map names this server. `None` if it is no member.
+    /// The slots for which the present map names this server. `None` if this server is not a member.
     pub(crate) fn own_slots(&self) -> Option<Ranges> {
         let me = self.me?;
         Some(self.map.rows.iter().filter(|row| row.master == me).map(|row| (row.first, row.last)).collect())

@@ -11,7 +11,7 @@ use clockwise_store::Options;
 
 /// Time between two measurements.
 const EVERY_MS: u64 = 900;
-/// Time between two looks at the CPU quota, which may be changed while the process runs.
+/// Time between two readings of the CPU quota, which may be changed while the process runs.
 const QUOTA_EVERY_MS: u64 = 30_000;
 
 /// What was read last.

@@ -86,7 +86,7 @@ pub(crate) fn pause_scaling(shared: &Shared, paused: bool) {
     let _kept = shared.control.send(Control::ScalePause);
 }
 
-/// The cluster as this server sees it, and this server's number. `None` while it is no member.
+/// The cluster as this server sees it, and this server's number. `None` while this server is not a member.
 pub(crate) fn view(shared: &Shared) -> Option<(MemberNumber, View)> {
     let record = shared.record()?;
     let layout = record.layout();
@@ -102,7 +102,7 @@ pub(crate) fn view(shared: &Shared) -> Option<(MemberNumber, View)> {
         weight: member.weight,
         up: member.number == me || topology.is_live(member.number) && !is_down(member.number),
         report: match member.number == me {
-            // What gossip has of this server is a few seconds old, and an operator's pause counts at once.
+            // Gossip's report of this server is a few seconds old, but an operator's pause must take effect immediately.
             true => shared.scaling.report(membership.report(me).load),
             false => membership.report(member.number),
         },

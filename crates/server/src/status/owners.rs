@@ -39,7 +39,7 @@ pub(super) enum QuorumFor {
     Reads,
     /// Reads and writes.
     Writes,
-    /// Reads and writes, at once and without this server.
+    /// Reads and writes if this server stops now. Members that are still starting do not count.
     Stop,
 }
 

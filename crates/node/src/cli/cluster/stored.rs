@@ -1,7 +1,7 @@
 //! The plan that was shown last, in a file, so that `cluster commit` carries out exactly that.
 //!
 //! There is one file for each cluster, in the user's state folder. It does not contain the keys of the layout: `commit`
-//! takes those of the present one.
+//! takes them from the current layout.
 
 use clockwise::settings::read_text;
 use clockwise_admin::{

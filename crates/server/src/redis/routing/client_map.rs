@@ -7,7 +7,7 @@ use super::evidence::{Finding, KeyEvidence};
 use crate::shared::{map_fetches::Fetch, map_history::MapHistory};
 use clockwise_core::{ids::MemberNumber, slot::Slot};
 
-/// What is known of the routing map that a cluster client follows. The numbers are those of maps.
+/// What is known of the routing map that a cluster client follows. The `u64` fields are version numbers of routing maps.
 #[derive(Debug)]
 pub(crate) struct ClientMap {
     since: u64,

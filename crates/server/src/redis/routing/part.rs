@@ -34,9 +34,9 @@ pub(crate) enum KeylessCommand {
 /// The slots of a command.
 #[derive(Debug)]
 pub(crate) struct Part {
-    /// Those for which the map names this server.
+    /// The slots for which the routing map names this server.
     pub(crate) own: Ranges,
-    /// These and more, if the client may not know a newcomer.
+    /// A superset of `own`, if the client's map may lack a server that the routing map has named recently.
     pub(crate) covering: Option<Ranges>,
 }
 
