@@ -103,7 +103,7 @@ impl CatchUp {
         let free = CATCH_UP_FETCHES.saturating_sub(self.asked.len());
         for group in due.map(|(group, _)| *group).take(free).collect::<Vec<_>>() {
             self.groups.remove(&group);
-            let session = cx.name();
+            let session = cx.next_request_id();
             self.asked.insert(session, (group, now_ms));
             let ask = Exchange::Slots { session, group: group.group };
             cx.send(group.owner, Slot::new(group.cell), 0, Body::Exchange(ask));

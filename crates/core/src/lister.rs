@@ -240,7 +240,7 @@ fn source(slot: Slot, cx: &Context<'_>) -> KeySource {
 fn answer(question: &ListQuestion, list: Option<KeyList>, cx: &mut Context<'_>) {
     let Requester { from, op, .. } = question.requester;
     match from == cx.config.me {
-        true => cx.leave(Step::Listed(op, list)),
+        true => cx.queue_step(Step::Listed(op, list)),
         false => cx.send(from, Some(question.from.slot), 0, Body::ListAck { op, list }),
     }
 }

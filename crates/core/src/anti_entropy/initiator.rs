@@ -265,7 +265,7 @@ impl AntiEntropy {
         slots: VecDeque<Slot>,
         cx: &mut Context<'_>,
     ) -> u64 {
-        let id = cx.name();
+        let id = cx.next_request_id();
         self.initiator.session = Some(Session {
             id,
             peer,

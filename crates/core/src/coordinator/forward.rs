@@ -234,12 +234,13 @@ pub(super) fn forward_target(
     let owners = || all().filter(near).chain(all().filter(|owner| !near(owner)));
     let stand_in = || healthy_stand_ins(slot, cx).find(|member| !level.is_owners_only() && usable(member));
     // A member that leaves may be gone before it answers.
-    let stays =
-        |owner: &MemberNumber| cx.is_right(*owner) && !cx.layout_record.leaves(*owner) && !cx.is_full(*owner);
+    let stays = |owner: &MemberNumber| {
+        cx.is_live_with_good_clock(*owner) && !cx.layout_record.leaves(*owner) && !cx.is_full(*owner)
+    };
     owners()
         .find(|owner| stays(owner) && !cx.is_slow(*owner))
         .or_else(|| owners().find(stays))
-        .or_else(|| owners().find(|&owner| cx.is_right(owner)))
+        .or_else(|| owners().find(|&owner| cx.is_live_with_good_clock(owner)))
         .or_else(|| owners().find(|&owner| cx.liveness.is_live(owner)))
         .or_else(stand_in)
         .or_else(|| owners().find(|&owner| cx.liveness.is_up(owner) && !cx.liveness.is_stopping(owner)))

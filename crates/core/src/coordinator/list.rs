@@ -114,7 +114,12 @@ impl ListOp {
                 self.outstanding.extend(members.iter().copied());
                 if members.contains(&cx.config.me) {
                     let requester = Requester { from: cx.config.me, op, until_ms: deadline_ms };
-                    cx.leave(Step::List(ListQuestion { requester, from, ranges: ranges.clone(), wanted }));
+                    cx.queue_step(Step::List(ListQuestion {
+                        requester,
+                        from,
+                        ranges: ranges.clone(),
+                        wanted,
+                    }));
                 }
                 let others = members.into_iter().filter(|member| *member != cx.config.me).collect();
                 cx.send_all(others, Some(from.slot), left_ms, self.question(op));

@@ -378,7 +378,8 @@ fn place(origin: &Origin, slot: Slot, request: &Request, cx: &Context<'_>) -> Pl
         return Place::Elsewhere;
     }
     // Another owner coordinates while this server's copy is incomplete, or its clock is wrong or not yet compared.
-    let takes = |&owner: &MemberNumber| cx.is_right(owner) && cx.may_coordinate(slot, need, owner);
+    let takes =
+        |&owner: &MemberNumber| cx.is_live_with_good_clock(owner) && cx.may_coordinate(slot, need, owner);
     let steps_back = || {
         cx.clocks.steps_back()
             && request.op != Op::Explain

@@ -53,7 +53,7 @@ impl GarbageCollector {
         if self.fetches.len() >= ROUND_FETCHES {
             return self.queue.push_back(spec);
         }
-        let session = cx.name();
+        let session = cx.next_request_id();
         let mut fetch = Fetch::new(session, spec.slot, Some(spec.upto));
         let ask = fetch.ask_sums(cx);
         self.fetches.insert(session, RoundFetch { spec, progress_ms: cx.now.mono_ms, fetch });
@@ -111,7 +111,7 @@ impl GarbageCollector {
         match purpose {
             FetchPurpose::Pull => self.pulled(slot, peer, round, ok, cx),
             FetchPurpose::Push => self.pushed(slot, peer, round, ok, cx),
-            FetchPurpose::CatchUp => cx.leave(Step::CaughtUp(slot, peer, ok)),
+            FetchPurpose::CatchUp => cx.queue_step(Step::CaughtUp(slot, peer, ok)),
         }
     }
 

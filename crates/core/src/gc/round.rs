@@ -79,7 +79,7 @@ impl GarbageCollector {
             return self.round_waits(slot, Members::from_slice(&[me]), cx);
         };
         let round = Round {
-            round: cx.name(),
+            round: cx.next_request_id(),
             began_ms: cx.now.mono_ms,
             phase: RoundPhase::Asking,
             target,

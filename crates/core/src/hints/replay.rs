@@ -326,7 +326,7 @@ impl Hints {
             }
         }
         // As a later step, so that the walk does not find the hints that have just been delivered.
-        cx.leave(Step::Deliver(from));
+        cx.queue_step(Step::Deliver(from));
     }
 
     fn take_unanswered(&mut self, op: OpId, from: MemberNumber) -> Option<Delivery> {

@@ -2,8 +2,8 @@
 
 use super::{
     Rebuilds,
-    keep::Keeping,
     salvage::Salvage,
+    set_back::Keeping,
     source::Rebuilding,
     work::{Next, Phase},
 };

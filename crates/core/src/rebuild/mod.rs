@@ -17,12 +17,12 @@
 //! | `work` | the phase of each slot that is not complete, and the order of work |
 //! | `damage` | damaged slots; rebuilds that start again after a restart or under a new layout |
 //! | `moved` | slots that a layout change gives to this server or takes from it |
-//! | `keep` | copies that are older than what this server had confirmed, as after a restore from a backup |
+//! | `set_back` | copies that are older than what this server had confirmed, as after a restore from a backup |
 //! | `vacant` | the slots of a server whose data folder is lost |
 //! | `salvage` | offering readable versions to the other owners |
 //! | `source` | asking the other owners for their records |
-//! | `take` | storing the records that the other owners send |
-//! | `share` | how fast slots are copied while clients are served |
+//! | `receive` | storing the records that the other owners send |
+//! | `throttle` | how fast slots are copied while clients are served |
 //! | `serve` | sending a slot to another owner that rebuilds it |
 //! | `buffer` | writes that arrive during a rebuild |
 //! | `end` | how a slot becomes complete: when the records and the buffer are joined, or by an operator's command |
@@ -42,14 +42,14 @@
 mod buffer;
 mod damage;
 mod end;
-mod keep;
 mod moved;
+mod receive;
 mod salvage;
 mod serve;
-mod share;
+mod set_back;
 mod source;
 mod stats;
-mod take;
+mod throttle;
 mod vacant;
 mod work;
 

@@ -170,7 +170,7 @@ impl Rebuilds {
     }
 
     fn ask_source(&mut self, slot: Slot, owner: MemberNumber, after: Option<Bytes>, cx: &mut Context<'_>) {
-        let session = cx.name();
+        let session = cx.next_request_id();
         let meta = cx.stored_meta(slot);
         let watermarks = Watermarks { fence: meta.fence, watermark: meta.watermark };
         if let Some(source) = self.rebuilding(slot).and_then(|rebuilding| rebuilding.sources.get_mut(&owner))

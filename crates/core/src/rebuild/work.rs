@@ -2,8 +2,8 @@
 //! fast as other owners answer. A slot that cannot continue pauses, and another one takes its turn.
 
 use super::{
-    buffer::Absorbing, keep::Keeping, moved::is_copying, salvage::Salvage, serve::Served, share::CopyRate,
-    source::Rebuilding, stats::RebuildStats,
+    buffer::Absorbing, moved::is_copying, salvage::Salvage, serve::Served, set_back::Keeping,
+    source::Rebuilding, stats::RebuildStats, throttle::CopyRate,
 };
 use crate::{
     ids::{Lsn, MemberNumber},

@@ -309,7 +309,7 @@ impl Context<'_> {
         vote: Vote,
     ) {
         match from == self.config.me {
-            true => self.leave(Step::Voted(op, number, vote)),
+            true => self.queue_step(Step::Voted(op, number, vote)),
             false => self.send(from, Some(slot), 0, Body::Vote { op, number, vote }),
         }
     }
@@ -466,6 +466,6 @@ impl Context<'_> {
                 due.push(at.clone());
             }
         }
-        due.into_iter().for_each(|(slot, key)| self.leave(Step::Recover(slot, key)));
+        due.into_iter().for_each(|(slot, key)| self.queue_step(Step::Recover(slot, key)));
     }
 }

@@ -155,14 +155,14 @@ impl Context<'_> {
 
     /// A new id for a request to a peer. This server never uses an id twice, not even after a restart. Within a process
     /// the ids increase.
-    pub(crate) fn name(&mut self) -> u64 {
+    pub(crate) fn next_request_id(&mut self) -> u64 {
         self.replica.names = self.replica.names.wrapping_add(1);
         u64::from(self.config.starts) << 32 | u64::from(self.replica.names)
     }
 
     /// Identifies a delivery of writes. No operation of the coordinator has the same id.
     pub(crate) fn name_delivery(&mut self) -> OpId {
-        let number = self.name();
+        let number = self.next_request_id();
         OpId::of_delivery(self.config.starts, number as u32)
     }
 
@@ -182,7 +182,7 @@ impl Context<'_> {
     }
 
     /// Whether another server answers and its clock is right.
-    pub(crate) fn is_right(&self, member: MemberNumber) -> bool {
+    pub(crate) fn is_live_with_good_clock(&self, member: MemberNumber) -> bool {
         self.liveness.is_live(member) && !self.clocks.is_wrong(member, self.config.me)
     }
 
@@ -251,7 +251,7 @@ impl Context<'_> {
     }
 
     /// Queues a step for another state machine.
-    pub(crate) fn leave(&mut self, step: Step) {
+    pub(crate) fn queue_step(&mut self, step: Step) {
         self.steps.push_back(step);
     }
 

@@ -232,7 +232,7 @@ impl Context<'_> {
             return Err(RepairVerdict::Refused);
         }
         let lsn = self.keep(slot, key, &before, &current.record).map_err(|_| RepairVerdict::Refused)?;
-        self.leave(Step::Joined(slot));
+        self.queue_step(Step::Joined(slot));
         self.out.events.push(Event::ReadRepair);
         Ok((lsn, newer))
     }

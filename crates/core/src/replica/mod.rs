@@ -73,7 +73,7 @@ pub(crate) struct Replica {
     scratch: Vec<u8>,
     /// The buffer for records that the fast path sends to other owners.
     copies: Copies,
-    /// The last number that [`Context::name`] has used.
+    /// The last number that [`Context::next_request_id`] has used.
     names: u32,
     /// Why requests of other servers have taken the slow path.
     pub(crate) slow_path: SlowCounts,

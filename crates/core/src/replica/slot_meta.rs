@@ -92,7 +92,7 @@ impl Context<'_> {
             return;
         }
         if self.is_set_back(slot, to) {
-            return self.leave(Step::SetBack(slot, to));
+            return self.queue_step(Step::SetBack(slot, to));
         }
         let mut meta = self.slot_meta(slot);
         if to.fence <= meta.fence && to.watermark <= meta.watermark || to.watermark > to.fence {
@@ -101,7 +101,7 @@ impl Context<'_> {
         meta.fence = meta.fence.max(to.fence);
         if to.watermark > meta.watermark {
             meta.watermark = to.watermark;
-            self.leave(Step::Collects(slot, to.watermark));
+            self.queue_step(Step::Collects(slot, to.watermark));
         }
         self.mark_slot(slot, &meta, false);
     }

@@ -111,7 +111,7 @@ impl Context<'_> {
         }
         self.replica.trees.changes += 1;
         if let Some(end) = new.ends().filter(|end| self.config.gc && self.expires_soon(*end)) {
-            self.leave(Step::Expires(slot, key.into(), end));
+            self.queue_step(Step::Expires(slot, key.into(), end));
         }
         let depth = self.store.tree_depth(slot);
         if let Some(depth) = depth.filter(|_| live != 0) {

@@ -2,7 +2,7 @@
 //! and go on.
 //!
 //! Lua can only be stopped between instructions, and an instruction's time grows with the size of its operands. So the budget
-//! samples the interpreter's memory ([`Budget::look`]). The growth between two samples bounds the size of the largest object.
+//! samples the interpreter's memory ([`Budget::sample`]). The growth between two samples bounds the size of the largest object.
 //! The larger that bound, the more often the budget samples.
 
 use crate::limits::{INLINE_OBJECT_BYTES, LOOK_EVERY, MEMORY_BYTES, STRING_BYTES, TIME_MS, UNWATCHED_BYTES};
@@ -60,7 +60,7 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// Begins a run that may use `left` of CPU time, counted from `began`, a reading of [`busy`]. `text_bytes` is the length of
+    /// Begins a run that may use `left` of CPU time, counted from `began`, a reading of [`thread_cpu_time`]. `text_bytes` is the length of
     /// the source, which bounds the size of its constants.
     pub(super) fn begin(
         self: &Rc<Self>,
@@ -74,7 +74,7 @@ impl Budget {
         self.used_bytes.set(lua.used_memory());
         self.largest_bytes.set(text_bytes);
         self.outside_bytes.set(0);
-        self.look(lua)
+        self.sample(lua)
     }
 
     /// The limit that was exceeded first.
@@ -97,13 +97,13 @@ impl Budget {
         if self.sure_until.get().is_some_and(|until| now < until) {
             return Ok(());
         }
-        let left = self.deadline.get().saturating_sub(busy());
+        let left = self.deadline.get().saturating_sub(thread_cpu_time());
         self.sure_until.set(Some(now + left));
         if left.is_zero() { Err(self.exceed(Excess::Time)) } else { Ok(()) }
     }
 
     /// Samples the memory, then calls [`Budget::check`]. For use after any step that may have created a large object.
-    pub(super) fn look(self: &Rc<Self>, lua: &Lua) -> Result<()> {
+    pub(super) fn sample(self: &Rc<Self>, lua: &Lua) -> Result<()> {
         let used_bytes = lua.used_memory();
         let grown_bytes = used_bytes.saturating_sub(self.used_bytes.replace(used_bytes));
         let largest_bytes = self.largest_bytes.get().max(grown_bytes);
@@ -122,7 +122,7 @@ impl Budget {
     pub(super) fn arm(self: &Rc<Self>, lua: &Lua) -> Result<()> {
         let (budget, triggers) = (Rc::clone(self), HookTriggers::new());
         lua.set_global_hook(triggers.every_nth_instruction(self.interval.get()), move |lua, _| {
-            budget.look(lua).map(|()| VmState::Continue)
+            budget.sample(lua).map(|()| VmState::Continue)
         })
     }
 
@@ -151,7 +151,7 @@ impl Budget {
 }
 
 /// The CPU time of this thread. Unlike wall time, it does not charge a script for the load of other programs.
-pub(super) fn busy() -> Duration {
+pub(super) fn thread_cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32)
 }

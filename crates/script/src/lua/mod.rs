@@ -39,7 +39,7 @@ use crate::{
         MEMORY_BYTES, TIME_MS,
     },
 };
-use budget::{Budget, Excess, busy};
+use budget::{Budget, Excess, thread_cpu_time};
 use bytes::Bytes;
 use call::Running;
 use clockwise_commands::{ChangeResult, Draft, Script};
@@ -129,7 +129,7 @@ fn attempt<T>(
     is_on_worker: bool,
     act: impl Fn(&mut Interpreter) -> Answered<T>,
 ) -> (std::result::Result<Answered<T>, Excess>, Duration) {
-    let began = busy();
+    let began = thread_cpu_time();
     let result = INTERPRETER.with_borrow_mut(|kept| {
         let unable = |error| format!("ERR no interpreter for scripts: {error}");
         let mut interpreter = match kept.take().map_or_else(Interpreter::new, Ok) {
@@ -146,7 +146,7 @@ fn attempt<T>(
         *kept = interpreter.cleaned();
         Ok(result)
     });
-    (result, (began + left).saturating_sub(busy()))
+    (result, (began + left).saturating_sub(thread_cpu_time()))
 }
 
 /// What the functions of the server share with the interpreter.
@@ -169,7 +169,7 @@ impl State {
         let state = Rc::clone(self);
         lua.create_function(move |lua, args| match act(lua, &state, args) {
             Err(Error::MemoryError(_)) => Err(state.budget.exceed(Excess::Memory)),
-            result => state.budget.look(lua).and(result),
+            result => state.budget.sample(lua).and(result),
         })
     }
 }
@@ -314,7 +314,7 @@ impl Interpreter {
         let args = self.lua.create_table_with_capacity(script.args.len(), 0)?;
         for arg in &script.args {
             args.raw_push(self.lua.create_string(arg)?)?;
-            self.state.budget.look(&self.lua)?;
+            self.state.budget.sample(&self.lua)?;
         }
         self.start.call((self.functions.raw_get::<Function>(place)?, keys, args))
     }

@@ -243,9 +243,9 @@ fn scripts_get_little_time_in_a_step_in_which_one_has_run_out_of_it() {
 #[test]
 fn a_table_whose_keys_collide_when_it_grows_does_not_hold_the_thread() {
     let colliding = script("local t = {} for i = 1, 32769 do t[2^52 + i * 65535] = 1 end return 1");
-    let began = super::busy();
+    let began = super::thread_cpu_time();
     assert!(answer(&colliding, None).0.contains("took longer"));
-    assert!((super::busy() - began).as_millis() < 300);
+    assert!((super::thread_cpu_time() - began).as_millis() < 300);
     replies("return #string.rep('x', 2^20) + #redis.call('get', KEYS[1])", ":1048580");
 }
 
@@ -375,9 +375,9 @@ fn no_function_and_no_instruction_outlasts_the_time_limit() {
         "loadstring('local a return ' .. ('a or '):rep(2e5) .. 'a')",
         &format!("local a return {}a", "a or ".repeat(200_000)),
     ] {
-        let began = super::busy();
+        let began = super::thread_cpu_time();
         let (reply, effect) = answer(&script(&format!("redis.call('set', 'k', 1) {text}")), None);
-        let (took, shown) = (super::busy() - began, &text[..text.len().min(100)]);
+        let (took, shown) = (super::thread_cpu_time() - began, &text[..text.len().min(100)]);
         assert!(reply.contains("longer than") && effect == Effect::None, "{shown}: {reply}");
         assert!(took.as_millis() < 500, "{shown}: {took:?}");
     }

@@ -6,7 +6,7 @@
 //! A worker that was given up runs on until its instruction ends. It cannot change anything: a script has no effect but its
 //! result.
 
-use super::budget::busy;
+use super::budget::thread_cpu_time;
 use crate::{
     STACK_BYTES,
     limits::{ABANDONED_WORKERS, WORKER_GRACE_MS, WORKER_POLL_MS},
@@ -46,7 +46,7 @@ impl Workers {
         let job = move || {
             let stat = std::fs::read_link("/proc/thread-self").ok();
             let stat = stat.map(|task| Path::new("/proc").join(task).join("stat"));
-            let _nobody_waits = sender.send(Progress::Began(busy(), stat));
+            let _nobody_waits = sender.send(Progress::Began(thread_cpu_time(), stat));
             let _nobody_waits = sender.send(Progress::Done(job()));
         };
         self.jobs()?.send(Box::new(job)).ok()?;

@@ -63,7 +63,7 @@ fn run_lane(shared: &Shared, disk: &dyn Disk, lane: JobLane) {
     let mut done: Vec<Vec<ShardMessage>> = shared.mailboxes.iter().map(|_| Vec::new()).collect();
     while shared.jobs.take(lane, &mut jobs) {
         // The first job runs immediately, so only the later jobs ask the disk to prefetch.
-        jobs.iter().skip(1).for_each(|(_, job)| job.announce());
+        jobs.iter().skip(1).for_each(|(_, job)| job.prefetch());
         let mut since = Instant::now();
         for (shard, job) in jobs.drain(..) {
             let result = job.run_with_pauses(disk, &mut || pause_if_due(&mut since));

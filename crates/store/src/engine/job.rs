@@ -84,7 +84,7 @@ impl Lane {
 
 impl JobKind {
     /// How many waiting jobs of this kind a thread should take at a time. Several lookups cost hardly more wake-ups
-    /// than one, and [`Job::announce`] lets the disk work on all of them.
+    /// than one, and [`Job::prefetch`] lets the disk work on all of them.
     pub const fn concurrency(self) -> usize {
         match self {
             JobKind::Read => CONCURRENT_READS,
@@ -203,11 +203,11 @@ impl Job {
     /// Tells the disk what a lookup reads first, without waiting. A thread that has taken several jobs calls this for
     /// all but the first, so that the disk works on all of them at a time. Usually the engine has done it already: see
     /// [`READS_BEGUN`](crate::limits::READS_BEGUN).
-    pub fn announce(&self) {
+    pub fn prefetch(&self) {
         if let Work::Read(job) = &self.work
             && !job.begun
         {
-            job.announce();
+            job.prefetch();
         }
     }
 

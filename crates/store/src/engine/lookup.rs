@@ -168,7 +168,7 @@ impl Engine {
         if self.reads_begun < READS_BEGUN {
             self.reads_begun += 1;
             job.begun = true;
-            job.announce();
+            job.prefetch();
         }
         self.reads.push(Job::of(self.shard, Work::Read(job)));
     }

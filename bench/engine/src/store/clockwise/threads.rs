@@ -185,7 +185,7 @@ impl LaneThread {
         let mut done: Vec<Vec<JobDone>> = self.inboxes.iter().map(|_| Vec::new()).collect();
         while self.shared.lanes[self.lane as usize].pop_some(&mut jobs, joins_batch) {
             // The first job reads immediately, so only the others announce their reads.
-            jobs.iter().skip(1).for_each(Job::announce);
+            jobs.iter().skip(1).for_each(Job::prefetch);
             let mut since = Instant::now();
             let mut pause = || {
                 if self.merging == Merging::Throttled && since.elapsed() >= TURN {

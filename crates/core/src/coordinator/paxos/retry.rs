@@ -211,7 +211,7 @@ impl Proposer<'_> {
             }
         }
         // As a step: thousands of requests may wait, and each may be rejected immediately.
-        cx.leave(Step::NextRmw(key));
+        cx.queue_step(Step::NextRmw(key));
     }
 
     /// A new layout is valid. Votes under the old one do not count (rule R24). A batch that may have taken effect stays
@@ -238,7 +238,7 @@ impl Proposer<'_> {
         let operation = self.operations.remove(op).expect(IN_FLIGHT);
         let OperationKind::Rmw(rmw) = operation.kind else { unreachable!("{IN_FLIGHT}") };
         self.paxos.dequeue(&operation.key, op);
-        cx.leave(Step::NextRmw(operation.key.clone()));
+        cx.queue_step(Step::NextRmw(operation.key.clone()));
         let timeout_ms = u64::from(remaining_ms(operation.deadline_ms, cx.now.mono_ms));
         (
             operation.origin,

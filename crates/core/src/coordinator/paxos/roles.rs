@@ -48,7 +48,7 @@ pub(crate) fn proposer(
     let me = cx.config.me;
     let serves = |owner: &MemberNumber| match *owner == me {
         true => !cx.withholds(slot) && cx.config.confirmed,
-        false => cx.is_right(*owner),
+        false => cx.is_live_with_good_clock(*owner),
     };
     // Servers often disagree on who is slow. Without votes that would lose updates, and a plain delete would count twice.
     let lags = |owner: MemberNumber| match (cx.config.rmw, &request.op) {

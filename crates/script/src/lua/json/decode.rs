@@ -88,7 +88,7 @@ impl Decoder<'_> {
     fn key(&mut self, is_array: bool, count: i32) -> Result<Option<Value>> {
         self.values += 1;
         if self.values.is_multiple_of(LOOK_EVERY) {
-            self.budget.look(self.lua)?;
+            self.budget.sample(self.lua)?;
         }
         if self.takes(if is_array { b"]" } else { b"}" }) {
             return Ok(None);

@@ -44,7 +44,7 @@ pub(crate) struct ReadDone {
 
 impl ReadJob {
     /// Tells the disk what the lookup reads first, without waiting.
-    pub(crate) fn announce(&self) {
+    pub(crate) fn prefetch(&self) {
         let Some(table) = self.tables.first() else { return };
         let key = KeyRef { slot: self.slot, key: &self.key };
         match self.block.map_or_else(|| table.guess_place(key), Guess::Block) {
