@@ -63,3 +63,14 @@ fn a_client_that_does_not_read_is_not_served_further() {
         assert_eq!(text(&client.reply()).len(), 100_000);
     }
 }
+
+#[test]
+fn an_error_that_waits_for_earlier_replies_is_counted_once() {
+    let cluster = Cluster::start([1, 1, 1]);
+    let mut client = cluster.servers[0].client();
+    client.send(&["SET k v".to_owned(), "NOSUCH".to_owned()]);
+    assert_eq!(text(&client.reply()), "OK");
+    assert!(text(&client.reply()).contains("unknown command"));
+    let counts = client.text("INFO errorstats");
+    assert!(counts.contains("errorstat_ERR:count=1\r"), "{counts}");
+}

@@ -49,7 +49,6 @@ impl Handler<'_> {
         } else {
             let mut bytes = Vec::new();
             write(&mut ReplyWriter::new(&mut bytes, protocol));
-            self.driver.metrics.traffic.replied(&bytes);
             let length = bytes.len();
             self.client.replies.push(Ready::Bytes(bytes), length);
         }
