@@ -1,11 +1,10 @@
 //! A cache of what was read from tables, within a byte budget: single records and blocks. Each shard has its own, so
 //! there is no lock. Memory is taken as entries come in, and the cache's own lists count towards the budget.
 //!
-//! Records serve hot keys, and blocks serve their neighbours. While the budget lasts, both stay. After that a block is
-//! admitted only if it was read a second time soon after the first (`Cache::admits_block`). Eviction removes blocks
-//! that were unused for some rounds, as long as blocks take more than their part of the budget, and otherwise records.
-//! Each call does a bounded amount of work, however large the cache is; [`Cache::tend`] does the rest. The cache does
-//! not read files and does not know what blocks mean.
+//! Records serve hot keys, and blocks serve their neighbours. While the budget lasts, both stay. Once it is used up, a block is admitted
+//! only if it was read a second time soon after the first (`Cache::admits_block`). Eviction removes blocks that were unused for some
+//! rounds, as long as blocks take more than their share of the budget, and otherwise records. Each call does a bounded amount of work,
+//! however large the cache is; [`Cache::tend`] does the rest. The cache does not read files and does not know what blocks mean.
 
 use crate::table::KeyRef;
 use blocks::{Blocks, Touched};
@@ -16,14 +15,13 @@ mod blocks;
 mod pieces;
 mod records;
 
-/// As long as blocks take less than this part of the budget, records are removed before blocks.
+/// While blocks take less than 1/`BLOCK_PART` of the budget, records are evicted before blocks.
 const BLOCK_PART: usize = 8;
-/// With a budget below this, in bytes, no single records are kept.
+/// Below this budget, in bytes, the cache holds only blocks and no single records.
 const LEAST_FOR_RECORDS: usize = 8 * 1_024;
 /// How many blocks one call removes at most.
 const EVICTION_BATCH: usize = 1_024;
-/// How many segments of records one call removes at most. The second half of them is removed even if the records were
-/// used.
+/// The most segments of records that one call evicts. In the second half of a batch, even records that were used may be evicted.
 const SEGMENT_BATCH: usize = 8;
 
 /// Like [`SEGMENT_BATCH`], after a change of the budget, which is rare.
@@ -58,19 +56,19 @@ impl Cache {
         self.records.len()
     }
 
-    /// The most that it may take, in bytes.
+    /// The most memory that the cache may take, in bytes.
     pub fn budget_bytes(&self) -> usize {
         self.budget_bytes
     }
 
-    /// Changes the budget. A small excess is removed at once, the rest as [`Cache::tend`] is called.
+    /// Changes the budget. A small excess is removed immediately, the rest as [`Cache::tend`] is called.
     pub fn set_budget(&mut self, budget_bytes: usize) {
         self.budget_bytes = budget_bytes;
         self.touched.fit(budget_bytes);
         self.evict(0, SEGMENTS_OF_A_NEW_BUDGET);
     }
 
-    /// A block, by the number of its table and its own.
+    /// Looks up a block by its table and its number in that table.
     #[inline]
     pub fn block(&mut self, table: u64, block: u32) -> Option<&Bytes> {
         self.blocks.get(table, block)
@@ -83,7 +81,7 @@ impl Cache {
         again || self.used_bytes() < self.budget_bytes - self.budget_bytes / 16
     }
 
-    /// Adds a block, unless it is larger than an eighth of the budget or there already.
+    /// Adds a block, unless it is larger than an eighth of the budget or already cached.
     pub fn insert_block(&mut self, table: u64, block: u32, bytes: Bytes) {
         let cost = bytes.len() + blocks::BLOCK_OVERHEAD_BYTES;
         if cost > self.budget_bytes / 8 || self.block(table, block).is_some() || !self.evict_for(cost) {
@@ -94,14 +92,14 @@ impl Cache {
         self.evict_for(0);
     }
 
-    /// The cached record of a key, if it was valid at the stage `from` of its cell or later. It is then marked as valid
-    /// at stage `now` too. `hash` is that of the memtable.
+    /// The cached record of a key, if it was valid at the stage `from` of its cell or later. It is then marked as valid at
+    /// stage `now` too. `hash` is the key's memtable hash.
     #[inline]
     pub(crate) fn record(&mut self, hash: u64, key: KeyRef<'_>, from: u64, now: u64) -> Option<Bytes> {
         self.records.get(hash, key, from, now)
     }
 
-    /// Whether a key with its record is short enough to be kept on its own instead of its block, which has this length.
+    /// Whether a key with its record is short enough to be cached on its own, instead of its block of `block_bytes`.
     pub(crate) fn takes_record(&self, key: KeyRef<'_>, record: &[u8], block_bytes: usize) -> bool {
         let length = key.key.len() + record.len();
         self.budget_bytes >= LEAST_FOR_RECORDS
@@ -136,7 +134,7 @@ impl Cache {
         }
     }
 
-    /// Removes blocks and records until this much is free. False if that would be too much work for one call.
+    /// Removes blocks and records until `cost` bytes are free. False if that would be too much work for one call.
     #[inline]
     fn evict_for(&mut self, cost: usize) -> bool {
         self.used_bytes() + cost <= self.budget_bytes || self.evict(cost, SEGMENT_BATCH)

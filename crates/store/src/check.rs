@@ -1,7 +1,7 @@
 //! Checks a data folder that no server uses: what is damaged, where, and which slots that affects.
 //!
-//! It changes and repairs nothing. Recovery itself reads the log, on a disk that ignores all changes. Every byte is
-//! read that an engine could ever read.
+//! It changes and repairs nothing. Recovery itself reads the log, on a disk that ignores all changes. The check reads every byte that an
+//! engine could ever read.
 
 use crate::{
     damage::SlotRange, disk::Disk, error::OpenError, log, manifest, manifest::Manifest, meta, table,
@@ -28,31 +28,30 @@ pub struct CheckReport {
     pub entries: u64,
     /// Bytes of the tables that the manifests list.
     pub table_bytes: u64,
-    /// The earliest and the latest time of the records in tables, in the unit in which records are written; `None` if
-    /// no table knows one.
+    /// The earliest and the latest time of the records in tables, in the unit that records use; `None` if no table knows one.
     pub record_times: Option<(u64, u64)>,
     /// How many segments the log has.
     pub segments: u64,
     /// How many undamaged batches they contain.
     pub batches: u64,
-    /// Whether the log ends with the note of a clean stop.
+    /// Whether the log ends with the clean-stop marker.
     pub clean: bool,
 }
 
-/// Something that was found.
+/// One finding of a check: damage, or a harmless leftover.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
     /// The path inside the folder.
     pub path: String,
     /// Where in the file, in bytes, if it is in one place.
     pub offset: Option<u64>,
-    /// What it is.
+    /// The kind of finding.
     pub what: What,
     /// The slots whose keys may be affected. They must be repaired from other replicas.
     pub slots: Vec<SlotRange>,
 }
 
-/// What can be found.
+/// The kinds of findings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum What {
     /// A meta record is damaged.
@@ -89,7 +88,7 @@ pub enum What {
     Batch,
     /// A batch has the right checksum but makes no sense.
     BatchMalformed,
-    /// This many bytes behind the last undamaged batch, which no sync had covered. A power loss leaves them.
+    /// This many bytes after the last undamaged batch, which no sync had covered. A power loss leaves them.
     TornTail(u64),
     /// A file that no manifest lists. A crash leaves such files.
     Orphan,
@@ -111,7 +110,7 @@ impl CheckReport {
     }
 }
 
-/// Checks a folder. An error means that the disk failed, so that nothing can be said.
+/// Checks a folder. An error means that the disk failed, so that the check has no result.
 pub fn check(disk: &dyn Disk) -> io::Result<CheckReport> {
     let mut report = CheckReport::default();
     let names = disk.list("")?;
@@ -174,7 +173,7 @@ fn manifest_of(disk: &dyn Disk, cell: u16, report: &mut CheckReport) -> io::Resu
     Ok(Some(manifest))
 }
 
-/// Files that the next start removes. If the manifest of a cell is damaged, its tables cannot be told from leftovers,
+/// Files that the next start removes. If the manifest of a cell is damaged, its tables cannot be distinguished from leftovers,
 /// so they are not reported.
 fn orphans(
     disk: &dyn Disk,

@@ -38,8 +38,8 @@ pub fn seal(disk: &dyn Disk, dir: &str, parts: &[Part], options: &Options) -> io
     disk.sync_dir(dir.rfind('/').map_or("", |at| &dir[..at]))
 }
 
-/// Copies the engine's part of a folder that no server uses, a checkpoint or a data folder, into one that has none. The
-/// copy is durable when this returns. Returns how many bytes it has.
+/// Copies the engine's part of a folder that no server uses, a checkpoint or a data folder, into a folder without engine files.
+/// The copy is durable when this returns. Returns its size in bytes.
 pub fn copy(from: &dyn Disk, to: &dyn Disk) -> io::Result<u64> {
     let mut bytes = 0;
     for dir in [table::DIR, log::DIR] {

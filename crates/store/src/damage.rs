@@ -43,7 +43,7 @@ pub(crate) fn slots_of(ranges: &[SlotRange]) -> Vec<Slot> {
     if ranges.is_empty() {
         return Vec::new();
     }
-    // For each place within a cell, a bit for each cell: whole cells are often damaged, by many pieces of the log.
+    // One word for each slot index within a cell, with one bit for each cell. Many damaged parts of the log may name the same whole cell.
     let mut touched = [0u16; (STORED_SLOTS / CELLS) as usize];
     for range in ranges {
         let places = usize::from(range.first.number() / CELLS)..=usize::from(range.last.number() / CELLS);

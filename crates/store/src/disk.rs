@@ -12,7 +12,7 @@ pub use real::RealDisk;
 pub use sim::{Loss, SimDisk};
 pub use sub::SubDisk;
 
-/// How much room a disk has.
+/// The size and the free space of a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Space {
     /// Size of the file system, in bytes.
@@ -33,7 +33,7 @@ pub trait Disk: Send + Sync {
     fn create_dir(&self, path: &str) -> io::Result<()>;
     /// Renames a file in one step, replacing a file that had the new name.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
-    /// Gives a file a second name; fails with `AlreadyExists` if that is taken. Both names lead to the same bytes.
+    /// Creates a hard link; fails with `AlreadyExists` if the new name is taken. Both names lead to the same bytes.
     fn link(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file's name.
     fn remove(&self, path: &str) -> io::Result<()>;
@@ -43,7 +43,7 @@ pub trait Disk: Send + Sync {
     }
     /// Makes the names in a folder durable.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
-    /// How much room there is.
+    /// The size and the free space of the disk.
     fn space(&self) -> io::Result<Space>;
 }
 
@@ -52,16 +52,16 @@ pub trait Disk: Send + Sync {
 pub trait DiskFile: Send + Sync {
     /// Reads at an offset; fewer bytes than asked for only at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// Announces that these bytes will be read soon, so that the disk can begin. Never waits and never fails.
+    /// Asks the disk to prefetch these bytes. Never waits and never fails.
     fn will_read(&self, _length: usize, _offset: u64) {}
     /// Writes all bytes at an offset, growing the file if need be.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// The file's length.
     fn len(&self) -> io::Result<u64>;
-    /// Cuts the file, or grows it with zeros.
+    /// Truncates the file, or grows it with zeros.
     fn set_len(&self, length: u64) -> io::Result<()>;
-    /// Grows the file to this length with zeros and reserves room for all of it, without writing it. Fails with
-    /// `Unsupported` if the disk cannot do that.
+    /// Grows the file to this length with zeros and reserves space for all of it, without writing it. Fails with `Unsupported`
+    /// if the disk cannot do that.
     fn reserve(&self, _length: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }

@@ -43,8 +43,8 @@ impl Drops {
             return false;
         }
         let Ok(at) = self.drops.binary_search_by_key(&range.first, |&(of, _)| of) else { return false };
-        // The list has each slot of the cell at most once. So if the range's last slot is this far behind its first,
-        // none is missing.
+        // The list has each slot of the cell at most once. So if the range's last slot is exactly `range.count() - 1` entries
+        // after its first, no slot is missing.
         let all = self.drops.get(at..at + range.count() as usize).unwrap_or_default();
         all.last().is_some_and(|&(of, _)| of == range.last)
             && all.iter().all(|&(_, dropped)| newest < dropped)

@@ -54,7 +54,7 @@ pub use stats::EngineStats;
 pub struct Engine {
     shard: usize,
     cells: Vec<Cell>,
-    /// The place of each cell in `cells`. A request needs it many times, and a division takes long.
+    /// The index of each cell in `cells`. A request needs the index many times, and a division is slow.
     places: [Option<u8>; CELLS as usize],
     settings: Settings,
     next_lsn: u64,
@@ -68,15 +68,14 @@ pub struct Engine {
     active_bytes: usize,
     frozen_bytes: usize,
     retained_bytes: usize,
-    /// For the records that lookups find in memtables.
+    /// Allocates the copies of records that lookups find in memtables.
     copies: Copies,
-    /// Lookups to prefetch: the place of the cell, the hash of the key, and its slot if the record changes.
+    /// Lookups to prefetch: the index of the cell, the hash of the key, and its slot if the record changes.
     expected: Vec<(usize, u64, Option<Slot>)>,
     next_job: u64,
     /// Lookups that [`Engine::take_jobs`] will return as jobs.
     reads: Vec<Job>,
-    /// How many running lookups were announced to the disk when they started; see
-    /// [`READS_BEGUN`](crate::limits::READS_BEGUN).
+    /// How many running lookups were prefetched from the disk when they started; see [`READS_BEGUN`](crate::limits::READS_BEGUN).
     reads_begun: usize,
     /// The part of [`Engine::pressure`] that the number of tables causes, as of the last planning.
     pressure_of_runs: u32,
@@ -99,7 +98,7 @@ pub struct Engine {
     removing: usize,
     /// Memtables whose contents are in tables, but whose memory is not freed yet. It still counts towards the budget.
     dropped: Vec<Arc<cell::Frozen>>,
-    /// A job is freeing the memory of one of them.
+    /// A job is freeing the memory of a memtable from `dropped`.
     freeing: bool,
     flushed: Vec<Flushed>,
     checkpoint: Option<checkpoint::Making>,
@@ -107,7 +106,7 @@ pub struct Engine {
     space: SpaceWatch,
     failed: bool,
     damages: damage::Damages,
-    /// Refusals since the last tick. A `Cell`, because [`Storage::admits`] has only a shared reference.
+    /// Refusals since the last tick. A `std::cell::Cell`, because [`Storage::admits`] has only a shared reference.
     refusals: std::cell::Cell<u64>,
     /// All refusals because of a backlog.
     backlog_refusals: std::cell::Cell<u64>,
@@ -118,8 +117,8 @@ pub struct Engine {
 struct Settings {
     shards: usize,
     memtable_bytes: usize,
-    /// When the active memtables take this much memory, the largest one is flushed. The rest of the budget has room for
-    /// the memtable of one cell.
+    /// When the active memtables take this much memory, the largest one is flushed. The rest of the budget has space for the
+    /// memtable of one cell.
     flush_bytes: usize,
     /// The budget for indexes, filters and the cache.
     cache_bytes: usize,
@@ -131,7 +130,7 @@ struct Settings {
 }
 
 impl Settings {
-    /// How far memtables may exceed their budget while flushes are behind. Beyond that writes are refused.
+    /// How far memtables may exceed their budget while flushes are behind. Beyond this excess, writes are refused.
     fn excess_bytes(&self) -> usize {
         self.memtable_bytes / 2
     }
@@ -164,10 +163,9 @@ impl SpaceWatch {
     }
 }
 
-/// After this many refusals an engine checks again whether their cause still exists, even if nobody calls
-/// [`Engine::tick`].
+/// After this many refusals an engine checks again whether the cause of the refusals still exists, even if nobody calls [`Engine::tick`].
 const REFUSALS_PER_TICK: u64 = 64;
-/// How often each tick calls [`Cache::tend`].
+/// How many times each tick calls [`Cache::tend`].
 const SWEEPS_PER_TICK: usize = 32;
 
 impl Engine {
@@ -289,8 +287,8 @@ impl Engine {
         self.give_checkpoint_up();
     }
 
-    /// Backpressure: how far flushes and merges are behind, from 0 (not at all) to 1,000 (writes are about to be
-    /// refused). Callers slow writers down by it, a little at first, so that writes do not stop all at once.
+    /// Backpressure: how far flushes and merges are behind, from 0 (not at all) to 1,000 (writes are about to be refused).
+    /// Callers slow writers down in proportion, a little at first, so that writes do not stop abruptly.
     pub fn pressure(&self) -> u32 {
         let budget = self.settings.memtable_bytes;
         let over = (self.active_bytes + self.frozen_bytes).saturating_sub(budget);
@@ -313,8 +311,8 @@ impl Engine {
         if let Some((first, last)) = self.fresh_drops
             && first <= self.durable
         {
-            // The entries that these drops hide may now be removed from tables. To check that after each sync would take
-            // too long: it looks at all drops of a cell, and thousands of slots may be dropped at once.
+            // The entries that these drops hide may now be removed from tables. A check after each sync would take too long: it
+            // visits all drops of a cell, and thousands of slots may be dropped together.
             self.fresh_drops = (last > self.durable).then_some((last, last));
             for cell in &mut self.cells {
                 cell.work.reclaim_due |= cell.has_drops();
@@ -364,7 +362,7 @@ impl Engine {
         }
     }
 
-    /// The place of a slot's cell in `cells`. The cell must be one of this shard's.
+    /// The index of a slot's cell in `cells`. The cell must be one of this shard's.
     #[inline]
     fn place(&self, slot: Slot) -> usize {
         usize::from(self.places[usize::from(slot.cell())].expect("the slot belongs to another shard"))
@@ -430,7 +428,7 @@ impl Storage for Engine {
         let (skips, false_blocks) = (self.stats.bloom_skips, self.stats.bloom_false);
         let looked = self.look(self.place(slot), KeyRef { slot, key });
         if looked.is_err() {
-            // The lookup that follows counts them.
+            // The `get` that follows counts these statistics.
             (self.stats.bloom_skips, self.stats.bloom_false) = (skips, false_blocks);
         }
         looked.ok().map(|(record, ..)| record.unwrap_or_default())

@@ -7,12 +7,12 @@ use std::{fmt, io};
 pub enum MetaError {
     /// The record exists but is damaged: its version, length or checksum is wrong.
     Damaged,
-    /// The disk answered with an error.
+    /// The disk returned an error.
     Io(io::Error),
 }
 
-/// The commit log could not do what it was asked to. Unless the error says that the log waits for room, the log stays
-/// failed, and nothing may be acknowledged that was not reported as synced.
+/// The commit log could not do what it was asked to. Unless the error says that the log waits for space, the log stays failed,
+/// and nothing may be acknowledged that was not reported as synced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogError {
     /// What was being done.
@@ -34,22 +34,21 @@ pub fn takes_nothing(kind: io::ErrorKind) -> bool {
 /// A data folder could not be opened.
 #[derive(Debug)]
 pub enum OpenError {
-    /// The options contradict each other or a cap.
+    /// The options contradict each other, or exceed a limit.
     Options(&'static str),
-    /// A file is damaged without which nothing can be served. Restore it, or empty the folder and let the other
-    /// replicas rebuild it.
+    /// A file that the server cannot run without is damaged. Restore it, or empty the folder and let the other replicas rebuild it.
     Damaged {
         /// Its path inside the folder.
         path: String,
     },
     /// The folder was written by a version of the program whose format this one does not read.
     Unsupported {
-        /// The file that says so.
+        /// The file with the unsupported version.
         path: String,
         /// Its format version.
         version: u8,
     },
-    /// The disk answered with an error.
+    /// The disk returned an error.
     Io(io::Error),
 }
 
@@ -70,8 +69,8 @@ impl LogError {
         move |error| LogError { doing, kind: error.kind(), waits: false }
     }
 
-    /// For steps that can be repeated when the disk has room again. A sync cannot: what it should have covered may be
-    /// lost.
+    /// For steps that can be repeated when the disk has space again. A sync cannot be repeated: the data that it should have
+    /// covered may be lost.
     pub(crate) fn unless_it_waits(doing: &'static str) -> impl Fn(io::Error) -> LogError {
         move |error| LogError { doing, kind: error.kind(), waits: takes_nothing(error.kind()) }
     }

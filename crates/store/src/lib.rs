@@ -8,7 +8,7 @@
 //! | module | what it has |
 //! |---|---|
 //! | [`disk`] | the interface to files: [`disk::RealDisk`], [`disk::SimDisk`] |
-//! | [`spare`] | a little reserved room for when the disk is full |
+//! | [`spare`] | a little reserved space for when the disk is full |
 //! | [`meta`] | small records that are replaced as a whole |
 //! | [`log`] | the commit log of a server: segments, frames, group commit |
 //! | [`engine`] | one shard's cells: memtables, lookups, and the jobs that use the disk |

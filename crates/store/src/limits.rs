@@ -24,29 +24,28 @@ pub const TABLES: usize = 4_096;
 pub const SLOT_META_BYTES: usize = 32 * 1024;
 /// Most shards of a server. Each needs a cell.
 pub const SHARDS: usize = CELLS as usize;
-/// How many bytes merges and flushes write between two syncs. Syncs of the commit log wait behind these, so none may
-/// take long.
+/// How many bytes merges and flushes write between two syncs. Syncs of the commit log wait for these syncs, so none may take long.
 pub const SYNC_EVERY_BYTES: usize = 256 * 1024;
 /// Keys and records that one slice of a merge takes, in bytes: some milliseconds of work.
 pub const SLICE_BYTES: usize = 1024 * 1024;
 /// Keys and records after which a patient flush or merge may pause, in bytes: about a tenth of a millisecond of work.
 pub const PAUSE_BYTES: usize = 16 * 1024;
-/// How many bytes merges read and write at once.
+/// How many bytes merges read and write in one call.
 pub const STREAM_BYTES: usize = 256 * 1024;
-/// Room that a data folder reserves for starts, stops and its small records on a full disk, in bytes.
+/// Space that a data folder reserves for starts, stops and its small records on a full disk, in bytes.
 pub const SPARE_BYTES: u64 = 1024 * 1024;
-/// How much of it is given back at a time, in bytes.
+/// How much of the spare file is released at a time, in bytes.
 pub const SPARE_PIECE_BYTES: u64 = 32 * 1024;
 /// The disk's free space is checked once for this many bytes of the log.
 pub const SPACE_CHECK_BYTES: u64 = 8 * 1024 * 1024;
-/// How many lookups an engine announces to the disk before it hands them to a thread, so that the disk works while the
-/// thread wakes up. If more are under way, the threads announce them: a full queue of the disk would delay the shard.
+/// How many lookups an engine prefetches from the disk before it hands them to a thread, so that the disk works while the
+/// thread wakes up. If more are in flight, the threads prefetch them: a full disk queue would delay the shard.
 pub const READS_BEGUN: usize = 48;
-/// Most lookups that are announced and whose entries are not prefetched yet.
+/// Most keys that are queued for a prefetch of their memtable entries.
 pub const EXPECTED_KEYS: usize = 64;
 /// The fewest tables that a merge takes, unless it removes dropped or forgotten data.
 pub const COMPACT_RUNS: usize = 4;
-/// Tables with notes of forgotten keys are merged at once if that frees one in this many of their bytes.
+/// Tables with deletion markers are merged immediately if that frees one in this many of their bytes.
 pub const ERASE_PART: u64 = 4;
 /// How many bytes an engine may rewrite beyond [`ERASE_PART`] in each tick, which is about a second.
 pub const ERASE_TICK_BYTES: u64 = 1024 * 1024;
@@ -73,8 +72,8 @@ pub const OPEN_TABLES: usize = CELLS as usize * (STALL_RUNS + 1 + HELD_TABLES);
 /// Most sums of a slot that a manifest stores. If a slot has more, they are computed again after a restart.
 pub const SLOT_SUMS: usize = 3_000;
 
-/// The most bytes of a manifest: slot metadata and sums of all slots of a cell, two keys of each table, and what belongs
-/// to these.
+/// The most bytes of a manifest: slot metadata and sums of all slots of a cell, two keys of each table, and the other fields of
+/// slots and tables.
 const MANIFEST_BYTES: usize = (STORED_SLOTS / CELLS) as usize * (SLOT_META_BYTES + SLOT_SUMS * 26 + 32)
     + TABLES * (2 * KEY_BYTES + 128)
     + 128;

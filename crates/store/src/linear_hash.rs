@@ -4,19 +4,17 @@
 
 use hashbrown::HashTable;
 
-/// How many entries a part has on average. Each part has between half and twice as many. This number and twice this
-/// number are just within what a hash table of its size holds, so parts are between half and nine tenths full most of
-/// the time.
+/// How many entries a part has on average. Each part has between half and twice as many. `MEAN` and twice `MEAN` are each just
+/// below a size at which a hash table grows, so parts are between half and nine tenths full most of the time.
 const MEAN: usize = 832;
 /// With fewer entries than this in each part on average, parts are joined again.
 const FEW: usize = MEAN / 4;
 
 /// A hash table with incremental resizing.
 pub(crate) struct LinearHashTable<T> {
-    /// At least one part. Those from the middle of the next power of two on have the entries whose next hash bit is
-    /// set.
+    /// At least one part. Parts from index `(mask + 1) / 2` on were split off, and hold the entries whose next hash bit is set.
     parts: Vec<HashTable<T>>,
-    /// The next power of two, minus one.
+    /// The number of parts, rounded up to a power of two, minus one.
     mask: usize,
     len: usize,
     /// With more entries than this, another part is needed.

@@ -44,8 +44,8 @@ pub(crate) use segment::{DIR, path as segment_path};
 
 /// Length of a segment that begins on a full disk, in bytes, unless a frame needs more.
 const SHORT_SEGMENT_BYTES: u64 = 16 * 1024;
-/// With this many bytes the time of a sync depends on the bytes alone. It would not be faster if their blocks existed
-/// already, and preparing the next segment would only take the disk away from it.
+/// From this many bytes on, the time of a sync depends on the bytes alone. Preallocated blocks would not make the sync faster,
+/// and preparing the next segment would only compete with it for the disk.
 const BULK_BYTES: u64 = 256 * 1024;
 /// Fewer unsynced bytes than this are left to the sync at the end of a segment.
 const LAST_SYNC_BYTES: u64 = 64 * 1024;
@@ -96,7 +96,7 @@ struct Current {
     last: [u64; CELLS as usize],
 }
 
-/// The segment that comes next. The thread that prepares it locks only this while it waits for the disk, not the log.
+/// The segment that comes next. The thread that prepares it locks only this struct while it waits for the disk, not the log.
 /// Numbers are assigned here, so that segments are used in their order.
 struct NextSegment {
     blank: Option<Blank>,
@@ -153,16 +153,16 @@ pub(crate) struct Start {
 /// The result of [`Log::try_write`].
 #[derive(Debug)]
 pub enum TryWrite {
-    /// The operating system has the batch. It is for [`Engine::reuse`](crate::Engine::reuse).
+    /// The operating system has the batch. Pass the returned batch to [`Engine::reuse`](crate::Engine::reuse).
     Written(LogBatch),
-    /// The disk did not accept it. [`Log::write`] tries again, or returns the error.
+    /// The disk did not accept the batch, and the log keeps it. [`Log::write`] tries again, or returns the error.
     Kept,
     /// The batch must be appended, because other batches wait before it or the segment is full.
     Refused(LogBatch),
 }
 
 impl Log {
-    /// Continues behind what recovery has found, in a new segment.
+    /// Continues after what recovery has found, in a new segment.
     pub(crate) fn begin(disk: Arc<dyn Disk>, start: Start) -> io::Result<Log> {
         let number = start.found.next_number;
         let (previous, previous_end) = start.found.last;
@@ -213,7 +213,7 @@ impl Log {
         self.forgotten |= batch.forgets;
     }
 
-    /// Adds the frame of a batch to those that wait to be written. The segment must have room for it.
+    /// Adds the frame of a batch to those that wait to be written. The segment must have space for it.
     fn add_frame(&mut self, batch: &Batch) {
         for (last, &lsn) in self.current.last.iter_mut().zip(&batch.cells) {
             if lsn > 0 {
@@ -230,7 +230,7 @@ impl Log {
     pub fn write(&mut self) -> Result<(), LogError> {
         self.unless_failed(|log| {
             loop {
-                // All batches for which the segment has room are written together.
+                // All batches for which the segment has space are written together.
                 while log.pending.front().is_some_and(|batch| log.has_room(batch))
                     && let Some(batch) = log.pending.pop_front()
                 {
@@ -255,8 +255,9 @@ impl Log {
         })
     }
 
-    /// Writes the frames at the end of the segment. If they begin a block, zeros fill it. The system may have dropped a
-    /// reused or prepared file from its cache, and would then read each block from the disk before it changes a part of it.
+    /// Writes the frames at the end of the segment. If they reach into a new block, the rest of that block is filled with zeros. The system
+    /// may have dropped a reused or prepared file from its cache, and would then read each block from the disk before it changes part of
+    /// the block.
     fn write_frames(&mut self) -> io::Result<()> {
         let (Current { file, end, length, .. }, bytes) = (&self.current, self.frames.len());
         let block_end = (end + bytes as u64).next_multiple_of(BLOCK_BYTES);
@@ -307,8 +308,8 @@ impl Log {
         })
     }
 
-    /// Whether a sync should begin now, whenever the next one is due. A segment is synced before the next one begins, and
-    /// all writes wait for that. So syncs come more and more often towards its end, and leave little to the last one.
+    /// Whether a sync should begin now, even if none is due. A segment is synced before the next one begins, and all writes
+    /// wait for that sync. So syncs come more and more often towards the end of a segment, and leave little to the last one.
     pub fn wants_sync(&self) -> bool {
         let Current { length, end, synced, .. } = self.current;
         end - synced >= LAST_SYNC_BYTES.max(2 * length.saturating_sub(end))
@@ -326,7 +327,7 @@ impl Log {
         self.unless_failed(|log| {
             synced.map_err(LogError::of("syncing frames"))?;
             assert_eq!(syncing.segment, log.current.number, "no segment begins during a sync");
-            // The syncs towards the end of a segment are small although much is written.
+            // Early syncs near the end of a segment are small even under heavy writes, so they count as bulk too.
             log.in_bulk = syncing.is_early || syncing.end.saturating_sub(log.current.synced) >= BULK_BYTES;
             log.current.synced = syncing.end;
             log.stats.syncs += u64::from(syncing.file.is_some());
@@ -369,8 +370,8 @@ impl Log {
         self.free();
     }
 
-    /// Syncs everything and notes the clean stop, which the next recovery reports. On a full disk it takes the
-    /// necessary room from the [`spare`] file.
+    /// Syncs everything and writes the clean-stop marker, which the next recovery reports. On a full disk it takes the
+    /// necessary space from the [`spare`] file.
     pub fn close(mut self) -> Result<(), LogError> {
         self.with_spare(Log::sync)?;
         self.pending.push_back(Batch { last: self.highest(), closes: true, ..Batch::default() });
@@ -415,7 +416,7 @@ impl Log {
         self.shards.iter().map(|shard| shard.appended).max().unwrap_or_default().max(self.floor)
     }
 
-    /// Whether the frame of a batch fits behind those that wait to be written.
+    /// Whether the frame of a batch fits after those that wait to be written.
     fn has_room(&self, batch: &Batch) -> bool {
         self.current.end + self.frames.len() as u64 + batch.frame_bytes() <= self.current.length
     }
@@ -447,7 +448,7 @@ impl Log {
         Ok(())
     }
 
-    /// Makes a segment ready for frames, with room for one of this length.
+    /// Makes a segment ready for frames, with space for one of this length.
     fn begin_segment(&self, blank: &mut Blank, frame_bytes: u64) -> Result<(), LogError> {
         let least = (segment::HEADER_BYTES + frame_bytes).max(SHORT_SEGMENT_BYTES);
         blank.length = blank.length.max(least);
@@ -501,7 +502,7 @@ impl Log {
 
     /// Makes the oldest file that waits to be reused the next segment, unless one is prepared already.
     fn recycle(&mut self) {
-        // If this is locked, a segment is being prepared.
+        // If the lock is taken, a segment is being prepared.
         let Ok(mut next) = self.next.try_lock() else { return };
         if next.blank.is_none()
             && self.failed.is_none()

@@ -1,6 +1,6 @@
-//! The manifest of a cell: its tables, the log position up to which they contain everything, and what is remembered of
-//! each slot at that position, such as slot metadata and the number of live keys. It is one meta record per cell, which is
-//! replaced as a whole. The format is described in `docs/formats/manifest.md`.
+//! The manifest of a cell: its tables, the log position up to which they contain everything, and the state of each slot at that
+//! position, such as slot metadata and the number of live keys. It is one meta record per cell, which is replaced as a whole.
+//! The format is described in `docs/formats/manifest.md`.
 
 use crate::{
     disk::Disk,
@@ -36,11 +36,11 @@ pub struct Manifest {
     pub next_number: u64,
     /// The tables, newest first.
     pub tables: Vec<TableInfo>,
-    /// Slots of which something is remembered, in order.
+    /// The slots that have any state, in order.
     pub slots: Vec<SlotInfo>,
 }
 
-/// What is remembered of a slot.
+/// The state of a slot in the manifest.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlotInfo {
     /// The slot.

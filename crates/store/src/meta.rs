@@ -23,8 +23,8 @@ pub fn save(disk: &dyn Disk, name: &str, bytes: &[u8]) -> io::Result<()> {
     save_all(disk, [(name, bytes)].into_iter())
 }
 
-/// The same for several records (name and bytes), with one sync for each folder. After an error each may be found in
-/// its old or its new form.
+/// Like `save`, for several records (name and bytes), with one sync for each folder. After an error each may be found in its
+/// old or its new form.
 pub fn save_all<'a>(
     disk: &dyn Disk,
     records: impl Iterator<Item = (&'a str, &'a [u8])> + Clone,
@@ -78,7 +78,7 @@ pub fn load(disk: &dyn Disk, name: &str) -> Result<Option<Bytes>, MetaError> {
     Ok(record)
 }
 
-/// Reads the record of this name as it is visible now, durable or not. For looking at it, not for relying on it.
+/// Reads the record of this name as it is visible now, durable or not. Use it only for inspection: a power loss may still undo the result.
 pub fn read(disk: &dyn Disk, name: &str) -> Result<Option<Bytes>, MetaError> {
     let file = match disk.open(name) {
         Ok(file) => file,
@@ -117,7 +117,7 @@ fn decode(name: &str, bytes: Vec<u8>) -> Option<Bytes> {
     Some(Bytes::from(bytes).slice(HEADER_BYTES..))
 }
 
-/// The checksum covers the name, the version and everything behind the checksum.
+/// The checksum covers the name, the version and everything after the checksum.
 fn sum(name: &str, bytes: &[u8]) -> u32 {
     let owner = u64::from(crc32c::crc32c(name.as_bytes()));
     checksum::bound(owner, u64::from(bytes[0]), &bytes[8..])

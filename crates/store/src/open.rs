@@ -37,13 +37,13 @@ pub struct Opened {
 pub struct RecoveryReport {
     /// The folder was empty.
     pub created: bool,
-    /// The log ends with the note of a clean stop and nothing is damaged.
+    /// The log ends with the clean-stop marker and nothing is damaged.
     pub clean: bool,
     /// Undamaged batches of the log.
     pub batches: u64,
     /// Changes from the log that were not in tables yet.
     pub replayed: u64,
-    /// Bytes behind the last undamaged batch, which no sync had covered. They are dropped.
+    /// Bytes after the last undamaged batch, which no sync had covered. They are dropped.
     pub torn_bytes: u64,
     /// Damaged places of the log that had been synced.
     pub damaged_log_places: u64,

@@ -29,7 +29,7 @@ pub enum Compression {
     },
 }
 
-/// Returns the time of a slot's record, in the unit in which records are written; `None` if the record has none.
+/// Returns the time of a slot's record, in the unit that records use; `None` if the record has none.
 pub type RecordTime = fn(Slot, &[u8]) -> Option<u64>;
 
 /// Syncs a file.
@@ -37,7 +37,7 @@ pub type SyncPart = fn(&dyn DiskFile) -> io::Result<()>;
 
 /// The log may grow to this many times the size of the memtables.
 const LOG_PER_MEMTABLES: u64 = 2;
-/// The bounds of that size. With a long log, cells with few changes are flushed less often. A short log frees its files
+/// The bounds of the log's size. With a long log, cells with few changes are flushed less often. A short log frees its files
 /// early, and overwriting existing blocks costs a disk far less than writing new ones.
 const LOG_BYTES: (u64, u64) = (128 << 20, 512 << 20);
 
@@ -59,12 +59,12 @@ pub struct Options {
     pub segment_bytes: u64,
     /// Size of the first log segment after opening, in bytes. Later ones double up to `segment_bytes`.
     pub first_segment_bytes: u64,
-    /// When the log has this many bytes, the cell with the oldest of them is flushed.
+    /// When the log has this many bytes, the cell with the oldest unflushed change is flushed.
     pub log_bytes: u64,
     /// Target size of a block before compression, in bytes.
     pub block_bytes: usize,
-    /// Longest index of a table that stays in memory as a whole, in bytes. Of a longer one only the list of its
-    /// partitions stays in memory, and these are read through the cache.
+    /// Longest index of a table that stays in memory as a whole, in bytes. Of a longer one only the list of its partitions
+    /// stays in memory, and the partitions are read through the cache.
     pub flat_index_bytes: usize,
     /// Bits for each key in new Bloom filters.
     pub bloom_bits_per_key: u32,
@@ -155,7 +155,7 @@ impl Options {
         self.segment_bytes.min(fitting).max(self.first_segment_bytes)
     }
 
-    /// How many bytes of the disk must stay free. With less it accepts no writes.
+    /// How many bytes of the disk must stay free. With less free space, writes are refused.
     pub fn reserve(&self, space: Space) -> u64 {
         let share = |percent| (space.total_bytes / 100).saturating_mul(percent);
         let bytes = match self.reserve_bytes_percent {

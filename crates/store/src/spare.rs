@@ -1,9 +1,8 @@
-//! The spare file, which only takes up room. When another program has filled the disk, pieces of the file are given
-//! back for what a server cannot do without: its small records, the first segment of the log at a start, the last
-//! frames at a stop. So a server can be stopped and started on a full disk, and its clock reservation can still be
-//! renewed.
+//! The spare file, which only takes up space. When another program has filled the disk, pieces of the file are given back for what a server
+//! cannot do without: its small records, the first segment of the log at a start, the last frames at a stop. So a server can be stopped and
+//! started on a full disk, and its clock reservation can still be renewed.
 //!
-//! It does not help with tables, or with segments while the engine runs. These wait until there is room.
+//! It does not help with tables, or with segments while the engine runs. These wait until there is space.
 
 use crate::{
     disk::{Disk, DiskFile},
@@ -15,8 +14,8 @@ use std::io;
 /// The file's name in the data folder.
 pub const NAME: &str = "spare";
 
-/// Makes the file as long as it should be, or as long as there is room. This needs no sync: after a power loss the file
-/// may be shorter, and the next call extends it again.
+/// Makes the file as long as it should be, or as long as there is space. This needs no sync: after a power loss the file may be
+/// shorter, and the next call extends it again.
 pub fn keep(disk: &dyn Disk) -> io::Result<()> {
     let file = match disk.open(NAME) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(NAME)?,
@@ -31,8 +30,8 @@ pub fn keep(disk: &dyn Disk) -> io::Result<()> {
     Ok(())
 }
 
-/// Runs something that needs a little room. While the disk has none, a piece of the spare file is given back and `act`
-/// runs again. So it must be safe to repeat `act` after it has failed.
+/// Runs something that needs a little space. While the disk has none, a piece of the spare file is given back and `act` runs
+/// again. So it must be safe to repeat `act` after it has failed.
 pub fn with_room<T>(disk: &dyn Disk, mut act: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match act() {
@@ -54,7 +53,7 @@ pub(crate) fn give_back(disk: &dyn Disk) -> bool {
     disk.open(NAME).and_then(|file| shorten(&*file)).unwrap_or(false)
 }
 
-/// Bytes that no file system can compress. Otherwise the file would take up no room.
+/// Bytes that no file system can compress. Otherwise the file would take up no space.
 fn noise(seed: u64, length: u64) -> Vec<u8> {
     let mut state = seed ^ 0x9e37_79b9_7f4a_7c15;
     let mut next = || {

@@ -50,7 +50,7 @@ pub use stream::Stream;
 pub const VERSION: u8 = 2;
 /// Bytes before the first block.
 pub(crate) const HEADER_BYTES: u64 = 16;
-/// Bytes behind the last section.
+/// Bytes after the last section.
 pub(crate) const FOOTER_BYTES: usize = 64;
 
 /// The folder with the tables of all cells.
@@ -123,12 +123,12 @@ impl Table {
         Table { owner: owner(cell, info.number), path: path(cell, info.number), info, body: Err(why) }
     }
 
-    /// What the manifest says about the table.
+    /// The table's entry in the manifest.
     pub fn info(&self) -> &TableInfo {
         &self.info
     }
 
-    /// What the table says about itself beyond that; `None` if it is broken.
+    /// The properties that are stored in the table's file; `None` if the table is broken.
     pub fn properties(&self) -> Option<&Properties> {
         Some(&self.body.as_ref().ok()?.properties)
     }
@@ -243,7 +243,7 @@ impl Table {
         self.open_block(place, &sealed)
     }
 
-    /// Tells the disk that a block or a partition will be read soon.
+    /// Prefetches a block or a partition from the disk.
     pub(crate) fn will_read(&self, place: Place) {
         if let Ok(body) = &self.body {
             body.file.will_read(place.length as usize, place.offset);
@@ -290,9 +290,8 @@ impl Table {
         self.stream_past(&Drops::default(), Some(key), None)
     }
 
-    /// The entries from the first one on, or from the first key that is not before `from`. Blocks in which everything
-    /// is dropped or behind the slot `last` are neither read nor verified. Of the other blocks, all entries are
-    /// returned.
+    /// The entries from the first one on, or from the first key that is not before `from`. Blocks in which everything is
+    /// dropped or after the slot `last` are neither read nor verified. Of the other blocks, all entries are returned.
     pub(crate) fn stream_past(
         self: &Arc<Table>,
         drops: &Drops,

@@ -7,7 +7,8 @@ use clockwise_core::{
 };
 use std::{io, sync::Arc};
 
-/// Creates it in an empty folder. It is durable when this returns, and opens like a folder that was stopped cleanly.
+/// Creates the engine's files in an empty folder. They are durable when this returns, and the folder opens like one that was stopped
+/// cleanly.
 pub fn vacant(
     disk: Arc<dyn Disk>,
     options: Options,

@@ -7,24 +7,23 @@ use crate::linear_hash::LinearHashTable;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// What the allocation of a block costs beside its bytes, in bytes: the reference count and the allocator's overhead.
+/// Overhead of a block's allocation, in bytes: the reference count and the allocator's header.
 pub(super) const BLOCK_OVERHEAD_BYTES: usize = 64;
 /// How many passes of the CLOCK hand a much used block survives.
 pub(super) const MAX_USES: u8 = 3;
-/// Among how many blocks the one to remove is chosen.
+/// How many blocks are sampled to choose the one to evict.
 pub(super) const CANDIDATES: usize = 64;
-/// Among how many blocks an unused one is searched before something other than a block is removed.
+/// How many blocks are sampled for an unused one, before records are evicted instead.
 const FEW_CANDIDATES: usize = 8;
-/// How many blocks one call checks for whether their table is gone.
+/// How many blocks one sweep step checks against the deleted tables.
 pub(super) const SWEEP_BATCH: usize = 256;
 
-/// The blocks of a cache.
 pub(super) struct Blocks {
     /// Bytes of the blocks with their allocations.
     pub(super) block_bytes: usize,
     places: LinearHashTable<u32>,
     pub(super) list: Pieces<Cached>,
-    /// The CLOCK hand: the last block that it looked at.
+    /// The CLOCK hand: the index of the last block that it visited.
     hand: usize,
     /// Deleted tables whose blocks are still to be removed, one entry for each merge.
     pub(super) sweeps: VecDeque<Sweep>,
@@ -33,8 +32,8 @@ pub(super) struct Blocks {
 /// Deleted tables whose blocks are being removed.
 pub(super) struct Sweep {
     tables: Vec<u64>,
-    /// From this place on no block belongs to these tables. The search goes downwards, because the last block takes the
-    /// place of a removed one.
+    /// From this index on no block belongs to these tables. The search goes downwards, because the last block takes the place
+    /// of a removed one.
     from: usize,
 }
 
@@ -72,7 +71,7 @@ impl Blocks {
         self.list.len() == 0
     }
 
-    /// A block, by the number of its table and its own.
+    /// Looks up a block by its table and its number in that table.
     #[inline]
     pub(super) fn get(&mut self, table: u64, block: u32) -> Option<&Bytes> {
         let list = &self.list;
@@ -100,7 +99,7 @@ impl Blocks {
         self.sweeps.push_back(Sweep { tables, from: self.list.len() });
     }
 
-    /// Checks some blocks for whether their table is gone, and removes these.
+    /// Checks the next batch of blocks, and removes those of deleted tables.
     pub(super) fn sweep(&mut self) {
         let Some(Sweep { tables, from }) = self.sweeps.pop_front() else { return };
         let from = from.min(self.list.len());
@@ -175,12 +174,11 @@ pub(super) fn hash(table: u64, block: u32) -> u64 {
 
 /// One tag for this many bytes of the budget, which is about one for each block.
 const BYTES_PER_TAG: usize = 4_096;
-/// The least number of tags.
+/// The minimum number of tags.
 const LEAST: usize = 64;
 
-/// Remembers which blocks were read not long ago, in a table of tags without chains, where a newer block replaces an
-/// older one. It may forget a block and, very rarely, mistake one for another. That only costs a little memory for a
-/// while.
+/// Remembers which blocks were read recently, in a table of tags without chains, where a newer block replaces an older one. It
+/// may forget a block and, very rarely, mistake one for another. Such an error only costs a little memory for a while.
 pub(super) struct Touched {
     /// Empty before the first block, then a power of two.
     tags: Vec<u16>,
@@ -211,8 +209,8 @@ impl Touched {
         }
     }
 
-    /// Notes a block by its hash. Returns whether it was noted before. With a very small budget nothing is noted, and
-    /// every block counts as noted before.
+    /// Records an access to a block, by its hash. Returns whether the block was seen recently. With a very small budget nothing
+    /// is recorded, and every block counts as seen.
     pub(super) fn touch(&mut self, hash: u64, budget_bytes: usize) -> bool {
         if self.tags.is_empty() {
             let fitting = Touched::fitting(budget_bytes);

@@ -1,9 +1,8 @@
-//! A list without gaps that grows in pieces, so that no push moves more than one of them.
+//! A vector that grows in chunks (pieces), so that a push reallocates at most one chunk.
 
 /// How many items a piece has.
 const PIECE: usize = 1_024;
 
-/// The list.
 pub(super) struct Pieces<T> {
     pieces: Vec<Vec<T>>,
     len: usize,

@@ -1,9 +1,9 @@
 //! Caches single records, so that a hot key does not keep the cold ones in memory that share its block.
 //!
-//! Records are stored one after the other in segments. That costs few bytes beside their own and does not fragment
-//! memory. New records go to young segments. When room is needed, the oldest segment is removed: a young one while
-//! these are more than their part, otherwise an old one. Records that were used since they were written move on to an
-//! old segment. So a record that is read once is removed before it has pushed out anything else.
+//! Records are stored one after the other in segments. This layout has little overhead and does not fragment memory. New records go to
+//! young segments. When space is needed, the oldest segment is removed: a young one while young segments exceed their share, otherwise an
+//! old one. Records that were used since they were written move on to an old segment. So a record that is read once is removed before it
+//! has pushed out anything else.
 //!
 //! An entry says: "at stage `seen` of the cell, its tables had this for the key". A lookup names the stage that the
 //! entry must have seen, and uses the entry only then; see `engine/lookup.rs`. Each call does a bounded amount of work.
@@ -20,19 +20,17 @@ const SEGMENT_BYTES: usize = 16 * 1024;
 const LEAST_SEGMENT_BYTES: usize = 1_024;
 /// Into how many segments a budget is divided, at least.
 const SEGMENTS: usize = 32;
-/// Most entries of a segment. A place consists of the number of the segment and, in its low bits, that of the entry.
+/// Most entries of a segment. A place is a segment number, with the entry number in its low bits.
 const SEGMENT_ENTRIES: usize = 512;
-/// What the allocations of a segment cost beside their bytes, in bytes: the reference count and the allocator's
-/// overhead.
+/// Overhead of a segment's allocations, in bytes: the reference count and the allocator's headers.
 const SEGMENT_OVERHEAD_BYTES: usize = 96;
 /// How many rounds an entry survives without being used.
 const MAX_USES: u8 = 3;
-/// Instead of a use count: the entry was replaced by a newer one or removed.
+/// A special use count: the entry was replaced by a newer one, or removed.
 const DEAD: u8 = u8::MAX;
-/// Young segments are at most this part of all segments.
+/// Young segments are evicted first while they are more than 1/`YOUNG_PART` of all segments.
 const YOUNG_PART: usize = 8;
 
-/// The cached records.
 pub(super) struct Records {
     places: LinearHashTable<u32>,
     segments: Pieces<Segment>,
@@ -53,7 +51,7 @@ struct Segment {
     entries: Vec<CachedRecord>,
     /// How many entries are dead.
     dead: usize,
-    /// The bytes that are counted for it.
+    /// The bytes that the segment is charged to the budget.
     cost: usize,
 }
 
@@ -85,7 +83,6 @@ struct CachedRecord {
     uses: u8,
 }
 
-/// The kinds of segments.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SegmentKind {
     Young,
@@ -199,7 +196,7 @@ impl Records {
         })
     }
 
-    /// Adds what the tables had for a key at stage `seen`. If that is cached already, only the stage is updated. Key
+    /// Adds what the tables had for a key at stage `seen`. If the same record is cached already, only the stage is updated. Key
     /// and record must not be longer than [`most_bytes`] of the budget.
     pub(super) fn insert(
         &mut self,
@@ -245,8 +242,7 @@ impl Records {
         }
     }
 
-    /// Marks an entry as dead. Its bytes are freed with its segment, which happens at once if no other entry is left
-    /// there.
+    /// Marks an entry as dead. Its bytes are freed with its segment, which happens immediately if no other entry is left there.
     fn kill(&mut self, hash: u64, place: u32) {
         self.forget(hash, place);
         let (number, at) = split(place);
@@ -297,7 +293,7 @@ impl Records {
         }
     }
 
-    /// A segment that has room for this many more bytes.
+    /// A segment that has space for this many more bytes.
     fn with_room(&mut self, kind: SegmentKind, length: usize, budget_bytes: usize) -> u32 {
         if let Some(number) = *self.filling(kind).0 {
             let segment = self.segments.get(number as usize);
@@ -344,8 +340,8 @@ impl Records {
         self.segment_bytes += segment.cost;
     }
 
-    /// Removes one segment. Entries that were used move on. With `hard` only the most used ones do, so that at least
-    /// half of the segment's bytes are freed. False if there is no segment.
+    /// Removes one segment. Entries that were used move to an old segment. With `hard` only the most used ones move, so that at
+    /// least half of the segment's bytes are freed. False if there is no segment.
     pub(super) fn evict(&mut self, hard: bool, budget_bytes: usize) -> bool {
         if self.young.is_empty() && self.old.is_empty() {
             self.seal(SegmentKind::Young);
@@ -358,7 +354,7 @@ impl Records {
             SegmentKind::Old
         };
         let Some(number) = self.filling(kind).1.pop_front() else { return false };
-        // Entries are looked up here until they have moved or are removed.
+        // The index still points into this segment until each entry has moved or is removed.
         let segment = std::mem::replace(self.segments.get_mut(number as usize), Segment::empty());
         self.segment_bytes -= segment.cost;
         let least = if hard { least_uses(&segment) } else { 1 };

@@ -61,7 +61,7 @@ pub(super) fn check(
     Ok(())
 }
 
-/// What is wrong with the entries up to the first damaged block. `whole` says that no block is damaged.
+/// Describes the first problem in the entries up to the first damaged block. `whole` says that no block is damaged.
 fn entries(table: &Arc<Table>, cell: u16, whole: bool, report: &mut CheckReport) -> Option<&'static str> {
     let info = table.info();
     let (mut entries, mut forgotten, mut raw_bytes) = (0, 0, 0);
@@ -96,7 +96,7 @@ fn entries(table: &Arc<Table>, cell: u16, whole: bool, report: &mut CheckReport)
         .then_some("its entries are not as many or as long as its properties say")
 }
 
-/// What is wrong with an entry.
+/// Describes the problem of one entry, if it has one. `before` is the previous key.
 fn wrong_with(table: &Table, cell: u16, before: Option<&[u8]>, stored: &[u8]) -> Option<&'static str> {
     let Some(key) = KeyRef::parse(stored) else { return Some("a key has no slot") };
     if key.slot.cell() != cell {

@@ -58,8 +58,8 @@ impl RealDisk {
         }
     }
 
-    /// Removes the access that other users have to the folder and everything in it, where it belongs to this process's
-    /// user. Earlier versions left some. Returns whether there was any, or why it stays.
+    /// Removes the access that other users have to the folder and everything in it, where it belongs to this process's user.
+    /// Folders of earlier versions allow such access. Returns whether there was any.
     pub fn make_private(&self) -> io::Result<bool> {
         make_private(&self.folder)
     }
@@ -73,8 +73,7 @@ impl RealDisk {
     }
 }
 
-/// Creates the folder for its own user only and makes its name durable, unless it exists. Folders above it get the
-/// usual rights.
+/// Creates the folder for its own user only and makes its name durable, unless it exists. Folders above it get the default permissions.
 fn make(folder: &Path) -> io::Result<()> {
     if folder.is_dir() {
         return Ok(());

@@ -114,7 +114,7 @@ impl SimDisk {
         self.power_loss_as(Loss::Random);
     }
 
-    /// The same with a chosen kind of loss.
+    /// Like `power_loss`, with a chosen kind of loss.
     pub fn power_loss_as(&self, loss: Loss) {
         let mut state = self.state();
         state.reboot();
@@ -150,7 +150,7 @@ impl SimDisk {
         state.halt_at = Some(state.mutations + n);
     }
 
-    /// Whether the disk pretends to have no room for another byte.
+    /// Whether the disk pretends to have no space for another byte.
     pub fn full(&self, full: bool) {
         self.state().full = full;
     }
@@ -168,7 +168,7 @@ impl SimDisk {
         state.files.get_mut(&id).is_some_and(|file| file.flip(offset, bit))
     }
 
-    /// Cuts a file durably, as an operator's mistake would.
+    /// Truncates a file durably, as an operator's mistake would.
     pub fn truncate(&self, path: &str, length: u64) {
         let mut state = self.state();
         if let Some(&id) = state.names.get(path)
@@ -467,7 +467,7 @@ fn parent(path: &str) -> &str {
     path.rfind('/').map_or("", |at| &path[..at])
 }
 
-/// SplitMix64: small, and its numbers never change.
+/// SplitMix64: small, and its output never changes with a library version.
 #[derive(Clone)]
 struct SplitMix64(u64);
 

@@ -1,5 +1,5 @@
-//! One of the 16 cells of a data folder: its memtables, its tables, and what is remembered of each slot. Lookups ask
-//! the newest data first: the active memtable, closed ones, a retained one, then tables. A cell starts no work itself.
+//! One of the 16 cells of a data folder: its memtables, its tables, and the state of each slot. Lookups search the newest data
+//! first: the active memtable, closed (frozen) ones, a retained one, then tables. A cell starts no work itself.
 
 use super::{
     memtable::{self, Memtable, MemtableEntry},
@@ -28,10 +28,9 @@ use std::{
     sync::Arc,
 };
 
-/// The search for slots with live keys skips blocks of this many places.
+/// The search for slots with live keys skips blocks of this many slots.
 const LIVE_BLOCK: usize = 32;
 
-/// A cell.
 pub(crate) struct Cell {
     pub(crate) number: u16,
     pub(crate) active: Memtable,
@@ -49,22 +48,22 @@ pub(crate) struct Cell {
     /// a merge that left records out. An older table never has a higher stage than a newer one. What was read from
     /// these tables at this stage or later is still what they contain.
     pub(crate) stages: Vec<u64>,
-    /// The number of live keys, by place of the slot.
+    /// The number of live keys, by the slot's index in the cell.
     live: Vec<i64>,
-    /// The sums, by place of the slot.
+    /// The sums, by the slot's index in the cell.
     trees: Trees,
-    /// Slot metadata, by place of the slot. Every write looks it up and most slots have none, so it has its own map.
+    /// Slot metadata, by the slot's index in the cell. Every write looks it up and most slots have none, so it has its own map.
     slot_meta: BTreeMap<usize, Bytes>,
     /// Dropped slots whose older entries may still exist, with the position of the drop. Usually empty.
     dropped: BTreeMap<usize, Lsn>,
-    /// Drops of slots that were dropped once more, until the manifest contains the later drop. A merge that may not
-    /// apply the later drop yet applies these. Otherwise the entries that they hide would look as new as the entries
-    /// that they are merged with.
+    /// Earlier drops of slots that were dropped again, kept until the manifest contains the later drop. A merge that may not
+    /// yet apply the later drop applies the earlier one. Otherwise the entries that the earlier drop hides would look as new as
+    /// the entries that they are merged with.
     earlier: Vec<(usize, Lsn)>,
-    /// How many drops were forgotten because nothing that they hide is left. If it has changed since a lookup started,
+    /// How many drops were forgotten because nothing that they hide is left. If this count has changed since a lookup started,
     /// the lookup must search again.
     pub(crate) drops_over: u64,
-    /// What the manifest on disk says about the slots.
+    /// The per-slot state in the manifest on disk.
     pub(crate) flushed_slots: Arc<Remembered>,
     /// The tables contain all changes up to this position.
     pub(crate) flushed: Lsn,
@@ -119,7 +118,7 @@ pub(crate) struct Compaction {
     pub(crate) left_out: bool,
 }
 
-/// A closed memtable, with what was remembered of each slot when it was closed.
+/// A frozen (closed, immutable) memtable, with the state of each slot at the time it was closed.
 pub(crate) struct Frozen {
     pub(crate) memtable: Memtable,
     /// How many bytes the engine had logged at the memtable's first change. The oldest memtable is flushed first.
@@ -127,7 +126,7 @@ pub(crate) struct Frozen {
     pub(crate) slots: Arc<Remembered>,
 }
 
-/// The place of a slot among the slots of its cell.
+/// The index of a slot among the slots of its cell.
 fn place(slot: Slot) -> usize {
     usize::from(slot.number() / CELLS)
 }
@@ -206,7 +205,7 @@ impl Cell {
     /// See [`clockwise_core::storage::Storage::next_kept`].
     pub(crate) fn next_kept(&self, from: Slot) -> Option<Slot> {
         let from = place(from);
-        // Most slots of a small folder hold nothing: whole blocks are passed at once.
+        // Most slots of a small folder hold nothing: the search skips whole blocks.
         let is_empty = |block: &&[i64]| block.iter().fold(0, |all, live| all | live) == 0;
         let passed =
             from + LIVE_BLOCK * self.live[from..].chunks_exact(LIVE_BLOCK).take_while(is_empty).count();
@@ -298,7 +297,7 @@ impl Cell {
         Drops::new(self.dropped.iter().filter_map(|(&at, &dropped)| newest((at, dropped))).collect())
     }
 
-    /// How many earlier drops there are of slots that were dropped once more.
+    /// How many drops are kept for slots that were dropped again.
     pub(crate) fn earlier_drops(&self) -> usize {
         self.earlier.len()
     }
@@ -327,7 +326,7 @@ impl Cell {
         Slot::stored(place as u16 * CELLS + self.number)
     }
 
-    /// Forgets drops that no longer hide anything. Looks once at each table that is older than one of them.
+    /// Forgets drops that no longer hide anything. Visits each table that is older than a drop once.
     pub(crate) fn forget_drops(&mut self) {
         self.forget_hidden();
         let (dropped, flushed) = (&self.dropped, self.flushed);
@@ -415,8 +414,7 @@ impl Cell {
         bytes
     }
 
-    /// Replaces the list of tables and updates their stages. `compaction` is the merge that has changed it, if there
-    /// was one.
+    /// Replaces the list of tables and updates their stages. `compaction` is the merge that has changed the list, if there was one.
     pub(crate) fn show(&mut self, tables: Vec<Arc<Table>>, compaction: Option<&Compaction>) {
         self.stage += 1;
         let stage_of = |number: u64| {

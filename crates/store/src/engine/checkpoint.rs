@@ -1,8 +1,8 @@
 //! A checkpoint: a folder of its own with everything that a shard had applied at one instant. It opens like any data
 //! folder. The shard goes on while its checkpoint is made.
 //!
-//! All memtables are closed at that instant. As soon as a cell has flushed them, the checkpoint notes the cell's
-//! tables. Tables are linked, not copied, so a checkpoint takes room only for tables that are replaced later.
+//! All memtables are closed at that instant. As soon as a cell has flushed them, the checkpoint notes the cell's tables. Tables are linked,
+//! not copied, so a checkpoint takes space only for tables that are replaced later.
 //!
 //! Each shard makes its part. [`crate::checkpoint::seal`] completes the folder when it has all parts.
 
@@ -61,7 +61,7 @@ impl Engine {
         self.checkpointed.take()
     }
 
-    /// Notes the tables of a cell if the checkpoint waits for exactly its present manifest.
+    /// Records the tables of a cell for the checkpoint, if the cell is flushed exactly up to the checkpoint's goal.
     pub(super) fn note_for_checkpoint(&mut self, at: usize) {
         let Some(making) = &mut self.checkpoint else { return };
         let cell = &self.cells[at];
@@ -90,7 +90,7 @@ impl Engine {
         }
     }
 
-    /// Gives up a checkpoint that waits for flushes, because flushes fail.
+    /// Aborts a checkpoint that waits for flushes, because flushes fail.
     pub(super) fn give_checkpoint_up(&mut self) {
         let waits = |making: &Making| making.goals.iter().any(Option::is_some);
         if self.checkpoint.as_ref().is_some_and(waits) {

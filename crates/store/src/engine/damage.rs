@@ -1,10 +1,9 @@
 //! Damage that lookups, scans and merges meet. A job then reads the whole table once (a *survey*), and the slots of all
 //! its damaged blocks are reported. Damage that was reported is not reported again as long as the table exists.
 //!
-//! Merges leave a damaged table out, because an entry that cannot be read must not be taken for absent. Once all slots
-//! of the damaged blocks have been dropped durably, nothing that counts is lost with these blocks. The table is then
-//! rewritten without them, or deleted. A broken table, of which nothing can be read, is deleted when all slots of its
-//! range have been dropped.
+//! Merges leave a damaged table out, because an entry that cannot be read must not be taken for absent. Once all slots of the damaged
+//! blocks have been dropped durably, no live data is lost with these blocks. The table is then rewritten without them, or deleted. A broken
+//! table, of which nothing can be read, is deleted when all slots of its range have been dropped.
 
 use super::Engine;
 use crate::{
@@ -59,7 +58,7 @@ impl Damages {
         table.is_broken() || self.known.get(&table.owner()).is_some_and(damaged)
     }
 
-    /// Whether a merge that applies these drops can read all that it needs of a table, as far as is known.
+    /// Whether a merge that applies these drops can read all that it needs of a table, judging by the known damage.
     pub(super) fn is_mergeable(&self, table: &Table, drops: &Drops) -> bool {
         let newest = table.info().newest;
         let sound = |known: &TableDamage| {
@@ -115,7 +114,7 @@ impl Engine {
 
     /// Notes that a merge, which applied these drops, has met damage in a table.
     pub(super) fn note_unmergeable(&mut self, place: usize, table: &Table, drops: &Drops) {
-        // Otherwise the damage that is known by now explains the failure.
+        // If the table is not mergeable, known damage explains the failure and no survey is needed.
         if self.damages.is_mergeable(table, drops) {
             self.look_through(place, table.owner(), true);
         }

@@ -1,10 +1,10 @@
-//! Removes forgotten keys from the disk. A table with notes that keys are forgotten is merged with all older tables of
-//! its cell. So neither the notes nor the entries that they hide are left. For the commit log,
-//! [`Log::turn_over`](crate::Log::turn_over) does the same.
+//! Removes forgotten keys from the disk. A table with deletion markers (`TableValue::Forgotten`) is merged with all older tables of its
+//! cell. So neither the markers nor the entries that they hide are left. For the commit log, [`Log::turn_over`](crate::Log::turn_over) does
+//! the same.
 //!
-//! Such a merge also rewrites the entries that stay. That is free if a good part of the tables goes. Otherwise the
-//! merge is charged to a budget (`Savings`) that grows slowly. So a few deletes among many live records cost little,
-//! and wait if there were many before. On a full disk no merge waits for the budget.
+//! Such a merge also rewrites the entries that stay. It is free of charge if it removes a large share of the tables' bytes. Otherwise the
+//! merge is charged to a budget (`Savings`) that grows slowly. So a few deletes among many live records cost little, and have to wait if
+//! earlier deletes have used up the budget. On a full disk no merge waits for the budget.
 
 use super::{Engine, checkpoint::Making};
 use crate::{
@@ -33,7 +33,7 @@ impl Savings {
         self.due = true;
     }
 
-    /// Whether there are enough savings for this many bytes. More than can ever be saved takes all savings.
+    /// Whether there are enough savings for this many bytes. A cost above the limit of the savings needs the full savings.
     fn suffice(&self, bytes: u64) -> bool {
         self.bytes >= bytes.min(ERASE_SAVED_BYTES)
     }
@@ -51,7 +51,7 @@ struct Stain {
 fn cost_bytes(tables: &[Arc<Table>]) -> u64 {
     let sum = |part: fn(&Table) -> u64| tables.iter().map(|table| part(table)).sum::<u64>();
     let (file, entries) = (sum(|table| table.info().file_bytes), sum(|table| table.info().entries));
-    // Each note is taken to hide one entry of average length.
+    // Assumes that each deletion marker hides one entry of average length.
     let gone = sum(|table| table.info().forgotten).saturating_mul(file / entries.max(1));
     file.saturating_sub(gone.saturating_mul(ERASE_PART))
 }

@@ -1,15 +1,15 @@
-//! Lookups that are announced before they are made, so that those of a batch wait for main memory together.
+//! Prefetching for a batch of lookups, so that their cache misses overlap.
 //!
-//! The next lookup, of whichever key, prefetches the buckets of all announced keys in the memtables, and then their entries.
-//! Each is a short loop of its own, because a processor overlaps only the misses of instructions that are close to each
-//! other. No result depends on any of this.
+//! The next lookup, of whichever key, prefetches the buckets of all expected keys in the memtables, and then their entries. Each of the two
+//! steps is a short loop of its own, because a processor overlaps only the misses of instructions that are close to each other. No result
+//! depends on any of this.
 
 use super::{Engine, memtable};
 use crate::{limits::EXPECTED_KEYS, table::KeyRef};
 use clockwise_core::slot::Slot;
 
 impl Engine {
-    /// Announces that a key of this shard is looked up soon. `changes`: its record is then replaced.
+    /// Queues a prefetch for a key of this shard that will be looked up soon. `changes`: its record will be replaced too.
     #[inline]
     pub fn expect(&mut self, slot: Slot, key: &[u8], changes: bool) {
         if self.expected.len() == EXPECTED_KEYS {
@@ -19,7 +19,7 @@ impl Engine {
         self.expected.push((place, hash, changes.then_some(slot)));
     }
 
-    /// Prefetches the entries of the keys that were announced.
+    /// Prefetches the entries of all queued keys.
     #[inline]
     pub(super) fn prefetch_expected(&mut self) {
         for &(place, hash, changed) in &self.expected {

@@ -37,8 +37,8 @@ pub struct Job {
     work: Work,
 }
 
-/// The kind of a job, which decides what runs first. Clients wait for reads. The memory of a memtable is available
-/// again only after a flush, an install and a free. Nobody waits for the other kinds.
+/// The kind of a job, which decides what runs first. Clients wait for reads. The memory of a memtable is available again only
+/// after a flush, an install (a write of the manifest) and a `Free` job. Nobody waits for the other kinds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum JobKind {
     /// A lookup that needs the disk.
@@ -73,12 +73,12 @@ pub enum Lane {
     Flush,
     /// Merges and surveys, which nobody waits for; see [`Job::is_patient`].
     Merge,
-    /// The freeing of memory, which takes moments.
+    /// The freeing of memory, which is quick.
     Free,
 }
 
 impl Lane {
-    /// All lanes. The number of a lane is its place here.
+    /// All lanes. A lane's number is its index in this list.
     pub const ALL: [Lane; 4] = [Lane::Read, Lane::Flush, Lane::Merge, Lane::Free];
 }
 
@@ -170,7 +170,7 @@ impl Job {
         Job { shard, work }
     }
 
-    /// The shard whose engine returned it.
+    /// The shard whose engine created the job.
     pub fn shard(&self) -> usize {
         self.shard
     }
@@ -191,7 +191,7 @@ impl Job {
         }
     }
 
-    /// Whether nobody waits for the job, so that it should leave the processor to others.
+    /// Whether nobody waits for the job, so that it should yield the CPU to other threads.
     pub fn is_patient(&self) -> bool {
         match &self.work {
             Work::Flush(job) => !job.urgent,
@@ -200,9 +200,9 @@ impl Job {
         }
     }
 
-    /// Tells the disk what a lookup reads first, without waiting. A thread that has taken several jobs calls this for
-    /// all but the first, so that the disk works on all of them at a time. Usually the engine has done it already: see
-    /// [`READS_BEGUN`](crate::limits::READS_BEGUN).
+    /// Prefetches the first block of a lookup from the disk, without waiting. A thread that has taken several jobs calls this
+    /// for all but the first, so that the disk works on all of them concurrently. Usually the engine has prefetched the block
+    /// already: see [`READS_BEGUN`](crate::limits::READS_BEGUN).
     pub fn prefetch(&self) {
         if let Work::Read(job) = &self.work
             && !job.begun
@@ -242,7 +242,7 @@ impl Job {
 struct Pacer<'a> {
     /// `None`: the job is urgent.
     pause: Option<&'a mut dyn FnMut()>,
-    /// Since the last pause.
+    /// Bytes processed since the last pause.
     bytes: usize,
 }
 
@@ -256,7 +256,6 @@ impl Pacer<'_> {
     }
 }
 
-/// Writes manifests.
 fn install(disk: &dyn Disk, manifests: &[(u16, Draft)]) -> Installed {
     let records: Vec<(String, Vec<u8>)> =
         manifests.iter().map(|(cell, manifest)| (manifest::name(*cell), manifest.encode())).collect();
@@ -270,7 +269,7 @@ fn install(disk: &dyn Disk, manifests: &[(u16, Draft)]) -> Installed {
 }
 
 impl JobDone {
-    /// The shard whose engine must take it.
+    /// The shard whose engine must get this result.
     pub fn shard(&self) -> usize {
         self.shard
     }

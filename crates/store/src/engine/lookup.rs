@@ -10,16 +10,16 @@
 //! A cached record says what the tables contained at a stage `seen`, the one at which its lookup started. The search
 //! returns it at the first table that could contain the key, if the stage of that table is not above `seen`. The newer
 //! tables do not contain the key, so the record is then valid at the present stage too. This is safe in all cases:
-//! - A newer write, or a note that the key is forgotten, is found first. At first it is in a memtable, then in a table
-//!   with a later stage, and merges keep that stage.
+//! - A newer write, or a deletion marker, is found first. At first it is in a memtable, then in a table with a later stage, and merges keep
+//!   that stage.
 //! - The drop of a slot hides all older tables, and every newer table has a later stage than what was read before.
 //! - A merge that may have left out dropped slots gives its stage to all tables. So a record that it left out is not
 //!   returned any more, even after the drop has been forgotten.
 //! - A merge of tables that the record has seen changes nothing. If a merge includes a table that the record has not
 //!   seen, the next lookup reads from the disk.
 //!
-//! A job searches the tables that existed when it started. When it returns, everything that was written or flushed
-//! meanwhile is searched first. So an answer is never older than the question, in whatever order jobs finish.
+//! A job searches the tables that existed when it started. When it returns, everything that was written or flushed meanwhile is searched
+//! first. So a lookup never returns a state that is older than its start, in whatever order jobs finish.
 
 #[cfg(doc)]
 use super::cell::Cell;
@@ -243,10 +243,10 @@ impl Engine {
         }
     }
 
-    /// Whether tables that were flushed after a position could say something about the key.
+    /// Whether tables that were flushed after a position could have an entry for the key.
     fn may_be_newer(&self, place: usize, key: KeyRef<'_>, flushed: Lsn) -> bool {
         if self.cells[place].merged > flushed {
-            // A newer table may have noted that the key is forgotten, and the merge may have removed that note.
+            // A newer table may have had a deletion marker for the key, and the merge may have removed that marker.
             return true;
         }
         let hash = table::hash(key);

@@ -1,11 +1,10 @@
 //! Divides the memory that an engine uses for its tables. Indexes and filters stay in memory as long as their table
 //! exists. The cache gets the rest of the budget.
 //!
-//! Indexes and filters may take three quarters of it. The filter of a new table gets at most half of what is free of
-//! that, so there is always room for the next one. When memory runs short, filters get fewer bits for each key, down to
-//! none, and indexes are split into partitions, which are read through the cache. Some KiB of each table and a
-//! ten-thousandth of its size always stay in memory and are never refused. Which blocks and records stay is up to the
-//! cache.
+//! Indexes and filters may take three quarters of the budget. The filter of a new table gets at most half of the free part of this share,
+//! so there is always space for the next one. When memory runs short, filters get fewer bits for each key, down to none, and indexes are
+//! split into partitions, which are read through the cache. Some KiB of each table and a ten-thousandth of its size always stay in memory
+//! and are never refused. Which blocks and records stay is up to the cache.
 
 use super::Engine;
 use crate::table::{BuilderOptions, Table};
@@ -55,7 +54,7 @@ impl Engine {
         self.cache.set_budget(self.settings.cache_bytes.saturating_sub(self.table_memory.all_bytes()));
     }
 
-    /// What indexes and filters may take, in bytes.
+    /// The most memory that indexes and filters may take, in bytes.
     fn most_of_tables(&self) -> usize {
         self.settings.cache_bytes / 4 * 3
     }
@@ -66,7 +65,7 @@ impl Engine {
         let mut tables: Vec<_> = self.cells.iter_mut().flat_map(|cell| &mut cell.tables).collect();
         let mut held: usize = tables.iter().map(|table| table.memory_bytes()).sum();
         if held > most {
-            // New tables need room too.
+            // New tables need space too.
             let most = most / 4 * 3;
             tables.sort_by_key(|table| Reverse(table.filter_bytes()));
             // Nothing else refers to the tables yet.

@@ -21,17 +21,16 @@ use large::LargeRecords;
 
 /// How many entries one step of the engine may visit. That takes about a millisecond.
 pub(crate) const FEW_ENTRIES: usize = 4_096;
-/// The largest size at which a memtable may be closed, in bytes. The places of an arena reach four times as far.
+/// The largest size at which a memtable may be closed, in bytes. An arena can address four times as much.
 pub(crate) const MOST_BYTES: u64 = 16 << 30;
 
-/// What an entry costs outside the arena, in bytes: up to three buckets, its place in the list of its slot, and that in the
+/// What an entry costs outside the arena, in bytes: up to three buckets, one item in the list of its slot, and one in the
 /// sorted list of a flush.
 const ENTRY_OVERHEAD_BYTES: usize = 48;
-/// The longest record that is in its entry, in bytes.
+/// The longest record that is stored inline in its entry, in bytes.
 const INLINE_BYTES: u32 = 512;
 const HEADER_BYTES: usize = 16;
 
-/// A memtable.
 pub(crate) struct Memtable {
     index: Index,
     arena: Arena,
@@ -129,7 +128,7 @@ impl<'a> MemtableEntry<'a> {
         }
     }
 
-    /// Like [`MemtableEntry::record`], but later changes of the memtable leave it as it is.
+    /// Like [`MemtableEntry::record`], but the result is not affected by later changes of the memtable.
     #[inline]
     pub(crate) fn owned_record(&self, copies: &mut Copies) -> Option<Bytes> {
         match self.header.contents {
@@ -160,7 +159,7 @@ impl Memtable {
         self.last
     }
 
-    /// Memory that it takes, in bytes.
+    /// The memory of the memtable, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.arena.bytes() + self.large.bytes() + self.len() * ENTRY_OVERHEAD_BYTES
     }
@@ -197,7 +196,7 @@ impl Memtable {
         self.find(hash, key).map(|place| self.entry(place))
     }
 
-    /// Prefetches the first place that a lookup visits.
+    /// Prefetches the bucket, which a lookup visits first.
     #[inline]
     pub(crate) fn prefetch_bucket(&self, hash: u64) {
         self.index.prefetch(hash);
@@ -209,7 +208,7 @@ impl Memtable {
         self.index.places(hash).next().inspect(|place| self.arena.prefetch(*place)).is_some()
     }
 
-    /// Puts a record, or notes that the key is forgotten.
+    /// Puts a record, or a deletion marker if `record` is `None`.
     #[inline]
     pub(crate) fn put(&mut self, hash: u64, key: KeyRef<'_>, record: Option<&[u8]>, lsn: Lsn) {
         self.last = lsn;
@@ -237,7 +236,7 @@ impl Memtable {
         let entry = &mut self.arena.at_mut(place)[..size];
         entry[..HEADER_BYTES].copy_from_slice(&header.to_bytes());
         entry[header.key_end()..header.end()].copy_from_slice(inline);
-        // Nothing of a longer record stays.
+        // Wipes what is left of a longer, replaced record.
         entry[header.end()..].fill(0);
     }
 
@@ -268,7 +267,7 @@ impl Memtable {
         self.index.places(hash).filter(move |place| self.entry(*place).header.slot == slot.number())
     }
 
-    /// Removes all entries of a slot. The caller must hide those that older memtables and tables have.
+    /// Removes all entries of a slot. The caller must hide the slot's entries in older memtables and in tables.
     pub(crate) fn drop_slot(&mut self, slot: Slot, lsn: Lsn) {
         // There is one hash for each entry, even if two are the same.
         for hash in self.slots.take(slot) {
@@ -279,7 +278,7 @@ impl Memtable {
         self.last = lsn;
     }
 
-    /// Takes it apart, to be freed a little at a time.
+    /// Takes the memtable apart, so that it can be freed in small steps.
     pub(crate) fn into_freeing(self) -> Freeing {
         let mean_bytes =
             self.arena.bytes().div_ceil(self.len().max(1)).clamp(HEADER_BYTES, INLINE_BYTES as usize);

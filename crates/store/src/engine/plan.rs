@@ -3,9 +3,8 @@
 //!
 //! - A shard runs at most one flush and one merge at a time.
 //! - One job at a time writes manifests, with all results that have come in.
-//! - Work that failed is tried again after the next tick. If nobody knows whether a manifest is durable, the engine
-//!   fails.
-//! - While the disk has no room for flushes and manifests, writes are refused.
+//! - Work that failed is tried again after the next tick. If it is unknown whether a manifest is durable, the engine fails.
+//! - While the disk has no space for flushes and manifests, writes are refused.
 
 use super::{
     Engine,
@@ -188,7 +187,7 @@ impl Engine {
             if cell.tables.len() < COMPACT_RUNS || cell.work.resting {
                 return None;
             }
-            // Only damaged tables make the drops necessary here.
+            // The drops matter here only if some table is damaged.
             let drops = match self.damages.is_empty() {
                 true => Drops::default(),
                 false => cell.durable_drops(Making::drops_until(self.checkpoint.as_ref(), at, self.durable)),
@@ -268,7 +267,7 @@ impl Engine {
 
     /// Takes the result of a job other than a lookup. Appends the pages that it completes to `loaded`.
     pub(super) fn work_done(&mut self, done: Done, loaded: &mut Vec<Loaded>) {
-        // Slices cause no background work, and there are many of them.
+        // Slices of scans, merges and freeing make no new work due, and there are many of them.
         self.work_due |=
             !matches!(done, Done::Scan { .. } | Done::Compacting(_) | Done::Freeing { rest: Some(_), .. });
         match done {
@@ -365,8 +364,8 @@ impl Engine {
         }
     }
 
-    /// Counts a flush or an install that failed. If the disk accepts no writes, the engine refuses those of clients
-    /// too, until a manifest has been written. Free space alone does not show that: a quota may be used up.
+    /// Counts a flush or an install that failed. If the disk accepts no writes, the engine refuses the writes of clients too,
+    /// until a manifest has been written. Free space alone does not show that: a quota may be used up.
     fn note_failure(&mut self, error: &io::Error) {
         self.stats.failed_jobs += 1;
         if takes_nothing(error.kind()) {

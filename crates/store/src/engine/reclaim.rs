@@ -1,11 +1,11 @@
-//! Frees the space that dropped slots take on disk. A table is rewritten without them if they are a good part of it. So
-//! is a damaged table if everything in its damaged blocks is dropped, which removes the damage. A table of which
+//! Frees the space that dropped slots take on disk. A table is rewritten without them if they take a large share of it. A
+//! damaged table is also rewritten if everything in its damaged blocks is dropped, which removes the damage. A table of which
 //! everything is dropped is deleted, whether it can be read or not.
 
 use super::{cell::Cell, damage::Damages};
 use crate::{drops::Drops, table::Table};
 
-/// A table is rewritten when at least this part of its bytes is dropped.
+/// A table is rewritten when at least 1/`DROPPED_PART` of its bytes is dropped.
 const DROPPED_PART: u64 = 4;
 /// [`DROPPED_PART`] on a full disk. One more server in a cluster of ten takes only an eleventh of each table.
 const DROPPED_PART_WHEN_FULL: u64 = 128;
@@ -17,12 +17,12 @@ pub(super) struct Waste {
     pub(super) whole: bool,
     /// Dropped keys and records, in bytes.
     pub(super) bytes: u64,
-    /// Its place among the cell's tables.
+    /// Its index among the cell's tables.
     pub(super) table: usize,
 }
 
-/// The table of a cell with the most dropped data, if it is worth rewriting or deleting. `room_bytes`: what is free on a full
-/// disk. Tables that do not fit there wait until smaller ones have made room.
+/// The table of a cell with the most dropped data, if it is worth rewriting or deleting. `room_bytes`: the free space, if the
+/// disk is nearly full. Tables that do not fit wait until smaller ones have freed space.
 pub(super) fn most_wasteful(
     cell: &Cell,
     drops: &Drops,

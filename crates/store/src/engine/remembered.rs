@@ -1,5 +1,5 @@
-//! What a cell remembers of its slots at one instant, for the manifest. The shard's thread only copies it, which takes
-//! some microseconds. The job that writes the manifest turns the copy into a list.
+//! A snapshot of a cell's per-slot state (live keys, sums, slot metadata, drops), for the manifest. The shard's thread only
+//! copies it, which takes some microseconds. The job that writes the manifest turns the copy into a list.
 
 use super::trees::Trees;
 use crate::{
@@ -10,14 +10,14 @@ use bytes::Bytes;
 use clockwise_core::{ids::Lsn, limits::CELLS, slot::Slot};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// What a cell remembers of its slots.
+/// The per-slot state of a cell.
 pub(crate) enum Remembered {
     /// As a manifest lists it.
     Listed(Vec<SlotInfo>),
     Copied(Box<Copied>),
 }
 
-/// A copy of the cell's own data, by place of the slot.
+/// A copy of the cell's own data, by the slot's index in the cell.
 pub(crate) struct Copied {
     cell: u16,
     live: Vec<i64>,
@@ -39,7 +39,7 @@ impl Remembered {
         Remembered::Copied(Box::new(Copied { cell, live, trees, slot_meta, dropped }))
     }
 
-    /// All slots of which something is remembered, in order.
+    /// All slots that have any state, in order.
     fn slots(&self) -> Vec<SlotInfo> {
         match self {
             Remembered::Listed(slots) => slots.clone(),

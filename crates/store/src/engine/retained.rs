@@ -1,7 +1,7 @@
 //! Memtables that stay in memory after their flush, for lookups.
 //!
-//! If the same keys are written again and again, the log grows and the memtables do not. They are then flushed only to
-//! shorten the log. Every write looks up the old record first, so without them each key would be read from disk again.
+//! If the same keys are written again and again, the log grows and the memtables do not. They are then flushed only to shorten the log.
+//! Every write looks up the old record first, so without retained memtables each key would be read from disk again.
 //!
 //! A cell retains only the memtable that it has flushed last, so no table is newer. The memtable goes when the next one is
 //! flushed, when its memory is needed, when a slot of the cell is dropped, and when deleted data must leave the memory.
@@ -23,7 +23,7 @@ impl Engine {
         self.fit_retained();
     }
 
-    /// Frees retained memtables while the others need their memory.
+    /// Frees retained memtables while active and frozen memtables need the memory.
     #[inline]
     pub(super) fn fit_retained(&mut self) {
         let mut cells = 0..self.cells.len();
@@ -42,7 +42,7 @@ impl Engine {
         kept > self.settings.flush_bytes || kept + self.frozen_bytes > most
     }
 
-    /// None of the closed memtables of a cell may stay.
+    /// Frees the retained memtable of a cell, and keeps its frozen ones from being retained.
     pub(super) fn retain_nothing(&mut self, at: usize) {
         self.cells[at].to_retain = None;
         self.free_retained(at);

@@ -1,8 +1,8 @@
 //! Reads a range of a cell in the order (slot, key). A scan shows the instant at which it started: later changes,
 //! flushes and merges do not affect it. The tables that it reads stay on disk until it is dropped.
 //!
-//! The engine creates the [`Scan`]. Its pages are read on another thread, because they wait for the disk. To continue
-//! behind the last key of a page, even after a restart, start another scan there.
+//! The engine creates the [`Scan`]. Its pages are read on another thread, because they wait for the disk. To continue after the last key of
+//! a page, even after a restart, start another scan there.
 
 use super::{
     Engine,
@@ -90,12 +90,11 @@ enum State {
 }
 
 impl Engine {
-    /// Starts a scan of what is visible now. The slots must be of one cell of this shard, and the first must not be
-    /// behind the last.
+    /// Starts a scan of what is visible now. The slots must be of one cell of this shard, and the first must not be after the last.
     pub fn scan(&mut self, range: ScanRange) -> Scan {
         assert_eq!(range.first.cell(), range.last.cell(), "a scan stays in a cell");
         let at = self.place(range.first);
-        // Few entries are copied. If there are too many, the memtable is closed.
+        // The scan copies its entries from the active memtable. If there are too many, the memtable is closed instead.
         match range.only_slot() {
             Some(slot) => self.freeze_unless_little_of(at, slot),
             None => self.freeze_unless_small(at),
@@ -236,9 +235,8 @@ impl Entries for ScanInput {
 }
 
 impl Scan {
-    /// Appends the next keys with their records, until they have this many bytes or the range ends. False at the end of
-    /// the range. Waits for the disk. After an error every call returns that error, because nothing that cannot be read
-    /// is skipped.
+    /// Appends the next keys with their records, until the page has this many bytes or the range ends. False at the end of the
+    /// range. Waits for the disk. After an error every call returns that error, because nothing that cannot be read is skipped.
     pub fn next_page(&mut self, bytes: usize, page: &mut Vec<Scanned>) -> Result<bool, LoadError> {
         let mut limit = PageLimit { records: usize::MAX, bytes };
         self.go_on(&mut limit, page).map_err(|stopped| {
@@ -247,8 +245,8 @@ impl Scan {
         })
     }
 
-    /// Like [`Scan::next_page`], but limits the number of records too, and continues behind damage. Keys whose newest
-    /// record may be in a damaged block are left out. `damaged` gets [`Table::owner`] of each table with such blocks.
+    /// Like [`Scan::next_page`], but limits the number of records too, and continues after damage. Keys whose newest record may
+    /// be in a damaged block are left out. `damaged` gets [`Table::owner`] of each table with such blocks.
     pub(crate) fn next_page_past_damage(
         &mut self,
         mut limit: PageLimit,

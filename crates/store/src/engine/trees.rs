@@ -1,9 +1,9 @@
-//! The sums of a cell's slots, in memory. They change with the memtable, are logged with each change, and are kept in
+//! The sums (Merkle tree digests) of a cell's slots, in memory. They change with the memtable, are logged with each change, and are kept in
 //! the manifest. `clockwise_core::tree` explains them. This module knows no keys and no records.
 //!
-//! Every write changes one sum of a slot that has usually not been used for a while. So what counts is how many places
-//! in memory a write touches. The sums of a slot are therefore in one row. The data of all slots that is needed first
-//! is small and is stored together. Only slots with many leaves or buckets have their own list.
+//! Every write changes one sum of a slot that has usually not been used for a while. So what counts is how many cache lines a write
+//! touches. The sums of a slot are therefore in one row. What a write reads first (the depths) is small, and is stored together for all
+//! slots. Only slots with many leaves or buckets have their own list.
 
 use crate::{limits::SLOT_SUMS, prefetch::prefetch};
 use clockwise_core::{
@@ -29,25 +29,23 @@ const PLACES: usize = (STORED_SLOTS / CELLS) as usize;
 
 const _: () = assert!(TREE_DEPTH_LEAST > ROW && TREE_DEPTH < UNKNOWN && PLACES < NO_LIST as usize);
 
-/// The sums of a slot that has only leaves, and these of the least depth. An absent sum is zero. A row is one cache
-/// line, so that the rows of all slots fit into the processor's caches. With the names of the sums they would not.
+/// The sums of a slot that has only leaves, all at the minimum depth. An absent sum is zero. A row is one cache line, so that
+/// the rows of all slots fit into the processor's caches. They would not fit if they included the names of the sums.
 #[derive(Clone, Copy)]
 #[repr(align(64))]
 struct Row([u128; ROW_SUMS]);
 
 /// The sums of a cell's slots.
 pub(crate) struct Trees {
-    /// By place of the slot: the depth of a tree with its own list, [`ROW`] or [`UNKNOWN`].
+    /// By slot index: the depth of a tree with its own list, [`ROW`] or [`UNKNOWN`].
     depths: Vec<u8>,
     /// The places whose depth is not [`ROW`].
     without_row: Places,
     /// The places that have a sum, or whose sums are not known.
     summed: Places,
-    /// By place of the slot, so that a row is found without looking at anything else. Empty as long as no slot has
-    /// needed one.
+    /// By slot index, so that a row is found without reading anything else. Empty as long as no slot has needed one.
     rows: Vec<Row>,
-    /// By place of the slot: the number of its list in `lists`, or [`NO_LIST`]. Empty as long as no slot has had a
-    /// list.
+    /// By slot index: the number of its list in `lists`, or [`NO_LIST`]. Empty as long as no slot has had a list.
     list_of: Vec<u16>,
     /// The sums of slots that need more than a row.
     lists: Vec<Vec<Sum>>,
@@ -112,14 +110,14 @@ impl Trees {
         }
     }
 
-    /// Prefetches the sums of a slot, if they are in a row. Those of most slots are.
+    /// Prefetches the sums of a slot, if they are in a row. That is true of most slots.
     #[inline]
     pub(crate) fn prefetch(&self, place: usize) {
         prefetch(self.depths.get(place));
         prefetch(self.rows.get(place));
     }
 
-    /// A copy for the manifest, which does not keep trees with very many sums. Those are computed again after a start.
+    /// A copy for the manifest, which does not keep trees with very many sums. Such trees are computed again after a start.
     pub(crate) fn as_kept(&self) -> Trees {
         let mut kept = Trees {
             depths: self.depths.clone(),
@@ -204,7 +202,7 @@ impl Trees {
             if depth == UNKNOWN {
                 return;
             }
-            // The place of a leaf follows from its name, so usually nothing is searched.
+            // The index of a leaf follows from its name, so usually nothing is searched.
             if depth == ROW {
                 match row_place(delta.name) {
                     Some(leaf) => {
@@ -262,7 +260,6 @@ impl Trees {
         self.lists.get_mut(usize::from(at))
     }
 
-    /// The row of a slot.
     #[inline]
     fn row(&mut self, place: usize) -> &mut [u128; ROW_SUMS] {
         if self.rows.is_empty() {
@@ -323,7 +320,7 @@ impl Row {
     }
 }
 
-/// The place of a sum in a row, if it belongs there.
+/// The index of a sum in a row, if it belongs there.
 #[inline]
 fn row_place(name: u64) -> Option<usize> {
     let leaf = name.wrapping_sub(ROW_NAME);

@@ -23,7 +23,7 @@ const DROP: u8 = 3;
 const SUMS: u8 = 1 << 4;
 /// A tag of its own, only in version 2, like [`DROP`].
 const TREE: u8 = 1 << 5;
-/// To how many sums a change adds at most.
+/// The most sums that one change updates.
 const DELTAS: u64 = 2;
 
 /// Bytes of a frame's header.
@@ -47,7 +47,7 @@ pub struct LogBatch {
     pub(crate) applied: usize,
     /// Whether it removes a key.
     pub(crate) forgets: bool,
-    /// Whether it only notes a clean stop.
+    /// Whether the batch is only the clean-stop marker.
     pub(crate) closes: bool,
 }
 
@@ -104,7 +104,7 @@ impl LogBatch {
         self.applied
     }
 
-    /// Whether the batch removes a key. Then what the log has of that key should leave the disk.
+    /// Whether the batch removes a key. The log's earlier records of that key should then be erased from the disk.
     pub fn forgets(&self) -> bool {
         self.forgets
     }
@@ -199,7 +199,7 @@ impl FrameHeader {
         (length <= FRAME_BYTES && length <= bytes.len() - offset - FRAME_HEADER_BYTES).then_some(header)
     }
 
-    /// Whether the payload behind a valid header is what was written.
+    /// Whether the payload after a valid header is what was written.
     pub(super) fn payload_is_sound(&self, segment: u64, offset: usize, payload: &[u8]) -> bool {
         self.payload_sum == checksum::bound(segment, offset as u64, payload)
     }

@@ -1,21 +1,20 @@
-//! Gets removed keys off the disk: the log begins a new segment, and the earlier ones are removed, not reused, once no
-//! cell needs them.
+//! Erases removed keys from the disk: the log begins a new segment, and the earlier ones are removed, not reused, once no cell needs them.
 
 use super::Log;
 use crate::error::{LogError, takes_nothing};
 use std::sync::{Arc, PoisonError};
 
-/// Length of the segment that follows, in bytes, unless one is prepared. It is short, because nothing may follow.
+/// Length of the segment that follows, in bytes, unless one is prepared. It is short, because there may be no further writes.
 const TURNED_BYTES: u64 = 256 * 1024;
 
 impl Log {
-    /// Whether a key was removed since the last call whose records the log may still contain.
+    /// Whether a key whose records may still be in the log was removed since the last call.
     pub fn take_forgotten(&mut self) -> bool {
         std::mem::take(&mut self.forgotten)
     }
 
-    /// Begins a new segment because keys were removed. Once every cell has flushed what it has at this moment, no file
-    /// of the log contains anything that was logged before. False if the disk has no room for that.
+    /// Begins a new segment because keys were removed. Once every cell has flushed what it has at this moment, no file of the
+    /// log contains anything that was logged before. False if the disk has no space for that.
     pub fn turn_over(&mut self) -> Result<bool, LogError> {
         let mut turned = false;
         self.unless_failed(|log| {

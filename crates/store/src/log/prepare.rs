@@ -13,8 +13,8 @@ use std::{
 
 /// After how many bytes of zeros a prepared segment is synced, so that no sync has much to do.
 const BLANK_SYNC_BYTES: u64 = 1 << 20;
-/// How many times as fast the next segment is prepared as the second half of the current one fills up. So it is ready
-/// in time, and a write that needs it early waits for little.
+/// The next segment is prepared this many times as fast as the second half of the current one fills. So it is ready in time,
+/// and a write that needs it early waits only briefly.
 const BLANK_PACE: u64 = 3;
 /// At least this many bytes of the next segment are prepared at a time.
 const BLANK_STEP_BYTES: u64 = 64 * 1024;
@@ -28,8 +28,8 @@ pub struct Preparing {
 }
 
 impl Preparing {
-    /// Creates the file if there is none yet. Otherwise fills it with zeros up to the goal, by a small step at least.
-    /// If the next segment is needed meanwhile, that waits for this step.
+    /// Creates the file if there is none yet. Otherwise fills it with zeros up to the goal, by at least one small step. A write
+    /// that needs the next segment meanwhile waits for this step.
     pub fn run(&self) -> io::Result<()> {
         let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(blank) = &mut next.blank else {
@@ -45,14 +45,14 @@ impl Preparing {
 }
 
 impl Log {
-    /// Says that writes do not wait for syncs. New segments are then not filled with zeros where room can be reserved: that
-    /// makes syncs faster, but takes the processor and the disk for milliseconds.
+    /// Declares that writes do not wait for syncs. New segments are then not filled with zeros where space can be reserved:
+    /// zeros make syncs faster, but cost milliseconds of CPU and disk time.
     pub fn syncs_in_background(&mut self) {
         self.syncs_are_awaited = false;
     }
 
-    /// The next step in preparing the next segment. The preparation starts when the current one is half full, and is a
-    /// little faster than that fills up. The caller must run the step and pass the result to [`Log::end_preparing`].
+    /// The next step in preparing the next segment. The preparation starts when the current one is half full, and advances a little faster
+    /// than the current segment fills. The caller must run the step and pass the result to [`Log::end_preparing`].
     pub fn begin_preparing(&mut self) -> Option<Preparing> {
         let (ready, goal) = self.prepared()?;
         if ready > goal {
@@ -72,7 +72,7 @@ impl Log {
     /// How far the next segment is prepared, and how far it should be; `None` if there is nothing to do.
     fn prepared(&self) -> Option<(u64, u64)> {
         let goal = self.current.end.checked_sub(self.current.length / 2)?.saturating_mul(BLANK_PACE);
-        // If this is locked, a segment is being prepared.
+        // If the lock is taken, a segment is being prepared.
         let next = self.next.try_lock().ok()?;
         let wants_zeros = self.syncs_are_awaited && !self.in_bulk;
         let ready = match &next.blank {
@@ -86,7 +86,7 @@ impl Log {
     /// Takes the result of a step of the preparation.
     pub fn end_preparing(&mut self, result: io::Result<()>) -> Result<(), LogError> {
         match result {
-            // The segment is not needed yet, and there may be room when it is.
+            // The segment is not needed yet, and there may be space by the time it is needed.
             Err(error) if takes_nothing(error.kind()) => Ok(()),
             other => self.unless_failed(|_| other.map_err(LogError::of("preparing a segment"))),
         }

@@ -1,6 +1,6 @@
-//! Reads the log that earlier processes have left: replays what counts, reports damage and torn bytes, and makes
-//! everything that it accepts durable before the log continues. It changes nothing else, so running it twice gives the
-//! same result.
+//! Reads the log that earlier processes have left: replays the valid frames, reports damage and torn bytes, and makes
+//! everything that it accepts durable before the log continues. It changes nothing else, so running it twice gives the same
+//! result.
 
 use super::{
     batch::{self, Applied, FRAME_HEADER_BYTES, FrameHeader},
@@ -120,7 +120,7 @@ pub(crate) fn recover(
             Some(_) => {}
         }
         if cut && sealed.is_none() {
-            // No power loss does that. Frames that were synced may be missing, and nothing says which.
+            // A power loss never shortens a segment. Frames that were synced may be missing, and it is unknown which.
             found.damage(number, bytes.len() as u64, u16::MAX, PlaceKind::Cut);
         }
         if let Some(header) = header {
@@ -147,9 +147,9 @@ pub(crate) fn recover(
     Ok(found)
 }
 
-/// A process that died leaves frames that no sync has covered, and recovery is about to rely on them. After a failed
-/// sync the system shows such frames although it will never write them, and another sync would not change that. So they
-/// are written again.
+/// A process that died leaves frames that no sync has covered, and recovery is about to rely on them. After a failed sync the
+/// system shows such frames although it will never write them, and another sync would not change that. So the frames are
+/// written again.
 fn make_durable(file: &dyn DiskFile, bytes: &[u8], contents: &SegmentContents) -> io::Result<()> {
     let end = bytes.len().min(contents.end as usize);
     let start = end.min(contents.synced as usize);
@@ -157,7 +157,7 @@ fn make_durable(file: &dyn DiskFile, bytes: &[u8], contents: &SegmentContents) -
     file.sync()
 }
 
-/// The headers of all segment files, by number; `None` where there is no sound one.
+/// The headers of all segment files, by number; `None` where there is no valid header.
 fn headers(disk: &dyn Disk) -> Result<BTreeMap<u64, Option<Header>>, OpenError> {
     let mut headers = BTreeMap::new();
     for name in disk.list(segment::DIR)? {
@@ -205,7 +205,7 @@ impl Recovered {
     }
 }
 
-/// The injected bug: accepts what can be parsed of the frame behind the end, whatever its checksums say.
+/// The injected bug: accepts what can be parsed of the frame after the end, whatever its checksums say.
 fn replay_torn(bytes: &Bytes, end: u64, replay: &mut dyn Replay) {
     let end = end as usize;
     if let Some(header) = FrameHeader::parse_unchecked(bytes, end) {

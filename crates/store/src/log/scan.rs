@@ -30,9 +30,9 @@ impl Frame {
 /// The contents of a segment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct SegmentContents {
-    /// The frames that count, in order.
+    /// The frames to replay, in order.
     pub(super) frames: Vec<Frame>,
-    /// Where they end, in bytes. Nothing behind that counts.
+    /// The offset at which the frames end. Everything after it is ignored.
     pub(super) end: u64,
     /// A valid frame says that everything below this offset had been synced, in bytes; 0 if none does.
     pub(super) synced: u64,
@@ -41,7 +41,7 @@ pub(super) struct SegmentContents {
     pub(super) gaps: Vec<(u64, u16)>,
     /// Bytes of the torn tail.
     pub(super) torn_bytes: u64,
-    /// Whether there is any valid frame, counted or not.
+    /// Whether there is any valid frame, even one in the torn tail.
     pub(super) begun: bool,
     /// Whether the last frame is that of a clean stop.
     pub(super) closed: bool,
@@ -97,7 +97,7 @@ fn pieces(number: u64, bytes: &[u8], limit: usize) -> (Vec<Piece>, u64, usize) {
     let (mut pieces, mut synced, mut last_end) = (Vec::new(), 0, 0);
     let mut at = segment::HEADER_BYTES as usize;
     let mut in_gap = false;
-    // No frame begins behind the last byte that is not zero.
+    // No frame begins after the last byte that is not zero.
     while at < written {
         let Some(header) = FrameHeader::parse(number, bytes, at) else {
             if !in_gap {
@@ -119,7 +119,7 @@ fn pieces(number: u64, bytes: &[u8], limit: usize) -> (Vec<Piece>, u64, usize) {
         at = frame.end();
         last_end = at.min(bytes.len());
     }
-    // If the file was cut off, the sealed end may lie behind its end.
+    // If the file was cut off, the sealed end may lie beyond the end of the file.
     if !in_gap {
         pieces.push(Piece::Gap(at, u16::MAX));
     }
@@ -128,7 +128,7 @@ fn pieces(number: u64, bytes: &[u8], limit: usize) -> (Vec<Piece>, u64, usize) {
 
 /// The offset behind the last byte that is not zero.
 fn written_end(bytes: &[u8]) -> usize {
-    // Most of a new segment is zeros, which are passed in blocks.
+    // Most of a new segment is zeros, which are skipped in blocks.
     const ZEROS: [u8; 256] = [0; 256];
     let zeros = bytes.rchunks_exact(ZEROS.len()).take_while(|block| **block == ZEROS).count() * ZEROS.len();
     bytes[..bytes.len() - zeros].iter().rposition(|&byte| byte != 0).map_or(0, |at| at + 1)

@@ -1,8 +1,7 @@
-//! One file of the log: its name, and its header, which says what came before it. The header is written twice, so that
-//! damage to one half of it does no harm; a disk with sectors of 4 KiB may lose both copies at once. It is synced
-//! before the first frame. So a segment with neither a valid header nor a valid frame was never begun. The file gets
-//! its name only when it is long enough for a header. So a shorter file was cut off and is never taken for one that was
-//! not begun.
+//! One file of the log: its name, and its header, which says what came before it. The header is written twice, so that damage
+//! to one half of it does no harm; a disk with sectors of 4 KiB may lose both copies together. It is synced before the first
+//! frame. So a segment with neither a valid header nor a valid frame was never begun. The file gets its name only when it is
+//! long enough for a header. So a shorter file was cut off and is never taken for one that was not begun.
 
 use crate::{
     checksum,
@@ -35,11 +34,11 @@ pub(super) struct Header {
     pub(super) number: u64,
     /// The segment before it; 0 if it is the first.
     pub(super) previous: u64,
-    /// Where the segment before it ends. Nothing behind that counts.
+    /// Where the previous segment ends. Everything after that offset is ignored.
     pub(super) previous_end: u64,
     /// Positions that were assigned after this segment was begun are not below this one.
     pub(super) floor: Lsn,
-    /// Whether the file was used before, so that the bytes behind the last frame need not be zeros.
+    /// Whether the file was used before, so that the bytes after the last frame need not be zeros.
     pub(super) recycled: bool,
     /// The cells that had a manifest when the segment was begun, one bit each. Their manifests must not be missing.
     pub(super) manifests: u16,
@@ -112,14 +111,14 @@ fn sum(copy: &[u8]) -> u32 {
     checksum::bound(u64::from(copy[0]), 0, &copy[8..])
 }
 
-/// The file of a segment that is being prepared. It has its full length, and room for that, once `reserved` or `ready`
-/// has reached it. Durable after a sync.
+/// The file of a segment that is being prepared. Its full length is allocated once `reserved` or `ready` has reached `length`.
+/// It is durable after a sync.
 pub(super) struct Blank {
     pub(super) number: u64,
     pub(super) file: Box<dyn DiskFile>,
     /// Its length when it is ready, in bytes.
     pub(super) length: u64,
-    /// Up to where room is reserved, in bytes.
+    /// Up to where space is reserved, in bytes.
     reserved: u64,
     /// Up to where it is filled with zeros, in bytes. A sync of frames there has no blocks to allocate.
     pub(super) ready: u64,
@@ -129,14 +128,14 @@ pub(super) struct Blank {
 }
 
 impl Blank {
-    /// Creates a file with room for its header, and for its full length if the disk can reserve that.
+    /// Creates a file with space for its header, and for its full length if the disk can reserve that.
     pub(super) fn create(disk: &dyn Disk, number: u64, length: u64) -> io::Result<Blank> {
         remove_if_there(disk, UNNAMED)?;
         let file = disk.create(UNNAMED)?;
         file.write_at(&[0; HEADER_BYTES as usize], 0)?;
         let reserved = match file.reserve(length) {
             Ok(()) => length,
-            // The missing room is added when it is needed, or the segment becomes shorter.
+            // The missing space is added when it is needed, or the segment becomes shorter.
             Err(error) if error.kind() == io::ErrorKind::Unsupported || takes_nothing(error.kind()) => {
                 HEADER_BYTES
             }
@@ -157,7 +156,7 @@ impl Blank {
         Ok(Blank { number, file, length, reserved, ready, recycled: true, changed: false })
     }
 
-    /// Whether it has room for all of its length.
+    /// Whether it has space for all of its length.
     pub(super) fn is_whole(&self) -> bool {
         self.reserved.max(self.ready) >= self.length
     }
@@ -202,8 +201,7 @@ impl Blank {
         }
     }
 
-    /// Gives the file room for its full length. If the disk does not have that, the segment is shortened to `least`
-    /// bytes.
+    /// Allocates the full length of the file. If the disk lacks the space, the segment is shortened to `least` bytes.
     pub(super) fn complete(&mut self, least: u64) -> io::Result<()> {
         match self.make_whole() {
             Err(error) if takes_nothing(error.kind()) && least < self.length => {

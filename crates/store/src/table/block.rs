@@ -2,9 +2,9 @@
 //! key and the offset at which it begins. Then come the prefixes that several keys share, and then the entries in the
 //! order of their keys.
 //!
-//! A lookup compares the tags, and then usually a single key, which is a shared prefix and a rest. If several keys have
-//! the same tag, each of them is compared. What a lookup reads first is at the beginning of the block and close
-//! together, so that the processor loads it at once.
+//! A lookup compares the tags, and then usually a single key, which is a shared prefix and a rest. If several keys have the same tag, each
+//! of them is compared. What a lookup reads first is at the beginning of the block and close together, so that the processor needs few
+//! cache lines for it.
 //!
 //! Data blocks and the partitions of a large index have the same form.
 
@@ -18,12 +18,12 @@ mod shared;
 
 pub(super) use builder::BlockBuilder;
 
-/// What a table says about a key that it contains.
+/// The value of a table's entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TableValue {
     /// Its record.
     Record(Bytes),
-    /// The key has no record, whatever older tables say.
+    /// A deletion marker: the key has no record, whatever older tables contain.
     Forgotten,
 }
 
@@ -197,8 +197,8 @@ pub fn find_in_block(block: &Bytes, key: KeyRef<'_>, hash: u64) -> Result<Option
         let found = shape.key(entry)?;
         Ok(found.is(key).then(|| found.value(block)))
     };
-    // Compares two places at a time. A half is zero if its tag is the wanted one. If the lower half is zero, the
-    // upper one may count as zero by mistake, so the tags themselves are compared afterwards.
+    // Compares two places at a time. A half is zero if its tag matches. If the lower half is zero, the upper one may count as
+    // zero by mistake, so the tags themselves are compared afterwards.
     const ONES: u64 = 0x0000_0001_0000_0001;
     let pattern = u64::from(wanted) * ONES;
     let mut pairs = shape.places().chunks_exact(2 * PLACE_BYTES);
@@ -220,7 +220,7 @@ pub fn find_in_block(block: &Bytes, key: KeyRef<'_>, hash: u64) -> Result<Option
     if last.first_chunk() == Some(&wanted.to_le_bytes()) { Ok(look(entry)?) } else { Ok(None) }
 }
 
-/// The value of the entry with this number; `None` behind the last one. Its stored key replaces the contents of `key`.
+/// The value of the entry with this number; `None` after the last one. Its stored key replaces the contents of `key`.
 pub(super) fn entry(
     block: &Bytes,
     number: usize,
@@ -241,7 +241,7 @@ pub(super) fn lower_bound(block: &[u8], key: KeyRef<'_>) -> Result<usize, Malfor
     Shape::of(block)?.partition_point(|entry| entry.cmp(key).is_lt())
 }
 
-/// The number and the value of the last entry whose key is not behind this one; `None` if all are behind it.
+/// The number and the value of the last entry whose key is not after this one; `None` if all are after it.
 pub(super) fn floor<'a>(block: &'a [u8], key: KeyRef<'_>) -> Result<Option<(usize, &'a [u8])>, Malformed> {
     let shape = Shape::of(block)?;
     let Some(number) = shape.partition_point(|entry| entry.cmp(key).is_le())?.checked_sub(1) else {
@@ -260,8 +260,7 @@ pub(super) fn put_varint(out: &mut Vec<u8>, value: u64) {
     clockwise_core::varint::put_u64(out, value);
 }
 
-/// Reads a LEB128 number from a slice. This is a hot path, so it does without the shared buffer that the reader in
-/// `core` needs.
+/// Reads a LEB128 number from a slice. This is a hot path, so it avoids the shared buffer that the reader in `core` needs.
 #[inline]
 pub(super) fn get_varint(bytes: &[u8], at: &mut usize) -> Result<u64, Malformed> {
     let mut value = 0u64;

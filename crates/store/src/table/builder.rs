@@ -58,7 +58,7 @@ pub struct Builder {
 struct Out {
     owner: u64,
     file: Box<dyn DiskFile>,
-    /// Bytes that are not in the file yet. Their place is behind `written`.
+    /// Bytes that are not in the file yet. Their place is after `written`.
     bytes: Vec<u8>,
     written: u64,
     synced: u64,

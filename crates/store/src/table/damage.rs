@@ -1,5 +1,5 @@
-//! Finds all blocks of a table that cannot be read. From this follow what a check of the folder reports, and which
-//! slots must be repaired from other replicas.
+//! Finds all blocks of a table that cannot be read. The result determines what a check of the folder reports, and which slots
+//! must be repaired from other replicas.
 
 use super::{KeyRef, Place, Table};
 use crate::damage::SlotRange;
@@ -75,8 +75,7 @@ impl Table {
         Ok([&self.info.last[..], &[0]].concat())
     }
 
-    /// The slots whose keys could be in a block or partition. `fence` is the fence before it, and `next` the one behind
-    /// it.
+    /// The slots whose keys could be in a block or partition. `fence` is the fence before it, and `next` the one after it.
     pub(super) fn slots_between(&self, fence: &[u8], next: Option<&[u8]>) -> SlotRange {
         let all = self.slots();
         SlotRange {
@@ -93,6 +92,6 @@ fn slot(stored: &[u8]) -> Option<Slot> {
 /// The highest slot of a cell that has keys before a fence.
 fn last_slot_before(fence: &[u8]) -> Option<Slot> {
     let key = KeyRef::parse(fence)?;
-    // If a fence consists of only a slot, all keys of that slot are behind it.
+    // If a fence consists of only a slot, all keys of that slot are after it.
     if key.key.is_empty() { Slot::stored(key.slot.number().checked_sub(CELLS)?) } else { Some(key.slot) }
 }

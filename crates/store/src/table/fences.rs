@@ -1,6 +1,5 @@
-//! A sorted list of fences in memory. A search finds the last fence that is not behind a key. A fence is a short byte
-//! string between two neighbouring blocks: it is greater than the last key of the first block, and not greater than the
-//! first key of the second one.
+//! A sorted list of fences in memory. A search finds the last fence that is not after a key. A fence is a short byte string between two
+//! neighbouring blocks: it is greater than the last key of the first block, and not greater than the first key of the second one.
 //!
 //! Keys are spread evenly over slots, so the slot alone leads to a few neighbouring fences. The search compares these
 //! by numbers of eight bytes, and by whole keys only where the numbers are equal.
@@ -8,17 +7,17 @@
 use super::{KeyRef, key::slot_of};
 use clockwise_core::limits::{CELLS, STORED_SLOTS};
 
-/// From this many fences on, the list has places by slot. Fewer fences are found about as fast by binary search alone.
+/// From this many fences on, the list has an index by slot. Fewer fences are found about as fast by binary search alone.
 const BY_SLOT_FENCES: usize = 256;
 
 /// The fences of one index, with their search keys.
 #[derive(Default)]
 pub(super) struct Fences {
-    /// The prefix that all keys share behind the slot, judged by the fences.
+    /// The prefix that all keys share after the slot, judged by the fences.
     shared: Vec<u8>,
-    /// For each fence, its slot and the 6 bytes behind the shared prefix, as a number.
+    /// For each fence, its slot and the 6 bytes after the shared prefix, as a number.
     numbers: Vec<u64>,
-    /// The number of fences before each slot of the cell, and at the end that of all fences. Empty if there are few.
+    /// The number of fences before each slot of the cell, and at the end the total number of fences. Empty if there are few.
     by_slot: Vec<u32>,
     keys: Vec<u8>,
     ends: Vec<u32>,
@@ -36,7 +35,7 @@ impl Fences {
         self.ends.push(self.keys.len() as u32);
     }
 
-    /// Completes the list. Nothing is found before that.
+    /// Completes the list. Searches work only after this call.
     pub(super) fn seal(&mut self) {
         let mut rests =
             self.iter().map(|fence| fence.get(2..).unwrap_or_default()).filter(|rest| !rest.is_empty());
@@ -85,7 +84,7 @@ impl Fences {
         number(slot_of(fence), rest.get(self.shared.len()..).unwrap_or_default())
     }
 
-    /// The number of the last fence that is not behind the key; 0 if all are.
+    /// The number of the last fence that is not after the key; 0 if all are.
     #[inline]
     pub(super) fn floor(&self, key: KeyRef<'_>) -> usize {
         let slot = key.slot.number();

@@ -1,7 +1,7 @@
-//! The index of a table: which block could contain a key, and where the blocks are. The index of a small table is a
-//! list in memory. That of a large table is split into partitions, which are stored as blocks behind the data blocks;
-//! memory has only a list of the partitions. Blocks follow each other without gaps from the table's header on, so the
-//! stored form needs only their lengths.
+//! The index of a table: which block could contain a key, and where the blocks are. The index of a small table is a list in
+//! memory. That of a large table is split into partitions, which are stored as blocks after the data blocks; memory has only a
+//! list of the partitions. Blocks follow each other without gaps from the table's header on, so the stored form needs only
+//! their lengths.
 
 use super::{
     HEADER_BYTES, KeyRef, Place,
@@ -11,7 +11,7 @@ use super::{
 
 /// Raw size at which a partition ends, in bytes.
 pub(super) const PARTITION_BYTES: usize = 4096;
-/// Memory of a fence beside its bytes, in bytes: number, end, and the block's offset.
+/// Memory of a fence besides its key, in bytes: number, end, and the block's offset.
 const FENCE_BYTES: usize = 20;
 /// First byte of the stored form: a list of blocks.
 const FLAT: u8 = 0;
@@ -68,7 +68,7 @@ impl Flat {
         *self.offsets.last().unwrap_or(&HEADER_BYTES)
     }
 
-    /// Completes the list. Nothing is found before that.
+    /// Completes the list. Searches work only after this call.
     pub(super) fn seal(mut self) -> Flat {
         self.fences.seal();
         self.offsets.shrink_to_fit();
@@ -233,7 +233,7 @@ impl Index {
         }
     }
 
-    /// The place of the block or partition with this number; `None` behind the last one.
+    /// The place of the block or partition with this number; `None` after the last one.
     pub(super) fn place(&self, number: u32) -> Option<Place> {
         match self {
             Index::Flat(flat) => flat.place(number),

@@ -18,7 +18,7 @@ pub struct TableInfo {
     pub file_bytes: u64,
     /// Entries, forgotten keys included.
     pub entries: u64,
-    /// Notes that a key is forgotten.
+    /// Deletion markers: entries that say that a key is forgotten.
     pub forgotten: u64,
     /// Keys and records before compression, in bytes.
     pub raw_bytes: u64,

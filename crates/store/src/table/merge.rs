@@ -1,17 +1,16 @@
-//! Merges several sorted inputs of one cell. Of entries with the same key only the newest is returned. Inputs can be
-//! tables and memtables, and are known only as [`Entries`]. After an error a merge can only continue behind the damage,
-//! with [`Merge::skip_damage`].
+//! Merges several sorted inputs of one cell. Of entries with the same key only the newest is returned. Inputs can be tables and
+//! memtables, and are known only as [`Entries`]. After an error a merge can only continue after the damage, with
+//! [`Merge::skip_damage`].
 
 use super::TableValue;
 use clockwise_core::storage::LoadError;
 
 /// Entries in the order of their keys, with each key once.
 pub trait Entries {
-    /// The value of the next entry; `None` behind the last one. Its stored key replaces the contents of `key`.
+    /// The value of the next entry; `None` after the last one. Its stored key replaces the contents of `key`.
     fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError>;
 
-    /// Continues behind the damage at which [`Entries::next`] stopped. Returns a stored key: entries before it may be
-    /// lost.
+    /// Continues after the damage at which [`Entries::next`] stopped. Returns a stored key: entries before it may be lost.
     fn skip_damage(&mut self) -> Result<Vec<u8>, LoadError>;
 }
 
@@ -20,7 +19,7 @@ pub trait Entries {
 pub struct MergeError {
     /// The input that cannot be read, counted from 0.
     pub input: usize,
-    /// Why.
+    /// Why the input cannot be read.
     pub error: LoadError,
 }
 
@@ -48,7 +47,7 @@ struct Input<E> {
     due: bool,
     /// The stored key of the next entry.
     key: Vec<u8>,
-    /// The value of the next entry; `None` behind the last one.
+    /// The value of the next entry; `None` after the last one.
     value: Option<TableValue>,
 }
 
@@ -94,8 +93,8 @@ impl<E: Entries> Merge<E> {
         Ok(lowest)
     }
 
-    /// Continues behind the damage that stopped the merge at an input. Entries of older inputs are left out for the
-    /// keys that may be lost there, because they may be outdated.
+    /// Continues after the damage that stopped the merge at an input. Entries of older inputs are left out for the keys that
+    /// may be lost there, because they may be outdated.
     pub fn skip_damage(&mut self, at: usize) -> Result<(), MergeError> {
         let end = self.inputs[at].entries.skip_damage().map_err(|error| MergeError { input: at, error })?;
         self.gaps.retain(|(input, _)| *input != at);

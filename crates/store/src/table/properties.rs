@@ -1,6 +1,5 @@
-//! What a table says about itself beyond its entry in the manifest. It is known without reading a data block, so it can
-//! help to decide what is merged or searched. The counts of each slot stay in their stored form, which takes a few
-//! bytes for each.
+//! The properties of a table, beyond its entry in the manifest. They are known without reading a data block, so they can help
+//! to decide what is merged or searched. The counts of each slot stay in their stored form, which takes a few bytes for each.
 
 use super::{
     TableInfo,

@@ -23,7 +23,7 @@ pub struct Stream {
     /// caches.
     piece: Vec<u8>,
     piece_offset: u64,
-    /// Blocks of the piece whose entries have not all been returned. The first one is open, or is opened next.
+    /// Blocks of the piece whose entries have not all been returned. The first of them is open, or is opened next.
     closed: VecDeque<Place>,
     piece_bytes: usize,
     block: Bytes,
@@ -35,7 +35,7 @@ pub struct Stream {
 /// The places of a table's blocks that are still to be read, without blocks in which everything was dropped.
 pub(super) struct Places {
     drops: Drops,
-    /// Blocks that begin behind this slot are left out.
+    /// Blocks that begin after this slot are left out.
     last: Option<Slot>,
     /// The number of the next entry of the index in memory: a block or a partition.
     next: u32,
@@ -49,7 +49,7 @@ impl Places {
         Places { drops, last, next: 0, known: VecDeque::new() }
     }
 
-    /// Whether all keys behind a fence are behind the last slot.
+    /// Whether all keys after a fence are after the last slot.
     fn ends(&self, fence: &[u8]) -> bool {
         self.last.is_some_and(|last| KeyRef::parse(fence).is_some_and(|key| key.slot > last))
     }
@@ -70,7 +70,7 @@ impl Places {
         Ok(())
     }
 
-    /// The fence behind the next block or partition.
+    /// The fence after the next block or partition.
     fn fence_behind<'a>(&self, index: &'a Index) -> Option<&'a [u8]> {
         index.place(self.next + 1).map(|_| index.fence(self.next + 1))
     }
@@ -113,7 +113,7 @@ impl Places {
         Ok(())
     }
 
-    /// The place of the next block. It stays the next one.
+    /// The place of the next block, without advancing.
     pub(super) fn peek(&mut self, table: &Table) -> Result<Option<Place>, LoadError> {
         self.fill(table)?;
         Ok(self.known.front().copied())
@@ -157,7 +157,7 @@ impl Stream {
         from: Option<KeyRef<'_>>,
         last: Option<Slot>,
     ) -> Stream {
-        // A key that is not behind the first one of the table needs no search.
+        // A key that is not after the first one of the table needs no search.
         let inside = |key: &KeyRef<'_>| key.cmp_stored(&table.info.first).is_gt();
         let from = from.filter(inside).map(|key| {
             let mut stored = Vec::new();
@@ -218,8 +218,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Reads the next blocks at once. False behind the last one. Must be called when the piece before is used up. If
-    /// the place of a block cannot be read, that becomes an error only after the blocks before it have been used.
+    /// Reads the next blocks in one call. False after the last one. Must be called when the piece before is used up. If the
+    /// place of a block cannot be read, that becomes an error only after the blocks before it have been used.
     fn read_piece(&mut self) -> Result<bool, LoadError> {
         if let Some(end) = self.end {
             return end;

@@ -3,7 +3,7 @@
 use super::{Loss, SplitMix64};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// A disk writes this many bytes as a whole, or tears them.
+/// The sector size: a write of one sector is either complete or torn.
 const SECTOR_BYTES: u64 = 512;
 /// With random losses, one of this many unsynced sectors is torn.
 const TORN_ONE_IN: u64 = 8;
@@ -16,7 +16,7 @@ pub(super) struct FileContents {
     synced_length: u64,
     /// Sectors written since the last sync, with their durable bytes (short at the end of the file).
     unsynced: BTreeMap<u64, Vec<u8>>,
-    /// Sectors that a failed sync gave up: a later sync does not cover them.
+    /// Sectors whose sync failed, with their durable bytes. A later sync does not cover them.
     given_up: BTreeMap<u64, Vec<u8>>,
 }
 
@@ -146,7 +146,7 @@ impl FileContents {
         }
     }
 
-    /// Restores the old bytes of a sector behind its first `kept` new ones.
+    /// Restores the old bytes of a sector, except for the first `kept` bytes.
     fn revert(&mut self, sector: u64, old: &[u8], kept: u64) {
         let start = (sector * SECTOR_BYTES) as usize;
         let own = Arc::make_mut(&mut self.bytes);

@@ -57,7 +57,7 @@ impl DiskFile for Handle {
     }
 
     fn reserve(&self, length: u64) -> io::Result<()> {
-        // Some real disks can reserve room and some cannot. Here it depends on the file.
+        // Some real disks can reserve space and some cannot. Here it depends on the file.
         if self.id.is_multiple_of(3) {
             return Err(io::ErrorKind::Unsupported.into());
         }

@@ -1,6 +1,6 @@
-//! Merges neighbouring tables of a cell into one. For each key the newest entry stays. Entries of dropped slots are
-//! left out, and so are notes of forgotten keys if there is no older table with entries that they could hide. The
-//! inputs stay as they are until the manifest has changed.
+//! Merges neighbouring tables of a cell into one. For each key the newest entry stays. Entries of dropped slots are left out, and so are
+//! deletion markers if there is no older table with entries that they could hide. The inputs stay as they are until the manifest has
+//! changed.
 //!
 //! A merge runs in slices, each of which is a job of a few milliseconds. So whoever runs the jobs decides how much CPU
 //! time merges get, and what runs in between.
@@ -22,7 +22,7 @@ pub(crate) struct CompactPlan {
     pub(crate) number: u64,
     /// The tables to merge, newest first.
     pub(crate) inputs: Vec<Arc<Table>>,
-    /// Whether the oldest table of the cell is among them.
+    /// Whether the oldest table of the cell is among the inputs.
     pub(crate) bottom: bool,
     /// Durable drops of slots. Entries that they hide are left out, and blocks with no other entries are not even read.
     pub(crate) drops: Drops,

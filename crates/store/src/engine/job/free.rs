@@ -1,5 +1,5 @@
-//! Frees the memory of a flushed memtable in slices, each of which is a job. If one thread frees hundreds of thousands
-//! of allocations at once, another thread has to wait for the allocator, or sort them, at its next allocation.
+//! Frees the memory of a flushed memtable in slices, each of which is a job. If one thread frees hundreds of thousands of
+//! allocations in one go, the next allocation of another thread has to wait for the allocator, or to sort the freed chunks.
 
 use super::Done;
 use crate::engine::{cell::Frozen, memtable::Freeing};

@@ -25,7 +25,7 @@ pub(crate) struct ReadJob {
     /// How many drops the cell had forgotten when the lookup started.
     pub(crate) drops_over: u64,
     pub(crate) probe: Probe,
-    /// Whether the engine has already told the disk what the lookup reads first.
+    /// Whether the engine has already prefetched the first block of the lookup.
     pub(crate) begun: bool,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct ReadDone {
 }
 
 impl ReadJob {
-    /// Tells the disk what the lookup reads first, without waiting.
+    /// Prefetches the first block of the lookup from the disk, without waiting.
     pub(crate) fn prefetch(&self) {
         let Some(table) = self.tables.first() else { return };
         let key = KeyRef { slot: self.slot, key: &self.key };
@@ -61,7 +61,7 @@ impl ReadJob {
         for table in &self.tables {
             match reading.look_in(table, known.take(), key, hash) {
                 Ok(None) => {}
-                // The table has no keys of the slot. So the key is absent, and the damaged block is one of other slots.
+                // The table has no keys of the slot. So the key is absent, and the damaged block holds only other slots.
                 Err(LoadError::Damaged) if table.has_nothing_of(key.slot) => reading.false_blocks += 1,
                 Ok(Some(TableValue::Forgotten)) => break,
                 Ok(Some(TableValue::Record(record))) => {

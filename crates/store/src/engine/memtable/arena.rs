@@ -11,10 +11,10 @@ const UNIT: usize = 16;
 /// for separate memory. All sizes are powers of two, so that the memory of a freed block can be used for another.
 const BLOCK_BYTES: (usize, usize) = (1 << 10, 64 << 10);
 const BLOCK_UNITS: usize = BLOCK_BYTES.1 / UNIT;
-/// A block has this part of the arena's size, so that the unused rest of the last block does not matter.
+/// A new block has about 1/`BLOCKS` of the arena's size, so that the unused rest of the last block does not matter.
 const BLOCKS: usize = 16;
 const CACHE_LINE_BYTES: usize = 64;
-/// The processor finds the rest of a longer entry by itself.
+/// Cache lines of an entry to prefetch. The hardware prefetcher loads the rest of a longer entry.
 const PREFETCHED_LINES: usize = 4;
 
 /// Where an entry is: the number of its block, and its first unit there.
@@ -44,7 +44,7 @@ pub(super) struct Arena {
 }
 
 impl Arena {
-    /// Memory that it takes without the rest of the last block, in bytes.
+    /// The memory of the arena, without the unused rest of the last block, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -67,7 +67,7 @@ impl Arena {
         Place(u32::try_from(number * BLOCK_UNITS + offset / UNIT).expect("memtables are closed long before"))
     }
 
-    /// Gives a place back.
+    /// Wipes a place and adds it to the free list of its size.
     pub(super) fn give_back(&mut self, place: Place, size: usize) {
         self.at_mut(place)[..size].fill(0);
         if self.free.len() <= size / UNIT {

@@ -15,7 +15,7 @@ const EMPTY: u64 = 0;
 pub(super) struct Index {
     /// At least one part.
     parts: Vec<Partition>,
-    /// The next power of two from the number of parts, minus one.
+    /// The number of parts, rounded up to a power of two, minus one.
     mask: usize,
     len: usize,
 }
@@ -105,7 +105,7 @@ impl Index {
 }
 
 impl Partition {
-    /// A part with room for twice as many entries.
+    /// A part with capacity for twice as many entries.
     fn with_room(entries: usize) -> Partition {
         Partition { buckets: vec![EMPTY; 3 * entries.max(4)].into(), len: 0 }
     }

@@ -1,19 +1,18 @@
 //! The large records of a memtable. Readers share their memory instead of copying it, so they never change in place.
 //!
-//! The first record of a key goes into a chunk, with other records that are written at about the same time, and needs no
-//! allocation. A record that replaces another one gets its own, so that it can be freed as soon as it is replaced itself. So
-//! chunks contain at most one outdated record for each key. A chunk stays in memory as long as anything uses one of its
-//! records.
+//! The first record of a key goes into a chunk, with other records that are written at about the same time, and needs no allocation. A
+//! record that replaces another one gets its own allocation, so that it can be freed as soon as it is replaced itself. So chunks contain at
+//! most one outdated record for each key. A chunk stays in memory as long as anything uses one of its records.
 
 use bytes::{Bytes, BytesMut};
 
-/// Sizes of the smallest and the largest chunk, in bytes. They are chosen like those of the arena's blocks.
+/// Sizes of the smallest and the largest chunk, in bytes. They are chosen like the sizes of the arena's blocks.
 const CHUNK_BYTES: (usize, usize) = (4 << 10, 32 << 10);
-/// A chunk has this part of the size of all records, so that the unused rest of the last chunk does not matter.
+/// A new chunk has about 1/`CHUNKS` of the size of all records, so that the unused rest of the last chunk does not matter.
 const CHUNKS: usize = 16;
-/// A record gets its own allocation if it is longer than this part of a chunk.
+/// A record gets its own allocation if it is longer than 1/`LEAST_IN_CHUNK` of a chunk.
 const LEAST_IN_CHUNK: usize = 4;
-/// What a record costs beside its bytes: its place in the list, and the allocator's overhead.
+/// Overhead of a record, in bytes: its item in the list, and the allocator's header.
 const OVERHEAD_BYTES: usize = 56;
 /// The list is in pieces of this many records, so that it is never copied as a whole.
 const PIECE: usize = 512;
@@ -37,7 +36,7 @@ pub(super) struct LargeRecords {
 }
 
 impl LargeRecords {
-    /// Memory that they take, in bytes.
+    /// The memory of the records, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,5 +1,5 @@
-//! Says which keys of a memtable belong to which slot. So a slot can be read without visiting all entries, and without
-//! closing the memtable. A new key costs one place at the end of a list, and now and then the sorting of a short list.
+//! Says which keys of a memtable belong to which slot. So a slot can be read without visiting all entries, and without closing the
+//! memtable. A new key costs one item at the end of a list, and now and then the sorting of a short list.
 //!
 //! Keys are known by their hashes only. A key is removed only together with its whole slot.
 

@@ -6,7 +6,7 @@ use clockwise_core::limits::CELLS;
 
 /// With this many bytes of entries, counted without sharing, a block is full, because offsets have 16 bits.
 const MOST_BYTES: usize = 60_000;
-/// Most bytes that an entry takes beside key and record: first byte, slot, length of the key, place.
+/// Most bytes that an entry takes besides key and record: first byte, slot, length of the key, place.
 const ENTRY_BYTES: usize = 9;
 
 /// Collects entries.
