@@ -26,7 +26,7 @@ pub enum ClientAnswer {
     Written { time: Hlc, context: Option<Bytes> },
     /// The new list.
     Changed(Vec<u64>),
-    /// What each owner holds.
+    /// Each owner's copy of the key.
     Explained(Vec<(u32, Option<Record>)>),
     /// For an application: the whole outcome, and the time by which its server hides expired values.
     Outcome { outcome: Box<Outcome>, wall_ms: u64 },

@@ -1,7 +1,7 @@
 //! The two clocks of a server, and the time that its process uses.
 //!
-//! The wall clock has an offset, drifts and jumps. The monotonic clock starts with the process and is always right. The
-//! checkers allow for the largest distance that the times of any two servers ever had.
+//! The wall clock has an offset, drifts and jumps. The monotonic clock starts with the process and is always right. The checkers tolerate
+//! the largest skew that any two servers had during the run.
 
 use clockwise_core::{
     hlc::{Now, steady_ms},

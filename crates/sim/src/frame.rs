@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use clockwise_core::message::{Message, MessageRef};
 use clockwise_wire::peer::{BatchWriter, FrameParser, batchable, encode_frame};
 
-/// The borrowed form of a message that travels in a batch. Some do not, as on links to older versions.
+/// The borrowed form of a message that travels in a batch. Some messages are sent unbatched, as on links to older versions.
 pub fn batched(message: &Message) -> Option<MessageRef<'_>> {
     batchable(message).filter(|message| !message.time.wall_ms().is_multiple_of(4))
 }

@@ -29,7 +29,7 @@ pub enum Class {
     StrictCausal,
     /// Used by one client, which writes with the context of its last write, at any level.
     Chain,
-    /// Lists of operations: changes append to them, and plain writes at strict majorities begin new ones.
+    /// Lists of operations: read-modify-writes append to them, and plain writes at strict majorities begin new ones.
     Log,
     /// Checked writes, which take effect only if their context covers the value that is there.
     Checked,
@@ -63,7 +63,7 @@ pub enum What {
     Read,
     /// A write.
     Write(Writing),
-    /// A change that appends the number of the operation to the value.
+    /// A read-modify-write that appends the number of the operation to the value.
     Append,
 }
 
@@ -110,9 +110,9 @@ pub enum End {
     Open,
     /// The read returned these versions.
     Read(Vec<Seen>),
-    /// The write was acknowledged. Contains its time, if the client was told.
+    /// The write was acknowledged. Contains its time, if the client learned it.
     Written(Option<Hlc>),
-    /// The change was done, and returned the new list.
+    /// The read-modify-write was done, and returned the new list.
     Changed(Vec<u64>),
     /// Certainly not applied.
     Rejected,
@@ -202,9 +202,9 @@ pub struct Final {
     pub others: Vec<Vec<Seen>>,
     /// The copy that each owner reported after these reads; `None` if it is damaged.
     pub holdings: Vec<(u32, Option<OwnerCopy>)>,
-    /// The copy that each owner reported before any read; `None` if only reads repair in this run.
+    /// The copy that each owner reported before any read; `None` if this run has only read repair and no anti-entropy.
     pub unread: Option<Vec<(u32, Option<OwnerCopy>)>>,
-    /// The key's owners.
+    /// How many owners the key has.
     pub owners: usize,
     /// When the owners had reported their copies, by the servers' clocks. A record that could be collected by then may
     /// be missing.
@@ -228,7 +228,7 @@ pub struct History {
     pub owners: usize,
     /// Whether there are servers that may stand in for owners.
     pub stand_ins: bool,
-    /// The largest distance between any two servers' clocks during the run, in microseconds.
+    /// The largest skew between any two servers' clocks during the run, in microseconds.
     pub skew_us: u64,
     /// When the reads after healing ended.
     pub ended_us: u64,

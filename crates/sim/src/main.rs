@@ -27,7 +27,7 @@ usage: cargo run --release -p clockwise-sim --example sim --
 struct Arguments {
     seeds: u64,
     first: u64,
-    /// The seeds take them in turn.
+    /// Consecutive seeds cycle through these profiles.
     profiles: Vec<Profile>,
     bugs: Vec<Bug>,
     operations: u64,
@@ -80,8 +80,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
                 let name = value()?;
                 arguments.bugs = bugs(&name).ok_or(format!("there is no bug {name}"))?;
             }
-            // Earlier versions could choose between two stores. Their names are still accepted, but all runs use the
-            // engine on a simulated disk.
+            // `--store` is accepted for compatibility and has no effect: all runs use the engine on a simulated disk.
             "--store" => match value()?.as_str() {
                 "files" | "memory" => {}
                 name => return Err(format!("there is no store {name}")),

@@ -1,8 +1,8 @@
 //! The links between servers: sessions of ordered lanes, with delays, cuts and limits.
 //!
-//! A link carries frames only within one session; frames of an older session are dropped on arrival. A cut keeps frames
-//! until it is healed, or drops them. In a *wild* network frames of one session are also dropped, doubled and
-//! reordered. No TCP link does that, but joins must tolerate it.
+//! A link carries frames only within one session; frames of an older session are dropped on arrival. A cut keeps frames until it is healed,
+//! or drops them. In a *wild* network frames of one session are also dropped, doubled and reordered. No TCP link does that, but CRDT joins
+//! must tolerate it.
 
 use crate::random::{chance, span};
 use bytes::Bytes;
@@ -12,8 +12,8 @@ use fastrand::Rng;
 /// How many lanes a link has. Each lane keeps its own order, like a connection between two shards.
 const LANES: usize = 4;
 
-/// Longest time that a large frame waits in a queue of its own, in microseconds. As on a link of `node`, smaller frames
-/// overtake it, and it overtakes none.
+/// Longest time that a large frame waits in a queue of its own, in microseconds. As on a real link, smaller frames overtake a
+/// large one, but not the reverse.
 const LARGE_WAITS_US: u64 = 5_000;
 
 /// Longest time that a frame travels, in microseconds.
@@ -26,11 +26,11 @@ pub struct Style {
     pub delay_low_us: u64,
     /// Longest time that a frame usually travels, in microseconds.
     pub delay_high_us: u64,
-    /// Frames in a thousand that take up to 40 times as long.
+    /// Per mille of frames that take up to 40 times as long.
     pub straggle_per_mille: u32,
-    /// Frames in a thousand that vanish.
+    /// Per mille of frames that are lost.
     pub drop_per_mille: u32,
-    /// Frames in a thousand that arrive twice.
+    /// Per mille of frames that arrive twice.
     pub double_per_mille: u32,
     /// Whether lanes keep their order.
     pub ordered: bool,
@@ -82,8 +82,7 @@ pub struct Frame {
     pub bytes: Bytes,
     /// The lane that it uses.
     pub lane: u16,
-    /// Whether it must not be doubled even in a wild network. That holds for forwarded requests: unlike joins, they may
-    /// not happen twice.
+    /// Whether it must not be doubled even in a wild network. That holds for forwarded requests: unlike joins, they are not idempotent.
     pub once: bool,
     /// Whether it answers a request of the peer.
     pub is_answer: bool,

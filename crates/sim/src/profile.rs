@@ -23,24 +23,24 @@ use faults::{CUTS, KINDS, LASTS_US, LONG_US, weights};
 pub enum Profile {
     /// Clean restarts, short pauses and reset links.
     Calm,
-    /// Cuts, partitions, slow, lossy and doubling links.
+    /// Cuts, partitions, slow, lossy and duplicating links.
     Network,
     /// Kills and power cuts of one, some and all servers, slow disks.
     Crash,
     /// Skewed, drifting and jumping wall clocks over slow links.
     Clock,
-    /// Slots move to other servers again and again, also with one or two owners, among faults of single servers and links.
+    /// Slots move to other servers again and again, also with one or two owners, under faults of single servers and links.
     Layout,
-    /// Servers join, leave and are replaced, among faults of single servers and links.
+    /// Servers join, leave and are replaced, under faults of single servers and links.
     Members,
-    /// Two data centres that are cut off from each other again and again, among faults of single servers. Clients use
-    /// the servers of one of them.
+    /// Two data centres that are cut off from each other again and again, under faults of single servers. Clients use the
+    /// servers of one of them.
     DataCentres,
     /// The faults of the profiles `calm`, `network`, `crash` and `clock` together, and layout changes.
     Everything,
-    /// All owners of a key are down or cut off at once, again and again, so that stand-ins take the writes.
+    /// All owners of a key are down or cut off at the same time, again and again, so that stand-ins take the writes.
     StandIn,
-    /// Read-modify-writes, among faults of servers, links and clocks, and layout changes.
+    /// Read-modify-writes, under faults of servers, links and clocks, and layout changes.
     Decide,
     /// Many kinds of faults, each for many seconds: gossip declares servers down and takes them back.
     Long,
@@ -50,11 +50,11 @@ pub enum Profile {
     Rot,
     /// All kinds of faults together, including disks that rot or get lost, on five or seven servers.
     Storm,
-    /// Applications at the default level on three servers, among faults of servers and links.
+    /// Applications at the default level on three servers, under faults of servers and links.
     AppsThree,
     /// Like `AppsThree`, with more servers than replicas, and layout changes.
     AppsFive,
-    /// Applications at a strict level on three or five servers, among the same faults.
+    /// Applications at a strict level on three or five servers, under the same faults.
     AppsStrict,
     /// Applications at the default level, and no fault: no outcome may be unknown.
     AppsHealthy,
@@ -154,7 +154,7 @@ impl Profile {
 /// Everything about a run that is fixed before it begins.
 #[derive(Clone, Debug)]
 pub struct RunPlan {
-    /// The origin of everything random.
+    /// The seed of all random choices.
     pub seed: u64,
     /// Which faults happen.
     pub profile: Profile,
@@ -162,11 +162,11 @@ pub struct RunPlan {
     pub bug: Bug,
     /// How many shards the processes of each server have.
     pub shards: Vec<u16>,
-    /// How many of the servers are no members at first, and wait to be added.
+    /// How many of the servers are not members at first, and wait to be added.
     pub spares: usize,
-    /// How many data centres clients belong to, and can lose each other.
+    /// How many data centres the clients are spread over. If there are several, network splits separate them.
     pub dcs: usize,
-    /// How many data centres the servers are in, in turn.
+    /// How many data centres the servers are spread over, round-robin.
     pub places: usize,
     /// N, the number of replicas.
     pub replicas: u8,
@@ -184,11 +184,11 @@ pub struct RunPlan {
     pub gap_us: u64,
     /// Longest time that a fault lasts.
     pub lasts_us: u64,
-    /// Faults in a thousand that may last as long as in the profile `long`.
+    /// Per mille of faults that may last as long as in the profile `long`.
     pub long_per_mille: u32,
     /// The largest error of a wall clock, apart from the jumps in `beyond_per_mille`.
     pub skew_us: u64,
-    /// Jumps of wall clocks in a thousand that exceed `skew_us`.
+    /// Per mille of wall clock jumps that may exceed `skew_us`.
     pub beyond_per_mille: u32,
     /// How often each kind of fault happens, in relation to the others.
     pub weights: [u32; KINDS],
@@ -197,7 +197,7 @@ pub struct RunPlan {
     /// Whether every level is at least a majority. A write that only a minority has acknowledged may be lost with an
     /// old layout or a damaged disk.
     pub majorities: bool,
-    /// Causal writes in a thousand that are blind instead.
+    /// Per mille of causal writes that are blind: they have no context.
     pub blind_per_mille: u32,
     /// Whether every lookup waits for the disk, even if the record is in memory.
     pub cold: bool,
@@ -214,7 +214,7 @@ pub struct RunPlan {
     pub sync_us: (u64, u64),
     /// The most bytes of hints that a shard holds.
     pub hints: HintBudget,
-    /// The sizes of the tables of each shard.
+    /// The capacities of each shard's in-memory tables, such as operations and Paxos promises.
     pub capacity: Capacity,
     /// How read-modify-writes take effect.
     pub rmw: Rmw,
@@ -383,7 +383,7 @@ fn size(profile: Profile, seed: u64, rng: &mut Rng) -> (usize, u8) {
             | Profile::Storm
     );
     let replicas = match profile {
-        // With few owners a change often replaces all of them.
+        // With few owners a layout change often replaces all of them.
         Profile::Layout | Profile::Members => 1 + (seed % 3) as u8,
         Profile::DataCentres => 4 + (seed % 3) as u8,
         _ if servers >= 5 && !fixed && chance(rng, 200) => 5,
@@ -392,7 +392,7 @@ fn size(profile: Profile, seed: u64, rng: &mut Rng) -> (usize, u8) {
     (servers, replicas)
 }
 
-/// A third of the seeds of `stand-in` and `storm` have room for only a handful of hints.
+/// A third of the seeds of `stand-in` and `storm` have space for only a handful of hints.
 fn budget(profile: Profile, seed: u64) -> HintBudget {
     match profile {
         Profile::StandIn | Profile::Storm if seed.is_multiple_of(3) => {

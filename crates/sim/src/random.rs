@@ -12,7 +12,7 @@ pub fn stream(seed: u64, purpose: &str, index: u64) -> Rng {
     Rng::with_seed(mix(state ^ index))
 }
 
-/// The finisher of SplitMix64.
+/// The finalizer of SplitMix64.
 fn mix(value: u64) -> u64 {
     let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -60,11 +60,11 @@ pub struct RunReport {
     pub second_rounds: u64,
     /// Records that reads repaired.
     pub read_repairs: u64,
-    /// Changes that clients have sent again.
+    /// Read-modify-writes that clients have sent again.
     pub repeats: u64,
     /// Hints delivered by the processes that ran at the end.
     pub hints: u64,
-    /// Hints that were refused because there was no room for them.
+    /// Hints that were refused because there was no space for them.
     pub hints_refused: u64,
     /// Records collected by the processes that ran at the end.
     pub collected: u64,
@@ -76,7 +76,7 @@ pub struct RunReport {
     pub amnesia: u64,
     /// Virtual time, in microseconds.
     pub simulated_us: u64,
-    /// The hash of the trace. It is the same for two runs exactly if they did the same.
+    /// The hash of the trace. It is the same for two runs if and only if they behaved identically.
     pub hash: u64,
     /// Broken promises.
     pub violations: Vec<Violation>,

@@ -1,7 +1,7 @@
 //! One server: a disk and clocks that outlive its processes, and a process that runs the shards of `core`.
 //!
-//! It does with plain values what `node` does with threads, files and sockets: makes the identity durable before it is
-//! used, syncs the log in groups, and takes out the effects after every input.
+//! It does with plain values what the real server does with threads, files and sockets: makes the identity durable before it is used, syncs
+//! the log in groups, and collects the effects after every input.
 
 pub mod files;
 mod gossip;
@@ -93,7 +93,7 @@ pub struct Process {
     pub layout_log: LayoutLog,
     /// The server's part in gossip.
     pub gossip: Gossip,
-    /// Which time the process goes by.
+    /// Decides which time the process uses.
     pub timekeeper: Timekeeper,
     /// Verdicts of gossip that are not in the list of the run yet.
     pub verdicts: Vec<(MemberNumber, Verdict)>,
@@ -103,7 +103,7 @@ pub struct Process {
     pub open: BTreeSet<u64>,
     /// If the process was asked to stop: its deadline.
     pub stops_by_us: Option<u64>,
-    /// Jobs for the disk that were started, each with the shard that wants it.
+    /// Jobs for the disk that were started, each with the shard that created it.
     jobs: BTreeMap<u64, (usize, DiskWork)>,
     next_job: u64,
 }
@@ -124,9 +124,9 @@ pub struct SimServer {
     pub number: MemberNumber,
     pub node: NodeId,
     pub member_state: MemberState,
-    /// How many processes have started, as the last one knew it.
+    /// How many processes have started, according to the identity of the last process.
     pub starts: u32,
-    /// The hints that its last process held at its end.
+    /// How many hints the last process still stored when it ended.
     pub left_hints: u64,
     pub state: ProcessState,
     /// The number of its process, from 1 on; events for earlier processes are ignored.
@@ -183,7 +183,7 @@ pub struct ServerConfig {
     pub gc: bool,
     /// The most bytes of hints that a shard holds.
     pub hints: HintBudget,
-    /// The sizes of the tables of each shard.
+    /// The capacities of each shard's in-memory tables, such as operations and Paxos promises.
     pub capacity: Capacity,
     /// How read-modify-writes take effect.
     pub rmw: Rmw,
@@ -247,7 +247,7 @@ impl SimServer {
         self.disk.save_identity(&identity)?;
         let record =
             layouts::stored(&self.disk, identity.epoch).ok_or("the record of the layout is missing")?;
-        // An earlier process may have begun to work under the next record, and told others so.
+        // An earlier process may have begun to work under the next record, and notified other servers.
         let next = layouts::stored(&self.disk, Epoch(identity.epoch.0 + 1));
         let seed = at_us << 10 ^ u64::from(self.number.0);
         let layout_log =
@@ -308,10 +308,10 @@ impl SimServer {
         Ok(())
     }
 
-    /// Replaces the disk while no process runs by an empty one. `node` is the server's next node id. The others must
-    /// decide a record with it before the server can start.
+    /// Replaces the disk by an empty one while no process runs. `node` is the server's next node id. The other members must
+    /// decide a layout record with this id before the server can start.
     pub fn lose_disk(&mut self, empty: Disk, node: NodeId) -> Result<(), String> {
-        // The starts that the other members have met. A few may be missing, which the safety margin of `rejoin` covers.
+        // The number of starts that the other members have seen. A few may be missing, which the safety margin of `rejoin` covers.
         let starts = match &self.lost {
             Some((_, starts)) => *starts,
             None => self.disk.load_identity()?.starts,
@@ -351,7 +351,7 @@ impl SimServer {
         units.map(|unit| unit.shard.stats())
     }
 
-    /// Hints that its processes refused because there was no room.
+    /// Hints that its processes refused because there was no space.
     pub fn hints_refused(&self) -> u64 {
         self.refused + self.stats().map(|stats| stats.hints.refused).sum::<u64>()
     }
@@ -452,7 +452,7 @@ impl SimServer {
         self.disk.tick(process.units.iter_mut().map(|unit| &mut unit.store));
     }
 
-    /// Tells the shards what damage the stores have found.
+    /// Notifies the shards of the damage that the stores have found.
     fn tell_damage(&mut self, now: Now) {
         let Some(process) = &mut self.process else { return };
         for Unit { shard, store, out } in &mut process.units {
@@ -475,7 +475,7 @@ impl SimServer {
         numbers
     }
 
-    /// Runs a job. Returns the shard that wants it, and the lookups that it answers.
+    /// Runs a job. Returns the shard that created it, and the lookups that it answers.
     pub fn run_job(&mut self, job: u64) -> (usize, Vec<Loaded>) {
         let Some(process) = &mut self.process else { return (0, Vec::new()) };
         let Some((shard, work)) = process.jobs.remove(&job) else { return (0, Vec::new()) };

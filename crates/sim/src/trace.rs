@@ -1,5 +1,4 @@
-//! The trace of a run: a hash that is the same for two runs exactly if they did the same, and readable lines if
-//! requested.
+//! The trace of a run: a hash that is the same for two runs if and only if they behaved identically, and readable lines if requested.
 
 /// Padding of this length or more is shortened in a line.
 const PADDING: &str = "................";

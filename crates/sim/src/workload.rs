@@ -47,7 +47,7 @@ pub enum Intent {
     SetExpiring,
     /// `DEL`.
     Delete,
-    /// A change that appends to the value.
+    /// A read-modify-write that appends to the value.
     Append,
     /// A causal write without a context.
     Blind,

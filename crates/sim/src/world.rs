@@ -33,16 +33,16 @@ use clockwise_wire::peer::cluster_tag;
 use fastrand::Rng;
 use std::sync::Arc;
 
-/// How often shards get their timer.
+/// The interval between the ticks of a shard.
 const TICK_US: u64 = 10_000;
-/// The same while time only has to pass.
+/// The interval between ticks while the run only waits for time to pass.
 const IDLE_TICK_US: u64 = 50_000;
 /// How often a server that has lost its disk asks for a record with its new node id.
 const RENEW_US: u64 = 200_000;
 /// Longest time until a peer notices that a server has lost its power.
 const DEAF_US: u64 = 1_500_000;
 
-/// How much longer than a small frame the last large one of a server takes at most.
+/// The most by which a server's last large frame arrives later than a small one.
 const FLUSH_US: u64 = 10_000;
 
 /// Counters of a run.
@@ -58,7 +58,7 @@ pub struct Stats {
     pub large_frames: u64,
     pub second_rounds: u64,
     pub read_repairs: u64,
-    /// Changes that clients have sent again.
+    /// Read-modify-writes that clients have sent again.
     pub repeats: u64,
     /// Hints delivered by processes that ran at the end.
     pub hints: u64,
@@ -81,7 +81,7 @@ pub struct World {
     pub servers: Vec<SimServer>,
     pub network: Network,
     pub clients: Vec<Client>,
-    /// In profiles that have them, they take the place of the clients.
+    /// In profiles with applications, these take the place of `clients`.
     pub apps: Option<Applications>,
     pub history: History,
     /// The newest layout record that a server has begun to work under.
@@ -94,9 +94,9 @@ pub struct World {
     pub cluster_tag: u64,
     /// Set at the end of the run: clients stop and faults end.
     pub healing: bool,
-    /// Set while time only has to pass.
+    /// Set while the run only waits for time to pass.
     pub idle: bool,
-    /// Answers to questions of scenarios and of the last reads, by operation.
+    /// Answers to requests of scenarios and of the last reads, by operation.
     pub inbox: Vec<(u64, ClientAnswer)>,
     /// The verdicts of gossip.
     pub verdicts: Vec<LoggedVerdict>,
@@ -284,7 +284,7 @@ impl World {
 
     /// Ends a server's process; its links and its clients' connections break.
     pub fn stop_server(&mut self, server: usize, how: Stop) {
-        // The peers of a server that stops in order get all its frames before they see the link close.
+        // The peers of a server that stops gracefully get all its frames before they see the link close.
         let is_orderly = how == Stop::Clean && self.servers[server].is_stopping();
         let flush_us = if is_orderly { self.plan.style.delay_high_us + FLUSH_US } else { 0 };
         let open = self.servers[server].stop(how);

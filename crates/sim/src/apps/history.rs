@@ -1,4 +1,4 @@
-//! What applications did and which replies they got, in the terms of Redis. The checkers look only at this.
+//! What applications did and which replies they got, in the terms of Redis. The checkers use only this history.
 
 use bytes::Bytes;
 use std::fmt;
@@ -14,9 +14,9 @@ pub enum Use {
     Token,
     /// `WATCH` and `GET`, then a transaction that sets the next value.
     Watch,
-    /// One client sends writes and changes without waiting for replies.
+    /// One client sends writes and read-modify-writes without waiting for replies.
     Pipeline,
-    /// All clients send `SET`, `DEL` and changes.
+    /// All clients send `SET`, `DEL` and read-modify-writes.
     Mixed,
 }
 
@@ -47,7 +47,7 @@ pub enum Value {
     List(Vec<u64>),
 }
 
-/// A command. One that brings a value writes the number of its call, so that a reader knows which call it sees.
+/// A command. A command that has a value writes the number of its call, so that a reader knows which call it sees.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
     /// `GET`.
@@ -66,7 +66,7 @@ pub enum Command {
     Append,
     /// `EXPIRE`, with a time that is longer than any run.
     Expire,
-    /// `GET` in a transaction: a change that changes nothing.
+    /// `GET` in a transaction: a read-modify-write that changes nothing.
     Look,
     /// `INCR`.
     Incr,
@@ -83,7 +83,7 @@ pub enum Reply {
     Value(Value),
     /// Whether the condition of the command held. For `DEL`: whether it counted the key.
     Flag(bool),
-    /// Done, with nothing more to tell.
+    /// Done, without a return value.
     Done,
     /// Certainly not applied.
     Rejected,
@@ -148,14 +148,14 @@ impl fmt::Display for Call {
     }
 }
 
-/// What goes wrong in a cluster. The less does, the more is promised.
+/// Which faults a cluster has. With fewer faults, the checkers demand more.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Health {
-    /// Nothing.
+    /// No faults.
     Healthy,
-    /// One server after the other is stopped on request and started again.
+    /// A rolling restart: one server after the other is stopped gracefully and started again.
     Restarts,
-    /// Anything.
+    /// Any fault.
     #[default]
     Faults,
 }

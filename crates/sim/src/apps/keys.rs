@@ -1,5 +1,4 @@
-//! The keys that applications use now. A key is given up after a while, so that its history stays short enough to be
-//! searched for an order.
+//! The keys that applications use now. A key is retired after a while, so that its history stays short enough to be searched for an order.
 
 use super::history::{AppKey, Reply, Use};
 use bytes::Bytes;
@@ -7,7 +6,7 @@ use fastrand::Rng;
 
 /// After this many calls that were not rejected, a key gets no new work.
 const CALLS: usize = 80;
-/// The limit for calls that may take effect at any time. Each of them multiplies the possible orders.
+/// After this many calls that may take effect at any time, a key gets no new work. Each such call multiplies the possible orders.
 const UNCLEAR: usize = 8;
 /// Most calls of a key that were not rejected, without the last read.
 pub const MOST_CALLS: usize = 120;
@@ -19,7 +18,7 @@ pub enum Pool {
     Locks,
     /// Counters for which clients compete.
     HotCounters,
-    /// So many counters that the tables of the servers fill.
+    /// So many counters that the servers' Paxos tables fill.
     ManyCounters,
     /// Watched keys.
     Watched,

@@ -36,7 +36,7 @@ use program::{Naming, PlannedCall, Program};
 
 /// The ticket of the first request. Lower tickets belong to the operations of other clients.
 const FIRST_TICKET: u64 = 1 << 32;
-/// How often a client sends a read-modify-write with a retry token.
+/// How many times at most a client sends a read-modify-write with a retry token.
 const TRIES: u8 = 6;
 /// How long a client waits after the deadline of its request, in milliseconds.
 const GRACE_MS: u64 = 500;
@@ -245,7 +245,7 @@ impl Applications {
             Some(ClientAnswer::Refused) => (Reply::Rejected, false),
             _ => (Reply::Missing, false),
         };
-        // After a try that may have been applied, a rejection tells nothing.
+        // After a try that may have been applied, a rejection does not prove that the call had no effect.
         if count == 1 || reply != Reply::Rejected {
             (call.reply, call.by_stand_in) = (reply, by_stand_in);
         }
@@ -253,7 +253,7 @@ impl Applications {
         if !call.reply.is_done() {
             who.home = who.rng.usize(0..self.servers);
         }
-        // Where nothing fails, the checker must see an unknown outcome.
+        // Without faults a client does not retry, so that the checker sees every unknown outcome.
         let repeats = call.reply.is_unclear() && count < TRIES && self.workload.health == Health::Faults;
         if let Some(request) = again.filter(|_| repeats) {
             let (server, late_us) = (who.home, who.rng.u64(0..50_000));
@@ -298,7 +298,7 @@ impl Applications {
         self.unread.as_ref().is_some_and(Vec::is_empty) && !self.waits()
     }
 
-    /// How many changes were sent again.
+    /// How many read-modify-writes were sent again.
     pub fn repeats(&self) -> u64 {
         (self.tries.len() - self.calls.len()) as u64
     }

@@ -108,7 +108,7 @@ impl Program {
                 call.reply.is_done()
             }
             (Command::SetNx, _) => return None,
-            // A client that gives up leaves the lock taken, until the key is worn.
+            // A client that gives up leaves the lock taken, until the key is retired.
             (_, reply) if reply.is_done() || chance(rng, 50) => return None,
             (command, reply) => *command == Command::Del && *reply == Reply::Rejected,
         };
@@ -116,7 +116,7 @@ impl Program {
         Some(if is_sure && chance(rng, 650) { Command::Del } else { Command::DelIf(mine) })
     }
 
-    /// Writes and changes of the client's own key.
+    /// Writes and read-modify-writes of the client's own key.
     fn pipeline(&mut self, keys: &mut KeyPools, rng: &mut Rng) -> Vec<PlannedCall> {
         use Command::{Append, Del, Expire, GetDel, GetSet, Set, SetNx};
         let own = self.own.filter(|(key, _)| !keys.is_worn(*key));
@@ -128,7 +128,7 @@ impl Program {
         let next = |_| {
             let at = weighted(rng, weights);
             let once = (at >= 2 && chance(rng, 150)).then_some(Naming::Fresh);
-            // What is appended stays, so it is small.
+            // Appended bytes accumulate, so appends are small.
             let padding = if commands[at] == Append { rng.usize(0..100) } else { any_size(rng) };
             PlannedCall { padding, once, ..step(key, commands[at].clone()) }
         };
@@ -136,7 +136,7 @@ impl Program {
     }
 }
 
-/// Mostly small. Some sizes are near the one from which a frame counts as large, and some far above it.
+/// Mostly small. Some sizes are near the threshold at which a frame counts as large, and some far above it.
 fn any_size(rng: &mut Rng) -> usize {
     match rng.u32(0..200) {
         0 => rng.usize(20_000..100_000),

@@ -1,4 +1,4 @@
-//! Turns commands into requests and outcomes into replies, as `node` does. Changes are those of `commands`.
+//! Turns commands into requests and outcomes into replies, as the real server does. Read-modify-writes come from the crate `commands`.
 
 use super::history::{Command, Reply, Value};
 use crate::history::{list_in, value_of};
@@ -14,7 +14,7 @@ use clockwise_wire::resp::Reply::{Bulk, Integer, Null};
 /// A time to live that is longer than any run, in milliseconds.
 const LONG_MS: i64 = 24 * 3_600_000;
 
-/// Applies a change, for [`ShardConfig`](clockwise_core::shard::ShardConfig).
+/// Applies a read-modify-write, for [`ShardConfig`](clockwise_core::shard::ShardConfig).
 pub fn apply(change: &Bytes, old: Option<&Entry>, wall_ms: u64) -> Changed {
     clockwise_commands::apply(change, old, wall_ms, no_scripts)
 }
@@ -78,7 +78,7 @@ pub fn reply(command: &Command, outcome: &Outcome, wall_ms: u64) -> Result<(Repl
         (Command::Del, Outcome::Written(it)) => Some((Reply::Flag(it.existed), by_stand_in(&it.receipt))),
         (Command::Set, Outcome::Written(it)) => Some((Reply::Done, by_stand_in(&it.receipt))),
         (Command::Get | Command::Set | Command::Del, _) => None,
-        // A repeated change whose answer is not known any more.
+        // A repeated read-modify-write whose answer is not known any more.
         (_, Outcome::Written(_)) => Some((Reply::Done, false)),
         (_, Outcome::Changed(changed)) => ChangeResult::decode(&changed.reply)
             .and_then(|result| reply_of(command, result))

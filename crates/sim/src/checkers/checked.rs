@@ -1,5 +1,5 @@
-//! Checks that checked writes lose no value: each value is replaced once at most, by a write whose client has seen it, and
-//! a strict read returns a value that has followed all writes that were done before it began.
+//! Checks that checked writes lose no value: each value is replaced once at most, by a write whose client has seen it, and a
+//! strict read returns a value that descends from all writes that were done before it began.
 
 use super::Case;
 use crate::history::{Class, Operation, Seen};
@@ -37,7 +37,7 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     }
 }
 
-/// Checks that a read got a single value, which has followed everything that was acknowledged before the read began.
+/// Checks that a read got a single value, which descends from everything that was acknowledged before the read began.
 fn follows(case: &Case<'_>, by: u64, began_us: u64, versions: &[Seen], found: &mut Vec<String>) {
     let value = versions.first().and_then(|seen| seen.value);
     if versions.len() > 1 {

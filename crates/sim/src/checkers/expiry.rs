@@ -1,6 +1,5 @@
-//! Checks that a value is there until it expires and hidden from then on, within the distance between the servers'
-//! clocks. A process must not show again what it has hidden, as long as the clocks were no further apart than servers
-//! tolerate.
+//! Checks that a value is there until it expires and hidden from then on, within the clock skew between the servers. A process
+//! must not show again what it has hidden, as long as the clocks were no further apart than servers tolerate.
 
 use super::Case;
 use clockwise_core::limits::CLOCK_SKEW_MS;

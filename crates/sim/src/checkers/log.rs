@@ -1,5 +1,5 @@
-//! Checks that changes take effect once and in one order, together with strict plain reads and writes. The value of such a
-//! key is a list of operations: a plain write begins a new one, a change appends itself and returns the list.
+//! Checks that read-modify-writes take effect once and in one order, together with strict plain reads and writes. The value of
+//! such a key is a list of operations: a plain write begins a new one, an RMW appends itself and returns the list.
 
 use super::Case;
 use crate::history::{Class, End, Operation, Seen};
@@ -9,7 +9,7 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     if case.key.class != Class::Log {
         return;
     }
-    // What each operation was appended to, and what was appended to it, as far as any answer tells.
+    // What each operation was appended to, and what was appended to it, according to all replies.
     let (mut before, mut after) = (BTreeMap::new(), BTreeMap::new());
     for (number, operation) in &case.appends {
         let End::Changed(list) = &operation.end else { continue };

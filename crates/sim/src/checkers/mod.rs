@@ -52,10 +52,10 @@ const CHECKERS: [(&str, Checker); 13] = [
     ("expiry", expiry::check),
 ];
 
-/// The checkers for keys with lists. The others look for values that one operation has written.
+/// The checkers for keys with lists. The other checkers assume that one operation wrote the whole value.
 const OF_LOGS: [&str; 4] = ["log", "converged", "unread", "collected"];
 
-/// The checkers for keys with checked writes. The others take a causal write for one that always takes effect.
+/// The checkers for keys with checked writes. The other checkers assume that a causal write always takes effect.
 const OF_CHECKED: [&str; 4] = ["checked", "converged", "unread", "collected"];
 
 /// The names of all checkers.
@@ -68,7 +68,7 @@ struct Case<'a> {
     key: &'a crate::history::Key,
     /// Writes that may have been applied, by number.
     writes: BTreeMap<u64, (&'a Operation, &'a Writing)>,
-    /// Changes that may have been applied, by number.
+    /// Read-modify-writes that may have been applied, by number.
     appends: BTreeMap<u64, &'a Operation>,
     /// Writes that were certainly not applied.
     void: BTreeSet<u64>,
@@ -78,7 +78,7 @@ struct Case<'a> {
     owners: usize,
     /// Whether there are servers that may stand in for the owners.
     stand_ins: bool,
-    /// The largest distance between any two clocks during the run, in microseconds.
+    /// The largest skew between any two clocks during the run, in microseconds.
     skew_us: u64,
     /// When the reads after healing ended.
     ended_us: u64,
@@ -153,7 +153,7 @@ impl<'a> Case<'a> {
                 case.void.insert(number);
                 continue;
             }
-            // A context comes from earlier operations, so what these replaced is known already.
+            // A context comes from earlier operations, so what those operations replaced is known already.
             let mut replaced: BTreeSet<u64> = writing.direct.iter().copied().collect();
             for direct in &writing.direct {
                 if let Some(more) = case.replaced.get(direct) {

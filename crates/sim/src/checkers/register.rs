@@ -45,7 +45,7 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     }
 }
 
-/// A value with two names was written twice: a client that has read it under the first name may see it come back.
+/// A value with two names (time and dot) was written twice: a client that has read it under the first name may see it come back.
 fn check_names(case: &Case<'_>, found: &mut Vec<String>) {
     let mut names: BTreeMap<u64, (Hlc, Dot)> = BTreeMap::new();
     for seen in case.sightings() {
@@ -64,7 +64,7 @@ fn check_names(case: &Case<'_>, found: &mut Vec<String>) {
     }
 }
 
-/// A write is above every write that completed, and every value that was read, before it began.
+/// Checks that a write has a later time than every write that completed, and every value that was read, before it began.
 fn check_order(case: &Case<'_>, reads: &[(u64, &Operation, Got<'_>)], found: &mut Vec<String>) {
     for (number, (write, _)) in &case.writes {
         let Some(time) = time_of(write) else { continue };

@@ -32,7 +32,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
     };
     // A server takes no fast path for three seconds after it has lost a link. So in some seeds no link is lost.
     let links_stay = health == Health::Faults && seed.is_multiple_of(3);
-    // Without a fault no frame takes long, and a peer takes the answers that it has asked for.
+    // Without a fault no frame takes long, and a link always has capacity for answers.
     let (stragglers, answer_budget) = match health {
         Health::Faults => (base.style.straggle_per_mille, base.style.budget / 2),
         _ => (0, OPERATIONS),
@@ -53,7 +53,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
             Health::Faults => base.faults,
         },
         weights: if links_stay { weights(APPS_LINKS_STAY) } else { base.weights },
-        // Time costs more than operations. So a run has many clients, and only some dozens of faults.
+        // Virtual time costs more CPU time than operations do. So a run has many clients, and only some dozens of faults.
         operations: base.operations / 2,
         anti_entropy: chance(&mut rng, 250),
         clients: 2 * base.clients,
@@ -74,7 +74,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
     }
 }
 
-/// In three of four seeds, some tables are so small that they fill.
+/// In three of four seeds, some in-memory tables of the shards are so small that they fill.
 fn capacity(rng: &mut Rng) -> Capacity {
     let defaults = Capacity::default();
     let shrunk_per_mille = if chance(rng, 750) { 500 } else { 0 };
@@ -90,7 +90,7 @@ fn capacity(rng: &mut Rng) -> Capacity {
     }
 }
 
-/// Half of the seeds leave out some kinds of work, so that the others meet more often.
+/// Half of the seeds leave out some kinds of work, so that the remaining kinds interact more often.
 fn works(rng: &mut Rng) -> [u32; WORKS] {
     const DEFAULT_WEIGHTS: [u32; WORKS] = [16, 8, 1, 3, 8, 5, 24];
     let (all, kept) = (rng.bool(), rng.usize(0..WORKS));

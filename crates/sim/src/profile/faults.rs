@@ -11,11 +11,11 @@ pub enum FaultKind {
     Kill,
     /// A server loses its power.
     Power,
-    /// Some servers lose their power at once.
+    /// Some servers lose their power at the same time.
     PowerSome,
-    /// All servers lose their power at once.
+    /// All servers lose their power at the same time.
     PowerAll,
-    /// A process stands still for a while.
+    /// A process is paused for a while.
     Pause,
     /// A link's session breaks.
     Reset,
@@ -33,7 +33,7 @@ pub enum FaultKind {
     Jump,
     /// A wall clock runs fast or slow.
     Drift,
-    /// All owners of a key stop at once, each in its own way, and come back one by one.
+    /// All owners of a key stop at the same time, each in its own way, and come back one by one.
     Owners,
     /// All owners of a key are cut off from all other servers.
     CutOwners,
@@ -41,7 +41,7 @@ pub enum FaultKind {
     Full,
     /// Bits flip in files of the one server whose disk rots.
     Rot,
-    /// That server loses its disk with everything on it and gets an empty one.
+    /// The server whose disk rots loses its disk with everything on it and gets an empty one.
     Lost,
     /// The next sync of a log fails, and its process ends.
     Unsynced,
@@ -88,7 +88,7 @@ pub const ALL: [FaultKind; KINDS] = [
 
 /// Longest time that a fault lasts in most profiles: too short for gossip to declare a server down.
 pub const LASTS_US: u64 = 1_500_000;
-/// Longest time in profiles whose faults last long enough for gossip to do so.
+/// Longest time that a fault lasts in the profiles in which gossip must be able to declare a server down.
 pub const LONG_US: u64 = 9_000_000;
 
 impl Profile {
@@ -185,7 +185,7 @@ const APPS: &[(FaultKind, u32)] = &[
     (FaultKind::CutOwners, 2),
     (FaultKind::Operators, 2),
 ];
-/// How many faults at the end of [`APPS`] need more servers than copies.
+/// How many faults at the end of [`APPS`] need more servers than replicas.
 const OF_MORE_SERVERS: usize = 2;
 
 /// Servers, links and disks are slow, but no link breaks.
@@ -209,7 +209,7 @@ const LAYOUT: &[(FaultKind, u32)] = &[
     (FaultKind::Jump, 1),
 ];
 
-/// The data centres lose each other, and servers end.
+/// The data centres are partitioned from each other, and servers crash or restart.
 const DATA_CENTRES: &[(FaultKind, u32)] = &[
     (FaultKind::Operators, 4),
     (FaultKind::Split, 10),
@@ -253,7 +253,7 @@ const ROT: &[(FaultKind, u32)] = &[
     (FaultKind::Pause, 1),
 ];
 
-/// Most kinds of faults, including those that hit all owners of a key at once.
+/// Most kinds of faults, including those that hit all owners of a key at the same time.
 const DELETES: &[(FaultKind, u32)] = &[
     (FaultKind::Owners, 2),
     (FaultKind::CutOwners, 2),

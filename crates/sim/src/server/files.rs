@@ -48,7 +48,7 @@ impl Files {
             log_bytes: 192 * 1024,
             block_bytes: 1024,
             flat_index_bytes: 256,
-            // With this reserve, the engine considers the small disk that [`Files::fill`] makes full.
+            // With this reserve, the small disk that [`Files::fill`] sets up counts as full.
             reserve_bytes_percent: 100,
             hash_seed,
             bug,
@@ -104,7 +104,7 @@ impl Files {
         self.log.as_mut().map_or(Ok(()), |log| log.sync().map_err(|error| error.to_string()))
     }
 
-    /// Syncs the log and makes that fail. False if everything was on the disk already, for example because the log has
+    /// Syncs the log and makes the sync fail. False if everything was on the disk already, for example because the log has
     /// started a new file meanwhile: then nothing fails.
     pub fn fail_sync(&mut self) -> bool {
         self.disk.fail_sync_after(0);
@@ -156,7 +156,7 @@ impl Files {
         meta::load(&self.disk, name).map_err(|error| format!("{error:?}"))
     }
 
-    /// Flips a bit in the first block of every table except these. Returns the number of damaged tables.
+    /// Flips a bit in the first block of every table that is not in `but`. Returns the number of damaged tables.
     pub fn damage_tables(&self, but: &[String]) -> usize {
         let tables = self.disk.paths().into_iter().filter(|path| path.ends_with(".sst"));
         let tables: Vec<String> = tables.filter(|path| !but.contains(path)).collect();

@@ -38,8 +38,8 @@ impl Process {
         self.verdicts.extend(said.verdicts);
     }
 
-    /// Gives the timekeeper what other servers' clocks have shown. With a tick it also lets time pass. Returns how far
-    /// the time to go by is ahead of the monotonic clock, if that has changed.
+    /// Gives the timekeeper the clock samples of other servers. With a tick it also lets time pass. Returns how far the time
+    /// that the process uses is ahead of the monotonic clock, if that has changed.
     pub fn judge_clocks(&mut self, tick: bool, now: Now) -> Option<i64> {
         let pongs = std::mem::take(&mut self.units.first_mut()?.out.pongs);
         pongs.into_iter().for_each(|pong| self.timekeeper.on_pong(pong));

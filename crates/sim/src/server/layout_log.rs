@@ -27,7 +27,7 @@ impl SimServer {
         input(&mut process.layout_log, now_ms, &|epoch| disk.layout_record(epoch))
     }
 
-    /// Makes a record durable. All shards are to work under it.
+    /// Makes a record durable. The caller must then pass it to all shards.
     pub(crate) fn begin_to_enter(&mut self, record: &Arc<LayoutRecord>) -> Result<(), String> {
         let Some(process) = &mut self.process else { return Ok(()) };
         if self.bug != Bug::RecordNotKept {
@@ -54,7 +54,7 @@ impl SimServer {
         Ok(true)
     }
 
-    /// Starts as a new member, with this as its first record.
+    /// Starts as a new member, with `record` as its first record.
     pub(crate) fn join(&mut self, record: &Arc<LayoutRecord>, at_us: u64) -> Result<(), String> {
         let minted = Identity::mint(self.node);
         let identity =

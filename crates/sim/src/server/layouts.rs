@@ -1,5 +1,5 @@
-//! A cache of decoded layout records, by their stored bytes. Decoding one takes as long as many steps of a
-//! simulation, and all servers of a cluster use the same.
+//! A cache of decoded layout records, by their stored bytes. Decoding one takes as long as many steps of a simulation, and all
+//! servers of a cluster use the same records.
 
 use crate::server::storage::Disk;
 use bytes::Bytes;

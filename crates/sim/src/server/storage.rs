@@ -18,7 +18,7 @@ use std::borrow::Cow;
 
 const IDENTITY: &str = "identity";
 const VOTE: &str = "vote";
-/// The first job of a lookup that is made to wait; the engine counts its own from 1.
+/// The first job id for lookups that are delayed on purpose. The engine counts its own job ids from 1.
 const FIRST_COLD_JOB: u64 = 1 << 60;
 
 /// A server's disk.
@@ -42,7 +42,7 @@ pub struct ShardStore {
 
 /// Work for the disk.
 pub enum DiskWork {
-    /// A lookup that was made to wait.
+    /// A lookup that is delayed on purpose.
     Loaded(Loaded),
     /// A job of the engine.
     Job(Job),
@@ -101,7 +101,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Time passed.
+    /// Lets time pass for the engines, and flushes them when the log erases removed keys.
     pub fn tick<'a>(&mut self, stores: impl Iterator<Item = &'a mut ShardStore>) {
         if self.files.tick() {
             let erases = self.files.erase();

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// Longest time that a message takes between a client and a server, in microseconds.
 const CLIENT_LATENCY_US: u64 = 400;
-/// When a client that has sent a change again to the same server gives that try up, in microseconds.
+/// How long a client waits after it has resent a read-modify-write to the same server, before it gives up that try, in microseconds.
 const TRY_ELSEWHERE_US: u64 = 50_000;
 
 impl World {
@@ -55,7 +55,7 @@ impl World {
             *expires_ms += wall_ms;
         }
         if !process.open.insert(operation) {
-            // It still works on an earlier try of the client, which goes to another server after a while.
+            // The server still works on an earlier try of this operation. The client goes to another server after a while.
             return self.answer(TRY_ELSEWHERE_US, operation, ClientAnswer::Broken);
         }
         let process_number = host.process_number;

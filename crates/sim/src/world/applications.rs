@@ -5,7 +5,7 @@ use clockwise_core::limits::AWAIT_MS;
 
 /// When applications begin, in microseconds. Servers take no fast path in the first seconds after their start.
 const BEGIN_US: u64 = (AWAIT_MS + 200) * 1_000;
-/// How long after that the first fault comes, in microseconds.
+/// How long after `BEGIN_US` the first fault comes, in microseconds.
 const FIRST_FAULT_US: u64 = 200_000;
 /// How long the calls that are under way at the healing may take, and the last reads, in microseconds.
 const LAST_US: u64 = 20_000_000;

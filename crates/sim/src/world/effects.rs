@@ -53,7 +53,7 @@ impl World {
                 bytes: crate::frame::pack(message, self.cluster_tag).unwrap_or_default(),
                 lane: message.slot.map_or(0, |slot| slot.cell()),
                 is_answer: message.is_answer(),
-                // A second copy of a refusal would make the sender offer a write again that was taken meanwhile.
+                // A second copy of a refusal would make the sender resend a write that was accepted meanwhile.
                 once: matches!(
                     message.body,
                     Body::Forward { .. } | Body::StaleEpoch { .. } | Body::NeedLayout { .. }
@@ -145,7 +145,7 @@ impl World {
         self.settle(server);
     }
 
-    /// The answer of a server's disk. The simulation lets no error happen here, so one ends the run.
+    /// Unwraps a result of a server's disk. The simulation injects no errors here, so an error ends the run.
     pub fn must<T>(&mut self, server: usize, result: Result<T, String>) -> Option<T> {
         result.map_err(|why| self.broken = Some(format!("s{}: {why}", server + 1))).ok()
     }

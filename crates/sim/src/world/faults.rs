@@ -42,14 +42,14 @@ const STRIKES_PER_MILLE: u32 = 15;
 const BACK_US: u64 = 250_000;
 /// How long servers are without power in a repeated power cut.
 const RELAPSE_US: u64 = 20_000;
-/// How often such a power cut is repeated.
+/// How many times such a power cut is repeated.
 const RELAPSES: u8 = 3;
 /// Longest time that a frame of a server that lags usually travels.
 const LAG_US: u64 = 500_000;
 /// How far beyond the usual bound a clock may jump.
 const BEYOND_US: u64 = 2_000_000;
 
-/// How long a server that stops may take to finish its work, as in `node`, in microseconds.
+/// How long a server that stops may take to finish its work, as in production, in microseconds.
 const DRAIN_US: u64 = 2_000_000;
 /// How long a server is down at least, and how long a rolling restart waits after a start, in microseconds.
 const STEP_US: u64 = 300_000;
@@ -318,7 +318,7 @@ impl World {
 
     fn cut_for_a_while(&mut self, directions: &[(usize, usize)]) {
         let lasts = self.lasts();
-        // The two kinds of cuts show in different ways. A cut that also closes connections is noticed at once.
+        // The two kinds of cuts show in different ways. A cut that also closes connections is noticed immediately.
         let cut = if self.fault_rng.bool() { Cut::Stall } else { Cut::Swallow };
         let closes = chance(&mut self.fault_rng, 400);
         for &(from, to) in directions {

@@ -21,9 +21,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a healed cluster is left alone, in microseconds: longer than any request lives.
 const CALM_US: u64 = 5_000_000;
-/// How long the delivery of hints may take after that, in microseconds.
+/// How long the delivery of hints may take after `CALM_US`, in microseconds.
 const DRAIN_US: u64 = 20_000_000;
-/// How often its progress is checked, in microseconds.
+/// How often the progress of hint delivery is checked, in microseconds.
 const DRAIN_STEP_US: u64 = 100_000;
 /// How long all servers may take to compare all their slots, in microseconds.
 const EXCHANGE_US: u64 = 120_000_000;
@@ -34,10 +34,10 @@ const AGEING_US: u64 = 24_000_000;
 const COLLECT_US: u64 = 30_000_000;
 /// How long the last reads may take, in microseconds.
 const LAST_US: u64 = 4_000_000;
-/// A record that could be collected for this long must be gone, in milliseconds: time for the safety margin, a look at
-/// all slots and a few GC rounds.
+/// A record that could be collected for this long must be gone, in milliseconds: time for the safety margin, a scan of all
+/// slots and a few GC rounds.
 const SETTLED_MS: u64 = 8_000;
-/// How often each of the last reads is tried.
+/// How many times each of the last reads is tried.
 const TRIES: usize = 3;
 /// The pause before the next try, in microseconds: a server refuses repairs while it writes a full memtable to a table.
 const AGAIN_US: u64 = 100_000;
@@ -249,7 +249,7 @@ impl World {
         Hlc::from_wall_ms(WALL_BASE_MS + self.queue.now_us() / 1_000)
     }
 
-    /// Waits until everything that can be collected is gone, if the plan asks for that. Returns up to which time.
+    /// Waits until GC has removed everything that it can, if the plan asks for that. Returns the time up to which GC is complete.
     fn await_collection(&mut self) -> Option<Hlc> {
         let stats = self.servers.iter().flat_map(|server| server.stats()).map(|stats| stats.collect);
         for stats in stats {
@@ -257,7 +257,7 @@ impl World {
             self.stats.rounds[0] += stats.rounds_done;
             self.stats.rounds[1] += stats.rounds_void;
         }
-        // After its time has leapt ahead a server collects nothing for an hour, which is longer than any run.
+        // After its time has jumped ahead, a server collects nothing for an hour, which is longer than any run.
         let processes = self.servers.iter().filter_map(|server| server.process.as_ref());
         let rests = processes.into_iter().any(|process| process.timekeeper.judgement().leapt);
         if !self.plan.awaits_collection || rests {

@@ -17,7 +17,7 @@ use std::{collections::BTreeSet, sync::Arc};
 pub const WEIGHT: u16 = 8;
 /// How long a layout change may take after the healing, in microseconds.
 const AGREE_US: u64 = 120_000_000;
-/// How often that is checked, in microseconds.
+/// How often the progress of a layout change is checked, in microseconds.
 const STEP_US: u64 = 100_000;
 
 impl World {
@@ -73,13 +73,13 @@ impl World {
         }
         if let Some((by, record)) = records.iter().enumerate().find_map(|(by, it)| Some((by, it.as_ref()?))) {
             let (on, member) = (record.epoch(), self.servers[server].number);
-            // If another record is decided, the next attempt names that one.
+            // If another record is decided, the next attempt builds on that record.
             let _ = self.change_layout(by, LayoutChange::Renew { on, member, node });
         }
         false
     }
 
-    /// Time passed.
+    /// Lets time pass for a server's layout log.
     pub fn tick_layout_log(&mut self, server: usize) {
         let at_us = self.queue.now_us();
         let entered = self.servers[server].end_to_enter(at_us);
@@ -106,9 +106,9 @@ impl World {
         }
     }
 
-    /// An operator of a server begins a layout change, or sometimes gives up the one that is under way. Usually a
-    /// member gets a little more or less weight, so that a few slots move. Sometimes it gets other places on the ring,
-    /// and nearly all its slots move. Or data centres get other numbers of owners.
+    /// An operator of a server begins a layout change, or sometimes aborts the one that is under way. Usually a member gets a
+    /// little more or less weight, so that a few slots move. Sometimes it gets other positions on the ring, and nearly all its
+    /// slots move. Or data centres get other numbers of owners.
     pub fn operate(&mut self, server: usize) {
         let Some(process) = &self.servers[server].process else { return };
         let newest = Arc::clone(process.layout_log.newest());
@@ -145,7 +145,7 @@ impl World {
         told
     }
 
-    /// Waits until all servers have entered the same record and no change is under way.
+    /// Waits until all servers have entered the same record and no layout change is under way.
     pub fn await_layout(&mut self) {
         let members = |world: &World| -> Vec<usize> {
             let is_member = |at: &usize| world.record.member(world.servers[*at].number).is_some();

@@ -12,7 +12,7 @@ use clockwise_core::{
     version::RetryToken,
 };
 
-/// How often a client repeats a request.
+/// How many times a client repeats a request.
 const REPEATS: u8 = 8;
 /// How long each try may take, in milliseconds.
 const TRY_MS: u64 = 400;
@@ -50,7 +50,7 @@ impl World {
             return false;
         }
         if self.healing || who.tries == REPEATS {
-            // An earlier try may have been done.
+            // An earlier try may have been applied.
             *answer = None;
             return false;
         }

@@ -17,7 +17,7 @@ use clockwise_core::version::Token;
 struct NextCall {
     key: usize,
     level: Level,
-    /// `None` for a read or a change.
+    /// `None` for a read or a read-modify-write.
     writing: Option<Writing>,
     append: bool,
     context: Option<Bytes>,
@@ -76,7 +76,7 @@ impl World {
             && matches!(self.plan.profile, Profile::Layout | Profile::Members)
             && level.need == Need::Count(1)
         {
-            // A server that has not heard of a change answers alone from a copy that it no longer owns.
+            // A server that has not heard of a layout change answers alone from a copy that it no longer owns.
             level.need = Need::Quorum;
         }
         let plain = matches!(intent, Intent::Set | Intent::SetExpiring | Intent::Delete);
@@ -239,7 +239,7 @@ impl World {
             Some(ClientAnswer::Read { seen, context: sealed }) => {
                 let direct = seen.iter().filter_map(|seen| seen.value).collect();
                 context = sealed.map(|sealed| Context { sealed, direct });
-                // A checked write that came too late gets what is there.
+                // A checked write whose context is outdated gets the current value instead.
                 if write { End::Rejected } else { End::Read(seen) }
             }
             Some(ClientAnswer::Written { time, context: sealed }) => {

@@ -44,7 +44,7 @@ impl World {
     }
 
     /// A layout in which a server joins, leaves or is replaced, or a member has another weight. Also returns who leaves as
-    /// dead: a server that is down and holds no hints, because those would be lost with it.
+    /// dead: a server that is down and holds no hints, because its hints would be lost with it.
     pub fn target_members(&mut self, record: &LayoutRecord) -> (LayoutSpec, Vec<MemberNumber>) {
         let mut target = record.layout().spec().clone();
         // Numbers of members are never used again.

@@ -1,9 +1,9 @@
-//! Checks that the calls of a key have an order in which Redis gives the same replies, and in which each call takes effect
-//! once, between its start and its reply. This file says what is promised of which call, and `search` looks for the order.
+//! Checks that the calls of a key have an order in which Redis gives the same replies, and in which each call takes effect once, between
+//! its start and its reply. This file says which guarantee applies to which call, and `search` looks for the order.
 //!
-//! - A write with an unknown outcome takes effect at any later time, or never. So does one that a stand-in acknowledged.
-//! - A sloppy `GET` counts only if owners answered it and no write of the key was under way. Among faults it may
-//!   also miss a change.
+//! - A write with an unknown outcome takes effect at any later time, or never. So does a write that a stand-in acknowledged.
+//! - A sloppy `GET` counts only if owners answered it and no write of the key was under way. Under faults it may also miss a
+//!   read-modify-write.
 //! - The count of `DEL` is compared only where it is exact.
 
 use super::{
@@ -18,9 +18,9 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
     }
 }
 
-/// Checks that acknowledged `SET`s that one process got one after another take effect in that order.
+/// Checks that acknowledged `SET`s that one process received one after another take effect in that order.
 pub fn check_order(case: &Case<'_>, found: &mut Vec<String>) {
-    // Without any order there is nothing to add to what `check` reports.
+    // If no valid order exists at all, `check` reports the violation.
     found.extend(search(&entries(case, true)).err().filter(|_| search(&entries(case, false)).is_ok()));
 }
 
@@ -32,8 +32,8 @@ fn writes(call: &Call) -> bool {
     !matches!(call.command, Command::Get | Command::Look)
 }
 
-/// A change is answered before the records have it, and a sloppy read waits for its decision only for a limited time. So
-/// after a fault the read may miss the change, unless a `SET` has replaced it.
+/// A read-modify-write is answered before the records contain it, and a sloppy read waits for its decision only for a limited
+/// time. So after a fault the read may miss the read-modify-write, unless a `SET` has replaced it.
 fn may_miss_a_change(read: &Call, case: &Case<'_>) -> bool {
     let earlier = || case.calls.iter().map(|(_, call)| *call).filter(|call| call.ended_us < read.invoked_us);
     let set_us = earlier().filter(|call| call.command == Command::Set).map(|call| call.invoked_us).max();
@@ -53,8 +53,8 @@ fn counts(call: &Call, case: &Case<'_>) -> bool {
     }
 }
 
-/// Whether one process got both calls, `first` before `second`. Only `SET`s overlap. `node` holds back every other
-/// command until the earlier ones are answered, so those are ordered by time.
+/// Whether one process got both calls, `first` before `second`. Only `SET`s overlap. The server holds back every other command
+/// until the earlier ones are answered, so such commands are ordered by time.
 fn is_queued_before(first: &Call, second: &Call) -> bool {
     let handed = first.handed.zip(second.handed);
     handed.is_some_and(|(first, second)| first.process == second.process && first.order < second.order)

@@ -1,6 +1,6 @@
 //! Checks what applications were promised against what they saw. `docs/testing.md` explains the promises.
 //!
-//! `linearizable` judges every key. The checkers of single uses say in the terms of the application what went wrong.
+//! `linearizable` judges every key. The checkers for one use (lock, counter, token, watch) report violations in the application's terms.
 
 mod counter;
 mod linearizable;

@@ -11,7 +11,7 @@ use crate::apps::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Entries, as one bit for each.
+/// A set of entries, one bit for each.
 type Set = u128;
 
 const _: () = assert!(MOST_CALLS < Set::BITS as usize);
@@ -19,7 +19,7 @@ const _: () = assert!(MOST_CALLS < Set::BITS as usize);
 /// After this many states the search ends with an error.
 const MOST_STATES: usize = 2_000_000;
 
-/// A call, and what is promised of it.
+/// A call, with the guarantees that apply to it.
 pub struct Constraint<'a> {
     pub number: u64,
     pub call: &'a Call,
@@ -34,11 +34,12 @@ pub struct Constraint<'a> {
 struct Search<'a> {
     entries: &'a [Constraint<'a>],
     certain: Set,
-    /// All beginnings of the lists that a client has seen.
+    /// All prefixes of the lists that a client has seen.
     seen: BTreeSet<&'a [u64]>,
     /// For each entry that is not certain, the earlier ones with the same effect.
     alike: Vec<Set>,
-    /// For the certain entries done and the value: the sets of other entries with which that was reached.
+    /// The memo. Key: the certain entries that are done, and the value. Value: the sets of uncertain entries with which this state was
+    /// reached.
     visited: BTreeMap<(Set, Value), Vec<Set>>,
     states: usize,
     /// The state with the most certain entries done.
