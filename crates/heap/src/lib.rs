@@ -1,8 +1,8 @@
 //! Gives freed memory back to the system and overwrites it, so that no deleted value stays in memory.
 //!
-//! By itself the allocator of glibc returns only the memory above the highest block in use. After a burst a server
-//! would keep its peak memory for as long as it runs, with deleted values in it. Other systems have no such call, and
-//! [`give_back`] does nothing there.
+//! By itself the allocator of glibc returns only the memory above the highest block in use. After a burst a server would keep its peak
+//! memory for as long as it runs, with deleted values in it. Systems without glibc have no `malloc_trim`, and [`give_back`] does nothing
+//! there.
 //!
 //! This crate has unsafe code. It knows nothing of Clockwise.
 #![deny(unsafe_code)]

@@ -6,7 +6,7 @@ use std::alloc::{GlobalAlloc, Layout, System};
 /// Larger blocks are overwritten at both ends only: the whole pages between them go back to the system, see
 /// [`give_back`](crate::give_back).
 const WHOLE: usize = 1 << 20;
-/// Bytes of a page, at least.
+/// The minimum page size, in bytes.
 const PAGE: usize = 4 << 10;
 
 /// The system's allocator, which also overwrites freed blocks.
