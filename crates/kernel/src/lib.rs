@@ -1,4 +1,4 @@
-//! Safe forms of Linux calls that need unsafe code: many socket calls in one, and the scheduling policy of a thread.
+//! Safe forms of Linux calls that need unsafe code: batched socket calls, and the scheduling policy of a thread.
 //!
 //! The system may refuse any of them, and a caller must then do without. This crate knows nothing of Clockwise.
 #![deny(unsafe_code)]

@@ -1,4 +1,5 @@
-//! The scheduling policy of the calling thread. Changes between these two need no privilege, and keep the nice value.
+//! The scheduling policy of the calling thread. Switches between `SCHED_OTHER` and `SCHED_BATCH` need no privilege, and keep the nice
+//! value.
 #![expect(unsafe_code, reason = "the standard library has neither call")]
 
 use std::io;
@@ -14,9 +15,9 @@ pub enum Policy {
 }
 
 impl Policy {
-    /// The policy of this thread. `None`: another one, or the system does not say.
+    /// The policy of this thread. `None`: the thread has another policy, or the system call fails.
     pub fn of_thread() -> Option<Policy> {
-        // SAFETY: the call touches no memory. It is made by its number, because the function of musl does nothing.
+        // SAFETY: the call touches no memory. It is a raw system call, because musl's wrapper is a stub.
         let policy = unsafe { libc::syscall(libc::SYS_sched_getscheduler, 0) };
         [Policy::Normal, Policy::Batch].into_iter().find(|it| libc::c_long::from(it.number()) == policy)
     }

@@ -1,6 +1,6 @@
 //! Receives from many sockets, or sends to them, in one system call of io_uring.
 //!
-//! No call waits for its socket, and all have ended when a function returns. So buffers are only borrowed, nothing is ever
+//! No call waits for its socket, and all calls have completed when a function returns. So buffers are only borrowed, nothing is ever
 //! cancelled, and the caller learns by other means when a socket is ready.
 #![expect(unsafe_code, reason = "the kernel gets the addresses of buffers")]
 
@@ -16,11 +16,11 @@ pub const BATCH_CALLS: usize = 64;
 
 /// An io_uring that submits the calls for many sockets with one system call.
 pub struct SocketCalls {
-    /// `None` after the kernel has refused a batch. Both its queues are empty between two batches.
+    /// `None` after the kernel has refused a batch. Both queues of the ring are empty between two batches.
     ring: Option<IoUring>,
     /// The next batch. It goes into the ring as a whole, so that a panic of the caller leaves no address there.
     calls: Vec<Entry>,
-    /// For each call that was made a number of bytes, or a negated error number.
+    /// The result of each call that was made: a number of bytes, or a negated error number.
     results: Vec<i32>,
 }
 
@@ -52,8 +52,7 @@ impl SocketCalls {
         Results(self.results.iter())
     }
 
-    /// Appends what has arrived at each socket to its buffer, up to the buffer's capacity. Returns the same as
-    /// [`SocketCalls::send`].
+    /// Appends what has arrived at each socket to its buffer, up to the buffer's capacity. Returns results like [`SocketCalls::send`].
     pub fn receive<'a, I>(&mut self, receives: I) -> Results<'_>
     where
         I: IntoIterator<Item = (BorrowedFd<'a>, &'a mut BytesMut)>,
@@ -71,7 +70,7 @@ impl SocketCalls {
         for (&result, buffer) in self.results.iter().zip(buffers.iter_mut().flatten()) {
             let end = buffer.len() + usize::try_from(result).unwrap_or(0);
             assert!(end <= buffer.capacity(), "the kernel keeps to the length");
-            // SAFETY: the kernel has written as many bytes to the beginning of the spare capacity.
+            // SAFETY: the kernel has written `result` bytes to the beginning of the spare capacity.
             unsafe { buffer.set_len(end) };
         }
         Results(self.results.iter())
@@ -81,14 +80,14 @@ impl SocketCalls {
     ///
     /// # Safety
     ///
-    /// Their sockets and buffers must be valid until this returns. The kernel does not use them afterwards.
+    /// The sockets and buffers of the calls must be valid until this returns. The kernel does not use them afterwards.
     unsafe fn run(&mut self) {
         self.results.clear();
         let all = self.calls.len();
         let Some(ring) = self.ring.as_mut().filter(|_| all > 0) else { return };
         self.results.resize(all, 0);
         self.calls.iter_mut().zip(0..).for_each(|(call, at)| call.set_user_data(at));
-        // SAFETY: each call ends below, or is dropped with the ring before the kernel has seen it.
+        // SAFETY: each call completes below, or is dropped with the ring before the kernel has seen it.
         unsafe { ring.submission().push_multiple(&self.calls) }
             .expect("the queue is empty, and a batch fits");
         let mut ended = 0;

@@ -10,7 +10,7 @@ pub const BATCH_CALLS: usize = 64;
 /// How many bytes each call of a batch has moved.
 pub type Results<'a> = std::iter::Empty<io::Result<usize>>;
 
-/// A type without values.
+/// An uninhabited type: `new` never returns a value.
 pub enum SocketCalls {}
 
 impl SocketCalls {
