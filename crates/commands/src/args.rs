@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 /// Keys of one command. A single key needs no allocation.
 pub type Keys = SmallVec<[Bytes; 1]>;
 
-/// Arguments whose length is limited. A longer one refuses its command already while a transaction is queued.
+/// Arguments with a length limit. A longer argument refuses its command early, while a transaction is still being queued.
 pub(crate) trait LimitedArgs {
     /// An argument of at most `limit_bytes`. `what` names it in the error.
     fn limited(&self, index: usize, what: &str, limit_bytes: usize) -> Result<Bytes, WireError>;
@@ -104,7 +104,6 @@ impl<'a> Params<'a> {
         Params { args, at }
     }
 
-    /// The index of the next argument.
     pub(crate) fn position(&self) -> usize {
         self.at
     }
@@ -150,12 +149,12 @@ pub(crate) fn is(argument: &[u8], word: &str) -> bool {
     argument.eq_ignore_ascii_case(word.as_bytes())
 }
 
-/// The same word may be repeated. A different one is an error, because the two exclude each other.
+/// Records an option. It may be repeated, but a different option is an error, because the two exclude each other.
 pub(crate) fn once_or_again<T: PartialEq>(before: Option<T>, now: T) -> Result<Option<T>, WireError> {
     if before.is_some_and(|before| before != now) { Err(syntax()) } else { Ok(Some(now)) }
 }
 
-/// The bytes that hex digits stand for; `None` if there are none, or anything else.
+/// Decodes hex digits. `None` if the text is empty, too long or not hex.
 pub(crate) fn unhex(text: &[u8]) -> Option<Vec<u8>> {
     if text.is_empty() || !text.len().is_multiple_of(2) || text.len() > BULK_BYTES {
         return None;

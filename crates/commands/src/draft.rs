@@ -27,7 +27,7 @@ impl Draft {
         Draft { existed: stored.is_some(), entry: stored, changed: false, work: 0, wall_ms, age_ms: 0 }
     }
 
-    /// Adds how long ago the value was written. Only a read by itself knows that: scripts see 0.
+    /// Sets how long ago the value was written. Only a standalone read knows the age: scripts see 0.
     pub fn with_age_ms(self, age_ms: u64) -> Draft {
         Draft { age_ms, ..self }
     }
@@ -55,7 +55,7 @@ impl Draft {
         self.age_ms
     }
 
-    /// Whether the commands have written too much together, so that nothing of them may be stored.
+    /// Whether the commands together have written too much. If so, none of their writes may be stored.
     pub(crate) fn is_too_large(&self) -> bool {
         self.work > DRAFT_BYTES
     }
@@ -86,9 +86,8 @@ impl Draft {
         existed
     }
 
-    /// Edits the value in place, so that many edits of a long value need one copy of it. The value first grows with
-    /// zeros to `least_bytes`. `edit` writes about `written_bytes`, and returns the reply and whether it has changed
-    /// anything.
+    /// Edits the value in place, so that many edits of a long value copy it only once. The value is first padded with zeros
+    /// to `least_bytes`. `edit` writes about `written_bytes`, and returns the reply and whether it changed anything.
     pub(crate) fn edit(
         &mut self,
         least_bytes: usize,

@@ -18,12 +18,12 @@ pub enum Expiry {
 pub(crate) const LATEST_WALL_MS: i64 = 1 << 42;
 
 impl Expiry {
-    /// Reads a number of milliseconds from now, with the limits of `PX`.
+    /// Parses a number of milliseconds from now, with the limits of `PX`.
     pub fn after_ms(number: &[u8]) -> Option<Expiry> {
         Clause::Px.read(number, "").ok()
     }
 
-    /// The instant in wall-clock milliseconds, if it is `wall_ms` now.
+    /// The absolute expiry in wall-clock milliseconds, given the current time `wall_ms`.
     pub fn at_ms(self, wall_ms: u64) -> u64 {
         match self {
             Expiry::InMs(ms) => wall_ms.saturating_add(ms),
@@ -32,7 +32,7 @@ impl Expiry {
     }
 }
 
-/// The word before the number.
+/// The keyword of an expiry option.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Clause {
     /// `EX`: seconds from now.

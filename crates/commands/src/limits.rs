@@ -3,15 +3,15 @@
 use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::limits::CHANGE_BYTES;
 
-/// Most commands of a transaction on one key, and most steps of one `BITFIELD`.
+/// The maximum number of commands in a transaction on one key, and of steps in one `BITFIELD`.
 pub const CHANGES: usize = 10_000;
-/// Most bytes that the commands of a transaction or a script write, one after another.
+/// The maximum number of bytes that the commands of a transaction or a script write in total.
 pub const DRAFT_BYTES: usize = 16 * 1024 * 1024;
-/// Most `BITCOUNT` and `BITPOS` in one change. Each may read a whole value, and the proposer does nothing else meanwhile.
+/// The maximum number of `BITCOUNT`s and `BITPOS`s in one change. Each may read a whole value, which blocks the proposer.
 pub(crate) const SCANS: usize = DRAFT_BYTES / VALUE_BYTES;
 /// Upper limit for the encoding of one change or result without its strings, in bytes.
 pub(crate) const ENCODING_BYTES: usize = 64;
-/// The lengths of two values that `LCS` compares, multiplied. It takes a few milliseconds.
+/// The maximum product of the lengths of the two values of `LCS`. That much work takes a few milliseconds.
 pub(crate) const LCS_CELLS: usize = 4 * 1024 * 1024;
 
 const _: () = assert!(CHANGE_BYTES > VALUE_BYTES + ENCODING_BYTES * CHANGES);

@@ -110,7 +110,7 @@ impl Metric {
         self.access() == Some(Access::Write)
     }
 
-    /// The metric of a request that came without a command, over HTTP: that of the command that does the same.
+    /// The metric of an HTTP request, which has no command. It counts as the equivalent command.
     pub fn of_request(op: &Op) -> Metric {
         match op {
             Op::Get => Metric::CwGet,

@@ -82,7 +82,7 @@ fn encoding(text: &[u8]) -> Result<(bool, u8), WireError> {
     }
 }
 
-/// A number of bits, or with `#` a number of fields of this width. A read may begin wherever it may in Redis.
+/// Parses an offset in bits, or with `#` in fields of this width. A read may use any offset that Redis allows.
 fn field_offset(text: &[u8], width: u8, reads: bool) -> Result<u32, WireError> {
     let (text, unit) = match text.strip_prefix(b"#") {
         Some(fields) => (fields, i64::from(width)),
@@ -107,7 +107,6 @@ pub(crate) fn bit_field(steps: &[FieldStep], draft: &mut Draft) -> Reply {
 }
 
 impl FieldStep {
-    /// The number's last bit.
     fn last_bit(&self) -> usize {
         (self.offset as usize).saturating_add(usize::from(self.width) - 1)
     }
@@ -129,7 +128,7 @@ impl FieldStep {
         }
     }
 
-    /// The number to write in place of `target`. `None`: nothing.
+    /// Applies the overflow policy to `target`. `None`: nothing is written.
     fn fitting(&self, target: i128) -> Option<i128> {
         let all = 1_i128 << self.width;
         let (least, most) = if self.signed { (-all / 2, all / 2 - 1) } else { (0, all - 1) };
@@ -149,7 +148,7 @@ impl FieldStep {
         }
     }
 
-    /// Returns the number for the reply. The value is long enough for a write.
+    /// Returns the number for the reply. For a write, the caller has already made the value long enough.
     fn apply(&self, value: &mut [u8]) -> Option<i64> {
         let old = self.read(value);
         let new = self.fitting(match self.op {

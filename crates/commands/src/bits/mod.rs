@@ -27,7 +27,7 @@ fn get_bit(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     Ok(integer(byte >> (7 - offset % 8) & 1))
 }
 
-/// There are as many bits as the longest value of Redis has.
+/// Allows offsets below 2^32, the number of bits in the longest value of Redis.
 fn bit_offset(args: &Args) -> Result<u32, WireError> {
     let offset = args.get(2).and_then(decimal::parse_u64).and_then(|offset| u32::try_from(offset).ok());
     offset.ok_or(WireError::answer("ERR bit offset is not an integer or out of range"))
@@ -69,7 +69,7 @@ fn bit_count(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
         3 => return Err(syntax()),
         _ => BitSpan::parse(args, 2)?,
     };
-    // Such a span selects nothing, even if both ends would be limited to the first byte.
+    // A reversed span selects nothing, even if both ends would be clamped to the first byte.
     let value: &[u8] = draft.value().filter(|_| !span.is_reversed()).map_or(&[], |value| value);
     let bytes = masked_bytes(value, span.within(value.len()));
     Ok(integer(bytes.map(|(_, byte, mask)| u64::from((byte & mask).count_ones())).sum::<u64>()))
@@ -99,7 +99,7 @@ fn bit_pos(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let matching = |byte: u8, mask: u8| (if bit { byte } else { !byte }) & mask;
     let found = masked_bytes(value, part.clone()).find(|(_, byte, mask)| matching(*byte, *mask) != 0);
     let at = found.map(|(first, byte, mask)| first + matching(byte, mask).leading_zeros() as usize);
-    // Without an end, zeros follow the value.
+    // Without an end argument, the value counts as padded with zeros.
     let behind = (!bit && span.end.is_none() && !part.is_empty()).then_some(part.end);
     Ok(at.or(behind).map_or(Reply::Integer(-1), integer))
 }
@@ -109,7 +109,7 @@ fn bit_pos(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
 struct BitSpan {
     /// The first byte or bit; a negative number counts from the end.
     start: i64,
-    /// The last one, inclusive. `None`: up to the end, and the bits behind it count as 0.
+    /// The last byte or bit, inclusive. `None`: up to the end of the value, and the bits after it count as 0.
     end: Option<i64>,
     /// `start` and `end` count bits, not bytes.
     in_bits: bool,

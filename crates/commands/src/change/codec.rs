@@ -1,5 +1,5 @@
-//! The bytes of changes and of their results, as in `docs/formats/peer.md`. They never change: servers of different
-//! releases exchange them, and results are stored with retry tokens. A new command needs no edit here.
+//! The encoding of read-modify-writes and their results, as in `docs/formats/peer.md`. It is frozen: servers of different
+//! releases exchange it, and results are stored with retry tokens. A new command needs no edit here.
 
 use crate::{
     Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Overflow, Script, SetReply, args::is,
@@ -20,9 +20,9 @@ use clockwise_wire::{
 
 /// The code of a command that travels as its arguments.
 const COMMAND_CODE: u8 = 18;
-/// The code of the reads that have a form of their own.
+/// The code of the reads that have a compact encoding of their own.
 const READ_CODE: u8 = 10;
-/// The reads with `READ_CODE`, each with the bytes after the code. They are decoded with an empty key, as the first name that fits.
+/// The reads with `READ_CODE`, each with the bytes after the code. Decoding yields the first matching name and an empty key.
 const READS: [(&str, &[u8]); 11] = [
     ("get", &[0]),
     ("exists", &[1]),
@@ -45,14 +45,14 @@ const EXPIRE_CONDITIONS: [ExpireIf; 5] =
 const OVERFLOWS: [Overflow; 3] = [Overflow::Wrap, Overflow::Saturate, Overflow::Fail];
 
 impl Change {
-    /// The form in which servers pass the change on.
+    /// Encodes the change for other servers.
     pub fn encode(&self) -> Bytes {
         let mut out = Encoder(Vec::new());
         out.change(self);
         out.0.into()
     }
 
-    /// Reads the encoded form. `None`: a later version has written it, or nobody.
+    /// Decodes a change. `None`: the bytes are malformed, or from a later release.
     pub fn decode(bytes: &Bytes) -> Option<Change> {
         Decoder::all(bytes, |input| input.change(Within::Request))
     }
@@ -69,14 +69,14 @@ impl Change {
 }
 
 impl ChangeResult {
-    /// The form in which servers pass the result on, and store it with a retry token.
+    /// Encodes the result, for other servers and for storing with a retry token.
     pub fn encode(&self) -> Bytes {
         let mut out = Encoder(Vec::new());
         out.result(self);
         out.0.into()
     }
 
-    /// Reads the encoded form.
+    /// Decodes a result. `None`: the bytes are malformed, or from a later release.
     pub fn decode(bytes: &Bytes) -> Option<ChangeResult> {
         Decoder::all(bytes, |input| input.result(Within::Request))
     }
@@ -258,7 +258,7 @@ impl Decoder {
         if self.bool()? { get(self).map(Some) } else { Some(None) }
     }
 
-    /// Allocates for the items that have arrived, not for the announced number.
+    /// Allocates only for the items that are present, not for the count in the prefix.
     fn list<T>(&mut self, limit: usize, get: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let count = self.0.u64().ok().filter(|count| *count <= limit as u64)?;
         (0..count).map(|_| get(self)).collect()

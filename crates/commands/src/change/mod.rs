@@ -1,7 +1,7 @@
 //! Changes: read-modify-writes of one key, and their results.
 //!
-//! The proposer gets a change in its encoded form, and so does every server that may have to repeat it. So the result
-//! depends on nothing but the change, the old value and the time. The module `execute` applies changes.
+//! The proposer gets a change in encoded form, and so does every server that may have to repeat the change. The result must
+//! therefore depend only on the change, the old value and the time. The module `execute` applies changes.
 
 mod codec;
 
@@ -11,8 +11,8 @@ use bytes::{Bytes, BytesMut};
 use clockwise_core::{limits::VALUE_BYTES, version::RetryToken};
 use clockwise_wire::resp::{Args, Protocol, Reply, ReplyParser, ReplyWriter};
 
-/// A read-modify-write of one key. A new command needs no variant: it travels as [`Change::Command`]. The other
-/// commands have codes of their own, which released servers know.
+/// A read-modify-write of one key. A new command needs no variant: it travels as [`Change::Command`]. The other variants
+/// have their own codes in the encoding, which released servers depend on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "fields such as `key` and `value` need no comment")]
 pub enum Change {
@@ -30,14 +30,14 @@ pub enum Change {
     },
     /// `APPEND`.
     Append {
-        /// The end of the new value.
+        /// The bytes to append.
         bytes: Bytes,
     },
     /// `SETRANGE`.
     SetRange {
-        /// Where the bytes begin. Missing bytes before them become zeros.
+        /// Where to write. A shorter value is first padded with zeros.
         offset: u32,
-        /// The part of the new value.
+        /// The bytes to write.
         bytes: Bytes,
     },
     /// `SETBIT`.
@@ -51,11 +51,11 @@ pub enum Change {
     Set {
         value: Bytes,
         expiry: Option<Expiry>,
-        /// The expiry of the old value stays.
+        /// `KEEPTTL`: keep the expiry of the old value.
         keeps_expiry: bool,
         /// True: only if the key exists; false: only if it does not.
         only_if: Option<bool>,
-        /// What the reply is.
+        /// Which reply the command gives.
         reply: SetReply,
     },
     /// `GETDEL`.
@@ -67,57 +67,57 @@ pub enum Change {
     },
     /// `EXPIRE` and its relatives.
     Expire {
-        /// Milliseconds from now, or since 1970. What is past deletes the key.
+        /// Milliseconds from now, or since 1970. A time in the past deletes the key.
         ms: i64,
         /// Whether `ms` counts from now.
         from_now: bool,
-        /// Only if this holds.
+        /// The condition: `NX`, `XX`, `GT` or `LT`.
         only_if: Option<ExpireIf>,
     },
     /// `PERSIST`.
     Persist,
     /// `DEL` in a transaction.
     Delete,
-    /// A transaction. Holds no other one.
+    /// A transaction. Transactions do not nest.
     Transaction(Vec<Change>),
     /// `EVAL` and its relatives.
     Eval(Script),
-    /// In a transaction: nothing of it is done if the value has changed since it was watched.
+    /// In a transaction: aborts the whole transaction if the value has changed since it was watched.
     IfUnchanged {
         /// The digest of the watched value; `None`: the key did not exist.
         digest: Option<u128>,
     },
     /// `BITFIELD`.
     BitField(Vec<FieldStep>),
-    /// `CW.ONCE`: the server that carries the change out keeps it from taking effect twice.
+    /// `CW.ONCE`: the proposer keeps the change from taking effect twice.
     Once {
-        /// The name that the client has given to the change.
+        /// The retry token that the client chose for the change.
         token: RetryToken,
         change: Box<Change>,
     },
-    /// In a transaction: a command with wrong arguments, which only answers this error.
+    /// In a transaction: a command with invalid arguments. It only replies with this error.
     Error { error: Bytes },
 }
 
-/// A Lua script with its arguments. Whatever it does, it does with one key.
+/// A Lua script with its arguments. It can access only one key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Script {
     /// The source.
     pub text: Bytes,
     /// The key.
     pub key: Bytes,
-    /// How often `KEYS` names it; 0 if the script has no key.
+    /// How often the key appears in `KEYS`; 0 if the script has no key.
     pub keys: u32,
     /// `ARGV`.
     pub args: Vec<Bytes>,
-    /// It must not write: `EVAL_RO` and `EVALSHA_RO`.
+    /// The script must not write: `EVAL_RO` and `EVALSHA_RO`.
     pub reads_only: bool,
 }
 
 /// What [`Change::Set`] replies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SetReply {
-    /// OK, or nothing if the value was not set.
+    /// OK, or null if the value was not set.
     Status,
     /// The old value.
     Old,
@@ -134,7 +134,7 @@ pub enum ExpireIf {
     None,
     /// `XX`: the value has an expiry.
     Some,
-    /// `GT`: the new expiry is later. No expiry is later than any other.
+    /// `GT`: the new expiry is later. A value without an expiry counts as expiring last.
     Later,
     /// `LT`: the new expiry is earlier.
     Earlier,
@@ -245,14 +245,14 @@ impl From<Reply> for ChangeResult {
 }
 
 impl ChangeResult {
-    /// A reply of any form.
+    /// Encodes any reply as RESP3.
     pub fn resp3(reply: &Reply) -> ChangeResult {
         let mut bytes = Vec::new();
         ReplyWriter::new(&mut bytes, Protocol::Resp3).reply(reply);
         ChangeResult::Resp3(bytes.into())
     }
 
-    /// Nothing was changed. `text` starts with the code of the error.
+    /// An error: nothing was changed. `text` starts with the error code.
     pub fn error(text: impl Into<Bytes>) -> ChangeResult {
         ChangeResult::Reply(Reply::Error(text.into()))
     }

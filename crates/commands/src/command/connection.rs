@@ -85,14 +85,14 @@ pub enum ClientCommand {
     Pause {
         /// How long commands wait.
         ms: u64,
-        /// Reads go on.
+        /// `WRITE`: reads are not paused.
         writes_only: bool,
     },
     /// `CLIENT UNBLOCK id [TIMEOUT|ERROR]`.
     Unblock {
-        /// The number of the connection.
+        /// The id of the connection.
         id: u64,
-        /// It gets an error, else what it would get at its timeout.
+        /// `ERROR`: the blocked command fails. Otherwise it replies as if it had timed out.
         error: bool,
     },
 }
@@ -130,15 +130,15 @@ pub struct ClientKill {
     pub address: Option<Bytes>,
     /// Connections to this local address.
     pub local: Option<Bytes>,
-    /// None, because a type was named that does not exist here.
+    /// Matches no connection, because `TYPE` names a type that does not exist here.
     pub nobody: bool,
-    /// Never the connection that sent the command.
+    /// `SKIPME`: never close the connection that sent the command.
     pub spare_me: bool,
-    /// Answer the number of closed connections. Else, the old form: OK, or an error if there is none.
+    /// Reply with the number of closed connections. False for the old syntax, which replies OK, or an error if none matched.
     pub counted: bool,
 }
 
-/// The new defaults; `None` leaves one unchanged.
+/// The new defaults of a connection, from `CW.SESSION`. `None` leaves a default unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SessionChange {
     /// R.

@@ -1,16 +1,16 @@
 //! The parsed forms of the commands about all keys.
 //!
-//! Cursors of `SCAN`: a point in the order of the keys as one number, so that any server can go on there.
+//! A cursor of `SCAN` encodes a point in the order of the keys as one number, so that any server can resume the scan.
 //!
 //! Some clients keep cursors as floating-point numbers, which are exact up to 2^53. The bits, from the highest:
 //!
 //! | bits | |
 //! |--:|---|
-//! | 14 | the place of the slot: cell by cell, because the slots of a cell are in one shard |
+//! | 14 | the position of the slot, ordered by cell, because the slots of a cell are in one shard |
 //! | 29 | the hash of the point |
 //! | 10 | a short digest of the slots that the scan began with; see [`Cursor::part`] |
 //!
-//! 0 is the beginning, and as an answer the end.
+//! Cursor 0 starts a scan. In a reply, it ends the scan.
 
 use bytes::Bytes;
 use clockwise_core::{
@@ -40,11 +40,11 @@ pub enum KeyspaceCommand {
 /// The arguments of `SCAN`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scan {
-    /// Where to begin. `None`: behind the last key.
+    /// Where to begin. `None`: past the last key.
     pub from: Option<Cursor>,
     /// Only keys that match this glob.
     pub pattern: Option<Bytes>,
-    /// About how many keys to look at.
+    /// About how many keys to examine.
     pub count: u64,
     /// False if `TYPE` names a type that does not exist here.
     pub strings: bool,
@@ -55,10 +55,10 @@ const CELL_SLOTS: u16 = SLOTS / CELLS;
 
 const _: () = assert!(SLOTS.ilog2() + POINT_HASH_BITS + PART_BITS == 53);
 
-/// Where a `SCAN` goes on.
+/// A decoded cursor of `SCAN`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cursor {
-    /// Where the scan goes on.
+    /// Where the scan resumes.
     pub point: Point,
     /// On a cluster port, a digest of the slots for which the routing map named the server when the scan began.
     pub part: u16,
@@ -68,12 +68,12 @@ impl Cursor {
     /// The beginning of the first slot, which every scan starts with.
     pub const START: Cursor = Cursor { point: Point { slot: Slot::FIRST, hash: 0 }, part: 0 };
 
-    /// A digest that fits into [`Cursor::part`].
+    /// Truncates a digest to fit into [`Cursor::part`].
     pub fn part_of(digest: u64) -> u16 {
         (digest >> (u64::BITS - PART_BITS)) as u16
     }
 
-    /// Reads a cursor. `None`: not a number. `Some(None)`: no server has sent it, so nothing follows.
+    /// Parses a cursor. `None`: not a number. `Some(None)`: no server can have issued this number, so the scan is over.
     pub(crate) fn parse(text: &[u8]) -> Option<Option<Cursor>> {
         let number = parse_loosely(text)?;
         let hash = (number >> PART_BITS) as u32 & ((1 << POINT_HASH_BITS) - 1);

@@ -72,7 +72,7 @@ pub enum Command {
         value: Bytes,
         /// The sealed token, decoded from its text. Without it, the write replaces no version.
         context: Option<Bytes>,
-        /// `IF`: only if the context covers all values that are there.
+        /// `IF`: write only if the context covers all current values.
         checked: bool,
         options: RequestOptions,
         expiry: Option<Expiry>,
@@ -82,7 +82,7 @@ pub enum Command {
         key: Bytes,
         /// The sealed token, decoded from its text.
         context: Option<Bytes>,
-        /// `IF`: only if the context covers all values that are there.
+        /// `IF`: delete only if the context covers all current values.
         checked: bool,
         options: RequestOptions,
     },
@@ -92,7 +92,7 @@ pub enum Command {
     Eval(Eval),
     /// A command that needs several requests, one after another.
     Steps(Steps),
-    /// A command whose reply is known, such as `PING`.
+    /// A command whose reply is known after parsing, such as `PING`.
     Reply(Reply),
     /// A command about all keys.
     Keyspace(KeyspaceCommand),
@@ -129,20 +129,20 @@ from_subcommands! {
 /// A parsed command with its row of the table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Call {
-    /// The row of the command or subcommand. For `CW.ONCE`, that of the command in it.
+    /// The row of the command or subcommand. For `CW.ONCE`, the row of the inner command.
     pub spec: &'static CommandSpec,
     /// What the server has to do.
     pub command: Command,
 }
 
-/// The earlier commands of its connection for which a command waits.
+/// Which earlier commands of its connection a command waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PipelineOrder<'a> {
     /// None: it uses no key.
     Free,
     /// The conflicting commands on this key.
     Key(&'a Bytes),
-    /// All of them.
+    /// All earlier commands.
     Barrier,
 }
 
@@ -153,7 +153,7 @@ impl Call {
         match &self.command {
             // `GETEX` without options.
             Command::Get { .. } => Metric::Get,
-            // A write with wrong arguments that only reads its key to choose the error.
+            // A write with invalid arguments, which reads its key only to choose the error.
             Command::Read { .. } if self.spec.metric.is_write() => Metric::Unparsable,
             command if command.is_local() && self.spec.metric != Metric::Ping => Metric::Connection,
             _ => self.spec.metric,
@@ -216,7 +216,7 @@ impl Command {
         }
     }
 
-    /// Whether it makes no request, in spite of its row: its reply is known, or it must first become another command.
+    /// Whether the command makes no request, whatever its row says: its reply is known, or it must first become another command.
     fn is_local(&self) -> bool {
         matches!(
             self,
@@ -232,7 +232,7 @@ impl Command {
         let change = match self {
             Command::Set { value, expiry, .. } => Change::set(value.clone(), *expiry),
             Command::Delete { .. } => Change::Delete,
-            // Its token is checked before anything is applied, so it must be alone.
+            // The retry token is checked before anything is applied, so `CW.ONCE` cannot be part of another change.
             Command::Modify { change: Change::Once { .. }, .. } => return None,
             Command::Modify { change, .. } => change.clone(),
             Command::Get { .. }
@@ -285,11 +285,11 @@ impl RequestOptions {
 pub struct Lcs {
     /// Answer only the length.
     pub length: bool,
-    /// Answer where the parts are in both values.
+    /// `IDX`: reply with the positions of the matches in both values.
     pub places: bool,
-    /// Leave out shorter parts.
+    /// `MINMATCHLEN`: leave out shorter matches.
     pub least: u64,
-    /// With the places, answer the length of each part.
+    /// `WITHMATCHLEN`: with `IDX`, also reply with the length of each match.
     pub lengths: bool,
 }
 
@@ -304,7 +304,7 @@ pub struct Eval {
     pub args: Vec<Bytes>,
     /// The script must not write.
     pub reads_only: bool,
-    /// `CW.ONCE`: the name of the change.
+    /// The retry token, if the script is sent with `CW.ONCE`.
     pub once: Option<RetryToken>,
 }
 
@@ -318,7 +318,7 @@ pub enum Source {
 }
 
 impl Eval {
-    /// The script with its source. Fails if it names several keys or is too large.
+    /// Combines the call with the script's source. Fails if the call names several keys or is too large.
     pub fn with_text(self, text: Bytes) -> Result<Script, WireError> {
         let key = self.keys.first().cloned().unwrap_or_default();
         if self.keys.iter().any(|other| *other != key) {

@@ -44,7 +44,7 @@ pub(crate) const fn command(name: &'static str, group: Group, flags: &[Flag]) ->
         queued: true,
         redirects: true,
         reads_age: false,
-        // A container keeps this handler: the check of its arity fails first.
+        // A container keeps this handler but never runs it: without a subcommand, the arity check fails first.
         handler: Handler::Parse(|_| Err(syntax())),
     };
     spec.add_flags(flags)

@@ -123,7 +123,7 @@ pub enum SlowLogCommand {
     Reset,
 }
 
-/// A question about users, whose answer depends on the password in the settings.
+/// A query about users. The reply depends on the password in the settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UserQuery {
     /// `ACL LIST`.
@@ -179,7 +179,7 @@ pub enum LayoutCommand {
     },
     /// `CW.CHANGE ABORT epoch`.
     Abort {
-        /// The epoch of the present step.
+        /// The epoch of the current step of the layout change.
         on: Epoch,
     },
     /// `CW.CHANGE RENEW epoch number node`.
@@ -200,7 +200,7 @@ pub enum LayoutCommand {
     },
     /// `CW.CHANGE PACE bytes|NONE`.
     Pace {
-        /// Bytes that the server may copy in a second; 0 pauses, `None` is no limit.
+        /// How many bytes per second the server may copy; 0 pauses, `None` is no limit.
         bytes_per_s: Option<u64>,
     },
     /// `CW.CHANGE STATUS`.

@@ -46,13 +46,13 @@ pub struct CommandSpec {
     pub subcommands: &'static [CommandSpec],
     /// The label in the metrics, which also determines whether the command counts as a read or a write.
     pub metric: Metric,
-    /// It waits for all earlier commands of its connection. Commands on several keys always do.
+    /// The command waits for all earlier commands of its connection. Commands on several keys always do.
     pub barrier: bool,
-    /// Between `MULTI` and `EXEC` it is queued, and not executed.
+    /// Between `MULTI` and `EXEC`, the command is queued instead of executed.
     pub queued: bool,
     /// A cluster client may get `MOVED` for its key.
     pub redirects: bool,
-    /// Its reply depends on when the value was written. A proposer does not know that, so it is never part of a change.
+    /// The reply depends on when the value was written. A proposer does not know that time, so the command is never part of a change.
     pub(crate) reads_age: bool,
     pub(crate) handler: Handler,
 }
@@ -125,7 +125,7 @@ impl CommandSpec {
     }
 }
 
-/// The error for a number of arguments that [`CommandSpec::arity`] allows, but not the command, as in Redis.
+/// The error, as in Redis, for an argument count that passes [`CommandSpec::arity`] but that the command's parser rejects.
 #[cold]
 pub(crate) fn wrong_arity(name: &str) -> WireError {
     WireError::Answer(wrong_count(name))
@@ -137,9 +137,9 @@ fn wrong_count(name: &str) -> Text {
 
 /// What a command does once its number of arguments is checked.
 ///
-/// The function of a command on one key runs twice. The server of the client first calls it for a key that does not
-/// exist, and answers an `Err` immediately, as an error in the arguments. So an error that a missing key causes is
-/// `Ok(Reply::Error(…))`. A function that returns an error must not have changed the draft.
+/// The function of a single-key command runs twice. The client's server first calls it on a missing key, to validate the
+/// arguments, and replies immediately with any `Err`. So an error that a missing key causes must be `Ok(Reply::Error(…))`.
+/// A function that returns an error must not have changed the draft.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Handler {
     /// The command reads one key. It runs on a value that was read at the level of the connection.

@@ -1,4 +1,4 @@
-//! The own commands for operation, which the command line sends: status, layouts, scaling, backups, repair.
+//! The `CW.` commands for operators, which the command line sends: status, layouts, scaling, backups, repair.
 
 use crate::{
     AdminCommand, Command, LayoutCommand, ScaleCommand,
@@ -119,7 +119,7 @@ fn member(number: &[u8]) -> Result<MemberNumber, WireError> {
     number.map(MemberNumber).ok_or_else(not_an_integer)
 }
 
-/// The numbers of members from this argument on.
+/// Parses the arguments from index `from` on as member numbers.
 fn members(args: &Args, from: usize) -> Result<Vec<MemberNumber>, WireError> {
     if args.len() - from > MEMBERS {
         return Err(WireError::answer("ERR too many members"));

@@ -1,4 +1,4 @@
-//! The own commands for data: causal reads and writes with their options, `CW.EXPLAIN` and `CW.SESSION`.
+//! The `CW.` commands for data: causal reads and writes with their options, `CW.EXPLAIN` and `CW.SESSION`.
 
 pub(crate) mod admin;
 

@@ -43,10 +43,10 @@ pub fn no_scripts(_: &Script, _: Option<&Entry>, _: u64) -> (ChangeResult, Effec
     (ChangeResult::error("ERR the server that changes this key is built without scripts"), Effect::None)
 }
 
-/// Why nothing of a change may be stored.
+/// Why a change is aborted with nothing stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Abort {
-    /// A later version has sent a command that this one lacks.
+    /// A later release has sent a command that this release lacks.
     UnknownCommand,
     /// A transaction writes or answers more than the limits allow.
     TooLarge,
@@ -114,7 +114,7 @@ impl Change {
     }
 }
 
-/// Runs a command that came as its arguments. `None`: this version has no such command on one key.
+/// Runs a command that was sent as its arguments. `None`: this release has no such single-key command.
 fn execute_args(args: &Args, draft: &mut Draft) -> Option<Reply> {
     let reply = match resolve(args).ok()?.handler {
         Handler::Read(function) => function(args, draft),
@@ -128,7 +128,7 @@ fn execute_args(args: &Args, draft: &mut Draft) -> Option<Reply> {
     Some(unshared(reply.unwrap_or_else(|error| Reply::from(&error)), draft))
 }
 
-/// Copies a reply that is a part of the value. While it shares the value, the next edit would have to copy all of it.
+/// Copies a reply that is a slice of the value. Otherwise the shared buffer would force the next edit to copy the whole value.
 fn unshared(reply: Reply, draft: &Draft) -> Reply {
     match (&reply, draft.value()) {
         (Reply::Bulk(part), Some(value)) if value.as_ptr_range().contains(&part.as_ptr()) => {
@@ -138,7 +138,7 @@ fn unshared(reply: Reply, draft: &Draft) -> Reply {
     }
 }
 
-/// Applies the changes of a transaction in order. As in Redis, an error of one does not stop the others.
+/// Applies the changes of a transaction in order. As in Redis, a failed command does not stop the others.
 fn execute_all(changes: Vec<Change>, draft: &mut Draft, run: RunScript) -> Result<ChangeResult, Abort> {
     let is_broken = |change: &Change| matches!(change, Change::IfUnchanged { digest } if *digest != draft.entry().map(Entry::digest));
     if changes.iter().any(is_broken) {
@@ -166,9 +166,9 @@ fn execute_all(changes: Vec<Change>, draft: &mut Draft, run: RunScript) -> Resul
 pub enum ScriptRefusal {
     /// Scripts cannot use the command.
     NotAllowed,
-    /// It names another key than that of the script.
+    /// The command names a key other than the script's key.
     OtherKey,
-    /// The script has written too much: nothing of it may be stored.
+    /// The script has written too much: none of its writes may be stored.
     TooLarge,
 }
 

@@ -17,10 +17,10 @@ fn fits<'a>(all: &Change, count: usize, calls: impl Iterator<Item = &'a Call>) -
 }
 
 impl Call {
-    /// One call that does the same as these atomically, if the watched value is still the same. `None`: they do not all
-    /// have the same key, or one of them can only be executed by itself. `has_command_code`: whether all members decode
-    /// [commands as arguments](Change::needs_command_code). Reads that need this stay apart if the change would exceed a
-    /// limit, as they do while a member is older.
+    /// Merges `calls` into one atomic call, which takes effect only if the watched value is unchanged. `None`: the calls
+    /// use different keys, or one of them must run by itself. `has_command_code`: whether all members decode [commands as
+    /// arguments](Change::needs_command_code). If the change would exceed a limit, it is planned again as for older
+    /// members, where a read that needs this encoding must run by itself.
     pub fn atomic<'a>(
         calls: impl ExactSizeIterator<Item = &'a Call> + Clone,
         watched: &Watched,
@@ -75,9 +75,9 @@ impl Call {
     }
 }
 
-/// The commands on the watched key of a transaction that also uses other keys. They go first, as one change that
-/// compares the value. So of several clients that have watched the same value, one succeeds. The other commands are not
-/// part of the change, and may still fail one by one.
+/// In a transaction on several keys, the commands on the watched key. They run first, as one read-modify-write that
+/// compares the value. So of several clients that have watched the same value, only one succeeds. The other commands are
+/// not part of that change, and may still fail individually.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Guarded {
     key: Bytes,
@@ -86,8 +86,8 @@ pub struct Guarded {
 }
 
 impl Guarded {
-    /// Takes the commands on `key`, up to the first one that may use the key and cannot be part of a change. `digest`:
-    /// that of the watched value. `None` if there are none, or too many.
+    /// Collects the commands on `key`, up to the first one that may use the key and cannot be part of a change. `digest` is
+    /// the digest of the watched value. Returns `None` if there are no such commands, or too many.
     pub fn plan(
         calls: &[Call],
         key: &Bytes,
@@ -121,7 +121,7 @@ impl Guarded {
         (!positions.is_empty()).then(|| (Guarded { key: key.clone(), positions }, change))
     }
 
-    /// The change has taken effect: replaces its commands with their replies.
+    /// After the change has taken effect, replaces its commands in `calls` with their replies.
     pub fn fill_in(self, calls: &mut [Call], results: Vec<ChangeResult>) {
         for (position, result) in self.positions.into_iter().zip(results) {
             match &mut calls[position].command {

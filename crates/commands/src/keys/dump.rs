@@ -1,9 +1,9 @@
-//! `DUMP` and `RESTORE`: a value in the form in which Redis stores it, so that Redis from 7.0 on and Valkey exchange
-//! values with Clockwise.
+//! `DUMP` and `RESTORE`: values in the serialisation format of Redis, so that Clockwise can exchange values with Valkey and
+//! with Redis 7.0 or later.
 //!
-//! The form is that of a Redis snapshot: type, length, bytes, then the version of the format and a CRC-64. Short values
-//! are the same bytes as from Redis. Long ones are not compressed. Strings have had the same form in every version of the
-//! format, so `RESTORE` ignores the version. It refuses other types.
+//! The format is that of a Redis snapshot: type, length, bytes, then the format version and a CRC-64. Short values are
+//! dumped byte for byte as by Redis. Long values are not compressed. Strings are the same in every version of the format,
+//! so `RESTORE` ignores the version. It refuses other types.
 
 use crate::{
     Change, Command, Expiry, SetReply,
@@ -24,9 +24,9 @@ use clockwise_wire::{
 
 /// The version of the format in Redis 7.0.
 const VERSION: u16 = 10;
-/// A string.
+/// The type byte of a string.
 const STRING: u8 = 0;
-/// The longest text of an integer that is stored as one.
+/// The length of the longest text that is dumped as an integer.
 const INTEGER_BYTES: usize = 11;
 
 pub(crate) static DUMP: CommandSpec = readonly("dump", Group::Generic, &[], Metric::Dump)
@@ -120,7 +120,7 @@ fn restore_options(args: &Args) -> Result<(bool, bool), WireError> {
             replaces = true;
         } else if is(word, "absttl") {
             absolute = true;
-        // The next two are only for servers that evict keys.
+        // `IDLETIME` and `FREQ` matter only to servers that evict keys, so they are only validated.
         } else if is(word, "idletime") && !frequency {
             idle = true;
             if params.integer()? < 0 {
@@ -146,7 +146,7 @@ fn parse_restore(args: &Args) -> Result<Command, WireError> {
             let change = Change::Set { value, expiry, keeps_expiry: false, only_if, reply: SetReply::Busy };
             Ok(Command::Modify { key, change })
         }
-        // That the key exists is the more important error.
+        // If the key exists, `BUSYKEY` takes precedence over this error.
         Err(WireError::Answer(_)) if !replaces => Command::read(args, 1, |args, draft| match draft.value() {
             Some(_) => Ok(error(BUSY)),
             None => Err(content(args, false).expect_err("the same arguments were refused above")),
@@ -171,7 +171,7 @@ fn content(args: &Args, absolute: bool) -> Result<(Bytes, Option<Expiry>), WireE
 fn restored(payload: &[u8]) -> Result<Bytes, WireError> {
     let wrong = WireError::answer("ERR DUMP payload version or checksum are wrong");
     let Some(end) = payload.len().checked_sub(FOOTER_BYTES) else { return Err(wrong) };
-    // Only a script can pass so much. The checksum alone would take long.
+    // Only a script can pass such a long payload. Refuse it before the checksum, which would take long.
     if payload.len() > BULK_BYTES {
         return Err(too_long("value", VALUE_BYTES));
     }
@@ -189,7 +189,7 @@ fn restored(payload: &[u8]) -> Result<Bytes, WireError> {
     }
 }
 
-/// The length that a string announces, compressed or not.
+/// The uncompressed length that a string's header declares.
 fn announced(bytes: &[u8]) -> Option<usize> {
     let at_length = match bytes {
         [0xc3, rest @ ..] => length(rest)?.1,

@@ -70,7 +70,7 @@ fn condition(args: &Args) -> Result<Option<ExpireIf>, WireError> {
             Err(WireError::answer("ERR GT and LT options at the same time are not compatible"))
         }
         [true, ..] => Ok(Some(ExpireIf::None)),
-        // A value without an expiry is never earlier, so `XX` adds something to `LT` only.
+        // `GT` already fails for a value without an expiry, so `XX` makes a difference only with `LT`.
         [_, exists, _, true] => Ok(Some(if exists { ExpireIf::EarlierOfSome } else { ExpireIf::Earlier })),
         [_, _, true, _] => Ok(Some(ExpireIf::Later)),
         [_, true, ..] => Ok(Some(ExpireIf::Some)),

@@ -122,7 +122,7 @@ fn parse_copy(args: &Args) -> Result<Command, WireError> {
 
 /// The longest value that Redis stores together with its header.
 const EMBEDDED_BYTES: usize = 44;
-/// Redis keeps one copy of the integers below this.
+/// Redis shares one object for each integer from 0 to below this limit.
 const SHARED_INTEGERS: i64 = 10_000;
 
 /// The answer to `OBJECT FREQ` if accesses are not counted, as in a Redis that does not evict by frequency.

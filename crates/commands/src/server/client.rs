@@ -1,4 +1,4 @@
-//! `CLIENT …`: information about connections, and the settings of the own one.
+//! `CLIENT …`: information about connections, and the settings of the current connection.
 //!
 //! Subcommands that request push messages are refused (`TRACKING`) or unknown (`MAINT_NOTIFICATIONS`). Clients then
 //! continue without them.

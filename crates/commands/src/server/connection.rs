@@ -1,4 +1,4 @@
-//! Commands about the own connection: authentication, protocol, transactions, `WAIT`.
+//! Commands about the current connection: authentication, protocol, transactions, `WAIT`.
 //!
 //! A connection may still write after `READONLY`, because several clients rely on it.
 
@@ -114,7 +114,7 @@ fn parse_hello(args: &Args) -> Result<Command, WireError> {
 }
 
 impl HelloReply {
-    /// Writes the answer in the writer's protocol version, which is part of it. The server reports the name `redis`,
+    /// Writes the reply in the writer's protocol version, which the reply also states. The server reports the name `redis`,
     /// because clients expect it; the real name is in `INFO`.
     pub fn write(&self, writer: &mut ReplyWriter<'_>) {
         writer.map(7);

@@ -1,7 +1,7 @@
 //! `SLOWLOG`, `MEMORY`, `LATENCY` and `DEBUG`.
 //!
-//! As in a Redis with its default settings, no single events are recorded for `LATENCY`, and `DEBUG` is refused. How long
-//! commands take is in `INFO commandstats`, `SLOWLOG` and the metrics.
+//! As in Redis with default settings, `LATENCY` records no events, and `DEBUG` is refused. Command latencies are in
+//! `INFO commandstats`, `SLOWLOG` and the metrics.
 
 use crate::{
     Command, Draft, ServerCommand, SlowLogCommand,

@@ -64,7 +64,7 @@ fn parse_eval(args: &Args, source: fn(Bytes) -> Source, reads_only: bool) -> Res
         Ok(count) => count,
     };
     let keys = (3..3 + count).map(|index| args.key(index)).collect::<Result<Keys, _>>()?;
-    // An argument is no value, so it may be longer than one.
+    // An argument is not a stored value, so the length limit for values does not apply.
     let args = bytes_from(args, 3 + count);
     Ok(Command::Eval(Eval { source, keys, args, reads_only, once: None }))
 }

@@ -1,7 +1,7 @@
 //! Commands that need several requests, one after another: each may depend on the outcome of the one before.
 //!
-//! Nothing locks the keys meanwhile, so other clients may see the steps. Each command describes what it does about
-//! concurrent writes. No request is sent from here.
+//! Nothing locks the keys, so other clients may see intermediate states. Each command documents how it handles concurrent
+//! writes. This module only chooses the next request; the server sends it.
 
 pub(crate) mod rename;
 pub(crate) mod watched;
@@ -24,7 +24,7 @@ pub enum Steps {
         from: Bytes,
         /// The key to write.
         to: Bytes,
-        /// `REPLACE`: also if that key exists.
+        /// `REPLACE`: overwrite `to` if it exists.
         replaces: bool,
     },
     /// `RENAME` and `RENAMENX`.
@@ -37,7 +37,7 @@ pub enum Steps {
         to: Bytes,
         /// The keys to read.
         from: Keys,
-        /// How many have been read.
+        /// How many keys have been read.
         read: usize,
         /// The result for the keys read so far.
         result: Option<Vec<u8>>,
@@ -48,9 +48,9 @@ pub enum Steps {
     Watch {
         /// The keys.
         keys: Keys,
-        /// How many have been read.
+        /// How many keys have been read.
         read: usize,
-        /// What was found.
+        /// The state of the keys read so far.
         watched: Watched,
     },
     /// `EXEC` after `WATCH`.
@@ -63,30 +63,30 @@ pub enum Steps {
 /// What a command needs next.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// The value of a key.
+    /// Read the value of a key.
     Read(Bytes),
-    /// How far the writes of a key have come.
+    /// Read the digest and revision of a watched key.
     Observe(Bytes),
-    /// A change of a key.
+    /// Run a read-modify-write on a key.
     Change(Bytes, Change),
-    /// Nothing more: this is the reply.
+    /// Finished, with this reply.
     Reply(Reply),
-    /// Nothing more: the session watches these values.
+    /// Finished: the connection watches these keys.
     Watch(Watched),
-    /// Nothing more: whether the transaction is executed.
+    /// Finished: whether to execute the transaction.
     Begin(bool),
 }
 
 /// The outcome of the last step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StepOutcome {
-    /// There was none: the command begins.
+    /// No step has run yet.
     Begun,
     /// The value of the key.
     Value(Option<Entry>),
-    /// What was found of a key that is watched.
+    /// The digest and revision of a watched key.
     Observed(Observation),
-    /// What the change has answered.
+    /// The result of the read-modify-write.
     Changed(ChangeResult),
 }
 
@@ -114,7 +114,7 @@ impl Steps {
         }
     }
 
-    /// Goes on with the answer to the last step.
+    /// Takes the outcome of the last step, and returns the next step.
     pub fn next(&mut self, answer: StepOutcome) -> Step {
         if let StepOutcome::Changed(ChangeResult::Reply(Reply::Error(text))) = answer {
             return Step::Reply(Reply::Error(text));
@@ -155,7 +155,7 @@ impl Steps {
             Steps::SetNew(new) => new.next(answer),
             Steps::Watch { keys, read, watched } => {
                 if let (StepOutcome::Observed(first), Some(key)) = (answer, keys.get(*read)) {
-                    // A copy: the key keeps the buffer in which the command came.
+                    // Copy the key: a slice would keep the command's whole input buffer alive.
                     watched.entry(Bytes::copy_from_slice(key)).or_insert(Watch::new(first));
                     *read += 1;
                 }
@@ -199,7 +199,7 @@ pub enum BitOperation {
 }
 
 impl BitOperation {
-    /// Combines the result so far with the next value. `None`: there is none yet.
+    /// Combines the result so far with the next value. `result` is `None` for the first value.
     pub(crate) fn combine(self, result: Option<Vec<u8>>, value: &[u8]) -> Vec<u8> {
         let Some(mut result) = result else {
             let not = |byte: &u8| if self == BitOperation::Not { !*byte } else { *byte };
@@ -218,12 +218,12 @@ impl BitOperation {
     }
 }
 
-/// `MSETNX` with its progress. A key that appears between the first look and the write makes the command delete what it
-/// has written, unless somebody has changed that.
+/// `MSETNX` with its progress. If a key appears between the existence check and its write, the command deletes the keys
+/// that it has written, except those that another client has changed since.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SetNew {
     pairs: Vec<(Bytes, Bytes)>,
-    /// How many keys do not exist, as far as the command has looked.
+    /// How many keys have been checked and found absent.
     looked: usize,
     /// How many keys have the new value.
     written: usize,
@@ -232,7 +232,7 @@ pub struct SetNew {
 
 impl SetNew {
     pub(crate) fn new(pairs: Vec<(Bytes, Bytes)>) -> SetNew {
-        // The last value of a key counts.
+        // For a repeated key, the last value wins.
         let pairs: BTreeMap<_, _> = pairs.into_iter().collect();
         SetNew { pairs: pairs.into_iter().collect(), looked: 0, written: 0, gives_up: false }
     }
@@ -257,7 +257,7 @@ impl SetNew {
         if self.gives_up {
             return self.take_back();
         }
-        // One key needs no look: the write itself is conditional.
+        // A single key needs no existence check: the write itself is conditional.
         match (self.pairs.get(self.looked), self.pairs.get(self.written)) {
             (Some((key, _)), _) if self.pairs.len() > 1 => Step::Read(key.clone()),
             (_, Some((key, value))) => Step::Change(key.clone(), set_entry(persistent(value), Some(false))),

@@ -1,8 +1,8 @@
 //! The steps of `RENAME` and `RENAMENX`.
 //!
-//! The value appears under the new key first, so that it is never lost. Then the old key goes, if it still has that value.
-//! If somebody else has taken it in between, the command takes back what it has written: of several clients that rename
-//! the same key, one succeeds.
+//! The value is written to the new key first, so that it is never lost. Then the old key is deleted, if it still has that
+//! value. If another client has removed the old key in between, the command rolls its write back. So of several clients
+//! that rename the same key, only one succeeds.
 
 use crate::{Change, ChangeResult, Step, StepOutcome, reply::ok, steps::set_entry};
 use alloc::{vec, vec::Vec};
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use clockwise_core::change::Entry;
 use clockwise_wire::resp::Reply;
 
-/// How often the new value is moved too, if the old key is written meanwhile.
+/// The maximum number of attempts to move the value while other clients keep overwriting the old key.
 const MOVES: usize = 16;
 
 /// `RENAME` or `RENAMENX` with its progress.
@@ -22,9 +22,9 @@ pub struct Rename {
     only_new: bool,
     /// The last step.
     last: Last,
-    /// What the new key had before.
+    /// The previous value of the new key, for a rollback.
     replaced: Option<Entry>,
-    /// The digest of the value that the new key has got.
+    /// The digest of the value written to the new key.
     moved: Option<u128>,
     moves: usize,
 }
@@ -41,9 +41,9 @@ enum Last {
     WriteAgain,
     /// Deletes the old key, if nobody has written it.
     Delete,
-    /// Reads the old key again: somebody has written it.
+    /// Reads the old key again, because another client has changed it.
     SourceAgain,
-    /// Takes back what was written to the new key.
+    /// Rolls back the write to the new key.
     TakeBack,
 }
 
@@ -71,7 +71,7 @@ impl Rename {
                 if self.only_new {
                     return self.write(set_entry(value, Some(false)), Last::Write);
                 }
-                // The value waits while the new key is read.
+                // `replaced` temporarily stores the value to move while the new key is read.
                 self.replaced = Some(value);
                 self.last = Last::Target;
                 Step::Read(self.to.clone())
@@ -121,7 +121,7 @@ impl Rename {
         Step::Change(self.to.clone(), change)
     }
 
-    /// The change, if the key still has the value that was moved.
+    /// Makes `change` conditional on the key still having the moved value.
     fn unless_changed(&self, change: Change) -> Change {
         let changes: Vec<Change> = vec![Change::IfUnchanged { digest: self.moved }, change];
         Change::Transaction(changes)

@@ -1,8 +1,8 @@
 //! What a connection knows of the keys that it watches, and whether a later read shows a write.
 //!
-//! A write shows in the revision of the key, also if the value is the same again. Only a key that was set and deleted can lose
-//! all traces, when its tombstone is collected. So an absent key counts as unchanged only while no such tombstone can have
-//! gone since the last read. This module does not read.
+//! A write advances the key's revision, even if it restores the same value. Only a key that was set and then deleted can
+//! lose all traces, when GC removes its tombstone. So an absent key counts as unchanged only if GC cannot have removed such
+//! a tombstone since the last read. This module does no reads itself.
 
 use alloc::collections::BTreeMap;
 use bytes::Bytes;
@@ -16,25 +16,25 @@ use clockwise_core::{
 /// The keys that a connection watches.
 pub type Watched = BTreeMap<Bytes, Watch>;
 
-/// What one read has found of a key.
+/// The result of one read of a watched key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Observation {
     /// The digest of the value; `None`: the key does not exist.
     pub digest: Option<u128>,
-    /// How far its writes have come.
+    /// The revision of the key, which writes advance.
     pub revision: Revision,
     /// When the read began, in wall-clock milliseconds.
     pub asked_ms: u64,
-    /// When it ended.
+    /// When the read ended, in wall-clock milliseconds.
     pub answered_ms: u64,
-    /// No majority of the owners has answered, so a later read may return something older.
+    /// Less than a majority of the owners answered, so a later read may return older data.
     pub is_sloppy: bool,
 }
 
 /// One watched key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Watch {
-    /// The last read that found what `WATCH` has found.
+    /// The read of `WATCH`. Later reads by a majority advance its `asked_ms`.
     last: Observation,
     is_broken: bool,
 }
@@ -50,17 +50,17 @@ impl Watch {
         self.last.digest
     }
 
-    /// Whether `WATCH` had to do without a majority of the owners.
+    /// Whether the read of `WATCH` was answered by less than a majority of the owners.
     pub fn is_sloppy(&self) -> bool {
         self.last.is_sloppy
     }
 
-    /// Whether no write is known.
+    /// Whether no write of the key has been detected.
     pub fn holds(&self) -> bool {
         !self.is_broken
     }
 
-    /// Takes a later read.
+    /// Compares a later read with the read of `WATCH`.
     pub fn observe(&mut self, now: Observation) {
         let may_be_collected =
             now.revision == Revision::default() && now.answered_ms >= traces_stay_ms(self.last.asked_ms);
@@ -74,7 +74,7 @@ impl Watch {
         }
     }
 
-    /// The watching connection writes the key. At a low level no later read needs to find that.
+    /// Records a write of the key by the watching connection itself. At a low consistency level, later reads may miss the write.
     pub fn note_own(&mut self, op: &Op) {
         self.is_broken |= match op {
             Op::Set { basis: Basis::Plain, .. } => true,
@@ -83,7 +83,7 @@ impl Watch {
         };
     }
 
-    /// From when the key must be read again, before a tombstone can go unseen, in wall-clock milliseconds. `None`: never.
+    /// When an absent key must be read again, so that GC removes no tombstone unseen. In wall-clock milliseconds; `None`: never.
     pub fn due_ms(&self) -> Option<u64> {
         let is_needed = self.holds() && self.last.digest.is_none() && !self.is_sloppy();
         is_needed.then(|| Watch::next_due_ms(self.last.asked_ms))
@@ -95,12 +95,12 @@ impl Watch {
     }
 }
 
-/// The end of the first batch of tombstones that may have a write which comes after this time.
+/// The end of the first batch of tombstones that may contain a write made after `wall_ms`.
 fn batch_end_ms(wall_ms: u64) -> u64 {
     kept_until(wall_ms.saturating_sub(CLOCK_SKEW_MS)).wall_ms()
 }
 
-/// Until when every write after this time leaves a record.
+/// The time until which GC keeps a record of every write made after `wall_ms`.
 fn traces_stay_ms(wall_ms: u64) -> u64 {
     batch_end_ms(wall_ms) + ROUND_MARGIN_MS
 }
@@ -112,7 +112,7 @@ pub fn watched_bytes(watched: &Watched) -> usize {
 
 #[cfg(test)]
 impl Observation {
-    /// By a majority, of a record whose last write has this time.
+    /// A read by a majority at `wall_ms`, of a record whose last write has the time `written`.
     pub(crate) fn at(wall_ms: u64, digest: Option<u128>, written: u64) -> Observation {
         let revision = Revision { hi: clockwise_core::hlc::Hlc(written), mark: None };
         Observation { digest, revision, asked_ms: wall_ms, answered_ms: wall_ms, is_sloppy: false }

@@ -42,7 +42,7 @@ fn parse_lcs(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Lcs { keys: [args.key(1)?, args.key(2)?].into_iter().collect(), options })
 }
 
-/// For all beginnings of two values, the length of their longest common subsequence.
+/// For each pair of prefixes of two values, the length of their longest common subsequence.
 struct Lengths {
     lengths: Vec<u32>,
     width: usize,
@@ -70,7 +70,7 @@ impl Lengths {
     }
 }
 
-/// A part that both values contain without a gap: its bytes in each of them.
+/// A contiguous part of the subsequence: its byte range in each of the two values.
 type Match = (RangeInclusive<usize>, RangeInclusive<usize>);
 
 /// The parts of the subsequence, the last one first.

@@ -1,6 +1,6 @@
 //! Commands on whole string values: `GET`, `SET` and their relatives.
 //!
-//! `SET` without `NX`, `XX`, `GET` and `KEEPTTL` is a plain write, which is cheaper than a change and needs no majority.
+//! `SET` without `NX`, `XX`, `GET` and `KEEPTTL` is a plain write: cheaper than a read-modify-write, and it needs no majority.
 //! The pairs of `MSET` are separate plain writes: unlike in Redis, they are not atomic together.
 
 pub(crate) mod lcs;

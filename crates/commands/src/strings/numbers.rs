@@ -80,7 +80,7 @@ pub(crate) fn incr_by_float(by: &[u8], draft: &mut Draft) -> Reply {
     }
 }
 
-/// Whether Redis takes a text as a number.
+/// Whether Redis accepts the text as a number.
 fn is_decimal(text: &[u8]) -> bool {
     parse_decimal(text).is_some() || is_too_large(text)
 }
@@ -89,7 +89,7 @@ const DIGITS: u32 = 17;
 const ONE: i128 = 10i128.pow(DIGITS);
 /// Larger exponents cannot be represented.
 const EXPONENT: u32 = 40;
-/// No number that can be represented needs a longer text, except for zeros.
+/// No representable number needs a longer text, unless it is padded with zeros.
 const TEXT_BYTES: usize = 256;
 
 /// The number in units of 10^-17. Further digits are rounded. `None` if it is no number, or too large.
@@ -116,7 +116,7 @@ fn parse_decimal(text: &[u8]) -> Option<i128> {
         return None;
     }
     let mut number: i128 = 0;
-    // The place of the last digit that was taken, as a power of ten.
+    // The decimal position of the last digit consumed, as a power of ten.
     let mut place = exponent + whole.trim_start_matches('0').len() as i32;
     let digits = whole.trim_start_matches('0').bytes().chain(fraction.bytes());
     for digit in digits {

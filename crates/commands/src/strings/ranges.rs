@@ -52,7 +52,7 @@ impl ByteSpan {
     fn within(self, length: usize) -> Range<usize> {
         let length = i64::try_from(length).unwrap_or(i64::MAX);
         let from_front = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
-        // Two negative numbers in the wrong order select nothing, even if both would be limited to the first byte.
+        // Two negative numbers in the wrong order select nothing, even if both would be clamped to the first byte.
         let reversed = self.start < 0 && self.end < 0 && self.start > self.end;
         let (start, end) = (from_front(self.start), from_front(self.end).min(length - 1));
         if reversed || start > end { 0..0 } else { start as usize..end as usize + 1 }
@@ -92,7 +92,7 @@ fn parse_setrange(args: &Args) -> Result<Command, WireError> {
     if offset < 0 {
         return Err(WireError::answer("ERR offset is out of range"));
     }
-    // What is too far for a value gets the error for that.
+    // Saturate: `set_range` refuses such an offset because the value would be too long.
     let offset = u32::try_from(offset).unwrap_or(u32::MAX);
     let change = Change::SetRange { offset, bytes: args.value(3)? };
     Ok(Command::Modify { key: args.key(1)?, change })

@@ -102,7 +102,7 @@ fn keys_of(args: &Args) -> Result<(Vec<Bytes>, &'static CommandSpec), WireError>
     if !spec.takes(args.len() - 2) {
         return Err(WireError::answer("ERR Invalid number of arguments specified for command"));
     }
-    // The keys of `CW.ONCE` are those of the command in it.
+    // The keys of `CW.ONCE` are the keys of its inner command.
     let inner = args.get(4).and_then(find).filter(|inner| *spec == CW_ONCE && *inner != spec);
     Ok((inner.map_or_else(|| spec.keys(args, 2), |inner| inner.keys(args, 4)), spec))
 }

@@ -1,5 +1,5 @@
-//! `CW.ONCE token command …`: a change that takes effect once, however often the client sends it. `CW.TOKEN` answers a new
-//! token.
+//! `CW.ONCE token command …`: a read-modify-write that takes effect once, however often the client sends it. `CW.TOKEN`
+//! returns a new retry token.
 
 use crate::{
     Call, Change, Command, Eval, ServerCommand,
@@ -13,7 +13,7 @@ pub(crate) static CW_ONCE: CommandSpec = write("cw.once", Group::String, &[DenyO
     .args(-4, "token command arg [arg ...]")
     .docs("0.1.0", "Executes a command that changes one key, unless it was executed with this token before")
     .complexity("That of the command")
-    // The key of nearly all commands that change one.
+    // Nearly every inner command has its key at this index.
     .key_range(3, 3, 1);
 
 pub(crate) static CW_TOKEN: CommandSpec = command("cw.token", Group::Connection, &[Loading, Stale, Fast])
@@ -21,13 +21,13 @@ pub(crate) static CW_TOKEN: CommandSpec = command("cw.token", Group::Connection,
     .tips(&[Nondeterministic])
     .parse(|_| Ok(Command::Server(ServerCommand::NewToken)));
 
-/// The call of the inner command, with the token.
+/// Parses the inner command, and attaches the retry token to it.
 pub(super) fn parse_once(args: &Args) -> Result<Call, WireError> {
     let token = parse_token(args.get(1).unwrap_or_default()).ok_or(WireError::answer(
         "ERR invalid token: expected a UUID of version 7, such as CW.TOKEN answers, or UUID:number",
     ))?;
     let refusal = WireError::answer("ERR CW.ONCE takes a command that changes one key");
-    // Commands in commands in commands would need a stack of any depth.
+    // Nested `CW.ONCE` would recurse without a limit.
     if args.get(2).is_some_and(|name| is(name, CW_ONCE.name)) {
         return Err(refusal);
     }
@@ -42,7 +42,7 @@ pub(super) fn parse_once(args: &Args) -> Result<Call, WireError> {
     Ok(Call { spec, command })
 }
 
-/// A UUID of version 7, and a number behind a colon if it names several changes.
+/// Parses a version 7 UUID with an optional `:number`, which lets one UUID name several read-modify-writes.
 fn parse_token(text: &[u8]) -> Option<RetryToken> {
     let (uuid, number) = match text.iter().position(|byte| *byte == b':') {
         Some(at) => (&text[..at], decimal::parse_u64(&text[at + 1..])?),

@@ -110,7 +110,7 @@ fn write_all(arguments: &[Argument], writer: &mut ReplyWriter<'_>) {
     arguments.iter().for_each(|argument| argument.write(writer));
 }
 
-/// Writes the arguments of a command that has some.
+/// Writes the argument tree for a non-empty syntax text.
 pub(crate) fn write_arguments(syntax: &str, writer: &mut ReplyWriter<'_>) {
     write_all(&read(syntax), writer);
 }
