@@ -5,12 +5,12 @@
 use crate::error::{Result, bail, ensure, err};
 use std::{borrow::Cow, fmt};
 
-/// The addresses that one word names, and the password that its URLs contain.
+/// The addresses in one argument, and the password that its URLs contain.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct ServerList {
-    /// `HOST:PORT` each.
+    /// Each is `HOST:PORT`.
     pub servers: Vec<String>,
-    /// The password of the URLs among them.
+    /// The password from the URLs, if any has one.
     pub password: Option<String>,
 }
 
@@ -22,9 +22,9 @@ impl fmt::Debug for ServerList {
 }
 
 impl ServerList {
-    /// Reads addresses that are separated by commas.
+    /// Parses comma-separated addresses.
     pub fn parse(text: &str) -> Result<ServerList> {
-        // A mistake may be part of a password, so it is not repeated.
+        // Malformed text may be part of a password, so the error does not echo it.
         let discreet = |text: &str| parse_server(text).map_err(|_| err!(Invalid, "{URL_EXAMPLE}"));
         let host = if text.contains(['@', '?']) { discreet } else { parse_server };
         let all = ServerList::join(items(text).into_iter().map(|item| parse_item(item, host)))?;
@@ -32,7 +32,7 @@ impl ServerList {
         Ok(all)
     }
 
-    /// Makes one list of several.
+    /// Merges several lists. Fails if their passwords differ.
     pub fn join(parts: impl Iterator<Item = Result<ServerList>>) -> Result<ServerList> {
         let mut all = ServerList::default();
         for part in parts {
@@ -50,7 +50,7 @@ impl ServerList {
 const NOT_AN_ADDRESS: &str = "this is not HOST:PORT, such as 127.0.0.1:7001";
 const URL_EXAMPLE: &str = "write HOST:PORT or redis://:PASSWORD@HOST:PORT, such as redis://127.0.0.1:7001";
 
-/// The text between the commas. A comma in the password of a URL separates nothing.
+/// Splits at commas, except inside the password of a URL.
 fn items(text: &str) -> Vec<&str> {
     let (mut items, mut rest) = (Vec::new(), text);
     while !rest.is_empty() {
@@ -80,14 +80,14 @@ fn parse_item(item: &str, host: fn(&str) -> Result<String>) -> Result<ServerList
     ensure!(!place.contains('?'), Invalid, "options after `?` are not supported: {URL_EXAMPLE}");
     let (place, database) = place.split_once('/').unwrap_or((place, ""));
     ensure!(matches!(database, "" | "0"), Invalid, "there is only the database 0");
-    // Without a colon it is the password alone, as for redis-cli.
+    // Without a colon, the login is only a password, as in redis-cli.
     let (user, password) = login.split_once(':').unwrap_or(("", login));
     ensure!(matches!(user, "" | "default"), Invalid, "there is only the user `default`");
     let password = Some(percent_decoded(password)?).filter(|password| !password.is_empty());
     Ok(ServerList { servers: vec![host(place)?], password })
 }
 
-/// Replaces `%40` by `@`. A `%` without two hex digits stays, as in the libraries of Redis clients.
+/// Decodes escapes such as `%40`. A `%` without two hex digits is kept, as in Redis client libraries.
 fn percent_decoded(text: &str) -> Result<String> {
     let decoded = percent_encoding::percent_decode_str(text).decode_utf8();
     Ok(decoded
@@ -95,7 +95,7 @@ fn percent_decoded(text: &str) -> Result<String> {
         .into_owned())
 }
 
-/// Reads one `HOST:PORT`, and says what is wrong with anything else.
+/// Parses one `HOST:PORT`. The error says what is wrong.
 pub fn parse_server(text: &str) -> Result<String> {
     let text = text.trim();
     ensure!(!text.contains(['@', '?', ',']), Invalid, "{NOT_AN_ADDRESS}");
@@ -123,12 +123,12 @@ pub fn parse_server(text: &str) -> Result<String> {
     Ok(text.to_owned())
 }
 
-/// An address without what may be a password: all that stands before an `@`, or after the `?` of a URL.
+/// Masks whatever may be a password in an address: everything before an `@`, and everything after the `?` of a URL.
 pub fn without_password(text: &str) -> Cow<'_, str> {
     let scheme = text.find("://").filter(|at| text[..*at].bytes().all(|byte| byte.is_ascii_alphabetic()));
     let (scheme, rest) = text.split_at(scheme.map_or(0, |at| at + 3));
     match (rest.rsplit_once('@'), text.contains("://") && rest.contains('?')) {
-        // Either sign may be a part of the password.
+        // Either the `@` or the `?` may be part of the password.
         (Some(_), true) => Cow::Owned(format!("{scheme}***")),
         (Some((_, place)), false) => Cow::Owned(format!("{scheme}***@{place}")),
         (None, true) => Cow::Owned(format!("{scheme}{}?***", rest.split('?').next().unwrap_or_default())),

@@ -1,4 +1,4 @@
-//! Times and sizes as people read them.
+//! Formats durations and sizes for people.
 
 /// A time span in its two largest units.
 pub fn span(ms: u64) -> String {

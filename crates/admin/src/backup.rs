@@ -1,4 +1,4 @@
-//! Has a running server write a checkpoint: its data of one instant, in a folder that stays unchanged. Copies nothing.
+//! Asks a running server for a checkpoint: a point-in-time snapshot of its data, in a folder that stays unchanged. Copies nothing.
 
 use crate::{
     client::{Client, connect},
@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Longest wait for another backup of the same server.
+/// How long to wait for another backup of the same server to end.
 const OTHER_BACKUP: Duration = Duration::from_secs(600);
 /// The pause before a server is asked again.
 pub const RETRY: Duration = Duration::from_millis(200);
@@ -47,7 +47,7 @@ impl BackupSource {
         Ok(status.members.into_iter().map(source).collect())
     }
 
-    /// Whether it must have this node id.
+    /// Whether the server is expected to have this node id.
     pub fn is_node(&self, node: &str) -> bool {
         self.expected.as_ref().is_some_and(|(_, expected)| expected == node)
     }
@@ -68,8 +68,8 @@ impl BackupSource {
     }
 }
 
-/// Asks for a checkpoint, and returns it with the server's identity just before. Calls `on_wait` if another backup must
-/// end first.
+/// Requests a checkpoint. Returns it with the server's identity, read just before the request. Calls `on_wait` if another
+/// backup must end first.
 pub fn checkpoint(client: &mut Client, on_wait: impl FnOnce()) -> Result<(Identified, Checkpoint)> {
     let (began, mut on_wait) = (Instant::now(), Some(on_wait));
     loop {
@@ -86,12 +86,12 @@ pub fn checkpoint(client: &mut Client, on_wait: impl FnOnce()) -> Result<(Identi
     }
 }
 
-/// A connection that has the server remove its checkpoint when it is dropped.
+/// A connection that releases the server's checkpoint when dropped.
 pub struct Release(pub Client);
 
 impl Drop for Release {
     fn drop(&mut self) {
-        // A refusal means that another backup uses the folder. A server that has stopped removes it when it starts.
+        // A refusal means that another backup uses the folder. A server that has stopped removes the folder at its next start.
         let _ = self.0.call(&[b"CW.BACKUP", b"RELEASE"]);
     }
 }

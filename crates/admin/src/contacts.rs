@@ -1,4 +1,4 @@
-//! Connections to servers that the operator names one by one, and their introduction to each other.
+//! Connections to servers that the operator lists explicitly, and introducing those servers to each other.
 
 use crate::{
     client::{Client, connect},
@@ -81,7 +81,7 @@ fn check_members(contacts: &[Contact]) -> Result<()> {
     Ok(())
 }
 
-/// Tells each server the peer addresses of the others. The error comes with the server that has failed.
+/// Sends each server the peer addresses of the others. The error includes the address of the server that failed.
 pub(crate) fn introduce(contacts: &mut [Contact]) -> Result<(), (String, Error)> {
     let peers: Vec<Vec<String>> = contacts.iter().map(peer_addresses).collect();
     for (at, contact) in contacts.iter_mut().enumerate() {

@@ -17,7 +17,7 @@ pub struct Error {
 /// What the caller can do about an error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ErrorKind {
-    /// The request is wrong, or does not fit the cluster. Change it.
+    /// The request is invalid, or does not fit the cluster. Correct the request.
     Invalid,
     /// There is no such cluster or member.
     NotFound,
@@ -25,9 +25,9 @@ pub enum ErrorKind {
     Unavailable,
     /// A server answered with this error reply, which begins with its code.
     Refused(String),
-    /// Another server answers at the address.
+    /// A different server than expected answers at the address.
     WrongServer,
-    /// A server runs a version that does not fit. Upgrade it, or this program.
+    /// A server runs an incompatible version. Upgrade that server or this program.
     Incompatible,
     /// Another change is under way or was decided first. Plan again.
     Conflict,
@@ -35,7 +35,7 @@ pub enum ErrorKind {
     TimedOut,
     /// The operation may lose data. The operator must accept that.
     DataLoss,
-    /// This machine has failed.
+    /// A failure on the local machine.
     Local,
 }
 
@@ -45,7 +45,7 @@ impl Error {
         if let ErrorKind::Refused(reply) = &self.kind { Some(reply) } else { None }
     }
 
-    /// Puts words before the message.
+    /// Prefixes the message with `context`.
     pub(crate) fn context(self, context: &str) -> Error {
         Error { message: format!("{context}: {}", self.message), ..self }
     }

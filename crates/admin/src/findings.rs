@@ -1,5 +1,4 @@
-//! What is wrong with a cluster. Servers of older versions report less of their health,
-//! so their numbers are read too.
+//! Finds what is wrong with a cluster. Older servers report less about their health, so their metrics are read too.
 
 use crate::{
     survey::{StatusReply, Survey},
@@ -32,7 +31,7 @@ impl Grade {
 pub struct Findings(Vec<(Grade, String)>);
 
 impl Findings {
-    /// Judges the answers of all servers.
+    /// Evaluates the answers of all servers.
     pub fn of(survey: &Survey) -> Findings {
         let first = &survey.first.view;
         if first.identity.cluster.is_none() {
@@ -86,7 +85,7 @@ pub fn not_ready(view: &StatusView) -> Option<String> {
     }
 }
 
-/// Slots that a server owns and cannot answer reads from. An older release also counts slots that a layout change copies to the server.
+/// Owned slots that a server cannot serve reads from. 0 for an older server while the layout `changes`, as it counts incoming slots too.
 pub fn incomplete_slots(view: &StatusView, changes: bool) -> u64 {
     let total = |name| view.metrics.total(MetricGroup::Fill, name);
     match &view.health {
@@ -133,15 +132,15 @@ pub fn unstable(survey: &Survey) -> Option<String> {
 pub fn unsafe_to_stop(survey: &Survey) -> Option<String> {
     let first = &survey.first.view;
     let Some(health) = &first.health else {
-        // An older server cannot tell. A healthy cluster can do without one of three owners.
+        // An older server has no such health check. A healthy cluster can do without one of three owners.
         let few = survey.record.as_ref().is_some_and(|record| record.layout().replicas() < 3);
         return if few { Some("keys have fewer than 3 replicas".to_owned()) } else { unstable(survey) };
     };
-    // Gossip does not tell that an older server is being filled.
+    // Gossip does not show that an older server is rebuilding slots.
     let mut older = survey.views().filter(|(_, view)| view.health.is_none());
     let filling = older.find(|(_, view)| incomplete_slots(view, false) > 0);
     let filling = filling.map(|(name, _)| format!("{name} has slots that are being filled"));
-    // A server that has just started may reach this one, and not yet the others.
+    // A server that has just started may reach the first server, but not yet the others.
     let others = survey.views().filter(|(name, _)| Some(*name) != first.name());
     let mut unready = others.filter_map(|(name, view)| Some(format!("{name}: {}", no_quorum(view)?)));
     health.not_safe_to_stop.clone().or(filling).or_else(|| unready.next())

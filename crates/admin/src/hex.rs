@@ -11,7 +11,7 @@ pub fn hex(bytes: &[u8]) -> String {
     text
 }
 
-/// The bytes, if the text is hex digits.
+/// Decodes hex digits; `None` for any other text.
 pub fn unhex(text: &str) -> Option<Vec<u8>> {
     if !text.len().is_multiple_of(2) || !text.is_ascii() {
         return None;

@@ -4,15 +4,15 @@
 //! | module | owns |
 //! |---|---|
 //! | [`client`] | a small Redis client, and the health checks over HTTP |
-//! | [`view`] | what servers answer: status, identity, numbers |
+//! | [`view`] | the replies of servers: status, identity, metrics |
 //! | [`members`] | requests to all members of a cluster |
 //! | [`survey`], [`findings`] | the status of all members, and what is wrong with the cluster |
-//! | [`contacts`] | connections to servers that are named one by one, and their introduction to each other |
+//! | [`contacts`] | connections to explicitly listed servers, and introducing them to each other |
 //! | [`init`] | the first layout |
 //! | [`change`] | changes of the layout: plan, proposal, progress, recovery |
 //! | [`rejoin`] | the return of a member that has lost its disk |
 //! | [`backup`], [`restore`] | checkpoints of running servers, and the layout of a restored cluster |
-//! | [`replicas`], `weights`, [`names`] | copies, weights and places in a new layout |
+//! | [`replicas`], `weights`, [`names`] | replica counts, weights, and names of members, data centres and racks |
 //! | [`address`], [`amounts`], [`hex`] | addresses, sizes, times and bytes as text |
 //! | [`error`] | the error type |
 //! | [`random`] | random bytes for ids, keys and seeds |

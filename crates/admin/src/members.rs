@@ -22,7 +22,7 @@ use std::{
 
 /// Each server has this long to connect, and again to answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Servers that are asked at the same time.
+/// How many servers are asked concurrently.
 const PARALLEL: usize = 32;
 
 /// The answer of each member, or the reason why there is none.
@@ -40,7 +40,7 @@ pub struct Members {
     pub(crate) password: Option<String>,
     /// The newest known record.
     pub record: LayoutRecord,
-    /// Where members are reached. They may have moved since the layout was written.
+    /// The members' current addresses, which may have changed since the layout was written.
     moved: BTreeMap<MemberNumber, String>,
 }
 
@@ -90,7 +90,7 @@ impl Members {
         self.connect_at(self.address(member), Some(node))
     }
 
-    /// Connects to the server with this node id, or without one to any server of the cluster.
+    /// Connects to `address`, and checks that the server belongs to the cluster and has the id `node`, if given.
     pub(crate) fn connect_at(&self, address: &str, node: Option<NodeId>) -> Result<(Client, Identified)> {
         let (client, found) = identify(address, self.password.as_deref())?;
         match stranger(&self.record, node, &found) {
@@ -115,7 +115,7 @@ impl Members {
         members.iter().copied().zip(answers).collect()
     }
 
-    /// Fetches the newest record. Returns how far the change that is under way has come, as each member sees it.
+    /// Fetches the newest record. Returns each member's view of the layout change that is under way.
     pub fn refresh(&mut self) -> Answers<ChangeView> {
         loop {
             let views = self.each(Client::change_status);
@@ -130,8 +130,8 @@ impl Members {
         }
     }
 
-    /// The address of the member with this name, if a server without a cluster runs there. The members do not list that
-    /// server as waiting, because it may be meant to rejoin.
+    /// The address of the named member, if a server without a cluster runs there. The members do not list such a server as
+    /// waiting, because the operator may want it to rejoin.
     pub(crate) fn vacated(&self, name: &str) -> Option<String> {
         let address = self.address(find_member(self.record.everyone(), name)?);
         let (_, found) = identify(address, self.password.as_deref()).ok()?;
@@ -163,7 +163,7 @@ fn identify(address: &str, password: Option<&str>) -> Result<(Client, Identified
     Client::connect(address, password, TIMEOUT)?.identified()
 }
 
-/// Asks the servers at these addresses who they are.
+/// Sends `CW.IDENTIFY` to the servers at these addresses.
 pub fn identify_each(addresses: &[String], password: Option<&str>) -> Vec<Result<Identified>> {
     in_parallel(addresses, |address| Ok(identify(address, password)?.1))
 }
@@ -181,8 +181,8 @@ fn in_parallel<A: Sync, T: Send>(all: &[A], ask: impl Fn(&A) -> T + Sync) -> Vec
     all.chunks(PARALLEL).flat_map(batch).collect()
 }
 
-/// Who has answered, if it is not the server with this node id in the cluster of the record. Without a node id any
-/// server of the cluster will do.
+/// Describes the server that answered, unless it is the expected `node` in the record's cluster. Without a node id, any
+/// server of the cluster is accepted.
 pub(crate) fn stranger(record: &LayoutRecord, node: Option<NodeId>, found: &Identified) -> Option<String> {
     let expected = node.map(|node| node.to_string()).unwrap_or_default();
     match found.mismatch(&hex(&record.layout().spec().cluster), &expected)? {

@@ -4,7 +4,7 @@ use clockwise_core::{ids::MemberNumber, layout::Member};
 use std::collections::{BTreeMap, BTreeSet};
 use unicode_normalization::UnicodeNormalization;
 
-/// Warnings about names that differ only in upper and lower case, and so count as different places.
+/// Warns of data centres or racks whose names differ only in case, and so count as different.
 pub fn alike(members: &[Member]) -> Vec<String> {
     let mut places: BTreeMap<(Option<&str>, String), BTreeSet<&str>> = BTreeMap::new();
     for Member { dc, rack, .. } in members {
@@ -25,7 +25,7 @@ pub fn one_form(name: &str) -> String {
     composed.trim().to_owned()
 }
 
-/// The most names that a message lists. More would hide the reason.
+/// The maximum number of names that a message lists. More would hide the reason.
 pub(crate) const MOST_LISTED: usize = 10;
 
 /// The member with this name, such as `s3` or `S3`.

@@ -1,8 +1,8 @@
-//! Asks the other members about one that has lost its data folder, and has them decide its new node id. Makes no folder.
+//! Asks the other members about a member that has lost its data folder, and proposes its new node id. Creates no folder.
 //!
-//! The others know what the lost folder contained: the layout, the number of the member, and how often its process has
-//! started. A majority of them must answer, so that the new incarnation is later than any that ever created a version.
-//! The member needs a new node id because its votes on changes of the layout are lost too.
+//! The other members know what the lost folder contained: the layout, the member number, and how often the process has
+//! started. A majority of them must answer, so that the new incarnation is later than any that ever created a version. The
+//! member needs a new node id because its Paxos votes on layout changes are lost too.
 
 use crate::{
     address::without_password,
@@ -27,7 +27,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The others take a moment to notice that a member has stopped, and longer if its machine has closed no connection.
+/// How long the other members may need to notice that a member has stopped. They need longer if its connections were not closed.
 const MISSED_WITHIN: Duration = Duration::from_millis(3 * SILENT_MS);
 const POLL: Duration = Duration::from_millis(100);
 
@@ -82,7 +82,7 @@ impl LostMember {
         })
     }
 
-    /// Has the other members decide a new node id. Returns the record that has it.
+    /// Proposes a new node id to the other members. Returns the decided record with that id.
     pub fn renew(&mut self) -> Result<LayoutRecord> {
         renew(&mut self.members, self.number, self.node.renewed(draw(&mut os_random)?))?;
         let record = self.members.record.clone();
@@ -106,7 +106,7 @@ fn resolve(members: &Members, text: &str) -> Result<MemberNumber> {
     }
 }
 
-/// Whether the member answers to any other member.
+/// Whether any other member sees the named member as live.
 fn is_seen(name: &str, answers: &Answers<StatusView>) -> bool {
     answers.values().flatten().any(|view| view.member(name).is_some_and(|member| member.live))
 }

@@ -1,4 +1,4 @@
-//! The number of copies of every key, in all or for each data centre. Does no I/O.
+//! The number of copies of every key, in total or for each data centre. Does no I/O.
 
 use crate::{
     error::{Error, Result, bail, ensure, err},
@@ -15,20 +15,20 @@ const EXAMPLE: &str = "west=3,east=2";
 /// The copies that an operator asks for, as `--replicas` takes them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Replicas {
-    /// So many, spread evenly over data centres and racks.
+    /// A total, spread evenly over data centres and racks.
     InAll(u8),
-    /// So many in each data centre.
+    /// A count for each data centre.
     ByDc(Vec<(String, u8)>),
 }
 
-/// What a layout gets: N, and how many of them are in each data centre. Without these they are spread evenly.
+/// The replica counts of a layout: N, and the count for each data centre. If `by_dc` is empty, replicas are spread evenly.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ReplicaCounts {
     pub(crate) replicas: u8,
     pub(crate) by_dc: BTreeMap<String, u8>,
 }
 
-/// How many servers each data centre has. One that loses all of them counts 0.
+/// How many servers each data centre has. A data centre that loses all its servers stays, with 0.
 pub(crate) type ServersByDc = BTreeMap<String, usize>;
 
 impl FromStr for Replicas {
@@ -64,8 +64,7 @@ impl FromStr for Replicas {
     }
 }
 
-/// The text between the commas that separate data centres. The name of one may contain commas too: before a comma of that
-/// kind there is no `=`.
+/// Splits at the commas between data centres. A name may contain commas too, so a comma separates only after a `=`.
 fn parts_of(text: &str) -> Vec<&str> {
     let (mut parts, mut begins) = (Vec::new(), 0);
     let commas = text.match_indices(',').map(|(at, _)| at);
@@ -80,7 +79,7 @@ fn parts_of(text: &str) -> Vec<&str> {
 }
 
 impl Replicas {
-    /// The numbers for these data centres. Each that has servers needs one.
+    /// Resolves the request against these data centres. With counts per data centre, each one that has servers needs a count.
     pub(crate) fn numbers(&self, servers: &ServersByDc) -> Result<ReplicaCounts> {
         let parts = match self {
             Replicas::InAll(replicas) => {
@@ -123,7 +122,7 @@ impl ReplicaCounts {
         ReplicaCounts { replicas: spec.replicas, by_dc: spec.replicas_by_dc.clone() }
     }
 
-    /// Fails if a data centre with servers has no number, and data centres have numbers.
+    /// Fails if counts are set per data centre, but a data centre with servers has no count.
     pub(crate) fn covers(&self, servers: &ServersByDc) -> Result<()> {
         let lacks = |(dc, count): &(&String, &usize)| **count > 0 && !self.by_dc.contains_key(*dc);
         let lacking: Vec<&String> = servers.iter().filter(lacks).map(|(dc, _)| dc).collect();
@@ -149,7 +148,7 @@ impl ReplicaCounts {
         all.filter(|(_, copies, servers)| *servers < usize::from(*copies))
     }
 
-    /// The highest numbers below these for which there are servers; `None` if no copy would be left.
+    /// These counts, capped at the number of servers in each data centre; `None` if no copy would be left.
     pub(crate) fn possible(&self, servers: &ServersByDc) -> Option<ReplicaCounts> {
         let most = |(dc, copies): (&String, &u8)| {
             let servers = servers.get(dc).filter(|servers| **servers > 0)?;
@@ -160,7 +159,7 @@ impl ReplicaCounts {
     }
 }
 
-/// As `--replicas` takes it.
+/// The syntax of `--replicas`.
 impl fmt::Display for ReplicaCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.by_dc.is_empty() {
@@ -191,7 +190,7 @@ pub(crate) fn servers<'a>(members: impl IntoIterator<Item = &'a Member>) -> Serv
     servers
 }
 
-/// The numbers for the next members: the requested numbers, or those of the present layout.
+/// The replica counts for the next layout: as requested, or else as in the current layout.
 pub(crate) fn counts_after_change(
     present: &LayoutSpec,
     members: &[Member],
@@ -213,8 +212,8 @@ pub(crate) fn counts_after_change(
     Ok(numbers)
 }
 
-/// Fails if the change leaves a data centre with fewer servers than copies. Where servers were lost for good and that was
-/// so before, the cluster can still be changed.
+/// Fails if the change leaves a data centre with fewer servers than copies. An existing shortage that gets no worse is
+/// allowed, so that a cluster that has permanently lost servers can still be changed.
 fn are_enough(
     present: &LayoutSpec,
     numbers: &ReplicaCounts,

@@ -1,5 +1,5 @@
-//! Asks one server for the members of its cluster, then each member for its status. An answer counts only if it comes
-//! from that member of that cluster.
+//! Asks one server for the members of its cluster, then each member for its status. An answer counts only if its cluster id
+//! and node id match the member.
 
 use crate::{
     client::{Client, connect},
@@ -18,9 +18,9 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The status of one server.
 #[derive(Clone)]
 pub struct StatusReply {
-    /// As it was sent, with the fields that this version does not know.
+    /// The reply as sent, including fields that this version does not know.
     pub json: Value,
-    /// As this version reads it.
+    /// The parsed reply.
     pub view: StatusView,
 }
 
@@ -28,7 +28,7 @@ pub struct StatusReply {
 pub struct Survey {
     /// The answer of the first server.
     pub first: StatusReply,
-    /// Its record of the layout.
+    /// The first server's layout record.
     pub record: Option<LayoutRecord>,
     /// The members, then the servers that a change is adding.
     pub servers: Vec<Surveyed>,
@@ -36,9 +36,9 @@ pub struct Survey {
 
 /// One server of a survey.
 pub struct Surveyed {
-    /// As the first server sees it.
+    /// The member as the first server sees it.
     pub member: MemberView,
-    /// A change that is under way adds it.
+    /// A layout change that is under way is adding this server.
     pub joins: bool,
     /// Its answer, or the reason why there is none.
     pub answer: Result<StatusReply>,
@@ -57,7 +57,7 @@ fn read_status(mut client: Client) -> Result<StatusReply> {
 }
 
 impl Survey {
-    /// Asks the servers that the first one names.
+    /// Asks every server that `first` lists.
     pub fn around(first: StatusReply, password: Option<&str>) -> Survey {
         let view = &first.view;
         let record = view.identity.decode_record();

@@ -1,14 +1,14 @@
 //! Weights of new servers, derived from what their machines offer. A weight in a server's settings always wins.
 //!
-//! A machine is as large as its scarcest part: one with twice the disk, but the same memory and cores, takes no more
-//! data than the others.
+//! A machine's scarcest resource determines its size: a machine with twice the disk, but the same memory and cores, takes
+//! no more data than the others.
 
 use crate::view::{Capacity, Identified};
 use clockwise_core::limits::TOTAL_WEIGHT;
 
-/// The unit of weight may be this part of the smallest machine, so that 1 and 1.5 become 2 and 3.
+/// A unit of weight is at least 1/`FINEST` of the smallest machine. Finer units let sizes 1 and 1.5 become weights 2 and 3.
 const FINEST: u32 = 4;
-/// How far a weight may be from the size of its machine before a finer unit is tried.
+/// The relative rounding error that a weight may have before a finer unit is tried.
 const NEAR: f64 = 0.125;
 
 /// Cores, memory and disk.
@@ -20,7 +20,7 @@ fn parts(capacity: &Capacity) -> Resources {
     [cores, capacity.memory_bytes as f64, capacity.disk_bytes as f64]
 }
 
-/// The size of a machine, if one of size 1 has `unit`. `None` if nothing of it is known.
+/// The size of a machine, in multiples of `unit`. `None` if none of its resources is known.
 fn size(machine: &Resources, unit: &Resources) -> Option<f64> {
     let known = machine.iter().zip(unit).filter(|(part, unit)| **part > 0.0 && **unit > 0.0);
     known.map(|(part, unit)| part / unit).reduce(f64::min)
@@ -33,7 +33,7 @@ pub(crate) fn of_new_cluster<'a>(servers: impl Iterator<Item = &'a Identified> +
     let smallest = |at: usize| machines().map(|parts| parts[at]).filter(|part| *part > 0.0).reduce(f64::min);
     let unit: Resources = [0, 1, 2].map(|at| smallest(at).unwrap_or(0.0));
     let sizes: Vec<f64> = machines().map(|machine| size(&machine, &unit).unwrap_or(1.0)).collect();
-    // Beside weights that somebody has chosen, the smallest machine counts as 1.
+    // If some servers have a configured weight, the smallest machine counts as 1.
     let finest = if servers.clone().all(|server| unset(&server)) { FINEST } else { 1 };
     let off = |scale: u32| {
         let off = |size: &f64| ((size * f64::from(scale)).round() / (size * f64::from(scale)) - 1.0).abs();
@@ -41,7 +41,7 @@ pub(crate) fn of_new_cluster<'a>(servers: impl Iterator<Item = &'a Identified> +
     };
     let scale = (1..=finest).find(|scale| off(*scale) <= NEAR);
     let scale = scale.unwrap_or_else(|| (1..=finest).min_by(|a, b| off(*a).total_cmp(&off(*b))).unwrap_or(1));
-    // Whatever the machines say, the weights fit into one layout.
+    // Whatever the machines report, the total weight must fit into one layout.
     let most = (TOTAL_WEIGHT as usize / servers.clone().count().max(1)).max(1) as f64;
     let mut derived = sizes.iter().map(|size| (size * f64::from(scale)).round().clamp(1.0, most) as u16);
     let weight = |server: &Identified| match unset(&server) {
@@ -60,7 +60,7 @@ pub(crate) fn of_new_member(server: &Identified, members: &[(u16, Option<Capacit
         let (count, sum) = members.fold((0.0, 0.0), |(count, sum), member| (count + 1.0, sum + member));
         if count > 0.0 { sum / count } else { 0.0 }
     };
-    // What a unit of weight stands for among the members.
+    // The mean resources per unit of weight among the members.
     let unit: Resources = [0, 1, 2].map(|at| {
         let parts = members.iter().filter_map(|(weight, capacity)| {
             Some(parts(capacity.as_ref()?)[at] / f64::from((*weight).max(1))).filter(|part| *part > 0.0)

@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 /// The state of the cluster and of the new servers, from which a plan is made.
 #[derive(Clone, Debug)]
 pub(super) struct ClusterFacts {
-    /// The newest record.
+    /// The newest layout record.
     pub(super) record: LayoutRecord,
     /// Every member.
     pub(super) members: BTreeMap<MemberNumber, MemberFacts>,
-    /// The lowest limit for copying, in bytes a second.
+    /// The lowest rate limit for copying among the members, in bytes per second.
     pub(super) pace: Option<u64>,
     /// New servers, by their addresses in the request.
     pub(super) new: Vec<(String, Identified)>,
@@ -24,23 +24,23 @@ pub(super) struct ClusterFacts {
     pub(super) new_free_bytes: BTreeMap<String, u64>,
 }
 
-/// What a member holds.
+/// The state of one member.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemberFacts {
-    /// It answers, or others say so.
+    /// The member answers, or another member sees it as live.
     pub(super) up: bool,
     pub(super) keys: u64,
     pub(super) bytes: u64,
-    /// Hints, if the member does not answer and others know their number.
+    /// How many hints the member holds, from gossip. Set only if it does not answer.
     pub(super) hints: Option<u64>,
     /// Free disk space above its reserve; `None` if it is not known.
     pub(super) free_bytes: Option<u64>,
-    /// Slots that it still fills after damage or the loss of its disk.
+    /// Slots that it is still rebuilding after damage or the loss of its disk.
     pub(super) slots_filling: u64,
     pub(super) capacity: Option<Capacity>,
     /// Its identity, if it answers.
     pub(super) identity: Option<Identified>,
-    /// Who answers at its address, if that is another server.
+    /// The error, if a different server answers at the member's address.
     pub(super) stranger: Option<Error>,
 }
 
@@ -91,7 +91,7 @@ fn member_facts(member: MemberNumber, views: &Answers<StatusView>) -> MemberFact
             stranger: None,
         };
     }
-    // What the others have heard last.
+    // The member does not answer: use the latest gossip that the other members have about it.
     let name = member.to_string();
     let seen = views.values().flatten().filter_map(|view| view.member(&name));
     let up = seen.clone().any(|seen| seen.state() == "live");

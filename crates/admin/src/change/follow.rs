@@ -20,7 +20,7 @@ const POLL: Duration = Duration::from_millis(500);
 const STALL_WITH_SILENT: Duration = Duration::from_secs(60);
 /// How long a change may make no progress while all members answer: a disk may be full, or the machine very slow.
 const STALL: Duration = Duration::from_secs(600);
-/// Time over which the speed is measured.
+/// The window over which the speed is measured.
 const MEASURED: Duration = Duration::from_secs(20);
 
 /// Waits until the change to `target` is complete, or any change if there is no target. Calls `on_progress` twice a second.
@@ -77,7 +77,7 @@ fn silent(progress: &ChangeProgress) -> Option<String> {
 struct Speed(VecDeque<(Instant, u64, u64)>);
 
 impl Speed {
-    /// Replaces the expected time by one from the measured speed, once there is one.
+    /// Replaces the estimated time left with one based on the measured speed, once there are enough samples.
     fn measure(&mut self, progress: &mut ChangeProgress) {
         let (done, all) = progress.slots();
         if self.0.back().is_some_and(|(_, epoch, last)| *epoch != progress.epoch || *last > done) {

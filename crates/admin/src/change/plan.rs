@@ -21,9 +21,9 @@ use clockwise_core::{
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Bytes that a server copies in a second, measured on two cores that clients used as well. Better machines are faster.
+/// Bytes that a server copies per second, measured on two cores under client load. Better machines are faster.
 const BYTES_PER_S: u64 = 30 << 20;
-/// Slots that a server copies in a second if they are small, measured in the same way.
+/// Small slots that a server copies per second, measured in the same way.
 const SLOTS_PER_S: u64 = 4_000;
 
 /// What a change leads to, and what it costs.
@@ -37,7 +37,7 @@ pub struct ChangePlan {
     pub shares: Vec<Share>,
     /// Copies of every key, before and after.
     pub replicas: [u8; 2],
-    /// How many of them are in each data centre; empty if they are spread evenly.
+    /// The copies in each data centre, before and after; empty if they are spread evenly.
     pub by_dc: [BTreeMap<String, u8>; 2],
     /// The expected time of the copying, in milliseconds.
     pub takes_ms: u64,
@@ -45,7 +45,7 @@ pub struct ChangePlan {
     pub warnings: Vec<String>,
 }
 
-/// What a member holds. Pairs have the values before and after the change.
+/// A member's share of the data. Each pair has the values before and after the change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Share {
     /// Its number.
@@ -126,7 +126,7 @@ fn shares(before: &Layout, after: &Layout, dead: &[MemberNumber]) -> Vec<Share> 
 }
 
 impl ChangePlan {
-    /// Slots, keys and bytes that are copied in all.
+    /// The total slots, keys and bytes to copy.
     pub fn total(&self) -> [u64; 3] {
         let sum = |part: fn(&Move) -> u64| self.moves.iter().map(part).sum();
         [sum(|moved| moved.slots), sum(|moved| moved.keys), sum(|moved| moved.bytes)]
@@ -177,9 +177,9 @@ pub struct Move {
     pub to: MemberNumber,
     /// Number of slots.
     pub slots: u64,
-    /// Estimated from what the source holds.
+    /// Number of keys, estimated from what the source holds.
     pub keys: u64,
-    /// Estimated like the keys.
+    /// Number of bytes, estimated in the same way.
     pub bytes: u64,
 }
 
@@ -193,7 +193,7 @@ pub(super) fn moves(facts: &ClusterFacts, copy: &LayoutRecord) -> Vec<Move> {
         let mut leave = before.iter().filter(|owner| !after.contains(owner)).filter(is_up);
         let mut others = before.iter().filter(is_up).cycle().skip(usize::from(slot.number()) % before.len());
         for to in after.iter().filter(|owner| !before.contains(owner)) {
-            // A server that loses the slot gives it. If there is none, or it is down, one of the others does.
+            // The source is an owner that loses the slot. If no such owner is up, another owner is the source.
             if let Some(from) = leave.next().or_else(|| others.next()) {
                 *slots.entry((*from, *to)).or_default() += 1;
             }
@@ -204,7 +204,7 @@ pub(super) fn moves(facts: &ClusterFacts, copy: &LayoutRecord) -> Vec<Move> {
         let part = |total: fn(&MemberFacts) -> u64| {
             let total = facts.members.get(&from).map_or(0, total);
             let owned = owned.get(&from).map_or(1, |owned| u64::from(*owned).max(1));
-            // An owner may hold more than fits into 64 bits when multiplied.
+            // The product may overflow 64 bits.
             u64::try_from(u128::from(total) * u128::from(slots) / u128::from(owned)).unwrap_or(u64::MAX)
         };
         Move { from, to, slots, keys: part(|state| state.keys), bytes: part(|state| state.bytes) }
@@ -212,7 +212,7 @@ pub(super) fn moves(facts: &ClusterFacts, copy: &LayoutRecord) -> Vec<Move> {
     slots.into_iter().map(moved).collect()
 }
 
-/// What each member receives in all: slots and bytes.
+/// The total slots and bytes that each member receives.
 pub(super) fn received(moves: &[Move]) -> BTreeMap<MemberNumber, (u64, u64)> {
     let mut received: BTreeMap<MemberNumber, (u64, u64)> = BTreeMap::new();
     for moved in moves {
@@ -223,8 +223,7 @@ pub(super) fn received(moves: &[Move]) -> BTreeMap<MemberNumber, (u64, u64)> {
     received
 }
 
-/// How long the copying takes, in milliseconds. Members copy at the same time. `pace`: the limit for each, in bytes a
-/// second.
+/// How long the copying takes, in milliseconds. Members copy concurrently. `pace` limits each, in bytes per second.
 pub(super) fn takes_ms(received: impl Iterator<Item = (u64, u64)>, pace: Option<u64>) -> u64 {
     let bytes_per_s = pace.unwrap_or(BYTES_PER_S).clamp(1, BYTES_PER_S);
     let takes = |(slots, bytes): (u64, u64)| {

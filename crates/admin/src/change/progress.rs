@@ -1,4 +1,4 @@
-//! How far a change has come and why it waits, from the answers of all members. Does no I/O.
+//! The progress of a layout change and why it waits, from the answers of all members. Does no I/O.
 
 use super::plan::takes_ms;
 use crate::{
@@ -22,25 +22,25 @@ pub struct ChangeProgress {
     pub stage: Stage,
     /// The members that take part.
     pub members: Vec<MemberProgress>,
-    /// What keeps members from their work. Also members without a part: others copy from them, and need their votes.
+    /// What blocks members. Includes members with no work in the change: others copy from them, and need their votes.
     pub obstacles: BTreeMap<MemberNumber, Obstacle>,
-    /// The lowest limit of a member that copies, in bytes a second.
+    /// The lowest rate limit among the members that copy, in bytes per second.
     pub pace: Option<u64>,
-    /// The expected time until all is copied, in milliseconds. `None` while a pause, a full disk or a server that
-    /// does not answer keeps the change from its end.
+    /// The expected time until everything is copied, in milliseconds. `None` while a pause, a full disk or a server that
+    /// does not answer blocks the change.
     pub left_ms: Option<u64>,
     /// The cluster ports of new servers that wait to be added.
     pub new_servers: BTreeSet<String>,
 }
 
-/// What one member does for the change.
+/// One member's progress in the change.
 #[derive(Clone, Debug)]
 pub struct MemberProgress {
     /// Its number.
     pub member: MemberNumber,
-    /// Why it does not answer.
+    /// The error, if the member does not answer.
     pub silent: Option<Error>,
-    /// The change waits for it.
+    /// The change waits for this member.
     pub awaited: bool,
     /// The change removes the member.
     pub leaves: bool,
@@ -58,15 +58,15 @@ fn nothing_done(stage: Stage, slots: u64) -> WorkView {
     }
 }
 
-/// The work of a member that is ready. Its numbers are a second old, and its readiness is newer.
+/// The work of a member that is ready. Its counters are a second old and its readiness is newer, so everything counts as done.
 fn done(left: WorkView) -> WorkView {
     let copied = left.copied_bytes.map(|copied| copied + left.left_bytes.unwrap_or(0));
     WorkView { copied_bytes: copied, ..WorkView::default() }
 }
 
 impl ChangeProgress {
-    /// Combines the answers. A member knows best what it has to do itself; for one that does not answer, the others
-    /// know whether it is ready.
+    /// Combines the answers. A member's report about itself is preferred. If it does not answer, the other members know
+    /// whether it is ready.
     pub fn of(record: &LayoutRecord, views: &Answers<ChangeView>) -> ChangeProgress {
         let epoch = record.epoch().0;
         let current = || views.values().flatten().filter(|view| view.epoch == epoch);
@@ -114,20 +114,20 @@ impl ChangeProgress {
         }
     }
 
-    /// Slots that are copied, and all slots that move.
+    /// The number of slots copied so far, and the total to copy.
     pub fn slots(&self) -> (u64, u64) {
         let all: u64 = self.members.iter().map(|part| part.slots).sum();
         let left: u64 = self.members.iter().map(|part| part.left.slots_to_copy).sum();
         (all.saturating_sub(left), all)
     }
 
-    /// A number that changes as long as the change goes on: slots and hints that are left.
+    /// The slots and hints that are left. While this number changes, the layout change makes progress.
     pub(super) fn work_left(&self) -> u64 {
         let left = self.members.iter().map(|part| part.left);
         left.map(|left| left.slots_to_copy + left.slots_behind + left.hints).sum()
     }
 
-    /// Bytes that are copied, and all, as far as that is known.
+    /// The number of bytes copied so far, and the total, as far as known.
     pub fn bytes(&self) -> (u64, u64) {
         let sum = |part: fn(&WorkView) -> Option<u64>| {
             self.members.iter().filter_map(|member| part(&member.left)).sum::<u64>()
@@ -138,10 +138,10 @@ impl ChangeProgress {
 
     /// The members that the change waits for, as the end of a sentence: `; waits for s1 (25 slots)`.
     pub fn waits_for(&self) -> String {
-        /// The line must fit a terminal.
+        /// Keeps the line short enough for a terminal.
         const SHOWN: usize = 4;
         let mut awaited: Vec<&MemberProgress> = self.members.iter().filter(|part| part.awaited).collect();
-        // Members with an obstacle must not be cut off.
+        // List members with an obstacle first, so that they are not truncated.
         awaited.sort_by_key(|part| !self.obstacles.contains_key(&part.member));
         let mut waits: Vec<String> =
             awaited.iter().map(|part| part.waits(self.obstacles.get(&part.member))).collect();
@@ -194,7 +194,7 @@ impl ChangeProgress {
 }
 
 impl MemberProgress {
-    /// What the change waits for here.
+    /// The member's name with its obstacle or remaining work, such as `s1 (25 slots)`.
     fn waits(&self, obstacle: Option<&Obstacle>) -> String {
         let WorkView { slots_to_copy, slots_behind, hints, .. } = self.left;
         let what = match (obstacle, slots_to_copy, slots_behind, hints) {
@@ -208,10 +208,10 @@ impl MemberProgress {
     }
 }
 
-/// Why a member may not get on with its part.
+/// Why a member may make no progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Obstacle {
-    /// It does not answer, for this reason.
+    /// The member does not answer, for this reason.
     Silent(Error),
     /// Its disk takes no more data.
     DiskFull,
@@ -228,7 +228,7 @@ impl Obstacle {
         views: &Answers<ChangeView>,
     ) -> BTreeMap<MemberNumber, Obstacle> {
         let Some(next) = record.next() else { return BTreeMap::new() };
-        // A member that answers nobody is named once, and not again for each that misses it.
+        // A member that does not answer is reported once, not again for each member that cannot reach it.
         let answers =
             |name: &&String| views.iter().any(|(member, view)| view.is_ok() && member.to_string() == **name);
         let of = |view: &Result<ChangeView>| match view {
@@ -244,13 +244,13 @@ impl Obstacle {
         living.filter_map(|(member, view)| Some((*member, of(view)?))).collect()
     }
 
-    /// Whether the member certainly gets nothing done, so that no time can be promised. A member that lacks one connection
-    /// may copy from others.
+    /// Whether the member certainly makes no progress, so that no time can be estimated. A member that lacks one connection
+    /// may still copy from other members.
     pub(super) fn stops_work(&self) -> bool {
         !matches!(self, Obstacle::CutOff(_))
     }
 
-    /// A few words, for the line of progress.
+    /// A few words for the progress line.
     pub(super) fn brief(&self) -> String {
         match self {
             Obstacle::Silent(why) if why.kind == ErrorKind::WrongServer => {

@@ -1,4 +1,4 @@
-//! Proposes a change or gives one up, and finds out what the members have decided. Also sets the pace of the copying.
+//! Proposes or aborts a layout change, and finds out what the members have decided. Also sets the rate limit for copying.
 
 use super::target_layout::TargetLayout;
 use crate::{
@@ -24,8 +24,8 @@ const POLL: Duration = Duration::from_millis(100);
 
 const PLAN_AGAIN: &str = "another change was decided in the meantime: plan again";
 
-/// Whether a layout has these contents. Epochs do not matter, nor do node ids: a member that has lost its disk gets a
-/// new one, also during a change.
+/// Whether `layout` equals `target`, ignoring epochs and node ids. A member that has lost its disk gets a new node id, even
+/// during a change.
 fn has_contents(layout: &Layout, target: &LayoutSpec) -> bool {
     let plain = |spec: &LayoutSpec| {
         let members = spec.members.iter().map(|member| Member { node: NodeId([0; 20]), ..member.clone() });
@@ -39,7 +39,7 @@ pub(super) fn leads_to(record: &LayoutRecord, target: &LayoutSpec) -> bool {
     has_contents(record.next().map_or(record.layout(), |next| &next.layout), target)
 }
 
-/// Has the members decide that a planned change begins.
+/// Proposes a planned change, and waits until the members have decided to begin it.
 pub fn begin(members: &mut Members, target: &TargetLayout) -> Result<()> {
     let (views, on) = (members.refresh(), target.spec.epoch);
     if members.record.epoch() == on {
@@ -64,7 +64,7 @@ pub fn begin(members: &mut Members, target: &TargetLayout) -> Result<()> {
     Ok(())
 }
 
-/// Has the others decide the node id of the folder that replaces the lost one of a member.
+/// Proposes a new node id for a member that has lost its data folder, and waits until the other members have decided it.
 pub(crate) fn renew(members: &mut Members, member: MemberNumber, node: NodeId) -> Result<()> {
     let end = Instant::now() + DECISION;
     loop {
@@ -93,7 +93,7 @@ fn prepare_new(members: &Members, target: &TargetLayout, pace: Option<u64>) -> R
         if let Some(why) = connected.as_ref().err().filter(|error| error.kind == ErrorKind::WrongServer) {
             bail!(WrongServer, "the new server {number} is not the one of the plan: {why}; plan again");
         }
-        // Without a pace no connection is needed: the members may reach an address that this machine does not.
+        // Without a rate limit, a failed connection is no error: the members may reach an address that this machine cannot.
         if pace.is_some() {
             let context = format!("the new server {number} does not take the limit on copying");
             connected
@@ -104,7 +104,7 @@ fn prepare_new(members: &Members, target: &TargetLayout, pace: Option<u64>) -> R
     Ok(())
 }
 
-/// Has the members decide to give up the change that is under way. Everything stays as it was before.
+/// Proposes to abort the change that is under way, and waits for the decision. The old layout stays.
 pub fn abort(members: &mut Members) -> Result<()> {
     members.refresh();
     let Some(next) = members.record.next() else { bail!(Invalid, "no change is under way") };
@@ -113,7 +113,7 @@ pub fn abort(members: &mut Members) -> Result<()> {
     loop {
         let on = members.record.epoch();
         let submitted = submit(members, &change_command("ABORT", on, []));
-        // If the next stage was decided first, the next round gives up that stage.
+        // If the next stage was decided first, the next iteration aborts that stage.
         let decided = submitted.and_then(|()| await_decision(members, on));
         members.refresh();
         let record = &members.record;
@@ -130,7 +130,7 @@ pub fn abort(members: &mut Members) -> Result<()> {
     }
 }
 
-/// A new limit on the copying for changes.
+/// A new rate limit for the copying in layout changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PaceChange {
     /// Bytes a second for each server; 0 pauses, `None` is no limit.
@@ -172,7 +172,7 @@ fn submit(members: &Members, command: &[String]) -> Result<()> {
             return Ok(());
         };
         refusal = match error.reply() {
-            // Newer servers name all members that run such a version.
+            // Prefer an earlier refusal: a newer server names all members that run a version that is too old.
             Some(reply) if reply.contains("unknown command") => refusal
                 .or(Some(err!(Incompatible, "{address} runs a version that cannot do this: upgrade it"))),
             // The server may be behind, or not a member. Another member may accept the proposal.

@@ -1,5 +1,5 @@
-//! Goes on without a majority of the members that is gone for good. No member can decide that, so the operator must be
-//! sure that none of the lost servers serves again.
+//! Recovers a cluster that has permanently lost a majority of its members. The remaining members cannot decide that, so the
+//! operator must be sure that no lost server ever serves again.
 
 use super::propose::{await_decision, change_command};
 use crate::{
@@ -18,7 +18,7 @@ use std::{
 const TIMEOUT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(100);
 
-/// What is lost if the cluster goes on without the members that do not answer.
+/// What is lost if the cluster continues without the members that do not answer.
 #[derive(Debug)]
 pub struct Recovery {
     before: LayoutRecord,
@@ -26,9 +26,9 @@ pub struct Recovery {
     pub lost: Vec<MemberNumber>,
     /// The lost members at whose addresses other servers answer.
     pub strangers: Vec<(MemberNumber, Error)>,
-    /// Slots without any owner left. They begin empty, or with what a change of the layout had copied.
+    /// Slots with no owner left. They start empty, or with what a layout change had already copied.
     pub gone: Vec<Slot>,
-    /// Slots that have lost so many owners that a quorum of them may have taken a write alone.
+    /// Slots that have lost a quorum of their owners, so an acknowledged write may have existed only on lost members.
     pub doubtful: Vec<Slot>,
 }
 
@@ -62,7 +62,7 @@ impl Recovery {
         Ok(Recovery { before, lost, strangers, gone, doubtful })
     }
 
-    /// Shuts the lost members out for ever, through one server that has the newest record. Returns all that have left.
+    /// Removes the lost members permanently, through a server that has the newest record. Returns all members that have left.
     pub fn shut_out(&self, members: &mut Members) -> Result<Vec<MemberNumber>> {
         let on = self.before.epoch();
         let views = members.refresh();
@@ -78,8 +78,8 @@ impl Recovery {
         Ok(self.before.everyone().iter().map(|member| member.number).filter(has_left).collect())
     }
 
-    /// Has one owner of each slot that is gone go on with what it has: an owner that held the slot for a change of the
-    /// layout, or else the first owner. Follows [`shut_out`](Recovery::shut_out).
+    /// For each slot with no owner left, forces one new owner to treat its copy as complete: an owner that already held the
+    /// slot during a layout change, or else the first owner. Call after [`shut_out`](Recovery::shut_out).
     pub fn complete_gone_slots(&self, members: &mut Members) -> Result<()> {
         let mut by_owner: BTreeMap<MemberNumber, Vec<Slot>> = BTreeMap::new();
         for &slot in &self.gone {

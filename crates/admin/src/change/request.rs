@@ -24,11 +24,11 @@ pub struct ChangeRequest {
     pub replicas: Option<Replicas>,
 }
 
-/// Stands for all new servers that wait.
+/// A placeholder for all new servers that wait to be added.
 pub const WAITING: &str = "waiting";
 
 impl ChangeRequest {
-    /// Splits lists of servers, and replaces [`WAITING`] by the new servers that wait.
+    /// Splits lists of servers, and replaces [`WAITING`] with the new servers that wait to be added.
     pub fn resolve(&mut self, members: &mut Members) -> Result<()> {
         let waiting = members.waiting();
         if waiting.is_empty() {

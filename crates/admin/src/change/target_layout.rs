@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The layout after a change.
 #[derive(Clone, Debug)]
 pub struct TargetLayout {
-    /// Its contents. The epoch is the one on which the change was planned.
+    /// The layout's contents. The epoch is the one on which the change was planned.
     pub spec: LayoutSpec,
     /// The members that leave while they are down.
     pub dead: Vec<MemberNumber>,
@@ -73,7 +73,7 @@ struct Draft<'a> {
     left: BTreeSet<MemberNumber>,
     /// New servers by their addresses in the request.
     servers: BTreeMap<&'a str, (NodeId, &'a Identified)>,
-    /// The numbers that new servers have got so far.
+    /// The member numbers assigned to new servers so far.
     numbers: BTreeMap<&'a str, MemberNumber>,
     highest: MemberNumber,
 }
@@ -92,7 +92,7 @@ impl<'a> Draft<'a> {
         })
     }
 
-    /// Takes out a member.
+    /// Removes a member from the draft, and returns it.
     fn leave(&mut self, name: &str) -> Result<Member> {
         let number = find(name, self.present)?;
         let member = self.members.remove(&number);
@@ -102,7 +102,7 @@ impl<'a> Draft<'a> {
         })
     }
 
-    /// Gives a new server a number above all that members have ever had.
+    /// Assigns a new server a member number above every number used before.
     fn enter(&mut self, server: &str) -> Result<(MemberNumber, NodeId, &'a Identified)> {
         let (name, (node, identified)) =
             self.servers.get_key_value(server).expect("the facts have all new servers of the request");
@@ -120,7 +120,7 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// The new server takes over the token seed, so that only the slots of the old one move.
+    /// The new server inherits the token seed, so that only the replaced member's slots move.
     fn replace(&mut self, name: &str, server: &str) -> Result<()> {
         let old = self.leave(name)?;
         let (number, node, identified) = self.enter(server)?;

@@ -75,9 +75,9 @@ pub(super) fn warnings(facts: &ClusterFacts, copy: &LayoutRecord, moves: &[Move]
     warnings
 }
 
-/// Copies that the change deletes: in all, and in single data centres.
+/// Warns of copies that the change deletes, in total and in each data centre.
 fn fewer_copies(before: &Layout, after: &Layout) -> Vec<String> {
-    // The copies that every key has there, rounded down.
+    // The copies per key in `dc`, or in the whole cluster, rounded down.
     let copies = |layout: &Layout, dc: Option<&String>| {
         let there = layout.spec().members.iter().filter(|member| dc.is_none_or(|dc| member.dc == *dc));
         there.map(|member| layout.slots_owned(member.number) as usize).sum::<usize>() / Slot::all().count()
@@ -153,8 +153,8 @@ fn full_disks(facts: &ClusterFacts, copy: &LayoutRecord, moves: &[Move]) -> Vec<
     received(moves).into_iter().filter_map(full).collect()
 }
 
-/// Racks that hold two replicas of some slots, if there are several racks. Where data centres have numbers, several in
-/// the same one.
+/// Warns of racks that hold two replicas of some slots, if there are several racks. With replica counts per data centre,
+/// only data centres with several racks are checked.
 fn shared_racks(layout: &Layout) -> Vec<String> {
     let place = |member: &Member| (member.dc.clone(), member.rack.clone());
     let places: BTreeMap<MemberNumber, (String, String)> =

@@ -16,7 +16,7 @@ use std::{
 const CONNECT_MS: u64 = 3_000;
 /// Longest deadline that a server accepts, plus time for the answer to arrive, in milliseconds.
 const ANSWER_MS: u64 = clockwise_core::limits::MAX_TIMEOUT_MS + 2_000;
-/// When one member of a list has answered, the others have this long. One that hangs must not delay every command.
+/// Once one member has answered, the other servers of the list get this long, so that a hung server does not delay every command.
 const GRACE: Duration = Duration::from_millis(300);
 
 /// Connects to a server, or to one of several that are separated by commas.
@@ -30,7 +30,7 @@ pub fn connect(server: &str, password: Option<&str>) -> Result<Client> {
 
 type Greeting = Result<(Client, Identified)>;
 
-/// Asks all servers of a list who they are, at the same time. Returns the answers in the order of the list.
+/// Sends `CW.IDENTIFY` to all servers of a list concurrently. Returns the answers in the order of the list.
 fn identify_all(list: &str, password: Option<&str>) -> Vec<Greeting> {
     let (send, arrived) = mpsc::channel();
     let mut answers: Vec<(usize, Greeting)> = Vec::new();
@@ -38,7 +38,7 @@ fn identify_all(list: &str, password: Option<&str>) -> Vec<Greeting> {
         let (send, server, password) = (send.clone(), address.to_owned(), password.map(str::to_owned));
         let ask = move || {
             let client = Client::connect(&server, password.as_deref(), Duration::from_millis(CONNECT_MS));
-            // The command may have gone on with another server.
+            // The receiver is gone if the caller has already chosen another server.
             let _ = send.send((at, client.and_then(Client::identified)));
         };
         if let Err(error) = thread::Builder::new().spawn(ask) {
@@ -62,8 +62,8 @@ fn identify_all(list: &str, password: Option<&str>) -> Vec<Greeting> {
     answers.into_iter().map(|(_, answer)| answer).collect()
 }
 
-/// The first server with the newest layout. Fails if the servers belong to several clusters: which of them a command
-/// changes must not depend on who is up.
+/// The first server with the newest layout. Fails if the servers belong to several clusters: which cluster a command
+/// changes must not depend on which servers are up.
 fn choose(list: &str, answers: Vec<Greeting>) -> Result<Client> {
     let mut members = answers
         .iter()

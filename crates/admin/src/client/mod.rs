@@ -57,12 +57,12 @@ impl Client {
         Ok(client)
     }
 
-    /// The address to which it is connected.
+    /// The address of the server.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// Asks the server who it is. The answer holds for all commands on this connection.
+    /// Sends `CW.IDENTIFY`, and returns the client with the identity, which holds for all commands on this connection.
     pub fn identified(mut self) -> Result<(Client, Identified)> {
         self.identify().map(|identified| (self, identified))
     }
@@ -82,7 +82,7 @@ impl Client {
         self.json(&[b"CW.CHANGE", b"STATUS"])
     }
 
-    /// Like [`call`](Client::call), for a command of text.
+    /// Like [`call`](Client::call), with text arguments.
     pub fn call_words(&mut self, words: &[impl AsRef<str>]) -> Result<Reply> {
         self.call(&words.iter().map(|word| word.as_ref().as_bytes()).collect::<Vec<_>>())
     }

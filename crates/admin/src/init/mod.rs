@@ -1,7 +1,7 @@
 //! Forms a cluster of running servers that belong to none.
 //!
-//! The first layout is created here and sent to every server. If a server has a layout already, that one is sent, so a
-//! second run completes an interrupted one. Data is never deleted: servers of another cluster are refused.
+//! The first layout is created here and sent to every server. If a server already has a layout, that layout is sent
+//! instead, so a second run completes an interrupted run. Data is never deleted: servers of another cluster are refused.
 
 #[cfg(test)]
 mod tests;
@@ -72,7 +72,7 @@ fn wait_for_names(contacts: &mut [Contact]) -> Result<()> {
 pub struct FirstLayout {
     /// The layout of all servers.
     pub layout: Layout,
-    /// Positions of the servers that do not have it yet.
+    /// The indices of the servers that do not have the layout yet.
     pub missing: Vec<usize>,
 }
 
@@ -108,7 +108,7 @@ fn plan(
     Ok(FirstLayout { layout, missing })
 }
 
-/// Warnings if there are fewer servers than copies: in all, or in each data centre if these have numbers.
+/// Warns if there are fewer servers than replicas: in total, or in each data centre if replicas are set per data centre.
 pub fn too_few_servers(spec: &LayoutSpec) -> Vec<String> {
     let numbers = ReplicaCounts::in_layout(spec);
     let (replicas, count) = (spec.replicas, spec.members.len());
@@ -142,7 +142,7 @@ fn check_free(servers: &[(String, Identified)]) -> Result<()> {
     Ok(())
 }
 
-/// The layout of the first server that has one, if it is a layout of just these servers.
+/// The layout of the first server that has one. Fails unless its members are exactly these servers.
 fn existing(
     servers: &[(String, Identified)],
     (name, first): &(String, Identified),

@@ -59,7 +59,7 @@ pub struct RestoreRequest<'a> {
 /// How the copies are restored.
 #[derive(Debug)]
 pub struct RestorePlan {
-    /// The first record of the new cluster. Copies of other members than its own are not used.
+    /// The first layout record of the new cluster. Copies of members that are not in this record are not used.
     pub record: LayoutRecord,
     /// What may be lost, if the operator has accepted that.
     pub loss: Option<String>,
@@ -67,12 +67,12 @@ pub struct RestorePlan {
 }
 
 impl RestorePlan {
-    /// The slots that a member must fetch from the others, and the states in which they begin.
+    /// The slots that a member must fetch from the others, with their initial states.
     pub fn fetches(&self, member: MemberNumber) -> &[(Slot, SlotState)] {
         self.fit.fetches.get(&member).map_or(&[], Vec::as_slice)
     }
 
-    /// Judges the slots again under the same layout, because more is known of the copies.
+    /// Re-evaluates the slots under the same layout, once more is known about the copies.
     pub fn judge_again(&mut self, copies: &[CopyFacts<'_>], request: &RestoreRequest<'_>) -> Result<()> {
         self.fit = fit(copies, self.record.layout());
         self.loss = loss(copies, &self.fit, request)?;
@@ -93,8 +93,8 @@ pub fn plan(copies: &[CopyFacts<'_>], request: &RestoreRequest<'_>) -> Result<Re
     spec.cluster = match request.name {
         None => draw(&mut os_random)?,
         Some(name) if spec.epoch == Epoch(1) => derive(&[&spec.cluster, name.as_bytes()]),
-        // A machine cannot check the copies that are restored elsewhere. Copies with another layout get
-        // another id, and the servers refuse each other.
+        // This machine cannot check the copies that are restored elsewhere. So the cluster id depends on the layout: copies
+        // with a different layout get a different id, and their servers refuse each other.
         Some(name) => {
             let contents = layout.at(spec.epoch).encode();
             derive(&[&spec.cluster, name.as_bytes(), &contents, &highest.0.to_le_bytes()])

@@ -1,8 +1,8 @@
 //! Decides, slot by slot, whether copies that were taken under different layouts hold every write that a majority had
 //! acknowledged before the first of them, and which copies must fetch the slot from the others. Reads no files.
 //!
-//! It rests on what a change of the layout keeps true (rules R23 to R25): such a write is at a majority of the owners
-//! in every later layout, an owner keeps it, and a server that becomes an owner has it.
+//! This relies on an invariant of layout changes (rules R23 to R25): such a write is at a majority of the owners in every
+//! later layout, an owner keeps the write, and a server that becomes an owner has it.
 
 use clockwise_core::{ids::MemberNumber, layout::Layout, slot::Slot, version::SlotState};
 use std::{
@@ -19,11 +19,11 @@ pub struct CopyFacts<'a> {
     pub member: MemberNumber,
     /// The layout under which it was taken.
     pub layout: &'a Layout,
-    /// The layout that the server was changing to when it stopped. Its data may be that of either.
+    /// The layout that the server was entering when it stopped. Its data may match either layout.
     pub entering: Option<&'a Layout>,
-    /// The highest number that a member of the cluster had ever had.
+    /// The highest member number that the cluster had ever assigned.
     pub highest_number: MemberNumber,
-    /// The slots that the server was filling or repairing. It goes on with them by itself.
+    /// The slots that the server was rebuilding or repairing. The restored server resumes that work by itself.
     pub incomplete: &'a BTreeSet<Slot>,
 }
 
@@ -32,7 +32,7 @@ impl CopyFacts<'_> {
         [self.layout].into_iter().chain(self.entering)
     }
 
-    /// Whether it has the slot as a complete owner.
+    /// Whether the member owns the slot, and its copy of the slot is complete.
     fn holds(&self, slot: Slot) -> bool {
         self.layouts().all(|layout| layout.owners(slot).contains(&self.member))
             && !self.incomplete.contains(&slot)
@@ -49,13 +49,13 @@ impl CopyFacts<'_> {
 /// How the copies fit one layout.
 #[derive(Debug, Default)]
 pub(super) struct Fit {
-    /// For each member, the slots that it must fetch from the others, and the states in which they begin.
+    /// For each member, the slots that it must fetch from the others, with their initial states.
     pub fetches: BTreeMap<MemberNumber, Vec<(Slot, SlotState)>>,
     /// The slots that may lack acknowledged writes.
     pub unsound: Vec<Slot>,
 }
 
-/// Judges all slots for a cluster that is restored with this layout.
+/// Evaluates all slots for a cluster that is restored with this layout.
 pub(super) fn fit(copies: &[CopyFacts<'_>], layout: &Layout) -> Fit {
     let by_member: BTreeMap<MemberNumber, &CopyFacts<'_>> =
         copies.iter().map(|copy| (copy.member, copy)).collect();
@@ -67,7 +67,7 @@ pub(super) fn fit(copies: &[CopyFacts<'_>], layout: &Layout) -> Fit {
         let mut holders: Vec<&CopyFacts<'_>> =
             given.iter().copied().filter(|copy| copy.holds(slot)).collect();
         if given.iter().all(|copy| copy.has_owners(slot, owners)) {
-            // Owners without a copy are restored elsewhere or filled by `rejoin`, and answer nothing until then.
+            // Owners without a copy are restored elsewhere or rebuilt after `rejoin`, and answer nothing until then.
             if holders.len() + owners.len() - given.len() <= may_miss(owners.len()) {
                 fit.unsound.push(slot);
             }
@@ -80,13 +80,13 @@ pub(super) fn fit(copies: &[CopyFacts<'_>], layout: &Layout) -> Fit {
             &holders
         });
         if trusted.is_empty() {
-            // Nobody could fill the slot.
+            // There is no source to rebuild the slot from.
             continue;
         }
         for copy in given.iter().filter(|copy| trusted.iter().all(|other| other.member != copy.member)) {
             let state = match () {
                 () if copy.incomplete.contains(&slot) => continue,
-                // Its latest writes may be in no other copy, and this state keeps them.
+                // This copy's latest writes may be in no other copy, and `SetBack` keeps them.
                 () if copy.holds(slot) => SlotState::SetBack,
                 () => SlotState::Rebuilding { has_watermarks: false },
             };
@@ -105,7 +105,7 @@ fn may_miss(owners: usize) -> usize {
 /// `trusted` begins with the oldest copy, whose layout determines how many copies can have missed a write.
 fn suffice(trusted: &[&CopyFacts<'_>], slot: Slot, owners: usize) -> bool {
     let missed = may_miss(trusted[0].layout.owners(slot).len());
-    // A rebuild counts owners that are rebuilding too among its sources. So with two of them it could hear only from
-    // copies that have missed the write.
+    // A rebuild counts other rebuilding owners among its sources. So if two owners rebuild, one could hear only from copies
+    // that have missed the write.
     missed == 0 || trusted.len() > missed && missed <= may_miss(owners) && trusted.len() + 1 >= owners
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Ends a refusal of a change that will be possible in a few seconds.
+/// The suffix of an error that refuses a change only for a few seconds.
 pub const AGAIN_SOON: &str = "try again in a moment";
 
 /// A change of the layout as one server sees it.
@@ -17,13 +17,13 @@ pub struct ChangeView {
     pub stage: String,
     /// Members that have not done their part yet.
     pub waits_for: Vec<String>,
-    /// Bytes that this server may copy in a second; 0: it pauses, `null`: no limit.
+    /// Bytes that this server may copy per second; 0: paused, `null`: no limit.
     pub pace: Option<u64>,
     /// What `pace` becomes when a pause ends.
     pub pace_after_pause: Option<u64>,
-    /// The cluster ports of new servers that have told this one that they wait to be added.
+    /// The cluster ports of new servers that have notified this server that they wait to be added.
     pub new_servers: Vec<String>,
-    /// The same servers by their node ids.
+    /// The addresses of `new_servers`, by node id.
     pub new_nodes: BTreeMap<String, String>,
     /// Free bytes of this server's disk above its reserve; `null` if that is not known.
     pub room_bytes: Option<u64>,
@@ -35,7 +35,7 @@ pub struct ChangeView {
     pub members: Vec<PartView>,
 }
 
-/// The part of a member in a change.
+/// One member's work in a layout change.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub struct PartView {
@@ -63,7 +63,7 @@ pub struct WorkView {
     pub slots_behind: u64,
     /// Hints that it must hand over before it leaves.
     pub hints: u64,
-    /// Their size in bytes.
+    /// The size of these hints in bytes.
     pub hint_bytes: u64,
     /// Bytes that it has copied, estimated from what the members hold; `null` if that is not known.
     pub copied_bytes: Option<u64>,

@@ -29,7 +29,7 @@ pub struct Identified {
     /// Whether its settings give it a weight.
     #[serde(default)]
     pub weight_is_set: bool,
-    /// What its machine offers.
+    /// The resources of its machine.
     #[serde(default)]
     pub capacity: Option<Capacity>,
     /// Epoch of the installed layout; 0 for none.
@@ -41,10 +41,10 @@ pub struct Identified {
     /// The newest format of layouts that it reads; 0 for an older server, which reads the first one.
     #[serde(default)]
     pub layout_format: u8,
-    /// The record of the installed layout, with the change that is under way: hex digits.
+    /// The installed layout record in hex digits, including any change that is under way.
     #[serde(default)]
     pub record: Option<String>,
-    /// The cluster port of a member of the cluster for which this new server waits to be added.
+    /// For a new server that waits to be added: the cluster port of a member of the cluster that it will join.
     #[serde(default)]
     pub joins: Option<String>,
     /// Why others cannot resolve the host name that the server advertises; `null` if they can.
@@ -54,7 +54,7 @@ pub struct Identified {
 /// How a server differs from the one that was expected at its address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Mismatch<'a> {
-    /// It belongs to no cluster. That is so for a new member until the others have reached it.
+    /// The server belongs to no cluster. This is normal for a new member until the others have reached it.
     NoCluster {
         same_node: bool,
     },
@@ -64,7 +64,7 @@ pub(crate) enum Mismatch<'a> {
 
 impl Identified {
     /// Compares cluster id and node id. An address alone proves nothing: a restored cluster keeps the addresses of the old
-    /// one, and a server that has lost its disk comes back at its own.
+    /// cluster, and a server that has lost its disk comes back at its old address.
     pub(crate) fn mismatch(&self, cluster: &str, node: &str) -> Option<Mismatch<'_>> {
         match self.cluster.as_deref() {
             None => Some(Mismatch::NoCluster { same_node: self.node == node }),
@@ -117,19 +117,19 @@ impl Identified {
     }
 }
 
-/// What a machine offers to a server. What is not known is 0.
+/// The resources that a machine offers to a server. Unknown values are 0.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub struct Capacity {
-    /// Whole processor cores that the server may use, at least one.
+    /// Whole CPU cores that the server may use, at least one.
     pub cores: u64,
-    /// The same in thousandths of a core, for a quota with a fraction. An older server does not tell it.
+    /// The cores in thousandths, for a fractional CPU quota. An older server does not report this.
     pub millicores: u64,
     /// Memory of the machine, or the limit of the server's container.
     pub memory_bytes: u64,
     /// Size of the disk with the data folder.
     pub disk_bytes: u64,
-    /// Free space on it.
+    /// Free space on that disk.
     pub disk_free_bytes: u64,
 }
 

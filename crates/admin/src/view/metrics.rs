@@ -1,34 +1,34 @@
-//! All numbers of a server at one moment, as a part of `CW.STATUS`.
+//! A snapshot of a server's metrics, as part of `CW.STATUS`.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::{borrow::Cow, collections::BTreeMap};
 
-/// Where a number stands in `CW.STATUS`.
+/// The group of a shard's metric in `CW.STATUS`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MetricGroup {
-    /// A field of the shard.
+    /// A direct field of the shard.
     Own,
-    /// In the list of the storage engine.
+    /// Storage engine.
     Engine,
-    /// In the list of anti-entropy.
+    /// Anti-entropy.
     Exchange,
-    /// In the list of slots being rebuilt.
+    /// Rebuilds of slots.
     Fill,
-    /// In the list of the garbage collection of deletes.
+    /// GC of tombstones and expired records.
     Collect,
 }
 
-/// Numbers by name.
+/// Metric values by name.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Numbers(Vec<(Cow<'static, str>, u64)>);
 
 impl Numbers {
-    /// The number of this name.
+    /// The value with this name.
     pub fn get(&self, name: &str) -> Option<u64> {
         self.iter().find(|(of, _)| *of == name).map(|(_, number)| number)
     }
 
-    /// All of them, in order.
+    /// All names and values, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, u64)> {
         self.0.iter().map(|(name, number)| (&**name, *number))
     }
@@ -40,7 +40,7 @@ impl From<Vec<(&'static str, u64)>> for Numbers {
     }
 }
 
-/// Numbers as fields of the structure that they belong to.
+/// Serialises `Numbers` as fields of the enclosing structure.
 mod fields {
     use super::{Deserialize, Deserializer, Numbers, Serializer};
     use serde::ser::SerializeMap;
@@ -52,17 +52,17 @@ mod fields {
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Numbers, D::Error> {
-        // Fields of newer servers may be no numbers.
+        // Newer servers may send fields that are not numbers.
         let all = serde_json::Map::deserialize(from)?.into_iter();
         Ok(Numbers(all.filter_map(|(name, value)| Some((name.into(), value.as_u64()?))).collect()))
     }
 }
 
-/// How often a command ended in which way.
+/// The counts of one command, by outcome.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CommandCounts {
-    /// Its name; some commands are counted together.
+    /// The command's name; some commands are counted together.
     pub command: Cow<'static, str>,
     /// Done, syntax errors included.
     pub done: u64,
@@ -74,15 +74,15 @@ pub struct CommandCounts {
     pub took_us: u64,
 }
 
-/// Numbers of one shard, as their table names them.
+/// The metrics of one shard, by group.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ShardNumbers {
-    /// Which shard.
+    /// The index of the shard.
     pub shard: usize,
     /// The clock of the server's machine is wrong.
     pub own_clock_skewed: bool,
-    /// The shard's own numbers.
+    /// The metrics that belong to no other group.
     #[serde(flatten, with = "fields")]
     pub own: Numbers,
     /// Storage engine.
@@ -91,14 +91,14 @@ pub struct ShardNumbers {
     pub exchange: Numbers,
     /// Slots being rebuilt.
     pub fill: Numbers,
-    /// Owners for which such slots wait, with the number of slots.
+    /// The owners that rebuilds wait for, each with the number of slots.
     pub fill_waits: Vec<(String, u64)>,
     /// Garbage collection of deleted and expired records.
     pub collect: Numbers,
 }
 
 impl ShardNumbers {
-    /// The numbers of one part.
+    /// The metrics of one group.
     pub fn part(&self, part: MetricGroup) -> &Numbers {
         match part {
             MetricGroup::Own => &self.own,
@@ -110,7 +110,7 @@ impl ShardNumbers {
     }
 }
 
-/// All numbers at one moment.
+/// A snapshot of all metrics.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MetricsSnapshot {
@@ -135,7 +135,7 @@ pub struct MetricsSnapshot {
     pub refused_clients: u64,
     /// HTTP clients that were disconnected because they did not read their answers, or too slowly.
     pub http_slow_clients: u64,
-    /// What clients do.
+    /// Statistics about clients.
     #[serde(skip_deserializing)]
     pub traffic: Traffic,
     /// What recovery found when the server started.
@@ -147,26 +147,25 @@ pub struct MetricsSnapshot {
     pub slow_path: Vec<(&'static str, &'static str, u64)>,
     /// Slots whose entry in the routing map names an owner.
     pub owned_slots: u64,
-    /// The other members by their state, as gossip tells it.
+    /// The number of other members in each gossip state.
     pub members: Numbers,
     /// The other members, with the milliseconds since their last new heartbeat.
     pub heartbeat_ages: Vec<(String, u64)>,
     /// Upper bound for the age of the oldest write that an owner lacks, as far as this server knows.
     pub oldest_unreplicated_ms: u64,
-    /// Times that this server did not run for so long that it had to measure the heartbeats of the others from the
-    /// start.
+    /// How often this server was stalled for so long that it had to restart timing the other members' heartbeats.
     pub gossip_stalls: u64,
     /// Each shard.
     pub shards: Vec<ShardNumbers>,
 }
 
 impl MetricsSnapshot {
-    /// A number of each shard that has it.
+    /// The value of a metric in each shard that has it.
     pub fn each(&self, part: MetricGroup, name: &str) -> impl Iterator<Item = u64> {
         self.shards.iter().filter_map(move |shard| shard.part(part).get(name))
     }
 
-    /// A number of all shards together.
+    /// The sum of a metric over all shards.
     pub fn total(&self, part: MetricGroup, name: &str) -> u64 {
         self.each(part, name).sum()
     }
@@ -229,7 +228,7 @@ pub struct Rates {
 /// Statistics about clients, over all shards.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Traffic {
-    /// Connections taken since the start.
+    /// Connections accepted since the start.
     pub accepted: u64,
     /// Connections that wait in `WAIT`.
     pub blocked: u64,

@@ -6,17 +6,17 @@ use serde::{Deserialize, Serialize};
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub struct ScaleView {
-    /// Its settings say how many servers there may be.
+    /// The server's settings give limits for the number of servers.
     pub enabled: bool,
     /// An operator has paused scaling at this server, which counts for the whole cluster.
     pub paused: bool,
-    /// It has a provider, so that it can carry out decisions.
+    /// This server has a provider, so it can carry out decisions.
     pub can_act: bool,
-    /// The least number of servers that the settings allow.
+    /// The minimum number of servers that the settings allow.
     pub min: u16,
-    /// The highest number.
+    /// The maximum number of servers that the settings allow.
     pub max: u16,
-    /// How many there are.
+    /// The current number of servers.
     pub servers: u16,
     /// The load of each resource that has a target, in each data centre; empty while the load of a server is not known.
     pub loads: Vec<ScaleLoad>,
@@ -24,15 +24,15 @@ pub struct ScaleView {
     pub decision: String,
     /// The reason for the decision.
     pub reason: String,
-    /// What this server is doing about it; `null`: nothing.
+    /// What this server is doing about the decision; `null`: nothing.
     pub task: Option<String>,
-    /// Why its last attempt was given up; `null` after one that succeeded.
+    /// Why its last attempt failed; `null` after a successful attempt.
     pub trouble: Option<String>,
     /// Milliseconds until it may try again.
     pub next_attempt_ms: u64,
     /// New servers that wait to be added, as far as this server knows.
     pub waiting: Vec<String>,
-    /// The waiting servers that probably belong to a failed order.
+    /// The waiting servers that probably come from a failed request to the provider.
     pub late: Vec<String>,
     /// Servers that its provider has named, and that are not members yet.
     pub started: Vec<String>,
@@ -42,11 +42,11 @@ pub struct ScaleView {
     pub removed: u64,
     /// Attempts that it has given up.
     pub failures: u64,
-    /// What was decided and done, the latest last.
+    /// Decisions and actions, oldest first.
     pub events: Vec<ScaleEvent>,
 }
 
-/// How much of its target a data centre uses of one resource.
+/// A data centre's use of one resource, relative to its target.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub struct ScaleLoad {
@@ -54,7 +54,7 @@ pub struct ScaleLoad {
     pub dc: String,
     /// `cpu`, `memory`, `disk` or `operations`.
     pub resource: String,
-    /// What is expected within a minute, in permille of the target.
+    /// The use expected within a minute, in permille of the target.
     pub permille: u32,
 }
 

@@ -19,7 +19,7 @@ pub struct StatusView {
     pub uptime_ms: u64,
     /// Copies of each slot that the layout asks for; 0 without a layout.
     pub replicas: u8,
-    /// How many of them are in each data centre; empty if they are spread evenly.
+    /// The copies in each data centre; empty if they are spread evenly.
     #[serde(default)]
     pub replicas_by_dc: BTreeMap<String, u8>,
     /// The clock of its machine is wrong: most of the others agree on another time.
@@ -43,18 +43,18 @@ pub struct StatusView {
     /// Members for which the garbage collection of deletes waits.
     #[serde(default)]
     pub collection_waits: Vec<WaitView>,
-    /// All numbers.
+    /// All metrics.
     pub metrics: MetricsSnapshot,
 }
 
-/// The clock of a server's machine, compared with those of the others.
+/// The clock of a server's machine, compared with the other members' clocks.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub struct ClockView {
-    /// `right`; `wrong`: a majority agrees on another time, and the server goes by that; `apart`: clocks differ and no
-    /// majority agrees, the server keeps the time that it had; `unknown`: it has just started; or empty for an older
-    /// server.
+    /// `right`; `wrong`: a majority agrees on another time, which the server uses instead; `apart`: clocks differ and no
+    /// majority agrees, so the server keeps the time that it had; `unknown`: the server has just started; empty for an
+    /// older server.
     pub state: String,
-    /// How far it is ahead of the time that the server uses, in milliseconds.
+    /// How far the machine's clock is ahead of the time that the server uses, in milliseconds.
     pub off_ms: i64,
 }
 
@@ -68,7 +68,7 @@ impl ClockView {
 pub struct WaitView {
     /// Its name.
     pub member: String,
-    /// Number of slots.
+    /// The number of slots in which GC waits for the member.
     pub slots: u64,
 }
 
@@ -77,10 +77,10 @@ pub struct WaitView {
 pub struct HintsView {
     /// Its name.
     pub member: String,
-    /// Their number.
+    /// The number of hints.
     #[serde(default)]
     pub hints: u64,
-    /// Their size.
+    /// The size of the hints in bytes.
     pub bytes: u64,
     /// Milliseconds since the oldest of these writes was made.
     pub oldest_age_ms: u64,
@@ -95,7 +95,7 @@ pub struct MemberView {
     pub node: String,
     /// Whether it is the server that answers.
     pub own: bool,
-    /// Whether it answers; if not, it is asked last and left out of the routing map.
+    /// Whether the member answers; if not, it is asked last and left out of the routing map.
     pub live: bool,
     /// How far the clock of its machine is ahead of the time that the server uses, in milliseconds; `null` if it has
     /// not answered lately.
@@ -110,14 +110,14 @@ pub struct MemberView {
     pub dc: String,
     /// Rack.
     pub rack: String,
-    /// Capacity.
+    /// Its capacity, relative to the other members.
     pub weight: u16,
     /// Slots for which the routing map names it.
     pub slots: u64,
-    /// How many processes have started on its data folder, as far as the server has met them.
+    /// How many processes have started on the member's data folder, as far as the reporting server has seen.
     #[serde(default)]
     pub starts: u32,
-    /// How much of its machine it uses; `null` shortly after its start, and if its version does not say.
+    /// How much of its machine the member uses; `null` shortly after its start, or if its version does not report that.
     #[serde(default)]
     pub load: Option<LoadView>,
 }
@@ -127,29 +127,29 @@ pub struct MemberView {
 pub struct LoadView {
     /// CPU time of the cores that it can use, as expected within the next minute.
     pub cpu_permille: u32,
-    /// The highest of the last minutes.
+    /// The peak CPU share of the last minutes.
     pub cpu_peak_permille: u32,
-    /// Memory for caches that indexes and filters take.
+    /// The share of the cache memory that indexes and filters take.
     pub memory_permille: u32,
-    /// Space on the disk that its data takes.
+    /// The share of the disk that the server's data takes.
     pub disk_permille: u32,
     /// Reads and writes of clients in a second, as expected within the next minute.
     pub operations: u32,
-    /// The highest of the last minutes.
+    /// The peak rate of operations of the last minutes.
     pub operations_peak: u32,
 }
 
 /// What gossip knows about a member.
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub struct GossipView {
-    /// `up`; `stale`: its heartbeat has not advanced for too long; or `down`: another server confirms that, and it does not answer.
+    /// `up`; `stale`: the heartbeat has stalled for too long; `down`: another server confirms that, and the member does not answer.
     pub state: String,
-    /// Other servers that have seen no newer heartbeat of it either.
+    /// Other servers that have seen no newer heartbeat from the member either.
     pub said_by: Vec<String>,
     /// How many processes have started on its folder.
     #[serde(default)]
     pub generation: u32,
-    /// Rounds of gossip of the last process.
+    /// The heartbeat: the rounds of gossip of the member's latest process.
     #[serde(default)]
     pub heartbeat: u64,
     /// Milliseconds since a newer heartbeat of it arrived.
@@ -183,7 +183,7 @@ impl MemberView {
 }
 
 impl StatusView {
-    /// How it sees the member with this name.
+    /// The member with this name, as this server sees it.
     pub fn member(&self, name: &str) -> Option<&MemberView> {
         self.members.iter().find(|member| member.member == name)
     }
@@ -208,13 +208,13 @@ pub struct HealthView {
     pub not_safe_to_stop: Option<String>,
     /// Slots that may have no quorum of owners that can serve.
     pub slots_without_quorum: u64,
-    /// The same, if owners with a full disk do not count either.
+    /// Like `slots_without_quorum`, but owners with a full disk do not count either.
     pub slots_without_write_quorum: u64,
-    /// Slots that it owns and cannot answer reads from.
+    /// Slots that the server owns but cannot serve reads from.
     pub incomplete_slots: u64,
     /// For each shard the milliseconds since it last ran.
     pub tick_ages_ms: Vec<u64>,
-    /// Milliseconds for which a member has had a newer layout; 0 if none has.
+    /// For how many milliseconds another member has had a newer layout than this server; 0 if none has.
     pub layout_lag_ms: u64,
     /// Milliseconds since the present stage of a change of the cluster began, or since the server started if that was
     /// later; `null` without a change.
