@@ -59,7 +59,7 @@ struct RawServerFlags {
 /// The server that a command talks to.
 #[derive(Clone)]
 pub struct ServerFlags {
-    /// `HOST:PORT`, or several with commas between them, as [`connect`] takes them. It has no password, and may be shown.
+    /// `HOST:PORT`, or a comma-separated list, as [`connect`] takes it. It contains no password, so it is safe to print.
     pub server: String,
     password: Password,
 }
@@ -101,7 +101,7 @@ impl ServerFlags {
         self.password.read()
     }
 
-    /// The address, for a command that is about one certain server. With a list it would be about whichever answers.
+    /// The address, for a command that targets one specific server. Fails for a list, where any server might answer.
     pub fn one(&self) -> Result<&str, String> {
         match self.server.contains(',') {
             true => Err(format!(
@@ -117,7 +117,7 @@ impl ServerFlags {
         Ok(Members::of(&self.server, self.password()?)?)
     }
 
-    /// Connects. [`Client::address`] says to which server of a list.
+    /// Connects to the server, or to one of the list. [`Client::address`] says which.
     pub fn connect(&self) -> CommandResult<Client> {
         Ok(connect(&self.server, self.password()?.as_deref())?)
     }
@@ -125,7 +125,7 @@ impl ServerFlags {
 
 /// Pause between two attempts to reach a server that is starting.
 const RETRY: Duration = Duration::from_millis(100);
-/// After this time the user is told which server the command waits for.
+/// After this time, the command prints which server it waits for.
 const WARN_AFTER: Duration = Duration::from_secs(2);
 
 /// Flags that name all servers of a cluster.
@@ -181,7 +181,7 @@ pub struct ReportFlags {
 }
 
 impl ReportFlags {
-    /// Prints an answer for programs or for people.
+    /// Prints `json` with `--json`, otherwise `text`.
     pub fn print(&self, json: Value, text: impl FnOnce() -> String) -> CommandResult<()> {
         Ok(out::line(if self.json { format!("{json:#}") } else { text() })?)
     }

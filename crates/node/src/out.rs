@@ -1,5 +1,4 @@
-//! Output of the commands. If the reader closes the pipe early, as `head` does, the command has not failed; if the disk
-//! is full, it has.
+//! Output of the commands. A reader that closes the pipe early, as `head` does, is not an error. A full disk is an error.
 
 use clockwise::stderr;
 use std::{
@@ -45,7 +44,7 @@ pub fn complain(why: &str) {
     stderr::write_line(&format!("clockwise: {why}"));
 }
 
-/// Escapes control characters, and those that change the direction of text, like `\u001b`. Line feeds stay.
+/// Escapes control characters and bidirectional text controls in the form `\u001b`. Line feeds are kept.
 fn visible(text: &str) -> Cow<'_, str> {
     let is_hidden = |c: char| {
         (c.is_control() && c != '\n')
@@ -58,7 +57,7 @@ fn visible(text: &str) -> Cow<'_, str> {
     Cow::Owned(text.chars().map(shown).collect())
 }
 
-/// Columns as wide as their longest cell, two spaces between them, none at the end of a line.
+/// Formats rows as aligned columns, two spaces apart, without trailing spaces.
 pub fn columns(rows: &[Vec<String>]) -> String {
     let count = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |at: usize| rows.iter().filter_map(|row| row.get(at)).map(|cell| cell.chars().count()).max();
@@ -75,7 +74,7 @@ pub fn columns(rows: &[Vec<String>]) -> String {
     text
 }
 
-/// Complains about each member that a command has not reached.
+/// Prints a warning for each member that a command did not reach.
 pub fn not_told(failures: &[String]) {
     failures.iter().for_each(|why| complain(&format!("not told: {why}")));
 }

@@ -17,7 +17,7 @@ use std::{
     process::ExitCode,
 };
 
-/// Events that `explain` shows.
+/// How many events `explain` shows.
 const SHOWN: usize = 40;
 
 /// Flags of `autoscale`.
@@ -99,9 +99,9 @@ fn send_to_all(report: &ReportFlags, verb: &str, done: &str) -> CommandResult<()
     Ok(())
 }
 
-/// What is decided now, and what is done about it.
+/// The current decision, and what is being done about it.
 fn summary(views: &Views) -> String {
-    // All servers decide the same. One that acts or has failed knows more.
+    // All servers reach the same decision. Prefer the view of a server that is acting or has failed: it has more detail.
     let detail = |(_, view): &(&MemberNumber, &ScaleView)| {
         (view.task.is_some(), view.trouble.is_some(), view.can_act, view.enabled)
     };
@@ -127,7 +127,7 @@ fn summary(views: &Views) -> String {
     text
 }
 
-/// A line for each server that runs and is not a member, with what becomes of it.
+/// A line for each running server that is not a member, saying what will happen to it.
 fn new_servers(views: &Views) -> String {
     let waiting: BTreeSet<&String> = views.values().flat_map(|view| &view.waiting).collect();
     let line = |name: &String| {
@@ -160,8 +160,8 @@ fn page(views: &Views, members: &[MemberView]) -> String {
     format!("{}\n{}", summary(views), columns(&rows).trim_end())
 }
 
-/// What the members have decided and done, the latest last: age, member and text. Decisions that several members made
-/// are shown once.
+/// The members' decisions and actions as (age, member, text), oldest first. A decision that several members made is shown
+/// once.
 fn events(views: &Views) -> Vec<(u64, String, String)> {
     let of = |(member, view): (&MemberNumber, &ScaleView)| {
         let member = member.to_string();

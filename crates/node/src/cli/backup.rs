@@ -1,4 +1,4 @@
-//! `backup`: copies the data of running servers, each as of one instant, into a folder, and verifies the copies.
+//! `backup`: copies a point-in-time snapshot of each running server into a folder, and verifies the copies.
 
 use super::restore::{local_folder, restorable};
 use crate::{
@@ -24,7 +24,7 @@ use std::{
     time::Duration,
 };
 
-/// How often a snapshot is taken while the layout keeps changing.
+/// The maximum number of attempts at a snapshot while the layout keeps changing.
 const BACKUP_ATTEMPTS: u32 = 10;
 
 /// Flags of `backup`.
@@ -79,9 +79,8 @@ impl Backup {
         Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
     }
 
-    /// Takes the snapshots of all members before the first is copied, so that they are close in time, and again if the
-    /// layout has changed in between. Members are taken in the order of their numbers, so two backups never wait for
-    /// each other.
+    /// Takes the snapshots of all members before any is copied, so that they are close in time. Retries if the layout
+    /// changes in between. Members are taken in the order of their numbers, so two concurrent backups cannot deadlock.
     fn take_all(&self, password: Option<&str>) -> CommandResult<Vec<Taken>> {
         let mut client = self.server.connect()?;
         let mut sources = BackupSource::members(client.status()?)?;
@@ -151,7 +150,7 @@ fn are_of_one_layout(taken: &[Taken]) -> bool {
         && copies(taken).all(|copy| copy.layout().has_contents_of(first))
 }
 
-/// Why the copies in a folder are no backup of the whole cluster.
+/// Why the copies in a folder are not a backup of the whole cluster.
 fn lacks(folder: &Path, layout: &Layout) -> Option<String> {
     let names = layout.spec().members.iter().map(|member| member.number.to_string());
     let missing: Vec<String> = names.filter(|name| !folder.join(name).join("format").exists()).collect();
@@ -166,18 +165,18 @@ fn lacks(folder: &Path, layout: &Layout) -> Option<String> {
     restorable(folder).err().map(|why| format!("{} cannot be restored: {why}", folder.display()))
 }
 
-/// The data that a server keeps unchanged until this is dropped.
+/// A checkpoint, which the server keeps unchanged until this value is dropped.
 struct Snapshot {
     copy: Copied,
-    /// Dropped after `copy`, whose lock would make the server refuse.
+    /// Must be dropped after `copy`: while `copy` holds its lock, the server refuses the release.
     _release: Release,
 }
 
 impl Snapshot {
-    /// Waits for other backups of the server, and takes a snapshot that lies within one epoch. Otherwise the layout
-    /// in it could name slots that its data lacks.
+    /// Waits for other backups of the server, and takes a snapshot during which the epoch does not change. Otherwise the
+    /// snapshot's layout could name slots that its data lacks.
     fn take(source: &BackupSource, password: Option<&str>) -> CommandResult<Snapshot> {
-        // The server answers when all shards have written what was in memory.
+        // The server answers only when all shards have written their in-memory data to disk.
         let mut client = source.connect(password, Duration::from_millis(2 * BACKUP_MS))?;
         let on_wait = || out::complain(&format!("{}: waiting for another backup to end", source.address));
         let mut answer = checkpoint(&mut client, on_wait)?;
@@ -185,18 +184,18 @@ impl Snapshot {
         let mut attempts = 1;
         loop {
             let (before, kept) = answer;
-            // A copy that is not taken must be closed before the server is asked again, or its lock is in the way.
+            // A rejected copy must be closed before the next request, or its lock blocks the server.
             let why = match (open_checkpoint(&kept, &before), release.0.identify()?) {
                 (Ok(copy), after) if before.epoch == after.epoch && copy.record.epoch().0 == after.epoch => {
-                    // Without the right to write there, only the release below or the next backup frees the space.
+                    // If this user may not write there, only `release` or the next backup frees the space.
                     let _ = kept::claim(&kept.path);
                     return Ok(Snapshot { copy, _release: release });
                 }
                 (Ok(_), _) => {
                     "its layout changes all the time: try again when the change is complete".to_owned()
                 }
-                // Another backup may have replaced the folder before it was locked. A folder on another machine stays
-                // out of reach.
+                // Retry: another backup may have replaced the folder before it was locked. If the data folder is
+                // unreadable, as on another machine, a retry cannot help.
                 (Err(why), _) if kept.path.parent().is_some_and(|data| data.read_dir().is_ok()) => why,
                 (Err(why), _) => return Err(why.into()),
             };
@@ -210,7 +209,7 @@ impl Snapshot {
     }
 }
 
-/// Opens and locks the kept folder. On another machine the same path may lead to the data of another server.
+/// Opens and locks the checkpoint folder, and checks its ids: on another machine the same path may hold another server's data.
 fn open_checkpoint(kept: &Checkpoint, server: &Identified) -> Result<Copied, String> {
     let elsewhere = format!(
         "its data folder {} cannot be read here: run `clockwise backup` on the server's machine, as its user",

@@ -34,7 +34,7 @@ pub struct Check {
     json: bool,
 }
 
-/// The result of a check, in both forms of output.
+/// The result of a check, as text and as JSON.
 struct CheckOutput {
     code: u8,
     text: String,

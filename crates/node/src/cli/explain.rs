@@ -22,7 +22,7 @@ pub struct Explain {
 }
 
 impl Explain {
-    /// Asks and prints.
+    /// Sends `CW.EXPLAIN`, and prints the reply.
     pub fn run(self) -> CommandResult {
         let reply = self.server.connect()?.call(&[b"CW.EXPLAIN", self.key.as_bytes()])?;
         let mut answer = to_json(&reply);
@@ -81,7 +81,7 @@ fn verdict(answer: &Value) -> String {
     if parts.is_empty() { String::new() } else { format!("{}\n\n", parts.join("; ")) }
 }
 
-/// A time of a version, `milliseconds.counter`, with its date.
+/// Appends the date to a version's time, which is `milliseconds.counter`.
 fn dated(time: &str) -> Option<String> {
     let (ms, _) = time.split_once('.')?;
     Some(format!("{time} ({})", date(ms.parse().ok()?)))
@@ -90,7 +90,7 @@ fn dated(time: &str) -> Option<String> {
 /// Milliseconds since 1970 as a date of UTC.
 fn date(ms: u64) -> String {
     let (days, ms) = (ms / 86_400_000, ms % 86_400_000);
-    // Years that begin in March have their leap day last; 400 of them have 146,097 days.
+    // Count years from March, so that the leap day comes last. 400 years have 146,097 days.
     let since = days + 719_468;
     let (era, day) = (since / 146_097, since % 146_097);
     let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;

@@ -17,7 +17,7 @@ use std::{
 /// The exit code of a read that found nothing.
 const NO_VALUE: u8 = 4;
 
-/// Whose answers count.
+/// Whether only owners count towards the level.
 #[derive(ValueEnum, Clone, Copy)]
 enum Strictness {
     /// Only the key's owners count, and a read waits for its read repair
@@ -26,7 +26,7 @@ enum Strictness {
     Sloppy,
 }
 
-/// How a request is served.
+/// The level and deadline of a request.
 #[derive(Args)]
 struct RequestFlags {
     /// Whether other servers may stand in for the key's owners. How many must answer, such as `quorum`, is set with --r
@@ -254,7 +254,7 @@ fn plain(value: &Value) -> Option<String> {
     }
 }
 
-/// The servers that answered, for example `s1, s2 as stand-in; 2 needed`.
+/// Lists the servers in a receipt, for example `s1, s2 as stand-in; 2 needed`.
 fn witnesses(receipt: &Value) -> String {
     let name = |ack: &Value| {
         let member = ack.get("member").and_then(plain).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `meet`: tells the servers of a cluster each other's addresses, after all of these have changed.
+//! `meet`: sends the servers of a cluster each other's addresses, after all addresses have changed.
 
 use crate::{
     flags::AllServers,

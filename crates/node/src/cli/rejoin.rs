@@ -1,4 +1,4 @@
-//! `rejoin`: makes an empty data folder for a member whose own is lost.
+//! `rejoin`: prepares an empty data folder for a member that has lost its folder.
 
 use crate::{
     flags::ServerFlags,

@@ -2,7 +2,7 @@
 //!
 //! The new cluster has the same members, ring positions and token keys, but its own cluster id and node ids, so that
 //! servers of one cluster never take part in the other. The copies may be from different moments: once the servers run,
-//! owners compare their slots and fetch what they are missing (`core::rebuild::keep`). Copies that are damaged, or that
+//! owners compare their slots and fetch what they are missing (`core::rebuild::set_back`). Copies that are damaged, or that
 //! may lack acknowledged writes because the layout changed between them, are refused.
 
 use crate::out::{self, CommandResult};
@@ -56,7 +56,7 @@ impl Restore {
             accept_loss: self.accept_loss,
         };
         let mut copies = open_all(&self.copies)?;
-        // What can be refused is refused before anything is copied.
+        // Plan first, so that unusable copies are refused before anything is copied.
         let mut planned = plan(&facts(&copies), &request)?;
         for copy in copies.extract_if(.., |copy| planned.record.member(copy.member().number).is_none()) {
             let (path, member) = (copy.path().display(), copy.member().number);
@@ -83,7 +83,7 @@ impl Restore {
         Ok(ExitCode::SUCCESS)
     }
 
-    /// Whether the copy is good. A damaged one is refused, unless the loss is accepted.
+    /// Whether the copy is undamaged. A damaged copy is an error without `--accept-loss`.
     fn verify(&self, copy: &Copied) -> Result<bool, String> {
         let path = copy.path().display();
         let report = copy.check().map_err(|why| format!("{path} cannot be checked: {why}"))?;
@@ -143,14 +143,14 @@ fn finish(copy: &Copied, folder: NewFolder, bytes: u64, planned: &RestorePlan) -
     Ok(())
 }
 
-/// Whether `restore` takes the copies in a folder without further flags, if none is damaged. The error says why not.
+/// Whether `restore` accepts the copies in a folder without further flags, assuming no damage. The error says why not.
 pub(super) fn restorable(folder: &Path) -> Result<(), String> {
     plan(&facts(&open_all(&[folder.to_path_buf()])?), &RestoreRequest::default())
         .map(drop)
         .map_err(|error| error.message)
 }
 
-/// Refuses `s3://bucket` and `host:/folder`, which the system would take for a folder with a colon in its name.
+/// Refuses `s3://bucket` and `host:/folder`, which the OS would treat as a local folder with a colon in its name.
 pub(super) fn local_folder(path: &Path) -> Result<(), String> {
     match path.components().next() {
         Some(Component::Normal(first)) if first.as_encoded_bytes().ends_with(b":") => Err(format!(
@@ -184,7 +184,7 @@ pub(super) fn copies_in(path: &Path) -> Result<Vec<PathBuf>, String> {
     Ok(found)
 }
 
-/// Opens all copies that are, or are in, these folders.
+/// Opens all copies. Each path is a copy, or a folder of copies.
 fn open_all(paths: &[PathBuf]) -> Result<Vec<Copied>, String> {
     let mut copies = Vec::new();
     for path in paths {

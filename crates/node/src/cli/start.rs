@@ -1,4 +1,4 @@
-//! `start`: runs one server until it is told to stop.
+//! `start`: runs one server until a stop is requested.
 
 use crate::out::CommandResult;
 use clap::Args;
@@ -42,8 +42,8 @@ pub struct Start {
 }
 
 impl Start {
-    /// Serves until SIGTERM or SIGINT; a second one ends the process at once. `heaps` says why the allocator is not
-    /// limited.
+    /// Serves until SIGTERM or SIGINT; a second signal ends the process immediately. `heaps` is a warning to log if the
+    /// allocator's arenas could not be limited.
     pub fn run(self, heaps: Option<&'static str>) -> CommandResult {
         let checked = load(self.flags, self.config.as_deref())?;
         logging::start(&checked.log)?;
@@ -53,7 +53,7 @@ impl Start {
         checked.warnings.iter().for_each(|why| tracing::warn!("{why}"));
         let settings = checked.settings;
         check_files()?;
-        // Bind first: if a port is taken, the folder does not start a new incarnation.
+        // Bind first: if a port is taken, the start fails before the data folder records a new incarnation.
         let listeners = Listeners::bind(&settings.listen)?;
         let http = TcpListener::bind(settings.listen.http).map_err(|error| StartError::Bind {
             name: "http",
@@ -78,7 +78,7 @@ impl Start {
             shards = settings.shards,
             "starting"
         );
-        // Signals are handled before HTTP answers, because the server may be stopped as soon as it does.
+        // Install the signal handlers before the HTTP listener: the server may be stopped as soon as HTTP answers.
         let started: Arc<OnceLock<ServerHandle>> = Arc::default();
         let stop_requested = Arc::new(AtomicBool::new(false));
         let (to_stop, request_stop) = (Arc::clone(&started), Arc::clone(&stop_requested));
@@ -94,7 +94,7 @@ impl Start {
                 server.shutdown();
             }
         })?;
-        // HTTP answers while the data is read, which may take long, so that a liveness check succeeds.
+        // Loading the data may take long. HTTP answers meanwhile, so that liveness checks succeed.
         let listener = HttpListener::open(http, Arc::clone(&started) as Arc<dyn Served>)?;
         let handle = Server::start_on(listeners, settings.clone(), folder)?;
         let handle = started.get_or_init(|| handle).clone();

@@ -1,4 +1,4 @@
-//! `status`: the status of each server of a cluster, and which others see it alive.
+//! `status`: the status of each server of a cluster, and which other servers see it as live.
 
 use crate::{
     flags::ServerFlags,
@@ -110,7 +110,7 @@ fn page(server: &str, survey: &Survey) -> String {
 const MOSTLY_SAME: [&str; 8] =
     ["dc", "rack", "weight", "epoch", "shards", "durability", "version", "owned slots"];
 
-/// Replaces columns in which all servers that answer say the same by one line, so that the table fits a terminal.
+/// Removes each `MOSTLY_SAME` column on which all answering servers agree, so that the table fits a terminal. Returns them as one line.
 fn take_same(rows: &mut [Vec<String>]) -> String {
     let mut same = Vec::new();
     for name in MOSTLY_SAME {
@@ -223,7 +223,7 @@ fn hints(name: &str, view: &StatusView) -> String {
     if parts.is_empty() { String::new() } else { format!("\n{name}: holds {}", parts.join("; ")) }
 }
 
-/// Garbage collection that waits.
+/// Reports slots in which GC is blocked, and the members that it waits for.
 fn gc(name: &str, view: &StatusView) -> String {
     let slots = view.metrics.total(MetricGroup::Collect, "slots_waiting");
     if slots == 0 {
@@ -236,7 +236,7 @@ fn gc(name: &str, view: &StatusView) -> String {
     format!("\n{name}: deletes of {slots} slots wait to be collected, the oldest for {oldest}{members}")
 }
 
-/// The cells of a server, each with the head of its column.
+/// The table cells of a server, each with its column heading.
 fn row(server: &Surveyed, survey: &Survey) -> Vec<(&'static str, String)> {
     let Surveyed { member, joins, answer } = server;
     let owned = survey.record.as_ref().and_then(|record| {
@@ -276,7 +276,7 @@ fn witnesses(name: &str, survey: &Survey) -> String {
     if names.is_empty() { "nobody".to_owned() } else { names.join(",") }
 }
 
-/// The other servers that take a member for down, or have seen no newer heartbeat of it than the server that was asked.
+/// The other servers that consider a member down, or have seen no newer heartbeat from it than the first server has.
 fn missing(member: &MemberView, survey: &Survey) -> String {
     let holds_down = |(_, view): &(&str, &StatusView)| {
         view.member(&member.member).is_some_and(|other| other.state() == "down")

@@ -1,11 +1,11 @@
-//! Mistakes on the command line. The parser repeats what was typed, and that may be a secret.
+//! Rewrites usage errors. The errors of clap echo what was typed, which may be a secret.
 
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use clockwise_admin::address::without_password;
 
 /// Flags whose values are secrets.
 const SECRETS: [&str; 2] = ["--password", "--cluster-secret"];
-/// How the flags begin with which other programs switch on encryption.
+/// Prefixes of the flags with which other programs enable TLS.
 const TLS: [&str; 4] = ["--tls", "--ssl", "--cacert", "--cert"];
 
 /// The error to show in place of the parser's. `words`: the command line.
@@ -36,8 +36,8 @@ pub(super) fn explained(error: Error, words: &[String]) -> Error {
     Error::raw(error.kind(), text)
 }
 
-/// The flag of the secret of which `typed` may be a part: a shell splits a secret at its spaces, and one that begins
-/// with a dash looks like a flag.
+/// The flag whose secret `typed` may be part of. A shell splits an unquoted secret at spaces, and a secret that begins with
+/// a dash looks like a flag.
 fn secret_with(typed: &str, words: &[String]) -> Option<&'static str> {
     words.iter().enumerate().find_map(|(at, word)| {
         let flag = SECRETS.into_iter().find(|flag| word.split('=').next() == Some(flag))?;

@@ -74,7 +74,7 @@ impl Wait {
         }
         let password = server.password()?;
         let (began, limit) = (Instant::now(), Duration::from_millis(timeout_ms));
-        // Another thread asks, so that a server that is frozen cannot make this take longer than the limit.
+        // Poll in another thread, so that a frozen server cannot delay this thread beyond the timeout.
         let (sender, probes) = mpsc::sync_channel(0);
         thread::Builder::new().name("ask".to_owned()).spawn(move || {
             while sender.send(probe(state, &server, password.as_deref())).is_ok() {

@@ -33,12 +33,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct DevCluster<'a> {
     pub(super) plan: &'a DevPlan,
-    /// The first servers, in the order of the plan, then the servers that automatic scaling has added.
+    /// The initial servers, in the order of the plan, then the servers that automatic scaling has added.
     pub(super) servers: Vec<ServerProcess>,
     /// Where automatic scaling asks for servers; `None` if it is off.
     pub(super) orders: Option<Orders>,
     pub(super) verbose: bool,
-    /// Gets a message for each signal to stop.
+    /// Receives a message for each stop signal.
     pub(super) signals: Receiver<()>,
     /// A stop was requested.
     pub(super) stopping: bool,
@@ -74,7 +74,7 @@ impl<'a> DevCluster<'a> {
         }
         let first = self.plan.members.len();
         let lost = self.lost(&identified)?;
-        // If all servers that run belong to a cluster already, the cluster works without those that do not start.
+        // If all running servers already belong to a cluster, skip `init`: the cluster works without the servers that fail to start.
         if lost.is_empty() && identified[..first].iter().flatten().any(|server| server.cluster.is_none()) {
             let contact = |server| Contact::open(&address(server), self.plan.password());
             let mut contacts: Vec<Contact> =
@@ -94,8 +94,8 @@ impl<'a> DevCluster<'a> {
         if again { self.wait_until_served() } else { Ok(()) }
     }
 
-    /// Reports that a server has ended, and how to start it again. If its data is outdated, starts it again at once on
-    /// an empty folder, and returns true.
+    /// Reports that a server has ended, and how to restart it. If its data is outdated, restarts it immediately on an empty
+    /// folder, and returns true.
     pub(super) fn report_end(&mut self, at: usize, ended: Ended, then: Option<&str>) -> bool {
         let server = &self.servers[at];
         let last = end_message(server, ended);
@@ -145,7 +145,7 @@ impl<'a> DevCluster<'a> {
             identified[at] = Some(connect(plan, server)?.identify()?);
             Ok(())
         })?;
-        // If the others are a cluster already, they do not wait for a server that does not start.
+        // A server that fails to start is fatal only if the cluster has not been formed yet.
         let made = identified.iter().flatten().any(|server| server.cluster.is_some());
         match identified.iter().position(Option::is_none) {
             Some(at) if !made && !self.stopping => {
@@ -156,7 +156,7 @@ impl<'a> DevCluster<'a> {
         }
     }
 
-    /// Repeats `check` for each of the first `servers` that runs, until it has succeeded once for each.
+    /// Polls `check` on each of the first `servers` servers until it succeeds or that server has ended.
     fn wait(
         &mut self,
         servers: usize,

@@ -1,5 +1,5 @@
-//! How the servers ask `dev` for more servers: the hidden command `clockwise dev-provider`, which automatic scaling calls as
-//! its provider, puts the request into a file of the cluster's folder, and `dev` answers in another one.
+//! How the servers ask `dev` for more servers. Automatic scaling calls the hidden command `clockwise dev-provider` as its
+//! provider. That command writes the request to a file in the cluster's folder, and `dev` answers in a second file.
 //!
 //! The folders of added servers stay when `dev` stops, and the next `dev` starts these servers again.
 
@@ -69,7 +69,7 @@ impl Orders {
         Orders { path: folder.join("orders") }
     }
 
-    /// An empty folder. What an earlier `dev` has not answered is void.
+    /// Creates the folder empty, discarding requests that an earlier `dev` left unanswered.
     pub(super) fn open(folder: &Path) -> io::Result<Orders> {
         let orders = Orders::of(folder);
         if orders.path.exists() {
@@ -97,7 +97,7 @@ impl Orders {
         self.put(name, "answer", &answer.unwrap_or_else(|why| format!("error: {why}")))
     }
 
-    /// Writes a file as a whole.
+    /// Writes a file atomically.
     fn put(&self, name: &str, kind: &str, text: &str) -> io::Result<()> {
         let temporary = self.path.join(format!("{name}.{kind}-part"));
         fs::write(&temporary, text)?;
@@ -115,7 +115,7 @@ enum ProviderRequest {
 }
 
 impl DevCluster<'_> {
-    /// Does what automatic scaling has asked for.
+    /// Serves the next request of automatic scaling, if there is one.
     pub(super) fn serve_orders(&mut self) {
         let Some(orders) = self.orders.clone() else { return };
         let done = orders.next().and_then(|order| {
@@ -167,7 +167,7 @@ impl DevCluster<'_> {
         }
     }
 
-    /// Added servers go first: `dev` has told its user the ports of the others.
+    /// Added servers must leave first, because `dev` has printed the ports of the initial servers for its user.
     fn may_stop(&self, name: &str) -> String {
         let added = &self.servers[self.plan.members.len()..];
         match added.is_empty() || added.iter().any(|server| address(server) == name) {
@@ -177,11 +177,11 @@ impl DevCluster<'_> {
         .to_string()
     }
 
-    /// Ends a server that has left the cluster, or was started for nothing, and removes its data.
+    /// Stops a server that has left the cluster or was never needed, and removes its data.
     fn remove(&mut self, name: &str) -> CommandResult<()> {
         let first = self.plan.members.len();
         let Some(at) = self.servers[first..].iter().position(|server| address(server) == name) else {
-            // It is gone already, or `dev` must go on with it.
+            // The server is gone already, or is one of the initial servers, which `dev` keeps.
             return Ok(());
         };
         let mut server = self.servers.remove(first + at);

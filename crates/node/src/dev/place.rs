@@ -52,7 +52,7 @@ impl DevFolder {
         }
     }
 
-    /// The shape of the cluster: the stored one, if there is one. Numbers that differ from it are refused.
+    /// The stored shape of the cluster, or a new shape from the flags. Flags that contradict a stored shape are refused.
     pub(super) fn shape(&self, given: &ShapeFlags) -> io::Result<Shape> {
         let shape = match fs::read_to_string(self.shape_file()) {
             Ok(text) => {

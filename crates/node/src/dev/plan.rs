@@ -21,7 +21,7 @@ use std::{
 /// One server.
 #[derive(Clone, Debug)]
 pub(super) struct ServerSpec {
-    /// From 1.
+    /// The server's number, from 1.
     pub(super) number: u16,
     /// Its sockets.
     pub(super) listen: Listen,
@@ -68,7 +68,7 @@ impl DevPlan {
             })?;
             let mut flags = flags(place, shape, dev, (number, &folder, &listen), password.is_some())?;
             if number > shape.servers {
-                // Until it is a member, it must announce itself.
+                // A spare needs seeds to announce itself until it is a member.
                 flags.extend(["--seeds".into(), seeds(&members).into()]);
             }
             let log = place.path.join(format!("server{number}.log"));
@@ -84,7 +84,7 @@ impl DevPlan {
         self.password.as_ref().map(|(password, _)| password.as_str())
     }
 
-    /// The servers to start: the first ones, then those that automatic scaling added before and that have not left since.
+    /// The servers to start: the initial servers, then the spares that automatic scaling has added and that are still in use.
     pub(super) fn to_start(&self) -> impl Iterator<Item = &ServerSpec> {
         let in_use = |member: &&ServerSpec| member.folder.exists() && !folder::has_left(&member.folder);
         self.members.iter().chain(self.spares.iter().filter(in_use))
@@ -110,7 +110,7 @@ impl DevPlan {
     }
 }
 
-/// The peer ports of the first servers.
+/// The peer ports of the initial servers.
 fn seeds(members: &[ServerSpec]) -> String {
     let peers: Vec<String> = members.iter().map(|member| member.listen.peer.to_string()).collect();
     peers.join(",")
@@ -180,7 +180,7 @@ fn flags(
     Ok(flags)
 }
 
-/// Flags of the servers on whose values `dev` relies if it sets them, and the advice for each.
+/// Server flags that the user must not override if `dev` sets them, each with the advice for the error.
 const RESERVED_FLAGS: [(&str, &str); 10] = [
     ("--data", "each server needs its own folder. Put it before `--`"),
     ("--port", "each server needs its own ports. Put it before `--`"),
@@ -196,7 +196,7 @@ const RESERVED_FLAGS: [(&str, &str); 10] = [
 /// Flags that never work after `--`.
 const ALWAYS_RESERVED: [&str; 3] = ["--password", "--password-file", "--cluster-secret"];
 
-/// Whether the words have this flag, with its value behind `=` or in the next word.
+/// Whether `words` contains this flag, as `--flag=value` or `--flag value`.
 fn has_flag(words: &[OsString], flag: &str) -> bool {
     words.iter().any(|word| word.to_string_lossy().split('=').next() == Some(flag))
 }

@@ -17,7 +17,7 @@ use std::{
 
 /// A server that takes longer to stop is killed.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pause between two checks of a server that is expected to change.
+/// Pause between two checks while waiting for a server.
 pub(super) const POLL: Duration = Duration::from_millis(10);
 /// Timeout of each request in the search for a running server.
 const FIND_TIMEOUT: Duration = Duration::from_millis(500);
@@ -100,7 +100,7 @@ impl ServerProcess {
         }
     }
 
-    /// How long ago it was started or found.
+    /// How long ago the server was started or found.
     pub(super) fn age(&self) -> Duration {
         self.started.elapsed()
     }
@@ -143,7 +143,7 @@ impl ServerProcess {
         }
     }
 
-    /// Waits for its end until the deadline.
+    /// Waits until the server ends or the deadline passes. Returns whether it has ended.
     pub(super) fn ends_by(&mut self, deadline: Instant) -> bool {
         while !self.has_ended() && Instant::now() < deadline {
             thread::sleep(POLL);

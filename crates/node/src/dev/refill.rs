@@ -22,8 +22,8 @@ const REJOIN_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(200);
 
 impl DevCluster<'_> {
-    /// Positions of the servers that lost their data folder: they started on an empty one, with a node id that is not in
-    /// the layout of the others. Members that automatic scaling has added, and whose folders are gone, are started first.
+    /// The indices of the servers that lost their data folder: they started on an empty folder, with a node id that is not in the
+    /// cluster's layout. Also starts and includes the members that automatic scaling has added and whose folders are gone.
     pub(super) fn lost(&mut self, identified: &[Option<Identified>]) -> CommandResult<Vec<usize>> {
         let layout = identified.iter().flatten().find_map(Identified::decode_layout);
         // Without a cluster there is no data to lose.

@@ -1,30 +1,30 @@
 //! The shape of a `dev` cluster: how many servers, in which data centres, on which ports. Does no I/O.
 //!
 //! A cluster keeps its shape, because its layout contains the addresses and data centres. Only the delay between data
-//! centres may differ from start to start.
+//! centres may change between starts.
 
 use clockwise::DELAY_MS;
 use clockwise_core::limits::REPLICAS;
 use serde::{Deserialize, Serialize};
 use std::{path::Path, str::FromStr};
 
-/// Most servers on one machine.
+/// The maximum number of servers on one machine.
 pub(super) const SERVERS: u16 = 32;
-/// Copies of a key in each data centre, if it has as many servers.
+/// The default number of copies of a key in each data centre, if it has enough servers.
 const COPIES: u16 = 3;
 /// First cluster port.
 const PORT: u16 = 7001;
 
-/// The numbers that define a `dev` cluster, as its folder stores them. Fields that older versions did not write are left out where they say nothing new.
+/// The numbers that define a `dev` cluster, as stored in its folder. Fields that older versions lack are omitted at their defaults.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Shape {
     /// How many servers, in all data centres.
     pub(super) servers: u16,
-    /// Cluster port of the first.
+    /// Cluster port of the first server.
     pub(super) port: u16,
     /// Copies of every key.
     pub(super) replicas: u8,
-    /// How many data centres, each with as many servers.
+    /// How many data centres. All have the same number of servers.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub(super) data_centres: u16,
     /// Delay of messages between data centres, each way, in milliseconds.
@@ -44,7 +44,7 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// Data centres with as many servers each, written as `3x2`.
+/// Data centres with the same number of servers each, written as `3x2`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct DataCentres {
     number: u16,
@@ -87,7 +87,7 @@ impl ShapeFlags {
             return Err(format!("--servers {servers}: 1 to {SERVERS}"));
         }
         let most = REPLICAS as u16;
-        // As many in each data centre, so that each has a quorum of its own.
+        // The same number of copies in each data centre, so that each has a quorum of its own.
         let each = COPIES.min(servers / data_centres).min(most / data_centres).max(1);
         let replicas = self.replicas.unwrap_or((each * data_centres).min(most) as u8);
         if u16::from(replicas) > servers {

@@ -61,7 +61,7 @@ impl DevPlan {
         )
     }
 
-    /// How to try the levels by data centre, if there are several.
+    /// Example commands for the levels that depend on data centres. Empty if there is only one data centre.
     fn levels(&self) -> String {
         let Some(dc) = self.shape.data_centre(1) else { return String::new() };
         let far = match self.shape.delay_ms {

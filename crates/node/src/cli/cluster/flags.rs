@@ -47,7 +47,7 @@ fn pair<'a>(text: &'a str, example: &str) -> Result<(&'a str, &'a str), String> 
         .ok_or_else(|| format!("write it like {example}"))
 }
 
-/// New servers, with commas between them. They are asked with the password of the cluster, which they must have.
+/// Parses comma-separated new servers. Passwords in URLs are dropped: new servers must have the cluster's password.
 fn added(text: &str) -> Result<String, String> {
     if text.trim().eq_ignore_ascii_case(WAITING) {
         return Ok(WAITING.to_owned());

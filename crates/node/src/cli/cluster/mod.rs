@@ -1,7 +1,7 @@
 //! `cluster`: adds, removes and replaces servers, and changes weights and replicas, while the cluster serves.
 //!
-//! `plan` shows a change before it is made, `commit` makes it. The servers carry it out by themselves: the other
-//! commands only watch it, pace it or abort it.
+//! `plan` previews a change, and `commit` begins it. The servers carry the change out by themselves: the other commands
+//! only watch, throttle or abort it.
 
 mod flags;
 mod pages;

@@ -1,4 +1,4 @@
-//! The plan and the progress of a change, as people read them.
+//! Formats the plan and the progress of a layout change for people.
 
 use crate::out::{self, CommandResult, columns};
 use clockwise_admin::{
@@ -10,7 +10,7 @@ use clockwise_admin::{
 use clockwise_core::{layout::LayoutSpec, layout_log::Stage};
 use std::io::{self, IsTerminal};
 
-/// Characters of the bar, and of the one for narrow terminals.
+/// The width of the progress bar in characters, normally and on narrow terminals.
 const BAR: u64 = 30;
 const SHORT_BAR: u64 = 10;
 
@@ -25,7 +25,7 @@ pub(super) fn plan_page(plan: &ChangePlan) -> String {
         plan.target.spec.epoch.0,
         changed([0, 1].map(|at| shown(plan.replicas[at], &plan.by_dc[at])))
     );
-    // Where data centres have numbers, shares can be compared within each.
+    // With replica counts per data centre, shares are comparable only within a data centre, so show that column.
     let with_dc = plan.by_dc.iter().any(|by_dc| !by_dc.is_empty());
     let mut rows =
         vec![["server", "", "cluster port", "weight", "slots held", "share"].map(str::to_owned).to_vec()];
@@ -105,9 +105,9 @@ fn form(progress: &ChangeProgress, bar: u64, with_slots: bool, with_bytes: bool)
 /// How progress is shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Style {
-    /// One line that changes on a terminal; elsewhere a new line for each change.
+    /// On a terminal, one line that is redrawn; elsewhere a new line for each update.
     Bar,
-    /// A JSON object on a line of its own, for each change.
+    /// One line of JSON for each update.
     Json,
     Quiet,
 }
@@ -127,7 +127,7 @@ pub(super) fn watch(members: &mut Members, target: Option<&LayoutSpec>, style: S
 struct Screen {
     style: Style,
     last: String,
-    /// The command follows a change, so its end is reported separately.
+    /// A layout change was seen or is expected, so `watch` reports its end separately.
     saw_change: bool,
 }
 
@@ -152,17 +152,17 @@ impl Screen {
         }
         self.last.clone_from(&line);
         match on_terminal {
-            // Back to the beginning of the line, and delete what is there.
+            // Return to the start of the line, and erase it.
             true => out::raw(format!("\r\u{1b}[K{line}").as_bytes()),
             false if line.is_empty() => Ok(()),
             false => out::line(line),
         }
     }
 
-    /// Leaves the last line as it is.
+    /// Ends the progress line on a terminal, so that later output does not overwrite it.
     fn end(&self) {
         if self.style == Style::Bar && io::stdout().is_terminal() && !self.last.is_empty() {
-            // What comes next reports errors of the terminal.
+            // If the terminal has failed, the next output reports the error.
             let _ = out::raw(b"\n");
         }
     }

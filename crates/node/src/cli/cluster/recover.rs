@@ -1,4 +1,4 @@
-//! `cluster recover`: goes on without a majority of the members that is gone for good.
+//! `cluster recover`: continues after the permanent loss of a majority of the members.
 
 use crate::{flags::ReportFlags, out::CommandResult};
 use clap::Args;
@@ -9,7 +9,7 @@ use clockwise_admin::{
 use clockwise_core::slot::Slot;
 use serde_json::json;
 
-/// Ranges of slots that are printed. With `--json` there are all.
+/// How many ranges of slots are printed. `--json` prints all.
 const SHOWN: usize = 20;
 
 /// Flags of `cluster recover`.
@@ -62,7 +62,7 @@ impl Recover {
     }
 }
 
-/// The slots that lose data. Each line has its line feed in front.
+/// Describes the slots that lose data. Each line starts with a line feed.
 fn loss_page(Recovery { gone, doubtful, .. }: &Recovery) -> String {
     if gone.is_empty() && doubtful.is_empty() {
         return "\nno slot has lost a quorum of its owners: lost are only writes that fewer owners had"

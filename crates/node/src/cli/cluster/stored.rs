@@ -1,7 +1,7 @@
-//! The plan that was shown last, in a file, so that `cluster commit` carries out exactly that.
+//! Stores the plan that was shown last in a file, so that `cluster commit` carries out exactly that plan.
 //!
-//! There is one file for each cluster, in the user's state folder. It does not contain the keys of the layout: `commit`
-//! takes them from the current layout.
+//! There is one file for each cluster, in the user's state folder. The file omits the layout's secret keys: `commit` takes
+//! them from the current layout.
 
 use clockwise::settings::read_text;
 use clockwise_admin::{
@@ -20,7 +20,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Longest file that is read, in bytes: the largest layout as hex digits takes less.
+/// The size limit of the file, in bytes. The largest layout in hex digits is smaller.
 const FILE_BYTES: u64 = 64 << 20;
 const VERSION: u32 = 1;
 
@@ -44,7 +44,7 @@ fn plan_file(cluster: &[u8; 16]) -> Result<PathBuf, String> {
     Ok(folder.join("clockwise").join(format!("plan-{}.json", hex(cluster))))
 }
 
-/// Keeps a plan. It replaces an earlier one for the same cluster.
+/// Saves a plan, replacing any earlier plan for the same cluster.
 pub(super) fn save(target: &TargetLayout) -> Result<(), String> {
     let path = plan_file(&target.spec.cluster)?;
     save_at(&path, target).map_err(|error| format!("the plan cannot be kept in {}: {error}", path.display()))
@@ -63,7 +63,7 @@ fn save_at(path: &Path, target: &TargetLayout) -> io::Result<()> {
     };
     let folder = path.parent().expect("the path ends with a file name");
     fs::create_dir_all(folder)?;
-    // A reader sees the old plan or the new one, never a part.
+    // Write and rename, so that a reader never sees a partial plan.
     let fresh = path.with_extension(format!("{}.new", std::process::id()));
     let mut file = fs::File::create(&fresh)?;
     file.write_all(&serde_json::to_vec(&stored)?)?;
@@ -97,9 +97,9 @@ fn load_from(path: &Path, present: &LayoutSpec) -> Result<TargetLayout, String> 
     Ok(TargetLayout { spec, dead })
 }
 
-/// Forgets the plan after it was carried out.
+/// Deletes the plan after it was carried out.
 pub(super) fn forget(cluster: &[u8; 16]) {
-    // A plan that stays is refused, because its epoch is over.
+    // A leftover plan is harmless: it is refused, because its epoch is outdated.
     let _ = plan_file(cluster).map(fs::remove_file);
 }
 
