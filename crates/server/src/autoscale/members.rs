@@ -1,7 +1,7 @@
-//! What automatic scaling asks of servers over the network, after comparing cluster id and node id.
+//! The network requests of automatic scaling. Servers are identified by their cluster id and node id.
 //!
-//! A provider may spell a name otherwise than its server does, and an address may have passed to another server, so a
-//! name alone decides nothing.
+//! A name alone does not identify a server: the provider may spell it differently, and an address may have passed to
+//! another server.
 
 use crate::{server::ServerHandle, settings::Settings};
 use clockwise_admin::{
@@ -59,7 +59,7 @@ impl ClusterAccess {
         let mut members = self.members(me)?;
         members.refresh();
         let target = plan(&members, &ChangeRequest { add, remove, ..ChangeRequest::default() })?.target;
-        // An operator may remove a dead server and lose what only that server has. A machine must not.
+        // An operator may remove a dead server and lose what only that server has. Automatic scaling must not.
         if let Some(dead) = target.dead.first() {
             return Err(Error { kind: ErrorKind::DataLoss, message: format!("{dead} does not answer") });
         }
@@ -76,8 +76,8 @@ impl ClusterAccess {
         new.collect()
     }
 
-    /// Divides servers into the ones that may be stopped, and the reasons why the others must not be. A server that has left
-    /// has ended, so silence is no reason.
+    /// Returns the servers that may be stopped, and why each of the others must not be. A server that does not answer
+    /// may be stopped, because a server exits when it has left the cluster.
     pub(super) fn stoppable(&self, names: Vec<String>) -> (Vec<String>, Vec<String>) {
         let (mut stoppable, mut reasons) = (Vec::new(), Vec::new());
         for (relation, name) in self.relations(&names).into_iter().zip(names) {
@@ -90,7 +90,7 @@ impl ClusterAccess {
         (stoppable, reasons)
     }
 
-    /// Asks the servers at these addresses who they are.
+    /// Identifies the servers at these addresses.
     fn relations(&self, addresses: &[String]) -> Vec<Result<Relation>> {
         let Some(layout) = self.server.layout() else { return Vec::new() };
         let spec = layout.spec();

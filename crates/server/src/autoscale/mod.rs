@@ -1,8 +1,8 @@
-//! Automatic scaling: a thread that has the scaler of `core` decide every second, and carries out what it orders.
+//! Automatic scaling: a thread that runs the scaler of `core` every second, and carries out the scaler's orders.
 //!
-//! New servers come from the operator's program ([`provider`]). Members are added and removed with the functions of
-//! the crate `admin`, through this server's own cluster port. The thread takes no decision itself, and serves nobody:
-//! it may wait for others.
+//! New servers come from the operator's program ([`provider`]). Members are added and removed with the functions of the
+//! crate `admin`, through this server's own cluster port. The thread makes no decisions itself. No request depends on
+//! it, so it may block.
 
 mod members;
 mod provider;
@@ -30,7 +30,7 @@ use std::{
 
 /// Time between two decisions.
 const EVERY: Duration = Duration::from_secs(1);
-/// Time between two searches for new servers at all members, while none is known to be on its way.
+/// How often all members are asked for new servers, while no new server is expected.
 const SEARCH_EVERY_MS: u64 = 5_000;
 
 /// Starts the thread, if automatic scaling is on.
@@ -75,12 +75,12 @@ struct Autoscaler {
     /// The server that the provider was asked about last.
     candidate: String,
     server: ServerHandle,
-    /// Made when this server is a member.
+    /// Created once this server is a member.
     scaler: Option<(MemberNumber, Scaler)>,
     call: Option<Call>,
     /// Details of the last failure.
     failure: Option<String>,
-    /// Why the first candidate of the present round of questions does not leave.
+    /// Why the first candidate of the current round of `may-stop` requests must stay.
     refusal: Option<String>,
     /// The reason of the last decision that was logged.
     logged: Option<text::ReasonKey>,
@@ -126,7 +126,7 @@ impl Autoscaler {
         self.scaler = Some((me, scaler));
     }
 
-    /// Completes the servers that wait: a new server tells one member, which need not be this one.
+    /// Adds the new servers that other members know of to `view.waiting`: a new server announces itself to only one member.
     fn find_new_servers(&mut self, me: MemberNumber, scaler: &mut Scaler, view: &mut View, now_ms: u64) {
         let is_arriving = *scaler.task() == Task::Arriving;
         if self.program.is_none() || !scaler.looks_for_servers(view) {
@@ -188,7 +188,7 @@ impl Autoscaler {
             }
         };
         tracing::info!("autoscale: {why}");
-        // Only the best candidate is an event: a large cluster would push all other events out.
+        // Only the refusal of the first candidate is recorded: in a large cluster, refusals would displace all other events.
         if self.refusal.is_none() {
             self.server.note_scaling(why.clone());
             self.refusal = Some(why);
@@ -257,7 +257,7 @@ impl Autoscaler {
         }
     }
 
-    /// Calls the operator's program. Returns whether it runs.
+    /// Calls the operator's program. Returns whether the program was started.
     fn call_provider(&mut self, order: u64, mut request: Value) -> bool {
         request["host"] = json!(self.host);
         let Some(program) = &self.program else { return false };
@@ -268,7 +268,7 @@ impl Autoscaler {
         self.call.is_some()
     }
 
-    /// A change that could not be proposed in time may still begin, so the scaler waits for a while in any case.
+    /// Reports a failed proposal. The scaler still waits for a while, because a proposal that timed out may yet take effect.
     fn proposed(&mut self, done: Result<(), Error>) {
         if let Err(why) = done {
             self.fail(format!("the cluster was not changed: {why}"));
@@ -291,7 +291,7 @@ impl Autoscaler {
         self.failure = Some(why);
     }
 
-    /// Publishes the state of the scaler, and logs a decision that has another reason than the last one.
+    /// Publishes the state of the scaler, and logs the decision if its reason has changed.
     fn publish(&mut self, scaler: &Scaler, cluster: &View, now_ms: u64) {
         let decision = scaler.decision();
         let reason = text::reason(decision, &|dc| self.server.dc_name(dc));

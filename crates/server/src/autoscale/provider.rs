@@ -1,8 +1,8 @@
 //! The operator's program that starts and stops servers. It gets a JSON object on standard input, and answers with one on
 //! standard output; `docs/autoscale.md` describes both.
 //!
-//! The program runs without a shell, and in a process group of its own, so that a hanging one can be ended with all that
-//! it has started. What it prints is limited.
+//! The program runs without a shell, and in a process group of its own, so that it can be killed with all its children
+//! if it hangs. The size of its captured output is limited.
 
 use crate::limits::PROVIDER_BYTES;
 use clockwise_admin::address::parse_server;
@@ -20,7 +20,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A server that the program has started may hold its output open. Then the rest counts after this time.
+/// How long to wait for the end of the output after the program exits. A server that it has started may hold the pipe open.
 const OUTPUT_GRACE: Duration = Duration::from_millis(500);
 /// Characters of an error that are kept.
 const SHOWN: usize = 300;
@@ -45,7 +45,7 @@ struct Started {
 }
 
 impl Capture {
-    /// Reads until the end, and keeps the first part.
+    /// Reads the stream to its end on a new thread, and keeps the first `PROVIDER_BYTES`.
     fn listen(mut from: impl Read + Send + 'static) -> io::Result<Capture> {
         let capture = Capture::default();
         let shared = capture.clone();
@@ -81,7 +81,7 @@ impl Call {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         let mut child = command.spawn()?;
         let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-        // The pipe may be too small for the names of all members. A program that does not read them may still work.
+        // A separate thread writes: the names of all members may not fit into the pipe, and the program need not read them.
         let (mut stdin, request) = (stdin.expect("it is piped"), format!("{request}\n"));
         thread::Builder::new()
             .name("provider".to_owned())
@@ -102,7 +102,7 @@ impl Call {
         }
         let (at, status) = self.ended?;
         let ((output, all_output), (errors, all_errors)) = (self.output.text(), self.errors.text());
-        // The threads that read may be later than the end of the program.
+        // The reader threads may finish after the program has exited.
         let is_complete = if status.success() { all_output } else { all_errors };
         if !is_complete && at.elapsed() < OUTPUT_GRACE {
             return None;
@@ -114,10 +114,10 @@ impl Call {
         Some(Err(format!("{status}: {last}")))
     }
 
-    /// Ends the program and all that belongs to its group.
+    /// Kills the program and its process group.
     pub(super) fn end(mut self) {
         if let Some(group) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
-            // It may have ended by itself.
+            // The program may have exited already.
             let _ = kill_process_group(group, Signal::KILL);
         }
         let _ = self.child.wait();

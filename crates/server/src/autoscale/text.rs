@@ -1,4 +1,4 @@
-//! The words for decisions, tasks and troubles.
+//! The texts that describe the scaler's decisions, tasks and failures.
 
 use clockwise_core::{
     ids::MemberNumber,
@@ -15,7 +15,7 @@ pub(super) fn word(decision: &Decision) -> &'static str {
     }
 }
 
-/// Why it was decided. `dc` gives the name of a data centre.
+/// The reason for a decision. `dc` gives the name of a data centre.
 pub(super) fn reason(decision: &Decision, dc: &dyn Fn(u16) -> String) -> String {
     let pressure = |load: &Pressure| pressure(load, dc);
     match decision {
@@ -67,8 +67,8 @@ pub(super) fn reason(decision: &Decision, dc: &dyn Fn(u16) -> String) -> String 
     }
 }
 
-/// Changes when a decision has another reason, and not with every number in it. Has the server that is the reason, and
-/// the number of servers to add.
+/// Identifies the reason for a decision, ignoring load figures: the cause, the server concerned, and the number of
+/// servers to add.
 pub(super) type ReasonKey = (Cause, Option<MemberNumber>, u16);
 
 /// The variant of a decision and of its reason.
@@ -99,7 +99,7 @@ pub(super) fn reason_key(decision: &Decision) -> ReasonKey {
     (kind, server, more)
 }
 
-/// What the scaler does. `None`: nothing.
+/// What the scaler is doing. `None` if it is idle.
 pub(super) fn task(task: &Task) -> Option<String> {
     Some(match task {
         Task::None => return None,
@@ -162,7 +162,7 @@ fn pressure(load: &Pressure, dc: &dyn Fn(u16) -> String) -> String {
     format!("{} in {} at {} of its target", measure(load.resource), dc(load.dc), percent(load))
 }
 
-/// A resource, for people.
+/// The name of a resource in messages for people.
 fn measure(resource: Resource) -> &'static str {
     match resource {
         Resource::Cpu => "CPU",
