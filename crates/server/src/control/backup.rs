@@ -1,6 +1,6 @@
 //! `CW.BACKUP`: preserves the server's data as of one instant in a folder inside the data folder, while the server
-//! keeps running. `clockwise backup` copies that folder and then has it removed. The tables in it are hard links, so it
-//! only takes space for tables that are merged away meanwhile.
+//! keeps running. `clockwise backup` copies that folder and then has it removed. The folder's tables are hard links, so
+//! it takes space only for tables that are merged away meanwhile.
 //!
 //! A separate thread waits for the shards, and the control thread adds the server's identity and layout. There is one
 //! backup at a time, and the folder is never removed while somebody copies it (`folder::kept`). A backup that was not
@@ -24,7 +24,7 @@ use std::{
     time::Duration,
 };
 
-/// What the server does for a backup. Belongs to the control thread.
+/// The state of the server's backup. Belongs to the control thread.
 #[derive(Debug)]
 pub(super) enum Backups {
     Idle,
@@ -46,7 +46,7 @@ impl Backups {
         backups
     }
 
-    /// Time passed: frees the space of a backup whose reader has died.
+    /// Called periodically: frees the space of a backup whose reader has died.
     pub(super) fn poll(&mut self, shared: &Shared, folder: &Folder) {
         if matches!(self, Backups::Kept)
             && kept::is_claimed(&shared.settings.data_dir)
@@ -91,7 +91,7 @@ impl Backups {
         }
     }
 
-    /// The shards have done their part.
+    /// Completes the backup once the shards have written their parts, and answers the client.
     pub(super) fn on_made(&mut self, shared: &Shared, folder: &Folder, result: io::Result<u64>, to: ReplyTo) {
         *self = Backups::Kept;
         let result = result.and_then(|bytes| {
@@ -121,7 +121,7 @@ fn make(shared: &Shared, disk: &dyn Disk) -> io::Result<u64> {
     let (sender, parts) = mpsc::channel();
     shared.mailboxes.broadcast(|| ShardMessage::Checkpoint(sender.clone()));
     drop(sender);
-    // All shards are waited for, also when one has failed: a late one would write into the folder of the next backup.
+    // Wait for all shards, even if one has failed: a late shard would write into the folder of the next backup.
     let part = |_| parts.recv_timeout(Duration::from_millis(BACKUP_MS)).map_err(|_| too_late());
     let parts = (0..shared.shards).map(part).collect::<io::Result<Vec<_>>>()?;
     let parts = parts.into_iter().collect::<io::Result<Vec<_>>>()?;

@@ -1,5 +1,5 @@
 //! The layout log on this server, as part of the control thread: makes votes and records durable, has all shards
-//! work under a new record, and passes messages between the chain and its peers.
+//! work under a new record, and passes messages between `LayoutLog` and the peers.
 
 use crate::{
     folder::Folder,
@@ -26,7 +26,7 @@ pub(super) struct LayoutLogHost {
     chain: Option<LayoutLog>,
     /// The epoch of the record that the shards are changing to.
     entering: Option<Epoch>,
-    /// When this server has entered a record without itself.
+    /// When this server entered a record in which it is no longer a member.
     left: Option<Instant>,
     /// When the last proposal or message about the layout arrived.
     active_at: Option<Instant>,
@@ -35,7 +35,7 @@ pub(super) struct LayoutLogHost {
 /// A ballot may go on for this long without a message, and needs ticks meanwhile.
 const BALLOT_ACTIVITY: Duration = Duration::from_secs(60);
 
-/// For this long at least after it has left, a server still passes requests on to the others.
+/// A server that has left the cluster still forwards requests for at least this long.
 const LEAVE_GRACE: Duration = Duration::from_millis(LINK_LEAVES_MS / 2);
 
 impl LayoutLogHost {
@@ -48,7 +48,7 @@ impl LayoutLogHost {
         self.entering = None;
         self.chain = folder.record.clone().and_then(|newest| {
             let me = newest.by_node(self.shared.node)?.number;
-            // Without randomness two proposers may take longer to get out of each other's way.
+            // Without randomness competing proposers may preempt each other for longer.
             let seed = getrandom::u64().unwrap_or(0);
             let vote = folder.vote().map(|stored| stored.map(Vote::decode).transpose());
             let damaged = !matches!(vote, Ok(Ok(_)));
@@ -62,8 +62,8 @@ impl LayoutLogHost {
         });
     }
 
-    /// Called when the server starts and when it gets its first layout. Goes on with a record that an earlier process
-    /// has written but not entered with all shards.
+    /// Called when the server starts and when it gets its first layout. Resumes with a record that an earlier process
+    /// has stored but not entered on all shards.
     pub(super) fn start(&mut self, folder: &mut Folder) -> io::Result<()> {
         self.begin(folder);
         let Some(newest) = self.chain.as_ref().map(|chain| Arc::clone(chain.newest())) else { return Ok(()) };
@@ -80,7 +80,7 @@ impl LayoutLogHost {
         }
     }
 
-    /// A cluster has made this server, which belonged to none, a member.
+    /// Handles the invitation by which a cluster makes this new server a member.
     pub(super) fn join(&mut self, record: Bytes, folder: &mut Folder) -> io::Result<()> {
         let record = LayoutRecord::decode(record).ok().map(Arc::new);
         // A peer may send any bytes, or send them twice.
@@ -97,8 +97,8 @@ impl LayoutLogHost {
         Ok(())
     }
 
-    /// A member reports that this server has left the cluster. If that is news, the server serves nothing from now on, and no process
-    /// starts on its folder again.
+    /// A member reports that this server has left the cluster. If the server did not know that, it serves nothing from
+    /// now on, and no process starts on its folder again.
     pub(super) fn on_left(&mut self, by: MemberNumber, folder: &mut Folder) -> io::Result<()> {
         if let Some(chain) = self.chain.as_mut().filter(|chain| chain.has_left()) {
             chain.informed(by);
@@ -109,7 +109,7 @@ impl LayoutLogHost {
         Ok(())
     }
 
-    /// A message of a peer.
+    /// Handles a message from a peer.
     pub(super) fn on_message(
         &mut self,
         from: MemberNumber,
@@ -120,13 +120,13 @@ impl LayoutLogHost {
         self.step(folder, |chain, now_ms, stored| chain.on_message(from, message, now_ms, stored))
     }
 
-    /// A peer works under a newer layout.
+    /// Handles the notice that a peer works under a newer layout.
     pub(super) fn peer_has_newer(&mut self, from: MemberNumber, folder: &mut Folder) -> io::Result<()> {
         self.active_at = Some(Instant::now());
         self.step(folder, |chain, now_ms, _| chain.peer_has_newer(from, now_ms))
     }
 
-    /// An operator wants to change the layout. The inner result tells why the change cannot be proposed.
+    /// Proposes a layout change. The inner result tells why the change cannot be proposed.
     pub(super) fn change(
         &mut self,
         change: LayoutChange,
@@ -142,14 +142,14 @@ impl LayoutLogHost {
         Ok(reply)
     }
 
-    /// Whether no change of the layout is under way or proposed, so that [`LayoutLogHost::poll`] may come rarely.
+    /// Whether no change of the layout is under way or proposed, so that [`LayoutLogHost::poll`] may be called rarely.
     pub(super) fn is_idle(&self) -> bool {
         let is_stable =
             self.chain.as_ref().is_some_and(|chain| chain.newest().next().is_none() && !chain.has_left());
         is_stable && self.entering.is_none() && self.active_at.is_none_or(|at| at.elapsed() > BALLOT_ACTIVITY)
     }
 
-    /// Time passed, or a shard has changed to a new layout.
+    /// Called periodically, and when a shard has switched to a new layout.
     pub(super) fn poll(&mut self, folder: &mut Folder) -> io::Result<()> {
         let newest =
             |shared: &Shared| shared.record().expect("a record is published before the shards enter it");
@@ -186,7 +186,7 @@ impl LayoutLogHost {
         self.step(folder, |chain, now_ms, _| chain.on_tick(now_ms))
     }
 
-    /// Gives the chain an input and carries out what it asks for.
+    /// Gives the layout log an input and carries out its effects.
     fn step(
         &mut self,
         folder: &mut Folder,
@@ -197,7 +197,7 @@ impl LayoutLogHost {
         let out = input(chain, now_ms, &|epoch| folder.layout_record(epoch));
         let done = self.apply_effects(out, folder);
         if done.is_err() {
-            // The chain must not rely on a vote or record that is not on disk.
+            // The layout log must not rely on a vote or record that is not on disk.
             self.begin(folder);
         }
         done

@@ -1,6 +1,6 @@
 //! Durable changes outside the storage engine: layouts, incarnations, clock reservations. One thread owns the data
 //! folder's records, so that each change is on disk before any shard learns of it. If the disk is full, the change
-//! is retried until it succeeds, and nothing relies on it before.
+//! is retried until it succeeds, and nothing relies on it until then.
 
 mod backup;
 mod heap;
@@ -32,9 +32,9 @@ use std::{
 
 /// Pause before a step is retried after a full disk.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The longest sleep while nothing is under way. The next reservation of the clock wakes the thread earlier.
+/// The longest sleep while the thread is idle. The next reservation of the clock wakes the thread earlier.
 const IDLE_WAIT: Duration = Duration::from_millis(HLC_RESERVE_MS);
-/// What the thread has failed to do if the layout log meets an error of the disk.
+/// The action that error messages name when the layout log gets a disk error.
 const CHANGE_LAYOUT: &str = "take part in a change of the layout";
 
 /// Starts the thread. It returns the folder when it ends.
@@ -85,8 +85,8 @@ struct ControlThread {
 }
 
 impl Control {
-    /// A copy of the step, if it must be retried after a full disk. There is none for a layout whose requester
-    /// gets the error instead, nor for an outdated folder, on which the server stops in any case.
+    /// A copy of the step, if it must be retried after a full disk. Installing a layout is not retried, because the
+    /// requester gets the error. Nor is marking the folder as outdated, because the server stops anyway.
     fn retry(&self) -> Option<Control> {
         match self {
             Control::Incarnation(incarnation, why) => Some(Control::Incarnation(*incarnation, *why)),
@@ -166,7 +166,7 @@ impl ControlThread {
             }
             Control::Addresses(known) => match self.folder.save_addresses(&known) {
                 Err(error) if !takes_nothing(error.kind()) => {
-                    // The next change is stored again. Until then, a restarted server may search longer for the others.
+                    // The next change of an address tries again. Until then, a restarted server may search longer for the others.
                     tracing::warn!(%error, "the addresses of the other servers cannot be written down");
                     return;
                 }
@@ -213,7 +213,7 @@ impl ControlThread {
 
     fn answer(&self, asker: InstallRequester, result: Result<(), InstallError>) {
         match (asker, result) {
-            // The thread may have given up.
+            // The requesting thread may have timed out.
             (InstallRequester::Thread(reply), result) => drop(reply.try_send(result)),
             (InstallRequester::Client { shard, connection, seq }, result) => {
                 self.shared.mailboxes[usize::from(shard)].post(ShardMessage::Installed {
@@ -225,7 +225,7 @@ impl ControlThread {
         }
     }
 
-    /// Installs the first layout of a new server. The same layout again is accepted as well. Newer ones are decided by
+    /// Installs the first layout of a new server. Installing the same layout again succeeds. Later layouts are decided by
     /// the members of the cluster.
     fn install(&mut self, bytes: Bytes, from_client: bool) -> Result<(), InstallError> {
         let layout = Arc::new(Layout::decode(bytes).map_err(|_| InstallError::Malformed)?);

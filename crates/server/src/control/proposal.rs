@@ -19,7 +19,7 @@ impl Proposal {
         let result = match self {
             Proposal::Thread(change, reply) => {
                 let result = propose(change);
-                // The thread may have given up.
+                // The requesting thread may have timed out.
                 let _ = reply.try_send(to_answer(&result));
                 result
             }
@@ -33,7 +33,7 @@ impl Proposal {
     }
 }
 
-/// Fails unless the versions of all members but the dead ones know the change.
+/// Fails unless all members, except the dead ones, run a release that supports layout changes.
 fn check_versions(shared: &Shared, dead: &[MemberNumber]) -> Result<(), String> {
     let record = shared.record();
     let counts = |member| {
@@ -74,7 +74,7 @@ fn decode(command: LayoutCommand, shared: &Shared) -> Result<LayoutChange, Strin
             Ok(LayoutChange::Recover { on, lost })
         }
         LayoutCommand::Renew { on, member, node } => {
-            // A server whose id is taken away serves nothing any more.
+            // A running server would stop serving if its node id were replaced.
             if is_running(shared, member) {
                 return Err(format!("{member} runs: its disk is not lost"));
             }
