@@ -28,8 +28,8 @@ const PATIENCE: Duration = Duration::from_millis(2);
 /// Longest pause after a part of a table was synced.
 const REST: Duration = Duration::from_millis(20);
 
-/// Syncs a part of a table, then pauses for as long as the sync took. The commit log, whose syncs had to wait, can use
-/// the disk meanwhile.
+/// Syncs a part of a table, then pauses for as long as the sync took. The pause leaves the disk to the commit log,
+/// whose syncs had to wait.
 pub(crate) fn sync_and_rest(file: &dyn DiskFile) -> io::Result<()> {
     let began = Instant::now();
     file.sync()?;
@@ -75,7 +75,7 @@ fn run_lane(shared: &Shared, disk: &dyn Disk, lane: JobLane) {
     }
 }
 
-/// Leaves the processor to others for half of the time. Without pauses, a shard on the same core would wait for whole time
+/// Yields the CPU for half of the time. Without pauses, a shard on the same core would wait for whole time
 /// slices of the scheduler, which are milliseconds. `since`: the end of the last pause.
 fn pause_if_due(since: &mut Instant) {
     let ran = since.elapsed();

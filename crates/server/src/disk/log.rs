@@ -4,7 +4,7 @@
 //! during a sync, so that shards can write meanwhile: with periodic durability they write to the log themselves as long
 //! as that takes no longer than a system call.
 //!
-//! While the disk accepts no writes, the thread keeps what it has, unacknowledged, and writes it once there is space.
+//! While the disk accepts no writes, the thread keeps its batches unacknowledged, and writes them once there is space.
 
 use super::{
     prepare::Preparer,
@@ -24,9 +24,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Forgotten keys leave the log when no more keys have been forgotten for this long, ...
+/// The records of removed keys are erased from the log when no key has been removed for this long, ...
 const ERASE_QUIET: Duration = Duration::from_secs(5);
-/// ... and at the latest this long after the first one was forgotten. That flushes all memtables, so it should not
+/// ... and at the latest this long after the first key was removed. Erasing flushes all memtables, so it should not
 /// happen often.
 const ERASE_AFTER: Duration = Duration::from_secs(20);
 /// If no write follows a sync for this long, the log records that the sync was completed.
@@ -61,7 +61,7 @@ pub(crate) fn start_log_thread(shared: &Arc<Shared>, mut log: Log) -> io::Result
             syncer,
         };
         let ended = writer.run();
-        // No other thread may have the log when it is closed.
+        // Ends the helper threads, which must not use the log once it is closed.
         drop(writer);
         let closed = ended.and_then(|()| {
             let log = queue.log().take();
@@ -76,9 +76,9 @@ pub(crate) fn start_log_thread(shared: &Arc<Shared>, mut log: Log) -> io::Result
 struct LogWriter {
     shared: Arc<Shared>,
     queue: Arc<LogQueue>,
-    /// The position up to which each shard was told that its log is durable.
+    /// The last durable log position that was reported to each shard.
     reported_durable: Vec<Lsn>,
-    /// The position up to which each shard was told that its log is written.
+    /// The last written log position that was reported to each shard.
     reported_written: Vec<Lsn>,
     /// Bytes that were appended but not written yet.
     unwritten_bytes: usize,
@@ -87,9 +87,9 @@ struct LogWriter {
     synced_at: Instant,
     /// When to record in the log that the last sync was completed, if nothing else happens before.
     note_at: Option<Instant>,
-    /// When to try again after the disk accepted nothing.
+    /// When to retry after the disk refused a write.
     retry_at: Option<Instant>,
-    /// Set while the log still holds forgotten keys: when the first and the last of them were forgotten.
+    /// Set while the log still holds records of removed keys: when the first and the last of these keys were removed.
     forgotten: Option<(Instant, Instant)>,
     preparer: Preparer,
     /// `None`: this thread syncs, and the batches that arrive meanwhile share the next sync.
@@ -142,14 +142,14 @@ impl LogWriter {
 
     /// Writes what is waiting, syncs if that is due, and informs the shards.
     fn write_and_sync(&mut self) -> Result<(), LogError> {
-        // Shards write nothing while batches wait, so the answer holds until they are written.
+        // Shards write nothing while batches wait, so the result of `needs_segment` stays valid until the batches are written.
         self.take_sync(self.is_syncing() && self.with_log(|log| log.needs_segment()))?;
         let shards = self.reported_durable.len();
         let written: Vec<Lsn> = self.with_log(|log| {
             log.write()?;
             Ok((0..shards).map(|shard| log.written(shard)).collect())
         })?;
-        // Not reset before the sync: the thread knows now, and no shard has to wake it again.
+        // The shared flag stays set until the sync begins, so that shards do not wake this thread again.
         self.unsynced |= self.queue.unsynced.load(Relaxed);
         let bytes = std::mem::take(&mut self.unwritten_bytes);
         if bytes > 0 {
@@ -183,7 +183,7 @@ impl LogWriter {
         self.syncer.as_ref().is_some_and(Syncer::is_busy)
     }
 
-    /// Takes the result of a sync on the other thread, if there is one.
+    /// Handles the result of a background sync, if there is one. `waits`: block until a running sync ends.
     fn take_sync(&mut self, waits: bool) -> Result<(), LogError> {
         self.syncer
             .as_mut()
@@ -207,7 +207,7 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Does everything else that is due.
+    /// Periodic work: notes the last sync in the log, has the next segment prepared, erases removed keys, publishes metrics.
     fn maintain(&mut self) -> Result<(), LogError> {
         if self.note_at.is_some_and(|at| at <= Instant::now()) {
             self.with_log(Log::note_sync)?;
@@ -221,11 +221,11 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Removes forgotten keys from the files of the log, if that is due.
+    /// Erases the records of removed keys from the log files, if that is due.
     fn erase(&mut self) -> Result<(), LogError> {
         let now = Instant::now();
         let mut noted = self.with_log(Log::take_forgotten);
-        // All writes wait for the sync that ends the segment, so one in the background comes first.
+        // All writes wait for the sync that ends the segment, so a background sync does most of that work first.
         let is_synced = |at| self.syncer.is_none() || !self.unsynced || self.synced_at >= at;
         if self.next_erasure().is_some_and(|at| at <= now && is_synced(at)) {
             self.forgotten = None;
@@ -242,7 +242,7 @@ impl LogWriter {
         Ok(())
     }
 
-    /// When to begin a new segment, so that the old ones with forgotten keys can be removed. Not during a sync.
+    /// When to begin a new segment, so that old segments with removed keys can be deleted. Not during a sync.
     fn next_erasure(&self) -> Option<Instant> {
         let (first, last) = self.forgotten.filter(|_| !self.is_syncing())?;
         Some((first + ERASE_AFTER).min(last + ERASE_QUIET))
@@ -267,7 +267,7 @@ impl LogWriter {
         }
     }
 
-    /// The disk accepted nothing. Everything is kept, and tried again in a moment.
+    /// Handles a write that the disk refused: the batches stay pending, and the write is retried shortly.
     fn stall(&mut self, error: &LogError) {
         if self.retry_at.is_none() {
             tracing::error!(%error, "writes are refused until the disk takes them; reads go on");

@@ -1,8 +1,8 @@
 //! The threads that wait for the disk, so that no shard has to: one writes the commit log, one prepares its next file,
 //! a few run jobs.
 //!
-//! A shard passes its log bytes on and learns from its mailbox up to which position they are durable. An error of the
-//! log is final: the server stops, and nothing that was not synced is ever reported as durable.
+//! A shard sends its batches to the log, and gets the durable position back in its mailbox. An error of the log is
+//! fatal: the server stops, and nothing that was not synced is ever reported as durable.
 
 mod jobs;
 mod log;

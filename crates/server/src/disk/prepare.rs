@@ -50,7 +50,7 @@ impl Drop for Preparer {
     }
 }
 
-/// Prepares segments until enough is ready, or the disk is full.
+/// Prepares segments until enough of them are ready, or the disk is full.
 fn prepare(queue: &LogQueue) -> Result<(), LogError> {
     loop {
         let begun = queue.log().as_mut().and_then(Log::begin_preparing);

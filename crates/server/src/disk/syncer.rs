@@ -1,5 +1,5 @@
-//! A thread that waits for the syncs of the commit log with periodic durability. Writes are acknowledged before their sync
-//! then, so the log thread must stay free to write them. At most one sync is under way.
+//! A thread that syncs the commit log under periodic durability. In that mode writes are acknowledged before their
+//! sync, so the log thread must stay free to write them. At most one sync is under way.
 
 use crate::shared::{LogMessage, Shared};
 use clockwise_store::Syncing;
@@ -35,7 +35,7 @@ pub(super) struct Syncer {
 }
 
 impl Drop for Syncer {
-    /// No file of the log stays open after an error.
+    /// Waits for a running sync, so that no log file stays open after an error.
     fn drop(&mut self) {
         if self.is_busy {
             let _counts_no_more = self.ended.recv();
@@ -58,7 +58,7 @@ impl Syncer {
         Ok(Syncer { begun, ended, is_busy: false })
     }
 
-    /// Whether a sync has begun whose result is not taken.
+    /// Whether a sync has begun whose result has not been taken yet.
     pub(super) fn is_busy(&self) -> bool {
         self.is_busy
     }
