@@ -28,8 +28,8 @@ pub struct Copied {
     pub record: LayoutRecord,
     /// The layout of the next record, if the server stopped while it entered that record.
     pub entering: Option<Arc<Layout>>,
-    /// The slots that the server was filling or repairing. Of a data folder only its commit log can tell, so they are
-    /// not listed here: see [`NewFolder::incomplete`](super::NewFolder::incomplete).
+    /// The slots that the server was rebuilding or repairing. Empty for a data folder, where only a replay of the
+    /// commit log shows them: see [`NewFolder::incomplete`](super::NewFolder::incomplete).
     pub incomplete: BTreeSet<Slot>,
     /// Whether it is a backup and not a data folder.
     pub is_backup: bool,
@@ -59,7 +59,7 @@ impl Copied {
         if layout.by_node(identity.node).is_none() {
             return Err(not_a_copy("its server is still joining its cluster, or has left it".to_owned()));
         }
-        // A damaged record is found by the check of the copy. Older versions kept none beside the layout.
+        // Falls back to the layout alone: older releases stored no layout record, and `check` reports a damaged one.
         let first = LayoutRecord::first(Arc::new(layout));
         let read = |epoch| {
             let bytes = meta::read(&disk, &layout_record(epoch)).ok().flatten()?;
@@ -82,18 +82,18 @@ impl Copied {
         self.layout().by_node(self.identity.node).expect("looked at when it was opened")
     }
 
-    /// Where it is.
+    /// The path of the copy.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Reads all of it, and reports what is damaged.
+    /// Reads the whole copy, and reports what is damaged.
     pub fn check(&self) -> Result<CheckReport, String> {
         check(&self.disk).map(|checked| checked.report)
     }
 }
 
-/// The slots of a backup that are not complete. Its commit log is empty, so the manifests know.
+/// The slots of a backup that are not complete. A backup's commit log is empty, so the manifests are up to date.
 fn incomplete_in_manifests(disk: &RealDisk) -> BTreeSet<Slot> {
     let mut incomplete = BTreeSet::new();
     for cell in 0..CELLS {

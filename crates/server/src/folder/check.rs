@@ -108,7 +108,7 @@ fn belongs(node: NodeId, layout: &Layout, records: &[LayoutRecord]) -> bool {
     layout.by_node(node).is_some() || of_cluster.any(|record| record.by_node(node).is_some())
 }
 
-/// Without one of these the server does not start at all.
+/// All slots. A damaged or missing record of the folder affects them all, because the server does not start.
 fn all() -> Vec<SlotRange> {
     (0..clockwise_core::limits::CELLS).map(SlotRange::cell).collect()
 }

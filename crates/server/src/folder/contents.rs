@@ -64,7 +64,7 @@ impl DataSummary {
         Ok(self.differences(&found))
     }
 
-    /// Each file that is not in `found` as it is here, and how it differs.
+    /// Each file that is missing, different or extra in `found`, with the kind of difference.
     pub(super) fn differences(&self, found: &DataSummary) -> Vec<(String, &'static str)> {
         let changed = self.0.iter().filter_map(|(path, file)| match found.0.get(path) {
             None => Some((path.clone(), "the file is missing")),

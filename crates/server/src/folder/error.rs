@@ -10,14 +10,14 @@ use std::{
 #[derive(Debug)]
 pub struct BootError {
     path: PathBuf,
-    /// Why not.
+    /// Why the folder cannot be used.
     pub problem: Problem,
 }
 
 /// What is wrong with a folder.
 #[derive(Debug)]
 pub enum Problem {
-    /// Another process holds it.
+    /// Another process holds its lock.
     InUse,
     /// It holds this file, which is not Clockwise's.
     NotOurs(String),
@@ -27,9 +27,9 @@ pub enum Problem {
     IsBackup,
     /// It is not empty, but a new folder is needed.
     Taken,
-    /// It is no copy of a server's data, for this reason.
+    /// It is not a copy of a server's data, for this reason.
     NotACopy(String),
-    /// It could not be made from a copy: the step that failed, and the disk's answer.
+    /// It could not be made from a copy: the step that failed, and the I/O error.
     Unwritten(&'static str, io::Error),
     /// It was written in this other format.
     OtherFormat(String),
@@ -46,7 +46,7 @@ pub enum Problem {
     LayoutLost {
         /// The epoch that was installed.
         epoch: u64,
-        /// The epoch that is there; 0 for none.
+        /// The epoch found in the folder; 0 for none.
         found: u64,
     },
     /// Its server has left the cluster.
@@ -55,7 +55,7 @@ pub enum Problem {
     Outlived,
     /// The record of this name is damaged.
     Damaged(&'static str),
-    /// The step that failed, and the disk's answer.
+    /// The step that failed, and the I/O error.
     Io(&'static str, io::Error),
 }
 

@@ -9,7 +9,7 @@ pub(super) const FORMAT: &str = "format";
 /// What this version writes and reads.
 const OURS: &[u8] = b"clockwise 1";
 
-/// The content for a backup. It differs from that of a data folder, so that no server starts on a backup.
+/// The format of a backup. It differs from that of a data folder, so that no server starts on a backup.
 const BACKUP: &[u8] = b"clockwise backup 1";
 
 /// Whether the folder is new. A folder that is neither new nor of this format is refused.
@@ -52,22 +52,22 @@ pub(super) fn is_backup(disk: &dyn Disk) -> Result<bool, String> {
     }
 }
 
-/// Whether the folder has data but no mark, as an interrupted backup or restore leaves it.
+/// Whether the folder has data but no record `format`, as an interrupted backup or restore leaves it.
 pub fn is_unfinished(path: &Path) -> bool {
     path.join(table::DIR).is_dir() && !path.join(FORMAT).exists()
 }
 
-/// Marks a backup, once everything else is in it.
+/// Writes the record `format` of a backup. Must come after all other files.
 pub(super) fn mark_backup(disk: &dyn Disk) -> io::Result<()> {
     meta::save(disk, FORMAT, BACKUP)
 }
 
-/// Marks a new folder.
+/// Writes the record `format` of a data folder.
 pub(super) fn mark(disk: &dyn Disk) -> io::Result<()> {
     meta::save(disk, FORMAT, OURS)
 }
 
-/// Whether nothing but the mark is there.
+/// Whether the folder holds only files that a new folder may have.
 pub(super) fn is_empty(disk: &dyn Disk) -> io::Result<bool> {
     Ok(foreign(disk)?.is_none())
 }
@@ -101,7 +101,7 @@ fn foreign(disk: &dyn Disk) -> io::Result<Option<String>> {
 /// `lost+found` holds what a repair of the file system has found, perhaps a data folder.
 const MAY_BE_EMPTY: [&str; 2] = ["lost+found", "..data"];
 
-/// What storage systems and desktops put into folders on their own.
+/// Whether storage systems or desktops create files of this name on their own.
 fn is_of_systems(name: &str) -> bool {
     const WHOLE: [&str; 12] = [
         ".snapshot",

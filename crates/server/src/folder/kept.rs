@@ -1,7 +1,7 @@
-//! The folder inside a data folder in which a running server keeps its data of one instant, and who may remove it.
+//! The folder inside the data folder in which a running server keeps a snapshot for a backup, and the rules for removing it.
 //!
 //! Whoever copies the folder holds a shared lock on its file `LOCK`, and the server removes the folder only under the
-//! exclusive lock. The system frees the lock of a reader that dies, so no owner has to time out.
+//! exclusive lock. The system frees the lock of a reader that dies, so no timeout is needed.
 
 use super::{Folder, format, save_membership};
 use clockwise_store::{Disk, SubDisk, checkpoint};
@@ -49,7 +49,7 @@ pub(crate) fn remove(disk: &dyn Disk, data: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(error),
     };
-    // The mark goes first, so that no late reader takes the rest for a backup.
+    // The record `format` is removed first, so that no late reader mistakes the remaining files for a backup.
     match fs::remove_file(kept.join(format::FORMAT)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => checkpoint::remove(disk, BACKUP),

@@ -19,7 +19,7 @@ pub fn note(data: &Path) -> io::Result<()> {
     }
 }
 
-/// The time since 1970. `None` if no backup is noted.
+/// The time of the last backup, since 1970. `None` if no backup is noted.
 pub(crate) fn time(data: &Path) -> Option<Duration> {
     fs::metadata(data.join(NAME)).ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()
 }

@@ -49,7 +49,7 @@ use std::{
 const IDENTITY: &str = "identity";
 /// The record of the newest layout.
 const LAYOUT: &str = "layout";
-/// The records of all layouts have this name and their epoch.
+/// The name of a layout record is this prefix and its epoch.
 const LAYOUT_RECORDS: &str = "layout-";
 /// What this server has voted on the next layout.
 const VOTE: &str = "vote";
@@ -57,7 +57,7 @@ const VOTE: &str = "vote";
 const WITNESS: &str = "witness";
 /// The record with the addresses of the other servers.
 const ADDRESSES: &str = "addresses";
-/// The limit for copying, while there is one.
+/// The record with the rate limit for copying slots.
 const COPY_LIMIT: &str = "copy-limit";
 const SCALE_PAUSED: &str = "scale-paused";
 /// The record that marks an outdated folder, on which no server may start again.
@@ -65,7 +65,7 @@ const OUTLIVED: &str = "outlived";
 /// Present if the server has left the cluster.
 const LEFT: &str = "left";
 
-/// A data folder that this process holds.
+/// A data folder that this process has locked.
 pub struct Folder {
     /// Where the engine's files are.
     pub disk: Arc<dyn Disk>,
@@ -125,9 +125,9 @@ impl Folder {
         let fresh = format::check(&*disk, path)?;
         let found = load(&*disk, path, IDENTITY)?;
         let layout = load(&*disk, path, LAYOUT)?;
-        // Without it, this server may fail to notice that another server's folder is outdated.
+        // Without the witness record, this server may fail to notice that another server's folder is outdated.
         let witness = load_or_default(&*disk, WITNESS, "whom this server has met", Witness::decode);
-        // Without them, this server looks for the others where the layout lists them.
+        // Without stored addresses, this server looks for the others where the layout lists them.
         let addresses =
             load_or_default(&*disk, ADDRESSES, "the other servers' addresses", KnownAddresses::decode);
         if meta::load(&*disk, OUTLIVED).is_ok_and(|found| found.is_some()) {
@@ -160,7 +160,7 @@ impl Folder {
             if record.by_node(identity.node).is_none() {
                 return Err(Problem::LayoutOfOthers(identity.node).at(path));
             }
-            // The layout is written before the identity, so it may be newer than the identity says, but not older.
+            // The layout is written before the identity, so its epoch may be above the identity's, but not below.
             identity.epoch = identity.epoch.max(record.epoch());
         }
         let installed = record.as_ref().map_or(0, |record| record.epoch().0);
@@ -239,17 +239,17 @@ impl Folder {
         meta::save(&*self.disk, ADDRESSES, &known.encode())
     }
 
-    /// Keeps the limit for copying.
+    /// Stores the rate limit for copying slots.
     pub(crate) fn save_copy_limit(&self, limit: &[u8]) -> io::Result<()> {
         self.save_record(COPY_LIMIT, limit)
     }
 
-    /// The limit for copying. A damaged record counts as none, because the limit protects nothing but speed.
+    /// The stored rate limit for copying slots. A damaged record counts as no limit, because only performance depends on it.
     pub(crate) fn copy_limit(&self) -> Bytes {
         meta::load(&*self.disk, COPY_LIMIT).ok().flatten().unwrap_or_default()
     }
 
-    /// Keeps whether automatic scaling is paused.
+    /// Stores whether automatic scaling is paused.
     pub(crate) fn save_scaling_paused(&self, paused: bool) -> io::Result<()> {
         self.save_record(SCALE_PAUSED, &[u8::from(paused)])
     }
@@ -281,7 +281,7 @@ impl Folder {
         self.save(Identity { clean: true, ..self.identity })
     }
 
-    /// Keeps a little space in reserve for the next time that the disk is full, as far as there is any.
+    /// Reserves a little free space, if there is any, so that records can still be written when the disk is full.
     pub fn keep_spare(&self) {
         if let Err(error) = spare::keep(&*self.disk)
             && !takes_nothing(error.kind())
@@ -333,7 +333,7 @@ fn layout_record(epoch: Epoch) -> String {
     format!("{LAYOUT_RECORDS}{}", epoch.0)
 }
 
-/// Loads a record that a server can do without. A damaged one is begun anew.
+/// Loads a record that a server can do without. A missing or damaged record yields the default.
 fn load_or_default<T: Default, E>(
     disk: &dyn Disk,
     name: &str,

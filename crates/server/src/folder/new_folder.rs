@@ -1,6 +1,6 @@
 //! Makes a backup or a restored data folder from a copy.
 //!
-//! What is written is read again and compared with its source. The mark `format` is written last, so that an unfinished
+//! What is written is read again and compared with its source. The record `format` is written last, so that an unfinished
 //! folder counts neither as a backup nor as a data folder. A folder that is dropped unfinished is removed.
 
 use super::{
@@ -48,7 +48,7 @@ impl NewFolder {
         Ok(NewFolder { path, disk, existed, finished: false, contents: DataSummary::default() })
     }
 
-    /// Where it is.
+    /// The path of the folder.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -66,7 +66,7 @@ impl NewFolder {
         }
     }
 
-    /// Finishes it as a backup. The report names the damage that the server's data had already.
+    /// Finishes the folder as a backup. The report names the damage that the server's data had already.
     pub fn into_backup(mut self, from: &Copied) -> Result<CheckReport, BootError> {
         let report = clockwise_store::check::check(&*self.disk).map_err(self.failed("check it"))?;
         self.save(&from.record, &from.identity)?;
@@ -86,7 +86,7 @@ impl NewFolder {
         Ok(lines.filter(|(_, lines)| !is_complete(Some(lines.clone()))).map(|(slot, _)| slot).collect())
     }
 
-    /// Finishes it as the data folder of the copied member in another cluster, whose first record is `record`. The slots
+    /// Finishes the folder as the data folder of the copied member in another cluster, whose first record is `record`. The slots
     /// in `states` begin in these states.
     pub fn into_restored(
         mut self,
@@ -137,7 +137,7 @@ fn other(error: impl ToString) -> io::Error {
 }
 
 impl Drop for NewFolder {
-    /// Errors are ignored: what stays has no mark, and the error that led here is the one to report.
+    /// Errors are ignored: whatever remains has no record `format`, and the error that led here is the one to report.
     fn drop(&mut self) {
         if self.finished {
             return;

@@ -16,8 +16,8 @@ pub fn may_rejoin(path: &Path) -> Result<(), BootError> {
     open(path).map(|_| ())
 }
 
-/// Opens the folder, which must be empty or that of a server that never belonged to a cluster. Returns whether it is
-/// the latter.
+/// Opens the folder, which must be empty or that of a server that never belonged to a cluster. The flag is true in the
+/// second case.
 fn open(path: &Path) -> Result<(Arc<dyn Disk>, bool), BootError> {
     let disk: Arc<dyn Disk> = lock(path)?;
     let is_new = format::check(&*disk, path)?;
@@ -27,8 +27,8 @@ fn open(path: &Path) -> Result<(Arc<dyn Disk>, bool), BootError> {
     Ok((disk, !is_new))
 }
 
-/// Creates the folder for the member as the record names it. `met` is the highest number of starts of this member that
-/// the majority of the others has met. `addresses` are those of the other members.
+/// Creates the folder for the member as the record names it. `met` is the highest start count of this member that is
+/// known to a majority of the others. `addresses` are those of the other members.
 ///
 /// The identity is written last. An incomplete folder has none, so no server starts on it.
 pub fn rejoin(
