@@ -1,5 +1,5 @@
-//! One HTTP connection. It begins with one of the few places for health checks and the like. With its first request for a
-//! key it counts as a client instead, so that clients never take all places.
+//! One HTTP connection. It begins with one of a few permits that are meant for health checks and metrics. From its
+//! first request for a key it counts as a client instead, so that clients never take all permits.
 
 use super::{
     KeyService,
@@ -36,7 +36,7 @@ pub(super) struct ConnectionState {
     pub(super) responses: Arc<Responses>,
 }
 
-/// What is given back when the connection ends.
+/// What the connection counts against: a permit of the listener, or the limit on clients. Released when the connection ends.
 #[derive(Debug)]
 enum Counts {
     Place { _place: OwnedSemaphorePermit },

@@ -13,11 +13,11 @@ use std::sync::{
 /// Says what went wrong and whether anything was changed.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ErrorBody {
-    /// A word for programs.
+    /// The machine-readable error code.
     pub code: String,
-    /// A sentence for people.
+    /// The human-readable description.
     pub message: String,
-    /// `no`, `maybe` or `yes`.
+    /// Whether the request was applied: `no`, `maybe` or `yes`.
     pub applied: String,
     /// How many answers were needed, if there were too few.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,7 +72,7 @@ struct ExtendedError<'a, M> {
     more: &'a M,
 }
 
-/// Unique across processes: random digits of this process, then a count.
+/// A request id that is unique across processes: a random prefix for this process, then a counter.
 fn request_id() -> String {
     static PROCESS: OnceLock<u32> = OnceLock::new();
     static COUNT: AtomicU64 = AtomicU64::new(1);

@@ -14,7 +14,7 @@ pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; cha
 /// One number, or one histogram.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Value {
-    /// Only grows; its name gets `_total` behind it.
+    /// Only grows; its name gets the suffix `_total`.
     Counter(u64),
     /// Time that only grows, in seconds; its name gets `_total` as well.
     Seconds(f64),
@@ -22,7 +22,7 @@ pub enum Value {
     Gauge(f64),
     /// Counts of values in buckets.
     Histogram {
-        /// All values together.
+        /// The sum of all values.
         sum: f64,
         /// The upper bound of each bucket, and the number of values in it that no earlier bucket counts. The last bound
         /// is `f64::INFINITY`.
@@ -42,7 +42,7 @@ pub struct Sample {
 /// All values of one name. They are of one type; a family without values is not written.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Family {
-    /// Without the prefix `clockwise_`, the unit and `_total`. Names that begin with `process_` get no prefix.
+    /// The name without the prefix `clockwise_`, the unit and `_total`. Names that begin with `process_` get no prefix.
     pub name: &'static str,
     /// Help text, without a full stop.
     pub help: &'static str,
@@ -70,7 +70,7 @@ impl Family {
         Family::new(name, help, [Sample::new([], value)])
     }
 
-    /// The same with a unit.
+    /// Sets the family's unit.
     pub fn in_unit(self, unit: &'static str) -> Family {
         Family { unit: Some(unit), ..self }
     }
@@ -81,7 +81,7 @@ pub(super) fn prefix(name: &str) -> &'static str {
     if name.starts_with("process_") { "" } else { "clockwise_" }
 }
 
-/// The text.
+/// Encodes the families as OpenMetrics text.
 pub(super) fn encode(families: Vec<Family>) -> Result<String, fmt::Error> {
     let (common, own) = families.into_iter().partition(|family| prefix(family.name).is_empty());
     let mut registry = Registry::default();

@@ -37,7 +37,7 @@ impl<F: Fn() -> Option<Duration>> Timer for HeadTimer<F> {
 /// Hyper polls this after each read that leaves the head incomplete.
 struct HeadLimit {
     sleep: Pin<Box<time::Sleep>>,
-    /// While the connection is idle: how many bytes it had received.
+    /// Set while the connection is idle: the bytes that it had received when it became idle.
     idle_at: Option<u64>,
     reader: Arc<ClientProgress>,
     head: Duration,

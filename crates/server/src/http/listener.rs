@@ -23,7 +23,7 @@ impl HttpListener {
     /// Serves on a socket that is bound already.
     pub fn open(listener: TcpListener, served: Arc<dyn Served>) -> io::Result<HttpListener> {
         listener.set_nonblocking(true)?;
-        // One further thread makes large answers.
+        // One blocking thread builds large responses.
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build()?;
         let (stop, stopped) = watch::channel(false);
@@ -57,7 +57,7 @@ async fn accept(
     let router = routes::router(Arc::clone(&served));
     let responses = Arc::new(Responses::default());
     let places = Arc::new(Semaphore::new(files.share(HTTP_CONNECTIONS)));
-    // Every connection has a clone, so that the end of the last one can be seen.
+    // Every connection holds a clone of `open`, so the channel closes when the last connection ends.
     let (open, mut all_closed) = tokio::sync::mpsc::channel::<()>(1);
     loop {
         let next = async {
@@ -87,6 +87,6 @@ async fn accept(
         });
     }
     drop((listener, open));
-    // Those that do not end in time are closed with the runtime.
+    // Connections that do not end in time are closed with the runtime.
     let _ = timeout(Duration::from_millis(HTTP_DRAIN_MS), all_closed.recv()).await;
 }

@@ -117,7 +117,7 @@ fn labelled(
     Family::new(name, help, numbers.iter().map(|(of, number)| Sample::new([(label, of)], value(number))))
 }
 
-/// Buckets of powers of two microseconds, as seconds.
+/// A histogram in seconds. The bounds of its buckets are powers of two in microseconds.
 fn latency(name: &'static str, help: &'static str, histogram: &HistogramSnapshot) -> Family {
     let last = HistogramSnapshot::BUCKETS - 1;
     let bound = |at: usize| if at == last { f64::INFINITY } else { (1u64 << at) as f64 / 1e6 };

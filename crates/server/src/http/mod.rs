@@ -34,14 +34,14 @@ use clockwise_core::{
 };
 use std::{os::fd::RawFd, pin::Pin, sync::Arc};
 
-/// A question about health.
+/// A kind of health check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Check {
     /// The process works. A restart helps if it does not.
     Live,
     /// This server can take requests. Other servers that are down do not matter.
     Ready,
-    /// Every slot has a quorum of owners that can serve: a question about the cluster.
+    /// Every slot has a quorum of owners that can serve: this checks the whole cluster.
     Quorum,
     /// Like `Quorum`, but owners with a full disk do not count.
     WriteQuorum,
@@ -51,15 +51,15 @@ pub enum Check {
 
 /// What the listener needs from the server.
 pub trait Served: Send + Sync + 'static {
-    /// Yes, or the reason why not.
+    /// Runs a health check. The error is the reason why it fails.
     fn check(&self, check: Check) -> Result<(), String>;
-    /// Whether it refuses writes because of its disk.
+    /// Whether the server refuses writes because of its disk.
     fn disk_full(&self) -> bool;
-    /// All numbers, as they are now.
+    /// The current values of all metrics.
     fn families(&self) -> Vec<Family>;
-    /// A client was disconnected because it did not read its answer, or too slowly.
+    /// Counts a client that was disconnected because it did not read its answer, or too slowly.
     fn count_slow_client(&self);
-    /// What serves requests for keys; else why there is nothing yet.
+    /// The service for requests for keys. The error says why it is not available yet.
     fn keys(&self) -> Result<&dyn KeyService, String>;
 }
 
@@ -72,13 +72,13 @@ pub trait KeyService: Send + Sync {
     fn settings(&self) -> &Settings;
     /// The layout; its key seals contexts.
     fn layout(&self) -> Option<Arc<Layout>>;
-    /// The time by which the server goes.
+    /// The server's time, in milliseconds since 1970.
     fn wall_ms(&self) -> u64;
-    /// A member whose version does not know this level.
+    /// A member whose release does not support this level, if there is one.
     fn lacks_level(&self, level: Level) -> Option<MemberNumber>;
     /// Counts a connection as a client. `None`: there are too many.
     fn count_client(&self, socket: RawFd) -> Option<ResourceGuard>;
-    /// Counts bytes as memory of clients. Waits until they are free.
+    /// Reserves client memory. Waits until enough is free.
     fn hold(&self, bytes: usize) -> BoxFuture<'_, ResourceGuard>;
     /// Sends a request to the shard that owns the key. `deadline_ms`: the deadline that the client has set, if any. `guard`:
     /// the memory of the value.

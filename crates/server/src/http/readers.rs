@@ -2,7 +2,7 @@
 //! limited amount. While a request waits for memory, connections that read too slowly are closed, the slowest first, until
 //! there is enough.
 //!
-//! A connection is too slow if it would need longer for the rest of its answer than others are prepared to wait. Small
+//! A connection is too slow if it would need longer than `HTTP_REST_MS` for the rest of its answer. Small
 //! answers hold no memory and are left alone.
 
 use crate::{
@@ -20,10 +20,10 @@ use std::{
 };
 use tokio::{sync::Notify, time::sleep};
 
-/// The client of one connection.
+/// The bytes that one connection has sent and received, and the signal that closes it.
 #[derive(Debug, Default)]
 pub(super) struct ClientProgress {
-    /// Bytes that its socket has taken.
+    /// Bytes that were written to the socket.
     taken: AtomicU64,
     /// Bytes that the client has sent.
     received: AtomicU64,
@@ -32,12 +32,12 @@ pub(super) struct ClientProgress {
 }
 
 impl ClientProgress {
-    /// The socket has taken more bytes.
+    /// Counts bytes that were written to the socket.
     pub(super) fn took(&self, bytes: usize) {
         self.taken.fetch_add(bytes as u64, Relaxed);
     }
 
-    /// More bytes have arrived from the client.
+    /// Counts bytes that have arrived from the client.
     pub(super) fn sent(&self, bytes: usize) {
         self.received.fetch_add(bytes as u64, Relaxed);
     }
@@ -56,13 +56,13 @@ impl ClientProgress {
         self.is_slow.load(Relaxed)
     }
 
-    /// Ends when the connection must be closed.
+    /// Resolves when the connection must be closed.
     pub(super) async fn evicted(&self) {
         self.cut.notified().await;
     }
 }
 
-/// The answers of all connections that hold memory, and the requests that wait for some.
+/// The answers of all connections that hold memory, and the requests that wait for memory.
 #[derive(Debug, Default)]
 pub(super) struct Responses(Mutex<InFlight>);
 
@@ -78,9 +78,9 @@ struct InFlight {
 struct PendingResponse {
     reader: Arc<ClientProgress>,
     bytes: usize,
-    /// What the socket will have taken when the answer is complete.
+    /// The value of `ClientProgress::taken` at which the answer is completely written.
     end: u64,
-    /// When its pace was measured last, and what the socket had taken then.
+    /// The time of the last sample, and the value of `ClientProgress::taken` at that time.
     seen: (Instant, u64),
 }
 
@@ -98,12 +98,12 @@ struct MemoryWait<'a> {
 }
 
 impl Responses {
-    /// A client gets an answer with so many bytes.
+    /// Registers an answer of `bytes` bytes that is being sent to a client.
     pub(super) fn begin(self: &Arc<Self>, reader: &Arc<ClientProgress>, bytes: usize) -> ResponseGuard {
         ResponseGuard { number: self.0.lock().begin(reader, bytes, Instant::now()), all: Arc::clone(self) }
     }
 
-    /// Closes slow connections for as long as it is polled, so that so many bytes become free.
+    /// Closes slow connections for as long as it is polled, in order to free `bytes`.
     pub(super) async fn evict_slow_clients(&self, bytes: usize) -> Infallible {
         self.0.lock().needed_bytes += bytes;
         let _waiting = MemoryWait { all: self, bytes };
@@ -140,7 +140,7 @@ impl InFlight {
         self.last
     }
 
-    /// Measures the pace of all, and closes the slowest ones until enough memory is free for the waiting requests.
+    /// Samples the speed of all clients, and closes the slowest ones until enough memory is free for the waiting requests.
     fn evict_slowest(&mut self, now: Instant) {
         let mut slow: Vec<(u64, u64)> = Vec::new();
         for (number, answer) in &mut self.in_flight {
@@ -163,8 +163,8 @@ impl InFlight {
 }
 
 impl PendingResponse {
-    /// How long the client will need for the rest, in milliseconds. `None` if that was measured a moment ago, or so long
-    /// ago that it does not show the present pace.
+    /// How long the client will need for the rest, in milliseconds. `None` if nothing is left, or if the last sample is
+    /// too recent or too old to show the current speed.
     fn measure(&mut self, now: Instant) -> Option<u64> {
         let (at, before) = self.seen;
         let passed_ms = now.saturating_duration_since(at).as_millis() as u64;

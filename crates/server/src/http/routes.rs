@@ -27,7 +27,7 @@ pub(super) fn router(served: Backend) -> Router {
         .with_state(served)
 }
 
-/// What holds for all paths.
+/// Middleware for all paths: refuses unsupported transfer codings, and sets `nosniff`.
 async fn every_request(request: Request, next: Next) -> Response {
     // Only `chunked` is decoded. A value in another coding would be stored as it came.
     let mut codings = request.headers().get_all(header::TRANSFER_ENCODING).iter();

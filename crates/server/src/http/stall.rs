@@ -1,4 +1,4 @@
-//! A socket whose other side must read: if it accepts nothing for too long, writing fails. Counts the bytes of both directions.
+//! A socket on which a write fails if the client reads nothing for too long. Counts the bytes in both directions.
 
 use super::readers::ClientProgress;
 use crate::limits::HTTP_STALLED_MS;

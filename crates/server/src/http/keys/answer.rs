@@ -1,4 +1,4 @@
-//! Answers to reads and writes that were done: the value as it is, or JSON. Context and receipt are in headers too.
+//! Responses to successful reads and writes: the raw value, or JSON. Context and receipt are in headers too.
 
 use super::{
     CONTEXT, Failure, KeyService, RECEIPT,
@@ -27,7 +27,7 @@ use serde::Serialize;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
-/// How a client wants its answer.
+/// The response format that a client has requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Form {
     Raw,
@@ -67,12 +67,12 @@ pub(super) async fn read(
         wall_ms: keys.wall_ms(),
     };
     let bytes = found.bytes(form);
-    // This comes before the answer is made, so that few large ones are made at a time.
+    // Memory is reserved before the response is built, so that few large responses are built at a time.
     let guard = reserve_memory(keys, state, bytes).await?;
     let response = if bytes < HTTP_ASIDE_BYTES || found.is_raw(form) {
         found.response(form)
     } else {
-        // Health checks must not wait until it is made.
+        // A large response is built on another thread, so that it does not delay health checks.
         let made = spawn_blocking(move || found.response(form)).await;
         made.map_err(|_| Failure::not_ready("the server is stopping"))?
     };
@@ -93,7 +93,7 @@ impl ReadResult {
     fn bytes(&self, form: Form) -> usize {
         let live = self.viewer().live(&self.read.record);
         let bytes: usize = live.iter().filter_map(|version| bytes_of(version)).map(<[u8]>::len).sum();
-        // In JSON, base64 takes four thirds, and text is there once more.
+        // In JSON, base64 takes four thirds of a value's size, and a value that is text also appears as text.
         if self.is_raw(form) { bytes } else { bytes * 7 / 3 }
     }
 
@@ -177,7 +177,7 @@ async fn with_guard(guard: ResourceGuard, state: &ConnectionState, response: Res
     )
 }
 
-/// Bytes that hold memory of clients.
+/// Bytes that count as client memory until they are dropped.
 struct GuardedBytes {
     bytes: Bytes,
     _guard: ResourceGuard,

@@ -21,7 +21,7 @@ pub(super) struct KeyView<'a> {
 struct ValueView<'a> {
     /// The value, if it is text.
     value: Option<&'a str>,
-    /// The value, whatever it is.
+    /// The value in base64, for text and binary values alike.
     base64: String,
     dot: String,
     kind: &'static str,

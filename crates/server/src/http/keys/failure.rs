@@ -1,8 +1,8 @@
-//! Why a request for a key was not done, as an answer.
+//! The error responses to requests for keys.
 //!
-//! The three outcomes are never confused. 503 always means that nothing was applied and that a retry may succeed, and it
-//! says when. A write that may have been applied gets 504, which HTTP clients do not repeat on their own. The field
-//! `applied` of the body says which it is.
+//! The three outcomes are never confused. 503 always means that nothing was applied and that a retry may succeed, and
+//! `Retry-After` says when. A write that may have been applied gets 504, which HTTP clients do not repeat on their own.
+//! The field `applied` of the body tells these cases apart.
 
 use crate::http::ErrorBody;
 use axum::{
@@ -109,7 +109,7 @@ impl Failure {
             | Outcome::Listed(_)
             | Outcome::Explained(_) => {
                 let message = "an outcome that does not fit the request";
-                // What happened is not known, so nothing better may be promised.
+                // The outcome is unknown, so it must not be reported as not applied.
                 Failure {
                     maybe_applied: true,
                     ..Failure::rejected(StatusCode::INTERNAL_SERVER_ERROR, "internal", message)

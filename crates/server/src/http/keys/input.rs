@@ -19,8 +19,8 @@ use tokio::time::timeout;
 #[derive(Debug)]
 pub(super) struct RequestBody {
     body: Body,
-    /// After a refusal the rest stays unread: the client sends it only when it is asked to, which reading does, or it is
-    /// too slow.
+    /// Leave the rest of the body unread after a refusal. Either the client is too slow, or it has sent `Expect` and a
+    /// read would ask it to send the body.
     leaves_rest: bool,
 }
 
@@ -29,7 +29,7 @@ impl RequestBody {
         RequestBody { body, leaves_rest: headers.contains_key(header::EXPECT) }
     }
 
-    /// Reads the value. Its memory counts as that of clients until the result is dropped.
+    /// Reads the value. It counts as client memory until the result is dropped.
     pub(super) async fn value(
         &mut self,
         keys: &dyn KeyService,
@@ -70,8 +70,8 @@ impl RequestBody {
         }
     }
 
-    /// Reads and drops what is left, within limits, so that the client gets the answer. The answer does not wait for
-    /// that. The connection's next request does, so a connection has at most one such task.
+    /// Reads and drops what is left, within limits, so that the client gets the answer. This runs in a task for which
+    /// only the connection's next request waits, so a connection has at most one such task.
     pub(super) fn drop_rest(mut self) {
         if self.leaves_rest || self.body.is_end_stream() {
             return;

@@ -7,8 +7,8 @@ mod input;
 mod password;
 mod target;
 
-/// Counts bytes as memory of clients until the result is dropped. Waits while there is none, and meanwhile has connections
-/// closed that read their answers too slowly.
+/// Reserves client memory until the result is dropped. Waits while too little is free, and meanwhile closes connections
+/// that read their responses too slowly.
 async fn reserve_memory(
     keys: &dyn KeyService,
     state: &ConnectionState,
@@ -53,7 +53,7 @@ use tokio::time::timeout;
 pub(super) const PATH: &str = "/v1/kv/";
 /// The context of what a client has seen, in requests and answers.
 const CONTEXT: &str = "x-clockwise-context";
-/// Who answered a request.
+/// The header with the receipt: which servers acknowledged the request.
 const RECEIPT: &str = "x-clockwise-receipt";
 
 pub(super) fn routes() -> Router<Arc<dyn Served>> {
@@ -79,7 +79,7 @@ pub(super) fn discard(request: Request) {
     RequestBody::new(body, &head.headers).drop_rest();
 }
 
-/// Checks the request in the order in which it costs least, and carries it out.
+/// Validates the request, cheapest checks first, and carries it out.
 async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> Result<Response, Failure> {
     let keys = served.keys().map_err(Failure::not_ready)?;
     password::check(keys.settings(), &head.headers)?;
@@ -138,7 +138,7 @@ fn basis(keys: &dyn KeyService, key: &[u8], headers: &HeaderMap) -> Result<Basis
     token.map(Basis::Causal).map_err(|_| Failure::bad_context("it is damaged, forged, or of another key"))
 }
 
-/// A client that sends a condition relies on it, so a write with one is refused rather than done without.
+/// A client that sends a condition relies on it, so a write with one is refused rather than applied unconditionally.
 fn refuse_conditions(headers: &HeaderMap) -> Result<(), Failure> {
     let conditions =
         [header::IF_MATCH, header::IF_NONE_MATCH, header::IF_UNMODIFIED_SINCE, header::CONTENT_RANGE];
@@ -148,7 +148,7 @@ fn refuse_conditions(headers: &HeaderMap) -> Result<(), Failure> {
     }
 }
 
-/// The text of an error of the Redis protocol without the code before it.
+/// The text of a Redis error without the prefix `ERR`.
 fn without_code(error: &clockwise_wire::error::WireError) -> &str {
     error.text().strip_prefix("ERR ").unwrap_or(error.text())
 }

@@ -24,7 +24,7 @@ pub(super) struct Target {
 }
 
 impl Verb {
-    /// The parameters that it takes.
+    /// The query parameters that the method accepts.
     fn parameters(self) -> &'static [&'static str] {
         match self {
             Verb::Get => &["r", "level", "timeout_ms"],
@@ -34,7 +34,7 @@ impl Verb {
     }
 }
 
-/// Reads path and query. What is not known is refused, because a misspelt level would otherwise be ignored.
+/// Parses path and query. Unknown parameters are refused, because a misspelt level would otherwise be ignored.
 pub(super) fn read(uri: &Uri, verb: Verb) -> Result<Target, Failure> {
     let key = decode(uri.path().strip_prefix(PATH).unwrap_or_default()).ok_or_else(|| {
         Failure::bad_request("a `%` in the key must be followed by two hex digits: write `%25` for `%`")
