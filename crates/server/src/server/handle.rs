@@ -127,7 +127,7 @@ impl ServerHandle {
         self.shared.scaling.publish(view, acts);
     }
 
-    /// Remembers what automatic scaling has decided or done.
+    /// Records a decision or action of automatic scaling as an event.
     pub(crate) fn note_scaling(&self, text: String) {
         self.shared.scaling.note(text, self.now_ms());
     }

@@ -1,4 +1,4 @@
-//! What the HTTP listener gets from a server, within the limits that HTTP clients share with Redis clients.
+//! Implements the traits of the HTTP listener for a server, within the limits that HTTP clients share with Redis clients.
 
 use super::ServerHandle;
 use crate::{
@@ -113,7 +113,7 @@ impl HttpMemory {
         HttpMemory { free: Arc::new(Semaphore::new(total_kib as usize)), total_kib }
     }
 
-    /// Waits until `bytes` are free, or all of the memory if it is smaller.
+    /// Waits until `bytes` are free, or the whole budget if `bytes` exceeds it.
     async fn acquire(&self, bytes: usize) -> OwnedSemaphorePermit {
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).min(self.total_kib);
         Arc::clone(&self.free).acquire_many_owned(kib).await.expect("the semaphore is never closed")

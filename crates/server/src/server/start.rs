@@ -24,11 +24,11 @@ use std::{
 pub enum StartError {
     /// A socket cannot be bound.
     Bind {
-        /// Which one.
+        /// The name of the socket, such as `peer`.
         name: &'static str,
-        /// Where.
+        /// The address that could not be bound.
         address: SocketAddr,
-        /// Why.
+        /// The error from the operating system.
         error: io::Error,
     },
     /// The data cannot be opened.
@@ -71,7 +71,7 @@ impl Server {
     }
 
     /// Recovers the data and starts the threads. When this returns, the server answers, as far as its layout and peers
-    /// allow. Earlier connections wait.
+    /// allow. Connections that arrive earlier wait in the listen backlog.
     pub fn start_on(
         listeners: Listeners,
         settings: Settings,
@@ -132,7 +132,7 @@ fn take_new_incarnation_after_loss(folder: &mut Folder, report: &RecoveryReport)
     folder.take_incarnation(incarnation).map_err(StartError::Machine)
 }
 
-/// Logs what recovery found. Damage may affect all slots of a cell, so only their number is logged.
+/// Logs what recovery found. Damage may affect all slots of a cell, so only the number of damaged slots is logged.
 fn report_recovery(report: &RecoveryReport) {
     let RecoveryReport { created, clean, batches, replayed, torn_bytes, tables, orphans, .. } = *report;
     tracing::info!(created, clean, batches, replayed, torn_bytes, tables, orphans, "data recovered");
