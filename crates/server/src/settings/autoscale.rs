@@ -38,7 +38,7 @@ pub(super) fn policy(s: &Settings) -> Result<Option<Policy>, SettingsError> {
     policy.map(Some).map_err(|bad| SettingsError(format!("{}: {bad}", flag(&bad))))
 }
 
-/// A warning if the provider cannot be run. The server starts all the same: the program may be installed later.
+/// A warning if the provider cannot be run. The server starts anyway: the program may be installed later.
 pub(super) fn provider_warning(settings: &Settings) -> Option<String> {
     let program = settings.autoscale_command.as_ref()?;
     let why = if program.as_os_str().as_encoded_bytes().contains(&b'/') {

@@ -1,4 +1,4 @@
-//! Checks the settings, and works out addresses and secrets from them.
+//! Checks the settings, and derives addresses and secrets from them.
 
 use super::{
     ByteSize, Listen, LogFormat, Settings,
@@ -21,7 +21,7 @@ const SECRET_BYTES_MAX: usize = 4 * 1024;
 /// Least memory for data, in bytes: below it a single large value would not fit a memtable.
 const MEMORY_BYTES_MIN: usize = 10 << 20;
 
-/// Lowest limit for copying between data centres, in bytes a second: one answer may have a quarter of a MiB.
+/// Lowest limit for copying between data centres, in bytes a second: a single answer may take 256 KiB.
 const DC_COPY_LIMIT_MIN: u64 = 64 << 10;
 
 /// Why the settings are refused, as a message for the user.
@@ -156,7 +156,7 @@ fn misspelt(names: impl Iterator<Item = String>) -> impl Iterator<Item = String>
     let known = Settings::augment_args(clap::Command::new("start"));
     let known: Vec<String> =
         known.get_arguments().filter_map(|arg| Some(arg.get_env()?.to_str()?.to_owned())).collect();
-    // Kubernetes makes names with these parts for services.
+    // Kubernetes sets variables with these parts for each service.
     let of_a_service = |name: &str| name.contains("_SERVICE_") || name.contains("_PORT");
     names
         .filter(move |name| name.starts_with("CLOCKWISE_") && !known.contains(name))

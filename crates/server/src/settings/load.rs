@@ -61,7 +61,7 @@ pub fn load(flags: Flags, file: Option<&Path>) -> Result<Checked, SettingsError>
     })
 }
 
-/// A refusal begins with the flag of its setting. If the value came from a variable or the file, this names that instead.
+/// An error message begins with the flag of its setting. If the value came from a variable or the file, names that source instead.
 fn as_given(why: &str, flags: &ArgMatches, file: Option<(&Path, &FileKeys)>) -> Option<String> {
     let why = why.strip_prefix("--")?;
     let (long, rest) = why.split_at(why.find([' ', ':'])?);
@@ -93,9 +93,9 @@ fn read(path: &Path) -> Result<(Settings, FileKeys), SettingsError> {
 /// Keys of the file whose values are secrets.
 const SECRET_KEYS: [&str; 2] = ["password", "cluster_secret"];
 
-/// The parser's error for a file. It shows the wrong line only if that is certainly no secret: a line with a misspelt key,
-/// or without any, may be one, and such messages end up in the logs of services.
-/// `is_setting`: whether a key is known.
+/// The parser's error for a file. It quotes the faulty line only if the line certainly holds no secret, because such
+/// messages end up in service logs. A line with a misspelt or missing key may hold a secret. `is_setting`: whether a
+/// key is known.
 fn file_error(error: &toml::de::Error, file: &str, is_setting: impl Fn(&str) -> bool) -> String {
     let Some(before) = error.span().and_then(|span| file.get(..span.start)) else {
         return error.message().to_owned();

@@ -1,4 +1,4 @@
-//! How much memory and CPU time this process may use: what the machine has, or less if a control group says so.
+//! How much memory and CPU time this process may use: what the machine has, or the limit of its control group (cgroup).
 //!
 //! The limits of all groups above the process's own count too, in both versions of control groups.
 
@@ -23,7 +23,7 @@ pub(crate) fn millicores() -> Option<u64> {
     System(Path::new("/")).limited_millicores().or_else(whole)
 }
 
-/// The files of the kernel below this root.
+/// Reads `proc` and `sys` below this root folder.
 struct System<'a>(&'a Path);
 
 impl System<'_> {
@@ -68,7 +68,7 @@ impl System<'_> {
     }
 }
 
-/// `None` also for `max` and -1, which mean that there is no limit.
+/// The number in a file. `None` also for `max` and -1, which mean that there is no limit.
 fn number(file: &Path) -> Option<u64> {
     read_to_string(file).ok()?.trim().parse().ok()
 }

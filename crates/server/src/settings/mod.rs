@@ -265,7 +265,7 @@ settings! {
         #[arg(long, value_name = "TIME", value_parser = parse_ms, hide = true)]
         delay_ms: u64 = 0;
 
-        // `check` works out the following fields from the settings above.
+        // `check` derives the following fields from the settings above.
         /// Where the server listens: from `host`, `port` and the four `listen_` settings.
         #[arg(skip)]
         listen: Listen = Listen::default();
@@ -299,8 +299,8 @@ impl Settings {
         }
     }
 
-    /// Whether a client may use this password. Without a configured one any is right, as in Redis. The time does not
-    /// depend on how much of it is right.
+    /// Whether a client may use this password. Without a configured one any is right, as in Redis. The comparison takes
+    /// constant time.
     pub(crate) fn is_password(&self, given: &[u8]) -> bool {
         self.password.as_ref().is_none_or(|expected| expected.as_bytes().ct_eq(given).into())
     }
@@ -345,7 +345,7 @@ impl Listen {
 
 /// The cores of the machine, divided between `servers` servers; at most the number of cells.
 pub fn default_shards(servers: usize) -> usize {
-    // A part of a core needs a shard too, or it would stay unused.
+    // A fraction of a core needs a shard too, or it would stay unused.
     let cores = machine_millicores().map_or(1, |millicores| millicores.div_ceil(1_000) as usize);
     (cores / servers.max(1)).clamp(1, usize::from(CELLS))
 }

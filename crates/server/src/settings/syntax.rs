@@ -1,4 +1,4 @@
-//! How the values of settings are written. In the file, words may have any letter case, and numbers and truth values may
+//! How the values of settings are written. In the file, words may have any letter case, and numbers and booleans may
 //! have quotes.
 
 use super::{ByteSize, DurabilityName, LogFormat, parse_compression, parse_level, parse_ms, words::RmwName};
@@ -23,7 +23,7 @@ use std::{
     str::FromStr,
 };
 
-/// A way to write a value. Most types have only one, and stand for it themselves.
+/// A way to write a value. A type with only one syntax, as most have, implements this trait itself.
 pub(super) trait Syntax {
     type Value;
     /// Reads flags and environment variables.
@@ -90,7 +90,7 @@ impl<'de, S: Syntax> Deserialize<'de> for FromFile<S> {
     }
 }
 
-/// Turns a word, number or truth value of the file into text.
+/// Turns a word, number or boolean of the file into text.
 struct Scalar;
 
 impl de::Visitor<'_> for Scalar {
@@ -113,7 +113,7 @@ impl de::Visitor<'_> for Scalar {
     }
 }
 
-/// Reads a word, number or truth value of the file with a parser for text.
+/// Reads a word, number or boolean of the file with a parser for text.
 fn scalar<'de, D: Deserializer<'de>, T>(
     parse: fn(&str) -> Result<T, String>,
 ) -> impl Fn(D) -> Result<T, D::Error> {
