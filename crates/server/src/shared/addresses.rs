@@ -7,7 +7,7 @@ use clockwise_core::{ids::MemberNumber, layout::Addresses};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
-/// Pause before a name of this server that has no address is looked up again.
+/// Pause between attempts to resolve this server's own name.
 const AGAIN: Duration = Duration::from_secs(2);
 
 /// What is known about this server's own address.
@@ -33,7 +33,7 @@ impl OwnAddress {
 pub(crate) struct Awaited {
     /// The missing member.
     member: MemberNumber,
-    /// The cluster port of a server that misses it.
+    /// The cluster port of the server that reported the member as missing.
     by: String,
 }
 

@@ -1,5 +1,5 @@
-//! What all connections of a server share: the slow log, a pause, known scripts, the routing maps that clients may have, and since
-//! when `INFO` counts. Nothing of it survives a restart.
+//! What all connections of a server share: the slow log, `CLIENT PAUSE`, known scripts, the routing maps that clients
+//! may have, and the baseline of the counters in `INFO`. None of this survives a restart.
 
 use super::{map_fetches::Fetches, map_history::Maps, scripts::Scripts, slow_log::SlowLog};
 use crate::sync::Mutex;
@@ -30,7 +30,7 @@ impl Admin {
         Arc::clone(&self.since.lock())
     }
 
-    /// `CONFIG RESETSTAT`. The counters themselves go on, because metrics are made from them too.
+    /// `CONFIG RESETSTAT`. Stores a baseline and does not reset the counters, because `/metrics` uses them too.
     pub(crate) fn count_from(&self, now: MetricsSnapshot) {
         *self.since.lock() = Arc::new(now);
     }

@@ -31,7 +31,7 @@ struct PeerEntry {
     listed: Addresses,
     /// The addresses that it announced, perhaps to an earlier process of this server.
     announced: Option<Addresses>,
-    /// Where it answered when another member was dialled. This is tried next.
+    /// An address at which this peer answered when another member was dialled. It is tried next.
     found: Option<String>,
     /// Where it last proved its identity, if that is not the address that it announces.
     reached: Option<String>,
@@ -45,11 +45,11 @@ struct PeerEntry {
 #[derive(Debug, Default)]
 struct Book {
     entries: BTreeMap<MemberNumber, PeerEntry>,
-    /// This server's own address, where no other one can be.
+    /// This server's own address, at which no peer can be.
     own: String,
     /// Addresses from `--seeds`.
     seeds: Vec<String>,
-    /// Addresses from `clockwise meet`, to this process or an earlier one.
+    /// Addresses that `clockwise meet` gave to this process or an earlier one.
     given: Vec<String>,
     /// The next address to try, as an index into [`Book::elsewhere`].
     next: usize,

@@ -4,7 +4,7 @@
 
 use crate::sync::Mutex;
 
-/// Reports of a shard between two moves, which is about as many seconds.
+/// Reports of shard 0 between two moves of memory. A shard reports about once a second.
 const REPORTS: u32 = 10;
 /// Each shard keeps at least an equal share divided by this ...
 const LEAST_PART: usize = 4;
@@ -33,7 +33,7 @@ pub(crate) struct CacheParts {
 }
 
 impl CacheParts {
-    /// Equal parts.
+    /// Gives each shard an equal share.
     pub(crate) fn new(bytes: usize, shards: usize) -> CacheParts {
         let parts = Parts {
             bytes: vec![bytes / shards; shards],

@@ -46,9 +46,8 @@ impl ClientMemory {
     }
 
     /// Whether a connection may go on with a large command or reply over several keys. While much memory is in use,
-    /// only one connection at a time may, and only if the rest of its bytes fit: all connections together would not
-    /// fit, and none would finish. A connection that has `waited` for long goes on in any case, and a slow one keeps
-    /// its turn only for a while.
+    /// connections take turns, or else all would run out of memory and none would finish. A connection gets the turn if
+    /// its remaining bytes fit or it has `waited` for long. A slow connection keeps the turn only for a while.
     pub(crate) fn may_go_on(&self, client: u64, to_come: usize, waited: bool, now_ms: u64) -> bool {
         if !self.is_crowded() {
             return true;
@@ -93,7 +92,7 @@ impl ClientMemory {
         self.held().saturating_sub(self.most)
     }
 
-    /// Counts that a connection holds more or less than before.
+    /// Updates the total when the memory of a connection changes from `before` to `after`.
     pub(crate) fn change(&self, before: usize, after: usize) {
         if after >= before {
             self.held.fetch_add(after - before, Relaxed);
@@ -139,7 +138,7 @@ impl ClientCount {
         self.open.fetch_add(1, Relaxed);
     }
 
-    /// An admitted connection has closed.
+    /// Counts that an admitted connection has closed.
     pub(crate) fn release(&self) {
         self.open.fetch_sub(1, Relaxed);
     }

@@ -1,5 +1,5 @@
-//! The clocks that every input of `core` carries: the monotonic clock, and the time by which this server goes according
-//! to `core::timekeeper`. Shard 0 updates that time, and all shards read the same.
+//! The clocks that every input of `core` carries: the monotonic clock, and the server's time as `core::timekeeper`
+//! determines it. Shard 0 updates the server's time, and all shards read it.
 
 use crate::sync::Mutex;
 use clockwise_admin::view::ClockView;
@@ -50,7 +50,7 @@ impl Clock {
         self.read_after(None)
     }
 
-    /// The same, but the wall clock is not read again in the millisecond of the last reading.
+    /// Like `read`, but reuses the wall clock of `last` within the same millisecond.
     pub(crate) fn read_after(&self, last: Option<Now>) -> Reading {
         let mono_us = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);
         let mono_ms = mono_us / 1000;
@@ -72,7 +72,7 @@ impl Clock {
         shown_ms
     }
 
-    /// Takes measurements of other clocks and the passing of time; called by shard 0. Returns the new judgement if the
+    /// Passes measurements of the peers' clocks and a tick to the timekeeper; called by shard 0. Returns the new judgement if the
     /// clocks were judged again.
     pub(crate) fn judge(
         &self,

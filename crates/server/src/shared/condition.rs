@@ -36,7 +36,7 @@ impl Incomplete {
         slots.map(one).fold(Incomplete::default(), Incomplete::and)
     }
 
-    /// These slots and different ones.
+    /// The union of two disjoint sets of slots.
     pub(super) fn and(self, other: Incomplete) -> Incomplete {
         match (self.count, other.count) {
             (0, _) => other,
@@ -56,7 +56,7 @@ impl Incomplete {
 }
 
 impl Condition {
-    /// The number of a server that does not know its condition yet.
+    /// The encoded form while a server does not know its condition yet.
     pub(super) const UNKNOWN: u64 = 0;
 
     pub(crate) fn encode(self) -> u64 {

@@ -18,7 +18,7 @@ use std::{
     },
 };
 
-/// Steps that may wait at the same time. Shards ask for few of them; the rest comes from clients.
+/// The capacity of the queue of steps. Shards ask for few of them; the rest comes from clients.
 const WAITING: usize = 256;
 
 /// Where the result of installing a layout goes.
@@ -33,11 +33,11 @@ pub(crate) enum InstallRequester {
 /// A durable step.
 #[derive(Debug)]
 pub(crate) enum Control {
-    /// Install the first layout of this server, which is encoded.
+    /// Install this encoded layout as the server's first.
     Layout { layout: Bytes, asker: InstallRequester },
     /// Propose a change of the layout.
     ChangeLayout(Proposal),
-    /// A message of a peer about records of layouts.
+    /// A peer's message for the layout log.
     LayoutLog(MemberNumber, LayoutMessage),
     /// This peer works under a newer layout.
     PeerHasNewer(MemberNumber),
@@ -55,7 +55,7 @@ pub(crate) enum Control {
     Witness(Vec<u8>),
     /// Store the addresses of the others.
     Addresses(KnownAddresses),
-    /// Store the limit for copying.
+    /// Store the rate limit for copying slots.
     CopyLimit,
     /// Store whether automatic scaling is paused.
     ScalePause,
@@ -74,9 +74,9 @@ pub(crate) enum Control {
 /// Why a layout is not installed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum InstallError {
-    /// The bytes are no layout.
+    /// The bytes are not a layout.
     Malformed,
-    /// This server is not a member of it.
+    /// This server is not a member of the layout.
     NotAMember,
     /// This server belongs to another cluster.
     OtherCluster,
@@ -86,7 +86,7 @@ pub enum InstallError {
     Member,
     /// This server waits to be added to another cluster.
     Joins,
-    /// The disk answered with an error; nothing was installed.
+    /// A disk error; nothing was installed.
     Io(io::ErrorKind, String),
     /// The server is stopping or busy.
     Unavailable,
@@ -160,9 +160,9 @@ impl ControlQueue {
 /// A layout change to propose, and who gets the answer: the proposal has begun, or why it cannot.
 #[derive(Debug)]
 pub(crate) enum Proposal {
-    /// By a thread that waits.
+    /// Proposed by a thread, which waits for the answer.
     Thread(LayoutChange, SyncSender<Result<(), String>>),
-    /// By a client. Its layout is decoded on the control thread, because that computes the owners of all slots.
+    /// Proposed by a client. The layout is decoded on the control thread, because that computes the owners of all slots.
     Client(LayoutCommand, ReplyTo),
 }
 

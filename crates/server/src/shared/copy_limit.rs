@@ -1,5 +1,5 @@
 //! How fast this server copies slots for changes of the layout. The data folder keeps the limit, so that a restart does
-//! not lift it. A pause ends with the process, because nobody would look for a change that waits for it.
+//! not lift it. A restart does end a pause, because a layout change that stayed paused could go unnoticed.
 
 use crate::sync::Mutex;
 
@@ -20,7 +20,7 @@ struct Limits {
 const NONE: u64 = u64::MAX;
 
 impl CopyLimit {
-    /// Takes over the stored form: the limit and the one before the pause, little-endian. Anything else is no limit.
+    /// Loads the stored form: the current limit and the limit before the pause, little-endian. Malformed bytes mean no limit.
     pub(crate) fn restore(&self, bytes: &[u8]) {
         let at = |place: usize| {
             let bytes = bytes.get(8 * place..8 * place + 8)?.try_into().ok()?;
@@ -35,7 +35,7 @@ impl CopyLimit {
         [limits.now, limits.before_pause].map(|limit| limit.unwrap_or(NONE).to_le_bytes()).concat()
     }
 
-    /// Sets the limit. A pause remembers the one before it.
+    /// Sets the limit. A pause remembers the previous limit.
     pub(crate) fn set(&self, limit: BytesPerSecond) {
         let mut limits = self.0.lock();
         if limits.now != Some(0) {
@@ -44,18 +44,18 @@ impl CopyLimit {
         limits.now = limit;
     }
 
-    /// The limit.
+    /// The current limit.
     pub(crate) fn now(&self) -> BytesPerSecond {
         self.0.lock().now
     }
 
-    /// The limit to which the end of a pause returns.
+    /// The limit that applies once a pause ends.
     pub(crate) fn after_pause(&self) -> BytesPerSecond {
         let limits = self.0.lock();
         if limits.now == Some(0) { limits.before_pause } else { limits.now }
     }
 
-    /// The part of one shard. A low limit must not become a pause.
+    /// One shard's share of the limit, rounded up so that a low limit does not become a pause.
     pub(crate) fn of_shard(&self, shards: u16) -> BytesPerSecond {
         self.now().map(|limit| limit.div_ceil(u64::from(shards.max(1))))
     }

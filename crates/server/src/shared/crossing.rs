@@ -61,7 +61,7 @@ impl Gate {
     }
 }
 
-/// Waits until the shards in `crossed` have room for more messages.
+/// Waits until the shards in `crossed` have capacity for more messages.
 pub(crate) async fn wait_for_gates(gates: &[Gate], crossed: Crossed) {
     for (shard, gate) in gates.iter().enumerate() {
         if crossed.0 & (1 << shard) != 0 {

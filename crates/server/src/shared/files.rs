@@ -1,4 +1,4 @@
-//! Shares the files that the process may have open: sockets of clients and peers, tables and log segments all count.
+//! Budgets the file descriptors of the process: sockets of clients and peers, tables and log segments all count.
 //!
 //! Some of the files are reserved for the server itself, because it must stop if it cannot open its next log segment.
 //! The system gives each new file the lowest free number, so the number of a new socket shows how many files are open.
@@ -70,7 +70,7 @@ pub(crate) fn raise_limit(max_connections: usize) {
 }
 
 impl Files {
-    /// The files within the current limit.
+    /// The budget under the current limit on open files.
     pub(crate) fn now() -> Files {
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         Files { limit, logged: Default::default() }
@@ -81,7 +81,7 @@ impl Files {
         OWN_FILES.min(self.limit / 2)
     }
 
-    /// Whether each shard may take a file that only makes it faster.
+    /// Whether each shard may spend a file descriptor on io_uring, which only makes it faster.
     pub(crate) fn are_many(&self) -> bool {
         self.limit >= FILES_MANY
     }
@@ -91,7 +91,7 @@ impl Files {
         u64::try_from(socket).is_ok_and(|number| number < self.limit - self.own())
     }
 
-    /// How many connections a listener with small needs may have at a time: `most`, if there are enough files.
+    /// How many connections the HTTP listener or the peer handshakes may have at a time: `most`, if there are enough files.
     pub(crate) fn share(&self, most: usize) -> usize {
         most.min(usize::try_from(self.limit / 8).unwrap_or(most))
     }

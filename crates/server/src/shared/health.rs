@@ -43,7 +43,7 @@ pub(crate) struct Peer {
     /// The member's process that reported the other fields; 0 if none has.
     pub(crate) process: u32,
     pub(crate) epoch: Epoch,
-    /// `None` if the member's version reports none.
+    /// The encoded `Condition`. `None` if the member's release does not report one.
     pub(crate) condition: Option<u64>,
 }
 
@@ -110,7 +110,7 @@ impl HealthBoard {
         })
     }
 
-    /// Takes all other members. `own`: the epoch under which this server works.
+    /// Stores the reports of all other members. `own`: the epoch under which this server works.
     pub(crate) fn note_peers(&self, peers: impl Iterator<Item = Peer>, own: Epoch, now_ms: u64) {
         let mut peer_reports = self.peer_reports.lock();
         peer_reports.peers.clear();

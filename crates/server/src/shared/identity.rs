@@ -16,15 +16,15 @@ use std::sync::{
 /// How long a process with a layout waits until a majority of the others confirms it, in milliseconds. Then it takes an
 /// incarnation that no other process can have.
 const CONFIRM_MS: u64 = 3_000;
-/// The same limit while a write waits for nothing else.
+/// Replaces `CONFIRM_MS` while a write waits only for the confirmation.
 const CONFIRM_URGENT_MS: u64 = 400;
 
 /// What is known about a peer's process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Judged {
-    /// It is the latest one and may take part.
+    /// It is the peer's latest process and may take part.
     Current,
-    /// A member of a current majority has met a later process: this one must stop.
+    /// A member of a current majority has met a later process: the judged process must stop.
     Outlived,
     /// A later process was met, but perhaps the whole cluster was restored from copies.
     Doubted,
@@ -84,7 +84,7 @@ impl KnownProcesses {
         let met = self.witness.judge(peer, process);
         match met {
             Met::Same | Met::Newer => Judged::Current,
-            // Processes that were accepted since are known, and later ones of the same member are newer.
+            // Accept a restored peer only once: after that the witness knows its process, and its later processes count as newer.
             Met::Outlived if self.knows_all_are_old() && !self.confirmation.is_by(peer) => Judged::Current,
             Met::Outlived if self.confirmation.is_majority(others.iter().copied()) => Judged::Outlived,
             Met::Outlived if self.doubts.are_all(others.len() + 1) => Judged::Current,
@@ -137,7 +137,7 @@ impl Identity {
         self.process
     }
 
-    /// The number of starts of a peer's latest process that was met; 0 if none was.
+    /// The start count of the peer's latest process that this server has met; 0 if it has met none.
     pub(crate) fn starts_met(&self, peer: MemberNumber) -> u32 {
         self.known.lock().witness.latest(peer).map_or(0, |start| start.starts)
     }
@@ -171,7 +171,7 @@ impl Identity {
             (known.set_back, known.accepts) = (true, true);
         }
         if met != Met::Same {
-            // If the control queue is full, the next meeting tries again.
+            // If the control queue is full, a later handshake with a new process stores the witness.
             self.control.send(Control::Witness(known.witness.encode()));
         }
         known.confirmation.add(peer);
@@ -213,10 +213,10 @@ impl Identity {
     }
 
     /// Takes an incarnation that no other process can have, if this process was not confirmed in time. `is_urgent`: a
-    /// write waits for it.
+    /// write waits for the confirmation.
     pub(crate) fn confirm_alone(&self, now: Now, is_urgent: bool) {
         let mut known = self.known.lock();
-        // A server that was told that its data is old waits until a peer accepts it as current.
+        // A server whose data a peer has reported as outdated waits until a peer accepts it as current.
         let in_doubt = known.doubts.is_own() && !known.knows_all_are_old();
         if known.confirmed_ms.is_some() || self.layouts.record().is_none() || in_doubt {
             return;
@@ -236,7 +236,7 @@ impl Identity {
         }
     }
 
-    /// The incarnation that no other process can have is durable: shards may create writes.
+    /// Called once the incarnation that no other process can have is durable: shards may create writes.
     pub(crate) fn confirmed_alone(&self) {
         self.known.lock().confirmed_ms = Some(self.clock.read().now.mono_ms);
         self.mailboxes.broadcast(|| ShardMessage::Confirmed);

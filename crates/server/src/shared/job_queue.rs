@@ -12,8 +12,8 @@ use std::{
 #[derive(Default)]
 struct WaitingJobs {
     jobs: VecDeque<(u16, Job)>,
-    /// Threads without a job. The thread that fell asleep last is woken first: its stack and heap are still in the
-    /// processor's caches, and threads that are not needed stay asleep.
+    /// Threads without a job. The thread that fell asleep last is woken first: its stack and heap are still in the CPU
+    /// caches, and threads that are not needed stay asleep.
     idle: Vec<Thread>,
     closed: bool,
 }
@@ -46,7 +46,7 @@ impl JobLaneQueue {
         drop(waiting);
         thread::park();
         let mut waiting = self.0.lock();
-        // A thread may wake up without having been woken.
+        // The wake-up may be spurious, so the thread may still be listed as idle.
         waiting.idle.retain(|thread| thread.id() != id);
         waiting
     }

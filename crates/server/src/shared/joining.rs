@@ -12,20 +12,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A new server that is silent for this long counts as gone. Seeds that do not answer delay the server.
+/// A new server that is silent for this long counts as gone. The margin is wide because silent seeds delay its announcements.
 const FORGOTTEN: Duration = Duration::from_millis(10 * JOIN_AGAIN_MS);
 
 /// New servers that wait for this cluster, or the cluster for which this new server waits.
 #[derive(Debug, Default)]
 pub(crate) struct Joining {
-    /// New servers that have told this member that they wait: their cluster ports, and the time of their last announcement.
+    /// New servers that have announced themselves to this member: their cluster ports, and the time of their last announcement.
     waiting: Mutex<BTreeMap<NodeId, (String, Instant)>>,
     /// The cluster for which this new server waits, and the cluster port of a member.
     target: Mutex<Option<([u8; 16], String)>>,
 }
 
 impl Joining {
-    /// A new server announces that it waits.
+    /// Records the announcement of a new server that waits to be added.
     pub(crate) fn waits(&self, node: NodeId, addresses: Addresses) {
         let mut waiting = self.waiting.lock();
         waiting.retain(|_, (_, since)| since.elapsed() < FORGOTTEN);
@@ -34,7 +34,7 @@ impl Joining {
         }
     }
 
-    /// This new server has told a member of this cluster that it waits, or found none. Returns whether that is news.
+    /// Records the cluster to which this new server has announced itself; `None` if it found none. Returns whether that has changed.
     pub(crate) fn wants(&self, cluster: Option<([u8; 16], String)>) -> bool {
         let mut target = self.target.lock();
         let id = |target: &Option<([u8; 16], String)>| target.as_ref().map(|(id, _)| *id);
@@ -43,7 +43,7 @@ impl Joining {
         is_news
     }
 
-    /// Whether this new server waits for another cluster than this one.
+    /// Whether this new server waits for a cluster other than `cluster`.
     pub(crate) fn wants_another(&self, cluster: &[u8; 16]) -> bool {
         self.target.lock().as_ref().is_some_and(|(target, _)| target != cluster)
     }
@@ -73,7 +73,7 @@ impl Shared {
         Vec::from_iter(self.new_nodes().into_values().collect::<BTreeSet<_>>())
     }
 
-    /// How this new server becomes a member. `None` if it has told no member that it waits.
+    /// How this new server becomes a member. `None` if it has announced itself to no member.
     pub(crate) fn joining_advice(&self) -> Option<String> {
         let member = self.joins()?;
         let own = &self.settings.advertise.cluster;

@@ -77,13 +77,13 @@ impl Layouts {
     }
 
     /// Notes that a shard has done its part for a change of the layout, under the record of this epoch. When all have,
-    /// the other members are told.
+    /// the other members are notified.
     pub(crate) fn shard_is_ready(&self, shard: u16, epoch: Epoch) {
         self.shards_ready[usize::from(shard)].store(epoch.0, Release);
         self.report_ready();
     }
 
-    /// Notes that the folder records that all shards work under the record of this epoch.
+    /// Notes that the record of this epoch is entered: all shards work under it, and the data folder stores that fact.
     pub(crate) fn note_entered(&self, epoch: Epoch) {
         self.entered.store(epoch.0, Release);
         self.report_ready();

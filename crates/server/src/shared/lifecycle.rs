@@ -14,7 +14,7 @@ use std::sync::{
 pub enum Exit {
     /// A clean stop: everything that was acknowledged is on disk, and the folder says so.
     Clean,
-    /// Something failed without which the server cannot go on.
+    /// A fatal failure, with its reason.
     Failed(String),
 }
 
@@ -64,7 +64,7 @@ impl Lifecycle {
         );
     }
 
-    /// Stops the server, because a later process of it was met.
+    /// Stops the server, because a peer has met a later process of this server.
     pub(crate) fn end_outlived(&self) {
         self.fail(
             "another server has met a later process of this one: the data folder is a copy, or was set back to an \
@@ -78,7 +78,7 @@ impl Lifecycle {
         self.stopping.load(Relaxed)
     }
 
-    /// Another shard has nothing in flight with other servers.
+    /// Counts one more shard as drained: it has nothing in flight with other servers.
     pub(crate) fn note_drained(&self) {
         self.drained_shards.fetch_add(1, Relaxed);
     }
@@ -96,7 +96,7 @@ impl Lifecycle {
         self.was_ready.store(true, Relaxed);
     }
 
-    /// Whether something failed.
+    /// The first failure, if there was one.
     pub(crate) fn failure(&self) -> Option<String> {
         self.phase.lock().failure.clone()
     }

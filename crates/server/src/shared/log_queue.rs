@@ -20,7 +20,7 @@ use std::{
 struct WaitingMessages {
     messages: Vec<LogMessage>,
     closed: bool,
-    /// The thread waits for a message. To wake it takes a system call even if it does not.
+    /// The thread waits for a message. The flag saves a notification, which costs a system call even if nobody waits.
     sleeps: bool,
 }
 
@@ -124,7 +124,7 @@ impl LogQueue {
         }
     }
 
-    /// Bytes were written.
+    /// Removes written bytes from the backlog.
     pub(crate) fn written(&self, bytes: usize) {
         self.backlog_bytes.fetch_sub(bytes, Relaxed);
     }

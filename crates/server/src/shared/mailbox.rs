@@ -9,7 +9,7 @@ use std::{
 };
 use tokio::sync::Notify;
 
-/// The mailbox of a shard. At each wake-up the shard takes all waiting messages at once.
+/// The mailbox of a shard. At each wake-up the shard takes all waiting messages as one batch.
 ///
 /// The number of requests is limited, and they are refused when the mailbox is full. Other messages need no limit here:
 /// most of them answer something that the shard has asked for. Senders never wait for the shard.
@@ -53,7 +53,7 @@ impl<L> Mailbox<L> {
         Ok(())
     }
 
-    /// Adds as many requests as there is room for. The others stay in `batch`.
+    /// Adds as many requests as the capacity allows. The others stay in `batch`.
     pub(crate) fn requests(&self, batch: &mut Vec<L>) {
         let mut messages = self.messages.lock();
         let free = if messages.takes_requests { self.capacity.saturating_sub(messages.requests) } else { 0 };

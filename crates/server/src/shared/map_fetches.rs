@@ -29,7 +29,7 @@ impl Program {
 pub(crate) struct Fetch {
     /// The map that the program has.
     pub(crate) number: u64,
-    /// The map under which it was last refused a count.
+    /// The map that was current when the program was last refused a count of keys.
     pub(crate) warned: u64,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Fetch {
 pub(crate) struct Fetches(Mutex<HashMap<Program, Fetch>>);
 
 impl Fetches {
-    /// A program has this map. If there are too many programs, the one with the oldest map is forgotten.
+    /// Notes that a program has fetched this map. If there are too many programs, the one with the oldest map is forgotten.
     pub(crate) fn note(&self, program: Program, number: u64) {
         let mut fetches = self.0.lock();
         if fetches.len() >= MAP_FETCHES
@@ -50,7 +50,7 @@ impl Fetches {
         fetches.insert(program, Fetch { number, warned: 0 });
     }
 
-    /// A program was refused a count under this map.
+    /// Notes that a program was refused a count of keys while this map was current.
     pub(crate) fn warn(&self, program: Program, number: u64) {
         self.0.lock().entry(program).and_modify(|fetch| fetch.warned = number);
     }

@@ -1,5 +1,5 @@
-//! The present routing map of this server, and the former ones that clients may still have. Maps are numbered as by
-//! `Shared::map_number`. Nothing survives a restart: clients fetch the map when they lose a server.
+//! The present routing map of this server, and the former ones that clients may still have. `Shared::map_number`
+//! numbers the maps. Nothing survives a restart: clients fetch the map when they lose a server.
 
 use super::topology::Topology;
 use crate::{
@@ -48,7 +48,7 @@ pub(crate) struct MapHistory {
     me: Option<MemberNumber>,
     /// The masters of the present map, each with the number of the map since which it is named. 0: since the first one.
     named_since: BTreeMap<MemberNumber, u64>,
-    /// When the last newcomer was named, in monotonic milliseconds.
+    /// When a map last gained a master (a newcomer), in monotonic milliseconds.
     grown_ms: u64,
     /// Oldest first, each with the number of the map that replaced it.
     former: Vec<(Arc<RoutingMap>, u64)>,
@@ -62,7 +62,7 @@ pub(crate) struct OutdatedMap {
     map: Arc<RoutingMap>,
     /// The number of the map that replaced it.
     pub(crate) until: u64,
-    /// The fraction of all slots for which it names this server.
+    /// The fraction of all slots for which the former map names this server.
     pub(crate) share: f32,
     /// The fraction of these slots for which the present map names another server.
     pub(crate) lost: f32,
@@ -151,8 +151,8 @@ impl MapHistory {
         Some(self.map.rows.iter().filter(|row| row.master == me).map(|row| (row.first, row.last)).collect())
     }
 
-    /// The slots that a client with map `since` or a later one may not get from any other server: those of this server, now and
-    /// in the outdated maps, and all slots of the newcomers. So one connection that is in doubt makes the answer complete.
+    /// The slots that a client with map `since` or a later one may not get from any other server: those of this server, now and in the
+    /// outdated maps, and all slots of the newcomers. So the client gets a complete answer if even one connection covers these slots.
     pub(crate) fn covering_slots(&self, since: u64) -> Ranges {
         let is_mine = |master| Some(master) == self.me;
         let now =

@@ -102,7 +102,7 @@ impl MembershipView {
         }
     }
 
-    /// Whether gossip has told the version of a member since this server started.
+    /// Whether gossip has reported the version of a member since this server started.
     pub(crate) fn has_heard(&self, number: MemberNumber) -> bool {
         self.member(number).is_some() && !self.levels.contains(&(number, None))
     }

@@ -39,7 +39,7 @@ impl From<ConnectionId> for u64 {
 pub(crate) enum ShardMessage {
     /// A client of another shard asks for a key of this shard.
     Request { from: u16, ticket: Ticket, request: Request, detail: Detail },
-    /// The answer to a request of this shard that needs no whole outcome.
+    /// The answer to a request of this shard, in the short form of the fast path.
     FastReply { ticket: Ticket, outcome: FastOutcome },
     /// A client of another shard counts the keys of a cell. `expiring`: only those that expire, in this server's own copies.
     Count { from: u16, ticket: Ticket, cell: u16, targets: Arc<CountTargets>, expiring: bool },
@@ -77,7 +77,7 @@ pub(crate) enum ShardMessage {
     Checkpoint(std::sync::mpsc::Sender<std::io::Result<clockwise_store::checkpoint::Part>>),
     /// The answer to a command of a client that another thread has worked on, or why nothing was done.
     Answer { connection: ConnectionId, seq: Seq, result: Result<String, String> },
-    /// There is a new limit for copying slots.
+    /// The rate limit for copying slots has changed.
     CopyLimit,
     /// A client asks for a list of all connections.
     ListClients(Box<ClientListQuery>),
@@ -87,13 +87,13 @@ pub(crate) enum ShardMessage {
     Record(Arc<LayoutRecord>),
     /// This server becomes a member with this durable record.
     Joined(Arc<LayoutRecord>),
-    /// All shards work under this record, and the folder records that.
+    /// All shards work under this record, and the data folder stores that fact.
     Entered(Arc<LayoutRecord>),
     /// A member reports that it has done its part for a change of the layout, under the record of this epoch.
     Reported(MemberNumber, Epoch),
     /// All shards have done their part for a change of the layout, under the record of this epoch.
     Ready(Epoch),
-    /// Messages about records of layouts, for other servers.
+    /// Messages of the layout log, to be sent to other servers.
     LayoutLog(Vec<(MemberNumber, LayoutMessage)>),
     /// A client has sent a new script, which the other servers should know.
     Script(Bytes),
@@ -161,11 +161,11 @@ pub(crate) struct ExternalRequest {
     /// The deadline that the client has set, if any.
     pub(crate) deadline_ms: Option<u64>,
     pub(crate) reply: oneshot::Sender<Outcome>,
-    /// The memory of the value counts as that of clients until the request starts.
+    /// The value counts as client memory until the request starts.
     pub(crate) held: Option<ResourceGuard>,
 }
 
-/// Lines by the numbers of their connections; empty lines for connections that were killed or unblocked.
+/// Lines of `CLIENT LIST`, each with its client id. For `CLIENT KILL` and `UNBLOCK`: an empty line for each affected connection.
 pub(crate) type Lines = Vec<(u64, String)>;
 
 /// What a [`ClientListQuery`] is for.

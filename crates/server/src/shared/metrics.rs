@@ -1,6 +1,6 @@
 //! Numbers of a running server. Each has one writer and any number of readers.
 //!
-//! This module holds the counters, [`gauges`] how the shards stand, [`table`] the name, type and help text of every
+//! This module holds the counters, [`gauges`] the state of the shards, [`table`] the name, type and help text of every
 //! number of a shard, and [`snapshot`] all numbers at one moment.
 
 mod counter;
@@ -21,7 +21,7 @@ use counter::{Counter, Histogram};
 use std::sync::{Arc, OnceLock, atomic::AtomicU64};
 use traffic::{ServerTraffic, ShardTraffic};
 
-/// How often a command ended in which way. [`CommandCounts`] explains the fields.
+/// The outcomes and the total time of a command. [`CommandCounts`] explains the fields.
 #[derive(Debug, Default)]
 pub(crate) struct CommandCounters {
     pub(crate) done: Counter,
@@ -30,7 +30,7 @@ pub(crate) struct CommandCounters {
     pub(crate) took_us: Counter,
 }
 
-/// The counters of each label of commands.
+/// The counters for each command label.
 #[derive(Debug)]
 pub(crate) struct PerCommand([CommandCounters; CommandMetric::ALL.len()]);
 
@@ -103,7 +103,7 @@ pub(crate) enum SlowReason {
     /// The connection has a level that counts data centres.
     DcLevel,
     Closing,
-    /// The command must wait for an earlier one of its connection, or for that one's reply.
+    /// The command must wait for an earlier one of its connection, or for the earlier command's reply.
     Ordering,
     /// The value is large, other writes wait, or the connection has its share of requests in flight.
     Admission,

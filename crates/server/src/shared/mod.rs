@@ -89,7 +89,7 @@ pub(crate) struct Shared {
     pub(crate) identity: Identity,
     pub(crate) layouts: Arc<Layouts>,
     pub(crate) mailboxes: Mailboxes,
-    /// What waits in each mailbox from peers.
+    /// For each shard, the bytes from peers that wait in its mailbox.
     pub(crate) gates: Vec<Gate>,
     /// How close each shard is to refusing writes.
     pub(crate) crowding: Crowding,
@@ -208,7 +208,7 @@ impl Shared {
         self.maps.fetch_add(1, Relaxed);
     }
 
-    /// How many routing maps there have been. Shows whether there is a new one without reading it.
+    /// How many routing maps there have been. A cheap way to detect a new map.
     pub(crate) fn map_number(&self) -> u64 {
         self.maps.load(Relaxed)
     }
@@ -240,7 +240,7 @@ impl Shared {
         }
     }
 
-    /// Stops to serve, because a member reports that this server has left the cluster.
+    /// Stops serving, because a member reports that this server has left the cluster.
     pub(crate) fn left(&self, by: MemberNumber) {
         // If the queue is full, the next attempt to reach a member repeats the report.
         self.control.send(Control::Left(by));

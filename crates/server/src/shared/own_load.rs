@@ -1,7 +1,7 @@
-//! Measures about once a second how much of its machine this server uses. Gossip tells it to the others, for automatic
+//! Measures about once a second how much of its machine this server uses. Gossip reports the load to the others, for automatic
 //! scaling.
 //!
-//! A share of 1,000 permille means that there is no more: the shards use all CPU time that they can get, indexes and filters
+//! A share of 1,000 permille means that the resource is exhausted: the shards use all CPU time that they can get, indexes and filters
 //! take all memory for caches, or the data fills the disk up to the reserve.
 
 use super::metrics::ServerLoad;
@@ -14,7 +14,7 @@ const EVERY_MS: u64 = 900;
 /// Time between two readings of the CPU quota, which may be changed while the process runs.
 const QUOTA_EVERY_MS: u64 = 30_000;
 
-/// What was read last.
+/// The cumulative counters at one measurement.
 #[derive(Clone, Copy, Debug)]
 struct Totals {
     at_ms: u64,
@@ -35,7 +35,7 @@ pub(crate) struct OwnLoad {
 }
 
 impl OwnLoad {
-    /// For a server with so many shards and these settings.
+    /// For a server with this number of shards and these settings.
     pub(crate) fn new(shards: u16, memory_bytes: usize, cool_down_ms: u64) -> OwnLoad {
         OwnLoad {
             shards,

@@ -1,5 +1,5 @@
-//! Looks up host names on threads of their own: a name server that does not answer must delay neither a shard nor its
-//! end.
+//! Looks up host names on threads of their own: a name server that does not answer must not delay a shard or its
+//! shutdown.
 
 use std::{
     io,
@@ -9,7 +9,7 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// Names that are looked up at the same time.
+/// The limit on concurrent lookups.
 const LOOKUPS: usize = 32;
 
 static RUNNING: AtomicUsize = AtomicUsize::new(0);

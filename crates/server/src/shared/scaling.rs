@@ -1,4 +1,4 @@
-//! What automatic scaling shares with the rest of the server: the pause of an operator, what this server does, and the
+//! What automatic scaling shares with the rest of the server: an operator's pause, this server's scaling activity, and the
 //! cluster as the scaler sees it. The thread in `autoscale` decides and acts.
 
 use super::{Shared, control::Control};
@@ -31,18 +31,18 @@ pub(crate) struct Scaling {
 #[derive(Debug, Default)]
 struct State {
     view: ScaleView,
-    /// When, in monotonic milliseconds, and what.
+    /// Each event's time in monotonic milliseconds, and its text.
     events: VecDeque<(u64, String)>,
 }
 
 impl Scaling {
-    /// What the other servers are told.
+    /// The report that gossip carries to the other servers.
     pub(crate) fn report(&self, load: Option<ResourceLoad>) -> ScaleReport {
         let [scales, paused, acts] = [&self.can_act, &self.paused, &self.acts].map(|it| it.load(Relaxed));
         ScaleReport { load, scales, paused, acts }
     }
 
-    /// An operator has paused scaling here, or resumed it.
+    /// Pauses or resumes scaling on this server.
     pub(crate) fn pause(&self, paused: bool) {
         self.paused.store(paused, Relaxed);
     }
@@ -79,7 +79,7 @@ pub(crate) fn scaling(shared: &Shared) -> ScaleView {
     ScaleView { paused: shared.scaling.is_paused(), events, ..state.view.clone() }
 }
 
-/// Pauses scaling, or ends the pause, and keeps that for the next start.
+/// Pauses scaling, or ends the pause, and stores that state for the next start.
 pub(crate) fn pause_scaling(shared: &Shared, paused: bool) {
     shared.scaling.pause(paused);
     // If the control queue is full, the pause does not survive a restart.

@@ -24,7 +24,7 @@ struct Known {
     pub(crate) evaluated: Cache<SCRIPTS>,
 }
 
-/// Scripts by digest. If there are too many, those that were used longest ago are forgotten.
+/// Scripts by digest. If there are too many, the least recently used ones are evicted.
 #[derive(Debug, Default)]
 struct Cache<const MOST: usize> {
     /// The source, and the number of its last use.
@@ -35,7 +35,7 @@ struct Cache<const MOST: usize> {
 }
 
 impl<const MOST: usize> Cache<MOST> {
-    /// Counts as a use.
+    /// Looks a script up, and marks it as the most recently used.
     pub(crate) fn find(&mut self, digest: &str) -> Option<Bytes> {
         let (text, used) = self.by_digest.get_mut(digest)?;
         if *used != self.uses {
@@ -57,7 +57,7 @@ impl<const MOST: usize> Cache<MOST> {
     fn insert(&mut self, digest: &str, text: &[u8]) {
         self.uses += 1;
         self.bytes += text.len();
-        // A copy: the argument of a command keeps the buffer in which it came.
+        // Copied, because a command's argument would keep its whole input buffer alive.
         self.by_digest.insert(digest.to_owned(), (Bytes::copy_from_slice(text), self.uses));
         self.by_use.insert(self.uses, digest.to_owned());
         while self.by_digest.len() > MOST || self.bytes > SCRIPTS_BYTES {
@@ -116,12 +116,12 @@ impl Scripts {
         *self.known.lock() = Known::default();
     }
 
-    /// A script was sent to the other servers.
+    /// Notes that a script no longer waits to be sent to the other servers.
     pub(crate) fn shared(&self, text: &Bytes) {
         self.sharing.fetch_sub(text.len(), Relaxed);
     }
 
-    /// Keeps a script that another server has sent. One that comes again was loaded.
+    /// Keeps a script that another server has sent. A script that is already known is kept as if by `SCRIPT LOAD`.
     pub(crate) fn on_shared(&self, text: &[u8]) {
         let digest = clockwise_script::digest(text);
         let mut known = self.known.lock();

@@ -17,7 +17,7 @@ use std::{
 /// The latest slow commands.
 #[derive(Debug)]
 pub(crate) struct SlowLog {
-    /// Commands that took this long are noted, in microseconds. Negative: none.
+    /// The threshold in microseconds: commands that take at least this long are logged. Negative: nothing is logged.
     pub(crate) from_us: AtomicI64,
     /// The most entries.
     pub(crate) most: AtomicUsize,
@@ -97,7 +97,7 @@ impl SlowLog {
     }
 }
 
-/// Long arguments are cut as by Redis.
+/// Truncates a long argument, as Redis does.
 fn shortened(argument: &[u8]) -> Vec<u8> {
     let mut short = argument[..argument.len().min(SLOW_ARGUMENT_BYTES)].to_vec();
     if argument.len() > short.len() {

@@ -1,6 +1,6 @@
-//! The routing map that cluster clients see, with who is in it.
+//! The routing map that cluster clients see, and the members that are live.
 //!
-//! Shard 0 checks its peers with every tick. A suspected server leaves the map at once. A server that comes back is
+//! Shard 0 checks its peers with every tick. A suspected server leaves the map immediately. A server that comes back is
 //! named again only after it has answered for a while, so that a server that keeps failing does not make clients change
 //! their maps again and again.
 
@@ -24,13 +24,13 @@ pub(crate) struct Topology {
     pub(crate) live: Vec<MemberNumber>,
 }
 
-/// Decides when there is a new map. To compute one takes milliseconds, so another thread does that.
+/// Decides when there is a new map. Computing a map takes milliseconds, so another thread does that.
 #[derive(Debug, Default)]
 pub(crate) struct MapUpdater {
     epoch: Epoch,
     /// The last map and its layout. It stays as it is while a change of the layout is only prepared.
     last: Option<(Arc<Layout>, Arc<RoutingMap>)>,
-    /// The thread that computes the next one.
+    /// The thread that computes the next map.
     next: Option<JoinHandle<Topology>>,
     live: Vec<MemberNumber>,
     /// Live members whose clocks are wrong. They keep their copies, but the map does not name them.

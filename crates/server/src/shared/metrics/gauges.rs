@@ -22,7 +22,7 @@ pub(crate) struct Gauges {
     pub(crate) fill_waits: BTreeMap<MemberNumber, u64>,
 }
 
-/// How much this server holds and has done. Gossip tells other servers about it.
+/// This server's data size and request count, which gossip reports to the other servers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ServerLoad {
     /// Bytes of tables.
@@ -33,7 +33,7 @@ pub(crate) struct ServerLoad {
     pub(crate) live_keys: u64,
     /// Hints for other servers.
     pub(crate) hints: u64,
-    /// Bytes of the disk that stay free.
+    /// The disk reserve: bytes that must stay free.
     pub(crate) disk_reserve_bytes: u64,
     /// Memory of indexes and filters, which grows with the data.
     pub(crate) index_bytes: u64,
@@ -99,8 +99,8 @@ impl Metrics {
         totals
     }
 
-    /// Upper bound for the age of the oldest write that an owner lacks, in milliseconds: another owner for which this
-    /// server holds the write, or this server.
+    /// Upper bound for the age of the oldest write that an owner lacks, in milliseconds. That owner is this server, or
+    /// one for which this server stores a hint.
     pub(crate) fn oldest_unreplicated_ms(&self, wall_ms: u64) -> u64 {
         let ages = self.shards.iter().map(|shard| {
             let stats = shard.gauges().shard;

@@ -149,7 +149,7 @@ numbers! {
             => counter("engine_compacted_out", "Bytes written by merges").bytes();
     }
     Engine |_, _| {
-        // Always 0: merges leave out no records by a rule. The number stays for readers of `CW.STATUS` and `/metrics`.
+        // Always 0: there is no compaction filter. The number stays for readers of `CW.STATUS` and `/metrics`.
         "filtered_entries" 0;
     }
     Engine |_, Gauges { engine, .. }| {

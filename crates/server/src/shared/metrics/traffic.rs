@@ -8,7 +8,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-/// The most error codes that are counted separately. There are fewer.
+/// The most error codes that are counted separately. The server uses fewer codes than this.
 const ERROR_CODES: usize = 64;
 
 /// Counters of one shard.
