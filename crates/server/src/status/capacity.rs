@@ -4,9 +4,9 @@ use crate::settings::{machine_memory_bytes, machine_millicores};
 use clockwise_admin::view::Capacity;
 use std::{path::Path, sync::OnceLock};
 
-/// Reads the capacity. What the system does not tell is 0.
+/// Reads the capacity. Values that the system does not report are 0.
 pub(crate) fn capacity(data: &Path) -> Capacity {
-    /// They do not change while the process runs, and reading them takes longer than all the rest of a status.
+    /// Cores and memory do not change while the process runs, and reading them takes longer than all the rest of a status.
     static CORES_AND_MEMORY: OnceLock<(u64, u64)> = OnceLock::new();
     let (millicores, memory_bytes) = *CORES_AND_MEMORY
         .get_or_init(|| (machine_millicores().unwrap_or(0), machine_memory_bytes().unwrap_or(0)));

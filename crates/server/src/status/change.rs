@@ -52,7 +52,7 @@ pub(crate) fn change(shared: &Shared) -> ChangeView {
     }
 }
 
-/// Free bytes of the disk above the reserve. A new server has no numbers of its engines yet, so the disk is asked.
+/// Free bytes of the disk above the reserve. Read from the file system, because a new server has no engine statistics yet.
 fn room_bytes(shared: &Shared) -> Option<u64> {
     let disk = capacity(&shared.settings.data_dir);
     let space = Space { total_bytes: disk.disk_bytes, available_bytes: disk.disk_free_bytes };

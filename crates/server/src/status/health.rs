@@ -8,13 +8,13 @@ use crate::{
 use clockwise_admin::view::HealthView;
 use clockwise_core::{hlc::Hlc, ids::MemberNumber, limits::SLOTS, request::Need, timekeeper::Standing};
 
-/// Limit for the members that a reason names.
+/// The most members that one reason names.
 const NAMED: usize = 5;
 const UNCONFIRMED: &str = "too few of the other servers have confirmed this process yet";
 
 /// Whether the process works; else it needs a restart.
 pub(crate) fn live(shared: &Shared) -> Result<(), String> {
-    // A shard that writes its memory to tables at a stop does not tick.
+    // A shard does not tick while it flushes its memtables at a stop.
     let stop_ms = if shared.lifecycle.stopping() { DRAIN_MS + SETTLE_MS } else { 0 };
     shards_run(shared, SHARD_HUNG_MS + stop_ms)
 }
@@ -105,7 +105,7 @@ pub(crate) fn safe_to_stop(shared: &Shared) -> Result<(), String> {
     }
 }
 
-/// All answers, with their numbers.
+/// The results of all health checks, with the numbers behind them.
 pub(crate) fn view(shared: &Shared) -> HealthView {
     let (board, now_ms) = (&shared.health, shared.clock.read().now.mono_ms);
     let [reads, writes] =
@@ -156,11 +156,11 @@ fn shortfall(shared: &Shared, quorum_for: QuorumFor) -> Option<Shortfall> {
     })
 }
 
-/// Whether requests get through this server itself: its shards run, and the others take its layout.
+/// Whether requests get through this server itself: its shards run, and its layout is not outdated.
 fn check_self(shared: &Shared) -> Result<(), String> {
     shards_run(shared, SHARD_STALL_MS)?;
     let now_ms = shared.clock.read().now.mono_ms;
-    // Every step of a change reaches some members a moment later. One that has just started has missed it.
+    // Each step of a layout change reaches some members late. A server that has just started gets no grace: it has missed the step.
     let grace_ms = if shared.lifecycle.was_ready() { LAYOUT_LAG_MS } else { 0 };
     match shared.health.lag().filter(|lag| now_ms >= lag.since_ms + grace_ms) {
         Some(lag) => Err(format!(
@@ -193,7 +193,7 @@ fn no_layout(shared: &Shared) -> String {
     })
 }
 
-/// Whether the clock of this server's machine is right; else why requests are left to the others.
+/// Fails if the clock of this server's machine is wrong. Requests are then left to the other servers.
 fn clock_ready(shared: &Shared) -> Result<(), String> {
     if shared.clock.judgement().standing != Standing::Wrong {
         return Ok(());
@@ -216,8 +216,8 @@ fn clock_waits(shared: &Shared) -> Option<String> {
         .then(|| "its clock has not been compared with those of the other servers yet".to_owned())
 }
 
-/// Names a member that answers, but whose version gossip has not told yet. Until then this server keeps to the rules of the
-/// oldest version. Only a server that has not been ready waits for that: a member that joins later must not make it unready.
+/// Names a member that answers, but whose version gossip has not reported yet. Until then this server follows the rules of the
+/// oldest version. Only a server that was never ready waits for this: a member that joins later must not make it unready.
 fn unknown_version(shared: &Shared) -> Option<String> {
     let topology = shared.topology().filter(|_| !shared.lifecycle.was_ready())?;
     let (own, membership) = (topology.layout.by_node(shared.node)?.number, shared.membership());

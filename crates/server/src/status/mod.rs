@@ -43,7 +43,7 @@ pub(crate) fn identify(shared: &Shared) -> Identified {
     }
 }
 
-/// All numbers.
+/// A snapshot of all metrics.
 pub(crate) fn snapshot(shared: &Shared) -> MetricsSnapshot {
     let membership = shared.membership();
     let mut counted = shared.metrics.snapshot();

@@ -21,11 +21,11 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Obstacle {
     Silent,
-    /// Gossip has not brought the condition of its present process.
+    /// Gossip has not yet reported the condition of the member's current process.
     Unheard,
     Stalled,
     OldLayout(Epoch),
-    /// Only in these slots.
+    /// The member cannot serve these slots, but counts for all others.
     Incomplete(Incomplete),
     DiskFull,
     Starting,
@@ -60,7 +60,7 @@ impl Owners {
     ) -> Owners {
         let now_ms = shared.clock.read().now.mono_ms;
         let me = record.by_node(shared.node).map(|member| member.number);
-        // Every step of a change reaches some members a moment later. Requests wait for that.
+        // Each step of a layout change reaches some members late. Requests wait for them, so a short lag is no obstacle.
         let due = (shared.health.record_age_ms(now_ms) >= LAYOUT_LAG_MS).then(|| record.epoch());
         let peers = shared.health.peers();
         let obstacle = |member: MemberNumber| {
@@ -68,7 +68,7 @@ impl Owners {
                 let own = || of_condition(shared.health.condition(shared, now_ms), quorum_for);
                 return if quorum_for == QuorumFor::Stop { Some(Obstacle::Stopped) } else { own() };
             }
-            // The routing map waits until a member that has come back stays.
+            // A member that has come back counts as away until it has answered for a while, as in the routing map.
             let is_away = topology.layout.member(member).is_some() && !topology.is_live(member);
             match peers.binary_search_by_key(&member, |peer| peer.member) {
                 _ if is_away => Some(Obstacle::Silent),
@@ -124,7 +124,7 @@ impl Owners {
     }
 }
 
-/// `met`: the latest process of the member that has connected. `due`: the epoch that it must have.
+/// `met`: the start count of the member's latest process that has connected. `due`: the epoch that the member must have reached.
 fn of_peer(peer: &Peer, met: u32, due: Option<Epoch>, quorum_for: QuorumFor) -> Option<Obstacle> {
     if !peer.answers {
         return Some(Obstacle::Silent);
