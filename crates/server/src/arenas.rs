@@ -1,9 +1,9 @@
 //! Limits how many heaps (arenas) the allocator of glibc keeps.
 //!
-//! By default each thread gets a heap of its own, and memory that another thread frees stays in the heap that it came
-//! from. So a server's memory grows for as long as it is written to, although it does not use more. With two heaps it
-//! stays flat (`docs/decisions/allocator.md`). glibc reads the number from the environment before `main` begins, and
-//! the call that could change it later is unsafe. So the process executes its own program again, with the variable set.
+//! By default each thread gets a heap of its own, and memory that another thread frees stays in the heap that it came from. So a
+//! server's memory grows for as long as it is written to, although its live data does not grow. With two heaps memory stays flat
+//! (`docs/decisions/allocator.md`). glibc reads the number from the environment before `main` begins, and the call that could
+//! change it later is unsafe. So the process executes its own program again, with the variable set.
 
 use std::{
     env,
@@ -15,14 +15,14 @@ use std::{
 const ARENAS: (&str, &str) = ("MALLOC_ARENA_MAX", "2");
 /// Holds the id of a process that has already executed itself again, to prevent an endless loop. For a program with
 /// more rights than its user, for example by a file capability, the system removes glibc's variable from the
-/// environment, but not this one.
+/// environment, but keeps this one.
 const BEGUN_ANEW: &str = "CLOCKWISE_BEGUN_ANEW";
 
 /// Executes this process again with the number of heaps set, unless the user has chosen a number. It stays the same
 /// process, with the same arguments. Must be called before anything else is done.
 ///
-/// Returns the reason if the number could not be set and the process can go on without it. An error means that it
-/// cannot go on.
+/// Returns the reason if the number could not be set and the process can go on without it. An error means that the
+/// process must exit.
 pub fn limit() -> Result<Option<&'static str>, String> {
     let (name, number) = ARENAS;
     if !cfg!(target_env = "gnu") || env::var_os(name).is_some() {
@@ -40,7 +40,7 @@ pub fn limit() -> Result<Option<&'static str>, String> {
     let called = arguments.next().unwrap_or_else(|| program.clone().into());
     let error =
         Command::new(&program).arg0(called).args(arguments).env(name, number).env(BEGUN_ANEW, own).exec();
-    // The failed call has changed how this process treats signals: it must not go on.
+    // The failed `exec` has changed the signal handling of this process, so the process must exit.
     Err(format!(
         "cannot run {} again to set {name}: {error}. Start it with {name}={number} in its environment",
         program.display()

@@ -1,6 +1,6 @@
 //! The server: sockets, clocks, threads, and settings.
 //!
-//! This is the only crate that serves connections. It takes no decision that belongs to `core`.
+//! This is the only crate that serves connections. It makes no decision that belongs to `core`.
 //!
 //! A module imports only modules of earlier rows.
 //!

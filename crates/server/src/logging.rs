@@ -19,7 +19,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt,
 };
 
-/// Sets up logs for this process; to be called once.
+/// Sets up logging for this process. Must be called only once.
 pub fn start(log: &LogSettings) -> Result<(), SettingsError> {
     let filter: Targets = log
         .filter
@@ -46,7 +46,7 @@ pub fn start(log: &LogSettings) -> Result<(), SettingsError> {
     Ok(())
 }
 
-/// Modules that log, each with the path under which release 5ee39405 logged the same events. Filters name those paths.
+/// Modules that log, each with the path under which release 5ee39405 logged the same events. Existing filters use the old paths.
 const RELEASED_PATHS: &[(&str, &str)] = &[
     ("clockwise::control", "clockwise::server::control"),
     ("clockwise::control::backup", "clockwise::server::backup"),
@@ -79,7 +79,7 @@ fn with_released_paths(filter: &Targets) -> Targets {
 /// The line that explains why other lines are missing.
 const DROPPED: &str = "log lines were dropped: they could not be written, or were not read in time";
 
-// Written by hand, because the filter may leave out what this module logs.
+// Formatted directly, because the log filter may suppress this module's events.
 fn dropped_as_text(lines: u64) -> String {
     format!("{}  WARN {}: {DROPPED} lines={lines}\n", now(), module_path!())
 }

@@ -17,7 +17,7 @@ pub(crate) struct Cpu {
     pub(crate) system: f64,
 }
 
-/// The number behind a name in a list of `Name: 123 kB`, in bytes.
+/// The number after a name in a list of `Name: 123 kB`, in bytes.
 fn bytes(list: &str, name: &str) -> u64 {
     let line = list.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     let kib: Option<u64> = line.and_then(|line| line.split_whitespace().next()?.parse().ok());
@@ -45,7 +45,7 @@ pub(crate) fn cpu() -> Cpu {
     Cpu { user: seconds(11), system: seconds(12) }
 }
 
-/// The sum of both kinds of CPU time, in seconds. It takes one system call instead of nine.
+/// User plus system CPU time, in seconds. Takes one system call, where `cpu` takes nine.
 pub(crate) fn cpu_s() -> f64 {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9

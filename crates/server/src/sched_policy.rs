@@ -1,12 +1,12 @@
 //! Decides whether a shard or the log thread may preempt other threads when it wakes up.
 //!
 //! Busy threads that share a core preempt one another for each request, and that costs more than the request. So while
-//! requests arrive in batches anyway, the thread has the policy `SCHED_BATCH`. Beside a thread that never sleeps, it would
-//! then wait for a whole time slice each time. That shows as gaps between its wake-ups, and the normal policy returns for a while.
-//! A thread that uses much of a core itself has such gaps under either policy, and keeps `SCHED_BATCH`.
-//! A busy thread may also get single requests only because it preempts their sender, so it tries `SCHED_BATCH` now and then.
-//! If large batches formed but the wait was too long, a shard sleeps for a moment after each small batch instead.
-//! On a core of its own the policy changes nothing.
+//! requests arrive in batches anyway, the thread has the policy `SCHED_BATCH`. If it shares its core with a thread that
+//! never sleeps, it then waits a whole time slice at each wake-up. These gaps restore the normal policy for a while. A
+//! thread that uses much of a core itself has such gaps under either policy, and keeps `SCHED_BATCH`. A busy thread may
+//! also get single requests only because it preempts their sender, so it tries `SCHED_BATCH` now and then. If large
+//! batches formed but the wait was too long, a shard sleeps for a moment after each small batch instead. On a core of
+//! its own the policy changes nothing.
 
 use crate::limits::{
     POLICY_ACTIVE_MS, POLICY_BATCH_TENTHS, POLICY_BUSY_PERCENT, POLICY_FULL_BATCH, POLICY_LOOK_MS,
@@ -21,32 +21,32 @@ use std::time::Duration;
 pub(crate) struct ThreadPolicy {
     /// `None`: the policy is left as it is.
     present: Option<Policy>,
-    /// Since the last look: how many batches the thread has handled, and how many requests were in them.
+    /// Since the last sample: how many batches the thread has handled, and how many requests were in them.
     batches: u64,
     requests: u64,
-    /// In how many milliseconds that happened, and the last of them.
+    /// The number of distinct milliseconds in which batches were handled, and the latest such millisecond.
     active_ms: u64,
     last_ms: u64,
     looked_ms: u64,
-    /// The CPU time of the thread at the last look.
+    /// The CPU time of the thread at the last sample.
     used_us: u64,
-    /// The normal policy stays at least until then, in monotonic milliseconds.
+    /// The normal policy stays at least until this time, in monotonic milliseconds.
     normal_until_ms: u64,
-    /// For how long it stays the next time.
+    /// How long the normal policy stays after the next fallback from `SCHED_BATCH`.
     pause_ms: u64,
     /// The thread has many clients, and shares its core with a thread that rarely sleeps.
     is_crowded: bool,
     /// Requests since the last call of [`ThreadPolicy::sleep_for`].
     latest: u64,
-    /// For how many looks in a row the thread was busy with single requests.
+    /// For how many samples in a row the thread was busy with single requests.
     single_looks: u64,
 }
 
 impl ThreadPolicy {
-    /// For the calling thread. A policy that the operator has chosen stays.
+    /// Manages the calling thread. A policy that the operator has chosen is left alone.
     pub(crate) fn new(may_change: bool) -> ThreadPolicy {
         let present = may_change.then(Policy::of_thread).flatten().filter(|it| *it == Policy::Normal);
-        // A filter of system calls that ends the process must do so now, not on all servers at the first peak.
+        // Make the system call now: if a seccomp filter kills the process for it, that must not hit all servers at their first peak.
         let present = present.filter(|it| it.apply().is_ok());
         ThreadPolicy {
             present,
@@ -64,7 +64,7 @@ impl ThreadPolicy {
         }
     }
 
-    /// As many sockets were read together, or as many changes written.
+    /// Counts one batch. `requests`: the sockets that a shard read together, or the writes that the log thread took together.
     pub(crate) fn note_batch(&mut self, requests: usize, now_ms: u64) {
         self.active_ms += u64::from(std::mem::replace(&mut self.last_ms, now_ms) != now_ms);
         self.batches += 1;
@@ -104,7 +104,7 @@ impl ThreadPolicy {
             self.normal_until_ms = now_ms + self.pause_ms;
             self.pause_ms = (4 * self.pause_ms).clamp(POLICY_LOOK_MS, POLICY_PAUSE_MS);
         } else if !runs_often || !are_batched {
-            // Sleeping has gathered nothing.
+            // Sleeping has produced no batches.
             self.is_crowded = false;
         }
         self.single_looks = if is_busy && !are_batched && has_requests { self.single_looks + 1 } else { 0 };

@@ -20,7 +20,7 @@ pub enum Hangup {
     GoesOn,
 }
 
-/// Calls `stop` on SIGTERM and SIGINT from now on, with the number of earlier calls.
+/// Calls `stop` on SIGTERM and SIGINT from now on, and passes it the number of earlier calls.
 pub fn on_stop(hangup: Hangup, mut stop: impl FnMut(usize) + Send + 'static) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let inside = runtime.enter();

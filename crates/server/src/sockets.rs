@@ -5,8 +5,8 @@ use socket2::{SockRef, TcpKeepalive};
 use std::{io, time::Duration};
 use tokio::net::TcpStream;
 
-/// Disables delays. If a client has been silent for 300 seconds, the kernel checks whether it still exists, as with
-/// Redis, and closes the connection after three checks without an answer.
+/// Sets `TCP_NODELAY` and TCP keepalive. As with Redis, the kernel probes a client that has been silent for 300
+/// seconds, and closes the connection after three unanswered probes.
 pub(crate) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let silence = Duration::from_secs(CLIENT_KEEPALIVE_S);

@@ -31,7 +31,7 @@ pub(crate) type Notice = fn(u64) -> String;
 
 enum StderrItem {
     Text(Vec<u8>),
-    /// Everything before this was written or dropped.
+    /// A flush marker: answered once all earlier lines were written or dropped.
     Mark(SyncSender<()>),
 }
 
@@ -116,7 +116,7 @@ struct Writer<W> {
     /// How many dropped lines were reported.
     reported: u64,
     reported_at: Option<Instant>,
-    /// A write ended within a line.
+    /// The last write stopped in the middle of a line.
     in_line: bool,
 }
 

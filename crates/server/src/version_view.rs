@@ -21,7 +21,7 @@ pub(crate) struct Viewer<'a> {
 pub(crate) struct VersionView<'a> {
     /// `None`: it has expired, and its bytes were freed.
     pub(crate) value: Option<&'a [u8]>,
-    /// The name of its write, printed like its pair in the clock.
+    /// The dot of the write, printed like its pair in the clock.
     pub(crate) dot: String,
     /// `register` for a plain write, else `causal`.
     pub(crate) kind: &'static str,
@@ -65,7 +65,7 @@ pub(crate) fn bytes_of(version: &Version) -> Option<&[u8]> {
     }
 }
 
-/// How long a version lives from this instant on. `None`: for ever.
+/// The remaining time to live. `None` if the version never expires.
 fn rest_ms(version: &Version, wall_ms: u64) -> Option<u64> {
     version.expires_ms.map(|at| at.saturating_sub(wall_ms))
 }
