@@ -35,7 +35,7 @@ pub(crate) async fn accept(shard: ClientsRef, listener: TcpListener, port: Port)
         // This fails only if the client has already disconnected.
         let Ok(transport) = sockets::prepare(&stream).map(|()| Transport::new(stream)) else { continue };
         if !shared.admit_client(transport.file_number()) {
-            // The text is that of Redis. If the client has already disconnected, it does not matter.
+            // The text is the one that Redis sends. A failed write means that the client has already disconnected.
             let _ = transport.try_write(format!("-{TOO_MANY}\r\n").as_bytes());
             continue;
         }
@@ -72,7 +72,7 @@ impl Clients {
         }
     }
 
-    /// Ends the newest connections of this shard if the server needs their files for itself.
+    /// Closes the newest connections of this shard if the server needs their file descriptors.
     pub(super) fn give_back_files(&mut self, driver: &mut Driver) {
         let lacking = driver.shared.files.lacking().div_ceil(u64::from(driver.shared.shards));
         if lacking == 0 {

@@ -2,8 +2,8 @@
 //! all connections in the same way.
 //!
 //! Every shard describes its own connections, and the shard that was asked joins the lines. Features that do not exist
-//! here (subscriptions, transactions, redirections) are shown as Redis shows them for a connection without any, because
-//! clients' parsers expect every field.
+//! here (subscriptions, tracking redirections) are shown as Redis shows them for a connection that does not use them,
+//! because clients' parsers expect every field.
 
 use super::{
     Clients,
@@ -18,7 +18,7 @@ use clockwise_commands::{ClientFilter, ClientKill};
 use clockwise_wire::resp::ReplyWriter;
 use std::fmt::Write;
 
-/// Lines that are being collected.
+/// A `CLIENT LIST`, `KILL` or `UNBLOCK` that is collecting the answers of all shards.
 #[derive(Debug)]
 pub(crate) struct ClientList {
     purpose: Purpose,
@@ -74,7 +74,7 @@ impl ClientList {
 }
 
 impl Clients {
-    /// Does this shard's part of a query.
+    /// Runs a query on this shard's connections, and sends the result to the shard that asked.
     pub(crate) fn on_list_query(&mut self, driver: &mut Driver, query: &ClientListQuery) {
         let named = |ids: Vec<u64>| ids.into_iter().map(|id| (id, String::new())).collect();
         let lines = match &query.purpose {
@@ -97,8 +97,8 @@ impl Clients {
         listed.map(|client| (client.id, describe(client, now_ms))).collect()
     }
 
-    /// Closes the connections of this shard that `CLIENT KILL` means, and returns their numbers. The one that has sent
-    /// the command (`by`) stays open for the reply.
+    /// Closes the connections of this shard that match the filters of `CLIENT KILL`, and returns their ids. The
+    /// connection that sent the command (`by`) stays open for the reply.
     fn kill(&mut self, driver: &mut Driver, kill: &ClientKill, by: u64) -> Vec<u64> {
         let is_meant = |client: &Connection| {
             let remote = client.remote.to_string();
@@ -125,7 +125,7 @@ impl Clients {
         closed
     }
 
-    /// Ends the `WAIT` of a connection of this shard before its time. Returns the number of the connection if it waits.
+    /// Ends a blocked `WAIT` early. Returns `id` if that connection belongs to this shard and was waiting.
     fn unblock(&mut self, driver: &mut Driver, id: u64, error: bool) -> Vec<u64> {
         let is_meant = |(connection, _): &&(ConnectionId, Seq)| {
             self.connections.get(*connection).is_some_and(|client| client.id == id && !client.broken)
@@ -143,7 +143,7 @@ impl Clients {
         vec![id]
     }
 
-    /// The lines of one shard. After the last ones the client gets its answer, sorted by connection number.
+    /// Collects the lines of one shard. After the last shard the client gets its reply, sorted by connection id.
     pub(crate) fn on_list_part(
         &mut self,
         driver: &mut Driver,

@@ -1,8 +1,8 @@
-//! The client connections of one shard, and the inputs that reach them from the shard: outcomes, ticks, sockets that accept
-//! bytes.
+//! The client connections of one shard, and the events that the shard passes to them: outcomes, ticks, and sockets that
+//! become writable.
 //!
-//! An input names its connection, which may have closed meanwhile. It is looked up here, once; all further code gets a
-//! [`Handler`].
+//! An event names its connection, which may have closed meanwhile. The connection is looked up here, once; all further
+//! code gets a [`Handler`].
 
 use super::{connection::Connection, handler::Handler, memory::LargeGathers, reads::ReadBatcher};
 use crate::{
@@ -140,14 +140,14 @@ impl Clients {
         result
     }
 
-    /// Records how long the commands took whose replies are about to be sent.
+    /// Records the latency of the commands whose replies are about to be sent.
     pub(crate) fn record_times(&mut self, driver: &Driver) {
         for (metric, started_us) in self.queues.ended.drain(..) {
             driver.metrics.record_time(metric, driver.reading.mono_us.saturating_sub(started_us));
         }
     }
 
-    /// Continues the commands that wait for time to pass.
+    /// Resumes what waits for a tick: `WAIT`s, retries, closing connections, and commands that wait for a pause or a map.
     pub(crate) fn on_tick(&mut self, driver: &mut Driver) {
         self.poll_waits(driver);
         for (connection, seq) in std::mem::take(&mut self.queues.retries) {

@@ -39,7 +39,7 @@ fn level_text(level: Level) -> String {
     format!("{}{}", need_text(level.need), if level.strict { " strict" } else { "" })
 }
 
-/// All names and values. A name that Redis has too means the same here.
+/// All names and values. A name that also exists in Redis has the same meaning here.
 fn all(settings: &Settings, slow_log: &SlowLog) -> Vec<(&'static str, String)> {
     let periodic = settings.durability == Durability::Periodic;
     let yes_no = |yes: bool| if yes { "yes" } else { "no" }.to_owned();
@@ -94,7 +94,7 @@ pub(super) fn find(
     all(settings, slow_log).into_iter().filter(|(name, _)| matches(name)).collect()
 }
 
-/// Changes settings: all of them, or none if one cannot be changed. The error is the answer.
+/// Changes all the given settings, or none if one cannot be changed. The error is the reply to the client.
 pub(super) fn set(settings: &Settings, slow_log: &SlowLog, pairs: &[(Bytes, Bytes)]) -> Result<(), String> {
     let known = all(settings, slow_log);
     let (mut from_us, mut most) = (None, None);

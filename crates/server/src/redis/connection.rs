@@ -1,12 +1,12 @@
 //! One client connection as its shard keeps it: the session, the output, and the replies that it owes.
 //!
-//! The connection's task reads and parses. Everything else happens here and in the flush.
+//! The connection's task reads and parses. Everything else happens in a `Handler` and in the shard's flush.
 //!
 //! A connection that owes too many bytes starts no further command. Bytes that the socket has not accepted count, and
 //! so do replies that wait for their turn and the expected replies of commands in flight. The size of a reply is known
 //! when its command starts if this shard's copy of the key is in memory. It is estimated if the key is on disk, in
-//! another shard or on another server. Replies to writes are small, so writes may start for longer. A client that is
-//! not authenticated is never owed more than a few KiB.
+//! another shard or on another server. Replies to writes are small, so writes have a higher limit. A client that is not
+//! authenticated is never owed more than a few KiB.
 
 use super::{
     client_control::ClientList,
@@ -49,11 +49,11 @@ pub(crate) struct Session {
     pub(crate) name: Vec<u8>,
     pub(crate) library: Vec<u8>,
     pub(crate) library_version: Vec<u8>,
-    /// Level of its plain reads.
+    /// The level of the connection's plain reads.
     pub(crate) read: Level,
-    /// Level of its plain writes.
+    /// The level of the connection's plain writes.
     pub(crate) write: Level,
-    /// Deadline of its requests, in milliseconds.
+    /// The timeout of the connection's requests, in milliseconds.
     pub(crate) timeout_ms: u64,
     /// The commands since `MULTI`. `None` outside of a transaction.
     pub(crate) transaction: Option<Box<Transaction>>,
@@ -83,7 +83,7 @@ impl Session {
     }
 }
 
-// An idle connection must use too little memory to be counted: shards do not rest while any connection is counted.
+// An idle connection must stay below the threshold of memory accounting: a shard keeps its fast tick while any client is counted.
 const _: () = assert!(ReplyQueue::<Pending, Ready>::EMPTY_BYTES < UNCOUNTED_BYTES / 2);
 
 /// A command that has no answer yet.
@@ -103,7 +103,7 @@ impl Pending {
     }
 }
 
-/// What the command waits for. The reply is made from it.
+/// What a command waits for, with the state from which its reply is made.
 #[derive(Debug)]
 pub(crate) enum PendingWork {
     /// One request.
@@ -148,7 +148,7 @@ pub(crate) enum Ready {
 }
 
 impl Ready {
-    /// For a reply that may wait as long as the client likes: its values keep no other records in memory.
+    /// Copies the values out of shared buffers, so that a reply that the client does not read keeps no other records in memory.
     fn detach(&mut self) {
         match self {
             Ready::Value(_, Some(value)) => *value = detached(value),
@@ -211,17 +211,17 @@ pub(crate) struct Connection {
     pub(crate) replies: ReplyQueue<Pending, Ready>,
     /// A command over several keys that is not finished. Until then no other command starts.
     pub(crate) barrier: Option<Seq>,
-    /// The connection's task, while it waits until it may go on.
+    /// Wakes the connection's task while the task waits to continue.
     pub(crate) resume: Option<Waker>,
     /// A write has started since the last read from the socket.
     pub(crate) wrote: bool,
     /// Whether the next write may start.
     pub(crate) admission: Admission,
-    /// How long that write has waited, in milliseconds.
+    /// How long the next write has waited for admission, in milliseconds.
     pub(crate) waited_ms: u64,
-    /// The place of the last write that later ones of its key must wait for: any but a plain `SET`.
+    /// The place of the latest write other than a plain `SET`. Later `SET`s of the same key must wait for such a write.
     pub(crate) last_change: Option<Seq>,
-    /// The last place of what was under way when the server was told to stop: see [`Connection::last_begun`].
+    /// The last place in the reply queue that may still start requests after the server began to stop: see [`Connection::last_begun`].
     pub(crate) begun_before_stop: Option<Seq>,
     /// The transaction that is being executed.
     pub(crate) due: Option<Box<Transaction>>,
@@ -233,7 +233,7 @@ pub(crate) struct Connection {
     pub(crate) input: usize,
     /// When the socket last accepted bytes, in monotonic milliseconds.
     pub(crate) took_ms: u64,
-    /// The memory that is counted for it in the total of all clients; see [`super::memory`].
+    /// The bytes that this connection adds to the memory total of all clients; see [`super::memory`].
     pub(crate) charged: usize,
     /// The writes that a later `WAIT` asks about.
     pub(crate) written: Written,
@@ -241,14 +241,14 @@ pub(crate) struct Connection {
     pub(super) map: Option<ClientMap>,
     /// When the latest command started, in monotonic milliseconds.
     pub(crate) active_ms: u64,
-    /// The name of that command.
+    /// The name of the latest command.
     pub(crate) last_command: &'static str,
     /// The largest recent reply, in bytes: the estimate for replies of unknown size.
     largest_reply: usize,
 }
 
 impl Connection {
-    /// Whether such a write may be unfinished. Places leave in order, so none is after the last one has left.
+    /// Whether a write other than a plain `SET` may be unfinished. Replies leave in order, so checking the latest one is enough.
     pub(crate) fn changes(&self) -> bool {
         self.last_change.is_some_and(|seq| self.replies.has(seq))
     }
@@ -291,7 +291,7 @@ impl Connection {
         }
     }
 
-    /// Whether the connection's budgets allow another command. `crowded`: all clients together hold much.
+    /// Whether the connection's budgets allow another command. `crowded`: clients use more than half of their memory limit.
     pub(crate) fn has_budget(&self, is_write: bool, crowded: bool) -> bool {
         let (places, unsent) = match () {
             () if !self.session.authenticated => (CONNECTION_READS, UNAUTHENTICATED_REPLY_BYTES),
@@ -340,13 +340,13 @@ impl Connection {
         if self.takes_reply(bytes) { self.replies.next() } else { None }
     }
 
-    /// Whether commands may be read ahead because the client does not read: many clients send all their commands before
-    /// they read the first reply. Nothing is kept for a client that is not authenticated.
+    /// Whether to read commands ahead because the client does not read its replies: many clients send all their
+    /// commands before they read the first reply. Never true for a client that is not authenticated.
     pub(crate) fn may_send_ahead(&self) -> bool {
         self.output.blocked && self.session.authenticated && !self.ended && !self.broken
     }
 
-    /// Memory that it holds, in bytes.
+    /// The memory that the connection uses, in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         let gathered =
             self.barrier.and_then(|seq| self.replies.get(seq)).map_or(0, |pending| match &pending.work {
@@ -361,7 +361,7 @@ impl Connection {
         self.output.held() + self.replies.memory_bytes() + gathered + queued + watched + self.input
     }
 
-    /// Whether `EXEC` reads watched values again. Until then nothing else may start.
+    /// Whether `EXEC` is reading the watched keys again. No other command may start meanwhile.
     pub(super) fn compares(&self) -> bool {
         let pending = self.barrier.and_then(|seq| self.replies.get(seq));
         pending.is_some_and(
@@ -374,7 +374,7 @@ impl Connection {
         self.due.is_some() || self.compares()
     }
 
-    /// Whether it starts no further command.
+    /// Whether the connection starts no further command.
     pub(super) fn is_closed(&self) -> bool {
         (self.broken || self.ended) && !self.is_executing()
     }
@@ -391,7 +391,7 @@ impl Connection {
         self.due.is_some() || self.barrier.and_then(|seq| self.replies.get(seq)).is_some_and(writes)
     }
 
-    /// The last place that the command on several keys or the transaction that is under way can take.
+    /// The last place in the reply queue that the running multi-key command or transaction can take.
     pub(crate) fn last_begun(&self) -> Option<Seq> {
         let compared = || match &self.replies.get(self.barrier?)?.work {
             PendingWork::Steps(steps) => steps.transaction_commands(),
@@ -414,7 +414,7 @@ impl Connection {
         }
     }
 
-    /// Whether so much waits for the socket that the connection must be closed.
+    /// Whether the unsent output exceeds the hard limit, so that the connection must be closed.
     pub(crate) fn is_over(&self) -> bool {
         self.output.waiting() > OUTPUT_HARD_BYTES
     }
@@ -429,7 +429,7 @@ impl Connection {
         self.input = 0;
     }
 
-    /// Notes the size of a reply.
+    /// Updates the estimate of reply sizes: a maximum that decays with each reply.
     pub(crate) fn replied(&mut self, bytes: usize) {
         self.largest_reply = bytes.max(self.largest_reply - self.largest_reply / 8);
     }

@@ -1,7 +1,7 @@
 //! Executes one command of a connection: it is answered immediately, started, or delayed until it may start.
 //!
-//! Commands start in order. A plain `SET` does not wait for earlier ones, whose order `core` keeps. Every other command waits for
-//! unfinished writes of its key, and every write for unfinished reads of it.
+//! Commands start in order. A plain `SET` does not wait for earlier plain `SET`s, because `core` keeps their order.
+//! Every other command waits for unfinished writes of its key, and every write waits for unfinished reads of its key.
 //! A command without a single key waits for everything before it and holds back everything after it until it is done.
 //! Nothing starts beyond the connection's budgets.
 
@@ -50,8 +50,8 @@ pub(super) fn short_hash(key: &[u8]) -> u32 {
     (rest.iter().fold(hash, |hash, &byte| mix(hash, u64::from(byte))) >> 32) as u32
 }
 
-/// Whether a command of a transaction must wait: `WATCH` may be under way, and what was watched is compared after all writes
-/// before it.
+/// Whether `MULTI`, `EXEC`, `DISCARD` or `UNWATCH` must wait. A `WATCH` may still be running, and `EXEC` compares the
+/// watched keys only after all earlier commands have finished.
 fn waits_for_watch(command: &Command, client: &Connection) -> bool {
     use ConnectionCommand::{Discard, Exec, Multi, Unwatch};
     let Command::Connection(command @ (Multi | Exec | Discard | Unwatch)) = command else { return false };
@@ -106,10 +106,10 @@ fn needs_map(command: &Command) -> bool {
 }
 
 impl Handler<'_> {
-    /// Takes one command of a connection.
+    /// Answers or starts one command, or returns it if it must wait or be queued.
     pub(super) fn execute(&mut self, mut call: Call) -> Step {
         let session = &self.client.session;
-        // Not without authentication, and not while commands are queued.
+        // Scripts are prepared only after authentication. Inside `MULTI` they are queued unchanged.
         if session.authenticated
             && session.transaction.is_none()
             && let Command::Eval(eval) = call.command
@@ -177,10 +177,10 @@ impl Handler<'_> {
             PipelineOrder::Barrier => !replies.is_empty(),
             PipelineOrder::Key(key) => {
                 let hash = short_hash(key);
-                // Plain `SET`s keep their order by themselves (`Op::may_overlap`). But a change computes from the value
-                // that it finds, which must not be that of a later command.
+                // `core` keeps plain `SET`s in order (`Op::may_overlap`). But a read-modify-write computes from the
+                // value that it finds, which must not be the value of a later command.
                 let may_overlap = matches!(call.command, Command::Set { .. }) && !client.changes();
-                // A read that waits for a slow server may find what is written meanwhile.
+                // A write also waits for earlier reads: a read that waits for a slow server could return the later value.
                 !may_overlap && replies.writes(hash) || self.metric.is_write() && replies.reads(hash)
             }
         };
@@ -256,7 +256,7 @@ impl Handler<'_> {
         }
     }
 
-    /// Starts a change, if all members can decode it and vote on it.
+    /// Starts a read-modify-write, if all members can decode it and take part in its Paxos round.
     fn modify(&mut self, key: Bytes, change: &Change) {
         if self.refuses_command(if change.needs_command_code() {
             ProtocolLevel::V4
@@ -275,16 +275,16 @@ impl Handler<'_> {
         self.driver.shared.membership().require(level, "does not know this command").err()
     }
 
-    /// Answers with that error, if there is one.
+    /// Replies with an error if some member lacks the protocol level. Returns whether the command was refused.
     pub(super) fn refuses_command(&mut self, level: ProtocolLevel) -> bool {
         self.lacking_level(level).map(|text| self.reply(|writer| writer.error(&text))).is_some()
     }
 
-    /// Starts a command of a single request. Its level and deadline are those that the command names, or else those of
-    /// the connection.
+    /// Starts a command that needs a single request. The level and the timeout come from `options`, and default to the
+    /// settings of the connection.
     pub(super) fn start_one(&mut self, key: Bytes, op: Op, options: Option<RequestOptions>, kind: ReplyKind) {
         let mut options = options.unwrap_or_default();
-        // The time for which a write has waited for its turn is part of its deadline.
+        // The time that a write has waited for admission counts against a deadline that the client has set.
         if self.client.waited_ms > 0 {
             let waited_ms = std::mem::take(&mut self.client.waited_ms);
             let named = self.named_deadline_ms(options.timeout_ms);
@@ -354,7 +354,7 @@ impl Handler<'_> {
     }
 
     /// Whether a connection must wait for the first routing map: a server that has just started waits for its peers
-    /// before it makes one. The connection is woken when the map exists.
+    /// before it computes the map. The connection is woken when the map exists.
     pub(super) fn waits_for_map(&mut self) -> bool {
         let waits = self.driver.shared.topology().is_none() && self.driver.shared.layout().is_some();
         if waits {
@@ -377,7 +377,7 @@ impl Handler<'_> {
         holds
     }
 
-    /// Starts a write that replaces what its context covers. `checked`: only if that is all that is there.
+    /// Starts a write that replaces the versions that its context covers. `checked`: only if the key has no other versions.
     pub(super) fn write_causal(
         &mut self,
         key: Bytes,
@@ -410,7 +410,7 @@ impl Handler<'_> {
         Token::open(context, &core.layout().spec().token_key, key).map_err(|_| Rejected::BadContext)
     }
 
-    /// The request for a change. `None`: it was refused.
+    /// The operation for a read-modify-write. `None`: the command was refused, and the error is already the reply.
     pub(super) fn op_of(&mut self, change: &Change) -> Option<Op> {
         let Change::Once { token, change } = change else {
             return Some(Op::Rmw { change: change.encode() });

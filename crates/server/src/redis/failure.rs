@@ -1,7 +1,7 @@
 //! The errors that a Redis client gets for requests that were not done.
 //!
-//! Clients retry after `TRYAGAIN` and `CLUSTERDOWN`, some of them many times without a pause. So these are sent at
-//! once, and mean that certainly nothing was applied and that a retry may succeed. Clients do not retry after the other
+//! Clients retry after `TRYAGAIN` and `CLUSTERDOWN`, some of them many times without a pause. So these errors are sent
+//! immediately, and mean that certainly nothing was applied and that a retry may succeed. Clients do not retry after the other
 //! codes: `UNKNOWN`, because the write may have been applied; `READTIMEOUT`, because each attempt takes until the
 //! deadline; and all errors that a retry would not change.
 
@@ -42,8 +42,8 @@ impl Failure {
         }
     }
 
-    /// The same failure after another write of the same command was applied: the command as a whole may have been
-    /// applied.
+    /// The failure to report if another write of the command was already applied: the outcome of the command as a whole
+    /// is then unknown.
     pub(crate) fn in_part(self) -> Failure {
         match self {
             Failure::Rejected(Rejected::NoQuorum { required, .. }) => Failure::Unknown { required, acked: 0 },

@@ -65,8 +65,8 @@ impl Handler<'_> {
         self.driver.core().is_some_and(|core| level.need.of(core.layout().replicas()) == 1)
     }
 
-    /// Starts a `GET` or `SET` on the fast path. Otherwise nothing has changed, and the command is given back. A command that
-    /// has waited is not counted again: it is no `first_try`.
+    /// Starts a `GET` or `SET` on the fast path. Otherwise returns the command, and changes nothing. `first_try` is
+    /// false for a command that has waited, so that the slow-path metric does not count it again.
     pub(super) fn try_fast_path(&mut self, call: Call, first_try: bool) -> Option<Call> {
         let allowed = match &call.command {
             Command::Get { key } => self.allows_fast_path(key, None),
@@ -120,8 +120,8 @@ impl Handler<'_> {
         self.client.replies.charge(seq, bytes);
     }
 
-    /// Answers the command with which the input begins if it is a `GET` that this shard can answer alone and from memory, and no reply is
-    /// owed before it. Returns its length.
+    /// Answers a `GET` at the start of `input`, if this shard can do so alone and from memory and no earlier reply is
+    /// owed. Returns the length of the command in bytes.
     #[inline]
     pub(super) fn try_get(&mut self, input: &[u8]) -> Option<usize> {
         if !self.client.replies.is_empty() {
@@ -129,7 +129,7 @@ impl Handler<'_> {
         }
         let level = self.client.session.read;
         let (key, length) = RequestParser::leading_get(input).filter(|_| self.needs_one(level))?;
-        // A refusal is counted when the command is parsed.
+        // The reason for the slow path is counted later, in `try_fast_path`.
         self.allows_fast_path(key, None).ok()?;
         let value = self.driver.value_from_memory(key, level)?;
         (self.client.active_ms, self.client.last_command) = (self.driver.reading.now.mono_ms, "get");
@@ -146,7 +146,7 @@ impl Handler<'_> {
         Some(length)
     }
 
-    /// Takes the outcome of a `GET` or `SET`.
+    /// Finishes a `GET` or `SET` with its outcome from the fast path.
     #[inline]
     pub(crate) fn on_fast_outcome(&mut self, seq: Seq, outcome: FastOutcome) {
         let (bytes, read) = match &outcome.kind {

@@ -69,7 +69,7 @@ pub(crate) enum KeysLeft {
     Nothing,
 }
 
-/// Parts with this number or a higher one count keys that expire.
+/// Requests with this part number or a higher one count only keys that expire.
 pub(crate) const EXPIRING_PARTS: u32 = u32::MAX / 2;
 
 /// The progress of a command over several keys, and what its requests have returned.
@@ -180,7 +180,7 @@ impl Gather {
         self.failure.is_none() && !is_full && !is_first && !self.resend.rests()
     }
 
-    /// Whether only the next tick can make the command go on.
+    /// Whether the command is stalled until the next tick.
     pub(crate) fn waits_for_tick(&self) -> bool {
         self.running == 0 && self.resend.rests()
     }
@@ -236,7 +236,7 @@ impl Gather {
         }
     }
 
-    /// Takes the answer to one request.
+    /// Records the outcome of one request.
     pub(crate) fn answer(&mut self, part: u32, outcome: Outcome, wall_ms: u64) {
         // The expected bytes are not kept for each request, so an equal share is subtracted.
         self.running_bytes -= self.running_bytes.checked_div(self.running).unwrap_or(0);

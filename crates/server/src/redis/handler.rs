@@ -1,4 +1,4 @@
-//! What every command can do with its connection: reply, reserve the place of a later reply, and start requests.
+//! The operations that all commands need on their connection: reply, reserve the place of a later reply, and start requests.
 
 use super::{
     clients::Queues,
@@ -73,7 +73,7 @@ impl Handler<'_> {
         seq
     }
 
-    /// Finishes a command that has a place with the reply that `write` writes.
+    /// Finishes the command at `seq`. `write` renders its reply.
     pub(super) fn finish_with(
         &mut self,
         seq: Seq,
@@ -85,7 +85,7 @@ impl Handler<'_> {
         self.finish(seq, counted, bytes);
     }
 
-    /// Finishes a command that has a place with a rendered reply.
+    /// Finishes the command at `seq` with a reply that is already rendered.
     pub(super) fn finish(&mut self, seq: Seq, counted: Counted, bytes: Vec<u8>) {
         self.client.barrier.take_if(|barrier| *barrier == seq);
         let next = self.client.finish(seq, bytes.len(), |pending| {
@@ -113,7 +113,7 @@ impl Handler<'_> {
             self.client.written.note_write(&request.key, self.connections);
         }
         let requester = self.requester(seq, part);
-        // A command that has begun before the stop is finished: half of it would be an unknown outcome.
+        // A command that began before the shutdown may finish: stopping it halfway would make its outcome unknown.
         if self.driver.is_stopping() && self.client.begun_before_stop < Some(seq) {
             self.driver.reject(requester, Rejected::NotReady);
             return 0;
@@ -168,13 +168,13 @@ impl Handler<'_> {
         self.client.output.shut_down();
         self.client.wake();
         if self.client.is_writing() {
-            // Replies may have waited for space in the output, and further commands for them.
+            // Replies may have waited for space in the output, and further commands may have waited for those replies.
             self.mark_dirty();
         }
     }
 
     /// Closes a connection with an error in place of its next reply. Replies that are not rendered yet are dropped. If
-    /// much is already rendered, the socket is closed at once, without the error.
+    /// much output is already waiting, the socket is closed immediately, without the error.
     pub(super) fn close_with_error(&mut self, text: &str) {
         if self.client.ended || self.client.output.waiting() > CONNECTION_REPLY_BYTES {
             return self.disconnect();

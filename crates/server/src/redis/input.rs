@@ -1,8 +1,8 @@
 //! The input of a client: read in pieces, and read ahead while the client does not read its replies.
 //!
 //! A client that sends all its commands before it reads a reply would wait forever if the server stopped reading. So
-//! the commands are kept as they arrived, because most commands take less memory than their replies. A silent client
-//! takes no buffer.
+//! the commands are buffered unparsed, because most commands take less memory than their replies. An idle client needs
+//! no buffer.
 
 use super::{
     reads::{Arrived, ReadRequest, read_batched},
@@ -47,8 +47,8 @@ impl ClientInput {
         self.buffer.len() + self.ahead_bytes
     }
 
-    /// Adds bytes to the buffer: those that were read ahead, or else new ones, at most `most`. Returns how many new
-    /// bytes arrived, or `None` at the end. `at_command_start`: see [`ReadRequest`].
+    /// Appends bytes to the buffer: input that was read ahead, or else new input, at most `most` bytes. Returns how
+    /// many new bytes arrived, or `None` at the end of the input. `at_command_start`: see [`ReadRequest`].
     pub(super) async fn next(
         &mut self,
         task: &ConnectionTask,
@@ -116,7 +116,7 @@ impl ClientInput {
     }
 }
 
-/// Fails unless the error only says that nothing was read.
+/// Returns the error, unless it is `WouldBlock` or `Interrupted`. Frees the buffer if it is empty.
 fn try_again(error: io::Error, buffer: &mut BytesMut) -> io::Result<()> {
     if buffer.is_empty() {
         *buffer = BytesMut::new();

@@ -228,7 +228,7 @@ impl Handler<'_> {
         self.ask_control(|to| Control::Backup { release, to });
     }
 
-    /// Leaves a command to the control thread.
+    /// Passes a command to the control thread, which answers later.
     fn ask_control(&mut self, step: impl FnOnce(ReplyTo) -> Control) {
         let seq = self.begin(PendingWork::One(ReplyKind::Done));
         let to = ReplyTo { shard: self.driver.id, connection: self.connection, seq };

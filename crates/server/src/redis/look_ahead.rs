@@ -1,8 +1,8 @@
-//! Pages that a scan of the keys has asked for before it needs them.
+//! Prefetching for key scans: pages that a scan requests before it needs them.
 //!
-//! A page never reaches beyond its cell. With few keys, one cell after another would take 16 round trips between the servers,
-//! which is slow across data centres. So once a whole cell has fitted into one page, the first pages of the next cells are asked
-//! for together. A page that fails is forgotten, and asked for again in its turn.
+//! A page never reaches beyond its cell. With few keys, listing one cell after another would take 16 round trips between the
+//! servers, which is slow across data centres. So once a whole cell has fitted into one page, the first pages of the next cells
+//! are requested concurrently. A prefetch that fails is forgotten, and the page is requested again when the scan reaches it.
 
 use crate::{limits::LOOKING_AHEAD, shared::Permits};
 use clockwise_core::request::{KeyPage, Outcome};
@@ -15,7 +15,7 @@ pub(super) struct LookAhead {
     pages: BTreeMap<u16, Option<KeyPage>>,
     /// The scan waits for the first page of this cell.
     awaited: Option<u16>,
-    /// Kept until the scan ends: a scan looks ahead once.
+    /// Kept until the scan ends: a scan prefetches only once.
     permit: Option<Arc<()>>,
 }
 
@@ -28,9 +28,9 @@ pub(super) enum FirstPage {
 }
 
 impl LookAhead {
-    /// Notes that the first pages of these cells are asked for. False if that is not allowed.
+    /// Notes that the first pages of these cells are requested. False if the scan may not prefetch them.
     pub(super) fn begin(&mut self, cells: &[u16], permits: &Permits) -> bool {
-        // The permits hold one reference themselves.
+        // `Permits` itself holds one reference, so the count is the number of prefetching scans plus one.
         if self.permit.is_some() || cells.len() < 2 || Arc::strong_count(&permits.0) > LOOKING_AHEAD {
             return false;
         }
@@ -39,7 +39,7 @@ impl LookAhead {
         true
     }
 
-    /// The scan has reached a cell.
+    /// Removes and returns the first page of a cell that the scan has reached, or tells why there is none.
     pub(super) fn take(&mut self, cell: u16) -> FirstPage {
         match self.pages.remove(&cell) {
             Some(Some(page)) => FirstPage::Here(page),
@@ -51,7 +51,7 @@ impl LookAhead {
         }
     }
 
-    /// Takes the answer for a cell. Returns whether the scan waits for it.
+    /// Stores the prefetched page of a cell. Returns whether the scan is waiting for that page.
     pub(super) fn arrived(&mut self, cell: u16, outcome: Outcome) -> bool {
         match outcome {
             Outcome::Listed(page) => self.pages.insert(cell, Some(page)),

@@ -69,9 +69,9 @@ impl Connection {
 #[derive(Default)]
 pub(super) struct LargeGathers {
     waiting: Vec<(ConnectionId, Seq)>,
-    /// When one of them last continued, in monotonic milliseconds.
+    /// When a waiting command last continued, in monotonic milliseconds.
     continued_ms: u64,
-    /// When clients last read replies while these waited, in monotonic milliseconds.
+    /// When the memory of clients last shrank while commands were waiting, in monotonic milliseconds.
     clients_read_ms: u64,
     /// The memory of all clients at the last tick, in bytes.
     clients_bytes: usize,
@@ -129,8 +129,8 @@ impl Clients {
         gathers.clients_bytes = bytes;
     }
 
-    /// Closes the largest connections of this shard while the limit is exceeded. The shards compare their largest ones
-    /// between two ticks.
+    /// Closes the largest connections of this shard while the limit is exceeded. Each shard publishes the size of its
+    /// largest connection with one tick, and compares it with those of the other shards at the next.
     fn close_largest(&mut self, driver: &mut Driver) {
         let memory = &driver.shared.client_memory;
         let mine = &memory.largest[usize::from(driver.id)];
@@ -139,12 +139,12 @@ impl Clients {
             mine.store(0, Relaxed);
             return;
         }
-        // A closed connection that finishes a command will free its memory: no other one is closed in its place.
+        // A closed connection that is still finishing a command will free its memory, so that memory is not part of the excess.
         let all = self.iter().map(|(_, client)| client);
         excess = excess.saturating_sub(all.filter(|client| client.broken).map(|client| client.charged).sum());
         let keys = self.connections.keys().into_iter();
-        // Clients that read come last. None of them is closed if the limit is only slightly exceeded, because they will
-        // soon have read enough.
+        // Clients that read their replies are closed last. If the limit is only slightly exceeded they are spared,
+        // because their reading will soon free enough memory.
         let now_ms = driver.reading.now.mono_ms;
         let is_little = excess <= memory.most / CLIENT_MEMORY_EXCESS;
         // A client without waiting replies has nothing to read.

@@ -41,7 +41,7 @@ impl Handler<'_> {
             }
         }
         let gather = match work {
-            // A page that was asked for ahead may arrive after its command has ended.
+            // A prefetched page may arrive after its command has ended.
             None => return,
             Some(PendingWork::KeyScan(_)) if is_page(part) => {
                 return self.advance_scan(seq, |scan, cx| scan.on_listed(cx, part, outcome));
@@ -65,7 +65,7 @@ impl Handler<'_> {
         self.account();
     }
 
-    /// A write that has waited may start, or has waited for too long.
+    /// Delivers the decision on a queued write: the write may start, or has waited for too long.
     pub(crate) fn on_admission(&mut self, admission: Admission) {
         self.client.admission = admission;
         match self.client.barrier.filter(|&seq| self.gather(seq).is_some()) {
@@ -147,7 +147,7 @@ impl Handler<'_> {
         self.client.replies.get_mut(seq)?.work.gather()
     }
 
-    /// All requests of a command are answered.
+    /// Continues or finishes a command after all requests of its `Gather` have ended.
     fn gathered(&mut self, seq: Seq) {
         self.driver.shared.client_memory.gathered(self.client.id);
         let gather = match &mut self.client.replies.get_mut(seq).expect("the caller has its gather").work {
@@ -184,7 +184,7 @@ impl Handler<'_> {
     /// `DBSIZE`, and the number of keys for `INFO`. On the cluster port, only the slots for which the routing map names
     /// this server are counted, else all.
     pub(super) fn count_keys(&mut self, report: Option<Report>) {
-        // `INFO` describes one server, whichever others the client knows.
+        // `INFO` describes only this server, so an outdated routing map of the client does not matter.
         if report.is_none()
             && let Err(text) = self.client.check_map(self.driver, KeylessCommand::Count)
         {
@@ -223,7 +223,7 @@ impl Handler<'_> {
     pub(super) fn scan(&mut self, scan: Scan) {
         match scan.from.filter(|_| scan.strings) {
             Some(from) => self.start_scan(ScanGoal::Some(scan.count), from, scan.pattern),
-            // Nothing follows, or no key has this type.
+            // The cursor is past the end, or no key has the requested type.
             None => self.reply(|writer| {
                 writer.array(2);
                 writer.bulk(b"0");
@@ -250,7 +250,7 @@ impl Handler<'_> {
         self.advance_scan(seq, |scan, cx| scan.list_from(cx, from.point));
     }
 
-    /// Gives an input to the scan at `seq`, and does what the scan asks for.
+    /// Passes an input to the scan at `seq`, and carries out the step that the scan returns.
     fn advance_scan(&mut self, seq: Seq, input: impl FnOnce(&mut KeyScan, &mut ScanContext<'_>) -> ScanStep) {
         let deadline_ms = self.named_deadline_ms(None);
         let (session, pending) =

@@ -29,12 +29,12 @@ pub(super) enum NextStep {
 /// A command that may not start yet, with about how much memory it holds, in bytes.
 pub(super) type WaitingCommand = (Call, usize);
 
-/// The turn of a connection, after which others go on.
+/// One time slice of a connection, after which other connections run.
 pub(super) struct Turn {
     /// The client is authenticated, or needs no password.
     pub(super) is_known: bool,
     pub(super) commands: usize,
-    /// How many of the next commands were announced to the engine.
+    /// How many of the next commands have had their keys prefetched.
     pub(super) expected: usize,
     /// The longest time that the turn may take, in microseconds.
     most_us: u64,
@@ -57,7 +57,7 @@ impl Turn {
         }
     }
 
-    /// Announces further commands, unless the next one is announced already.
+    /// Prefetches the keys of further commands, unless the key of the next command is already prefetched.
     fn prefetch_next(&mut self, driver: &mut Driver, input: &[u8]) {
         let expected = if self.expected > 0 { self.expected } else { prefetch_keys(driver, input) };
         self.expected = expected.saturating_sub(1);
@@ -150,7 +150,7 @@ pub(super) fn run_commands(
     }
 }
 
-/// Announces the keys of the next commands in a client's input to the engine. Returns how many commands that were.
+/// Prefetches the keys of the next commands in a client's input. Returns the number of these commands.
 pub(super) fn prefetch_keys(driver: &mut Driver, input: &[u8]) -> usize {
     let mut commands = 0;
     for (key, changes) in peek_keys(input).take(PREFETCH_KEYS) {

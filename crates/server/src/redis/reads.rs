@@ -1,8 +1,8 @@
-//! Reads all client sockets that one wake-up has found ready together: in one system call if there is io_uring, otherwise
-//! one after the other. Either way the shard's own code then runs for all of them without the kernel in between.
+//! Batches the reads of all client sockets that are ready in one wake-up: one system call with io_uring, otherwise one
+//! call for each socket. Either way the shard then handles all the input without system calls in between.
 //!
-//! A connection's task that needs input leaves its buffer here and sleeps. Only then is its socket read, so a connection
-//! that must wait is slowed down by TCP. `GET`s that the shard can answer alone are answered here, and the task sleeps on.
+//! A connection's task that needs input leaves its buffer here and sleeps. Only then is its socket read, so TCP applies backpressure to a
+//! connection that must wait. `GET`s that the shard can answer alone are answered here, without waking the task.
 
 use super::{Clients, handler::Handler, pipeline::prefetch_keys, serve::ConnectionTask};
 use crate::{
@@ -30,11 +30,11 @@ pub(super) struct ReadRequest {
     pub(super) at_command_start: bool,
 }
 
-/// What a read has brought.
+/// The result of a read.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Arrived {
     pub(super) bytes: usize,
-    /// How many commands at the front of the buffer were announced to the engine.
+    /// How many commands at the front of the buffer have had their keys prefetched.
     pub(super) prefetched: usize,
 }
 
@@ -64,7 +64,7 @@ struct ReadySockets(Arc<Mutex<ReadyQueue>>);
 
 #[derive(Default)]
 struct ReadyQueue {
-    /// A connection is added once each time that it is watched.
+    /// A connection is added once for each call of `Reader::watch`.
     connections: VecDeque<ConnectionId>,
     /// The task that calls [`Clients::read_ready`], while it sleeps.
     task: Option<Waker>,
@@ -90,7 +90,7 @@ impl Wake for OnReady {
 }
 
 impl Reader {
-    /// Has the socket read as soon as it is ready.
+    /// Queues the socket for the next batch as soon as it is readable.
     fn watch(&self) {
         if self.input.transport.poll_readable(&mut Context::from_waker(&self.on_ready)).is_ready() {
             self.on_ready.wake_by_ref();
@@ -98,8 +98,8 @@ impl Reader {
     }
 }
 
-/// Waits until there is input for the connection's task, and appends it to the buffer. Memory is reserved only then, so a
-/// silent client takes none. Must not be cancelled while the connection lasts.
+/// Waits until there is input for the connection's task, and appends it to the buffer. Memory is reserved only then, so
+/// an idle client uses none. Must not be cancelled while the connection lasts.
 pub(super) async fn read_batched(
     task: &ConnectionTask,
     buffer: &mut BytesMut,
@@ -176,7 +176,7 @@ impl Reader {
     fn answer_gets(&mut self, handler: &mut Handler<'_>) -> bool {
         let Some(Ok(bytes @ 1..)) = self.input.result else { return false };
         handler.driver.metrics.client_bytes_in.add(bytes as u64);
-        // The task adapts the size of reads, and takes turns with others during a long input.
+        // Long input is left to the task, which adapts the size of reads and yields to other connections.
         if !self.request.at_command_start || self.prefetched == 0 || self.request.space > CLIENT_READ_BYTES {
             return false;
         }

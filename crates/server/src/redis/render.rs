@@ -33,13 +33,13 @@ pub(crate) enum ReplyKind {
     Number,
     /// Any other read of one key: the command makes the reply from the value.
     Read(Box<KeyRead>),
-    /// The result of a change.
+    /// The result of a read-modify-write.
     Change,
     /// `CW.GET`.
     Versions(Bytes),
     /// `CW.SET`, `CW.DEL`.
     Context(Bytes),
-    /// The same with `IF`.
+    /// `CW.SET` and `CW.DEL` with `IF`.
     Checked(Bytes),
     /// `CW.EXPLAIN`.
     Explanation(Bytes),
@@ -59,7 +59,7 @@ impl Handler<'_> {
     /// itself must wait.
     pub(super) fn render(&mut self, mut next: Option<Ready>) {
         if next.is_none() {
-            // A read may have waited for this very write.
+            // A read of the same key may be waiting for the write that has just finished.
             self.client.wake();
             return self.account();
         }
@@ -74,7 +74,7 @@ impl Handler<'_> {
         while let Some(ready) = next {
             let (out, expected) = (self.client.output.buffer(), ready.bytes());
             if expected > CLIENT_READ_BYTES {
-                // A buffer that grows by itself takes up to twice the memory.
+                // Reserved exactly: a buffer that grows by doubling takes up to twice the memory.
                 out.reserve_exact(expected + expected / 64);
             }
             let begin = out.len();
@@ -224,7 +224,7 @@ fn one(kind: &ReplyKind, outcome: &Outcome, cx: &RenderContext<'_>, writer: &mut
     Verdict::Done
 }
 
-/// Writes what a change has returned. If that is an error, nothing was changed.
+/// Writes the result of a read-modify-write. An error counts as rejected, because nothing was changed.
 fn change_result(bytes: &Bytes, writer: &mut ReplyWriter<'_>) -> Verdict {
     let Some(result) = ChangeResult::decode(bytes) else {
         writer.error("ERR internal: a change has no answer");
@@ -245,7 +245,7 @@ fn many(gather: &Gather, writer: &mut ReplyWriter<'_>) -> Verdict {
             writer.integer(i64::try_from(gather.count()).unwrap_or(i64::MAX))
         }
         GatherKind::Values => {
-            // Reserved in one step: a large buffer that grows by itself takes up to twice as much.
+            // Reserved in one step: a large buffer that grows by doubling takes up to twice the memory.
             writer.reserve(gather.value_bytes() + 32 * gather.values().len());
             writer.array(gather.values().len());
             gather.values().iter().for_each(|value| writer.optional(value.as_deref()));

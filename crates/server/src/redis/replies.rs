@@ -1,9 +1,9 @@
 //! The replies that a connection owes, in the order of its commands.
 //!
-//! Every command that is not answered at once takes a place in the queue. Its reply is sent when all replies before it
-//! have been sent. The queue also knows which keys are being written and read: a read waits for the writes of its key, and a
-//! write for the reads, which could return it otherwise. It counts the bytes that its places hold or are expected to need. It
-//! does not render replies and does not use the socket.
+//! Every command that is not answered immediately takes a *place* in the queue. Its reply is sent when all earlier
+//! replies have been sent. The queue also knows which keys are being written and read: a read waits for earlier writes
+//! of its key, and a write waits for earlier reads, which could otherwise return the new value. The queue counts the
+//! bytes that its places hold or are expected to need. It does not render replies and does not use the socket.
 
 use crate::shared::Seq;
 use std::collections::VecDeque;
@@ -22,7 +22,7 @@ pub(crate) enum KeyUse {
 #[derive(Debug)]
 struct ReplyPlace<O, D> {
     state: ReplyState<O, D>,
-    /// Until the command is finished.
+    /// The key that the command reads or writes. Cleared when the command is finished.
     uses: Option<KeyUse>,
     /// The expected bytes of an open command's reply, or those of a finished reply.
     bytes: usize,
@@ -32,7 +32,7 @@ struct ReplyPlace<O, D> {
 enum ReplyState<O, D> {
     Open(O),
     Done(D),
-    /// The command is becoming its reply.
+    /// A placeholder while `finish` turns the command into its reply.
     Moved,
 }
 
@@ -66,7 +66,7 @@ impl<O, D> ReplyQueue<O, D> {
     /// The most memory that an empty queue uses, in bytes.
     pub(crate) const EMPTY_BYTES: usize = KEPT_PLACES * size_of::<ReplyPlace<O, D>>();
 
-    /// Whether no reply is owed: the next one may be written at once.
+    /// Whether no reply is owed, so that the next reply may be written immediately.
     pub(crate) fn is_empty(&self) -> bool {
         self.places.is_empty()
     }
@@ -107,7 +107,7 @@ impl<O, D> ReplyQueue<O, D> {
         self.first + self.places.len() as u64 - 1
     }
 
-    /// The number of unfinished commands that use a key in the same way.
+    /// The counter of unfinished reads or of unfinished writes, depending on `uses`.
     fn unfinished(&mut self, uses: Option<KeyUse>) -> Option<&mut usize> {
         match uses? {
             KeyUse::Reads(_) => Some(&mut self.unfinished_reads),

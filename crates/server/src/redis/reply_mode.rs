@@ -1,4 +1,4 @@
-//! `CLIENT REPLY`: connections that want no replies, or not the next one.
+//! `CLIENT REPLY`: a connection can switch off all its replies, or skip the next one.
 //!
 //! Replies are rendered in order, and `CLIENT REPLY` waits for those before it. So the state of the connection says
 //! for each reply whether it is sent.
@@ -11,9 +11,9 @@ pub(crate) enum Silence {
     /// None.
     #[default]
     Nothing,
-    /// That of the next command.
+    /// The reply to the next command.
     Next,
-    /// That of the command that has started last.
+    /// The reply to the command that started last.
     Last,
     /// All.
     All,

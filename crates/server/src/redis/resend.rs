@@ -10,7 +10,7 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 /// The key of a write, with its value; `None` for a delete.
 pub(super) type KeyWrite = (Bytes, Option<Bytes>);
 
-/// Whether a command still waits for overloaded servers. `progress_ms`: when it last got on, in wall-clock milliseconds.
+/// Whether a command should keep waiting for overloaded servers. `progress_ms`: its last progress, in wall-clock milliseconds.
 /// `deadline_ms`: the deadline that the client has set, if any.
 pub(super) fn has_patience(progress_ms: u64, deadline_ms: Option<u64>, wall_ms: u64) -> bool {
     wall_ms.abs_diff(progress_ms) < deadline_ms.unwrap_or(SLOWED_MS)
@@ -70,7 +70,7 @@ impl Resend {
         self.rests
     }
 
-    /// Ends the rest. Nothing is in flight. A value is dropped if the command has sent a later one for its key.
+    /// Ends the backoff. Nothing may be in flight. A refused value is dropped if the command has sent a later write of its key.
     pub(super) fn wake(&mut self) {
         self.rests = false;
         let (mut later, mut replaced) = (HashSet::new(), Vec::new());
@@ -85,12 +85,12 @@ impl Resend {
         }
     }
 
-    /// The write that is sent again next.
+    /// The next write to resend.
     pub(super) fn peek(&self) -> Option<&KeyWrite> {
         self.place(*self.refused.first()?).map(|at| &self.sent[at].0)
     }
 
-    /// Takes that write, with its number.
+    /// Removes and returns the next write to resend, with its part number.
     pub(super) fn pop(&mut self) -> Option<(u32, KeyWrite)> {
         let write = self.peek()?.clone();
         Some((self.refused.pop_first()?, write))

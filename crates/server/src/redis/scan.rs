@@ -34,9 +34,9 @@ use clockwise_wire::{glob::Pattern, resp::ReplyWriter};
 /// Keys among which `RANDOMKEY` chooses. If there are no more, each is as likely as the others.
 const RANDOM_KEYS: u64 = 64;
 
-/// Requests for pages have the number of their cell as their part, plus this if they are asked for ahead, ...
+/// The part number of a prefetched page is its cell plus this, ...
 const AHEAD_PARTS: u32 = u32::MAX - CELLS as u32;
-/// ... and plus this otherwise. Deletes have lower numbers.
+/// ... and that of any other page is its cell plus this. Deletes have lower numbers.
 const PAGE_PARTS: u32 = AHEAD_PARTS - CELLS as u32;
 
 /// Whether a part of a scan is a request for a page.
@@ -49,10 +49,10 @@ fn first_of(cell: u16) -> Option<Point> {
     Slot::new(cell).filter(|slot| slot.cell() == cell).map(Point::first)
 }
 
-/// Which keys a command wants.
+/// The command that a scan serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ScanGoal {
-    /// `SCAN`: after about this many keys it ends.
+    /// `SCAN`: ends after examining about this many keys.
     Some(u64),
     /// `KEYS`.
     All,
@@ -68,11 +68,11 @@ pub(crate) struct KeyScan {
     goal: ScanGoal,
     pattern: Option<Pattern>,
     ranges: Ranges,
-    /// As in the cursor.
+    /// The digest of `ranges`, as the cursor carries it.
     part: u16,
-    /// For `RANDOMKEY`: the cell in which it began, and whether it has reached the last one and begun again.
+    /// For `RANDOMKEY`: the cell in which the scan began, and whether the scan has wrapped around after the last cell.
     began: (u16, bool),
-    /// Keys that were looked at, whether they match or not.
+    /// The number of keys examined, whether they match or not.
     looked: u64,
     keys: Vec<Bytes>,
     bytes: usize,
@@ -80,7 +80,7 @@ pub(crate) struct KeyScan {
     pub(crate) deletes: Option<Gather>,
     /// ... where the next page begins, ...
     after: Option<Point>,
-    /// ... and when it last got on, in wall-clock milliseconds. `None` until it has deleted something.
+    /// ... and the time of the last progress, in wall-clock milliseconds. `None` until something is deleted.
     progress_ms: Option<u64>,
     ahead: LookAhead,
 }
@@ -133,7 +133,7 @@ impl KeyScan {
         self.bytes + self.keys.len() * size_of::<Bytes>() + deletes + self.ahead.memory_bytes() + pattern
     }
 
-    /// Takes a page. Returns where the next one begins, if there is one.
+    /// Adds the matching keys of a page. Returns where the next page begins, if there is one.
     fn take(&mut self, page: KeyPage, cell: u16) -> Option<Point> {
         self.looked += page.keys.len() as u64;
         for key in page.keys {
@@ -148,7 +148,7 @@ impl KeyScan {
                 self.began.1 = true;
                 Some(Point::first(Slot::FIRST))
             }
-            // All cells have been looked at.
+            // All cells have been scanned.
             ScanGoal::Random if self.began.1 && next.is_some_and(|next| next.slot.cell() > self.began.0) => {
                 None
             }
@@ -204,7 +204,7 @@ fn random() -> u64 {
     getrandom::u64().unwrap_or(0)
 }
 
-/// What a scan needs to ask for pages.
+/// What a scan needs to request pages.
 pub(super) struct ScanContext<'a> {
     pub(super) driver: &'a mut Driver,
     pub(super) session: &'a Session,
@@ -214,15 +214,15 @@ pub(super) struct ScanContext<'a> {
     pub(super) deadline_ms: Option<u64>,
 }
 
-/// What a scan needs after an input.
+/// What the caller must do for a scan after an input.
 pub(super) enum ScanStep {
-    /// A page that it has asked for.
+    /// Wait for a requested page.
     Wait,
-    /// [`KeyScan::resume`] with the next tick, because a server is overloaded.
+    /// Call [`KeyScan::resume`] with the next tick, because a server is overloaded.
     Retry,
-    /// The start of its [`KeyScan::deletes`].
+    /// Start the [`KeyScan::deletes`].
     Delete,
-    /// Nothing: this is its reply.
+    /// Send this reply; the scan is finished.
     Reply(Vec<u8>),
 }
 
@@ -255,12 +255,12 @@ impl KeyScan {
         ScanStep::Wait
     }
 
-    /// Continues with the page that an overloaded server has refused, or that was asked for ahead.
+    /// Continues with the page that an overloaded server has refused, or that was prefetched.
     pub(super) fn resume(&mut self, cx: &mut ScanContext<'_>) -> ScanStep {
         self.after.map_or(ScanStep::Wait, |from| self.list_from(cx, from))
     }
 
-    /// The keys of a page are deleted.
+    /// Continues after the deletes of a page have ended.
     pub(super) fn on_deleted(&mut self, cx: &mut ScanContext<'_>) -> ScanStep {
         self.progress_ms = Some(cx.driver.reading.now.wall_ms);
         match (self.deletes.take().and_then(|deletes| deletes.failure()), self.after) {
@@ -272,7 +272,7 @@ impl KeyScan {
         }
     }
 
-    /// Asks for the first pages of the cells after `cell`, which has so many `keys`.
+    /// Prefetches the first pages of the cells after `cell`. `keys` is the number of keys in `cell`.
     fn look_ahead(&mut self, cx: &mut ScanContext<'_>, cell: u16, keys: usize) {
         let cells = self.cells_after(cell, keys);
         if self.ahead.begin(&cells, &cx.driver.shared.admin.look_ahead) {
@@ -290,7 +290,7 @@ impl KeyScan {
         if self.ahead.arrived(cell as u16, outcome) { self.resume(cx) } else { ScanStep::Wait }
     }
 
-    /// Takes the page that the scan waits for, of this cell.
+    /// Handles the page of `cell` that the scan is waiting for.
     fn on_page(&mut self, cx: &mut ScanContext<'_>, cell: u16, outcome: Outcome) -> ScanStep {
         let (wall_ms, deadline_ms) = (cx.driver.reading.now.wall_ms, cx.deadline_ms);
         let page = match (Failure::of(&outcome), outcome) {

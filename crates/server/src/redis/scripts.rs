@@ -1,10 +1,10 @@
-//! `EVAL`, `EVALSHA` and `SCRIPT`: a script becomes a change of its key, which runs where the change is decided.
+//! `EVAL`, `EVALSHA` and `SCRIPT`: a script becomes a read-modify-write of its key, and runs on the proposer.
 //!
-//! Servers tell each other new scripts, so that a client can name one by its digest at any of them. A server that does not
-//! know it answers `NOSCRIPT`, and the client sends the source.
+//! Servers send each other new scripts, so that a client can name a script by its digest at any server. A server that
+//! does not know the script answers `NOSCRIPT`, and the client sends the source.
 //!
-//! Scripts of `SCRIPT LOAD` are kept apart from those of `EVAL`, so that a client that writes its values into the source cannot
-//! push them out. The message between servers does not tell the kind: a loaded script is sent twice, any other one once.
+//! Scripts of `SCRIPT LOAD` are cached apart from those of `EVAL`, so that a client that puts its values into the source cannot
+//! evict them. The message between servers has no field for the kind: a loaded script is sent twice, any other script once.
 
 use crate::{
     driver::Driver,
@@ -17,7 +17,7 @@ use clockwise_core::gossip::ProtocolLevel;
 use clockwise_wire::{error::WireError, resp::Reply};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Turns script commands into changes and answers, with the scripts that this server knows.
+/// Turns script commands into read-modify-writes or replies, using the scripts that this server knows.
 pub(super) struct ScriptRunner<'a> {
     shared: &'a Shared,
     wall_ms: u64,
@@ -28,13 +28,13 @@ impl ScriptRunner<'_> {
         ScriptRunner { shared: &driver.shared, wall_ms: driver.reading.now.wall_ms }
     }
 
-    /// The command that runs a script: a change of its key, or the answer, if it names no key or cannot be run.
+    /// The command that runs a script: a read-modify-write of its key, or a ready reply if the script names no key or cannot run.
     pub(super) fn command(&self, eval: Eval) -> Command {
         clockwise_script::begin_in(self.wall_ms);
         self.command_in_time(eval)
     }
 
-    /// The same in the time that earlier scripts have left.
+    /// Like `command`, but without a new time budget: uses the time that earlier scripts have left.
     pub(super) fn command_in_time(&self, eval: Eval) -> Command {
         let (has_text, once) = (matches!(eval.source, Source::Text(_)), eval.once);
         let script = match self.source(&eval.source).and_then(|text| eval.with_text(text)) {
@@ -62,7 +62,7 @@ impl ScriptRunner<'_> {
     /// Sends a script to the other servers this many times.
     fn share_with_others(&self, text: &[u8], times: usize) {
         let scripts = &self.shared.admin.scripts;
-        // Clients send their scripts again if a server does not know them, so none has to wait.
+        // Over the limit the script is not shared: a client sends the source again to a server that does not know it.
         let fits = scripts.sharing.load(Relaxed) + times * text.len() <= SCRIPTS_BYTES;
         if times > 0 && fits && self.shared.membership().protocol().at_least >= ProtocolLevel::V2 {
             scripts.sharing.fetch_add(times * text.len(), Relaxed);
@@ -78,7 +78,7 @@ impl ScriptRunner<'_> {
         clockwise_script::check(text)?;
         let digest = clockwise_script::digest(text);
         self.shared.admin.scripts.load(&digest, text);
-        // Also if it is known here: another server may have restarted and answered that it does not know the script.
+        // Shared even if this server knows the script: another server may have restarted and answered `NOSCRIPT`.
         self.share_with_others(text, 2);
         Ok(digest)
     }

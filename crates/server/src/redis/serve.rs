@@ -1,8 +1,8 @@
 //! The task of a client connection: it reads, parses commands and passes each one to the shard.
 //!
-//! It stops reading while a command is held, so that a client that sends faster than it is served is slowed down by its
-//! own socket. It reads ahead only for a client that does not read its replies. After a short turn, other connections
-//! go on. The task itself does not write to the socket. It outlives its client until a command of several steps is finished.
+//! The task stops reading while a command must wait, so that TCP applies backpressure to a client that sends faster than it is
+//! served. It reads ahead only for a client that does not read its replies. After a short turn it yields to other connections. It
+//! does not write to the socket. It outlives its client until a command of several steps is finished.
 
 use super::{
     ClientsRef,
@@ -160,7 +160,7 @@ impl ConnectionTask {
                     Ok(bytes) => self.shard.driver.borrow().metrics.client_bytes_in.add(bytes as u64),
                 }
                 self.note_input(input.waiting());
-                // A fast client could send many megabytes before the next tick closes the connections that use most.
+                // A fast client could send many megabytes before the next tick closes the connections that use the most memory.
                 while self.shard.driver.borrow().shared.client_memory.is_exceeded() {
                     sleep(Duration::from_millis(INPUT_LOOK_MS)).await;
                 }

@@ -103,7 +103,7 @@ impl Handler<'_> {
         self.client.session.silence = match mode {
             ReplyMode::On => Silence::Nothing,
             ReplyMode::Off => Silence::All,
-            // Without any replies there is none to skip.
+            // `SKIP` has no effect while all replies are off.
             ReplyMode::Skip if self.client.session.silence == Silence::All => Silence::All,
             ReplyMode::Skip => Silence::Next,
         };

@@ -1,6 +1,6 @@
 //! Commands that need several requests, one after another: `COPY`, `RENAME`, `BITOP`, `WATCH`, and `EXEC` after `WATCH`.
 //!
-//! [`Steps`] determines what each needs next. Later commands of the connection wait for all of it.
+//! [`Steps`] determines the next request of such a command. Later commands of the connection wait until all steps are done.
 
 use super::{
     connection::{Pending, PendingWork},
@@ -42,31 +42,31 @@ struct StepRequest {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum StepKind {
-    /// To read or change a value.
+    /// To read a value, or for a read-modify-write.
     Value,
     /// To read a key for `WATCH` or `EXEC`.
     Watch,
-    /// The same after no majority of the owners has answered: stand-ins count, if the connection's level allows that.
+    /// Like `Watch`, after no majority of the owners has answered: stand-ins count, if the connection's level allows that.
     SloppyWatch,
 }
 
 impl PendingSteps {
-    /// Memory of what it has read, and of its transaction.
+    /// The memory of the values read so far and of the transaction, in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         self.steps.memory_bytes() + self.transaction.as_ref().map_or(0, |transaction| transaction.bytes())
     }
 
-    /// Whether a transaction waits for pending.
+    /// Whether this is an `EXEC` whose transaction waits for the steps.
     pub(super) fn has_transaction(&self) -> bool {
         self.transaction.is_some()
     }
 
-    /// The number of commands in the transaction that waits for pending.
+    /// The number of commands in the transaction that waits for the steps.
     pub(super) fn transaction_commands(&self) -> Option<usize> {
         self.transaction.as_ref().map(|transaction| transaction.len())
     }
 
-    /// The next step. A transaction may begin with a change of its watched key.
+    /// The next step. A transaction may begin with a read-modify-write of its watched key.
     fn next(&mut self, answer: StepOutcome) -> Step {
         let Some(transaction) = &mut self.transaction else { return self.steps.next(answer) };
         let has_majority = self.request.as_ref().is_some_and(|request| request.kind == StepKind::Watch);
@@ -80,7 +80,7 @@ impl PendingSteps {
             {
                 Step::Reply(Reply::Error(text))
             }
-            // The commands are too much for one change. Nothing was applied, so they are executed one by one.
+            // The commands do not fit into one read-modify-write. Nothing was applied, so they are executed one by one.
             (Form::Guarding(_), StepOutcome::Changed(ChangeResult::Reply(Reply::Error(_)))) => {
                 Step::Begin(true)
             }

@@ -1,10 +1,10 @@
 //! Transactions: the commands between `MULTI` and `EXEC` are queued, and `EXEC` starts them.
 //!
-//! Commands that all have the same key become one change of that key, so they take effect atomically. All others
-//! are executed one after another, like commands that a client sends without waiting for answers.
+//! Commands that all have the same key become one read-modify-write of that key, so they take effect atomically. In any
+//! other transaction the commands are executed one after another, like a pipeline.
 //!
-//! After `WATCH`, `EXEC` first reads the watched keys again: that finds every write that the client can have seen. If one key
-//! is watched, the commands on it also compare its value, in the same step in which they take effect.
+//! After `WATCH`, `EXEC` first reads the watched keys again: that finds every write that the client can have seen. If only one
+//! key is watched, the commands on that key also compare its value, in the same step in which they take effect.
 
 use super::{handler::Handler, scripts::ScriptRunner};
 use crate::limits::TRANSACTION_BYTES;
@@ -16,7 +16,7 @@ use clockwise_core::gossip::ProtocolLevel;
 use clockwise_wire::error::WireError;
 use std::collections::VecDeque;
 
-/// What a command holds besides its arguments, in bytes.
+/// The estimated memory of a queued command besides its arguments, in bytes.
 const COMMAND_BYTES: usize = 64;
 
 /// Why `EXEC` with arguments is refused.
@@ -26,11 +26,11 @@ const EXEC_ARGUMENTS: &str = "wrong number of arguments for 'exec' command";
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transaction {
     commands: VecDeque<Call>,
-    /// About how much memory all of them have taken.
+    /// About how much memory the commands took when they were queued, in bytes.
     bytes: usize,
     /// A command was refused, so none will be executed.
     aborted: bool,
-    /// How it goes on if no watched key was written.
+    /// How the commands are executed if no watched key was written.
     pub(super) form: Form,
 }
 
@@ -42,9 +42,9 @@ pub(super) enum Form {
     OneByOne,
     /// They have become one command, whose answer is that of the transaction.
     Atomic,
-    /// This change of the watched key has not started. The other commands follow one by one.
+    /// The commands on the watched key form this read-modify-write, which has not started. The other commands follow one by one.
     Guarded(Bytes, Guarded, Change),
-    /// That change is under way.
+    /// The read-modify-write of `Guarded` is in flight.
     Guarding(Guarded),
 }
 
@@ -65,7 +65,7 @@ impl Transaction {
         self.commands.len()
     }
 
-    /// About how much memory they hold, in bytes.
+    /// About how much memory the commands hold, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -81,7 +81,7 @@ impl Transaction {
         fits
     }
 
-    /// The change of the watched key has taken effect, with these results.
+    /// Fills in the results of the commands on the watched key, after their read-modify-write has taken effect.
     pub(super) fn fill_in(&mut self, guarded: Guarded, results: Vec<ChangeResult>) {
         guarded.fill_in(self.commands.make_contiguous(), results);
     }
@@ -131,15 +131,15 @@ impl Handler<'_> {
     pub(super) fn queue(&mut self, mut call: Call, frame: usize) {
         self.metric = call.metric();
         if let Command::Connection(ConnectionCommand::Wait { timeout_ms, .. }) = &mut call.command {
-            // In a transaction it does not block, as in Redis.
+            // In a transaction `WAIT` does not block, as in Redis.
             *timeout_ms = 1;
         }
         let refusal = match &call.command {
-            // It would change how many replies there are.
+            // `CLIENT REPLY` would change the number of replies.
             Command::Connection(ConnectionCommand::Client(ClientCommand::Reply(_))) => {
                 Some("ERR Command not allowed inside a transaction".to_owned())
             }
-            // Like a command that this server does not know, it aborts the whole transaction.
+            // A command that some member does not know aborts the whole transaction, like one that this server does not know.
             Command::Modify { change, .. } if change.needs_command_code() => {
                 self.lacking_level(ProtocolLevel::V4)
             }

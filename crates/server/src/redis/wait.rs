@@ -1,9 +1,9 @@
 //! `WAIT`: returns how many other servers have the connection's writes.
 //!
 //! A write is answered once W servers have it, and later acknowledgements are not counted. So a connection remembers
-//! the keys that it wrote, and `WAIT` reads them at a strict level from one owner more than the number of replicas in
-//! its argument. Such a read is answered when that many owners hold what it found, and it repairs owners that are
-//! behind. Reads that fail are repeated until the time is up. For a connection that wrote nothing, the answer is the
+//! the keys that it wrote, and `WAIT n` reads them at a strict level from n + 1 owners. Such a read is answered when
+//! that many owners have the record that it found, and it repairs owners that are behind. Reads that fail are repeated
+//! until the timeout. For a connection that wrote nothing, the answer is the
 //! number of replicas, as in Redis.
 
 use super::{

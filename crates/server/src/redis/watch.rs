@@ -1,8 +1,8 @@
 //! The reads behind `WATCH`: their level, and the repeated reads that keep the watch of an absent key alive.
 //!
-//! `WATCH` reads a majority of the owners, and leaves what it finds on a majority. The connection's further reads of the key and
-//! the read of `EXEC` do the same. So none of them returns something older than the one before, and `EXEC` finds every write
-//! that the client has seen. [`Watch`] judges what the reads find.
+//! `WATCH` reads a majority of the owners, and repairs them until a majority has the record that it found. The connection's
+//! further reads of the key and the read of `EXEC` do so too. So no read returns an older record than an earlier read, and `EXEC`
+//! finds every write that the client has seen. [`Watch`] decides from the reads whether the key was written.
 
 use super::{Clients, ClientsRef, connection::Session};
 use crate::{
@@ -40,7 +40,7 @@ impl Session {
         self.watched.get(key).is_some_and(|watch| !watch.is_sloppy())
     }
 
-    /// A request of the connection starts.
+    /// Reports a starting request of this connection to the watch of its key, if there is one.
     pub(super) fn note_own(&mut self, key: &Bytes, op: &Op) {
         if let Some(watch) = self.watched.get_mut(key) {
             watch.note_own(op);
@@ -52,7 +52,7 @@ fn is_due(watch: &Watch, now_ms: u64) -> bool {
     watch.due_ms().is_some_and(|due_ms| due_ms <= now_ms)
 }
 
-/// The task of a shard that reads absent watched keys, each time before tombstones can go.
+/// The task of a shard that reads absent watched keys again, each time before GC may remove their tombstones.
 pub(crate) async fn watch_loop(shard: ClientsRef) {
     loop {
         let now_ms = wall_ms();
@@ -78,7 +78,7 @@ async fn read_again(shard: &ClientsRef, keys: &[(ConnectionId, Bytes)]) {
         let Ok(Outcome::Read(read)) = read.await else { continue };
         let mut state = shard.borrow_mut();
         let watch = state.connections.get_mut(*connection).and_then(|it| it.session.watched.get_mut(key));
-        // A watch that is not due has begun after this read.
+        // A watch that was not due when the read started is newer than the read.
         if let Some(watch) = watch.filter(|watch| is_due(watch, asked_ms)) {
             watch.observe(observation(&read.record, asked_ms, wall_ms(), false));
         }
@@ -99,7 +99,7 @@ pub(super) fn majority_level(driver: &Driver, level: Level) -> Level {
 /// The level of reads of a watched key.
 pub(super) fn watch_level(driver: &Driver, level: Level) -> Level {
     match (majority_level(driver, level), driver.shared.settings.rmw) {
-        // Changes go on without a majority, so their reads do too.
+        // With `rmw = available`, read-modify-writes need no majority, so the reads of a watch need not be strict.
         (level, Rmw::Available) => level,
         (Level { need: Need::LocalQuorum, .. }, _) => Level { need: Need::Quorum, strict: true },
         (level, _) => Level { strict: true, ..level },

@@ -16,7 +16,7 @@ pub(super) fn write(shared: &Shared, topology: &Topology, writer: &mut ReplyWrit
         writer.bulk(master.host.as_bytes());
         writer.integer(i64::from(master.port));
         writer.bulk(master.id.as_bytes());
-        // No further metadata about the address.
+        // An empty map: no further metadata about the address.
         writer.map(0);
     }
 }

@@ -1,8 +1,8 @@
 //! `INFO`: the sections and names that clients and dashboards of Redis look for.
 //!
-//! Every number is measured. What Clockwise does not have (snapshots, forks, replication to followers, scripts) is left
-//! out, or has the value of a Redis that does not use it. The keys of the last section are counted as for `DBSIZE`,
-//! which asks other servers: the text before that section waits in a [`Report`].
+//! Every number is measured. What Clockwise does not have (snapshots, forks, replication to followers) is left out, or
+//! has the value of a Redis that does not use the feature. The keys of the last section are counted as for `DBSIZE`,
+//! which asks other servers. Meanwhile the text before that section waits in a [`Report`].
 
 mod statistics;
 
@@ -43,7 +43,7 @@ pub(crate) struct Report {
     pub(super) text: String,
     /// Whether the keys must be counted for the last section.
     pub(super) needs_keys: bool,
-    /// Result of the last count, in case this one fails: all keys, and those that expire.
+    /// The previous count, used if the new count fails: all keys, and the keys that expire.
     keys: (u64, u64),
     port: Port,
 }
@@ -236,7 +236,7 @@ impl Report {
         Report { text, needs_keys, keys: driver.shared.metrics.counted_keys(port == Port::Cluster), port }
     }
 
-    /// The whole text, when the keys are counted or cannot be.
+    /// The whole text. `keys` is the new count, or `None` if counting has failed.
     pub(super) fn finish(&self, driver: &Driver, keys: Option<(u64, u64)>) -> String {
         let keys = keys.map(|(keys, expiring)| match self.port {
             Port::Cluster => (keys, expiring),

@@ -4,7 +4,7 @@ use super::Lines;
 use clockwise_admin::view::{CommandCounts, MetricGroup, MetricsSnapshot};
 use std::fmt::Write;
 
-/// `since` has the numbers from which on is counted.
+/// The section `stats`. `since` is the baseline that is subtracted from the counters.
 pub(super) fn totals(metrics: &MetricsSnapshot, since: &MetricsSnapshot) -> Lines {
     let total = |part: MetricGroup, name: &str| {
         metrics.total(part, name).saturating_sub(since.total(part, name)).to_string()

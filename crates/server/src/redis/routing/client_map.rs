@@ -1,7 +1,7 @@
 //! The oldest routing map that the client of one connection to the cluster port may have.
 //!
-//! At first that is taken to be the map at the time of connecting. A fetch by the same program, or the connection's keys, can
-//! show that it is older. A fetch on the connection itself, or its keys, can confirm a newer one.
+//! At first the client is assumed to have the map that was current when it connected. A fetch by the same program, or the
+//! connection's keys, can show that its map is older. A fetch on the connection itself, or its keys, can confirm a newer map.
 
 use super::evidence::{Finding, KeyEvidence};
 use crate::shared::{map_fetches::Fetch, map_history::MapHistory};
@@ -13,11 +13,11 @@ pub(crate) struct ClientMap {
     since: u64,
     /// The connection itself has shown that its client has map `since`.
     is_confirmed: bool,
-    /// The map under which it was last refused a count.
+    /// The map under which the connection was last refused a `DBSIZE`.
     pub(super) warned: u64,
-    /// The map under which its commands need no further look.
+    /// The map under which the connection's commands need no further check.
     pub(super) settled: Option<u64>,
-    /// The live members in the map that it was last sent for routing.
+    /// The live members in the map that the connection last got from `CLUSTER SLOTS` or `CLUSTER SHARDS`.
     pub(super) sent_members: Option<Vec<MemberNumber>>,
     evidence: Option<Box<KeyEvidence>>,
     /// More input has arrived behind the present command.
@@ -44,12 +44,12 @@ impl ClientMap {
         self.settled == Some(number)
     }
 
-    /// The client has this map.
+    /// Records that the client has the map with this number.
     pub(super) fn confirm(&mut self, number: u64) {
         (self.since, self.is_confirmed, self.evidence) = (number, true, None);
     }
 
-    /// Takes the slot of the next key. `has_fetched` returns whether the client's program has fetched a map here.
+    /// Adds the slot of the next key to the evidence. `has_fetched` returns whether the client's program has fetched a map here.
     pub(super) fn note(
         &mut self,
         history: &MapHistory,
@@ -84,7 +84,7 @@ impl ClientMap {
         self.oldest(history).min(fetched)
     }
 
-    /// The same, if the client has fetched the map each time that it was refused a count.
+    /// Like `since`, but assumes that the client has fetched the map after each refused `DBSIZE`.
     pub(super) fn since_warning(&self, history: &MapHistory, fetch: Option<Fetch>) -> u64 {
         let fetched = fetch.filter(|_| !self.is_confirmed).map_or(u64::MAX, |it| it.number.max(it.warned));
         self.oldest(history).min(fetched).max(self.warned)

@@ -14,16 +14,16 @@ use clockwise_core::{limits::SLOTS, slot::Slot};
 const CERTAIN: f32 = 1e-6;
 /// ... and below which commands without a key cover the newcomers.
 const LIKELY: f32 = 0.01;
-/// A client has left a map if so many keys were expected in the slots that this server has lost, and none came.
+/// A client has dropped a map if this many keys were expected in the slots that this server has lost, and none arrived.
 const MISSING_KEYS: f32 = 6.0;
-/// So many of the slots that came must be independent.
+/// Before a client counts as having the current map, this many of its recent slots must be linearly independent.
 const INDEPENDENT_SLOTS: i32 = 10;
 /// [`CERTAIN`] if only independent slots count, ...
 const CERTAIN_IF_NUMBERED: f32 = 2e-4;
 /// ... and if the client's program has also fetched a map.
 const CERTAIN_IF_FETCHED: f32 = 4e-3;
 
-/// A set of slots in which some count as one.
+/// An approximate set of slots: slots with the same remainder modulo 512 count as one.
 #[derive(Debug, Default)]
 struct SlotSet {
     bits: [u64; 8],
@@ -49,8 +49,8 @@ impl SlotSet {
         is_new
     }
 
-    /// How many slots do not follow from the others. A slot is a CRC, which is linear: the slots of keys that differ only in a
-    /// few digits are not random, and a long run of them may lie in one half of all slots.
+    /// The number of linearly independent slots. A slot is a CRC, which is linear: the slots of keys that differ only
+    /// in a few digits are not random, and a long run of such keys may fall into one half of all slots.
     fn independent(&self) -> i32 {
         self.basis.iter().map(|vector| i32::from(*vector != 0)).sum()
     }
@@ -59,15 +59,15 @@ impl SlotSet {
 /// An outdated map that the client may have.
 #[derive(Debug)]
 struct Candidate {
-    /// Its place in [`MapHistory::outdated`].
+    /// The index of the map in [`MapHistory::outdated`].
     at: usize,
-    /// The chance that the keys so far fit it by accident. `None`: a key does not fit.
+    /// The chance that the keys so far fit this map by accident. `None`: a key does not fit.
     chance: Option<f32>,
-    /// The weight of the keys since the last stray one against this map; see [`MISSING_KEYS`].
+    /// The evidence against this map from the keys since the last stray key; see [`MISSING_KEYS`].
     against: f32,
 }
 
-/// What follows from a key.
+/// The conclusion after a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Finding {
     /// Nothing yet.
@@ -76,14 +76,14 @@ pub(super) enum Finding {
     Misrouted,
     /// The client has the present map.
     Current,
-    /// Further keys are not worth a look.
+    /// Further keys are not worth checking.
     Undecided,
 }
 
-/// What the keys of a connection show about the map that it follows. It holds for one map of this server.
+/// What the keys of a connection show about its client's map. Valid only while this server's own map does not change.
 #[derive(Debug)]
 pub(super) struct KeyEvidence {
-    /// The number of that map.
+    /// The number of this server's map.
     pub(super) number: u64,
     candidates: Vec<Candidate>,
     seen: SlotSet,
@@ -118,7 +118,7 @@ impl KeyEvidence {
         })
     }
 
-    /// Takes the slot of the next key.
+    /// Adds the slot of the next key to the evidence.
     pub(super) fn note(&mut self, history: &MapHistory, slot: Slot) -> Finding {
         let is_stray = !history.is_mine(slot);
         if is_stray {
@@ -154,7 +154,7 @@ impl KeyEvidence {
         }
     }
 
-    /// The client was sent `MOVED`. That is limited, because it may get its old map again from a server that disagrees.
+    /// Counts a `MOVED`. Their number is limited, because the client may get its old map again from a server that disagrees.
     pub(super) fn redirected(&mut self) {
         self.redirects += 1;
     }
@@ -165,7 +165,7 @@ impl KeyEvidence {
             .or_else(|| self.oldest_fitting(history, LIKELY, 1.0).filter(|_| self.number == history.number))
     }
 
-    /// The oldest map that the keys fit with less than these chances: of all slots, and of the independent ones.
+    /// The oldest map whose chance of an accidental fit is below `most` for all slots, and below `most_if_numbered` for independent ones.
     fn oldest_fitting(&self, history: &MapHistory, most: f32, most_if_numbered: f32) -> Option<u64> {
         let fits = |it: &&Candidate| self.has_strayed && it.chance.is_some_and(|chance| chance < most);
         let fitting = self.candidates.iter().filter(fits).filter_map(|it| history.outdated.get(it.at));

@@ -28,7 +28,7 @@ impl Connection {
             return;
         }
         // The number is read before the map. So a newer map may be stored with an older number, which only costs
-        // another check. The other way round a change would be missed.
+        // another check. In the opposite order, a change of the map could be missed.
         let number = shared.map_number();
         let Some(topology) = shared.topology() else { return };
         if let Some(program) = Program::of(self.remote.ip(), &self.session.library) {

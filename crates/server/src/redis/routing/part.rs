@@ -1,11 +1,11 @@
 //! The slots for which the cluster port answers commands without a key.
 //!
-//! Cluster clients send them to every server that they know and add up the answers, so each server answers for the slots for which
-//! the map names it. If the client may not know a newcomer, that would leave keys out. Then:
+//! Cluster clients send these commands to every server that they know and add up the answers. So each server answers for the
+//! slots for which the map names it. If the client may not know a newcomer, the newcomer's keys would be left out. In that case:
 //!
 //! - Libraries that fetch the map and repeat the command after `CLUSTERDOWN` get that error, and so an exact answer.
 //! - For others the server also covers the slots of the newcomer. They may get a key twice, but miss none.
-//! - A count cannot be covered, so every client gets the error once.
+//! - A count must not include a slot twice, so every client gets the error once.
 
 use crate::{
     driver::Driver,
@@ -41,8 +41,8 @@ pub(crate) struct Part {
 }
 
 impl Connection {
-    /// Refuses a command, with the text of the error, if that makes its answer exact. Otherwise returns the number of the oldest
-    /// map that the client may have.
+    /// Returns the text of an error if refusing the command lets the client get an exact answer on its retry. Otherwise
+    /// returns the number of the oldest map that the client may have.
     pub(in crate::redis) fn check_map(
         &mut self,
         driver: &Driver,
