@@ -2,9 +2,9 @@
 //! any part of a write has begun.
 //!
 //! A write waits at its connection, which is not read meanwhile, while there are too many writes of its kind in flight.
-//! Large values wait early, so that they hardly delay small requests of others. Small values wait only when they would
-//! otherwise be refused. Writes start in the order in which they asked, one value at a time, so that every connection
-//! gets its turn.
+//! Large values wait early, so that they hardly delay the small requests of other clients. Small values wait only when
+//! they would otherwise be refused. Writes start in the order in which they were queued, one value at a time, so that
+//! every connection gets its turn.
 //!
 //! The number of requests in flight is divided among the connections as well ([`Pace`]): a single long pipeline may
 //! have many, and each of twenty gets a share.
@@ -20,7 +20,7 @@ use crate::{
 use clockwise_core::{ids::MemberNumber, limits::OPERATIONS, slot::Slot};
 use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
-/// Whether a connection may start the write that it wants to start.
+/// The admission state of a connection's next write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Admission {
     /// The connection has not asked.
@@ -37,7 +37,7 @@ pub(crate) enum Admission {
 /// A write that a connection wants to start.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WriteIntent {
-    /// Its slot, if the value is large.
+    /// The slot of the key, if the value is large.
     slot: Option<Slot>,
     bytes: usize,
     /// How long it may wait, in milliseconds.
@@ -57,7 +57,7 @@ impl WriteIntent {
 pub(super) enum Waiter {
     /// A connection, which starts the write itself when it is admitted.
     Connection(ConnectionId),
-    /// A thread that is not a shard. The write is started for it.
+    /// A request of a thread that is not a shard. The driver starts the write when it is admitted.
     External(Box<ExternalRequest>),
 }
 
@@ -97,8 +97,8 @@ impl AdmissionControl {
         }
     }
 
-    /// Notes that a request ended. After a large value was written, the next one waits for a while if small requests
-    /// are being served.
+    /// Notes that a request has ended. After a large value was written, the next large value is delayed if small
+    /// requests are being served.
     pub(super) fn ended(&mut self, large: bool, took_ms: u64, now_ms: u64) {
         if !large {
             self.small_ms = now_ms;
@@ -124,14 +124,14 @@ impl Driver {
         self.admission.pace.allows(own, self.requests.len())
     }
 
-    /// Whether a write of this many bytes may start without [`Driver::admit`]: it is small, and no other one waits.
+    /// Whether a write of this many bytes may skip [`Driver::admit`]: it is small, no small write is queued, and no shard is overloaded.
     #[inline]
     pub(crate) fn admits_small_write(&self, bytes: usize) -> bool {
         bytes < LARGE_BYTES && self.admission.small.is_empty() && !self.shared.crowding.is_full()
     }
 
-    /// Whether a connection's write may start. `state` is the connection's own. A queued connection gets its answer from
-    /// [`Driver::admit_waiters`], and then asks again.
+    /// Whether a connection's write may start. `state` is the connection's admission state. A queued connection gets
+    /// the decision from [`Driver::admit_waiters`], and then calls this again.
     pub(crate) fn admit(
         &mut self,
         connection: ConnectionId,
@@ -193,8 +193,8 @@ impl Driver {
             && !self.shared.crowding.is_full()
     }
 
-    /// Admits the queued writes that fit now, and tells other shards how busy this one is. `all`: also checks the writes
-    /// behind one that must keep waiting. Returns the decisions for connections.
+    /// Admits the queued writes that fit now, and publishes this shard's load to the other shards. `all`: also checks the writes
+    /// behind a write that must keep waiting, and adapts the limit on requests. Returns the decisions for connections.
     pub(crate) fn admit_waiters(&mut self, all: bool) -> Vec<(ConnectionId, Admission)> {
         if all {
             // Half of the coordinators' capacity is reserved for requests that other servers forward.

@@ -1,4 +1,4 @@
-//! What leaves the driver with each flush: messages for peers and for other shards, and durable steps.
+//! What leaves the driver with each flush: messages for peers and for other shards, and state that the control thread must persist.
 
 use super::Driver;
 use crate::shared::{Control, ShardMessage};
@@ -11,7 +11,7 @@ use clockwise_core::{
 use std::task::{Context, Poll};
 
 impl Driver {
-    /// Asks for the flush at the end of this wake-up.
+    /// Schedules the flush for the end of this wake-up.
     pub(crate) fn flush_later(&mut self) {
         if !self.flush_is_due {
             self.flush_is_due = true;
@@ -21,7 +21,7 @@ impl Driver {
         }
     }
 
-    /// Asks for the flush if `core` or the engine has left work.
+    /// Schedules the flush if `core` or the engine has pending work.
     pub(crate) fn flush_if_needed(&mut self) {
         if self.has_effects() || self.store.has_work() {
             self.flush_later();
@@ -39,7 +39,7 @@ impl Driver {
         Poll::Pending
     }
 
-    /// The flush begins. Effects from now on need another one, unless this one takes them.
+    /// Marks the start of a flush. Later effects need another flush, unless this flush still carries them out.
     pub(crate) fn begin_flush(&mut self) {
         self.flush_is_due = false;
         self.metrics.flushes.one();
@@ -79,7 +79,7 @@ impl Driver {
     pub(crate) fn drain_actions(&mut self) {
         for action in std::mem::take(&mut self.outbox.actions) {
             let (step, may_drop) = match action {
-                // Peers send these again.
+                // These may be dropped: peers send them again.
                 Action::LayoutLog(from, message) => (Control::LayoutLog(from, message), true),
                 Action::PeerHasNewer(from) => (Control::PeerHasNewer(from), true),
                 Action::Script(text) => {
@@ -104,7 +104,7 @@ impl Driver {
         }
     }
 
-    /// Posts what waits for other shards. A request that a full mailbox refuses ends as overloaded.
+    /// Posts the pending messages for other shards. A request that a full mailbox refuses is rejected as overloaded.
     pub(crate) fn post_messages(&mut self) {
         for (shard, outgoing) in self.outgoing.iter_mut().enumerate() {
             let mailbox = &self.shared.mailboxes[shard];

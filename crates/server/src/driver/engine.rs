@@ -26,9 +26,9 @@ pub(super) struct EngineWork {
     flushed: Vec<Flushed>,
     /// Receives this shard's part of a backup.
     checkpoint: Option<Sender<io::Result<Part>>>,
-    /// Writes were refused at the last check because the disk is nearly full.
+    /// At the last check, writes were being refused because the disk was nearly full.
     disk_full: bool,
-    /// The number of live keys, and after how many changes they were counted. Counting visits every slot.
+    /// The cached number of live keys, and the engine's count of `applies` at that time. Counting visits every slot.
     live_keys: Option<(u64, u64)>,
 }
 
@@ -57,9 +57,9 @@ impl Driver {
         }
     }
 
-    /// With periodic durability, writes go to the operating system before they are acknowledged, in one system call for
-    /// all changes of this wake-up. If the shard would have to wait for that, the log thread writes them instead, and
-    /// the answers wait for its message. Returns whether answers were sent that may have led to more changes.
+    /// With periodic durability, writes go to the operating system before they are acknowledged, in one system call for all
+    /// writes of this wake-up. If the shard would have to wait for that, the log thread writes them instead, and the answers wait
+    /// for the log thread's message. Returns whether answers were sent, which may have led to more writes.
     pub(crate) fn write_log(&mut self) -> bool {
         if self.shared.settings.durability == Durability::Periodic
             && let Some(batch) = self.store.engine.take_batch()
@@ -94,14 +94,14 @@ impl Driver {
         }
     }
 
-    /// Passes the last changes to the log thread, when the shard has stopped.
+    /// Passes the last writes to the log thread, after the shard has stopped.
     pub(crate) fn hand_over_batch(&mut self) {
         if let Some(batch) = self.store.engine.take_batch() {
             self.shared.log.post(LogMessage::Batch(batch));
         }
     }
 
-    /// Preserves all changes that are applied so far, for a backup.
+    /// Starts a checkpoint of all writes applied so far, for a backup.
     pub(crate) fn on_checkpoint(&mut self, to: Sender<io::Result<Part>>) {
         if self.store.engine.checkpoint(BACKUP) {
             self.engine_work.checkpoint = Some(to);
@@ -159,7 +159,7 @@ impl Driver {
         }
     }
 
-    /// How long a socket that delivers writes is not read: see [`Store::pause`](super::store::Store::pause).
+    /// How long to stop reading a socket that delivers writes: see [`Store::pause`](super::store::Store::pause).
     pub(crate) fn backpressure_pause(
         &self,
         most_ms: u64,
@@ -207,8 +207,8 @@ impl Driver {
         }
     }
 
-    /// The last step of a clean stop: writes the memtables to tables, so that the next start need not replay the log. What
-    /// takes longer than a few seconds stays in the log. Nothing else runs on this thread any more.
+    /// The last step of a clean stop: writes the memtables to tables, so that the next start need not replay the log.
+    /// Data that is not flushed within a few seconds stays in the log. Nothing else runs on this thread any more.
     pub(crate) fn flush_memtables_at_stop(&mut self) {
         let shared = self.shared.clone();
         let mailbox = &shared.mailboxes[usize::from(self.id)];

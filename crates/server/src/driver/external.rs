@@ -1,7 +1,7 @@
-//! Requests of threads that are not shards, such as that of HTTP.
+//! Requests from threads that are not shards, such as the HTTP thread.
 //!
-//! They have the limits of a client connection with one command at a time: a write passes admission, and the time for
-//! which it has waited is part of a deadline that the client has set.
+//! They have the limits of a client connection with one command at a time. A write passes admission, and the time that
+//! it waits there counts against a deadline that the client has set.
 
 use super::{Driver, Requester, WriteIntent, admission::Waiter};
 use crate::shared::ExternalRequest;

@@ -1,4 +1,4 @@
-//! Starts `core` with the first layout, and tells it what changes about the cluster.
+//! Starts `core` with the first layout, and passes later changes of the cluster to `core`.
 
 use super::Driver;
 use clockwise_core::{
@@ -12,8 +12,8 @@ use clockwise_core::{
 use std::sync::Arc;
 
 impl Driver {
-    /// Adopts a durable record. With the first one the shard begins to serve. `joins`: this server is a new member, and
-    /// has nothing of its slots yet. `links_up`: the peers that are connected already.
+    /// Adopts a durable layout record. With the first record the shard begins to serve. `joins`: this server is a new
+    /// member, and has no data of its slots yet. `links_up`: the peers that are connected already.
     pub(crate) fn on_record(&mut self, record: Arc<LayoutRecord>, joins: bool, links_up: &[MemberNumber]) {
         let now = self.reading.now;
         let me = record.by_node(self.shared.node).map(|member| member.number);
@@ -41,7 +41,7 @@ impl Driver {
                     gc: true,
                     rmw: self.shared.settings.rmw,
                     apply: |change, old, wall_ms| {
-                        // A step of the shard reads the clock once.
+                        // A step of the shard reads the clock once, so `wall_ms` identifies the step.
                         clockwise_script::begin_in(wall_ms);
                         clockwise_commands::apply(change, old, wall_ms, clockwise_script::run)
                     },
@@ -57,7 +57,7 @@ impl Driver {
                 }
                 self.core = Some(core);
                 self.limit_copies();
-                // Reports damage that recovery found before any request is handled.
+                // Damage that recovery has found must be reported before any request is handled.
                 self.repair_damage();
                 // Peers may have connected before this message arrived.
                 for &peer in links_up {
@@ -79,7 +79,7 @@ impl Driver {
         }
     }
 
-    /// Tells `core` which servers propose changes, if the routing map is new.
+    /// Passes a new routing map to `core`. The map's masters are the Paxos proposers of their slots.
     pub(super) fn choose_proposers(&mut self) {
         let number = self.shared.map_number();
         if let Some(core) = self.core.as_mut().filter(|_| self.proposers_map != Some(number)) {
@@ -92,7 +92,7 @@ impl Driver {
         }
     }
 
-    /// Tells `core` what all members are able to do.
+    /// Passes the protocol levels of the members to `core`.
     pub(crate) fn follow_protocol(&mut self) {
         let protocol = self.shared.membership().protocol();
 

@@ -42,13 +42,13 @@ pub(crate) type DriverRef = Rc<RefCell<Driver>>;
 struct Outgoing {
     requests: Vec<ShardMessage>,
     answers: Vec<ShardMessage>,
-    /// Messages from peers that arrived at this shard but are for the other.
+    /// Messages from peers that arrived at this shard but are for the other shard.
     crossing: Crossing,
 }
 
-/// The logic and the storage of a shard, with the requests that they work on.
+/// `core` and the storage of one shard, with the requests in flight.
 pub(crate) struct Driver {
-    /// Which shard, from 0.
+    /// The index of the shard, from 0.
     pub(crate) id: u16,
     pub(crate) shared: Arc<Shared>,
     /// This shard's counters.
@@ -110,7 +110,7 @@ impl Driver {
         slot.cell() % self.shared.shards
     }
 
-    /// The logic of the shard. `None` until there is a layout.
+    /// The replication logic of the shard. `None` until there is a layout.
     pub(crate) fn core(&self) -> Option<&Shard> {
         self.core.as_ref()
     }

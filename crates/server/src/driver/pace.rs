@@ -1,12 +1,12 @@
 //! Limits how many requests of its clients a shard has in flight.
 //!
-//! Requests in flight wait for one another, in this server and in others. If they take long because there are too many,
-//! fewer may start. The others wait at their connections, where no deadline runs. While answers are fast and
-//! connections want more, more may start.
+//! Requests in flight queue behind one another, in this server and in others. If their latency rises because there are
+//! too many, the limit falls. Further requests wait at their connections, where no timeout runs. While answers are fast
+//! and connections reach the limit, the limit rises.
 
 use crate::limits::{PACE_FIRST, PACE_LEAST, PACE_MS};
 
-/// After the limit was lowered, this long passes before it takes effect, in milliseconds.
+/// The time that a lowered limit needs to show in the latency, in milliseconds.
 const SETTLING_MS: u64 = 2 * PACE_MS;
 
 /// An adaptive limit on the requests in flight.
@@ -28,8 +28,7 @@ impl Pace {
     }
 
     /// Whether a connection with `own` requests in flight may start another one. `in_flight` counts those of all
-    /// connections. A connection may have half of the free capacity, so that the next connection finds some
-    /// too.
+    /// connections. A connection may use half of the free capacity, so that some is left for the next connection.
     pub(crate) fn allows(&mut self, own: usize, in_flight: usize) -> bool {
         let share = self.limit.saturating_sub(in_flight) / 2;
         let allowed = own == 0 || own < share;

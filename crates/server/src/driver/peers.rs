@@ -15,7 +15,7 @@ use clockwise_core::{
 };
 
 impl Driver {
-    /// Announces a key to the engine before its lookup, so that the records of a batch are prefetched together. No reply
+    /// Prefetches the record of a key before its lookup, so that the records of a batch are fetched together. No reply
     /// depends on this.
     #[inline]
     pub(crate) fn prefetch_key(&mut self, slot: Slot, key: &[u8], changes: bool) {
@@ -24,7 +24,7 @@ impl Driver {
         }
     }
 
-    /// Announces a message of a peer.
+    /// Prefetches the record that a peer's message will look up.
     #[inline]
     pub(crate) fn prefetch_message(&mut self, message: &Message) {
         if let (Some(slot), Some((key, changes))) = (message.slot, message.looks_up()) {
@@ -64,7 +64,7 @@ impl Driver {
         !self.outbox.gossip.is_empty()
     }
 
-    /// Passes the messages that have arrived to gossip, and with `tick` the time. A shard without gossip drops them.
+    /// Passes the received messages to gossip, and the time too if `tick` is set. A shard without gossip drops the messages.
     pub(crate) fn run_gossip(&mut self, gossip: Option<&mut Gossip>, tick: bool) -> Option<GossipOut> {
         let (Some(core), Some(gossip)) = (&mut self.core, gossip) else {
             self.outbox.gossip.clear();
@@ -102,7 +102,7 @@ impl Driver {
         }
     }
 
-    /// Sends messages about records of layouts.
+    /// Sends messages of the layout log.
     pub(crate) fn send_layout_messages(&mut self, sends: Vec<(MemberNumber, LayoutMessage)>) {
         if let Some(core) = &mut self.core {
             core.send_layout_messages(sends, self.reading.now, &mut self.store, &mut self.outbox);

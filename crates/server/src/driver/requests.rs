@@ -52,7 +52,7 @@ impl Driver {
             Op::Set { value, .. } if value.len() >= LARGE_BYTES => value.len(),
             _ => 0,
         };
-        // A client's command that has begun is finished: the shard of its connection decides that.
+        // A client's command that has begun may finish during a shutdown: `Handler::submit` decides that.
         let is_too_late = self.stopping && matches!(requester, Requester::External(_));
         let ticket = self.open_ticket(requester, large_bytes);
         let refusal = match () {
@@ -99,7 +99,7 @@ impl Driver {
         Some(answer)
     }
 
-    /// As [`Driver::read_from_memory`], for the value only. The inner `None` means that there is none.
+    /// Like [`Driver::read_from_memory`], for the value only. The inner `None` means that the key has no value.
     pub(crate) fn value_from_memory(&mut self, key: &[u8], level: Level) -> Option<Option<Bytes>> {
         let slot = Slot::of(key);
         if self.stopping || self.owner_of(slot) != self.id {
@@ -147,13 +147,13 @@ impl Driver {
         Some(requester)
     }
 
-    /// Takes the answer of another shard to a request of this one.
+    /// Queues another shard's outcome for a request of this shard.
     pub(crate) fn on_reply(&mut self, ticket: Ticket, outcome: Outcome) {
         self.outbox.replies.push((ticket, outcome));
         self.flush_later();
     }
 
-    /// Takes another shard's answer on the fast path.
+    /// Like `on_reply`, for an outcome of the fast path.
     pub(crate) fn on_fast_reply(&mut self, ticket: Ticket, outcome: FastOutcome) {
         self.outbox.fast_replies.push((ticket, outcome));
         self.flush_later();
@@ -172,7 +172,7 @@ impl Driver {
                 None => {}
             }
         }
-        // The buffer is kept, unless delivering has filled a new one.
+        // The buffer is reused, unless `deliver` has queued new outcomes.
         if self.outbox.replies.is_empty() {
             self.outbox.replies = replies;
         }

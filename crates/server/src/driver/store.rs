@@ -1,5 +1,5 @@
-//! The storage that `core` uses: the engine of a shard. It also slows writers down, and at last refuses them, when the
-//! commit log is behind.
+//! The storage that `core` uses: the engine of a shard. When the commit log is behind, it also slows writers down, and
+//! finally refuses their writes.
 
 use crate::{limits::SLOW_READ_BYTES, shared::LogQueue};
 use bytes::Bytes;
@@ -27,7 +27,7 @@ pub(crate) enum ReplySize {
 pub(crate) struct Store {
     pub(crate) engine: Engine,
     log: Arc<LogQueue>,
-    /// Up to here the log is written to the operating system. Kept with periodic durability only.
+    /// The position up to which the log is written to the operating system. Only used with periodic durability.
     written: Lsn,
     /// Something was applied or looked up since the last flush.
     touched: bool,
@@ -56,8 +56,8 @@ impl Store {
     }
 
     /// How long a connection that writes should pause before it reads its socket again, because flushes, merges or the
-    /// log are behind. After a read of many bytes the pause is up to `most_ms`, after a small one much shorter, so that
-    /// a client that writes little hardly waits for the writes of others. `owed` adds up what is too short for a timer.
+    /// log are behind. After a read of many bytes the pause is up to `most_ms`, after a small read much shorter, so that a client
+    /// that writes little hardly waits for the writes of others. `owed` accumulates pauses that are too short for a timer.
     pub(crate) fn pause(&self, most_ms: u64, read_bytes: usize, owed: &mut Duration) -> Option<Duration> {
         let pause = pause(self.pressure(), most_ms)?;
         let share = read_bytes.clamp(SLOW_READ_BYTES / 32, SLOW_READ_BYTES) as u32;
@@ -69,7 +69,7 @@ impl Store {
         self.engine.pressure().max(self.log.pressure())
     }
 
-    /// How many live keys of a slot expire; 0 while its tree is unknown.
+    /// How many live keys of a slot have an expiry; 0 while the slot's Merkle tree is unknown.
     pub(crate) fn expiring(&self, slot: Slot) -> u64 {
         let live = self.engine.live(slot);
         self.engine.sums(slot).map_or(0, |sums| live.saturating_sub(lasting(&sums)))
