@@ -60,7 +60,7 @@ async fn write_when_possible(shard: Rc<ShardThread>, writer: Writer) {
     loop {
         let writable = transport.writable().await;
         let mut step = shard.step();
-        // The connection may have ended. One that has replaced it has its own task.
+        // The connection may have ended. A connection that has replaced it has its own task.
         let Some(output) = step.output(writer).filter(|output| output.transport().is(&transport)) else {
             return;
         };
@@ -89,7 +89,7 @@ impl EventLoop<'_> {
         self.driver.begin_flush();
         let mut wrote = false;
         for _ in 0..FLUSH_ROUNDS {
-            // What waited for the log may write again, without any other effect.
+            // Requests that waited for the log may write again without producing any other effect.
             wrote = !self.driver.has_effects() && self.driver.write_log();
             if self.driver.has_effects() {
                 self.carry_out();
@@ -148,7 +148,7 @@ impl EventLoop<'_> {
         let (mut links, mut clients) =
             (std::mem::take(&mut self.io.dirty_links), std::mem::take(&mut self.io.dirty_clients));
         self.clients.swap_dirty(&mut clients);
-        // A connection that has replaced another one has listed its link again, and no bytes may be sent twice.
+        // A link is listed twice if its connection was replaced, and no bytes may be sent twice.
         links.sort_unstable();
         links.dedup();
         let dirty = links.iter().map(|&(peer, shard)| Writer::Link(peer, shard));

@@ -13,14 +13,14 @@ use clockwise_core::{
 };
 use std::sync::Arc;
 
-/// A shard's part in membership. Only shard 0 has gossip, measures the load and makes routing maps.
+/// A shard's part in membership. Only shard 0 runs gossip, measures the load and computes routing maps.
 pub(super) struct GossipHost {
     gossip: Option<Gossip>,
     /// How much of the machine the server uses.
     own_load: OwnLoad,
     /// Decides when there is a new routing map.
     map: MapUpdater,
-    /// Whether the versions of all members have been known once.
+    /// Whether the protocol levels of all members have been learnt since the start.
     knows_versions: bool,
 }
 
@@ -67,7 +67,7 @@ impl GossipHost {
                 core.layout(),
                 own.map_or(&driver.shared.settings.dc, |member| &member.dc),
                 &|peer| core.is_live(peer),
-                // Clients should be elsewhere before a member leaves.
+                // These members are avoided as masters: clients should have moved away before a member leaves.
                 &|it| core.is_clock_wrong(it) || core.record().leaves(it),
                 now_ms,
             )
@@ -76,15 +76,15 @@ impl GossipHost {
         }
     }
 
-    /// Starts gossip with the first record, and passes newer ones on to it when all shards work under them: gossip tells
-    /// the other servers the epoch.
+    /// Starts gossip with the first layout record. Passes a newer record to gossip only when all shards work under it,
+    /// because gossip reports the epoch to the other servers.
     pub(super) fn follow_layout(&mut self, driver: &Driver, record: &LayoutRecord) {
         let me = record.by_node(driver.shared.node).map(|member| member.number);
         let Some(me) = me.filter(|_| driver.id == 0) else { return };
         let (membership, now_ms) = (Membership::of(record), driver.reading.now.mono_ms);
         if let Some(gossip) = &mut self.gossip {
             gossip.on_layout(&membership, now_ms);
-            // Some commands are refused while a member is not able to do them. Members that have left must not count.
+            // Some commands are refused while a member's protocol level is too low. Members that have left must not count.
             return self.publish_membership(driver);
         }
         let mut seed = [0; 8];
@@ -108,7 +108,7 @@ impl GossipHost {
         let (board, record, now_ms) = (&driver.shared.health, core.record(), driver.reading.now.mono_ms);
         let Some(me) = record.by_node(driver.shared.node).map(|member| member.number) else { return };
         if let Some(slots) = core.incomplete_slots() {
-            // No request needs the slots that a change is still copying to this server.
+            // No request needs the slots that a layout change is still copying to this server.
             let owns = |slot: &Slot| {
                 record.layout().owners(*slot).contains(&me)
                     || record.joint_owners(*slot).is_some_and(|next| next.contains(&me))

@@ -54,7 +54,7 @@ struct ShardThread {
 struct SocketIo {
     ring: Ring,
     policy: ThreadPolicy,
-    /// A buffer for the links and the clients with something to write, which is empty between two flushes.
+    /// Reusable lists of the links and the clients with something to write. Both are empty between two flushes.
     dirty_links: Vec<(MemberNumber, u16)>,
     dirty_clients: Vec<ConnectionId>,
 }

@@ -31,14 +31,14 @@ pub(super) async fn receive(shard: &ShardThread) {
                 if late && shared.lifecycle.failure().is_some() {
                     break;
                 }
-                // A peer takes the loss of one link for the loss of this server. So no shard ends before all are drained.
+                // A peer treats the loss of one link as the loss of this server. So no shard ends before all shards are drained.
                 if !is_counted && is_drained() {
                     is_counted = true;
                     shared.lifecycle.note_drained();
                 }
                 let are_all_drained = shared.lifecycle.drained_shards() == shared.shards;
-                // Messages that were taken are still handled: the flush of a memtable never ends without the result of
-                // its job.
+                // Messages already taken from the mailbox are still handled: the flush of a memtable cannot end without
+                // the result of its job.
                 ends = late || messages.is_empty() && are_all_drained && is_drained();
             }
         }
@@ -136,7 +136,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
     }
 }
 
-/// A shard without a layout has no `core` yet, and reads the present state when it gets one.
+/// Runs `step` on `core`. A shard without a layout skips it: when `core` is created, it reads the current state.
 fn with_core(shard: &ShardThread, step: impl FnOnce(&mut Shard)) {
     if let Some(core) = shard.driver.borrow_mut().core_mut() {
         step(core);

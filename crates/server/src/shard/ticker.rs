@@ -1,7 +1,7 @@
-//! When a shard ticks: every few milliseconds while something is under way, rarely while it rests.
+//! When a shard ticks: every few milliseconds while work is in flight, rarely while the shard is idle (*rests*).
 //!
-//! It is a timer of the kernel, which costs one wake-up and one system call a tick. Timers of the runtime wake the thread
-//! up to three times for each. [`EventLoop::rests`] decides whether the shard rests. Work that arrives ends the rest.
+//! The ticks come from a timerfd, which costs one wake-up and one system call per tick. Tokio's timers wake the thread
+//! up to three times per tick. [`EventLoop::rests`] decides whether the shard rests. New work ends the rest.
 
 use super::{EventLoop, ShardThread, clocks::judge_clocks};
 use crate::limits::{LATE_TICK_MS, PUBLISH_MS, REST_EARLY_MS, REST_MS, TICK_MS};
@@ -27,7 +27,7 @@ pub(crate) struct Ticker {
 }
 
 impl Ticker {
-    /// The first tick comes at once.
+    /// The first tick is due immediately.
     pub(super) fn start() -> io::Result<Ticker> {
         let timer =
             timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
@@ -36,7 +36,7 @@ impl Ticker {
         Ok(ticker)
     }
 
-    /// What becomes readable with each tick. To be called on the shard's runtime.
+    /// The file descriptor that becomes readable with each tick. Must be called on the shard's runtime.
     #[expect(
         deprecated,
         reason = "the other function is unsafe; this one is only wrong for types that lie about their file"
@@ -50,7 +50,7 @@ impl Ticker {
         Some(now_ns().checked_sub(self.due_ns)? / NS_A_MS)
     }
 
-    /// Sets the next tick. Ticks that were missed are left out.
+    /// Schedules the next tick. Missed ticks are skipped.
     fn next(&mut self, rests: bool) {
         self.rests = rests;
         let every_ns = NS_A_MS * if rests { REST_MS } else { TICK_MS };
@@ -82,7 +82,7 @@ pub(super) async fn tick_loop(shard: Rc<ShardThread>) {
             return shard.driver.borrow().shared.lifecycle.fail(why);
         }
     };
-    // It ends only with the runtime.
+    // The loop ends only with the runtime.
     while let Ok(mut tick) = ticks.readable().await {
         tick.clear_ready();
         let mut step = shard.step();
@@ -125,7 +125,7 @@ impl EventLoop<'_> {
         self.ticker.next(rests);
     }
 
-    /// Once a second: publishes the state of the shard for other threads, and follows theirs.
+    /// Once a second: publishes the state of the shard for other threads, and picks up the state that they have published.
     fn publish(&mut self) {
         let driver = &mut *self.driver;
         let (now_ms, published_ms) = (driver.reading.now.mono_ms, self.ticker.published_ms);
@@ -168,7 +168,7 @@ impl EventLoop<'_> {
         }
     }
 
-    /// Something has happened: if the shard rests and has work now, it ticks soon.
+    /// Returns to the short tick interval if the shard was resting and has work again.
     pub(super) fn end_rest(&mut self) {
         if self.ticker.rests && !self.rests() {
             self.ticker.rests = false;
