@@ -1,14 +1,14 @@
 //! Dials peers: the server with the lower node id keeps every needed connection open.
 //!
-//! The other server dials too, but only when a connection has been missing for a while: it may have moved to an address
-//! that nobody else knows. A server that was away does so soon after its start, because the others dial it rarely by then,
-//! and its clients wait for a quorum. If both dial together, both keep the connection with the higher session.
+//! The other server dials too, but only when a connection has been missing for a while: it may itself have moved to an address
+//! that nobody else knows. A restarted server dials soon after its start, because the others dial it rarely by then, and its
+//! clients wait for a quorum. If both dial concurrently, both keep the connection with the higher session number.
 //!
 //! The [book](crate::shared::PeerBook) says where to dial. If another member answers there, that member is dialled next at the
 //! address where it was found.
 //!
-//! After a failure, the next attempt follows after 50 ms to 1 s with jitter, without end. Repeated reasons are logged
-//! once.
+//! After a failure, the next attempt follows after 50 ms to 1 s with jitter, with no limit on the attempts. Each reason
+//! for a failure is logged once.
 
 use super::{
     LinksRef,
@@ -44,7 +44,7 @@ use tokio::{
 
 /// The number of different reasons that are logged for failures of one link.
 const REASONS: usize = 16;
-/// After a connection that lasted this long, pauses start short again.
+/// After a connection that lasted this long, the backoff starts from its shortest pause again.
 const SETTLED: Duration = Duration::from_secs(5);
 
 /// Adapts the links to the layout and the peers' numbers of shards: closes those that are no longer needed, dials those
@@ -79,7 +79,7 @@ pub(crate) fn follow(shard: &LinksRef) {
         });
     }
     for (peer, remote_shard) in needed {
-        // A new member does not know where the others are.
+        // A new member does not know the addresses of the others, so they dial it.
         let is_new = record.epoch() > Epoch(1) && shared.identity.starts_met(peer) == 0;
         let dials = is_new || record.member(peer).is_some_and(|member| shared.node < member.node);
         let Some(remote) = links.remote(peer, remote_shard) else { continue };
@@ -100,7 +100,7 @@ async fn keep_connected(
     let shared = Arc::clone(&shard.driver.borrow().shared);
     let local_shard = shard.driver.borrow().id;
     let (mut attempt, mut pause_ms, mut logged) = (0, REDIAL_FIRST_MS, BTreeSet::new());
-    // The side that should not dial first waits after every loss, but not for long if it was away itself.
+    // The side that should not dial first waits after every loss of the link, but only briefly after its own restart.
     let mut waits_first = !dials;
     let mut first_wait_ms =
         if shared.identity.start_state().starts > 1 { DIAL_AFTER_START_MS } else { DIAL_BACK_MS };
@@ -132,8 +132,8 @@ async fn keep_connected(
         match connect(&shared, peer, local_shard, remote_shard, attempt).await {
             Ok((session, transport, input)) => {
                 logged.clear();
-                // The peer may send a request at once, and to answer it this server must know how many shards the peer
-                // has.
+                // The peer may send a request immediately, and to answer it this server must know the peer's number of
+                // shards.
                 follow(&shard);
                 adopt(&shard, LinkId { peer, shard: remote_shard, session }, transport, input);
             }

@@ -2,12 +2,12 @@
 //! cluster's secret.
 //!
 //! It checks the protocol version and format (in `wire`), the cluster, that the other side is a member and not this
-//! server itself, that the two shards need a link, and the proof. A side that refuses says why. Nothing signed is sent
+//! server itself, that the two shards need a link, and the proof. A side that refuses sends the reason. Nothing signed is sent
 //! before the other side's hello has been checked.
 //!
-//! A server without a cluster takes part far enough to learn whether a cluster misses a member at its address. In that
-//! case its data folder was lost, and it can say what to do. If a new layout has it as a member, it gets the record of
-//! that layout. A server that has left the cluster is told so.
+//! A server without a cluster takes part far enough to learn whether a cluster expects a member at its address. In that
+//! case its data folder was lost, and it can tell the operator what to do. If a new layout has it as a member, it gets
+//! the record of that layout. A server that has left the cluster is notified of that.
 //!
 //! A server without a cluster may also dial: it proves that it knows the secret, and waits to be added.
 
@@ -41,13 +41,13 @@ pub(super) enum Refusal {
     Ours(String),
     /// The other side refuses.
     Theirs(String),
-    /// The other side has met a later process of this server.
+    /// The other side has met a later process of this server, so this data folder is an outdated copy.
     Outlived,
     /// A different member than the expected one answers at this address.
     Another(MemberNumber),
     /// The other side belongs to no cluster.
     Vacant,
-    /// This server belongs to no cluster, but a cluster misses a member at its address.
+    /// This server belongs to no cluster, but a cluster expects a member at its address.
     Awaited(MemberNumber, Addresses),
     /// This server belonged to no cluster, and this record has it as a member.
     Invited(Bytes),
@@ -98,7 +98,7 @@ pub(super) struct Ends {
     pub(super) shard: u16,
     pub(super) to_shard: u16,
     pub(super) session: u64,
-    /// The peer itself was or should be at this address.
+    /// The dialled address is one where the peer was, or should be.
     pub(super) at_home: bool,
 }
 
@@ -270,8 +270,8 @@ pub(super) async fn accept(transport: &Transport, shared: &Shared) -> Result<Pro
     Ok(Proven { peer, hello: theirs, input })
 }
 
-/// Runs the accepting side for a server that belongs to no cluster. There will be no link, but the server may learn
-/// that a member is missed at its address.
+/// Runs the accepting side on a server that belongs to no cluster. There will be no link, but the server may learn that
+/// a cluster expects a member at its address, or get an invitation.
 async fn accept_without_cluster(
     transport: &Transport,
     shared: &Shared,
@@ -315,7 +315,7 @@ pub(super) async fn ask_to_join(transport: &Transport, shared: &Shared) -> Resul
     }
 }
 
-/// Runs the accepting side for a server that waits to be added to this cluster. There will be no link.
+/// Runs the accepting side when the dialling server waits to be added to this cluster. There will be no link.
 async fn accept_new(
     transport: &Transport,
     shared: &Shared,
@@ -367,11 +367,11 @@ fn own_hello(
     })
 }
 
-/// Why a data folder that belonged to this cluster does not any more.
+/// Why a data folder no longer belongs to this cluster.
 enum Former {
     /// Its server has left the cluster.
     Left,
-    /// It was lost and replaced by another one. Now it is back.
+    /// The folder was considered lost and was replaced, but has reappeared.
     Replaced,
 }
 

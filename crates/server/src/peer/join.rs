@@ -42,7 +42,7 @@ pub(crate) async fn wait_to_be_added(shared: Arc<Shared>) {
     }
 }
 
-/// Tells the first member that listens. All members together know all new servers.
+/// Asks the seeds in order until one member accepts the request. One is enough: the members together know all new servers.
 async fn tell_any(shared: &Shared) -> Result<Hello, String> {
     let mut last = String::new();
     for seed in &shared.settings.seeds {

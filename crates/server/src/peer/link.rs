@@ -18,7 +18,7 @@ pub(super) struct Link {
     output: Output,
     /// The batch at the end of the output.
     batch: BatchWriter,
-    /// How often in a row gossip has confirmed that the peer reads batches.
+    /// How many consecutive checks of gossip have confirmed that the peer can read batches.
     batch_confirmations: u8,
     pub(super) session: u64,
     /// Large frames that are not in the output yet, so that small messages can overtake them. Links share the bytes of
@@ -86,7 +86,7 @@ impl Link {
         }
     }
 
-    /// The output, which then ends with a whole frame.
+    /// Closes the open batch, so that the output ends with a whole frame, and returns the output.
     pub(super) fn output(&mut self) -> &mut Output {
         self.batch.close(self.output.buffer());
         &mut self.output
@@ -114,12 +114,12 @@ impl Link {
         !std::mem::replace(&mut self.output.dirty, true)
     }
 
-    /// Notes what gossip says about the peer's version.
+    /// Records whether gossip reports that the peer can read batches.
     pub(super) fn note_reads_batches(&mut self, reads_batches: bool) {
         self.batch_confirmations = if reads_batches { self.batch_confirmations.saturating_add(1) } else { 0 };
     }
 
-    /// Whether batches may be sent. A new connection may be that of an older version, which gossip does not know yet.
+    /// Whether batches may be sent. A new connection may come from an older release before gossip has reported that.
     pub(super) fn takes_batches(&self) -> bool {
         self.batch_confirmations >= BATCHES_AFTER_LOOKS
     }
@@ -139,7 +139,7 @@ impl Link {
 
     /// Queues a frame for the socket.
     pub(super) fn append(&mut self, frame: &Encoded, is_answer: bool) -> Result<(), Unsent> {
-        // A peer that was away comes back to a full link, and its requests must still be answered. So answers have a
+        // A peer that was down comes back to a full link, and its requests must still be answered. So answers have a
         // higher limit.
         match &frame.large {
             Some(frame) => {

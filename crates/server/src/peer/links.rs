@@ -1,8 +1,8 @@
 //! The links of one shard: which link a message takes, and whether a member is reachable.
 //!
-//! A member is up when all links to it that this shard needs are connected. The numbers of sessions only grow: a newer
+//! A member is up when all links to it that this shard needs are connected. Session numbers only grow: a newer
 //! connection replaces an older one, never the other way round. When the other members change, a connection may no
-//! longer be needed. It is then *leaving*: it takes no new messages, but those under way on it arrive.
+//! longer be needed. It is then *leaving*: it takes no new messages, but the messages in flight on it still arrive.
 
 use super::{
     Unsent,
@@ -65,7 +65,7 @@ pub(super) struct LinkChange {
     pub(super) concerns_all: bool,
 }
 
-/// The links of a shard, as its tasks share them, with the driver that gets what arrives.
+/// The links of a shard, as its tasks share them, with the driver that handles the received messages.
 #[derive(Clone)]
 pub(crate) struct LinksRef {
     pub(super) driver: DriverRef,
@@ -126,7 +126,7 @@ impl Links {
         for &(number, shards) in members {
             let peer = self.peers.entry(number).or_default();
             let pairing = shards.map(|shards| Pairing::between(self.shards, shards, members.len()));
-            // The shards 0 always have a link, whatever the numbers of shards are. Their handshake tells the rest.
+            // Shard 0 always has a link to the peer's shard 0. Its handshake reveals the peer's number of shards.
             let remote_shards = match pairing {
                 Some(pairing) => pairing.needed(self.shard),
                 None if self.shard == 0 => vec![0],
@@ -266,7 +266,7 @@ impl Links {
         self.frame.clear();
     }
 
-    /// Notes whether all members read batches, as far as gossip knows. To be called once a second.
+    /// Notes whether all members can read batches, as far as gossip knows. To be called once a second.
     pub(crate) fn note_reads_batches(&mut self, read_batches: bool) {
         let remote_shards = self.peers.values_mut().flat_map(|peer| peer.remote_shards.values_mut());
         remote_shards
@@ -336,7 +336,7 @@ impl Links {
 }
 
 impl RemoteShard {
-    /// Closes the connection and ends the task.
+    /// Closes the connection and ends the task that dials it.
     fn close(&mut self) {
         if let Some(mut link) = self.link.take() {
             link.output().shut_down();
@@ -367,7 +367,7 @@ impl Peer {
         closed
     }
 
-    /// As [`Peer::keep_only`], but open connections stay for the messages under way. Returns the remote shards whose
+    /// Like [`Peer::keep_only`], but connections stay open for the messages in flight. Returns the remote shards whose
     /// links this call marks as leaving.
     fn mark_leaving(&mut self, needed: &[u16]) -> Vec<u16> {
         let mut leaving = Vec::new();
@@ -375,7 +375,7 @@ impl Peer {
             if needed.contains(&shard) || remote.leaving {
                 return true;
             }
-            // The task that dials ends. If the link is needed again, it gets a new one.
+            // Ends the task that dials. If the link is needed again, a new task is started.
             std::mem::take(&mut remote.changed).notify_one();
             (remote.leaving, remote.dialing) = (true, false);
             leaving.extend(remote.link.is_some().then_some(shard));
@@ -384,7 +384,7 @@ impl Peer {
         leaving
     }
 
-    /// A connection is lost. All requests that wait for an answer on it must be told, even those of other shards.
+    /// A connection is lost. All requests that wait for an answer on it must be notified, including those of other shards.
     fn lost(&mut self) -> LinkChange {
         let was_up = std::mem::take(&mut self.up);
         LinkChange {

@@ -3,13 +3,13 @@
 //! A link is one TCP connection between a shard of this server and a shard of another one. It is used in both
 //! directions, and the server with the lower node id dials it ([`dial`]). Before the first frame both sides prove that
 //! they know the cluster's secret ([`handshake`]). Messages are collected in the link's output and written by the
-//! shard's flush. A link that is down or full refuses messages at once; nothing here retries them. Large frames wait
+//! shard's flush. A link that is down or full refuses messages immediately; nothing here retries them. Large frames wait
 //! separately and enter the output one by one, so that a small message waits behind at most one of them.
 //!
 //! **Which links exist** ([`pairs`]). Two servers have a link for each pair of their shards that share a cell: at most
 //! 16, and one per shard if both have the same number. In a large cluster these may be too many. If such links to every
-//! peer would exceed [`LINKS`](crate::limits::LINKS) = 64, and a second form needs fewer, that form is used: each shard
-//! of the server with more shards has one link to the other *server*, from shard `i` to shard `i` modulo the other's
+//! peer would exceed [`LINKS`](crate::limits::LINKS) = 64, a second form is used if it needs fewer links: each shard of
+//! the server with more shards has one link to the other *server*, from shard `i` to shard `i` modulo the other's
 //! number of shards. Both ends compute the same result from the numbers of shards in the two hellos and the number of
 //! members in the layout. The form is chosen for each pair of servers, so a server that comes back with another number
 //! of shards only changes its own links.
@@ -29,7 +29,7 @@
 //!
 //! **Data centres on one machine.** With `--delay-ms`, links to other data centres are read with a delay ([`mod@delay`]).
 //!
-//! Deliberately absent: bulk links.
+//! There are deliberately no separate links for bulk transfers.
 
 mod accept;
 mod delay;

@@ -5,12 +5,12 @@
 //!
 //! - [`Form::EachShard`]: two shards have a link if they share a cell, and every message takes the link to its
 //!   destination shard. That is at most one link per cell and pair of servers, and exactly one per shard if both have
-//!   as many.
+//! have the same number of shards.
 //! - [`Form::EachServer`]: each shard has one link to the other server. Shard `i` of the server with more shards is
 //!   linked to shard `i` modulo the other's number of shards. If a shard has no link to a message's destination, the
 //!   message takes another of its links, always the same one for the same cell, and crosses to its destination there.
 //!
-//! The second form is used where the first one would need more than a fair part of [`LINKS`]. After the hellos both
+//! The second form is used where the first would exceed this peer's share of [`LINKS`]. After the hellos both
 //! ends know everything that decides this: the two numbers of shards and the number of servers. The links of the second
 //! form always exist in the first one too. So two ends that disagree for a moment, because one has a newer layout,
 //! share at least these.

@@ -166,7 +166,7 @@ fn handle_all(
     ended
 }
 
-/// Handles the messages of a batch in the same way.
+/// Like `handle_all`, for the messages of one batch frame.
 fn handle_batch(
     driver: &mut Driver,
     peer: MemberNumber,
