@@ -10,10 +10,10 @@ use clockwise_wire::limits::{CONTEXT_TEXT_BYTES, CREDENTIAL_BYTES};
 pub const SHARDS: usize = clockwise_core::limits::CELLS as usize;
 /// Commands in flight per client connection. Further ones wait in the socket.
 pub const CONNECTION_OPERATIONS: usize = 1_024;
-/// The same limit if the next command is a read.
+/// Commands in flight per client connection at which no further read starts.
 pub const CONNECTION_READS: usize = 256;
-/// Reply bytes of a connection at which none of its commands starts any more. Replies that commands in flight are
-/// expected to produce count as well. The parts of a command over several keys have a budget of the same size.
+/// Pending reply bytes of a connection at which it starts no further command. The expected replies of commands in
+/// flight count as well. The requests of a command over several keys have a budget of the same size.
 pub const CONNECTION_REPLY_BYTES: usize = 4 * 1024 * 1024;
 /// The lowest estimate for a reply that needs a read from disk. Its size is known only after that read.
 pub const COLD_REPLY_BYTES: usize = 128 * 1024;
@@ -24,9 +24,9 @@ pub const GATHER_WINDOW: usize = 256;
 /// Rendered bytes that the socket has not accepted, at which the connection renders no further reply and starts no
 /// further command.
 pub const OUTPUT_SOFT_BYTES: usize = 1024 * 1024;
-/// The same limit while all clients together hold more than half of what they may.
+/// Replaces `OUTPUT_SOFT_BYTES` for starting commands while all clients together use more than half of their memory limit.
 pub const OUTPUT_CROWDED_BYTES: usize = 64 * 1024;
-/// Replies up to this size are rendered even beyond that limit: stored as an outcome, they would take more memory.
+/// Replies up to this size are rendered even beyond `OUTPUT_SOFT_BYTES`: stored as an outcome, they would take more memory.
 pub const SMALL_REPLY_BYTES: usize = 64;
 /// Rendered bytes at which a connection is closed.
 pub const OUTPUT_HARD_BYTES: usize = 64 * 1024 * 1024;
@@ -43,17 +43,17 @@ pub const UNAUTHENTICATED_RATE: u64 = 10_000;
 pub const UNAUTHENTICATED_PAUSE_MS: u64 = 1_000;
 /// Default limit on the memory of all clients together: replies that wait, and commands that were read ahead.
 pub const CLIENT_MEMORY_BYTES: usize = 256 * 1024 * 1024;
-/// The lowest value for that setting.
+/// The lowest value of `--client-memory`.
 pub const CLIENT_MEMORY_LEAST_BYTES: usize = 96 * 1024 * 1024;
 /// Most memory that the queued commands of one transaction may hold.
 pub const TRANSACTION_BYTES: usize = 32 * 1024 * 1024;
 /// Most keys that a connection can watch.
 pub const WATCHED_KEYS: usize = 1_000;
-/// Absent watched keys that a shard reads at a time before tombstones can go, ...
+/// Absent watched keys that a shard reads concurrently before GC may remove their tombstones, ...
 pub const WATCH_READS: usize = 256;
-/// ... how often it looks for such keys then, ...
+/// ... how many times it checks for such keys in each round, ...
 pub const WATCH_TRIES: u64 = 3;
-/// ... and the pause between two looks, in milliseconds.
+/// ... and the pause between two checks, in milliseconds.
 pub const WATCH_AGAIN_MS: u64 = 400;
 /// The stack of a shard's thread, in bytes. Lua scripts run on it.
 pub const SHARD_STACK_BYTES: usize = clockwise_script::STACK_BYTES;
@@ -63,7 +63,7 @@ pub const SCRIPTS: usize = 1_000;
 pub const LOADED_SCRIPTS: usize = 10_000;
 /// ... and the most bytes that the scripts of each kind may have in total.
 pub const SCRIPTS_BYTES: usize = 16 * 1024 * 1024;
-/// Clients that read their replies may exceed the limit for a while by the limit divided by this.
+/// Clients that read their replies are not closed while the excess over the memory limit is at most the limit divided by this.
 pub const CLIENT_MEMORY_EXCESS: usize = 8;
 /// After a client has read none of its waiting replies for this long, its commands are read ahead, in milliseconds.
 pub const STUCK_MS: u64 = 20;
@@ -72,7 +72,7 @@ pub const STALLED_MS: u64 = 1_000;
 /// Longest time that a large command or reply over several keys waits for others that make no progress, in
 /// milliseconds.
 pub const GATHER_PATIENCE_MS: u64 = 1_500;
-/// Connections that hold less than this are not counted, in bytes.
+/// Connections that use less memory than this do not count towards the limit of all clients, in bytes.
 pub const UNCOUNTED_BYTES: usize = 16 * 1024;
 /// Time in which all connections of a shard with waiting commands should have had a turn, in microseconds.
 pub const ROUND_US: u64 = 100_000;
@@ -84,28 +84,28 @@ pub const TURN_LEAST_US: u64 = 50;
 pub const TURN_COMMANDS: usize = 16;
 /// Commands of a connection, or messages of a link, whose records are prefetched together.
 pub const PREFETCH_KEYS: usize = 32;
-/// How often a shard or the log thread chooses its scheduling policy.
+/// The interval at which a shard or the log thread chooses its scheduling policy, in milliseconds.
 pub const POLICY_LOOK_MS: u64 = 20;
-/// The thread does not preempt others while it handles requests in at least so many of these milliseconds, ...
+/// The thread does not preempt others while it handles requests in at least this many milliseconds of the interval, ...
 pub const POLICY_ACTIVE_MS: u64 = 9;
 /// ... or uses at least this share of a core, ...
 pub const POLICY_BUSY_PERCENT: u64 = 20;
 /// ... and its mean batch is larger than this, in tenths of a request.
 pub const POLICY_BATCH_TENTHS: u64 = 15;
-/// A thread that stays busy with single requests tries for one of so many looks whether batches form.
+/// A thread that stays busy with single requests tries `SCHED_BATCH` once in this many intervals, to see whether batches form.
 pub const POLICY_TRY_LOOKS: u64 = 32;
-/// A batch of so many requests is worth a wake-up.
+/// A batch of this many requests is worth a wake-up.
 pub const POLICY_FULL_BATCH: u64 = 8;
-/// How long a shard on a crowded core sleeps after a smaller one. The kernel adds up to 50 microseconds.
+/// How long a shard on a crowded core sleeps after a smaller batch, in microseconds. The kernel adds up to 50.
 pub const POLICY_SLEEP_US: u64 = 150;
-/// The longest time until a thread that had to wait for its core tries that again.
+/// The longest time until a thread that had to wait for its core tries `SCHED_BATCH` again, in milliseconds.
 pub const POLICY_PAUSE_MS: u64 = 4_000;
 /// The keys in an input up to this length are prefetched together with the keys of other connections.
 pub const PREFETCH_INPUT_BYTES: usize = 256;
-/// Read buffers of all connections of a shard together, in bytes. Each connection gets its share, within the two limits
-/// for one.
+/// Read buffers of all connections of a shard together, in bytes. Each connection gets an equal share, between
+/// `CLIENT_READ_BYTES` and `CLIENT_READ_MOST_BYTES`.
 pub const READS_BYTES: usize = 16 * 1024 * 1024;
-/// Keys that one `SCAN` looks at, whatever its `COUNT` says, ...
+/// Most keys that one `SCAN` examines, whatever its `COUNT` is, ...
 pub const SCAN_KEYS: u64 = 100_000;
 /// ... and bytes of keys after which it ends.
 pub const SCAN_BYTES: usize = 1024 * 1024;
@@ -123,12 +123,12 @@ pub const GATHER_FIRST: usize = 4;
 pub const INPUT_LARGE_BYTES: usize = 1024 * 1024;
 /// How often such a command checks whether it may go on, in milliseconds.
 pub const INPUT_LOOK_MS: u64 = 5;
-/// Sockets that are reserved for links to peers in the limit on open files.
+/// File descriptors that are reserved for links to peers.
 pub const PEER_FILES: usize = 1_024;
 /// Lowest limit on open files with which a server can work. Half of them are then reserved for the server itself, which
 /// needs some tables for each of its 16 cells.
 pub const FILES_LEAST: u64 = 128;
-/// With a lower limit on open files, shards take none for io_uring.
+/// With a lower limit on open files, shards do not use io_uring, which needs a file descriptor.
 pub const FILES_MANY: u64 = 1_024;
 /// Bytes that may wait for one link to a peer, without large frames. A message that finds the link full is offered
 /// again later.
@@ -142,18 +142,18 @@ pub const LINK_LARGE_BYTES: usize = 32 * 1024 * 1024;
 pub const LINK_NEXT_BYTES: usize = 64 * 1024;
 /// ... or after this many writes, however many small messages wait.
 pub const LINK_PATIENCE: u8 = 16;
-/// Requests of a shard's clients that may be in flight, at first. The number rises while they are answered quickly, ...
+/// The initial limit on the requests in flight of a shard's clients. The limit rises while they are answered quickly, ...
 pub const PACE_FIRST: usize = 256;
 /// ... and falls, but not below this, ...
 pub const PACE_LEAST: usize = 32;
-/// ... when they take longer than this on average, in milliseconds. Requests that wait in the servers for long would
-/// run into their deadline.
+/// ... when they take longer than this on average, in milliseconds. Requests that queue in the servers for long would
+/// time out.
 pub const PACE_MS: u64 = 100;
 /// Large values that the clients of a shard may write at a time, in bytes. As many bytes may wait for the shard's
 /// links.
 pub const LARGE_WRITES_BYTES: usize = 1024 * 1024;
-/// After a large value was written, the next one waits for this many times as long as that took, if small requests were
-/// served meanwhile: they have priority on disks and links, ...
+/// After a large value was written, the next one waits for this multiple of the write's duration, if small requests
+/// were served meanwhile: small requests have priority on disks and links, ...
 pub const LARGE_REST: u64 = 3;
 /// ... but no longer than this, in milliseconds.
 pub const LARGE_REST_MS: u64 = 250;
@@ -165,7 +165,7 @@ pub const LOG_LARGE_BYTES: usize = 1024 * 1024;
 pub const LARGE_PRESSURE: u32 = 200;
 /// ... and before all writes of clients wait. At 1,000 they would be refused.
 pub const WRITE_PRESSURE: u32 = 800;
-/// A write that has waited for its turn this long is refused, in milliseconds, unless the client has set a deadline.
+/// A write that has waited this long for admission is refused, in milliseconds, unless the client has set a deadline.
 /// Common clients wait no longer.
 pub const SLOWED_MS: u64 = 10_000;
 /// Bytes that answers may take on a link beyond [`LINK_BYTES`].
@@ -190,8 +190,8 @@ pub const BATCHES_AFTER_LOOKS: u8 = 3;
 pub const PEER_READ_BYTES: usize = 64 * 1024;
 /// Least free space in a peer's read buffer.
 pub const PEER_SPARE_BYTES: usize = 16 * 1024;
-/// Longest delay of messages between data centres that `--delay-ms` may set, in milliseconds. It is the way to the other
-/// side of the world and more.
+/// Longest delay of messages between data centres that `--delay-ms` may set, in milliseconds. That is more than the
+/// one-way latency to the other side of the world.
 pub const DELAY_MS: u64 = 250;
 /// Bytes of one connection that may wait because of that delay.
 pub const DELAYED_BYTES: usize = 4 * 1024 * 1024;
@@ -218,8 +218,8 @@ pub const WRITTEN_SHARD_BYTES: usize = 8 * 1024 * 1024;
 pub const WAIT_AGAIN_MS: u64 = 50;
 /// Time between two ticks of a shard, at which it checks its deadlines, in milliseconds.
 pub const TICK_MS: u64 = 10;
-/// The same while nothing is in flight. It is a little more than the time between two pings and between two rounds of gossip,
-/// so that one wake-up and one system call for each peer are enough for both.
+/// Time between two ticks while nothing is in flight. It is a little more than the interval of pings and of gossip
+/// rounds, so that one wake-up and one system call for each peer are enough for both.
 pub const REST_MS: u64 = 295;
 /// Such a tick may come this much earlier if the shard is awake anyway.
 pub const REST_EARLY_MS: u64 = 40;
@@ -235,11 +235,11 @@ pub const LAYOUT_LAG_MS: u64 = 3_000;
 pub const PUBLISH_MS: u64 = 1_000;
 /// Addresses of peers that operators may name.
 pub const SEEDS: usize = 256;
-/// Longest text that is kept of why a peer cannot be reached, in characters.
+/// Longest stored text of the reason why a peer cannot be reached, in characters.
 pub const TROUBLE_BYTES: usize = 512;
-/// What is kept of the output of the program that provides servers, in bytes.
+/// Most bytes that are kept of the output of the provider, the program that starts servers.
 pub const PROVIDER_BYTES: usize = 64 * 1024;
-/// Members that a new server is told of.
+/// Most addresses of members that a new server gets as its seeds.
 pub const PROVIDER_SEEDS: usize = 16;
 /// New servers that a member remembers while they wait to be added.
 pub const NEW_SERVERS: usize = 64;
@@ -261,15 +261,15 @@ pub const DIAL_BACK_MS: u64 = 3_000;
 pub const DIAL_AFTER_START_MS: u64 = 100;
 /// A server that comes back must answer this long before the routing map names it again, in milliseconds.
 pub const MAP_RETURN_MS: u64 = 1_000;
-/// The other servers are taken to name a new master this long after this one, in milliseconds.
+/// The other servers are assumed to name a new master at most this long after this server does, in milliseconds.
 pub const MAP_SPREAD_MS: u64 = 1_000;
 /// Former routing maps with which the keys of a connection are compared, ...
 pub const FORMER_MAPS: usize = 8;
-/// ... commands after which that ends without a result, ...
+/// ... the number of commands after which the comparison ends without a result, ...
 pub const MAP_EVIDENCE_COMMANDS: u32 = 1_024;
 /// ... and how often the connection may get `MOVED` as the result, for each new map.
 pub const MAP_REDIRECTS: u32 = 16;
-/// Pairs of a host and a library of which a server remembers the routing map that they have fetched.
+/// Most pairs of a host and a client library for which a server remembers the routing map that they have fetched.
 pub const MAP_FETCHES: usize = 4_096;
 /// A server that may create writes waits this long for a quorum of owners before it reports that it is ready without
 /// one, in milliseconds.
@@ -281,7 +281,7 @@ pub const LINGER_MS: u64 = 10_000;
 pub const CLIENT_KEEPALIVE_S: u64 = 300;
 /// Requests in flight have this long to finish at a clean stop, in milliseconds.
 pub const DRAIN_MS: u64 = 2_000;
-/// After that, memtables are written to tables for at most this long, in milliseconds. The next start reads the rest
+/// After the drain, memtables are written to tables for at most this long, in milliseconds. The next start reads the rest
 /// from the log. Together with [`DRAIN_MS`] this stays well below the 10 seconds after which containers are killed.
 pub const SETTLE_MS: u64 = 4_000;
 /// A server with fewer bytes than this in its memtables stops without flushing them: the next start can replay that
@@ -293,7 +293,7 @@ pub const BACKUP_MS: u64 = 600_000;
 pub const FLUSH_ROUNDS: usize = 64;
 /// Longest pause after a failed accept, in milliseconds.
 pub const ACCEPT_PAUSE_MS: u64 = 100;
-/// HTTP connections at the same time that have not asked for a key. Others wait in the queue of the socket. Connections
+/// Most concurrent HTTP connections that have not requested a key. Further ones wait in the listen queue. Connections
 /// that use keys count as clients instead.
 pub const HTTP_CONNECTIONS: usize = 256;
 /// Time to send the head of an HTTP request, in milliseconds. An idle connection that has not asked for a key is closed
@@ -308,16 +308,16 @@ pub const HTTP_HEAD_BYTES: usize = 24 * 1024;
 pub const HTTP_VALUE_MS: u64 = 30_000;
 /// An HTTP client that has read nothing of its answer for this long is disconnected, in milliseconds.
 pub const HTTP_STALLED_MS: u64 = 10_000;
-/// Time over which the pace of HTTP clients that read their answers is measured while memory is short, in milliseconds.
+/// Time over which the read rate of HTTP clients is measured while memory is short, in milliseconds.
 pub const HTTP_LOOK_MS: u64 = 2_000;
-/// While memory is short, an HTTP client that would need longer for the rest of its answer is disconnected, in milliseconds.
+/// While memory is short, an HTTP client that would need more milliseconds than this for the rest of its answer is disconnected.
 pub const HTTP_REST_MS: u64 = 5_000;
 /// After a refusal, up to this many bytes of the request are read and dropped: if a socket is closed with unread bytes,
 /// the client may lose the answer.
 pub const HTTP_DROPPED_BYTES: usize = 64 * 1024 * 1024;
 /// Answers in JSON with about this many bytes are made on a thread of their own.
 pub const HTTP_ASIDE_BYTES: usize = 256 * 1024;
-/// HTTP clients may hold the memory of all clients divided by this.
+/// HTTP clients together may use the memory limit of all clients divided by this.
 pub const HTTP_MEMORY_PART: usize = 4;
 /// HTTP connections have this long to finish their last request when the server stops, in milliseconds.
 pub const HTTP_DRAIN_MS: u64 = 1_000;
@@ -328,8 +328,8 @@ pub const STDERR_BYTES: usize = 1024 * 1024;
 const _: () = assert!(OUTPUT_HARD_BYTES > OUTPUT_SOFT_BYTES + GATHER_BYTES + RECORD_BYTES);
 const _: () = assert!(SLOW_PEER_MS * 10 < SILENT_MS && LOG_SLOW_BYTES < LOG_BACKLOG_BYTES);
 const _: () = assert!(OUTPUT_SOFT_BYTES <= CONNECTION_REPLY_BYTES && VALUE_BYTES < CONNECTION_REPLY_BYTES);
-// Assumed sizes must not slow down ordinary pipelining. If all those replies turn out to be large, they must not cost
-// much more than this.
+// The estimates must not slow down ordinary pipelining. And if all replies from disk turn out to be large, their memory
+// must stay bounded.
 const _: () = assert!(CONNECTION_REPLY_BYTES / FOREIGN_REPLY_BYTES >= 100);
 const _: () = assert!(CONNECTION_REPLY_BYTES / COLD_REPLY_BYTES * VALUE_BYTES <= 32 * 1024 * 1024);
 const _: () = assert!(OUTPUT_CROWDED_BYTES < OUTPUT_SOFT_BYTES && UNCOUNTED_BYTES < OUTPUT_CROWDED_BYTES);
@@ -355,5 +355,5 @@ const _: () = assert!(REDIAL_FIRST_MS < REDIAL_LAST_MS && REDIAL_LAST_MS <= SILE
 // The longest key with every byte encoded as `%XX`, a context, a password in base64, and other headers.
 const _: () = assert!(HTTP_HEAD_BYTES > 3 * KEY_BYTES + CONTEXT_TEXT_BYTES + 2 * CREDENTIAL_BYTES + 4096);
 const _: () = assert!(CLIENT_MEMORY_LEAST_BYTES / HTTP_MEMORY_PART > 2 * RECORD_BYTES);
-// Who waits for memory gets it before it gives up.
+// An HTTP request that waits for memory must get it before the request times out.
 const _: () = assert!(HTTP_LOOK_MS * 3 < SLOWED_MS && HTTP_REST_MS < SLOWED_MS);

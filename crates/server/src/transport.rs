@@ -52,7 +52,7 @@ impl Transport {
         self.0.as_raw_fd()
     }
 
-    /// Ready when a read may bring bytes, an error or the end.
+    /// Ready when a read may return bytes, an error or the end of the stream.
     pub(crate) fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.0.poll_read_ready(cx)
     }
@@ -147,7 +147,7 @@ pub(crate) struct Output {
     bytes: Vec<u8>,
     /// How many of `bytes` the socket has accepted.
     sent: usize,
-    /// How many sent bytes the next [`Output::write`] has to report.
+    /// Bytes that `Ring::send` has sent, which the next [`Output::write`] includes in its count.
     unreported: usize,
     /// The largest capacity that an empty buffer keeps.
     keep: usize,
@@ -251,7 +251,7 @@ impl Output {
 }
 
 impl Drop for Output {
-    /// The reading task may keep the socket open for longer.
+    /// Closes the sending direction, because the reading task may keep the socket open for longer.
     fn drop(&mut self) {
         self.finish();
     }
@@ -265,7 +265,7 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
-    /// A ring takes an open file, which clients need more unless there are `many_files`.
+    /// A ring uses a file descriptor, so none is opened unless there are `many_files`: clients need the descriptors more.
     pub(crate) fn new(shard: u16, enabled: bool, many_files: bool) -> Ring {
         let open = || {
             if many_files { SocketCalls::new() } else { Err(io::Error::other("too few files may be open")) }
