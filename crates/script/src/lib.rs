@@ -1,7 +1,7 @@
 //! Runs the Lua scripts of clients, as `EVAL` does in Redis, on the value of one key.
 //!
-//! A script is part of a [`Change`](clockwise_commands::Change): the server that decides on the change runs the script
-//! on the value that it has found. The script sees its own writes, and all of them take effect atomically.
+//! A script is part of a [`Change`](clockwise_commands::Change), a read-modify-write: its proposer runs the script on
+//! the value that it has read. The script sees its own writes, and all of them take effect atomically.
 //!
 //! Each thread has one interpreter. Every run gets global variables of its own, libraries that it cannot modify, and a
 //! limit on its time and memory, so no script can disturb another one. Only source text is accepted, no bytecode.
@@ -21,14 +21,14 @@ use std::fmt::Write;
 /// The stack that a thread needs to run scripts, in bytes. The deepest calls take less than half of it in an unoptimised build.
 pub const STACK_BYTES: usize = 8 * 1024 * 1024;
 
-/// Gives the scripts that this thread runs from now on the time that the scripts of one change may take together.
+/// Resets this thread's time budget, which all scripts of the next read-modify-write share.
 pub fn begin() {
     #[cfg(feature = "lua")]
     lua::begin();
 }
 
-/// The same for one of many changes that the thread works through without serving others. `step` names that stretch of work.
-/// Once one of its scripts has run out of time, each further change gets only a little.
+/// Like `begin`, for one of many read-modify-writes that the thread handles without serving other requests. `step` identifies
+/// that stretch of work. Once a script of the step has run out of time, each further call grants only a small budget.
 pub fn begin_in(step: u64) {
     #[cfg(feature = "lua")]
     lua::begin_in(step);
@@ -36,9 +36,9 @@ pub fn begin_in(step: u64) {
     let _unused = step;
 }
 
-/// Runs a script on the value of its key. Needs time from [`begin`]. `wall_ms`: the time that the script sees, in wall-clock milliseconds.
+/// Runs a script on the value of its key, within the budget from [`begin`]. `wall_ms`: the wall-clock time that the script sees.
 ///
-/// If the script ends with an error, what it has written before stays, as in Redis. Nothing stays of a script that takes
+/// If the script ends with an error, its earlier writes stay, as in Redis. Nothing is applied of a script that takes
 /// too much time or memory.
 pub fn run(script: &Script, old: Option<&Entry>, wall_ms: u64) -> (ChangeResult, Effect) {
     #[cfg(feature = "lua")]
@@ -51,7 +51,7 @@ pub fn run(script: &Script, old: Option<&Entry>, wall_ms: u64) -> (ChangeResult,
     clockwise_commands::no_scripts(script, old, wall_ms)
 }
 
-/// Checks the syntax of a script. Needs time from [`begin`]. The error is the answer to the client.
+/// Checks the syntax of a script, within the budget from [`begin`]. The error is the reply to the client.
 pub fn check(text: &[u8]) -> Result<(), String> {
     #[cfg(feature = "lua")]
     {

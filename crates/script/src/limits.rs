@@ -5,10 +5,10 @@ use clockwise_wire::limits::CHANGE_BYTES;
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
-/// Longest time of the processor that the scripts of one change may take, in milliseconds. Other requests of the shard
-/// wait meanwhile.
+/// Most CPU time that the scripts of one read-modify-write may take, in milliseconds. Other requests of the shard wait
+/// meanwhile.
 pub(crate) const TIME_MS: u64 = 100;
-/// The same after a script has run out of time in the same step of the shard.
+/// Replaces `TIME_MS` after a script has run out of time in the same step of the shard.
 pub(crate) const LATE_TIME_MS: u64 = 5;
 /// Most memory that the interpreter of a thread may use, in bytes.
 pub(crate) const MEMORY_BYTES: usize = 32 * MIB;
@@ -22,24 +22,24 @@ pub(crate) const ANSWER_BYTES: usize = CHANGE_BYTES / 2;
 pub(crate) const ERROR_LETTERS: usize = 1_000;
 /// Longest message of `redis.log`, in characters.
 pub(crate) const LOG_LETTERS: usize = 1_000;
-/// Most messages that the scripts of one change may log.
+/// Most messages that the scripts of one read-modify-write may log.
 pub(crate) const LOG_LINES: usize = 100;
 /// Deepest nesting of JSON, as in Redis.
 pub(crate) const JSON_DEPTH: i32 = 1_000;
-/// Longest JSON text, in bytes. Tables may share others, so the text can be far larger than what the script holds.
+/// Longest JSON text, in bytes. A table may be referenced many times, so the text can be far larger than the script's memory.
 pub(crate) const JSON_BYTES: usize = 4 * MIB;
 /// Most captures of a pattern.
 pub(crate) const PATTERN_CAPTURES: usize = 32;
 /// Deepest nesting of a search for a pattern.
 pub(crate) const PATTERN_DEPTH: usize = 200;
-/// Bytes that a search compares between two looks at the clock.
+/// Bytes that a search compares between two checks of the clock.
 pub(crate) const PATTERN_STEPS: usize = 10_000;
 
-/// Instructions between two looks at the clock, by the size of the script's largest object in bytes. With a larger one the
-/// clock is read at every instruction.
+/// Instructions between two checks of the clock, by the size of the script's largest object in bytes. Above the last
+/// size, the clock is read at every instruction.
 ///
 /// One instruction may read a whole object: a comparison of strings takes up to 10 ns for each byte. Five instructions can
-/// make a string four times as long. With these numbers, the instructions between two looks read at most about 24 MiB.
+/// make a string four times as long. With these numbers, the instructions between two checks read at most about 24 MiB.
 pub(crate) const LOOK_EVERY: [(usize, u32); 5] =
     [(2 * KIB, 32), (192 * KIB, 16), (2 * MIB, 8), (5 * MIB, 4), (10 * MIB, 2)];
 /// A loop in a C function of Lua cannot be stopped. It may run if its steps times the size of the largest object are at
@@ -52,18 +52,18 @@ pub(crate) const COMPILED: usize = 500;
 pub(crate) const COMPILED_BYTES: usize = MIB;
 /// Garbage is collected after a run that leaves more than this behind, in bytes, ...
 pub(crate) const LEFT_BYTES: usize = 4 * MIB;
-/// ... or had an object of this size. The next script could get a long string back without allocating it.
+/// ... or had a larger object than this. Lua interns strings, so the next script could get a long one without allocating it.
 pub(crate) const LEFT_OBJECT_BYTES: usize = 512 * KIB;
 /// An interpreter that holds more than this after a collection is replaced, in bytes.
 pub(crate) const KEPT_BYTES: usize = 8 * MIB;
 
 const _: () = assert!(STRING_BYTES < MEMORY_BYTES && KEPT_BYTES + LEFT_BYTES < MEMORY_BYTES / 2);
-/// A script with a larger string or table runs on a worker thread, in bytes. A table of this size has about 4,000 keys, and grows
-/// in some tens of milliseconds even if they all collide.
+/// A script with a string or table of more bytes than this runs on a worker thread. A table of this size has about
+/// 4,000 keys, and grows in some tens of milliseconds even if they all collide.
 pub(crate) const INLINE_OBJECT_BYTES: usize = 128 * 1024;
-/// A worker is given up when its script has had this much more than its time, in milliseconds of the processor, ...
+/// A worker is abandoned when its script has exceeded its budget by this many milliseconds of CPU time, ...
 pub(crate) const WORKER_GRACE_MS: u64 = 150;
 /// ... which is checked this often, in milliseconds.
 pub(crate) const WORKER_POLL_MS: u64 = 20;
-/// While so many workers of a shard are given up and still run, its scripts with large objects fail.
+/// While this many abandoned workers of a shard still run, the shard's scripts with large objects fail.
 pub(crate) const ABANDONED_WORKERS: usize = 2;

@@ -2,7 +2,7 @@
 
 use mlua::{Lua, Number, Result, Table, Variadic};
 
-/// A number as 32 bits: what is beyond them is cut off.
+/// A number rounded to an integer, modulo 2^32.
 fn bits(number: Number) -> u32 {
     const ALL: Number = 4_294_967_296.0;
     number.round_ties_even().rem_euclid(ALL) as u32

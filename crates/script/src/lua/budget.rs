@@ -77,7 +77,7 @@ impl Budget {
         self.sample(lua)
     }
 
-    /// The limit that was exceeded first.
+    /// The limit that was exceeded first, if any. Also checks the time.
     pub(super) fn excess(&self) -> Option<Excess> {
         self.check().err().and(self.excess.get())
     }

@@ -7,7 +7,7 @@ use clockwise_commands::{Call, Draft, Flag, ScriptRefusal, find};
 use clockwise_wire::resp::{Args, Reply};
 use mlua::{BorrowedBytes, Error, Lua, MultiValue, Result, Value};
 
-/// A number as an argument has as many digits as in Redis.
+/// The significant digits of a number that is passed as an argument, as in Redis.
 const DIGITS: i32 = 17;
 const NOT_ALLOWED: &[u8] = b"ERR This Redis command is not allowed from script";
 
@@ -18,7 +18,7 @@ pub(crate) struct Running {
     pub(crate) key: Option<Bytes>,
     pub(crate) reads_only: bool,
     pub(crate) resp3: bool,
-    /// Its source has one line.
+    /// The source has only one line.
     pub(crate) is_one_line: bool,
 }
 
@@ -33,7 +33,7 @@ fn refuse<T>(text: &'static [u8]) -> std::result::Result<T, Refusal> {
     Err(Refusal::Error(Bytes::from_static(text)))
 }
 
-/// Carries out a command. `raises`: its error is raised and not returned.
+/// Executes a command. `raises`: an error is raised (`redis.call`) instead of returned (`redis.pcall`).
 pub(super) fn invoke(lua: &Lua, state: &State, words: MultiValue, raises: bool) -> Result<Value> {
     let mut running = state.running.borrow_mut();
     let Some(running) = &mut *running else { return Err(Error::runtime("no script is running")) };

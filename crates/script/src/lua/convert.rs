@@ -40,7 +40,7 @@ pub(super) fn to_lua(lua: &Lua, budget: &Budget, reply: &Reply, resp3: bool) -> 
     })
 }
 
-/// The fields that give a table a meaning, as strings of Lua. To make them anew for each table would take most of the time.
+/// The field names that give a table a special meaning, as Lua strings. Creating them for each table would dominate the time.
 struct Names {
     err: LuaString,
     ok: LuaString,
@@ -79,7 +79,7 @@ pub(super) fn answer(lua: &Lua, budget: &Budget, value: &Value, resp3: bool) -> 
     }
 }
 
-/// Tables may share others, so the answer can be far larger than what the script holds.
+/// Builds a reply within limits. A table may be referenced many times, so the reply can be far larger than the script's memory.
 struct ReplyBuilder<'a> {
     budget: &'a Budget,
     /// `None` if the script has returned no table.
@@ -177,7 +177,7 @@ impl ReplyBuilder<'_> {
         Ok(Bytes::copy_from_slice(text))
     }
 
-    /// Text that is sent as one line of UTF-8, between its kind and the end of the line.
+    /// Text that is sent as one line of UTF-8, between RESP's type byte and the line end.
     fn line(&mut self, text: &LuaString) -> Converted<Bytes> {
         let text = text.as_bytes();
         let line = String::from_utf8_lossy(&text[..text.len().min(REPLY_LINE_BYTES)]);

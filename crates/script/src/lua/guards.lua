@@ -1,9 +1,9 @@
--- Keeps the C functions of Lua within the budget of a script. Replaces functions of the libraries, and returns those that
--- belong to no library.
+-- Keeps Lua's C functions within the budget of a script. Replaces library functions with guards, and returns the guards
+-- that belong to no library.
 --
 -- The clock is only read between instructions. So a C function needs a guard if it can take much longer than one pass over
--- its largest argument, or make a result much larger than that. Wrong arguments are passed on to get the error of Lua. That
--- error names the function by its variable, so the originals keep their names here.
+-- its largest argument, or make a result much larger than that. Wrong arguments are passed on, so that Lua raises its
+-- own error. That error names the function by its variable, so the originals keep their names here.
 
 local native = ...
 local int, is_short, look, switched = native.int, native.is_short, native.look, native.switched
@@ -25,7 +25,7 @@ local ESCAPE = 27
 
 local guards = {}
 
--- The number that C makes of an argument, or nil.
+-- Converts an argument to an integer as the C code does, or returns nil.
 ---@type fun(value: any): integer?
 local function integer(value)
   local number = tonumber(value)
@@ -48,7 +48,7 @@ local function seen(text)
   return text
 end
 
--- One long string may be passed thousands of times, and be read as a number each time.
+-- Limits the total length of the arguments: one long string may be passed thousands of times, and be parsed each time.
 ---@type fun(...: any)
 local function measure(...)
   local count = select('#', ...)
@@ -62,14 +62,14 @@ local function measure(...)
   end
 end
 
--- A function that runs instructions when a C loop calls it. Only the functions of a script have other global variables.
+-- Wraps a built-in callback in Lua code, so that the budget's hook runs in a C loop. A script's functions have other globals.
 ---@type fun(act: any): any
 local function counted(act)
   if type(act) ~= 'function' or getfenv(act) ~= own_globals then return act end
   return function(first, second) return (act(first, second)) end
 end
 
--- Follows each caught error: a script that must end cannot go on.
+-- Called after each caught error, so that a script that has exceeded a limit cannot continue.
 ---@type fun(problem: any)
 function guards.caught(problem)
   if problem == 'not enough memory' then native.lacks_memory() end
@@ -107,8 +107,8 @@ function string.gmatch(text, pattern)
 end
 string.gfind = string.gmatch
 
--- Moves each element from `first` to `last` to the place before it, in the direction of `step`. A table with gaps can have
--- any length, so this loop must be one that can be stopped.
+-- Moves each element from `first` to `last` by one index, against the direction of `step`. A table with gaps can have
+-- any length, so this loop is written in Lua, where it can be stopped.
 ---@type fun(list: table, first: integer, last: integer, step: integer)
 local function shift(list, first, last, step)
   if getmetatable(list) == nil then
@@ -178,7 +178,7 @@ function guards.unpack(list, from, to)
   return unpack(list, from, to)
 end
 
--- Each coroutine counts its instructions by itself, so the budget must know of every switch.
+-- Each coroutine counts its own instructions, so the budget must be notified of every switch.
 ---@type fun(...: any): ...
 local function after_switch(...)
   switched()
@@ -222,7 +222,7 @@ function guards.compile(text, name)
     at = at + PIECE
     return sub(text, at, at + PIECE - 1)
   end
-  -- The compiler does not keep the name from being collected, unless it is this very string: one without zero bytes.
+  -- The compiler only protects the name from Lua's garbage collector if it is this very string, so it must have no zero bytes.
   local chunk, problem = load(read, format('%.99s', name))
   if not chunk then guards.caught(problem) end
   return chunk, problem

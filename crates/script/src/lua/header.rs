@@ -10,8 +10,8 @@ pub(crate) struct Header {
 const OTHER_FLAGS: [&[u8]; 4] = [b"allow-oom", b"allow-stale", b"no-cluster", b"allow-cross-slot-keys"];
 
 impl Header {
-    /// Splits a script into its header, if it has one, and the source from the end of the first line on. So lines keep
-    /// their numbers.
+    /// Splits a script into its header, if it has one, and the rest of the source. The rest begins with the first
+    /// line's newline, so that lines keep their numbers.
     pub(crate) fn take(text: &[u8]) -> Result<(Option<Header>, &[u8]), String> {
         let Some(rest) = text.strip_prefix(b"#!") else { return Ok((None, text)) };
         let end = rest.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid script shebang")?;
@@ -39,7 +39,7 @@ impl Header {
         Ok((Some(header), body))
     }
 
-    /// Whether a script may only read, if it is run by a command that may only read, or by another one.
+    /// Whether a script is read-only, given its header and whether the command is `EVAL_RO` or `EVALSHA_RO`.
     pub(crate) fn reads_only(header: Option<Header>, command_reads_only: bool) -> Result<bool, String> {
         match header {
             Some(Header { writes: true }) if command_reads_only => {

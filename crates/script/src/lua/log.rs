@@ -1,4 +1,4 @@
-//! `redis.log`. A message is one line of the server's log, and the scripts of a change get a limited number of lines.
+//! `redis.log`. A message is one line of the server's log. The scripts of one read-modify-write share a limited number of lines.
 
 use super::{native::raised, number};
 use crate::limits::{LOG_LETTERS, LOG_LINES};
@@ -6,11 +6,11 @@ use mlua::{Lua, MultiValue, Result};
 use std::cell::Cell;
 
 thread_local! {
-    /// How many messages the scripts of this change have sent.
+    /// How many messages the scripts of this read-modify-write have logged.
     static SENT: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Resets the count of lines, for the scripts of the next change.
+/// Resets the count of lines, for the scripts of the next read-modify-write.
 pub(super) fn begin() {
     SENT.set(0);
 }
@@ -21,7 +21,7 @@ pub(super) fn write(lua: &Lua, words: &MultiValue) -> Result<()> {
     }
     let level = words.front().and_then(number::of).filter(|level| (0.0..=3.0).contains(level));
     let Some(level) = level.map(|level| level as u8) else { return Err(raised("ERR Invalid debug level.")) };
-    // Messages that nobody sees are not counted.
+    // Messages below the server's log level are not counted.
     if level < 2 && !tracing::enabled!(tracing::Level::DEBUG) {
         return Ok(());
     }

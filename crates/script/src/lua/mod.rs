@@ -6,7 +6,7 @@
 //! | `worker` | a second thread for scripts with large objects |
 //! | `guards.lua` | keeps the C functions of Lua within the budget |
 //! | `prelude.lua` | what scripts see: global functions, libraries, `redis` |
-//! | `native` | functions of the server that these two use |
+//! | `native` | Rust functions that these two Lua files call |
 //! | `call` | `redis.call`: commands on the key of the script |
 //! | `convert` | replies as Lua values, and the other way round |
 //! | `json`, `bits` | the libraries `cjson` and `bit` |
@@ -57,7 +57,7 @@ use std::{
     time::Duration,
 };
 
-/// What scripts are called in messages.
+/// The name of a script in error messages.
 const NAME: &str = "user_script";
 
 /// A result whose error is the answer to the client.
@@ -65,9 +65,9 @@ type Answered<T> = std::result::Result<T, String>;
 
 thread_local! {
     static INTERPRETER: RefCell<Option<Interpreter>> = const { RefCell::new(None) };
-    /// What is left of the time for the scripts of this change.
+    /// The remaining CPU time for the scripts of this read-modify-write.
     static LEFT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
-    /// The present step of the thread, and whether a script of it has run out of time.
+    /// The current step of the thread, and whether a script has run out of time in that step.
     static STEP: Cell<(u64, bool)> = const { Cell::new((0, false)) };
     static WORKERS: RefCell<worker::Workers> = RefCell::default();
     /// The last script that had large objects. It goes straight to the worker.
@@ -83,7 +83,7 @@ pub(crate) fn begin_in(step: u64) {
     }
 }
 
-/// Resets the budgets of time and log lines, for the scripts of the next change.
+/// Resets the budgets of time and log lines, for the scripts of the next read-modify-write.
 pub(crate) fn begin() {
     LEFT.set(Duration::from_millis(TIME_MS));
     log::begin();
@@ -121,8 +121,8 @@ where
     result.unwrap_or_else(|excess| Err(excess.text()))
 }
 
-/// Uses the interpreter of this thread. Also returns what is left of the time. To make the interpreter and to clean it up
-/// counts as time of the script too.
+/// Runs `act` with the interpreter of this thread. Also returns the remaining time. Creating the interpreter and
+/// cleaning it up count as time of the script.
 fn attempt<T>(
     text_bytes: usize,
     left: Duration,
@@ -149,7 +149,7 @@ fn attempt<T>(
     (result, (began + left).saturating_sub(thread_cpu_time()))
 }
 
-/// What the functions of the server share with the interpreter.
+/// The state that the Rust functions share with the interpreter.
 #[derive(Default)]
 struct State {
     running: RefCell<Option<Running>>,
@@ -160,7 +160,7 @@ struct State {
 }
 
 impl State {
-    /// A function for scripts. The budget is checked after each call.
+    /// Wraps a Rust function for scripts. The budget is checked after each call.
     fn function<A: FromLuaMulti, R: IntoLuaMulti>(
         self: &Rc<Self>,
         lua: &Lua,
@@ -179,7 +179,7 @@ impl State {
 struct Compiled {
     digest: String,
     header: Option<Header>,
-    /// Its place in [`Interpreter::functions`].
+    /// The index of its function in [`Interpreter::functions`].
     place: usize,
     is_one_line: bool,
 }
@@ -193,9 +193,9 @@ pub(crate) struct Interpreter {
     start: Function,
     /// Compiled scripts by source.
     compiled: HashMap<Bytes, Compiled>,
-    /// Their functions. Handles outside of Lua are scarce: each argument of `redis.call` needs one of 8,000.
+    /// The compiled functions, in a Lua table. Rust handles are scarce: each argument of `redis.call` needs one of 8,000.
     functions: Table,
-    /// The length of these sources, in bytes.
+    /// The total length of the sources in `compiled`, in bytes.
     compiled_bytes: usize,
     /// Memory in use after the last collection, in bytes.
     settled_bytes: usize,
@@ -225,7 +225,7 @@ impl Interpreter {
         })
     }
 
-    /// The interpreter for the next script, which must not pay for this one. `None`: a new one is needed.
+    /// Collects garbage if needed, so that the next script does not pay for this one. `None`: a new interpreter is needed.
     fn cleaned(mut self) -> Option<Interpreter> {
         let has_garbage = self.lua.used_memory() > self.settled_bytes + LEFT_BYTES
             || self.state.budget.largest_bytes() > LEFT_OBJECT_BYTES;
@@ -236,7 +236,7 @@ impl Interpreter {
         (self.sound && self.settled_bytes <= KEPT_BYTES).then_some(self)
     }
 
-    /// The answer for an error that Lua code has not caught.
+    /// Marks the interpreter as unusable, and returns the reply for an error that Lua code has not caught.
     fn broken(&mut self, error: &Error) -> String {
         self.sound = false;
         match error {
@@ -262,7 +262,7 @@ impl Interpreter {
         Ok(known)
     }
 
-    /// Compiles a script, and returns the place of its function.
+    /// Compiles a script, and returns the index of its function in `functions`.
     fn keep(&mut self, body: &[u8], text_bytes: usize) -> Result<Answered<usize>> {
         let args = (self.lua.create_string(body)?, format!("@{NAME}"));
         let (function, error): (Option<Function>, Option<LuaString>) = self.compile.call(args)?;
@@ -300,7 +300,7 @@ impl Interpreter {
         let result = match result {
             Ok((true, answer)) => convert::answer(&self.lua, &self.state.budget, &answer, running.resp3),
             Ok((false, Value::Table(problem))) => Ok(ChangeResult::error(explained(&problem, &digest))),
-            // Lua describes no error if memory is lacking.
+            // When memory runs out, Lua does not call the error handler, so the error is no table.
             Ok((false, _)) => Err(self.state.budget.exceed(Excess::Memory)),
             Err(error) => Err(error),
         };
@@ -340,7 +340,7 @@ fn message(error: &Error) -> String {
     }
 }
 
-/// An error without the lines of the guards that it has passed.
+/// An error message without the `prelude:<line>: ` prefixes that the guards have added.
 fn unplaced(mut text: &str) -> &str {
     while let Some((_, rest)) = text.strip_prefix("prelude:").and_then(|rest| rest.split_once(": ")) {
         text = rest;
@@ -348,7 +348,7 @@ fn unplaced(mut text: &str) -> &str {
     text
 }
 
-/// The beginning of a text that a script may have made.
+/// Truncates a text that a script may have produced.
 fn short(text: &[u8]) -> String {
     let beginning = &text[..text.len().min(ERROR_LETTERS * size_of::<char>())];
     String::from_utf8_lossy(beginning).chars().take(ERROR_LETTERS).collect()

@@ -1,4 +1,4 @@
-//! The functions of the server that the guards and the prelude use.
+//! The Rust functions that the guards and the prelude call.
 
 use super::{NAME, State, bits, budget::Excess, call, first_line, json, log, message, number, strings};
 use crate::{digest, limits::STRING_BYTES};
@@ -6,10 +6,10 @@ use clockwise_commands::{REDIS_VERSION, find};
 use mlua::{Error, Lua, MultiValue, Number, Result, Table, Value};
 use std::rc::Rc;
 
-/// How many callers are searched for the line of the script.
+/// How many stack frames are searched for the current line of the script.
 const LEVELS: usize = 20;
 
-/// All of them, by the names that the Lua code uses.
+/// A table of all these functions, under the names that the Lua code uses.
 pub(super) fn functions(lua: &Lua, state: &Rc<State>) -> Result<Table> {
     let native = lua.create_table()?;
     native.raw_set("version", REDIS_VERSION)?;
@@ -91,7 +91,7 @@ pub(super) fn raised(text: &str) -> Error {
     Error::external(Raised(text.to_owned()))
 }
 
-/// The text of an error that a function of the server has raised.
+/// The text of an error that a Rust function has raised.
 fn text(lua: &Lua, state: &Rc<State>, problem: Value) -> Result<String> {
     let Value::Error(error) = problem else { return Ok("ERR the error has no text".to_owned()) };
     Ok(match (error.downcast_ref::<Raised>(), line(lua, state)) {

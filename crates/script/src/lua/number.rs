@@ -2,7 +2,7 @@
 
 use mlua::{Number, Value};
 
-/// Lua has one kind of numbers, which come in two forms. Text is not converted.
+/// The number in a value. Lua 5.1 has one number type, which `mlua` splits into two variants. Strings are not converted.
 pub(super) fn of(value: &Value) -> Option<Number> {
     match value {
         Value::Integer(number) => Some(*number as Number),
@@ -11,7 +11,7 @@ pub(super) fn of(value: &Value) -> Option<Number> {
     }
 }
 
-/// The whole part. What does not fit is the lowest number, as on the processors on which Redis usually runs.
+/// Truncates to an integer. A number out of range becomes `i64::MIN`, as on the processors on which Redis usually runs.
 pub(super) fn whole(number: Number) -> i64 {
     const END: Number = 9_223_372_036_854_775_808.0;
     if (-END..END).contains(&number) { number as i64 } else { i64::MIN }

@@ -1,4 +1,4 @@
--- What scripts see. Gets the functions of the server and the guards, and returns the function that runs a script.
+-- The environment of scripts. Gets the Rust functions and the guards, and returns the function that runs a script.
 --
 -- Nothing that a script can reach outlives it: its global variables and its views of the libraries are made for each run.
 
@@ -11,7 +11,7 @@ local caught, compile = guards.caught, guards.compile
 -- The global variables of the script that is running.
 local running
 
--- All strings share this table. Through it a script would reach the library itself.
+-- All strings share this metatable. It is hidden, because a script could reach the real `string` library through it.
 getmetatable('').__metatable = false
 
 local redis = {
@@ -38,11 +38,11 @@ function redis.status_reply(text)
   return {ok = text}
 end
 
--- An error from within a guard names the line of the script, not that of the guard.
+-- Rewrites an error from within a guard so that it names the line of the script, not the line of the guard.
 local function located(text)
   local _, last = find(text, '^prelude:%d+: ')
   if not last then return text end
-  -- Each `coroutine.wrap` that the error has passed has added its place.
+  -- Each `coroutine.wrap` that the error has passed has added its own prefix.
   for _ = 1, 200 do
     local _, further = find(text, '^prelude:%d+: ', last + 1)
     if not further then break end
@@ -79,7 +79,7 @@ for name, library in pairs({
   views[name] = {__index = library, __newindex = refuse, __metatable = false}
 end
 
--- `pairs`, which also lists a library without handing it out.
+-- `pairs`, which can also iterate over a library without exposing the real table.
 local function entries(list)
   if getmetatable(list) == false then
     for name, view in pairs(views) do
@@ -96,7 +96,7 @@ local base = {
   pairs = entries, rawequal = rawequal, rawget = rawget, rawset = rawset, select = select, setmetatable = setmetatable,
   tonumber = tonumber, tostring = tostring, type = type, unpack = guards.unpack,
   pcall = function(...) return settle(pcall(...)) end,
-  -- The handler runs after the script is told that it must end: in a handler of Lua itself no time limit holds.
+  -- The handler runs after `pcall` has returned and the budget is checked: no time limit applies inside a real error handler.
   xpcall = function(act, handler)
     local function handled(ok, ...)
       if ok then return true, ... end
@@ -115,7 +115,7 @@ setmetatable(base, {__index = function(_, name)
 end})
 local globals = {__index = base, __newindex = refuse, __metatable = false}
 
--- An error as a table with its text and the line in the script. Calls nothing of the script, because no time limit holds here.
+-- Turns an error into a table with its text and line. Calls no code of the script, because no time limit applies here.
 local function describe(problem)
   local kind = type(problem)
   local text

@@ -16,7 +16,7 @@ impl Default for Random {
 }
 
 impl Random {
-    /// Begins again.
+    /// Restarts the sequence, like `srand48`.
     pub(crate) fn seed(&self, seed: i32) {
         self.0.set((u64::from(seed as u32) << 16) | 0x330E);
     }

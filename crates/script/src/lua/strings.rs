@@ -9,7 +9,7 @@ use memchr::memmem;
 use mlua::{Error, Lua, LuaString, MultiValue, Number, Result, Table, Value};
 use std::rc::Rc;
 
-/// Replaces the functions of the library `string` that search for patterns. The guards make `gmatch` of `next_match`.
+/// Replaces the functions of the library `string` that search for patterns. The guards build `gmatch` from `next_match`.
 pub(super) fn replace(lua: &Lua, state: &Rc<State>, native: &Table) -> Result<()> {
     let library: Table = lua.globals().raw_get("string")?;
     library.raw_set("find", state.function(lua, |lua, state, args| search(lua, state, &args, true))?)?;
@@ -22,7 +22,7 @@ pub(super) fn replace(lua: &Lua, state: &Rc<State>, native: &Table) -> Result<()
     library.raw_set("gsub", state.function(lua, gsub)?)
 }
 
-/// `string.rep`. The function of Lua takes time for each repetition, also of an empty text.
+/// `string.rep`. Lua's own version takes time for each repetition, even of an empty string.
 fn repeat(lua: &Lua, state: &Rc<State>, (text, times): (LuaString, Number)) -> Result<LuaString> {
     let (text, times) = (text.as_bytes(), times as usize);
     match text.len().saturating_mul(times) {
@@ -69,7 +69,7 @@ fn nothing() -> MultiValue {
     MultiValue::from_vec(vec![Value::Nil])
 }
 
-/// Places as Lua counts them.
+/// The start and the end of a match as Lua counts them: from 1, and inclusive.
 fn span(start: usize, end: usize) -> MultiValue {
     MultiValue::from_vec(vec![Value::Number(start as Number + 1.0), Value::Number(end as Number)])
 }
@@ -81,7 +81,7 @@ fn value(lua: &Lua, text: &[u8], capture: Capture) -> Result<Value> {
     })
 }
 
-/// One step of `string.gmatch`: the next match from `begin` on, after the place from which the step after it begins.
+/// One step of `string.gmatch`, from the offset `begin`. Returns the offset for the next step, followed by the captures.
 fn next_match(
     lua: &Lua,
     state: &State,
@@ -145,7 +145,7 @@ fn substitute(
     Ok((lua.create_string(out)?, count))
 }
 
-/// Fails if a result of `string.gsub` is too long, together with those that wait for it.
+/// Fails if a result of `string.gsub` is too long, together with the unfinished results of the enclosing calls.
 fn fits(state: &State, bytes: usize) -> Result<()> {
     let has_room = bytes <= state.budget.room_bytes();
     if has_room { Ok(()) } else { Err(Error::runtime("the resulting string is too long")) }

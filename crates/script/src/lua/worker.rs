@@ -1,10 +1,10 @@
 //! A second thread for scripts with large objects, so that the shard can stop waiting for one.
 //!
 //! Lua cannot be stopped inside an instruction, and its hash function has no secret. A table whose keys collide only after it
-//! has grown makes one instruction take time with the square of their number. With few keys that is harmless.
+//! has grown makes one instruction take time that is quadratic in the number of keys. With few keys that is harmless.
 //!
-//! A worker that was given up runs on until its instruction ends. It cannot change anything: a script has no effect but its
-//! result.
+//! An abandoned worker keeps running until its instruction ends. It cannot change anything: a script has no effect but
+//! its result.
 
 use super::budget::thread_cpu_time;
 use crate::{
@@ -20,7 +20,7 @@ use std::{
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The worker of one thread, and those that it has given up.
+/// The worker of one thread, and the workers that the thread has abandoned.
 #[derive(Default)]
 pub(super) struct Workers {
     present: Option<(Sender<Job>, JoinHandle<()>)>,
@@ -29,14 +29,14 @@ pub(super) struct Workers {
 
 /// What a worker reports about its job.
 enum Progress<T> {
-    /// With the worker's processor time so far, and the file in which other threads can read that time.
+    /// With the worker's CPU time so far, and the file in which other threads can read that time.
     Began(Duration, Option<PathBuf>),
     Done(T),
 }
 
 impl Workers {
-    /// Runs a job that should take at most this much of the processor's time. `None`: it was given up, or too many workers
-    /// that were given up still run.
+    /// Runs a job that should take at most this much CPU time. `None`: the worker was abandoned, or too many abandoned
+    /// workers still run.
     pub(super) fn run<T: Send + 'static>(
         &mut self,
         limit: Duration,
@@ -82,7 +82,7 @@ impl Workers {
     }
 }
 
-/// The processor time of a thread, by its file `stat`.
+/// The CPU time of a thread, from its `stat` file in `/proc`.
 fn processor_time(stat: &Path) -> Option<Duration> {
     // Linux has 100 ticks a second in this file.
     const TICK_MS: u64 = 10;

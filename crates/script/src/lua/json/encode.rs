@@ -20,8 +20,8 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    /// `depth`: how many more tables may be nested. This function is on the stack once for each level, so it leaves all work to
-    /// others.
+    /// `depth`: how many more tables may be nested. This function recurses once per nesting level, so helpers do all
+    /// other work, to keep its stack frame small.
     fn value(&mut self, value: &Value, depth: i32) -> Result<()> {
         let Value::Table(table) = value else { return self.scalar(value) };
         match self.length(table, depth)? {

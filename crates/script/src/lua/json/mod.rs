@@ -10,14 +10,14 @@ use crate::limits::JSON_DEPTH;
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 use std::{cell::Cell, ops::RangeInclusive, rc::Rc};
 
-/// A switch is 0 or 1.
+/// The settings of `cjson`. A switch is 0 or 1.
 #[derive(Clone, Copy)]
 pub(super) struct Settings {
-    /// An array with too many gaps becomes an object, and is no error.
+    /// A switch: an array that is too sparse becomes an object instead of an error.
     sparse_converts: i32,
-    /// Too many gaps: the array is this many times as long as it has elements, ...
+    /// An array is too sparse if its length is more than this many times its number of elements, ...
     sparse_ratio: i32,
-    /// ... and longer than this.
+    /// ... and more than this.
     sparse_safe: i32,
     encode_depth: i32,
     decode_depth: i32,
@@ -29,7 +29,7 @@ pub(super) struct Settings {
     decodes_invalid: i32,
 }
 
-/// Numbers that JSON lacks are written as `null`.
+/// The value of `encodes_invalid` with which NaN and infinity are written as `null`.
 const NULL: i32 = 2;
 
 impl Default for Settings {
@@ -100,7 +100,7 @@ pub(super) fn library(lua: &Lua, state: &Rc<State>, settings: &Rc<Cell<Settings>
     Ok(table)
 }
 
-/// Changes the settings that have an argument, and returns all that the function has.
+/// Changes each setting for which an argument is given, and returns the values of all the function's settings.
 fn set(
     lua: &Lua,
     kept: &Cell<Settings>,
