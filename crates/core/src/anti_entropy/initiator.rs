@@ -29,7 +29,7 @@ use alloc::{
     vec::Vec,
 };
 
-/// A comparison that is under way.
+/// An exchange with one peer that is under way.
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) id: u64,
@@ -67,9 +67,9 @@ pub(crate) struct Initiator {
     random: u64,
     /// Bytes that may be received before the next tick.
     budget: usize,
-    /// Bytes that were received beyond the budget. They are subtracted from the budget of later ticks.
+    /// Bytes that were received beyond the budget. Later refills are reduced by this amount.
     debt: usize,
-    /// Ticks since the budget was last raised.
+    /// Ticks since the last refill of the budget.
     ticks: u32,
     pub(super) now_ms: u64,
     /// Slots that are compared first.
@@ -109,7 +109,7 @@ impl Initiator {
         self.next_ms = self.next_ms.min(self.now_ms + EXCHANGE_PAUSE_MS);
     }
 
-    /// The pause before the next comparison in milliseconds, if nothing else makes it longer.
+    /// The base pause before the next comparison, in milliseconds. It grows with each round that finds no difference.
     fn pause_ms(&self) -> u64 {
         let rounds = self.quiet / (self.shared_slots.len() as u64).max(1);
         EXCHANGE_PAUSE_MS * (1 + rounds).min(EXCHANGE_QUIET)
@@ -136,9 +136,9 @@ impl Initiator {
         (self.random % below.max(1) as u64) as usize
     }
 
-    /// Orders all pairs of peer and cell for a round. Near peers come first, so that no record
-    /// crosses data centres if a near peer has it. Within near and far, every cell is compared once
-    /// before any is compared twice, so that a server that was away catches up soon.
+    /// Orders all pairs of peer and cell for a round. Near peers come first, so that no record crosses data centres if
+    /// a near peer has it. Within each of the two groups, every cell is compared once before any is compared twice, so
+    /// that a server that was down catches up soon.
     fn begin_round(&mut self, is_near: impl Fn(MemberNumber) -> bool) {
         let asked = self.shared_slots.iter().filter(|(_, shared)| !shared.asked.is_empty());
         let mut left: Vec<(MemberNumber, u16)> = asked.map(|(&with, _)| with).collect();
@@ -155,8 +155,8 @@ impl Initiator {
         self.round = order.into_iter().rev().map(|(.., with)| with).collect();
     }
 
-    /// Called on each tick. Refills the budget every `ticks` ticks. Rare, large refills make
-    /// clients wait for fewer syncs.
+    /// Called on each tick. Refills the budget every `ticks` ticks. Rare, large refills cause fewer disk syncs for
+    /// clients to wait behind.
     fn refill(&mut self, ticks: u32) {
         self.ticks += 1;
         if self.ticks < ticks {
@@ -175,7 +175,7 @@ impl Initiator {
         self.debt = (self.debt + bytes - paid).min(EXCHANGE_DEBT_BYTES);
     }
 
-    /// The session with this id, if it is still under way. Notes that it makes progress.
+    /// The session with this id, if it is still under way. Resets the session's timeout.
     pub(super) fn session(&mut self, id: u64) -> Option<&mut Session> {
         let now_ms = self.now_ms;
         let session = self.session.as_mut().filter(|session| session.id == id)?;
@@ -282,7 +282,6 @@ impl AntiEntropy {
         id
     }
 
-    /// Sends a request of the session.
     pub(super) fn send_request(
         &mut self,
         peer: MemberNumber,
@@ -303,7 +302,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Ends a session that is not finished. A later round asks again.
+    /// Aborts an unfinished session. A later round repeats the comparison.
     fn abort_session(&mut self, cx: &mut Context<'_>) {
         if self.initiator.session.take().is_some() {
             self.initiator.stats.given_up += 1;
@@ -340,7 +339,7 @@ impl AntiEntropy {
         let of_slot =
             matches!(answer, Exchange::SlotSums { .. } | Exchange::KeyList { .. } | Exchange::Records { .. });
         if let Some(slot) = slot.filter(|&slot| of_slot && cx.withholds(slot)) {
-            // The slot was damaged here after the question was asked.
+            // The local copy was damaged after the request was sent.
             self.end_slot(slot);
             return self.advance_session(cx);
         }

@@ -1,6 +1,6 @@
-//! Anti-entropy: the owners of a slot compare their copies all the time, and fetch what they lack.
+//! Anti-entropy: the owners of a slot continuously compare their copies, and fetch what they lack.
 //!
-//! A shard asks one other owner at a time about the slots of one cell that both own. It goes from coarse to fine:
+//! A shard compares one cell with one peer at a time, limited to the slots that both own. It goes from coarse to fine:
 //!
 //! 1. the sum of the roots of all these slots
 //! 2. the sums of groups of 128 slots, and the roots of the slots in groups that differ
@@ -8,16 +8,16 @@
 //! 4. the keys in the sums that differ
 //! 5. the records of the keys that differ
 //!
-//! So the traffic depends on what differs, not on what is stored. An exchange only *fetches*; the other owner asks in
-//! its turn. It never deletes: a key that the other owner lacks may not have reached it yet.
+//! So the traffic depends on what differs, not on what is stored. An exchange only *fetches*; the peer starts its own exchanges
+//! for the other direction. An exchange never deletes: a key that the peer lacks may still be on its way there.
 //!
 //! What always holds:
 //!
 //! - Records are joined under rule R5, by the stamp of the message in which they came.
-//! - Before an owner sends sums or records, it raises its write fence and GC watermark to those in the question.
-//! - An answer returns the session of its question. An answer that nobody waits for changes nothing.
-//! - Nothing is kept over a restart: the next exchange finds the same differences.
-//! - Both sides limit sessions, slots, keys and bytes, and let requests of clients go first.
+//! - Before an owner sends sums or records, it raises its write fence and GC watermark to the values in the request.
+//! - A reply carries the session id of its request. An unexpected reply changes nothing.
+//! - No state survives a restart: the next exchange finds the same differences.
+//! - Both sides limit sessions, slots, keys and bytes, and give priority to client requests.
 //!
 //! | file | owns |
 //! |---|---|
@@ -48,7 +48,7 @@ use bytes::Bytes;
 use initiator::Initiator;
 use responder::Responder;
 
-/// Compares slots with other owners, and answers their questions.
+/// Compares slots with other owners, and answers their requests.
 #[derive(Debug)]
 pub(crate) struct AntiEntropy {
     initiator: Initiator,
@@ -77,7 +77,7 @@ impl AntiEntropy {
         self.initiator.expect_differences();
     }
 
-    /// A record of the slot was joined with that of another owner.
+    /// Notes that another owner's record was joined into a record of the slot.
     pub(crate) fn note_join(&mut self, slot: Slot) {
         self.responder.joined(slot);
     }

@@ -41,7 +41,7 @@ struct Requester {
 struct KeyListing {
     requester: Requester,
     names: Vec<u64>,
-    /// Set if the list must be complete, as in [`Exchange::Keys`].
+    /// Set if the list must be complete. Records with writes after this time are always listed; see [`Exchange::Keys`].
     above: Option<Hlc>,
     keys: Vec<(Bytes, u64)>,
     bytes: usize,
@@ -52,7 +52,7 @@ struct KeyListing {
 #[derive(Debug)]
 struct RecordBatch {
     requester: Requester,
-    /// The state of the slot before any record was read.
+    /// The stamp of the slot, taken before any record was read.
     stamp: Stamp,
     left: usize,
     records: Vec<(Bytes, Bytes)>,
@@ -70,11 +70,11 @@ pub(crate) struct Responder {
     watched: BTreeMap<(MemberNumber, u64), (Slot, bool)>,
 }
 
-/// Pages after which a list ends, however few keys it has.
+/// A list of keys ends after this many pages, however few keys it has.
 const LIST_PAGES: usize = 16;
 
 impl Responder {
-    /// The layout has changed. Questions that were asked under the old one get no answer.
+    /// The layout has changed. Requests under the old layout get no reply.
     pub(crate) fn forget(&mut self) {
         self.listings.clear();
         self.batches.clear();
@@ -88,7 +88,7 @@ impl Responder {
         self.watched.insert((requester.from, requester.session), (requester.slot, false));
     }
 
-    /// A record of the slot was joined with that of another owner.
+    /// Notes that another owner's record was joined into a record of the slot.
     pub(crate) fn joined(&mut self, slot: Slot) {
         for (watched, joined) in self.watched.values_mut() {
             *joined |= *watched == slot;
@@ -124,7 +124,7 @@ impl AntiEntropy {
             }
             Exchange::Slots { group: of, .. } => {
                 let slots = self.shared_with(slot.cell(), from).served.of_group(slot.cell(), of);
-                // A new owner that catches up must not take an incomplete copy for an empty one.
+                // A new owner that catches up must not mistake an incomplete copy for an empty one.
                 let known = |slot: Slot| !cx.withholds(slot) && cx.has_sums(slot) && !cx.has_unsettled(slot);
                 let roots =
                     slots.map(|slot| if known(slot) { cx.root(slot) } else { UNKNOWN_ROOT }).collect();
@@ -186,7 +186,7 @@ impl AntiEntropy {
         }
         let mut upto = None;
         let more = page.result == Ok(PageEnd::More);
-        // The last writes are those that are not on disk yet.
+        // Injected bug: while some writes are not on disk yet, the page lists no keys.
         let hides = cx.config.bug.is(Bug::AnsweredFromDisk) && cx.answerable() > cx.durable();
         for (key, record) in page.records.into_iter().filter(|_| !hides) {
             if listing.keys.len() >= EXCHANGE_KEYS || listing.bytes >= EXCHANGE_BYTES {
@@ -202,7 +202,7 @@ impl AntiEntropy {
             self.read_next_page(listing, upto, cx);
             return true;
         }
-        // A page that could not be read as a whole ends the list.
+        // A read error ends the list.
         let upto = upto.filter(|_| more);
         let requester = listing.requester;
         let answer = Exchange::KeyList { session: requester.session, keys: listing.keys, upto };
@@ -223,7 +223,7 @@ impl AntiEntropy {
         self.responder.lists += 1;
         let list = self.responder.lists;
         let keys: Vec<Bytes> = keys.into_iter().take(EXCHANGE_RECORDS).collect();
-        // One more than there are keys, so that the list does not end before all of them are looked up.
+        // The extra count keeps the batch open until all lookups have started.
         let batch = RecordBatch { requester, stamp, left: keys.len() + 1, records: Vec::new(), bytes: 0 };
         self.responder.batches.insert(list, batch);
         for key in keys {
@@ -234,7 +234,7 @@ impl AntiEntropy {
 
     /// Adds a looked-up record to its batch, and replies after the last one. `None` adds nothing.
     pub(super) fn add_to_batch(&mut self, list: u64, record: Option<(Bytes, Bytes)>, cx: &mut Context<'_>) {
-        // A layout change forgets open batches.
+        // A layout change discards open batches.
         let Some(batch) = self.responder.batches.get_mut(&list) else { return };
         batch.left -= 1;
         if let Some((key, record)) = record
@@ -269,8 +269,8 @@ pub(super) fn groups(shared_slots: SlotSet, cell: u16, cx: &Context<'_>) -> [u12
     groups
 }
 
-/// Adds a key to the list, if it is asked for. Records that cannot be decoded are left out: finding damage is the job
-/// of the storage engine.
+/// Adds a key to the list if the request covers it. Records that cannot be decoded are left out: finding damage is the
+/// job of the storage engine.
 fn list_key(listing: &mut KeyListing, key: &Bytes, record: Bytes, cx: &Context<'_>) {
     let Ok(record) = Record::decode(record) else { return };
     if record.versions.is_empty() && cx.config.bug.is(Bug::ExchangeIgnoresTombstones) {

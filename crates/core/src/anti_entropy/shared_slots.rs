@@ -41,7 +41,6 @@ pub(super) fn group(slot: Slot) -> u8 {
 }
 
 impl SlotSet {
-    /// Whether no slot is in the set.
     pub(super) fn is_empty(&self) -> bool {
         self.0.iter().all(|word| *word == 0)
     }
@@ -79,8 +78,8 @@ impl AntiEntropy {
         self.initiator.shared_slots.get(&(peer, cell)).copied().unwrap_or_default()
     }
 
-    /// Computes the shared slots once per epoch. Only owners in the present layout are asked: a
-    /// future owner has nothing that they lack.
+    /// Computes the shared slots once per epoch. Requests go only to owners in the current layout: a future owner has
+    /// nothing that the current owners lack.
     pub(super) fn update_shared_slots(&mut self, cx: &Context<'_>) {
         let epoch = cx.layout.epoch();
         if self.initiator.shared_epoch == epoch {

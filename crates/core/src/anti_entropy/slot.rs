@@ -77,8 +77,8 @@ impl AntiEntropy {
                     return self.end_slot(slot);
                 }
                 if cx.live(slot) > SCRUB_RECORDS as u64 && work.comparisons < EXCHANGE_COMPARISONS {
-                    // Listing the keys means reading the whole slot. That is not worth it for writes that are under
-                    // way.
+                    // Listing the keys reads the whole slot. Compare the sums again first: the difference may only be
+                    // writes in flight.
                     let ask = work.fetch.ask_sums(cx);
                     return self.send_request(peer, Some(slot), ask, cx);
                 }
@@ -86,8 +86,8 @@ impl AntiEntropy {
             Some(_) => {}
             None => {
                 let last = self.initiator.full_scans.get(&(peer, slot)).copied();
-                // The last comparison key by key has fetched what there was. The sums show the rest once they are
-                // known.
+                // The sums are unknown, so the slot is compared key by key, but only rarely. Any remaining difference
+                // shows once the sums are known.
                 self.initiator.known_diffs.remove(&(peer, slot));
                 if last.is_some_and(|last| cx.now.mono_ms < last + EXCHANGE_FULL_SCAN_MS) {
                     return self.end_slot(slot);
@@ -100,7 +100,7 @@ impl AntiEntropy {
         self.send_request(peer, Some(slot), ask, cx);
     }
 
-    /// The other owner has sent a list of keys, or records.
+    /// Handles the peer's list of keys, or its records.
     pub(super) fn fetch_answered(&mut self, slot: Slot, answer: Exchange, cx: &mut Context<'_>) {
         let Initiator { session: Some(session), stats, .. } = &mut self.initiator else { return };
         let Some(SlotComparison { fetch, .. }) = session.active.get_mut(&slot) else { return };

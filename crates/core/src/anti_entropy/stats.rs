@@ -4,12 +4,12 @@ use super::AntiEntropy;
 use crate::{ids::MemberNumber, replica::Replica};
 use alloc::collections::BTreeMap;
 
-/// What a shard's exchanges have done, and which differences they know.
+/// Counters of a shard's exchanges, and the differences that they have found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AntiEntropyStats {
     /// Comparisons with another owner that were finished.
     pub sessions: u64,
-    /// Comparisons that were given up.
+    /// Comparisons that were aborted.
     pub given_up: u64,
     /// Slots found to differ.
     pub slots_differed: u64,
@@ -17,9 +17,9 @@ pub struct AntiEntropyStats {
     pub keys_listed: u64,
     /// Records that were fetched and joined.
     pub records_fetched: u64,
-    /// Bytes sent in questions and answers, values included.
+    /// Bytes sent in requests and replies, values included.
     pub sent_bytes: u64,
-    /// Bytes received in answers, values included.
+    /// Bytes received in replies, values included.
     pub bytes: u64,
     /// The part of `bytes` that was records.
     pub record_bytes: u64,
@@ -33,11 +33,11 @@ pub struct AntiEntropyStats {
     /// The longest time for which this server may have lacked something that another owner has, in milliseconds. Until
     /// all cells were compared, this is the time since the start.
     pub oldest_lack_ms: u64,
-    /// Slots whose sums were counted again.
+    /// Slots whose sums were recomputed.
     pub slots_counted: u64,
     /// Slots whose sums turned out to be wrong.
     pub trees_repaired: u64,
-    /// Slots that are to be compared or counted before all others.
+    /// Slots that wait for an urgent comparison, or for their sums to be recomputed.
     pub slots_waiting: u64,
 }
 

@@ -6,7 +6,7 @@
 
 use crate::limits::{EXCHANGE_FAR_WINDOW, EXCHANGE_WINDOW};
 
-/// The present and the largest number of concurrent slots.
+/// The current and the maximum number of slots that are compared concurrently.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Window {
     pub(super) slots: usize,
@@ -14,7 +14,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// At the beginning of a session.
+    /// The window at the start of a session.
     pub(super) fn new(is_near: bool) -> Window {
         match is_near {
             true => Window { slots: EXCHANGE_WINDOW, max: EXCHANGE_WINDOW },
@@ -22,7 +22,7 @@ impl Window {
         }
     }
 
-    /// A slot was compared.
+    /// Additive increase, after a slot was compared.
     pub(super) fn widen(&mut self) {
         self.slots = (self.slots + 1).min(self.max);
     }
