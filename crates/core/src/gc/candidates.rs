@@ -8,7 +8,7 @@ use crate::{hlc::Hlc, slot::Slot};
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
-/// The memory of a candidate beside its key.
+/// The memory that a candidate needs in addition to its key.
 const KEY_OVERHEAD_BYTES: usize = 32;
 
 /// The GC candidates of a shard.

@@ -1,5 +1,5 @@
-//! Decides which slots need a GC round, and which have records to collect. Each tick looks at a few slots, cell by
-//! cell. The coordinator of a round is the first healthy owner in the preference list.
+//! Decides which slots need a GC round, and which have records to collect. Each tick checks a few slots, cell by cell.
+//! The coordinator of a round is the first healthy owner in the preference list.
 
 use super::GarbageCollector;
 use crate::{
@@ -34,8 +34,8 @@ impl GarbageCollector {
         if cx.leaves_total(slot).is_some() {
             return;
         }
-        // Not the clock of writes: it stays ahead when all wall clocks are set back, and live records would be
-        // collected.
+        // The wall clock, not the hybrid clock: the hybrid clock stays ahead when all wall clocks are set back, so live
+        // records would be collected.
         let now = Hlc::from_wall_ms(cx.now.wall_ms);
         let first_and_gone =
             |sums: &[tree::Sum]| Some((tree::bucket_ends(sums).min()?, tree::gone(sums, now)));

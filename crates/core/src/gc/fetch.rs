@@ -22,7 +22,7 @@ pub(super) enum FetchPurpose {
     Pull,
     /// An owner fetches what the coordinator has.
     Push,
-    /// A new owner fetches what an old one has, for a layout change and not for a round.
+    /// A new owner fetches the records of an old owner, for a layout change and not for a round.
     CatchUp,
 }
 

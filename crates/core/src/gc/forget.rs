@@ -1,8 +1,8 @@
 //! Collects records (rule R8) in slots whose digest tree has a bucket at or below the GC watermark. Most of their keys
 //! are [`candidates`](super::candidates). If the tree shows more garbage, the slot is *swept*: scanned page by page.
 //!
-//! Each record is checked again just before it is removed. The same batch stores in the slot how far this server's own
-//! counters went. A record with a version that does not expire is never removed.
+//! Each record is checked again just before it is removed. The same batch saves this server's highest used counter in
+//! the slot metadata. A record with a version that does not expire is never removed.
 
 use super::GarbageCollector;
 use crate::{
@@ -25,7 +25,7 @@ use bytes::Bytes;
 /// The progress of a scan for garbage in one slot.
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
-    /// The page that is awaited.
+    /// The pending read of a page.
     job: Option<JobId>,
     after: Option<Bytes>,
     /// The slot had no candidates when the sweep began, so the sweep adds the keys that become collectable soon.
@@ -65,7 +65,7 @@ impl GarbageCollector {
         }
     }
 
-    /// Time passed: removes some records and asks for some pages, fewer while the server is busy.
+    /// Time passed: removes some records and reads some pages, fewer while the server is busy.
     pub(super) fn advance_sweeps(&mut self, cx: &mut Context<'_>) {
         let busy = cx.load.busy;
         let grant = (if busy { SWEEP_TICK_RECORDS / 8 } else { SWEEP_TICK_RECORDS }) as i64;
@@ -142,7 +142,7 @@ impl GarbageCollector {
         true
     }
 
-    /// The record that a task needs has been read.
+    /// Runs a task with the record of its key.
     pub(crate) fn run(
         &mut self,
         slot: Slot,
@@ -158,7 +158,7 @@ impl GarbageCollector {
     }
 
     fn forget_record(&mut self, slot: Slot, key: &Bytes, current: &Current, cx: &mut Context<'_>) {
-        // A proposal may have been computed from the value that the record has deleted.
+        // A pending proposal may have been computed from the value that this record deletes.
         let is_needed = cx.may_hold_proposal(slot, key) && !cx.config.bug.is(Bug::CollectedUnderProposal);
         if is_collectable(slot, &current.record, cx) && !is_needed && cx.admits_cleanup() {
             cx.forget(slot, key, current);
@@ -181,8 +181,8 @@ fn candidate_bytes(cx: &Context<'_>) -> usize {
     GC_CANDIDATE_BYTES / usize::from(cx.config.shards)
 }
 
-/// Whether a record may be removed: all its versions have expired, no write can arrive any more that the record would
-/// have to delete, and the trees of other owners do not count the record either.
+/// Whether a record may be removed: all its versions have expired, no older write that the record must suppress can
+/// still arrive, and the digest trees of the other owners no longer count the record.
 fn is_collectable(slot: Slot, record: &Record, cx: &Context<'_>) -> bool {
     let from = tree::collectable_from(record).filter(|_| !record.is_empty());
     cx.holds(slot) && cx.is_complete(slot) && from.is_some_and(|from| from <= gc_watermark(slot, cx))

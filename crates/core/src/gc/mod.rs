@@ -1,12 +1,11 @@
 //! Garbage collection (rules R7 and R8): removes deleted and expired records from the disk without letting deleted
 //! values come back.
 //!
-//! A **GC round** raises the GC watermark W of a slot to an instant f. One of the owners
-//! coordinates it. It asks every server that may hold hints how old they are, has all owners refuse
-//! unknown writes up to f, fetches what each owner has, and has each owner fetch the union. When
-//! all owners have that on disk, W rises to f. A record is **collectable** when all its versions
-//! expire and its bucket of the digest tree ends at or below W: no older write can then arrive that
-//! the record would have to delete.
+//! A **GC round** raises the GC watermark W of a slot to a time f. One of the owners is the coordinator. It asks every
+//! server that may hold hints how old its hints are, has all owners refuse unknown writes up to f, fetches the records
+//! of each owner, and has each owner fetch the union. When all owners have the union on disk, W rises to f. A record is
+//! **collectable** when all its versions expire and its bucket of the digest tree ends at or below W: no older write
+//! that the record must suppress can then arrive.
 //!
 //! | file | owns |
 //! |---|---|
@@ -16,11 +15,11 @@
 //! | `fetch` | fetching the records that a peer has and this server lacks |
 //! | `forget` | collecting records |
 //! | `candidates` | keys whose records become collectable soon |
-//! | `stats` | counters, and the members for which the collection waits |
+//! | `stats` | counters, and the members that block GC |
 //!
-//! W never exceeds the write fence g. Any doubt makes a round void as a whole: a restart, a new incarnation, a new
-//! layout, a missing answer. Nothing is lost by that but the round. Clocks decide how soon something is collected,
-//! never whether that is safe. Slots with nothing to collect cause no messages, so an idle cluster is silent.
+//! W never exceeds the write fence g. Any doubt voids the whole round: a restart, a new incarnation, a new layout, a
+//! missing reply. A void round only has to be repeated. Clocks decide how soon a record is collected, never whether
+//! that is safe. Slots with nothing to collect cause no messages, so an idle cluster is silent.
 //!
 //! Rounds are in memory only, and a restart voids them. Write fences and GC watermarks are durable,
 //! in the slot metadata.
@@ -63,7 +62,7 @@ pub(crate) struct GarbageCollector {
     participations: BTreeMap<Slot, Participation>,
     /// Fetches under way, by session.
     fetches: BTreeMap<u64, RoundFetch>,
-    /// Fetches that wait for a free place. Bounded by the number of rounds and participations.
+    /// Fetches that wait until fewer others are under way. Bounded by the number of rounds and participations.
     queue: VecDeque<FetchSpec>,
     /// Steps to send with the next tick. Steps for slots of one cell share a message.
     outgoing: BTreeMap<(MemberNumber, u16), Vec<(Slot, RoundStep)>>,
@@ -92,7 +91,7 @@ impl GarbageCollector {
         rounds || reads || !self.collecting.is_empty()
     }
 
-    /// A new layout is valid: drops the rounds and lists of the old one.
+    /// The layout has changed: drops the rounds, fetches and candidates of the old layout.
     pub(crate) fn forget(&mut self) {
         self.counters.void += self.rounds.len() as u64;
         self.rounds.clear();
@@ -121,7 +120,7 @@ impl GarbageCollector {
     }
 
     fn send_steps(&mut self, to: MemberNumber, steps: Vec<(Slot, RoundStep)>, cx: &mut Context<'_>) {
-        // A full message leaves an empty queue behind.
+        // The queue is empty if `queue_step` has just sent it as a full message.
         let Some(&(slot, _)) = steps.first() else { return };
         self.counters.frames += 1;
         cx.send(to, Some(slot), 0, Body::Rounds(steps));
@@ -137,7 +136,7 @@ impl GarbageCollector {
         }
     }
 
-    /// Steps of another server have arrived, under the present layout.
+    /// Handles steps that another server has sent under the current layout.
     pub(crate) fn arrived(
         &mut self,
         from: MemberNumber,
@@ -197,13 +196,13 @@ impl GarbageCollector {
         self.fail_fetches_from(peer, cx);
     }
 
-    /// Sends a question of a fetch.
+    /// Sends a request of a fetch.
     fn ask(&mut self, peer: MemberNumber, slot: Slot, ask: Exchange, cx: &mut Context<'_>) {
         self.counters.sent_bytes += ask.bytes() as u64;
         cx.send(peer, Some(slot), 0, Body::Exchange(ask));
     }
 
-    /// Bytes sent as questions of fetches.
+    /// Bytes sent in the requests of fetches.
     pub(crate) fn sent_bytes(&self) -> u64 {
         self.counters.sent_bytes
     }

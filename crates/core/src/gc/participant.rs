@@ -1,5 +1,5 @@
-//! The participant of a GC round that another owner coordinates. On a pull it raises its watermarks and replies. On a
-//! push it fetches the records that it lacks, and confirms when they and its write fence are on disk.
+//! A participant in a GC round that another owner coordinates. On a pull it raises its watermarks and replies. On a
+//! push it fetches the records that it lacks, and confirms when these records and its write fence are on disk.
 //!
 //! An owner takes part in one round of a slot at a time. It refuses another coordinator until the first round ends or
 //! times out. Anything unexpected voids the round, above all a new incarnation of this server.
@@ -81,7 +81,7 @@ impl GarbageCollector {
                 return self.refuse_round(coordinator, slot, round, cx);
             }
         }
-        // A write fence ahead of this server's clock would refuse present writes.
+        // A write fence ahead of this server's clock would refuse new writes.
         let ahead = upto.max(watermark) > cx.clock.read(cx.now);
         let full =
             self.participations.len() >= ROUND_PARTICIPATIONS && !self.participations.contains_key(&slot);
@@ -175,7 +175,7 @@ impl GarbageCollector {
             self.participations.remove(&slot);
             return self.refuse_round(coordinator, slot, round, cx);
         }
-        // This position covers the fetched records, all older records, and the write fence.
+        // This log position covers the fetched records, all older records, and the write fence.
         let lsn = cx.mark_slot(slot, &cx.slot_meta(slot), false);
         if lsn <= cx.durable() || cx.config.bug.is(Bug::ConfirmBeforeSync) {
             return self.confirm(slot, coordinator, round, cx);

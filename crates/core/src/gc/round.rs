@@ -23,7 +23,7 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// The stage of a round.
+/// The phase of a round.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum RoundPhase {
     /// The coordinator has asked for floors and incarnations.
@@ -49,7 +49,7 @@ pub(super) struct Round {
     upto: Hlc,
     /// The owners, and the incarnations in which they take part.
     incarnations: Vec<(MemberNumber, u32)>,
-    /// Members that have not answered in this stage.
+    /// Members that have not answered in this phase.
     left: Members,
     /// Owners that have answered the pull. A second answer is ignored.
     answered: Members,
@@ -151,7 +151,7 @@ impl GarbageCollector {
         self.fetch(FetchSpec { slot, peer: from, incarnation: Some(incarnation), upto, round, purpose }, cx);
     }
 
-    /// Whether the round still needs what is fetched from owners.
+    /// Whether the round is still in its pull phase.
     pub(super) fn pulls(&self, slot: Slot, round: u64) -> bool {
         let it = self.rounds.get(&slot);
         it.is_some_and(|it| it.round == round && it.phase == RoundPhase::Pulling)
@@ -197,7 +197,7 @@ impl GarbageCollector {
         }
     }
 
-    /// Time passed: voids rounds that take too long, and goes on with those that may have waited for the log.
+    /// Time passed: voids rounds that take too long, and advances rounds that may have waited for a sync of the log.
     pub(super) fn rounds_tick(&mut self, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
         let slots: Vec<Slot> = self.rounds.keys().copied().collect();
@@ -223,8 +223,8 @@ impl GarbageCollector {
         }
     }
 
-    /// Begins no round of the slot for a while. Later owners in the preference list back off longer: otherwise two
-    /// owners that both step in for a neglected slot would void each other's rounds for ever.
+    /// Delays the next round of the slot. Later owners in the preference list back off longer: otherwise two owners
+    /// that both take over an overdue slot would void each other's rounds for ever.
     fn back_off(&mut self, slot: Slot, cx: &Context<'_>) {
         let place = cx.layout_record.holders(slot).iter().position(|owner| *owner == cx.config.me);
         let backoff_ms = ROUND_BACKOFF_MS + ROUND_TURN_MS * place.unwrap_or(0) as u64;
@@ -239,7 +239,7 @@ impl GarbageCollector {
         slots.into_iter().for_each(|slot| self.void_round(slot, cx));
     }
 
-    /// Notes which members stop the rounds of a slot: they do not answer, refuse, or hold older writes.
+    /// Backs off, and notes which members block the rounds of a slot: they do not answer, refuse, or hold older writes.
     fn round_waits(&mut self, slot: Slot, on: Members, cx: &Context<'_>) {
         self.back_off(slot, cx);
         let wait = self.waits.entry(slot).or_insert(Wait { on: Members::new() });
@@ -248,7 +248,7 @@ impl GarbageCollector {
         }
     }
 
-    /// Begins the next stage if all members have answered.
+    /// Begins the next phase if all members have answered.
     fn advance_round(&mut self, slot: Slot, cx: &mut Context<'_>) {
         let few = usize::from(cx.config.bug.is(Bug::RoundWithoutAll));
         let it = self.rounds.get(&slot).expect("only a running round advances");
@@ -296,7 +296,7 @@ impl GarbageCollector {
     }
 
     fn begin_push(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        // This position covers the write fence and all local records, fetched or not.
+        // This log position covers the write fence and all local records, fetched or not.
         let lsn = cx.mark_slot(slot, &cx.slot_meta(slot), false);
         let (watermarks, root) = (cx.watermarks(slot), cx.known_root(slot));
         let me = cx.config.me;
@@ -328,8 +328,8 @@ impl GarbageCollector {
     }
 }
 
-/// The members that a round asks for floors: the other holders and the stand-ins. If there was an earlier layout, others
-/// may hold hints from it. They are asked until they report that they hold none: after that they take none either.
+/// The members that a round asks for floors: the other holders and the stand-ins. Any other member may still have hints
+/// from an earlier layout, so it is asked too, until it reports that it has none. After that report it accepts none.
 fn asked_for_floors(slot: Slot, cx: &Context<'_>) -> Members {
     let me = cx.config.me;
     let (holders, stand_ins) = (cx.layout_record.holders(slot), cx.layout_record.stand_ins(slot));

@@ -1,10 +1,10 @@
-//! Counters of garbage collection, and the members for which it waits.
+//! Counters of garbage collection, and the members that block it.
 
 use super::GarbageCollector;
 use crate::{hlc::Hlc, ids::MemberNumber, task::Members};
 use alloc::collections::BTreeMap;
 
-/// What a shard has collected, and what waits.
+/// GC counters of a shard, and its backlog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct GcStats {
     /// Rounds begun as the coordinator.
@@ -35,7 +35,7 @@ pub struct GcStats {
     pub oldest_wait_ms: u64,
 }
 
-/// Why the rounds of a slot have no result.
+/// Why the rounds of a slot fail.
 #[derive(Clone, Debug)]
 pub(super) struct Wait {
     /// The members that do not answer, refuse, or hold older writes.
@@ -69,7 +69,7 @@ struct Pass {
 }
 
 impl Counters {
-    /// Counts a slot. `since`: when the first of its records could have been collected, if its GC watermark is too low.
+    /// Counts a slot whose GC watermark is too low. `since`: when its first record became due; `None` if none is due.
     pub(super) fn look(&mut self, since: Option<Hlc>, now: Hlc) {
         let Some(since) = since else { return };
         self.pass.slots += 1;
@@ -113,7 +113,7 @@ impl GarbageCollector {
         !self.rounds.is_empty() || !self.participations.is_empty()
     }
 
-    /// The members that hold up the rounds that this shard coordinates, each with the number of slots.
+    /// The members that block the rounds that this shard coordinates, each with the number of blocked slots.
     pub(crate) fn waits_for(&self) -> BTreeMap<MemberNumber, u64> {
         let mut members = BTreeMap::new();
         for member in self.waits.values().flat_map(|wait| &wait.on) {
