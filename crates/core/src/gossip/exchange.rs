@@ -1,8 +1,8 @@
-//! Rounds of gossip: which members to contact, what to send, and what to take over from their messages.
+//! Rounds of gossip: which members to contact, what to send, and what to merge from their messages.
 //!
-//! The size of messages is limited. A digest that cannot list all members has this server and a part of the others, and
-//! the next digest continues where that part ended. If not all entries fit into a message, a random part is sent, and
-//! the receiver asks for the others again. So everything arrives in the end, however many members there are.
+//! The size of messages is limited. A digest that cannot list all members lists this server and a window of the others,
+//! and the next digest continues after that window. If not all entries fit into a message, a random subset is sent, and
+//! the receiver requests the rest again. So everything arrives eventually, however many members there are.
 
 use super::{Beat, FANOUT, Gossip, GossipEntry, GossipMessage, GossipOut, GossipState, MemberProgress};
 use crate::{
@@ -52,8 +52,8 @@ impl Gossip {
         if !back.is_empty() {
             to.push(back[self.random.below(back.len())]);
         }
-        // A member that this server cannot hear may still hear this server. So members that do not answer fill the
-        // places that are left.
+        // A member that this server cannot hear may still hear this server. So members that do not answer fill the rest
+        // of the fan-out.
         let spare = FANOUT.saturating_sub(to.len()).max(usize::from(self.random.below(RETRY_ROUNDS) == 0));
         for place in 0..spare.min(poor.len()) {
             let chosen = place + self.random.below(poor.len() - place);
@@ -121,7 +121,7 @@ impl Gossip {
         }
     }
 
-    /// The answer to a digest: what its sender lacks, and which entries this server needs. `None` if both agree.
+    /// The reply to a digest: what its sender lacks, and which entries this server needs. `None` if both know the same.
     fn compare(
         &mut self,
         from: MemberNumber,
@@ -146,8 +146,8 @@ impl Gossip {
             }
         }
         self.take_marks(from, marks, now_ms, out);
-        // A quarter of the message is reserved for wanted members and a quarter for entries. If heartbeats could take
-        // all of it, epochs and suspicions would not get through.
+        // A quarter of the message is reserved for requested members and a quarter for entries. If heartbeats could
+        // fill the message, epochs and suspicions would not get through.
         let quarter = GOSSIP_BYTES / 4;
         let wants = self.some_of(&wants, quarter, |&member| member_bytes(member));
         let free_bytes =
@@ -204,8 +204,8 @@ impl Gossip {
             }
             let down_after_ms = self.config.down_after_ms;
             let known = &mut self.members[at];
-            // Only an equal heartbeat confirms that the member stands still. A lower one may mean that the sender has
-            // just started.
+            // Only an equal heartbeat confirms that the member's heartbeat has stalled. A lower one may mean that the
+            // sender has just started.
             if !known.advance(mark.beat, now_ms) && mark.beat == known.beat && from != mark.member {
                 known.agree(from, down_after_ms, now_ms);
             }
@@ -238,9 +238,9 @@ impl Gossip {
         }
     }
 
-    /// Another member has sent a beat of this server. If it is of a later process, the data folder of this one is a
-    /// copy or outdated. If it is a higher heartbeat of this process, it is forged; then this server continues above
-    /// it, so that its own heartbeats are not ignored.
+    /// Handles this server's own beat as another member reports it. A beat of a later process means that the local data
+    /// folder is a copy or outdated. A higher heartbeat of the current process is forged; this server then continues
+    /// above the forged value, so that its real heartbeats are not ignored.
     fn hear_of_myself(&mut self, beat: Beat, out: &mut GossipOut) {
         if beat.generation > self.config.starts {
             out.outlived |= !core::mem::replace(&mut self.outlived, true);
@@ -254,7 +254,7 @@ impl Gossip {
         }
     }
 
-    /// Chooses a random member to ask for a newer layout, among those that answer and say that they have one.
+    /// Requests a newer layout from a random member that answers and gossips a higher epoch.
     fn pull(&mut self, now_ms: u64, answers: &dyn Fn(MemberNumber) -> bool, out: &mut GossipOut) {
         let newer = self.members.iter().filter(|known| known.contents.epoch > self.epoch);
         let newer: Vec<MemberNumber> =

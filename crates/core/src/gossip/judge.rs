@@ -1,8 +1,8 @@
 //! Judges which members are down.
 //!
-//! A member is down if three things are true at once: its heartbeat has stood still for longer than its time limit,
-//! another live server has seen no more either, and the member does not answer this server. If no other server is live,
-//! the second is not needed.
+//! A member is down if three conditions hold together: its heartbeat has stalled for longer than its time limit,
+//! another live server has seen no higher heartbeat either, and the member does not answer this server. If no other
+//! server is live, the second condition is waived.
 //!
 //! A member is up again after a higher heartbeat and an answer, or after two higher heartbeats. It is also up if it has
 //! answered for a whole time limit, because its heartbeats may have started again at a lower number.
@@ -41,7 +41,7 @@ impl Gossip {
                 answers_ms: None,
             });
             if verdict == Verdict::Up {
-                // The member may be back by its answers alone, so its heartbeat gets a whole time limit again.
+                // The member may be up only because it answers, so its heartbeat gets a full time limit again.
                 known.increased_ms = now_ms;
             }
             out.verdicts.push((number, verdict));
@@ -67,13 +67,13 @@ impl Gossip {
         known.beat > down.at || now_ms.saturating_sub(since_ms) >= window_ms
     }
 
-    /// Whether the entry of another live server says that this member's heartbeat stands still.
+    /// Whether the entry of another live server reports this member's heartbeat as stale.
     fn is_suspected_by_another(&self, at: usize, now_ms: u64) -> bool {
         self.accusers(at, now_ms).next().is_some()
     }
 
-    /// The live servers whose entries say that a member's heartbeat stands still, at the beat that this server knows or
-    /// at a higher one.
+    /// The live servers whose entries report a member's heartbeat as stale, at or above the beat that this server
+    /// knows.
     pub(super) fn accusers(&self, at: usize, now_ms: u64) -> impl Iterator<Item = MemberNumber> {
         let suspect = &self.members[at];
         self.members.iter().filter_map(move |witness| {
@@ -81,7 +81,7 @@ impl Gossip {
             let live = witness.member != self.config.me
                 && witness.member != suspect.member
                 && witness.down.is_none()
-                // The entry is from its present process.
+                // The entry is from the witness's current process.
                 && witness.written.generation == witness.beat.generation
                 && !witness.is_stale(self.config.down_after_ms, now_ms);
             (live && witness.contents.suspects.iter().any(accuses)).then_some(witness.member)
@@ -94,8 +94,8 @@ impl Gossip {
         others.into_iter().all(|known| known.is_stale(self.config.down_after_ms, now_ms))
     }
 
-    /// The heartbeats that stand still, for this server's entry, sorted by member. If there are too many, those that
-    /// have stopped last.
+    /// The stale heartbeats, for this server's entry, sorted by member. If there are too many, the most recently
+    /// stalled are kept.
     pub(super) fn suspicions(&self, now_ms: u64) -> Vec<Suspicion> {
         let stale = self.members.iter().filter(|known| {
             known.member != self.config.me && known.is_stale(self.config.down_after_ms, now_ms)

@@ -1,4 +1,4 @@
-//! What this server knows of one member, and since when it has seen the member's heartbeat stand still.
+//! What this server knows of one member, and when it last saw the member's heartbeat increase.
 
 use super::{Beat, GossipState, MemberProgress};
 use crate::{
@@ -10,7 +10,7 @@ use alloc::boxed::Box;
 /// The state of a member that is down.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Down {
-    /// The last known beat when it was judged down.
+    /// The last known beat when the member was judged down.
     pub(super) at: Beat,
     /// Since when, in monotonic milliseconds.
     pub(super) since_ms: u64,
@@ -29,7 +29,7 @@ pub(super) struct KnownMember {
     pub(super) written: Beat,
     /// In a box, so that the heartbeats of all members are close together in memory.
     pub(super) contents: Box<GossipState>,
-    /// When the heartbeat last increased for this server, in monotonic milliseconds.
+    /// When this server last saw the heartbeat increase, in monotonic milliseconds.
     pub(super) increased_ms: u64,
     /// Mean milliseconds between two increases, times 16.
     mean_16ms: u64,
@@ -61,13 +61,13 @@ impl KnownMember {
         }
     }
 
-    /// Takes over a beat if it is higher than the known one. Returns whether it is.
+    /// Adopts a beat if it is higher than the known beat. Returns true if so.
     pub(super) fn advance(&mut self, beat: Beat, now_ms: u64) -> bool {
         if beat <= self.beat {
             return false;
         }
         if self.beat.generation == beat.generation {
-            // Limited, because otherwise this server would notice the next silence too late after one long silence.
+            // Capped, or one long silence would delay the detection of the next.
             let sample_ms = now_ms.saturating_sub(self.increased_ms).min(GOSSIP_WINDOW_MS);
             self.mean_16ms = (self.mean_16ms * 7 + sample_ms * 16) / 8;
         }
@@ -80,12 +80,12 @@ impl KnownMember {
         true
     }
 
-    /// The time limit: how long the heartbeat may stand still, in milliseconds.
+    /// The time limit: how long the heartbeat may stall, in milliseconds.
     pub(super) fn window_ms(&self, down_after_ms: u64) -> u64 {
         down_after_ms.max(GOSSIP_INTERVALS * self.mean_16ms / 16)
     }
 
-    /// Whether the heartbeat has stood still for too long.
+    /// Whether the heartbeat has stalled for at least its time limit.
     pub(super) fn is_stale(&self, down_after_ms: u64, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.increased_ms) >= self.window_ms(down_after_ms)
     }
@@ -97,7 +97,7 @@ impl KnownMember {
         }
     }
 
-    /// This server itself was stalled, so the silence meanwhile does not count.
+    /// This server itself was stalled, so the member's silence during the stall does not count.
     pub(super) fn restart_window(&mut self, now_ms: u64) {
         self.increased_ms = now_ms;
         self.agreed = None;

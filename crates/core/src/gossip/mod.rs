@@ -1,14 +1,14 @@
 //! Failure detection by gossip: spreads the heartbeats of all members and judges which members are down.
 //! `docs/internals/gossip.md` explains it.
 //!
-//! Each server has one [`Gossip`]. In each round it adds one to its own heartbeat and exchanges what it knows of all
-//! members with a few random ones. It writes only its own [`GossipEntry`]. A heartbeat that has stood still for too long is
-//! *stale*. Its member is *down* if another live server has seen no more either and the member does not answer this
-//! server.
+//! Each server has one [`Gossip`]. In each round it increments its own heartbeat and exchanges what it knows of all
+//! members with a few random members. It writes only its own [`GossipEntry`]. A heartbeat that has stalled for too long
+//! is *stale*. Its member is *down* if another live server has seen no higher heartbeat either, and the member does not
+//! answer this server.
 //!
 //! A verdict never changes who owns a slot or how many answers are a quorum. Whatever a peer sends, no message exceeds
-//! [`GOSSIP_BYTES`](crate::limits::GOSSIP_BYTES), no member is added that is not in the layout, and no heartbeat goes
-//! back.
+//! [`GOSSIP_BYTES`](crate::limits::GOSSIP_BYTES), no member is added that is not in the layout, and no heartbeat
+//! decreases.
 //!
 //! This module has no links and sends no pings: the caller says which members answer. It does not install layouts
 //! either, but only says which member has a newer one.
@@ -41,7 +41,7 @@ use smallvec::SmallVec;
 /// How many members a round contacts.
 pub const FANOUT: usize = 3;
 
-/// How many members are searched from the expected position on, before the whole list is.
+/// How many entries `place` scans from the expected position before it falls back to binary search.
 const NEAR: usize = 8;
 
 /// Settings, fixed at the start.
@@ -53,8 +53,8 @@ pub struct GossipConfig {
     pub starts: u32,
     /// Milliseconds between two rounds.
     pub interval_ms: u64,
-    /// A heartbeat that stands still for this long is stale, in milliseconds. The limit is higher for a member whose
-    /// heartbeats usually arrive rarely.
+    /// A heartbeat that stalls for this long is stale, in milliseconds. The limit is higher for a member whose
+    /// heartbeats usually arrive at long intervals.
     pub down_after_ms: u64,
     /// This server's addresses.
     pub addresses: Addresses,
@@ -74,11 +74,11 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Takes this from the layout record. While a change is under way, its new members take part as well.
+    /// Extracts the membership from a layout record. During a layout change, the new members are included.
     pub fn of(record: &LayoutRecord) -> Membership {
         Membership {
             epoch: record.epoch(),
-            // Servers of the first release know the first layout only, and compare this hash of it.
+            // Servers of the first release know only the first layout, and compare the hash of the layout, not of the record.
             digest: match record.epoch() {
                 Epoch(1) => SipHasher24::new().hash(&record.layout().encode()),
                 _ => record.digest() as u64,
@@ -99,7 +99,7 @@ pub struct GossipOut {
     pub pulls: Vec<MemberNumber>,
     /// Members that have another layout with the same number.
     pub conflicts: Vec<MemberNumber>,
-    /// Another member knows a later process of this server: the data folder of this one is a copy or outdated.
+    /// Another member knows a later process of this server: the local data folder is a copy or outdated.
     pub outlived: bool,
     /// Members whose entries have changed.
     pub changed: Vec<MemberNumber>,
@@ -150,7 +150,7 @@ impl Gossip {
         gossip
     }
 
-    /// A layout is valid from now on. Members that it lacks are forgotten.
+    /// Switches to a new layout, and forgets the members that are not in it.
     pub fn on_layout(&mut self, membership: &Membership, now_ms: u64) {
         (self.epoch, self.digest) = (membership.epoch, membership.digest);
         let mut before = core::mem::take(&mut self.members).into_iter().peekable();
@@ -180,7 +180,7 @@ impl Gossip {
         self.load[..READY].copy_from_slice(&load);
     }
 
-    /// Sets how many hints this server holds. If it dies, an operator wants to know.
+    /// Sets how many hints this server holds. Operators need that number if the server dies.
     pub fn set_hints(&mut self, hints: u64) {
         self.load[HINTS] = hints;
     }
@@ -190,7 +190,7 @@ impl Gossip {
         self.load[REPORT] = report.encode();
     }
 
-    /// Sets [`GossipState::condition`]. Unlike the rest of the load, a change is told with the next heartbeat.
+    /// Sets [`GossipState::condition`]. Unlike the rest of the load, a new value goes out with the next heartbeat.
     pub fn set_condition(&mut self, condition: u64) {
         if self.load.get(CONDITION) != Some(&condition) {
             self.load.resize(CONDITION + 1, 0);
@@ -203,7 +203,7 @@ impl Gossip {
     pub fn on_tick(&mut self, now_ms: u64, answers: &dyn Fn(MemberNumber) -> bool, out: &mut GossipOut) {
         self.wake(now_ms);
         if now_ms >= self.next_round_ms {
-            // A random part in the interval, so that servers that started together do not all send at the same time.
+            // Jitter, so that servers that started together do not all send at the same time.
             let interval_ms = self.config.interval_ms;
             let spread = usize::try_from(interval_ms / 4).unwrap_or(0);
             self.next_round_ms = now_ms + interval_ms - interval_ms / 8 + self.random.below(spread) as u64;
@@ -213,7 +213,7 @@ impl Gossip {
         self.judge(now_ms, answers, out);
     }
 
-    /// A message of a member.
+    /// Handles a message from a member.
     pub fn on_message(
         &mut self,
         from: MemberNumber,
@@ -228,7 +228,7 @@ impl Gossip {
         self.take(from, message, now_ms, out);
     }
 
-    /// If this server itself stood still, restarts the time limits of all members.
+    /// If this server itself was stalled, restarts the time limits of all members.
     fn wake(&mut self, now_ms: u64) {
         let before_ms = self.awake_ms.replace(now_ms).unwrap_or(now_ms);
         if now_ms.saturating_sub(before_ms) <= GOSSIP_STALL_MS {
@@ -238,7 +238,7 @@ impl Gossip {
         self.members.iter_mut().for_each(|known| known.restart_window(now_ms));
     }
 
-    /// Updates this server's entry: adds one to the heartbeat, and takes over what has changed.
+    /// Increments this server's heartbeat, and rewrites its entry if the state has changed.
     fn beat(&mut self, now_ms: u64) {
         let suspects = self.suspicions(now_ms);
         let starts = self.config.starts;
@@ -274,8 +274,8 @@ impl Gossip {
         own.written = own.beat;
     }
 
-    /// The index of a member in the list. Messages list members in the same order, with gaps. So the search begins at
-    /// `hint` and goes on in the whole list only if the member is not near.
+    /// The index of a member in the list. Messages list members in the same order, with gaps. So a short scan from the
+    /// index `hint` comes first, and binary search is the fallback.
     fn place(&self, member: MemberNumber, hint: usize) -> Option<usize> {
         let near = self.members.iter().enumerate().skip(hint).take(NEAR);
         let found = near.take_while(|(_, known)| known.member <= member).last();

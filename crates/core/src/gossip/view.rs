@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 pub enum MemberState {
     /// Its heartbeat increases.
     Up,
-    /// Its heartbeat has stood still for too long, but the member answers, or no other server has confirmed it yet.
+    /// Its heartbeat has stalled for too long, but the member answers, or no other server has confirmed the stall yet.
     Stale,
     /// See [`Verdict::Down`](super::Verdict::Down).
     Down,
@@ -26,7 +26,7 @@ pub struct MemberView {
     pub beat: Beat,
     /// Milliseconds since that beat arrived.
     pub age_ms: u64,
-    /// The time limit for the next one, in milliseconds.
+    /// The time limit for the next beat, in milliseconds.
     pub window_ms: u64,
     /// Since when it is down, in monotonic milliseconds.
     pub down_since_ms: Option<u64>,
@@ -90,7 +90,7 @@ impl Gossip {
         self.place(member, 0).is_some_and(|at| self.members[at].down.is_some())
     }
 
-    /// How often this server stood still for so long that the time limits of all members were restarted.
+    /// How often this server stalled for so long that the time limits of all members were restarted.
     pub fn stalls(&self) -> u64 {
         self.stalls
     }
