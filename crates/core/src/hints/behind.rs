@@ -1,5 +1,5 @@
 //! Notes in which slots an owner is behind: it has missed a write, and no stand-in holds a hint for it. That happens
-//! when enough other owners have the write and there was no room for a hint, or when the hint is damaged.
+//! when enough other owners have the write and a stand-in could not store the hint, or when the hint is damaged.
 //!
 //! The notes are in memory only. Without them anti-entropy finds the same differences, but later.
 
@@ -33,7 +33,7 @@ impl Behind {
         self.slots.iter().copied()
     }
 
-    /// The owner was told that it is behind in the slot.
+    /// Removes a note once the owner has been notified.
     pub(crate) fn notified(&mut self, owner: MemberNumber, slot: Slot) {
         self.slots.remove(&(owner, slot));
     }

@@ -1,4 +1,4 @@
-//! Every change of stored hints.
+//! All updates of stored hints.
 
 use super::{
     Hints, Targets,
@@ -49,7 +49,7 @@ impl StoredHints {
     }
 }
 
-/// Tells the coordinator, if an operation awaits the answer, that its write is refused.
+/// Sends a refusal to the coordinator, if an operation awaits the reply.
 fn refuse(to: MemberNumber, op: Option<OpId>, slot: Slot, verdict: WriteVerdict, cx: &mut Context<'_>) {
     if let Some(op) = op {
         cx.send(to, Some(slot), 0, Body::WriteAck { op, verdict });
@@ -57,7 +57,7 @@ fn refuse(to: MemberNumber, op: Option<OpId>, slot: Slot, verdict: WriteVerdict,
 }
 
 impl Hints {
-    /// Holds a write of another server for owners that are down.
+    /// Stores another server's write as a hint for owners that are down.
     pub(crate) fn keep(
         &mut self,
         from: MemberNumber,
@@ -95,7 +95,7 @@ impl Hints {
         cx.answer(from, at.slot, lsn, Body::WriteAck { op, verdict });
     }
 
-    /// The hints for the key cannot be read, so the write of another server is not held.
+    /// Refuses another server's write, because the stored hints of its key cannot be read.
     pub(crate) fn refuse_to_keep(
         &mut self,
         from: MemberNumber,
@@ -108,8 +108,8 @@ impl Hints {
         refuse(from, op, slot, WriteVerdict::Refused, cx);
     }
 
-    /// If no operation waits, enough other servers have the write. Then anti-entropy brings it to the owners that
-    /// missed it.
+    /// Marks the targets as behind if no operation awaits the reply. In that case enough other servers have the write,
+    /// and anti-entropy brings it to the targets.
     fn note_missed(&mut self, op: Option<OpId>, slot: Slot, targets: &Targets, cx: &Context<'_>) {
         if op.is_none() {
             self.behind.note(slot, targets, cx.counted_owners(slot));
@@ -181,7 +181,7 @@ impl Hints {
         cx: &mut Context<'_>,
     ) {
         if matches!(cx.admits(), Err(Refusal::Backlog | Refusal::Failed)) {
-            // The hint stays, is delivered once more, and is dropped then.
+            // The hint stays. It is delivered again later, and dropped then.
             return;
         }
         let mut after = at.held.clone();
@@ -196,8 +196,8 @@ impl Hints {
         }
     }
 
-    /// Directs hints for servers that no longer own the slot to its present owners, and adds the targets that a change
-    /// of the layout brings.
+    /// Redirects hints for servers that no longer own the slot to its current owners, and adds the targets that a
+    /// layout change requires.
     pub(crate) fn retarget(&mut self, at: &StoredHints, cx: &mut Context<'_>) {
         let mut after = at.held.clone();
         let turned = after.retarget(cx.counted_owners(at.slot));

@@ -1,5 +1,5 @@
-//! The hints of a stand-in for one key: the unchanged writes that owners have missed, each with the owners that it is
-//! for.
+//! A stand-in's hints for one key: the unchanged writes that owners have missed, each with its *targets*, the owners
+//! that still need it.
 //!
 //! Hints are not joined (rule R6): owners get them one by one and judge each by its own time. A hint is dropped before
 //! its delivery only if a later hint for the same owner includes all its dots and its mark. The stand-in joins the
@@ -18,7 +18,7 @@ use bytes::Bytes;
 
 /// First byte of the stored form.
 const FORMAT: u8 = 1;
-/// The highest number of hints for one key. Another one is refused.
+/// The maximum number of hints for one key. Further hints are refused.
 pub(crate) const HINTS_PER_KEY: usize = SIBLINGS;
 
 /// A write that a stand-in holds for owners.
@@ -26,7 +26,7 @@ pub(crate) const HINTS_PER_KEY: usize = SIBLINGS;
 pub(crate) struct Hint {
     /// Exactly as it was created.
     pub(crate) write: Write,
-    /// Owners that have not got the write from this server, sorted and never empty.
+    /// Owners to which this server has not delivered the write yet. Sorted, and never empty.
     pub(crate) targets: Targets,
 }
 
@@ -48,7 +48,7 @@ impl KeyHints {
         if ours.is_empty() {
             return true;
         }
-        // Owners that get this write need no earlier hint that it includes.
+        // The targets of this write no longer need the earlier hints that it supersedes.
         for hint in self.hints.iter_mut().filter(|hint| supersedes(write, &hint.write)) {
             hint.targets.retain(|target| !ours.contains(target));
         }
@@ -84,7 +84,7 @@ impl KeyHints {
         changed
     }
 
-    /// Adds targets to the hints up to this time. Returns whether that changes anything.
+    /// Adds targets to the hints whose time is at most `until`. Returns whether that changes anything.
     pub(crate) fn widen(&mut self, targets: &[MemberNumber], until: Hlc) -> bool {
         let before = self.shape();
         for hint in self.hints.iter_mut().filter(|hint| hint.write.time <= until) {
@@ -99,7 +99,7 @@ impl KeyHints {
         self.hints.iter().any(|hint| hint.write.time <= until && lacks(hint))
     }
 
-    /// Drops the hints that at most this many owners lack. Returns whether that changes anything.
+    /// Drops the hints that have at most `most` targets left. Returns whether that changes anything.
     pub(crate) fn drop_missed_by(&mut self, most: usize) -> bool {
         let before = self.hints.len();
         self.hints.retain(|hint| hint.targets.len() > most);

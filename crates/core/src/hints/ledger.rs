@@ -18,7 +18,7 @@ pub struct HintStats {
     pub held: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// The time of the oldest one.
+    /// The time of the oldest hint.
     pub oldest: Option<Hlc>,
     /// Delivered since the start.
     pub delivered: u64,
@@ -26,7 +26,7 @@ pub struct HintStats {
     pub refused: u64,
     /// Received as an owner since the start.
     pub taken: u64,
-    /// Found damaged on the disk since the start. The owners that they were for are behind.
+    /// Found damaged on the disk since the start. Their targets count as behind.
     pub lost: u64,
     /// Slots in which an owner has missed a write that no stand-in holds for it, counted for each owner.
     pub behind: u64,
@@ -58,9 +58,9 @@ pub(crate) struct Ledger {
     targets: BTreeMap<MemberNumber, Count>,
     bytes: u64,
     held: u64,
-    /// For each owner, the number of hints of each time.
+    /// For each owner, the number of hints per timestamp.
     times: BTreeMap<MemberNumber, BTreeMap<Hlc, u32>>,
-    /// For each slot, the number of hints of each time.
+    /// For each slot, the number of hints per timestamp.
     slot_times: BTreeMap<Slot, BTreeMap<Hlc, u32>>,
     /// Slots with hints that are not counted yet. `None` before [`Ledger::begin`].
     uncounted: Option<BTreeSet<Slot>>,
@@ -91,7 +91,7 @@ impl Ledger {
         self.uncounted.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
-    /// Whether there is no hint, as far as is known for certain.
+    /// Whether this shard certainly has no hints. False until all slots are counted.
     pub(super) fn is_empty(&self) -> bool {
         self.is_counted() && self.counts.is_empty()
     }
@@ -102,7 +102,7 @@ impl Ledger {
         counted.chain(self.uncounted.iter().flatten().copied()).collect()
     }
 
-    /// All hints of the slot are counted.
+    /// Notes that all hints of the slot are counted.
     pub(super) fn counted(&mut self, slot: Slot) {
         if let Some(slots) = &mut self.uncounted {
             slots.remove(&slot);
@@ -122,13 +122,12 @@ impl Ledger {
             && targets.iter().all(|target| held(target) + bytes <= budget.target_bytes)
     }
 
-    /// The hints for a key have changed.
+    /// Updates the counts after the hints for a key have changed.
     pub(super) fn change(&mut self, slot: Slot, before: &KeyHints, after: &KeyHints) {
         before.hints.iter().for_each(|hint| self.remove(slot, hint));
         after.hints.iter().for_each(|hint| self.add(slot, hint));
     }
 
-    /// Counts a hint.
     pub(super) fn add(&mut self, slot: Slot, hint: &Hint) {
         let bytes = bytes(hint);
         for &target in &hint.targets {
@@ -151,7 +150,7 @@ impl Ledger {
             self.forget_time(target, hint.write.time);
             let Some(count) = self.counts.get_mut(&(target, slot)) else { continue };
             if count.hints <= 1 || count.bytes <= bytes {
-                // The whole count, which is too low if hints were given up that can be read after all.
+                // Remove the whole count. It can be too low, if hints that were counted as lost are readable after all.
                 let count = self.counts.remove(&(target, slot)).unwrap_or_default();
                 self.spend(target, count);
                 continue;
@@ -172,7 +171,7 @@ impl Ledger {
         }
     }
 
-    /// Forgets the times of a slot that has no hints left. Until then it keeps the times of hints that were given up.
+    /// Forgets the timestamps of a slot that has no hints left. Timestamps of lost hints stay until then.
     fn forget_times_if_empty(&mut self, slot: Slot) {
         let holds = |target: &MemberNumber| self.counts.contains_key(&(*target, slot));
         if !self.targets.keys().any(holds) || self.slot_times.get(&slot).is_some_and(BTreeMap::is_empty) {
@@ -180,7 +179,7 @@ impl Ledger {
         }
     }
 
-    /// The earliest time of the hints of a slot. It is right only if all of them are counted.
+    /// The earliest time of the hints of a slot. Correct only once all hints of the slot are counted.
     pub(crate) fn lowest(&self, slot: Slot) -> Option<Hlc> {
         self.slot_times.get(&slot)?.keys().next().copied()
     }
@@ -196,7 +195,7 @@ impl Ledger {
         })
     }
 
-    /// The owners that hints are held for, with the bytes of these hints.
+    /// Each target, with the total bytes of its hints.
     pub(crate) fn targets(&self) -> impl Iterator<Item = (MemberNumber, u64)> + '_ {
         self.targets.iter().map(|(&target, held)| (target, held.bytes))
     }
@@ -210,7 +209,7 @@ impl Ledger {
         slots.find(|&slot| self.knows(slot) && !moving.holds_back(slot))
     }
 
-    /// The hints of a slot for this owner cannot be read: gives them up and counts them as lost.
+    /// The hints of a slot for this owner cannot be read: removes them from the ledger and counts them as lost.
     pub(super) fn give_up(&mut self, target: MemberNumber, slot: Slot) {
         let Some(count) = self.counts.remove(&(target, slot)) else { return };
         self.spend(target, count);
@@ -227,7 +226,7 @@ impl Ledger {
             total.bytes -= bytes;
             if total.bytes == 0 {
                 self.targets.remove(&target);
-                // Some may be times of hints that were given up.
+                // Timestamps of lost hints may be left.
                 self.times.remove(&target);
             }
         }
@@ -248,7 +247,7 @@ impl Ledger {
     }
 }
 
-/// Subtracts one hint of this time.
+/// Decrements the count for this timestamp.
 fn take(times: &mut BTreeMap<Hlc, u32>, time: Hlc) {
     if let Some(count) = times.get_mut(&time) {
         *count -= 1;

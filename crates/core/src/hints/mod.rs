@@ -4,12 +4,12 @@
 //! |---|---|
 //! | `key_hints` | the hints for one key, each with the owners that it is for |
 //! | `ledger` | how many hints are held for each owner, and admission of more |
-//! | `keep` | every change of stored hints |
+//! | `keep` | all updates of stored hints |
 //! | `moving` | new targets for hints when the layout changes |
 //! | `promise` | the time below which this server creates and accepts no hints |
 //! | `replay` | deliveries to owners that are back, within the credit that they grant |
 //! | `behind` | slots in which an owner has missed a write that no stand-in holds for it |
-//! | `receive` | how an owner takes the hints that are delivered to it |
+//! | `receive` | how an owner accepts delivered hints |
 //!
 //! What always holds: a hint is the unchanged write. It is dropped for an owner when the owner has it on disk or has
 //! settled it (rule R6), or when a later hint includes it. The same batch raises the slot metadata above all hints that
@@ -57,7 +57,7 @@ pub(crate) struct Hints {
     /// The floors that this server has promised as a stand-in since it started.
     promised: BTreeMap<Slot, Hlc>,
     moving: Moving,
-    /// The log position of the last hint that was removed.
+    /// The log position at which the last delivered hint was removed.
     handed_over: Lsn,
 }
 

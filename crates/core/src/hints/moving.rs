@@ -1,9 +1,9 @@
 //! What a layout change means for hints (rule R26).
 //!
-//! In the stage `Joint` the new owners of a slot become targets of each hint that is held for it, so that a hinted write
-//! is on as many disks after the change as before it. A member that leaves gives its hints away: all owners become
-//! targets, and a hint is done when a quorum of them has it on disk. While the targets of a slot's hints change, none of
-//! its hints is delivered.
+//! In the stage `Joint` the new owners of a slot become targets of all the slot's hints, so that a hinted write is on
+//! as many disks after the layout change as before. A member that leaves hands its hints over: all owners become
+//! targets, and a hint is dropped when a quorum of them has it on disk. While the targets of a slot's hints change,
+//! none of these hints is delivered.
 
 use super::{Hints, key_hints::KeyHints, replay::PagePurpose};
 use crate::{
@@ -23,27 +23,27 @@ pub(super) struct Moving {
     slots: BTreeSet<Slot>,
     cursor: Cursor,
     reading: bool,
-    /// A hint of the slot that is being read had to be changed. Then the slot is read again.
+    /// The current pass over the slot has found a hint that lacks targets, so another pass follows.
     changed: bool,
-    /// Later hints were created under the present record, with the right targets.
+    /// Hints after this time were created under the current layout record, and have the right targets.
     until: Hlc,
 }
 
 impl Moving {
-    /// Whether the hints of a slot may not be delivered now.
+    /// Whether delivery of the slot's hints is suspended while their targets change.
     pub(super) fn holds_back(&self, slot: Slot) -> bool {
         !self.slots.is_empty() && self.slots.contains(&slot)
     }
 }
 
 impl Hints {
-    /// A new record is valid.
+    /// Switches to a new layout record. `before` is the previous record.
     pub(crate) fn follow(&mut self, before: &LayoutRecord, cx: &mut Context<'_>) {
         self.forget_deliveries(cx);
         let now = cx.clock.read(cx.now);
         let me = cx.config.me;
         let old = |slot| before.stand_ins(slot).contains(&me);
-        // A GC round may have closed earlier times, because this server could take no hint of the slot until now.
+        // For slots in which this server becomes a stand-in, GC rounds may have passed earlier times without asking it.
         let begins = Slot::all().filter(|slot| slot.cell() % cx.config.shards == cx.config.shard);
         let begins = begins.filter(|slot| cx.stands_in(*slot) && !old(*slot));
         if !cx.config.bug.is(Bug::NewStandInTakesOldWrites) {
@@ -52,7 +52,7 @@ impl Hints {
         self.begin_moving(cx);
     }
 
-    /// Finds the slots whose hints get more targets. A process may start in the middle of a change.
+    /// Finds the slots whose hints get more targets. Also runs after a start, which may fall into a layout change.
     pub(super) fn begin_moving(&mut self, cx: &mut Context<'_>) {
         let me = cx.config.me;
         self.moving = Moving { until: cx.clock.read(cx.now), ..Moving::default() };
@@ -115,14 +115,14 @@ impl Hints {
         self.moving.until
     }
 
-    /// Whether this server may leave: it holds no hint.
+    /// False while this server is leaving and has hints left, or their removal is not on disk yet.
     pub(crate) fn are_handed_over(&self, cx: &Context<'_>) -> bool {
         let leaves = cx.layout_record.leaves(cx.config.me) && !cx.config.bug.is(Bug::LeavesWithHints);
         !leaves || self.ledger.is_empty() && self.handed_over <= cx.durable()
     }
 
-    /// Whether this server holds no hint of a slot for which it is no stand-in. It takes none, so that stays true under
-    /// this record.
+    /// Whether this server has hints only in slots for which it is a stand-in. It accepts no other hints, so that stays
+    /// true under this layout record.
     pub(crate) fn are_in_place(&self, cx: &Context<'_>) -> bool {
         self.ledger.is_counted() && self.ledger.slots().iter().all(|slot| cx.stands_in(*slot))
     }

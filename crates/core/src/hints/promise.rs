@@ -1,5 +1,5 @@
-//! The promise of a stand-in (rule R6): when it has told a GC round a floor, it neither takes nor creates anything
-//! below that floor for the slot.
+//! The promise of a stand-in (rule R6): once it has reported a floor to a GC round, it neither accepts nor mints writes
+//! of the slot below that floor.
 //!
 //! A promise must survive a restart, although it is not stored. So no promise is later than the time at which the
 //! durable clock reservation was made, and a new process treats everything up to that time as promised.
@@ -8,7 +8,7 @@ use super::Hints;
 use crate::{bug::Bug, hlc::Hlc, replica::Context, slot::Slot};
 
 impl Hints {
-    /// Below this time, this server neither takes nor creates writes for the slot as a stand-in.
+    /// Below this time, this server neither accepts nor mints writes for the slot as a stand-in.
     pub(super) fn promised(&self, slot: Slot, cx: &Context<'_>) -> Hlc {
         let before = crate::clock::promisable(cx.config.clock_floor);
         self.promised.get(&slot).map_or(before, |promised| before.max(*promised))
@@ -25,7 +25,7 @@ impl Hints {
         let oldest = self.ledger.lowest(slot).into_iter().chain(cx.oldest_proposal(slot)).min();
         let held = oldest.filter(|_| !ignores);
         if !cx.stands_in(slot) {
-            // An owner creates and takes nothing below its write fence, but may hold hints from an earlier layout.
+            // No promise is needed: an owner mints and accepts nothing below its write fence. Hints from an earlier layout count.
             return Some(held.unwrap_or(Hlc(u64::MAX)));
         }
         let clock = cx.clock.promisable(cx.now);

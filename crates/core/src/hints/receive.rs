@@ -1,7 +1,7 @@
-//! How an owner takes the hints that a stand-in delivers. It judges each write like one from a
-//! coordinator (rule R4), and acknowledges a delivery when all accepted writes are on disk. It
-//! applies backpressure by rate-limiting the acknowledgements. Otherwise the hints for an owner
-//! that was away for long would saturate its disk and slow clients down.
+//! How an owner accepts the hints that a stand-in delivers. The owner judges each write like a write from a coordinator
+//! (rule R4), and acknowledges a delivery when all accepted writes are on disk. It applies backpressure by
+//! rate-limiting the acknowledgements. Otherwise the hints for an owner that was down for long would saturate its disk
+//! and slow clients down.
 
 use super::Hints;
 use crate::{
@@ -22,9 +22,9 @@ use alloc::{
     vec::Vec,
 };
 
-/// How many bytes a stand-in may have unanswered while this owner is not busy.
+/// How many unacknowledged bytes a stand-in may have in flight while this owner is not busy.
 const IDLE_CREDIT_BYTES: u32 = 128 * 1024;
-/// How many bytes a stand-in may have unanswered while this owner is busy.
+/// How many unacknowledged bytes a stand-in may have in flight while this owner is busy.
 const BUSY_CREDIT_BYTES: u32 = 32 * 1024;
 
 /// Deliveries that are not answered yet.
@@ -35,9 +35,9 @@ pub(super) struct Receiving {
     throttled: VecDeque<Receipt>,
     /// The bytes written for the deliveries in `throttled`.
     throttled_bytes: usize,
-    /// How many bytes may be answered before the next grant. Negative if the last answer was for more.
+    /// Bytes that may be acknowledged before the next refill. Negative if the last acknowledgement overdrew the budget.
     budget: i64,
-    /// Ticks since the last grant.
+    /// Ticks since the last refill.
     ticks: u32,
 }
 
@@ -61,7 +61,7 @@ impl Hints {
         self.takes_many() || self.ledger.targets().any(|(target, _)| liveness.is_live(target))
     }
 
-    /// A stand-in delivers hints.
+    /// Handles a delivery of hints from a stand-in.
     pub(crate) fn take_delivery(
         &mut self,
         from: MemberNumber,
@@ -105,7 +105,7 @@ impl Hints {
         let admitted = cx.admits_for(SpaceUse::of_write(write.has_value())).is_ok();
         let (verdict, lsn) = match cx.take(slot, write, current, admitted) {
             Ok((lsn, _)) => (Delivered::Done, lsn),
-            // Every owner refuses a write that is so old: the GC round that raised the write fence has settled it.
+            // Every owner refuses so old a write: the GC round that raised the write fence has settled the write.
             Err(WriteVerdict::TooOld) => (Delivered::Done, Lsn(0)),
             Err(_) => (Delivered::Refused, Lsn(0)),
         };
@@ -122,7 +122,7 @@ impl Hints {
         self.hint_judged((from, op, at), verdict, lsn, cx);
     }
 
-    /// One write of a delivery has its verdict.
+    /// Records the verdict on one write of a delivery.
     pub(crate) fn hint_judged(
         &mut self,
         (from, op, at): (MemberNumber, OpId, usize),
@@ -152,19 +152,19 @@ impl Hints {
         cx.wait_for_sync(receipt.lsn, Waiter::Delivery(Box::new(receipt)));
     }
 
-    /// All writes of a delivery that this owner took are on disk.
+    /// Queues the acknowledgement of a delivery whose accepted writes are all on disk.
     pub(crate) fn delivery_durable(&mut self, receipt: Receipt, cx: &mut Context<'_>) {
         self.receiving.throttled_bytes += receipt.bytes;
         self.receiving.throttled.push_back(receipt);
         self.send_receipts(cx);
     }
 
-    /// Time passed: allows more answers.
+    /// Time passed: refills the budget for acknowledgements.
     pub(super) fn grant_deliveries(&mut self, cx: &mut Context<'_>) {
         let serving = cx.load.serving;
         let receiving = &mut self.receiving;
         receiving.ticks += 1;
-        // Grants are rare and large, so that writes of clients wait behind fewer syncs.
+        // Refills are rare and large, so that client writes wait behind fewer syncs.
         if serving && receiving.ticks < DELIVERY_TICKS {
             return;
         }
@@ -174,7 +174,7 @@ impl Hints {
         self.send_receipts(cx);
     }
 
-    /// Sends answers while the budget lasts.
+    /// Sends acknowledgements while the budget lasts.
     fn send_receipts(&mut self, cx: &mut Context<'_>) {
         // An acknowledgement to another data centre waits for its own rate limit, without blocking other senders.
         let may_answer = |cx: &Context<'_>, receipt: &Receipt| cx.may_fetch_from(receipt.to);

@@ -1,7 +1,7 @@
 //! Delivers hints to owners that answer again, slot by slot, within the credit that each owner grants.
 //!
-//! The position of a walk is not stored: hints are deleted as they are delivered, so a new walk over the remaining ones
-//! continues where the last one stopped, also after a restart. A lost answer only causes a delay.
+//! A *walk* scans the hints for one owner. Its position is not stored: delivered hints are deleted, so a new walk
+//! continues where the last one stopped, also after a restart. A lost reply only causes a delay.
 
 use super::{Hints, key_hints::KeyHints};
 use crate::{
@@ -21,7 +21,7 @@ use alloc::{
 };
 use bytes::Bytes;
 
-/// In how many slots owners are told that they are behind, in one tick.
+/// The maximum number of `Behind` notifications per tick, each for one owner and slot.
 const BEHIND_PER_TICK: usize = 64;
 /// The credit of an owner that has not granted any yet.
 const FIRST_CREDIT_BYTES: usize = 64 * 1024;
@@ -86,7 +86,7 @@ impl Default for Walk {
 }
 
 impl Walk {
-    /// Whether more hints can be read: all that were read are sent, there is credit left, and the slot is known.
+    /// Whether more hints can be read: the queue is empty, credit is left, and the walk has a slot to read.
     fn can_read_ahead(&self) -> bool {
         self.queue.is_empty() && self.slot.is_some() && self.unanswered_bytes < self.credit_bytes
     }
@@ -125,8 +125,8 @@ impl Hints {
         }
     }
 
-    /// Tells owners that are back in which slots they have missed a write that no stand-in holds for them. If the
-    /// message is lost, anti-entropy finds the same differences later.
+    /// Notifies owners that are back of the slots in which they are behind. If the message is lost, anti-entropy finds
+    /// the same differences later.
     fn tell_behind(&mut self, cx: &mut Context<'_>) {
         let live = self.behind.iter().filter(|(owner, _)| cx.liveness.is_live(*owner));
         let told: Vec<(MemberNumber, Slot)> = live.take(BEHIND_PER_TICK).collect();
@@ -136,7 +136,7 @@ impl Hints {
         }
     }
 
-    /// Continues to count the hints that are stored since before the start.
+    /// Continues to count the hints that earlier processes have stored.
     fn count_hints(&mut self, cx: &mut Context<'_>) {
         let Some(slot) = self.ledger.next_uncounted() else { return };
         let replays = &mut self.replays;
@@ -192,13 +192,13 @@ impl Hints {
         let Some(slot) = next else { return };
         let owns = cx.counted_owners(slot).contains(&target);
         if owns && target != me && !cx.liveness.is_live(target) {
-            // The hints that were read may be delivered by the time the owner is back, so the walk starts again then.
+            // The queued hints may be outdated by the time the owner is back, so the walk restarts then.
             *walk = Walk { unanswered_bytes: walk.unanswered_bytes, ..Walk::default() };
             return;
         }
         if !walk.queue.is_empty() {
             self.deliver(target, slot, cx);
-            // Slots may hold few hints each, so the next slot is read while these hints are under way.
+            // Slots may hold few hints each, so the next slot is read while these hints are in flight.
             if self.replays.walks.get(&target).is_some_and(Walk::can_read_ahead) {
                 self.walk(target, cx);
             }
@@ -341,7 +341,7 @@ impl Hints {
         Some(delivery)
     }
 
-    /// Gives up deliveries that are not answered in time. Their hints will be sent again.
+    /// Times out unacknowledged deliveries. Their hints will be sent again.
     fn give_up_deliveries(&mut self, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
         let late = |delivery: &Delivery| delivery.sent_ms + DELIVERY_TIMEOUT_MS <= now_ms;
@@ -362,7 +362,7 @@ impl Hints {
         }
     }
 
-    /// Forgets all deliveries, because the layout has changed. They start again under the new one.
+    /// Forgets all deliveries, because the layout has changed. They restart under the new layout.
     pub(super) fn forget_deliveries(&mut self, cx: &Context<'_>) {
         let replays = &mut self.replays;
         replays.deliveries.clear();
