@@ -1,4 +1,4 @@
-//! How many owners of each slot are in each data centre, for layouts that say so.
+//! Layouts that fix how many owners of each slot are in each data centre (`replicas_by_dc`).
 //!
 //! Without such numbers, the owners are spread evenly over the data centres, and nothing here applies.
 
@@ -9,8 +9,8 @@ use crate::{
     slot::Slot,
 };
 
-/// Checks the numbers: they add up to N, every member's data centre has one, and some member can be an owner. A data
-/// centre may have fewer servers than its number, or none: some may be lost.
+/// Checks `replicas_by_dc`: the counts add up to N, every member's data centre has a count, and some member can be an
+/// owner. A data centre may have fewer servers than its count, or none: servers may have been lost.
 pub(super) fn check(spec: &LayoutSpec) -> Result<(), LayoutError> {
     let numbers = &spec.replicas_by_dc;
     if numbers.is_empty() {
@@ -35,7 +35,7 @@ impl LayoutSpec {
         spec
     }
 
-    /// Whether a member is in a data centre that keeps copies.
+    /// Whether any member is in a data centre that has replicas.
     fn has_owners(&self) -> bool {
         self.members
             .iter()
@@ -44,10 +44,10 @@ impl LayoutSpec {
 }
 
 impl Layout {
-    /// Whether a slot has fewer owners in the next layout. If either layout has numbers by data
-    /// centre, this also holds if any data centre has fewer owners, or if the first owner moves to
-    /// another data centre: the owners there count as local for servers without a near owner. For
-    /// layouts without such numbers, the result must equal that of older versions.
+    /// Whether a slot has fewer owners in the next layout. If either layout has replica counts by data centre, also
+    /// true if any data centre has fewer owners, or if the first owner moves to another data centre: the owners in the
+    /// first owner's data centre count as local for servers without a near owner. For layouts without such counts, the
+    /// result must equal that of older releases.
     pub(crate) fn loses_owners(&self, next: &Layout, slot: Slot) -> bool {
         let (before, after) = (self.owners(slot), next.owners(slot));
         if after.len() < before.len() {

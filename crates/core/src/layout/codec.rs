@@ -17,12 +17,12 @@ use siphasher::sip::SipHasher24;
 
 /// The version byte and the ring algorithm of layouts whose owners are spread evenly.
 const EVEN: [u8; 2] = [1, ring::EVEN];
-/// The version byte and the ring algorithm of layouts with numbers by data centre. Older versions cannot read them.
+/// The version byte and the ring algorithm of layouts with replica counts by data centre. Older releases cannot read them.
 const BY_DC: [u8; 2] = [2, ring::BY_DC];
 
-/// The shortest member: number, node id, token seed, weight and six empty texts.
+/// The shortest encoded member: number, node id, token seed, weight and six empty strings.
 const LEAST_MEMBER_BYTES: usize = 1 + 20 + 8 + 1 + 6;
-/// The shortest number of a data centre: an empty name and the number.
+/// The shortest entry of `replicas_by_dc`: an empty name and the count.
 const LEAST_DC_BYTES: usize = 1 + 1;
 
 impl LayoutSpec {
@@ -33,7 +33,7 @@ impl LayoutSpec {
 }
 
 impl Layout {
-    /// The newest version of the stored form that is read.
+    /// The newest version of the stored form that this release can read.
     pub const NEWEST_FORMAT: u8 = BY_DC[0];
 
     /// The stored form, with a version byte and the number of the ring algorithm.
@@ -76,7 +76,7 @@ impl Layout {
         let checksum = u64::from_le_bytes(reader.array()?);
         reader.end()?;
         let layout = Layout::like(spec, known).map_err(|_| Malformed)?;
-        // Integers in a longer form, and members or data centres in another order can be read, but are not the one valid form.
+        // Reject non-canonical forms: overlong integers, and members or data centres out of order.
         if layout.placement.checksum != checksum || layout.encode() != bytes {
             return Err(Malformed);
         }

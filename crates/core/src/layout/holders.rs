@@ -1,4 +1,4 @@
-//! The servers that keep each slot while the layout changes: the owners in the present layout, and those that the next
+//! The *holders* of each slot during a layout change: its owners in the current layout, and the owners that the next
 //! layout adds.
 
 use super::Layout;
@@ -33,7 +33,7 @@ impl Lists {
         self.index.push(index);
     }
 
-    /// Adds the next slot, which has the list of the one before.
+    /// Adds the next slot, with the same list as the previous slot.
     fn repeat(&mut self) {
         self.index.extend(self.index.last().copied());
     }
@@ -49,8 +49,8 @@ pub struct Holders {
 }
 
 impl Holders {
-    /// Computes the lists. Stand-ins are those of the present layout that are members of both and do not keep the slot
-    /// themselves.
+    /// Computes the lists. A stand-in of the current layout remains one if it is in the next layout too and is no
+    /// holder of the slot.
     pub fn new(present: &Layout, next: &Layout) -> Holders {
         let (mut holders, mut stand_ins) = (Lists::default(), Lists::default());
         let (mut known_holders, mut known_stand_ins) = (BTreeMap::new(), BTreeMap::new());
@@ -60,7 +60,7 @@ impl Holders {
             let (before, after) = (present.owners(slot), next.owners(slot));
             let gains = after.iter().filter(|owner| !before.contains(owner));
             gains.clone().for_each(|owner| *gained.entry(*owner).or_default() += 1);
-            // Neighbours mostly have the same servers.
+            // Adjacent slots mostly have the same servers.
             let lists = (before, after, present.stand_ins(slot));
             if last.replace(lists) == Some(lists) {
                 holders.repeat();
@@ -84,7 +84,7 @@ impl Holders {
         self.holders.of(slot)
     }
 
-    /// How many slots each member gains, by number. Others are left out.
+    /// How many slots each member gains. Members that gain none are left out.
     pub fn gained(&self) -> &BTreeMap<MemberNumber, u32> {
         &self.gained
     }

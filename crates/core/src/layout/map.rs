@@ -4,9 +4,9 @@
 //! there are at most [`MAP_ROWS`]. All servers of a data centre compute the same rows from the same layout and the same
 //! live members.
 //!
-//! Any owner can coordinate requests, so the map chooses masters in a way that gives few rows and an even load. Servers
-//! themselves do not use it to forward requests. Clients are near the server that they ask, so owners in its data centre
-//! come first: the map names another owner only if none of them is live.
+//! Any owner can coordinate requests, so the map chooses masters that give few rows and an even load. Servers do not
+//! use the map to forward requests. Clients are near the server that they ask, so owners in that server's data centre
+//! come first: the map names a remote owner only if no local owner is live.
 
 mod balance;
 mod choices;

@@ -1,7 +1,7 @@
 //! A member of a layout.
 //!
-//! This is what the layout says about a server, and the check of all members together. A layout does not know whether a
-//! server is up, or has another address by now.
+//! The fields of a member, and the validation of a list of members. A layout does not know whether a server is up, or
+//! whether its address has changed since.
 
 use super::LayoutError;
 use crate::{
@@ -30,8 +30,8 @@ pub struct Member {
     pub number: MemberNumber,
     /// Its node id.
     pub node: NodeId,
-    /// Decides the positions of its virtual nodes. No two members have the same one, but a server may take over that of
-    /// the one that it replaces.
+    /// Decides the positions of its virtual nodes. No two members have the same seed, but a replacement server may take
+    /// over the seed of the server that it replaces.
     pub token_seed: u64,
     /// Its capacity relative to the others, from 1. Each unit gives it 256 virtual nodes.
     pub weight: u16,
@@ -39,19 +39,19 @@ pub struct Member {
     pub dc: String,
     /// Rack.
     pub rack: String,
-    /// Its addresses when the layout was written. A server that moves announces its new ones by gossip.
+    /// Its addresses when the layout was written. A server that moves spreads its new addresses by gossip.
     pub addresses: Addresses,
 }
 
 impl Member {
-    /// Its texts, in the order of the stored form.
+    /// Its string fields, in the order of the stored form.
     pub(super) fn texts(&self) -> [&str; 6] {
         let addresses = &self.addresses;
         [&self.dc, &self.rack, &addresses.peer, &addresses.cluster, &addresses.plain, &addresses.http]
     }
 }
 
-/// For each member the place of the first one in the same data centre.
+/// For each member, the index of the first member in the same data centre.
 pub(super) fn dcs(members: &[Member]) -> Vec<u16> {
     let first = |member: &Member| members.iter().position(|other| other.dc == member.dc);
     members.iter().map(|member| first(member).expect("it is one of them") as u16).collect()

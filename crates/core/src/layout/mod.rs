@@ -87,7 +87,7 @@ pub enum LayoutError {
     BadMembers,
     /// N is 0 or more than [`REPLICAS`].
     BadReplicas,
-    /// The numbers by data centre do not add up to N, lack the data centre of a member, or leave a slot without owners.
+    /// The replica counts by data centre do not add up to N, lack the data centre of a member, or leave a slot without owners.
     BadReplicasByDc,
     /// Epoch 0.
     BadEpoch,
@@ -133,7 +133,7 @@ impl LayoutSpec {
         by_dc::check(self)
     }
 
-    /// Whether the keys have the same owners and stand-ins as with other contents. Node ids and addresses do not matter.
+    /// Whether `other` gives every slot the same owners and stand-ins. Node ids and addresses do not matter.
     fn places_keys_like(&self, other: &LayoutSpec) -> bool {
         let place = |it: &Member| (it.number, it.token_seed, it.weight);
         let same = |(a, b): (&Member, &Member)| place(a) == place(b) && a.dc == b.dc && a.rack == b.rack;
@@ -150,8 +150,8 @@ impl Layout {
         Layout::like(spec, &[])
     }
 
-    /// Like [`Layout::new`], but takes the owners from a known layout that places the keys in the same way, if there is
-    /// one. To compute them takes milliseconds.
+    /// Like [`Layout::new`], but reuses the owners of a known layout that places the keys in the same way, if there is
+    /// one. Computing the owners takes milliseconds.
     pub fn like(mut spec: LayoutSpec, known: &[&Layout]) -> Result<Layout, LayoutError> {
         spec.check()?;
         let known = known.iter().find(|known| known.spec.places_keys_like(&spec));
@@ -160,7 +160,7 @@ impl Layout {
         Ok(Layout { spec, placement })
     }
 
-    /// The same layout with another number.
+    /// The same layout with another epoch.
     pub fn at(&self, epoch: Epoch) -> Layout {
         let spec = LayoutSpec { epoch, ..self.spec.clone() };
         Layout { spec, placement: Arc::clone(&self.placement) }
@@ -190,15 +190,15 @@ impl Layout {
         self.spec.epoch
     }
 
-    /// The owners of a slot, in the order of the preference list. There are N, or as many as there are members; with
-    /// numbers by data centre, in each that many, or as many as there are members.
+    /// The owners of a slot, in the order of the preference list. There are N, or fewer if there are fewer members.
+    /// With `replicas_by_dc`, each data centre has its count of owners, or fewer if it has fewer members.
     pub fn owners(&self, slot: Slot) -> &[MemberNumber] {
         self.placement.owners.list(slot)
     }
 
     /// The owners of a slot in any order.
     pub(crate) fn owner_set(&self, slot: Slot) -> &[MemberNumber] {
-        // If all slots have the same owners, the first slot's list serves for all, and stays in the processor's cache.
+        // If all slots have the same owners, the first slot's list serves for all, and stays in the CPU cache.
         let slot = if self.replicas() == self.spec.members.len() { Slot::FIRST } else { slot };
         self.owners(slot)
     }
@@ -208,8 +208,8 @@ impl Layout {
         self.placement.owners.width
     }
 
-    /// The stand-ins of a slot: the next 2N servers clockwise that are not owners. With numbers by data centre, twice
-    /// that many in each, so that those without copies do not keep hints either.
+    /// The stand-ins of a slot: the next 2N servers clockwise that are not owners. With `replicas_by_dc`, each data
+    /// centre has up to twice its count, so that a data centre without replicas keeps no hints either.
     pub fn stand_ins(&self, slot: Slot) -> &[MemberNumber] {
         self.placement.stand_ins.list(slot)
     }
@@ -219,12 +219,12 @@ impl Layout {
         self.spec.members.get(self.place(number)?)
     }
 
-    /// The data centre of a member, as a number that counts in this layout only.
+    /// The data centre of a member, as a number that is valid in this layout only.
     pub fn dc(&self, number: MemberNumber) -> Option<u16> {
         Some(self.placement.dcs[self.place(number)?])
     }
 
-    /// The number of a data centre in which members are.
+    /// The number of the data centre with this name; `None` if it has no members.
     pub fn dc_named(&self, name: &str) -> Option<u16> {
         Some(self.placement.dcs[self.spec.members.iter().position(|member| member.dc == name)?])
     }

@@ -1,15 +1,15 @@
 //! Ring algorithms 1 and 2: compute the owners and stand-ins of every slot from the members.
 //!
 //! The ring is a circle of 2^64 positions. Slot `s` is at `s * 2^50`. A member of weight `w` has `256 * w` virtual
-//! nodes. Number `i` is at SipHash-2-4 of `i`, keyed with the member's token seed. The owners of a slot are the first
-//! servers clockwise from it that [`Spread`] admits.
+//! nodes. Virtual node `i` is at SipHash-2-4 of `i`, keyed with the member's token seed. The owners of a slot are the
+//! first servers clockwise from the slot that [`Spread`] admits.
 //!
-//! Algorithm 2 is used for layouts with numbers of owners by data centre, algorithm 1 for all others. They differ only
-//! in whom [`Spread`] admits.
+//! Algorithm 2 is used for layouts with replica counts by data centre, algorithm 1 for all others. They differ only in
+//! which servers [`Spread`] admits.
 //!
-//! The result depends only on these numbers, and on token seed, weight, data centre and rack of the members, so every
-//! server computes the same. The algorithms never change: another one would get another number. `docs/formats/layout.md`
-//! describes them for other programs, `docs/internals/ring.md` explains them.
+//! The result depends only on the replica counts and on each member's token seed, weight, data centre and rack, so
+//! every server computes the same owners. The algorithms never change: a new algorithm would get a new number.
+//! `docs/formats/layout.md` describes them for other programs, `docs/internals/ring.md` explains them.
 
 use super::{LayoutSpec, Member, spread::Spread};
 use crate::{
@@ -23,7 +23,7 @@ use smallvec::SmallVec;
 
 /// The number of the algorithm that spreads N owners over all data centres, in stored layouts.
 pub(super) const EVEN: u8 = 1;
-/// The number of the algorithm for layouts with numbers of owners by data centre.
+/// The number of the algorithm for layouts with replica counts by data centre.
 pub(super) const BY_DC: u8 = 2;
 
 /// Second half of the hash key, so that another use of the token seed would give other hashes.
@@ -74,7 +74,7 @@ impl TableBuilder {
         self.index.push(set);
     }
 
-    /// Adds the next slot, which has the list of the one before.
+    /// Adds the next slot, with the same list as the previous slot.
     fn repeat(&mut self) {
         self.index.extend(self.index.last().copied());
     }
@@ -113,7 +113,7 @@ pub(super) fn tables(spec: &LayoutSpec) -> (Table, Table) {
     (owners.finish(spread.width()), stand_ins.finish(spread.stand_ins_width()))
 }
 
-/// Computes the owners of some slots only, under the same conditions.
+/// Computes the owners of some slots only. The layout must be checked and its members sorted by number.
 pub(super) fn owners(spec: &LayoutSpec, slots: &[Slot]) -> Vec<Vec<MemberNumber>> {
     let (spread, ring) = (Spread::new(spec), runs(&spec.members));
     let of = |slot: &Slot| {
@@ -139,8 +139,8 @@ struct VirtualNode {
     member: u16,
 }
 
-/// The virtual nodes in clockwise order. Of adjacent ones of the same member only the last is kept. A walk still meets
-/// the same servers in the same order, with fewer steps.
+/// The virtual nodes in clockwise order. Of a run of adjacent nodes of one member, only the last is kept. A walk still
+/// meets the same servers in the same order, with fewer steps.
 fn runs(members: &[Member]) -> Vec<VirtualNode> {
     let nodes = members.iter().map(|member| u32::from(member.weight) * VIRTUAL_NODES);
     let mut ring = Vec::with_capacity(nodes.map(|count| count as usize).sum());
@@ -149,7 +149,7 @@ fn runs(members: &[Member]) -> Vec<VirtualNode> {
             ring.push(VirtualNode { position: position(member.token_seed, index), member: at as u16 });
         }
     }
-    // As one number they are compared without a branch.
+    // Position and member are packed into one integer, so that the comparison needs no branch.
     ring.sort_unstable_by_key(|node| u128::from(node.position) << 16 | u128::from(node.member));
     let mut kept = 0;
     for at in 0..ring.len() {

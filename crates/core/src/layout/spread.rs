@@ -8,8 +8,8 @@
 //! the same. The reason is that each level takes servers greedily in ring order from a laminar matroid (server within
 //! rack within data centre).
 //!
-//! If the layout has numbers of owners by data centre, there are only two levels: so many in each, first in distinct
-//! racks, then in any. Then a server changes the owners in its own data centre only.
+//! With replica counts by data centre there are only two levels: each data centre gets its count of owners, first in
+//! distinct racks, then in any rack. Adding or removing a server then changes owners in its own data centre only.
 //!
 //! This file does not use positions or hashes, only the order of the servers.
 
@@ -23,10 +23,10 @@ pub(super) struct Spread {
     places: Vec<ServerPlace>,
     levels: Vec<Level>,
     width: usize,
-    /// The most owners in each data centre.
+    /// The maximum number of owners in each data centre.
     most: Vec<usize>,
     stand_ins_width: usize,
-    /// The most stand-ins in each data centre.
+    /// The maximum number of stand-ins in each data centre.
     most_stand_ins: Vec<usize>,
 }
 
@@ -159,9 +159,9 @@ impl Spread {
     }
 }
 
-/// What the levels allow, for owners that are spread evenly: how many in each data centre, and whether only in distinct
-/// racks. First one owner per data centre, then more, up to its fair part ⌈n / number of data centres⌉, in distinct
-/// racks, then the same in any racks, then beyond the fair part, one more per data centre at a time.
+/// The rules of the levels for evenly spread owners, as (owners per data centre, distinct racks only). First one owner
+/// per data centre, then more up to the fair share ⌈n / number of data centres⌉, all in distinct racks. Then the fair
+/// share in any racks. Then beyond the fair share, one more per data centre at a time.
 fn even_rules(width: usize, dcs: usize) -> Vec<(usize, bool)> {
     let fair = width.div_ceil(dcs);
     let below = (1..=fair).map(|per_dc| (per_dc, true));
@@ -169,7 +169,7 @@ fn even_rules(width: usize, dcs: usize) -> Vec<(usize, bool)> {
     below.chain([(fair, false)]).chain(beyond).collect()
 }
 
-/// The levels with these rules. Those that cannot add an owner are left out.
+/// The levels with these rules. Levels that cannot add an owner are left out.
 fn levels(width: usize, rules: Vec<(usize, bool)>, servers_in: &[usize], racks_in: &[usize]) -> Vec<Level> {
     let mut levels = Vec::new();
     let mut filled = alloc::vec![0; servers_in.len()];

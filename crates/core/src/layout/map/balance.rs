@@ -1,26 +1,25 @@
-//! Balances the routing map: changes masters until each server is master of a part of the slots in proportion to its
-//! weight.
+//! Balances the routing map: changes masters until each server has its *part*, a share of the slots in proportion to
+//! its weight.
 //!
-//! There are three moves: a whole row gets another master, the border between two rows shifts, or a part of a row is
-//! carved out for a server with too few slots. Each move brings the loads closer together, and none reduces the number
-//! of slots whose master may have them. The first two never add a row, so they come first. Carving stops at the limit
-//! of rows. All servers compute the same result, because only integers are used, in a fixed order.
+//! There are three moves: a whole row gets another master, the border between two rows shifts, or a range is carved out
+//! of a row for a server with too few slots. Each move brings the loads closer together, and none reduces the number of
+//! slots with an eligible master. The first two never add a row, so they come first. Carving stops at the limit of
+//! rows. All servers compute the same result, because only integers are used, in a fixed order.
 
 use super::{choices::Choices, segment};
 use alloc::vec::Vec;
 use core::ops::Range;
 
-/// Most passes over all rows. Usually nothing changes any more after 10.
+/// The maximum number of passes over all rows. Usually nothing changes after 10.
 const PASSES: usize = 32;
 
-/// Most rounds of carving. Passes over all rows follow each of them.
+/// The maximum number of carving rounds. Passes over all rows follow each round.
 const ROUNDS: usize = 8;
 
-/// A master is overloaded if it exceeds its part by more than one in this many slots.
+/// A master is overloaded if its load exceeds its part by more than 1/`OVERLOAD` of the part.
 const OVERLOAD: i64 = 32;
 
-/// A server is starved if it lacks more than one in this many slots of its part. A smaller lack does not justify more
-/// rows.
+/// A server is starved if it lacks more than 1/`STARVED` of its part. A smaller deficit does not justify more rows.
 const STARVED: i64 = 8;
 
 /// The masters so far, and the load of each member.
@@ -92,14 +91,14 @@ impl<'a> Balance<'a> {
         rows
     }
 
-    /// Gives a row to the least loaded server that may have at least as many of its slots as its present master.
+    /// Gives a row to the least loaded server that is eligible for at least as many of the row's slots as the current master.
     fn change_master(&mut self, row: Range<usize>) -> bool {
         let from = self.masters[row.start];
         let had = self.may_have(row.clone(), from);
         let length = row.len() as i64;
         let mut best: Option<u16> = None;
-        // If the present master may have all slots, so must the new one. So it is enough to look at the choices of the
-        // first slot.
+        // If the current master is eligible for all slots, the new master must be too. Then only the choices of the
+        // first slot need checking.
         let end = if had == row.len() { row.start + 1 } else { row.end };
         for &to in (row.start..end).flat_map(|slot| self.choices.of(slot as u16)) {
             let lighter = best.is_none_or(|best| self.lighter(to, best));
@@ -135,7 +134,7 @@ impl<'a> Balance<'a> {
         true
     }
 
-    /// Takes slots out of the rows of masters with too many, the longest ranges first.
+    /// Carves ranges out of the rows of masters with too many slots, the longest ranges first.
     fn carve(&mut self, most_rows: usize) -> bool {
         let mut rows = segment::rows(&self.masters);
         let mut carved = false;
@@ -163,8 +162,8 @@ impl<'a> Balance<'a> {
         if self.starved(to) { lack.min(above.max(self.even(from, to))) } else { lack.min(above) }
     }
 
-    /// The ranges that could be carved out, the longest first: from overloaded masters for all servers below their
-    /// part, from other masters only for starved ones.
+    /// The ranges that could be carved out, the longest first. An overloaded master gives to any server below its part;
+    /// other masters give only to starved servers.
     fn carvings(&self) -> Vec<Carving> {
         let mut carvings = Vec::new();
         for row in self.rows() {

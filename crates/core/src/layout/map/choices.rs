@@ -1,5 +1,5 @@
-//! Which members may be master of a slot: its live owners in the data centre of the clients, or all its live owners if
-//! there are none, or its first owner if none is live at all.
+//! The *choices* of a slot are the members that are eligible as its master: its live owners in the clients' data
+//! centre; failing that, all its live owners; failing that, its first owner.
 
 use super::super::Layout;
 use crate::{ids::MemberNumber, limits::SLOTS};
@@ -43,7 +43,6 @@ impl<'a> Choices<'a> {
         Choices { sets, index: &table.index, weights, near }
     }
 
-    /// How many slots there are.
     pub(super) fn slots(&self) -> u16 {
         SLOTS
     }
@@ -63,9 +62,9 @@ impl<'a> Choices<'a> {
         self.sets.iter().map(Vec::len).max().unwrap_or(0)
     }
 
-    /// How many slots each member should have in proportion to its weight, as a fraction, if the members have `load`.
-    /// The members in the clients' data centre share the slots that are served there; the other
-    /// members share the rest.
+    /// Each member's share of the slots in proportion to its weight, as (numerator, denominator). `load` is the current
+    /// number of slots of each member. The members in the clients' data centre share the slots that are served there;
+    /// the other members share the rest.
     pub(super) fn parts(&self, load: &[i64]) -> Vec<(i64, i64)> {
         let sum = |near: bool, of: &dyn Fn(usize) -> i64| -> i64 {
             (0..load.len()).filter(|&member| self.near[member] == near).map(of).sum()

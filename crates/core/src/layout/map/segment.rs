@@ -1,12 +1,12 @@
 //! Chooses masters so that the routing map has as few rows as possible.
 //!
-//! This is a dynamic program over the slots. A slot whose master is one of its choices earns the worth of that master,
-//! each new row costs a price, and the highest total wins. At price 1 every slot gets one of its choices, in the
-//! smallest possible number of rows. At higher prices some slots get another master, those that earn least first. Only
-//! the choices of a slot can earn something there, so each step looks at these and not at all members.
+//! This is a dynamic program over the slots. A slot whose master is one of its choices earns the *worth* of that master, each new
+//! row costs a *price*, and the highest total wins. At price 1 every slot gets one of its choices, in the smallest possible
+//! number of rows. At higher prices some slots get another master, starting with the slots that earn least. Only the choices of a
+//! slot can earn anything there, so each step checks only the choices, not all members.
 //!
-//! `balance` balances the load afterwards. If there would be too many rows, it could only do so by giving slots to
-//! members that are not their choices. So in this case the worth of overloaded members is reduced here.
+//! `balance` balances the load afterwards. At the limit of rows, it could only do so by giving slots to ineligible
+//! members. So in that case this module lowers the worth of overloaded members.
 
 use super::choices::Choices;
 use alloc::vec::Vec;
@@ -21,12 +21,12 @@ const WORTH: RangeInclusive<i32> = OWNED / 4..=2 * OWNED;
 /// How often the worth is adjusted.
 const ADJUSTMENTS: i32 = 8;
 
-/// The price of a row: `low`, or one more for some of the slots. This makes the number of rows finer than whole prices
-/// would allow.
+/// The price of a row: `low`, or `low + 1` at some of the slots. This controls the number of rows more finely than one
+/// integer price could.
 #[derive(Clone, Copy)]
 struct Prices {
     low: i32,
-    /// Slots whose number with reversed bits is below this pay one more.
+    /// A row costs `low + 1` if the bit-reversed number of its first slot is below this.
     raised: u16,
 }
 
@@ -52,8 +52,8 @@ pub(super) fn masters(choices: &Choices, most_rows: usize) -> Vec<u16> {
         adjust(choices, &masters, &mut worth, OWNED / (4 + step));
     }
     let low = lowest_price(choices, &worth, most_rows) - 1;
-    // 64 steps of 256 slots are fine enough. With all slots raised, the price is the next whole one, at which the rows
-    // are few enough.
+    // 64 steps of 256 slots are fine enough. With all slots raised, the price is `low + 1`, at which the rows are known
+    // to fit.
     let fits =
         |steps: i32| rows(&chain(choices, &worth, Prices { low, raised: 256 * steps as u16 })) <= most_rows;
     let raised = 256 * bisect(0, 64, fits) as u16;
