@@ -31,7 +31,7 @@ pub struct Vote {
 const VERSION: u8 = 1;
 
 impl Vote {
-    /// The vote of a member that was not asked yet.
+    /// The vote of a member that has not promised or accepted anything yet.
     pub fn none(epoch: Epoch) -> Vote {
         Vote { epoch, promised: ProposalNumber::NONE, accepted: None }
     }
@@ -129,8 +129,8 @@ pub struct Ballot {
 }
 
 impl Ballot {
-    /// The part of a member whose newest record has this epoch. `vote` is what is on its disk; a vote for another epoch
-    /// is outdated.
+    /// The ballot of a member whose newest record has the epoch `newest`. `vote` is its stored vote, which is ignored
+    /// unless it is for the next epoch.
     pub fn new(
         me: MemberNumber,
         newest: Epoch,
@@ -155,7 +155,7 @@ impl Ballot {
         }
     }
 
-    /// A newer record was entered. All promises for its epoch are void.
+    /// A newer record was entered, so the ballot for its epoch is over. Resets the state for the next epoch.
     pub fn entered(&mut self, newest: Epoch, members: Vec<MemberNumber>) {
         self.members = members;
         self.vote = Vote::none(Epoch(newest.0 + 1));
@@ -183,9 +183,9 @@ impl Ballot {
         self.proposal.is_some()
     }
 
-    /// Proposes a record, until one is decided or another one is proposed here. `without` is a member that has lost its
-    /// disk and with it its vote: a majority of the others decides (rule R22). A member that abstains must not propose:
-    /// it could use a number again, and count answers to its earlier proposal.
+    /// Proposes a record, and retries until a record is decided or a later call replaces the proposal. `without` is a
+    /// member that has lost its disk and with it its vote: a majority of the others decides (rule R22). A member that
+    /// abstains must not propose: it could reuse a proposal number, and count replies to its earlier proposal.
     pub fn propose(
         &mut self,
         record: Bytes,

@@ -41,7 +41,7 @@ pub enum LayoutChange {
         /// Its new node id.
         node: NodeId,
     },
-    /// Go on without members that are gone for good, when the survivors are no majority. This bypasses Paxos.
+    /// Continue without permanently lost members, when the survivors are not a majority. This bypasses Paxos.
     Recover {
         /// The newest epoch.
         on: Epoch,
@@ -53,7 +53,7 @@ pub enum LayoutChange {
         /// The epoch of the present step.
         on: Epoch,
     },
-    /// Give up the change that is under way.
+    /// Abort the change that is under way.
     GiveUp {
         /// The epoch of the present step.
         on: Epoch,
@@ -69,8 +69,8 @@ pub struct LayoutLogOut {
     pub enter: Option<Arc<LayoutRecord>>,
     /// Send these messages.
     pub sends: Vec<(MemberNumber, LayoutMessage)>,
-    /// A peer has sent a record that follows none of this server's: it belongs to another cluster, or two records were
-    /// forced for one epoch.
+    /// A peer has sent a record that does not continue this server's log: the peer belongs to another cluster, or two
+    /// records were forced for one epoch.
     pub conflict: Option<MemberNumber>,
 }
 
@@ -80,7 +80,7 @@ pub struct LayoutLog {
     pub(super) me: MemberNumber,
     /// The newest record that all shards work under.
     pub(super) newest: Arc<LayoutRecord>,
-    /// The record after it, while the shards change to it.
+    /// The record after `newest`, while the shards switch to it.
     entering: Option<Arc<LayoutRecord>>,
     /// Received records that follow `entering`.
     waiting: VecDeque<Bytes>,
@@ -89,10 +89,10 @@ pub struct LayoutLog {
     /// Caches the last decoded record by its bytes: the acceptor, the proposer and the log all decode the same record.
     decoded: Decoded,
     /// When this server proposes the next step of the change that is under way, in monotonic milliseconds; `None` while
-    /// a member is awaited.
+    /// a member is not ready.
     advance_ms: Option<u64>,
     random: Random,
-    /// Until when records are not asked for again, in monotonic milliseconds.
+    /// Records are not requested again before this time, in monotonic milliseconds.
     asked_until_ms: u64,
     pub(super) leaving: Removal,
 }
@@ -179,12 +179,12 @@ impl LayoutLog {
 
     /// A member, perhaps this one, has done its part under the record of this epoch.
     pub fn reported_ready(&mut self, member: MemberNumber, epoch: Epoch) {
-        // A report for a later record is remembered until this server has entered that one.
+        // A report for a later record is kept, and counts once this server has entered that record.
         let last = self.reports.last.entry(member).or_default();
         *last = epoch.max(*last);
     }
 
-    /// The members for which the change that is under way waits.
+    /// The members whose ready report the current layout change still needs.
     pub fn waits_for(&self) -> impl Iterator<Item = MemberNumber> + '_ {
         let epoch = self.newest.epoch();
         self.newest.awaited().iter().copied().filter(move |member| !self.reports.is_ready(*member, epoch))
@@ -235,8 +235,8 @@ impl LayoutLog {
         }
     }
 
-    /// Time passed. To be called several times a second. When nobody is awaited any more, the change that is under way
-    /// goes on.
+    /// Time passed. To be called several times a second. Once all awaited members are ready, proposes the next step of
+    /// the change that is under way.
     pub fn on_tick(&mut self, now_ms: u64) -> LayoutLogOut {
         if self.has_left() {
             return LayoutLogOut { sends: self.poll_members(now_ms), ..LayoutLogOut::default() };
@@ -274,7 +274,7 @@ impl LayoutLog {
         self.enter_next(None)
     }
 
-    /// The records after an epoch that this server works under, up to the limit of a message but at least one.
+    /// The entered records after epoch `after`: as many as fit into a message, but at least one.
     fn records_after(&self, after: Epoch, stored: &dyn Fn(Epoch) -> Option<Bytes>) -> Vec<Bytes> {
         let mut records = Vec::new();
         let mut bytes = 0;
@@ -300,7 +300,7 @@ impl LayoutLog {
                     out.enter = Some(record);
                     return out;
                 }
-                // Records before this one are missing, so it is asked for again together with them.
+                // Earlier records are missing. Request them, and this record again with them.
                 Ok(record) if record.epoch().0 > self.newest.epoch().0 + 1 => {
                     self.waiting.clear();
                     let fetch = LayoutMessage::Fetch { after: self.newest.epoch() };
@@ -315,7 +315,7 @@ impl LayoutLog {
         out
     }
 
-    /// A record that is decided is entered, and sent to all members.
+    /// Enters a decided record, and sends it to all members.
     fn decided(&mut self, record: &Bytes) -> LayoutLogOut {
         self.waiting = [record.clone()].into();
         let mut out = self.enter_next(None);
@@ -326,7 +326,7 @@ impl LayoutLog {
         out
     }
 
-    /// The effects of the ballot.
+    /// Converts the ballot's effects into effects of the log.
     fn voted(&mut self, voted: BallotOut) -> LayoutLogOut {
         let mut out = voted.decided.map(|record| self.decided(&record)).unwrap_or_default();
         out.vote = voted.vote_changed.then(|| self.ballot.vote().encode());

@@ -18,7 +18,7 @@ pub(super) struct Removal {
 }
 
 impl LayoutLog {
-    /// Whether the newest record is without this server.
+    /// Whether this server is no member in the newest record.
     pub fn has_left(&self) -> bool {
         self.newest.member(self.me).is_none()
     }

@@ -1,8 +1,8 @@
 //! The layout log: a replicated log of layouts, with one Paxos instance for each record.
 //!
-//! A change has three steps: new owners copy their slots, then operations need the old and the new owners for a short
-//! time, then the old owners let go. Each step is a record with an epoch of its own, decided once by a majority of the
-//! members of the record before it.
+//! A layout change has three steps: new owners copy their slots, then operations need both the old and the new owners
+//! for a short time, then the old owners drop the slots. Each step is a record with an epoch of its own, decided once
+//! by a majority of the members of the previous record.
 //!
 //! | file | contents |
 //! |---|---|

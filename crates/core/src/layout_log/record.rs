@@ -55,7 +55,7 @@ pub struct LayoutRecord {
     stage: Stage,
     /// `None` without a next layout: then the owners are the holders.
     holders: Option<Arc<Holders>>,
-    /// The members that must report ready for this epoch before the change goes on.
+    /// The members that must report ready for this epoch before the change advances.
     awaited: Arc<BTreeSet<MemberNumber>>,
 }
 
@@ -72,7 +72,7 @@ pub enum InvalidStep {
     Awaits(MemberNumber),
     /// The target layout is not valid.
     Layout(LayoutError),
-    /// This server cannot read its vote, so another one must propose the change.
+    /// This server cannot read its vote, so another server must propose the change.
     NoVote,
 }
 
@@ -102,9 +102,9 @@ impl LayoutRecord {
         LayoutRecord::assemble(0, highest_number, layout, None, Stage::Stable, None)
     }
 
-    /// The first record of a restored cluster. The data holds writes of members that have left, and a new server with such a
-    /// number could create their dots again. So the record is that of a cluster which began to add a member with the highest
-    /// number and gave that up: the number counts as used.
+    /// The first record of a restored cluster. The data holds writes of members that have left, and a new server with
+    /// one of their numbers could mint their dots again. So the record is built as if the cluster had begun to add a
+    /// member with the number `highest` and had aborted: that number counts as used.
     pub fn restored(layout: Layout, highest: MemberNumber) -> Result<LayoutRecord, LayoutError> {
         let mut spec = layout.spec().clone();
         let Some(last) = spec.members.last_mut().filter(|last| last.number < highest) else {
@@ -193,8 +193,8 @@ impl LayoutRecord {
         self.layout.by_node(node).or_else(next)
     }
 
-    /// Whether a member has to fetch a slot before the change that is under way goes on: in `Copy` as a new owner, in
-    /// `Joint` also as one of fewer owners.
+    /// Whether a member has to fetch a slot before the change advances. New owners always do. In `Joint`, the remaining
+    /// owners of a slot that loses owners do too.
     pub fn must_fetch(&self, member: MemberNumber, slot: Slot) -> bool {
         let next = self.next.as_ref();
         next.is_some_and(|next| fetchers(self.stage, &self.layout, &next.layout, slot).any(|it| it == member))
@@ -220,7 +220,7 @@ impl LayoutRecord {
         numbers.into_iter().filter_map(|number| self.member(number)).collect()
     }
 
-    /// Whether a change is under way after which this member has left.
+    /// Whether the change that is under way removes this member.
     pub fn leaves(&self, member: MemberNumber) -> bool {
         self.next.as_ref().is_some_and(|next| next.layout.member(member).is_none())
     }
@@ -235,7 +235,7 @@ impl LayoutRecord {
         self.layout.spec().members.iter().map(|member| member.number).collect()
     }
 
-    /// Whether this is the record after another one.
+    /// Whether this record directly follows `before`.
     pub fn follows(&self, before: &LayoutRecord) -> bool {
         self.epoch() == before.next_epoch() && self.before == before.digest()
     }
@@ -268,7 +268,7 @@ impl LayoutRecord {
         })
     }
 
-    /// The record that gives up the change that is under way.
+    /// The record that aborts the change that is under way.
     pub fn give_up(&self) -> Option<LayoutRecord> {
         self.next.is_some().then(|| self.following(Stage::Stable, &self.layout, self.highest_number, None))
     }
@@ -281,7 +281,7 @@ impl LayoutRecord {
         next.unwrap_or(&self.layout)
     }
 
-    /// The record under which the survivors go on without the lost members.
+    /// The record under which the survivors continue without the lost members.
     pub fn recover(&self, lost: &[MemberNumber]) -> Result<LayoutRecord, LayoutError> {
         let spec = self.recovered_from(lost).spec().without(lost);
         Ok(self.following(Stage::Stable, &Layout::new(spec)?, self.highest_number, None))
@@ -333,7 +333,7 @@ impl LayoutRecord {
                 self.begins(record)?;
                 is_same(&self.layout, &record.layout)
             }
-            // A change goes on, is completed, or is given up.
+            // A change advances, is completed, or is aborted.
             (Stage::Copy, Stage::Joint) | (Stage::Joint, Stage::Stable)
                 if self.advance().is_some_and(|next| next.is_same(record)) =>
             {
@@ -346,7 +346,7 @@ impl LayoutRecord {
         if fits { Ok(()) } else { Err(InvalidStep::BadStep) }
     }
 
-    /// Whether the next layout of a record can follow this layout.
+    /// Checks that `record` begins a valid change from the current layout.
     fn begins(&self, record: &LayoutRecord) -> Result<(), InvalidStep> {
         let NextLayout { layout, dead } = record.next.as_ref().ok_or(InvalidStep::BadStep)?;
         let (old, new) = (self.layout.spec(), layout.spec());
@@ -389,7 +389,7 @@ impl LayoutRecord {
         }
     }
 
-    /// The members that must report ready for the epoch of this record before the change goes on (rule R21).
+    /// The members that must report ready for the epoch of this record before the change advances (rule R21).
     pub fn awaited(&self) -> &BTreeSet<MemberNumber> {
         &self.awaited
     }
@@ -474,7 +474,7 @@ fn awaited(stage: Stage, present: &Layout, next: &NextLayout) -> BTreeSet<Member
     awaited
 }
 
-/// The owners in the next layout that have to fetch a slot before the change goes on.
+/// The owners in the next layout that have to fetch a slot before the change advances.
 fn fetchers<'a>(
     stage: Stage,
     present: &'a Layout,
