@@ -1,14 +1,14 @@
 //! The buffer: writes that arrive for a slot while it is being rebuilt.
 //!
-//! They are stored beside the slot, as hints for this server itself. So they survive a restart, and stay when fetched
-//! records are dropped. A write is acknowledged once it is on disk in the buffer, but only if the slot has the write
-//! fence and GC watermark of a complete owner. Without these, this server could acknowledge a write below the GC
-//! watermark of the others. Such a write is dropped at the end, and would be lost.
+//! These writes are stored beside the slot, as hints for this server itself. So they survive a restart, and stay when
+//! fetched records are dropped. A write is acknowledged once it is on disk in the buffer, but only if the slot has the
+//! write fence and GC watermark of a complete owner. Otherwise this server could acknowledge a write below the GC
+//! watermark of the other owners. Such a write is dropped at the end of the rebuild, and would be lost.
 //!
-//! When all records are fetched, the buffer is read through, and its writes above the GC watermark are joined. The
-//! write fence does not matter then, because the writes were acknowledged before it rose. Writes that arrive at this
-//! stage are buffered and joined at once. When the slot is complete, the buffer is delivered to this server like any
-//! hints. The slot knows the writes by then, so the hints are removed.
+//! When all records are fetched, the buffer is scanned, and its writes above the GC watermark are joined. The write
+//! fence does not matter then, because the writes were acknowledged before the fence rose. Writes that arrive in this
+//! phase are buffered and joined immediately. When the slot is complete, the buffer is delivered to this server like
+//! any hints. The slot already has the writes by then, so the delivery only removes the hints.
 
 use super::{
     Rebuilds,
@@ -51,7 +51,7 @@ impl Absorbing {
 }
 
 impl Rebuilds {
-    /// Takes a write from its coordinator for a slot that is not complete.
+    /// Handles a coordinator's write for a slot that is not complete.
     pub(crate) fn buffer_write(
         &mut self,
         from: MemberNumber,
@@ -78,7 +78,7 @@ impl Rebuilds {
         }
     }
 
-    /// The buffered writes of a key were looked up. `at` is `None` if they cannot be read.
+    /// Runs a task with the buffered writes of its key. `at` is `None` if they cannot be read.
     pub(crate) fn buffer_task(
         &mut self,
         slot: Slot,
@@ -189,8 +189,7 @@ impl Rebuilds {
             Progress::Done => absorbing.read = true,
             Progress::Retry => absorbing.failed = true,
         }
-        // Counts the page itself as well, so that the slot does not become complete before all its writes are looked
-        // up.
+        // The extra count keeps the slot from becoming complete before all lookups of this page have started.
         absorbing.left += 1;
         let round = absorbing.round;
         for write in buffered_writes(page, cx.config.me) {
@@ -199,7 +198,7 @@ impl Rebuilds {
         self.absorbed(slot, round, true, cx);
     }
 
-    /// Joins a write that is already in the buffer, if the slot is at that stage.
+    /// Joins a write that is already in the buffer, if the slot is in the phase `Absorbing`.
     fn absorb_too(&mut self, slot: Slot, write: Arc<Write>, cx: &mut Context<'_>) {
         let Some(absorbing) = self.absorbing(slot) else { return };
         absorbing.left += 1;

@@ -33,8 +33,8 @@ impl Rebuilds {
         self.advance_due(cx);
     }
 
-    /// A piece of the log is lost that may have held changes of these slots. Reads would not notice that. So slots
-    /// without another owner are not served until an operator accepts the loss.
+    /// Part of the commit log is lost, and may have held writes of these slots. Reads would not notice the loss. So
+    /// slots without another owner are not served until an operator accepts the loss.
     pub(crate) fn slots_lost(&mut self, slots: impl Iterator<Item = Slot>, cx: &mut Context<'_>) {
         self.load_states(cx);
         let own = |slot: &Slot| !slot.keeps_hints() && cx.layout.owners(*slot) == [cx.config.me];
@@ -50,8 +50,8 @@ impl Rebuilds {
         !matches!(phase, Some(Phase::Marking | Phase::Salvaging(_) | Phase::Dropping { .. }))
     }
 
-    /// A lookup in this slot has met damage. The storage engine will report all slots that are affected, but this one
-    /// need not wait for that.
+    /// A lookup in this slot has found damage. The storage engine will report all affected slots, but this slot need
+    /// not wait for the report.
     pub(crate) fn met_damage(&mut self, slot: Slot, cx: &mut Context<'_>) {
         if slot.keeps_hints() || !cx.holds_with_others(slot) || !self.is_trusted(slot) {
             return;
@@ -73,7 +73,7 @@ impl Rebuilds {
         self.counts.slots_damaged += 1;
         cx.drop_count(slot);
         self.begin(slot, phase, cx);
-        // The damage is noted on disk at once, because the slot may wait long for its turn.
+        // The damage is recorded on disk immediately, because the slot may wait long for its turn.
         if matches!(self.work(slot).map(|work| &work.phase), Some(Phase::Marking)) {
             self.mark_damage(slot, cx);
         }
@@ -99,7 +99,7 @@ impl Rebuilds {
                     self.begin(slot, Phase::Marking, cx);
                 }
                 SlotState::SetBack => self.begin(slot, Phase::Keeping(Keeping::default()), cx),
-                // It is not known which owners had sent what, so fetching starts again.
+                // The progress of each source is not stored, so fetching starts again.
                 SlotState::Rebuilding { has_watermarks } => {
                     self.begin(slot, Phase::Dropping { has_watermarks }, cx)
                 }
@@ -131,7 +131,7 @@ impl Rebuilds {
         has_watermarks: bool,
         cx: &mut Context<'_>,
     ) -> Next {
-        // The counters of this server's own writes go with the old copy. So a new incarnation must be on disk first, or
+        // Removing the old copy also removes this server's own counters. So a new incarnation must be on disk first, or
         // a dot could be used twice.
         let ready = !cx.incarnations.is_changing() && cx.admits_cleanup();
         if !ready || !cx.holds_with_others(slot) {
@@ -150,8 +150,8 @@ impl Rebuilds {
         self.set_phase(slot, Phase::Rebuilding(rebuilding), cx)
     }
 
-    /// The layout has changed for a slot that is being rebuilt. If its owners are the same, it continues; its open
-    /// questions are asked again. Otherwise it starts again with its present owners.
+    /// The layout has changed for a slot that is being rebuilt. If the slot's owners are the same, the rebuild
+    /// continues and repeats its pending requests. Otherwise it starts again with the current owners.
     pub(super) fn resume_under(&mut self, slot: Slot, before: &LayoutRecord, cx: &mut Context<'_>) {
         if before.layout().owners(slot) == cx.layout.owners(slot)
             && before.holders(slot) == cx.layout_record.holders(slot)

@@ -1,9 +1,8 @@
-//! How a slot becomes complete again: when all records are fetched and the buffer is joined, or because an operator
-//! says so.
+//! How a slot becomes complete again: when all records are fetched and the buffer is joined, or by an operator's
+//! command.
 //!
 //! A GC round could make a slot complete too, since it gives each owner what any other owner has. But a round needs all
-//! owners, and when all are there, the slot is soon rebuilt without it. So a round that meets such a slot is void (rule
-//! R7).
+//! owners, and when all are up, the rebuild soon finishes anyway. So a round for an incomplete slot is void (rule R7).
 
 use super::{
     Rebuilds,
@@ -22,13 +21,13 @@ impl Rebuilds {
         meta.state = SlotState::Complete;
         self.changed = cx.mark_slot(slot, &meta, false);
         self.counts.slots_rebuilt += 1;
-        // Anti-entropy fetches what the other owners have taken since they sent their records.
+        // Anti-entropy fetches the writes that the other owners have accepted since they sent their records.
         self.leave(slot, cx);
         Next::Ended
     }
 
-    /// An operator declares slots complete as they are: damaged ones with what can be read of them, those that are
-    /// being rebuilt with what was fetched and with the buffer. Returns how many slots were not complete.
+    /// An operator declares slots complete as they are. A damaged slot keeps its readable records. A slot that is being
+    /// rebuilt keeps the fetched records and the buffer. Returns how many slots were not complete.
     ///
     /// This is only for slots that no other server can restore. Acknowledged writes that can neither be read nor
     /// fetched are lost, and deleted values may come back. Until the buffer is joined, reads at any level may miss

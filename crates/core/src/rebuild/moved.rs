@@ -1,11 +1,10 @@
 //! Slots that a layout change gives to this server or takes from it (rule R23).
 //!
-//! A gained slot begins empty: this server may still have data from an earlier ownership, with
-//! values that were deleted since. The slot metadata marks the slot as rebuilding before this
-//! server announces that it works under the new record. While data is copied, one complete owner is
-//! enough as a source, because nobody relies on the copy yet (rule R24).
+//! A gained slot begins empty: this server may still have data from an earlier ownership, with values that were deleted
+//! since. The slot metadata marks the slot as rebuilding before this server reports that it works under the new record.
+//! In the stage `Copy`, one complete owner is enough as a source, because nobody relies on the new copy yet (rule R24).
 //!
-//! The data of a slot that this server has lost is removed piece by piece.
+//! The data of slots that this server no longer holds is removed a few slots per tick.
 
 use super::{Rebuilds, work::Phase};
 use crate::{
@@ -22,7 +21,7 @@ use crate::{
 use alloc::vec::Vec;
 
 impl Rebuilds {
-    /// A new record is valid from now on.
+    /// Switches to a new layout record. `before` is the previous record.
     pub(crate) fn follow(&mut self, before: &LayoutRecord, cx: &mut Context<'_>) {
         self.load_states(cx);
         let me = cx.config.me;
@@ -45,7 +44,7 @@ impl Rebuilds {
             }
         }
         if owned && !cx.incarnations.is_unused() {
-            // The counters of this server's own writes go with the data.
+            // Removing the data also removes this server's own counters.
             cx.take_incarnation(Forgets::Moved);
         }
         if served {
@@ -54,7 +53,7 @@ impl Rebuilds {
         self.served.forget();
     }
 
-    /// This server has just become a member.
+    /// This server has just become a member: rebuilds all slots that it holds.
     pub(crate) fn gain_all(&mut self, cx: &mut Context<'_>) {
         self.load_states(cx);
         let own = |slot: &Slot| slot.cell() % cx.config.shards == cx.config.shard && cx.holds(*slot);
@@ -72,7 +71,7 @@ impl Rebuilds {
         self.begin(slot, Phase::Dropping { has_watermarks: false }, cx);
     }
 
-    /// Schedules the removal of a lost slot, unless nothing of it is stored.
+    /// Schedules the removal of a slot that this server no longer holds, unless nothing of the slot is stored.
     pub(super) fn lose(&mut self, slot: Slot, cx: &Context<'_>) {
         let is_empty = cx.sums(slot).is_some_and(|sums| sums.is_empty());
         if !is_empty || cx.stored_meta(slot).state != SlotState::Complete {
@@ -80,7 +79,7 @@ impl Rebuilds {
         }
     }
 
-    /// Time passed: removes the data of some lost slots.
+    /// Time passed: removes the data of some slots that this server no longer holds.
     pub(super) fn drop_lost(&mut self, cx: &mut Context<'_>) {
         if self.lost.is_empty() || cx.incarnations.is_changing() || !cx.admits_cleanup() {
             return;
@@ -110,7 +109,7 @@ impl Rebuilds {
         }
     }
 
-    /// Whether the states of all slots are on disk, if the log is durable up to here.
+    /// Whether the states of all slots are on disk, given the log's `durable` position.
     pub(crate) fn is_marked(&self, durable: Lsn) -> bool {
         self.changed <= durable
     }

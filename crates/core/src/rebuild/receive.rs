@@ -1,6 +1,6 @@
 //! Stores what the sources send. Records are joined under the stamp of their page (R5). A page with a higher GC
-//! watermark than the pages before it voids everything that they brought: values in it may have been deleted and
-//! collected since.
+//! watermark than the earlier pages voids all records fetched so far: their values may have been deleted and collected
+//! since.
 
 use super::{
     Rebuilds,
@@ -22,12 +22,12 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 
 impl Rebuilds {
-    /// Whether a rebuild has asked this question.
+    /// Whether the session belongs to a pending request of a rebuild.
     pub(crate) fn is_source_asked(&self, session: u64) -> bool {
         self.asked.contains_key(&session)
     }
 
-    /// A source has answered a question of a rebuild.
+    /// Handles a source's reply.
     pub(crate) fn answered(&mut self, from: MemberNumber, answer: Exchange, cx: &mut Context<'_>) {
         let session = answer.session();
         let Some(&(slot, _)) = self.asked.get(&session).filter(|(_, of)| *of == from) else { return };
@@ -40,7 +40,7 @@ impl Rebuilds {
             Exchange::Rebuilt { stamp, records, upto, .. } => {
                 self.records_given(slot, (from, session), stamp, records, upto, cx);
             }
-            // A source that is incomplete itself is no source for a copy.
+            // A layout change copies only from a complete source.
             Exchange::Buffered { .. } if copies(slot, cx) => self.source_refused(slot, from, session, cx),
             Exchange::Buffered { writes, upto, .. } => {
                 self.writes_given(slot, (from, session), writes, upto, cx);
@@ -70,7 +70,7 @@ impl Rebuilds {
         let source = rebuilding.sources.get_mut(&from).expect("`may_take` has found it");
         (source.open, source.upto, source.failed) = (None, upto, false);
         (source.incarnation, source.complete) = (Some(stamp.incarnation), true);
-        // One more than there are records, so that the page does not end before all of them are looked up.
+        // The extra count keeps the page open until all lookups have started.
         source.left = records.len() + 1;
         for (key, record) in records {
             let record = StampedRecord { stamp, record };
@@ -128,8 +128,8 @@ impl Rebuilds {
         let Some(source) = rebuilding.sources.get_mut(&from) else { return false };
         let incarnation = source.incarnation;
         if incarnation.is_none() && source.after.take().is_some() {
-            // The source has sent its buffer until now, and this page only has records above the last buffered key. It
-            // must start again with its first record.
+            // So far the source has sent its buffer, so this page only has records after the last buffered key. The
+            // source must start again with its first record.
             return false;
         }
         let void = stamp.watermark > meta.watermark && rebuilding.has_taken() && !keeps;
@@ -214,7 +214,7 @@ impl Rebuilds {
             return;
         }
         match (core::mem::take(&mut source.failed), source.upto.take()) {
-            // The same page is asked for again.
+            // The same page is requested again.
             (true, _) => source.refused = true,
             (false, Some(upto)) => source.after = Some(upto),
             (false, None) => source.done = true,

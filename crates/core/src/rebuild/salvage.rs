@@ -3,9 +3,9 @@
 //! *settled* a write if it has the write on disk or has refused it as too old.
 //!
 //! At least one owner must settle each write, or the last copy of an acknowledged write could be lost. Salvage also
-//! waits for all others that can be reached, because that one owner may be damaged next. But an owner that is down or
-//! damaged itself must not block the slot forever. After [`SALVAGE_PATIENCE_MS`] salvage continues without it, and it
-//! gets the writes from the other owners later.
+//! waits for all other reachable owners, because that one owner may be damaged next. But an owner that is down or
+//! damaged itself must not block the slot forever. After [`SALVAGE_PATIENCE_MS`] salvage continues without such an
+//! owner, which gets the writes from the other owners later.
 
 use super::{
     Rebuilds,

@@ -22,11 +22,11 @@ struct PageRead {
     to: MemberNumber,
     session: u64,
     slot: Slot,
-    /// The state of the slot before the page was read; `None` if the page is from the buffer.
+    /// The stamp of the slot, taken before the page was read; `None` if the page is from the buffer.
     stamp: Option<Stamp>,
 }
 
-/// Another owner asks for a page of a slot, with keys above `after`.
+/// Another owner's request for a page of a slot, with keys above `after`.
 #[derive(Debug)]
 pub(crate) struct PageQuestion {
     pub(crate) from: MemberNumber,
@@ -37,30 +37,30 @@ pub(crate) struct PageQuestion {
     pub(crate) after: Option<Bytes>,
 }
 
-/// The pages that are being read for other owners, and questions that wait until more may be sent.
+/// The pages that are being read for other owners, and requests that wait for the send budget.
 #[derive(Debug, Default)]
 pub(crate) struct Served {
     pages: BTreeMap<JobId, PageRead>,
     waiting: VecDeque<PageQuestion>,
     /// Bytes that may be sent before the next tick.
     budget: i64,
-    /// The average size of recent pages in bytes. Each page that is being read is expected to have as much.
+    /// The average size of recent pages in bytes: the estimate for each page that is being read.
     page_bytes: usize,
 }
 
 impl Served {
-    /// The layout has changed. Questions that were asked under the old one get no answer.
+    /// The layout has changed. Requests under the old layout get no reply.
     pub(super) fn forget(&mut self) {
         self.pages.clear();
         self.waiting.clear();
     }
 
-    /// Whether questions wait.
+    /// Whether requests are queued.
     pub(super) fn has_work(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// Refills the budget on a tick. Nothing is saved up: a burst would delay clients.
+    /// Refills the budget on a tick. Unused budget does not accumulate: a burst would delay clients.
     pub(super) fn refill(&mut self, bytes: usize) {
         self.budget = (self.budget + bytes as i64).min(bytes as i64);
     }
@@ -72,16 +72,16 @@ impl Served {
 
     fn spend(&mut self, bytes: usize) {
         let bytes = bytes + REBUILD_PAGE_BYTES;
-        // A debt of many large pages would keep others waiting until they ask again.
+        // The debt is capped: paying off many large pages would delay other requests until they time out.
         self.budget = (self.budget - bytes as i64).max(-(REBUILD_TICK_BYTES as i64));
         self.page_bytes = (3 * self.page_bytes + bytes) / 4;
     }
 }
 
 impl Rebuilds {
-    /// Another owner asks for a page. Questions are answered in order, as fast as this shard may send.
+    /// Queues another owner's request for a page. Requests are served in order, as fast as the budget allows.
     pub(crate) fn asked_for(&mut self, question: PageQuestion, cx: &mut Context<'_>) {
-        // An owner that has waited for too long asks again, and ignores the answer to its earlier question.
+        // An owner that times out repeats its request, and ignores the reply to the earlier request.
         let same = |other: &&mut PageQuestion| (other.from, other.slot) == (question.from, question.slot);
         let is_full = self.served.pages.len() + self.served.waiting.len() >= REBUILD_SERVED;
         match self.served.waiting.iter_mut().find(same) {
@@ -95,7 +95,7 @@ impl Rebuilds {
         self.serve_waiting(cx);
     }
 
-    /// Answers the next questions that wait, if more may be sent.
+    /// Serves queued requests while the budget lasts.
     pub(super) fn serve_waiting(&mut self, cx: &mut Context<'_>) {
         while self.served.may_read()
             && let Some(question) = self.served.waiting.pop_front()
@@ -106,7 +106,7 @@ impl Rebuilds {
 
     fn serve(&mut self, question: PageQuestion, cx: &mut Context<'_>) {
         let PageQuestion { from, slot, session, watermarks, after } = question;
-        // Answers to clients wait behind a whole page on the link.
+        // Replies for clients queue behind a whole page on the link, so a layout change uses small pages while clients are served.
         let bytes = if is_copying(cx) && cx.load.serving { REBUILD_LEAST_BYTES } else { EXCHANGE_BYTES };
         let limit = PageLimit { records: REBUILD_RECORDS, bytes };
         if cx.has_unsettled(slot) {
@@ -137,14 +137,14 @@ impl Rebuilds {
         let PageRead { to, session, slot, stamp } = serving;
         self.served.spend(page.records.iter().map(|(key, record)| key.len() + record.len()).sum());
         let last = page.records.last().map(|(key, _)| key.clone());
-        // After damage there may be more.
+        // More records may follow the damage.
         let upto = last.filter(|_| matches!(page.result, Ok(PageEnd::More) | Err(LoadError::Damaged)));
         let complete = cx.is_complete(slot);
         let answer = match (stamp, page.result) {
             (Some(stamp), Ok(_)) if complete => {
                 Exchange::Rebuilt { session, stamp, records: page.records.clone(), upto }
             }
-            // What cannot be read of a buffer is left out.
+            // Unreadable parts of a buffer are left out.
             (None, Ok(_) | Err(LoadError::Damaged)) => {
                 Exchange::Buffered { session, writes: buffered_writes(page, cx.config.me), upto }
             }

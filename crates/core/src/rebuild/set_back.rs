@@ -1,13 +1,13 @@
 //! Slots whose copy is *set back*: older than what this owner has confirmed, because its data folder was replaced by a
 //! backup.
 //!
-//! The watermarks reveal it. An owner has a write fence on disk before any GC watermark may rise to it. So if another
-//! owner's GC watermark is above the write fence here, this copy is too old. Values in it may have been deleted since,
-//! and the tombstones collected. If the copy counted as complete, it would resurrect deleted values.
+//! The watermarks reveal this. An owner has a write fence on disk before any GC watermark may rise to that fence. So if
+//! another owner's GC watermark is above the local write fence, the local copy is too old. Its values may have been
+//! deleted since, and the tombstones collected. If the copy counted as complete, it would resurrect deleted values.
 //!
-//! Unlike damaged data, this data is correct, only old. All writes in it up to the other owner's GC watermark were at
-//! every owner when the watermark rose. So the others still have them, or have collected them. Later writes, deletes
-//! too, may be nowhere else. They are moved to the buffer. Then the slot is rebuilt like any other.
+//! Unlike damaged data, this data is correct, only old. All its writes up to the other owner's GC watermark were at
+//! every owner when the watermark rose. So the other owners still have these writes, or have collected them. Later
+//! writes and deletes may exist nowhere else, so they are moved to the buffer. Then the slot is rebuilt like any other.
 
 use super::{
     Rebuilds,

@@ -1,12 +1,11 @@
-//! Fetches a slot from its other owners: from all at the same time, and from each page by page.
+//! Fetches a slot from all its other owners concurrently, page by page.
 //!
-//! A *source* is an owner with a complete copy, which sends its records, or one that is rebuilding the slot itself,
-//! which sends its buffer. The latter has nothing else to send, because it has offered its older data to the other
-//! owners before.
+//! A *source* is another owner. If its copy is complete, it sends its records. If it is rebuilding the slot itself, it
+//! sends only its buffer, because it has already offered its older data to the other owners.
 //!
-//! The slot is fetched when all owners that can be reached have sent everything under the same GC watermark, if these
-//! are at least N − ⌊N/2⌋ (two of three, three of five) and one of them is complete. While a layout change copies
-//! slots, a single complete owner is enough for a new one.
+//! Fetching ends when all reachable owners have sent everything under the same GC watermark. There must be at least N −
+//! ⌊N/2⌋ of them (two of three, three of five), and one must be complete. While a layout change copies slots, a new
+//! owner needs only a single complete source.
 
 use super::{
     Rebuilds,
@@ -32,7 +31,7 @@ pub(super) struct SourceProgress {
     pub(super) after: Option<Bytes>,
     /// The last key of the page that is being stored; `None` if the page is the last one.
     pub(super) upto: Option<Bytes>,
-    /// The session of the question that has no answer yet.
+    /// The session of the pending request.
     pub(super) open: Option<u64>,
     /// How many records or writes of the last answer are not stored yet.
     pub(super) left: usize,
@@ -59,7 +58,6 @@ pub(super) struct Rebuilding {
 }
 
 impl Rebuilding {
-    /// Nothing is fetched yet.
     pub(super) fn new(round: u64, has_watermarks: bool) -> Rebuilding {
         Rebuilding { round, has_watermarks, sources: BTreeMap::new(), again_ms: 0 }
     }
@@ -89,7 +87,7 @@ impl Rebuilding {
         begun.or_else(|| live.iter().find(usable)).copied()
     }
 
-    /// No source is complete: asks again later, because an operator may declare one complete or restore it.
+    /// No source is complete: asks the sources again later, because an operator may declare a copy complete or restore it.
     fn ask_again(&mut self, now_ms: u64) {
         if self.again_ms != 0 && now_ms >= self.again_ms {
             self.sources.retain(|_, source| !source.done);
@@ -146,7 +144,7 @@ impl Rebuilds {
         let busy = rebuilding.sources.values().any(|source| source.open.is_some() || source.left > 0);
         let lacks: Vec<MemberNumber> = owners.iter().copied().filter(|owner| !done(owner)).collect();
         let has: Vec<MemberNumber> = owners.iter().copied().filter(done).collect();
-        // This server may have been part of a majority, and has lost what the majority has acknowledged.
+        // This server may have been part of a write quorum and has lost its copy, so the sources must overlap every quorum.
         let enough = complete && (copies || cx.cover_quorums(slot, &has));
         let reached = !lacks.iter().any(|owner| live.contains(owner));
         let ends = enough && reached && !busy;
@@ -182,7 +180,7 @@ impl Rebuilds {
         cx.send(owner, Some(slot), 0, Body::Exchange(ask));
     }
 
-    /// A peer cannot be reached. All questions and offers to it count as refused, and are repeated later.
+    /// A peer cannot be reached. All requests and offers to it count as refused, and are repeated later.
     pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
         let asked = self.asked.iter().filter(|(_, (_, of))| *of == peer);
         let asked: Vec<(u64, Slot)> = asked.map(|(&session, &(slot, _))| (session, slot)).collect();
@@ -196,7 +194,7 @@ impl Rebuilds {
         }
     }
 
-    /// A source cannot answer a question at the moment.
+    /// A source cannot serve a request at the moment.
     pub(super) fn source_refused(
         &mut self,
         slot: Slot,

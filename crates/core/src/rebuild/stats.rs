@@ -4,14 +4,14 @@ use super::{Rebuilds, work::Phase};
 use crate::{ids::MemberNumber, slot::Slot};
 use alloc::collections::BTreeMap;
 
-/// What a shard has done for slots that are not complete, and how many there are.
+/// Counters of a shard's rebuilds, and the number of its incomplete slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RebuildStats {
     /// Slots that are not complete and not being fetched yet. Most of them are being salvaged.
     pub slots_salvaging: u64,
     /// Slots that are being fetched from other owners.
     pub slots_rebuilding: u64,
-    /// Slots of both kinds that wait for another owner.
+    /// Incomplete slots that wait for another owner.
     pub slots_waiting: u64,
     /// Slots that were found damaged.
     pub slots_damaged: u64,
@@ -24,7 +24,7 @@ pub struct RebuildStats {
     pub slots_forced: u64,
     /// Writes from damaged slots that other owners have settled.
     pub writes_salvaged: u64,
-    /// Versions that could not be salvaged: the record cannot be decoded, the value was freed, or an older program
+    /// Versions that could not be salvaged: the record cannot be decoded, the value was freed, or an older release
     /// stored the version without the mark of its writer.
     pub versions_not_salvaged: u64,
     /// Records that other owners have sent.

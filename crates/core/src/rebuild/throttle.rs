@@ -1,8 +1,8 @@
 //! How much a shard may copy between two ticks, as the source of slots or as their new owner.
 //!
-//! Nobody waits for the copies of a layout change. So while clients are served, the rate starts low, grows while ticks
-//! are on time, and halves when a tick is late: a late tick means that the processor or the shard is overloaded. A
-//! rebuild restores lost copies, and is slowed down only by many clients.
+//! The copying for a layout change is not urgent. So while clients are served, the rate starts low, grows while ticks
+//! are on time, and halves when a tick is late: a late tick means that the CPU or the shard is overloaded. A rebuild
+//! restores lost replicas, so it slows down only while the server is busy.
 
 use crate::{
     limits::{
@@ -19,7 +19,7 @@ pub(super) struct CopyRate {
 }
 
 impl CopyRate {
-    /// A tick: returns how many more bytes may be copied until the next one.
+    /// Returns how many more bytes may be copied until the next tick. `moves`: a layout change is copying slots.
     pub(super) fn tick(&mut self, now_ms: u64, load: Load, moves: bool) -> usize {
         let passed_ms = now_ms.saturating_sub(core::mem::replace(&mut self.ticked_ms, now_ms));
         self.bytes = match () {

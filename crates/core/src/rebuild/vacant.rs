@@ -8,8 +8,8 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// The first slot metadata of a data folder that replaces a lost one. It marks all slots that the member keeps and others own
-/// as slots to be rebuilt. A slot with a single owner cannot be restored: it gets no slot metadata, and starts empty.
+/// The initial slot metadata of a data folder that replaces a lost one. Each slot that the member holds and that has another
+/// owner is marked for a rebuild. A slot with a single owner cannot be restored: it gets no slot metadata, and starts empty.
 pub fn vacant(record: &LayoutRecord, member: MemberNumber) -> impl Iterator<Item = (Slot, Vec<u8>)> {
     let meta = SlotMeta { state: SlotState::Rebuilding { has_watermarks: false }, ..SlotMeta::default() };
     let mut encoded = Vec::new();

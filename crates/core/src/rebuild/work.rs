@@ -84,7 +84,7 @@ pub(crate) struct Rebuilds {
     pub(super) was_set_back: bool,
     /// Slots that this server does not keep any more, and whose data is still here.
     pub(super) lost: BTreeSet<Slot>,
-    /// The pace at which slots are copied for layout changes.
+    /// The rate limit for copying slots in layout changes.
     pub(super) copies: RateLimit,
     /// The log position of the last change of a slot's state.
     pub(super) changed: Lsn,
@@ -92,17 +92,17 @@ pub(crate) struct Rebuilds {
     backing_off: BTreeSet<(u64, Slot)>,
     /// Slots that wait for an answer.
     active: BTreeSet<Slot>,
-    /// Questions to sources that have no answer yet, by session.
+    /// Pending requests to sources, by session.
     pub(super) asked: BTreeMap<u64, (Slot, MemberNumber)>,
     /// Offers of salvaged writes that have no answer yet.
     pub(super) offers: BTreeMap<OpId, (Slot, MemberNumber)>,
     /// Pages that are being read from this server's storage.
     pub(super) pages: BTreeMap<JobId, Slot>,
-    /// The number of the last rebuild. Results with the number of an earlier one are ignored.
+    /// The number of the latest rebuild. Results of earlier rebuilds of a slot carry lower numbers, and are ignored.
     pub(super) rounds: u64,
     /// Bytes that may be received before the next tick.
     pub(super) budget: i64,
-    /// The average size of recent answers in bytes. Each open question is expected to bring as much.
+    /// The average size of recent replies in bytes: the estimate for each pending request.
     answer_bytes: usize,
     /// Figures since the start.
     pub(super) counts: RebuildStats,
@@ -113,13 +113,13 @@ pub(crate) struct Rebuilds {
 /// How a slot continues.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Next {
-    /// With its next step, at once.
+    /// Immediately, with its next step.
     On,
     /// When an answer arrives.
     Waits,
-    /// When the budget allows more questions. It waits for no answer.
+    /// When the budget allows more requests. No reply is pending.
     Paced,
-    /// When the pace of layout changes allows more copying. Other slots go first.
+    /// When the rate limit for layout changes or for other data centres allows more copying. Other slots go first.
     Slowed,
     /// After a pause.
     BacksOff,
@@ -149,7 +149,7 @@ impl Rebuilds {
         self.due.push_back(slot);
     }
 
-    /// Moves a slot to another phase. Answers to its open questions will be ignored.
+    /// Moves a slot to another phase. Replies to its pending requests will be ignored.
     pub(super) fn set_phase(&mut self, slot: Slot, phase: Phase, cx: &mut Context<'_>) -> Next {
         self.forget_open(slot);
         let work = self.slots.get_mut(&slot).expect("only a slot in work has a phase");
@@ -158,7 +158,7 @@ impl Rebuilds {
         Next::On
     }
 
-    /// Ends the work on a slot. Answers to its open questions will be ignored.
+    /// Ends the work on a slot. Replies to its pending requests will be ignored.
     pub(super) fn leave(&mut self, slot: Slot, cx: &mut Context<'_>) {
         // Its entries in `due` and `backing_off` stay, and are skipped when their turn comes.
         self.slots.remove(&slot);
@@ -167,7 +167,7 @@ impl Rebuilds {
         cx.set_partial(slot, None);
     }
 
-    /// Forgets the open questions of a slot, so that answers to them are ignored.
+    /// Forgets the pending requests of a slot, so that replies to them are ignored.
     pub(super) fn forget_open(&mut self, slot: Slot) {
         self.asked.retain(|_, (other, _)| *other != slot);
         self.offers.retain(|_, (other, _)| *other != slot);
@@ -178,7 +178,7 @@ impl Rebuilds {
         self.slots.get_mut(&slot)
     }
 
-    /// Whether the budget allows another question, after the expected answers to the open ones.
+    /// Whether the budget allows another request, on top of the expected replies to the pending requests.
     pub(super) fn may_ask(&self) -> bool {
         self.budget > (self.asked.len() * self.answer_bytes) as i64
     }
@@ -202,8 +202,8 @@ impl Rebuilds {
             }
             Next::Paced => {
                 self.active.remove(&slot);
-                // It goes before slots that have not begun: fetched records become void when the GC watermark of a
-                // source rises, so the slot should be finished soon.
+                // The slot goes before slots that have not begun: fetched records become void when the GC watermark of
+                // a source rises, so the slot should be finished soon.
                 self.due.push_front(slot);
             }
             Next::Slowed => {
@@ -238,7 +238,7 @@ impl Rebuilds {
         self.active.iter().filter(late).copied().collect()
     }
 
-    /// Time passed: finds slots that are not complete, and continues with those that can.
+    /// Time passed: finds incomplete slots, and advances the slots that are due.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.load_states(cx);
         self.handle_set_back(cx);
@@ -251,7 +251,7 @@ impl Rebuilds {
         if self.slots.is_empty() {
             return;
         }
-        // While clients are served, nothing is saved up: a burst would delay them.
+        // While a layout change copies and clients are served, unused budget does not accumulate: a burst would delay the clients.
         let saved = if moves && cx.load.serving { share } else { REBUILD_SAVED_BYTES };
         self.budget = (self.budget + share as i64).min(saved as i64);
         self.copies.refill(now_ms);
@@ -263,7 +263,7 @@ impl Rebuilds {
         self.advance_due(cx);
     }
 
-    /// Answers for a slot did not arrive in time. Its questions will be repeated.
+    /// Replies for a slot did not arrive in time. Its requests will be repeated.
     pub(super) fn give_up_open(&mut self, slot: Slot) {
         self.forget_open(slot);
         match self.work(slot).map(|work| &mut work.phase) {
@@ -294,7 +294,7 @@ impl Rebuilds {
         }
     }
 
-    /// Takes steps with a slot until it has to wait.
+    /// Advances a slot until it has to wait.
     pub(super) fn rebuild_step(&mut self, slot: Slot, cx: &mut Context<'_>) -> Next {
         let next = loop {
             let Some(work) = self.work(slot) else { return Next::Ended };
@@ -318,13 +318,13 @@ impl Rebuilds {
         next
     }
 
-    /// Something that a slot has waited for has arrived.
+    /// Advances a slot whose reply or page has arrived, and then the slots that are due.
     pub(super) fn on_progress(&mut self, slot: Slot, cx: &mut Context<'_>) {
         self.rebuild_step(slot, cx);
         self.advance_due(cx);
     }
 
-    /// Takes a page that was read for a slot here. Returns false if the page was read for something else.
+    /// Handles a page that was read for a local rebuild. Returns false if the page was read for something else.
     pub(crate) fn rebuild_paged(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
         let Some(slot) = self.pages.remove(&page.job) else { return false };
         match self.work(slot).map(|work| &work.phase) {
