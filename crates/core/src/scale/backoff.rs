@@ -26,7 +26,7 @@ impl Backoff {
         self.failures
     }
 
-    /// Waits at least this long before the next attempt.
+    /// Allows no attempt before `until_ms`.
     pub(super) fn put_off(&mut self, until_ms: u64) {
         self.not_before_ms = self.not_before_ms.max(until_ms);
     }

@@ -1,7 +1,7 @@
-//! Which member leaves: the provider is asked about one candidate after the other, before any of them leaves.
+//! Chooses the member to remove: the provider is asked about one candidate at a time, before any of them leaves.
 //!
-//! A provider need not support the question. If it fails for every candidate, the first candidate
-//! leaves. Once a provider has answered, its failures never count as consent.
+//! A provider need not support this request. If the request fails for every candidate, the first candidate leaves. Once
+//! a provider has answered yes or no, its failures never count as consent.
 
 use crate::ids::MemberNumber;
 use alloc::{collections::VecDeque, string::String, vec::Vec};
@@ -16,7 +16,7 @@ pub enum Consent {
     Yes,
     /// The server must stay.
     No,
-    /// The provider has failed, or does not support the question.
+    /// The provider has failed, or does not support the request.
     Unknown,
 }
 
@@ -34,9 +34,9 @@ pub(super) enum Next {
 /// The progress of asking the provider about the candidates.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Choice {
-    /// The provider has answered the question at some time.
+    /// The provider has answered yes or no at least once.
     knows_question: bool,
-    /// Who leaves if the provider does not know the question.
+    /// The member that leaves if the provider does not support the request.
     first: Option<Candidate>,
     /// Candidates without an answer yet.
     open: VecDeque<Candidate>,
@@ -44,8 +44,8 @@ pub(super) struct Choice {
 }
 
 impl Choice {
-    /// Begins with these candidates, the best first. This server cannot remove itself, but is asked about last: that
-    /// may be the only answer that the provider gives.
+    /// Begins with these candidates, the best first. This server cannot remove itself, but the provider is still asked
+    /// about it, last: that answer may be the only sign that the provider supports the request.
     pub(super) fn begin(&mut self, mut candidates: Vec<Candidate>, me: MemberNumber) {
         candidates.sort_by_key(|(number, _)| *number == me);
         self.first = candidates.first().filter(|(number, _)| *number != me).cloned();

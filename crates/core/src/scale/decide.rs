@@ -65,7 +65,7 @@ fn grow(policy: &Policy, situation: &Situation, expected: &[(Pressure, u64)], no
     if headroom == 0 {
         return Decision::Stay(Stay::AtMost(now));
     }
-    // Old owners remove data some time after a change, and until then the disk says nothing new.
+    // Old owners remove data only some time after a layout change. Until then, the usage does not reflect the change.
     let rest_ms = match now.resource.holds_data() {
         true => policy.cool_down_ms(),
         false => (policy.cool_down_ms() / SCALE_GROW_PART).max(SCALE_SETTLE_MS),
@@ -113,15 +113,15 @@ fn shrink(
     Decision::Shrink { server, then }
 }
 
-/// The members that the minimum and the replicas can do without, the best to remove first. Each with the load of its data
-/// centre without it.
+/// The members whose removal leaves enough servers for the minimum and the replicas, the best to remove first. Each
+/// comes with the load of its data centre after the removal.
 fn leavers(
     policy: &Policy,
     situation: &Situation,
     dcs: &[DataCentre<'_>],
     least: u16,
 ) -> Vec<(MemberNumber, Pressure)> {
-    // With fewer servers than its part of the replicas, a data centre would leave some of them to the others.
+    // With fewer servers than its share of the replicas, a data centre would push replicas to other data centres.
     let even = usize::from(situation.replicas).div_ceil(dcs.len().max(1));
     let part = |dc: &DataCentre<'_>| {
         let own = situation.replicas_by_dc.iter().find(|(number, _)| *number == dc.dc);
@@ -138,7 +138,7 @@ fn leavers(
     by_dc.concat()
 }
 
-/// Servers that are missing go where there are the fewest.
+/// Assigns each missing server to the data centre with the fewest servers.
 fn spread(servers: &[ScaledServer], missing: u16) -> Vec<More> {
     let mut counts: BTreeMap<u16, (u16, u16)> = BTreeMap::new();
     servers.iter().for_each(|server| counts.entry(server.dc).or_default().0 += 1);

@@ -1,10 +1,10 @@
-//! What is decided, with the reason as data. The program makes the text.
+//! Scaling decisions, with their reasons as data. The caller turns them into text.
 
 use super::load::Resource;
 use crate::ids::MemberNumber;
 use alloc::vec::Vec;
 
-/// How much of the target a data centre uses, of the resource that comes nearest to its target.
+/// A data centre's use of one resource, relative to the target for that resource.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pressure {
     /// The data centre.
@@ -52,7 +52,7 @@ pub enum Need {
     Load(Pressure),
     /// There are fewer servers than the policy or the replicas need.
     TooFew {
-        /// The least number.
+        /// The minimum number of servers.
         least: u16,
     },
 }
@@ -73,7 +73,7 @@ pub enum Stay {
     Paused(MemberNumber),
     /// A layout change is under way.
     Changing,
-    /// This server is down. What looks like a high load may be its absence.
+    /// This server is down. An apparently high load may only be due to its absence.
     Down(MemberNumber),
     /// The load of this server is not known: it has just started, or its version does not measure it.
     Unmeasured(MemberNumber),
@@ -81,20 +81,20 @@ pub enum Stay {
     Resting {
         /// What happens afterwards if the load stays as it is.
         then: Direction,
-        /// For how long.
+        /// How long the wait still lasts.
         left_ms: u64,
         /// The load.
         now: Pressure,
     },
     /// More servers are needed, but the policy allows no more.
     AtMost(Pressure),
-    /// No more servers are needed, and none may go: the policy, the replicas or the data centres need all.
+    /// No more servers are needed, and none may be removed: the policy, the replicas or the data centres need them all.
     AtLeast(Pressure),
     /// The number of servers fits the load.
     Fits {
         /// The highest load now.
         now: Pressure,
-        /// The load without the server that would go first.
+        /// The load after removing the best candidate.
         then: Pressure,
     },
 }

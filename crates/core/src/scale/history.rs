@@ -1,8 +1,8 @@
 //! When the cluster changed last, and how long it waits before it shrinks.
 //!
-//! The wait is one cool-down. It becomes longer each time the cluster had to grow soon after it had shrunk, so that a load
-//! that comes and goes does not move data each time. A process that starts knows nothing of earlier changes, and counts its
-//! start as one.
+//! The wait is one cool-down. It grows each time the cluster had to grow soon after shrinking, so that an oscillating
+//! load does not keep moving data. A new process knows nothing of earlier layout changes, and counts its start as a
+//! change.
 
 use crate::limits::{SCALE_LONGER, SCALE_LONGEST, SCALE_SOON};
 
@@ -53,7 +53,7 @@ impl History {
         now_ms.saturating_sub(self.changed_ms)
     }
 
-    /// How long the cluster must have been calm before it shrinks. If it has shrunk last, it has waited already.
+    /// How long the layout must be unchanged before the cluster shrinks. One cool-down if it has not grown since its last shrink.
     pub fn shrink_after_ms(&self) -> u64 {
         if self.shrunk_ms.is_some() { self.cool_down_ms } else { self.shrink_after_ms }
     }

@@ -1,10 +1,10 @@
-//! Servers that come although their order has failed, as when a cloud starts the machine and its answer is lost.
+//! Servers that arrive although their order has failed, as when a cloud starts the machine but its reply is lost.
 //!
-//! Nobody has named such a server. It is recognised by its time: it began to wait after an order that failed, within
-//! [`SCALE_LATE_MS`]. No more servers count as late than the failed orders asked for. All others belong to an operator.
+//! The provider has not named such a server, so timing identifies it: it began to wait within [`SCALE_LATE_MS`] after a failed
+//! order. No more servers count as late than the failed orders requested. All other waiting servers belong to an operator.
 //!
-//! Orders of several members may have failed, and all of them see the same late servers. They take turns, so that one
-//! server settles the order of one member only.
+//! Orders of several members may have failed, and all these members see the same late servers. The members take turns,
+//! so that each server settles the order of only one member.
 
 use super::decision::Direction;
 use crate::limits::{SCALE_HELD, SCALE_LATE_KEEP_MS, SCALE_LATE_MS, SCALE_TURN_MS};
@@ -15,9 +15,9 @@ use alloc::{string::String, vec::Vec};
 pub(super) struct Late {
     /// Servers of failed orders that have not been added or given back.
     owed: usize,
-    /// When missing servers are not expected any more.
+    /// When to stop expecting the missing servers.
     until_ms: u64,
-    /// Servers that waited before the first of these orders, and so are not late.
+    /// Servers that were waiting before the first failed order, and so are not late.
     earlier: Vec<String>,
     /// Late servers that wait, and since when.
     came: Vec<(String, u64)>,
@@ -52,7 +52,7 @@ impl Late {
         }
     }
 
-    /// Whether late servers wait or may come.
+    /// Whether late servers are waiting or may still arrive.
     pub(super) fn is_expected(&self) -> bool {
         self.owed > 0
     }
@@ -61,20 +61,20 @@ impl Late {
         self.came.iter().map(|(name, _)| name)
     }
 
-    /// Takes up to `servers` late servers to add them, after the members before `place` have had their turn. The first
-    /// member waits too: gossip may yet show that another member has ordered these servers.
+    /// Takes up to `servers` late servers to add them, after the members before `place` have had their turn. Even the
+    /// first member waits: gossip may yet show that another member has ordered these servers.
     pub(super) fn take_needed(&mut self, servers: usize, place: u64, now_ms: u64) -> Vec<String> {
         self.take(servers.min(self.came.len()), Direction::Grow, (place + 1) * SCALE_TURN_MS / 2, now_ms)
     }
 
-    /// Takes the servers that an operator has had enough time to add, to give them back. A turn is longer here, because
-    /// a stopped server seems to wait for a while.
+    /// Takes the late servers to give back to the provider: an operator has had enough time to add them. A turn is
+    /// longer here, because a stopped server is still listed as waiting for a while.
     pub(super) fn take_overdue(&mut self, place: u64, now_ms: u64) -> Vec<String> {
         let overdue = self.came.iter().take_while(|(_, since_ms)| now_ms >= since_ms + SCALE_LATE_KEEP_MS);
         self.take(overdue.count(), Direction::Shrink, place * SCALE_TURN_MS * 2, now_ms)
     }
 
-    /// No server can be taken now, so the turns begin anew.
+    /// No server can be taken now, so the wait for this member's turn restarts.
     pub(super) fn wait(&mut self) {
         self.ready = None;
     }

@@ -1,7 +1,7 @@
-//! What a server tells the others about its load, and the number that carries it in gossip.
+//! A server's load report, and its encoding as one integer for gossip.
 //!
-//! The short form rounds shares to half a percent and operations to about half a percent of themselves. A server uses
-//! the rounded values of its own report too, so that all decide from the same numbers.
+//! The encoding rounds shares to half a percent, and operations to a relative precision of about half a percent. A
+//! server uses the rounded values of its own report too, so that all servers decide from the same numbers.
 
 /// What a server can run short of.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -12,7 +12,7 @@ pub enum Resource {
     Memory,
     /// The disk, in permille of what the server may fill.
     Disk,
-    /// Operations of clients in a second.
+    /// Client operations per second.
     Operations,
 }
 
@@ -30,9 +30,9 @@ impl Resource {
 /// How much of a resource a server uses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Usage {
-    /// What is expected by the time at which a server that is ordered now can help.
+    /// The expected usage by the time that a server ordered now could help.
     pub soon: u32,
-    /// The highest of the last cool-down.
+    /// The highest usage during the last cool-down.
     pub peak: u32,
 }
 
@@ -65,15 +65,15 @@ pub struct ScaleReport {
     pub acts: bool,
 }
 
-/// Bits of a share of the machine.
+/// Bits for one share: CPU, memory or disk.
 const SHARE: u32 = 8;
 /// Permille for each unit of a share.
 const STEP: u32 = 5;
-/// Bits of operations in a second: a number of 8 bits, and by how many bits it is shifted.
+/// Bits for operations per second: an 8-bit mantissa and a 4-bit shift.
 const RATE: u32 = 12;
 
 impl ScaleReport {
-    /// The number for gossip. The values that are often 0 are at the top, because small numbers take fewer bytes.
+    /// The integer for gossip. Values that are often 0 are in the high bits, because small varints take fewer bytes.
     pub fn encode(&self) -> u64 {
         let flags = [self.load.is_some(), self.scales, self.paused, self.acts];
         let load = self.load.unwrap_or_default();
@@ -105,12 +105,12 @@ impl ScaleReport {
     }
 }
 
-/// Permille in steps, rounded.
+/// Permille in units of `STEP`, rounded.
 fn shortened(permille: u32) -> u64 {
     u64::from((permille.saturating_add(STEP / 2) / STEP).min((1 << SHARE) - 1))
 }
 
-/// The highest 8 bits of a number, and above them how far they are shifted.
+/// Encodes a rate: its highest 8 bits as the mantissa, and the shift in the bits above.
 fn rate(value: u32) -> u64 {
     let shift = (u32::BITS - value.leading_zeros()).saturating_sub(8).min(15);
     u64::from((value >> shift).min(0xff) | shift << 8)

@@ -10,15 +10,15 @@ use crate::limits::{
 pub struct Sample {
     /// CPU time since the last measurement, in permille of the machine's cores.
     pub cpu_permille: u32,
-    /// Memory that the data needs, in permille of what there is for it.
+    /// Memory that the data needs, in permille of the memory available for data.
     pub memory_permille: u32,
-    /// Data on the disk, in permille of what the disk has room for.
+    /// Data on the disk, in permille of the disk's capacity.
     pub disk_permille: u32,
-    /// Operations of clients in a second.
+    /// Client operations per second.
     pub operations: u32,
 }
 
-/// Parts of the cool-down of which the highest values are kept, and the part that has begun.
+/// Peaks are kept per interval (*part*): eight parts cover a cool-down, and one more is the current part.
 const PARTS: usize = 8 + 1;
 /// Fractional bits of smoothed values.
 const FRACTION: u32 = 10;
@@ -26,9 +26,9 @@ const FRACTION: u32 = 10;
 /// The measurements of this server.
 #[derive(Clone, Debug)]
 pub struct Meter {
-    /// How long a part takes.
+    /// The length of a part.
     part_ms: u64,
-    /// The number of the part that has begun.
+    /// The number of the current part.
     part: u64,
     begun_ms: Option<u64>,
     last_ms: u64,
@@ -59,7 +59,7 @@ impl Meter {
         let Sample { cpu_permille, memory_permille, disk_permille, operations } = sample;
         let values = [cpu_permille, memory_permille, disk_permille, operations.min(SCALE_OPERATIONS)];
         let part = now_ms / self.part_ms;
-        // The first value counts at once: nothing is known that it could be smoothed with.
+        // The first sample is taken as it is: there is nothing to smooth it with.
         let passed_ms = self.begun_ms.map(|_| now_ms.saturating_sub(self.last_ms).min(SCALE_TREND_MS));
         self.begun_ms.get_or_insert(now_ms);
         self.last_ms = now_ms;
@@ -112,7 +112,7 @@ impl Trend {
         u32::try_from(self.level >> FRACTION).unwrap_or(0)
     }
 
-    /// A falling trend does not count: what is there now must be served now.
+    /// The extrapolated level. A falling trend is ignored: the current load must still be served.
     fn soon(&self) -> u32 {
         let expected = self.level + self.slope.max(0) * (SCALE_LEAD_MS / 1_000) as i64;
         let most = self.level * i64::from(SCALE_EXPECT_PERMILLE) / 1_000;

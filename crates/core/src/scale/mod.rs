@@ -1,22 +1,22 @@
 //! Automatic scaling: decides from the load of all servers when the cluster grows or shrinks.
 //!
-//! Each server measures itself with a [`Meter`] and tells the others its [`ScaleReport`] by gossip. [`decide()`] is a pure
-//! function of the [`Policy`] and the [`Situation`], so servers that know the same decide the same. What it returns
-//! always has its reason.
+//! Each server measures itself with a [`Meter`] and gossips its [`ScaleReport`]. [`decide()`] is a pure function of the
+//! [`Policy`] and the [`Situation`], so servers with the same inputs reach the same decision. Every decision carries
+//! its reason.
 //!
-//! **Why the size does not oscillate.** Servers are added when the expected load exceeds the target, and so many that it
-//! falls to [`SCALE_AIM_PERMILLE`](crate::limits::SCALE_AIM_PERMILLE) of it. One is removed only if the highest load of
-//! the whole cool-down would stay below [`SCALE_SPARE_PERMILLE`](crate::limits::SCALE_SPARE_PERMILLE) without it. Between
-//! the two the load must really have changed, also when the expectation was wrong. If it keeps changing, [`History`]
-//! makes the cluster wait longer before it shrinks.
+//! **Why the size does not oscillate.** When the expected load exceeds the target, enough servers are added to bring the load
+//! down to [`SCALE_AIM_PERMILLE`](crate::limits::SCALE_AIM_PERMILLE) of the target. A server is removed only if, without it, the
+//! peak of the whole cool-down would stay below [`SCALE_SPARE_PERMILLE`](crate::limits::SCALE_SPARE_PERMILLE). So between growing
+//! and shrinking the load must really have changed, even if the forecast was wrong. If the load keeps changing, [`History`] makes
+//! the cluster wait longer before it shrinks.
 //!
-//! The [`Scaler`] carries decisions out, on one server at a time. This module starts no server itself and makes no text for
-//! people.
+//! The [`Scaler`] carries decisions out, on one server at a time. This module starts no server itself and formats no
+//! messages.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `load` | what a server reports, and its short form in gossip |
-//! | `meter` | smooths a server's own measurements, and expects the next ones |
+//! | `meter` | smooths a server's own measurements, and extrapolates their trend |
 //! | `policy` | targets and bounds |
 //! | `history` | the time since the last change, and how long the cluster waits before it shrinks |
 //! | `situation` | the cluster as the decision sees it, and the load of each data centre |
@@ -26,7 +26,7 @@
 //! | `order` | what the scaler sees and orders, and what can go wrong |
 //! | `scaler` | carries decisions out, with time limits |
 //! | `choice` | asks the provider which member may leave |
-//! | `late` | servers that come although their order has failed |
+//! | `late` | servers that arrive although their order has failed |
 //! | `backoff` | exponential back-off after failures |
 
 mod backoff;

@@ -26,29 +26,28 @@ pub struct View {
 /// What the program must do now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Order {
-    /// Have the provider start servers, and tell [`Scaler::started`](super::Scaler::started) their names.
+    /// Have the provider start servers, and pass their names to [`Scaler::started`](super::Scaler::started).
     Start {
         /// The number of the order.
         order: u64,
         /// How many, by data centre.
         more: Vec<More>,
     },
-    /// Ask the provider whether it could stop this member, and tell [`Scaler::answered`](super::Scaler::answered).
+    /// Ask the provider whether it could stop this member, and pass the answer to [`Scaler::answered`](super::Scaler::answered).
     Ask {
         /// The number of the order.
         order: u64,
         /// The member.
         server: String,
     },
-    /// Tell the provider that it may stop these servers, and tell [`Scaler::stopped`](super::Scaler::stopped) whether it
-    /// did.
+    /// Have the provider stop these servers, and pass the result to [`Scaler::stopped`](super::Scaler::stopped).
     Stop {
         /// The number of the order.
         order: u64,
         /// The servers.
         servers: Vec<String>,
     },
-    /// The provider has taken too long, or its answer is not needed any more: end what it does for this order.
+    /// Cancel the provider's work on this order: it has timed out, or its answer is no longer needed.
     GiveUp {
         /// The number of the order.
         order: u64,
@@ -57,16 +56,16 @@ pub enum Order {
     Add(Vec<String>),
     /// Propose a layout without this member.
     Remove(MemberNumber),
-    /// Give up the change of the layout that is under way: it waits for servers that are dead.
+    /// Abort the layout change that is under way: it waits for dead servers.
     Abort,
 }
 
 /// Why an attempt was given up.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Trouble {
-    /// The provider said that it cannot start servers.
+    /// The provider reported that it cannot start servers.
     Failed,
-    /// These servers wait already, and with them the cluster would have its most servers.
+    /// These servers are already waiting, and with them the cluster would reach its maximum size.
     OthersWait(Vec<String>),
     /// The provider did not answer in time.
     NoAnswer,
@@ -78,11 +77,11 @@ pub enum Trouble {
     NotAdded(Vec<String>),
     /// The provider could not be asked which server may leave.
     NotAsked,
-    /// The provider agrees to none of the servers that this one could remove.
+    /// The provider has refused to stop any of the candidates for removal.
     Vetoed,
     /// The cluster did not remove this server.
     NotRemoved(MemberNumber),
-    /// The provider did not stop these servers, which are not members any more. They may still cost something.
+    /// The provider did not stop these servers, which are not members any more. They may still cost money.
     NotStopped(Vec<String>),
 }
 
@@ -93,6 +92,6 @@ pub struct Tally {
     pub added: u64,
     /// Members that it has removed.
     pub removed: u64,
-    /// Attempts that it has given up, of changes and of stopping servers that were not needed any more.
+    /// Failed attempts: to grow, to shrink, or to stop servers that were no longer needed.
     pub failures: u64,
 }

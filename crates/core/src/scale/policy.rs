@@ -16,7 +16,7 @@ pub struct Targets {
     pub memory_percent: u32,
     /// Percent of the disk.
     pub disk_percent: u32,
-    /// Operations of clients in a second. `None`: their number does not matter.
+    /// Client operations per second. `None`: no target.
     pub operations: Option<u32>,
 }
 
@@ -33,9 +33,9 @@ pub struct Policy {
 /// Which value of a policy is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BadPolicy {
-    /// The least number of servers is 0.
+    /// The minimum number of servers is 0.
     NoServers,
-    /// The least number of servers is above the highest.
+    /// The minimum number of servers is above the maximum.
     LeastAboveMost,
     /// More servers than a cluster can have.
     TooManyServers,
@@ -124,22 +124,22 @@ impl Policy {
         }
     }
 
-    /// The least number of servers.
+    /// The minimum number of servers.
     pub fn least(&self) -> u16 {
         self.least
     }
 
-    /// The highest number of servers.
+    /// The maximum number of servers.
     pub fn most(&self) -> u16 {
         self.most
     }
 
-    /// A server leaves only if the others then stay below this much of the target, in permille.
+    /// A server is removed only if the load of the remaining servers stays below this share of the target, in permille.
     pub fn spare_permille(&self) -> u32 {
         self.spare_permille
     }
 
-    /// How long the load must have been low, and nothing have changed, before a server is removed.
+    /// How long the load must have been low, and the layout unchanged, before a server is removed.
     pub fn cool_down_ms(&self) -> u64 {
         self.cool_down_ms
     }

@@ -1,9 +1,9 @@
 //! Carries out decisions: has a provider start servers, makes them members, removes members, and has the provider stop
 //! them.
 //!
-//! One thing is done at a time, and everything has a time limit. What fails is tried again later, each time after a longer
-//! wait. A server that was started is never forgotten: it becomes a member, or the provider is told to stop it. No
-//! member leaves before the provider has been asked about it.
+//! One task runs at a time, and every task has a time limit. Failures are retried with exponential back-off. A server
+//! that was started is never forgotten: either it becomes a member, or the provider is asked to stop it. No member is
+//! removed before the provider has been asked about it.
 
 use super::{
     backoff::Backoff,
@@ -65,7 +65,7 @@ pub struct Scaler {
     pressures: Vec<Pressure>,
     turn: ActingTurn,
     task: Task,
-    /// When the task is given up.
+    /// The deadline of the task.
     until_ms: u64,
     /// A layout change has begun since the task proposed one. It may be another server's change.
     began: bool,
@@ -73,19 +73,19 @@ pub struct Scaler {
     abort_ms: Option<u64>,
     /// Servers that were started here and are not members yet.
     held: Vec<String>,
-    /// Since when the cluster does not need these servers.
+    /// Since when the cluster does not need the servers in `held`.
     unneeded_ms: Option<u64>,
     /// Servers that the provider is to stop.
     unwanted: Vec<String>,
     /// How many servers the last order asked for.
     ordered: usize,
     late: Late,
-    /// While the decision is to shrink: the members of which one may leave, the best first.
+    /// While the decision is to shrink: the candidates for removal, the best first.
     candidates: Vec<Candidate>,
     choice: Choice,
     orders: u64,
     changes: Backoff,
-    /// Apart from `changes`: a provider that keeps its servers must not delay growth.
+    /// Separate from `changes`: a provider that refuses to stop servers must not delay growth.
     asks: Backoff,
     stops: Backoff,
     trouble: Option<Trouble>,
@@ -153,7 +153,7 @@ impl Scaler {
         &self.held
     }
 
-    /// Servers that wait and are taken for those of an order that has failed.
+    /// Waiting servers that are attributed to a failed order.
     pub fn late(&self) -> impl Iterator<Item = &String> {
         self.late.names()
     }
@@ -165,13 +165,13 @@ impl Scaler {
         self.task == Task::Arriving || self.late.is_expected() || may_order
     }
 
-    /// A server that the provider has named advertises another name.
+    /// Renames a started server that advertises another name than the provider gave.
     pub fn rename(&mut self, given: &str, advertised: String) {
         self.held.retain(|name| name != given);
         self.hold([advertised].into());
     }
 
-    /// Whether others must leave the next change to this server.
+    /// Whether this server is carrying out a decision, so that other members must not start a change.
     pub fn acts(&self) -> bool {
         !self.held.is_empty() || !matches!(self.task, Task::None | Task::Stopping { .. })
     }
@@ -264,7 +264,7 @@ impl Scaler {
         }
     }
 
-    /// The provider could not be run for a question, so it could not stop a server either.
+    /// The provider could not be run to ask about a server, so it could not stop that server either.
     pub fn not_asked(&mut self, order: u64, now_ms: u64) {
         if self.task == (Task::Asking { order: Some(order) }) {
             self.task = Task::None;
@@ -328,7 +328,7 @@ impl Scaler {
             }
             _ => {}
         }
-        // A change that was proposed late may need the servers.
+        // While a layout change is under way, stop nothing: a delayed proposal may be adding these servers.
         if self.unwanted.is_empty() || view.changing || !self.stops.may_try(now_ms) {
             return None;
         }
@@ -351,7 +351,7 @@ impl Scaler {
         }
     }
 
-    /// Asks the provider about the next candidate, or removes the one that it has agreed to.
+    /// Asks the provider about the next candidate, or removes the candidate that the provider has agreed to.
     fn choose(&mut self, now_ms: u64, timeout_ms: u64) -> Option<Order> {
         match self.choice.next() {
             Next::Ask(server) => {
@@ -378,8 +378,8 @@ impl Scaler {
         self.turn.over();
     }
 
-    /// Adds late servers that are needed, and gives the others back. They run already, so the wait after their failed
-    /// order does not apply.
+    /// Adds the late servers that are needed, and gives the others back. They are already running, so the back-off
+    /// after their failed order does not apply.
     fn settle_late(&mut self, view: &View, now_ms: u64) -> Option<Order> {
         // A server that seems late may be one that another member has ordered, or one that is about to be stopped under
         // another name.
@@ -492,7 +492,7 @@ impl Scaler {
         None
     }
 
-    /// Gives a change up again that should have ended, as long as it waits for dead servers.
+    /// Repeats an abort while the layout change is still under way and waits for dead servers.
     fn abort_again(&mut self, view: &View, now_ms: u64) -> Option<Order> {
         let again_ms = self.abort_ms?;
         if !view.changing || view.lost.is_empty() {
@@ -515,7 +515,7 @@ impl Scaler {
         (self.task, self.began, self.until_ms) = (task, false, now_ms + SCALE_PROPOSE_MS);
     }
 
-    /// A provider that is called again may name a server again, also one that was to be stopped.
+    /// Keeps these servers for adding. The provider may name a server twice, even one that was to be stopped.
     fn hold(&mut self, names: Vec<String>) {
         for name in names {
             if self.held.len() < SCALE_HELD && !self.held.contains(&name) {

@@ -1,6 +1,6 @@
 //! The cluster as the decision sees it, and the load of each data centre.
 //!
-//! The replicas of a data centre are on its own servers, so another server helps only the data centre that it is in.
+//! The replicas of a data centre are on its own servers, so a new server relieves only its own data centre.
 
 use super::{
     decision::Pressure,
@@ -41,7 +41,7 @@ pub struct Situation {
     pub changing: bool,
     /// The time since the last change, from [`History`](super::History).
     pub calm_ms: u64,
-    /// How long the cluster must have been calm before it shrinks, from [`History`](super::History).
+    /// How long the layout must be unchanged before the cluster shrinks, from [`History`](super::History).
     pub shrink_after_ms: u64,
 }
 
@@ -81,7 +81,7 @@ impl DataCentre<'_> {
         used.fold(nothing, |most, next| if next.permille > most.permille { next } else { most })
     }
 
-    /// Each resource that has a target, relative to it.
+    /// The use of each resource that has a target, relative to that target.
     fn pressures(&self, policy: &Policy, value: fn(Usage) -> u32) -> impl Iterator<Item = Pressure> {
         Resource::ALL.into_iter().filter_map(move |resource| {
             let values = self.loads.iter().map(|load| u64::from(value(load.of(resource))));
@@ -96,7 +96,7 @@ impl DataCentre<'_> {
     }
 
     /// The servers, the cheapest to remove first: from the rack with the most servers, because replicas are spread over
-    /// racks; then with the least data; then the newest.
+    /// racks; then with the lowest weight, and so the least data; then the newest.
     pub(super) fn cheapest_first(&self) -> Vec<&ScaledServer> {
         let in_rack = |rack| self.servers.iter().filter(|server| server.rack == rack).count();
         let mut servers = self.servers.clone();
@@ -104,7 +104,7 @@ impl DataCentre<'_> {
         servers
     }
 
-    /// What a pressure becomes without this server: its data and its clients go to the others.
+    /// The pressure after removing this server, whose data and clients move to the other servers.
     pub(super) fn without(&self, server: &ScaledServer, now: Pressure) -> Pressure {
         let all: u64 = self.servers.iter().map(|server| u64::from(server.weight)).sum();
         let rest = all.saturating_sub(u64::from(server.weight));

@@ -1,10 +1,10 @@
 //! Whose turn it is: every server decides, and one acts.
 //!
-//! A decision must stand for a while. Then the lowest-numbered member whose settings allow it acts.
-//! If it does nothing, the next member acts a while later. A member that has failed lets the others
-//! go first, because its provider may be the only broken one. Only the first few members act at
-//! all, so that a provider that is broken everywhere is not called by every server. If two members
-//! act concurrently, Paxos for the next layout picks one, and the loser gives its servers back.
+//! A decision must be stable for a while. Then the lowest-numbered member with scaling enabled acts. If that member
+//! does nothing, the next member acts a while later. A member whose attempt has failed lets the others go first,
+//! because its provider may be the only broken one. Only the first few members act at all, so that a provider that is
+//! broken everywhere is not called by every server. If two members act concurrently, Paxos for the next layout picks
+//! one, and the loser gives its servers back.
 
 use super::{
     decision::{Decision, Direction},
@@ -27,7 +27,7 @@ pub(super) fn actors(servers: &[ScaledServer], leaves: Option<MemberNumber>) -> 
     servers.iter().filter(can).map(|server| server.number).take(SCALE_ACTORS).collect()
 }
 
-/// Since when the decision stands.
+/// The direction of the current decision, and since when it has been unchanged.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ActingTurn(Option<(Direction, u64)>);
 
@@ -53,14 +53,14 @@ impl ActingTurn {
             Some((before, since_ms)) if before == direction => since_ms,
             _ => self.0.insert((direction, now_ms)).1,
         };
-        // A server does not remove itself: it could not tell the provider afterwards.
+        // A server does not remove itself: it could not notify the provider afterwards.
         let actors = actors(servers, leaves);
         let Some(place) = actors.iter().position(|number| *number == me) else { return false };
         let turns = (place + actors.len() * failures as usize) as u64;
         now_ms >= since_ms + SCALE_SURE_MS + turns * SCALE_TURN_MS
     }
 
-    /// The decision does not stand any more.
+    /// Restarts the wait for this server's turn. Returns false, as the result for `is_mine`.
     pub(super) fn over(&mut self) -> bool {
         self.0 = None;
         false
