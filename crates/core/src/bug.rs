@@ -23,7 +23,7 @@ pub enum Bug {
     ContextIgnored,
     /// A plain write has no second round, although a replica has reported a later plain write.
     NoSecondRound,
-    /// A strict plain write is created without asking a majority for its mark.
+    /// A strict plain write is minted without first reading the key's mark from a majority.
     MarkNotAsked,
     /// A strict read is answered before its read repair is acknowledged.
     ReadRepairNotAwaited,
@@ -41,7 +41,7 @@ pub enum Bug {
     HintDroppedWhenSent,
     /// Removing a hint does not record its counter and time in the slot metadata.
     HintLeavesNoLines,
-    /// A stand-in creates writes without looking at the slot metadata.
+    /// A stand-in mints writes without consulting the slot metadata.
     StandInForgetsUsed,
     /// A hint replaces earlier hints of the same key even if it does not include them.
     HintsReplaceEachOther,
@@ -52,7 +52,7 @@ pub enum Bug {
     FillingServes,
     /// Records that were fetched for a rebuild under a lower GC watermark are kept when a source has a higher one.
     FillKeptAboveItsLine,
-    /// What can still be read of a damaged slot is not offered to the other owners.
+    /// The readable versions of a damaged slot are not offered to the other owners.
     SalvageSkipped,
     /// Deleted records are collected by the server's own clock instead of the GC watermark.
     CollectEarly,
@@ -66,25 +66,25 @@ pub enum Bug {
     CollectForgetsUsed,
     /// The context of a write is cut to two ranges of dots.
     PrunedToTwo,
-    /// An answer to an earlier process of a server counts for its present process.
+    /// A reply meant for an earlier process of a server is accepted by its current process.
     OldSessionAccepted,
     /// Each replica counts the time to live from the moment at which the write arrives there.
     ExpiryFromArrival,
-    /// A proposer ignores that a voter has accepted another record, and proposes its own.
+    /// A proposer ignores that an acceptor has accepted another record, and proposes its own.
     FoundVoteIgnored,
-    /// A voter accepts a record although it has promised a higher proposal.
+    /// An acceptor accepts a record although it has promised a higher proposal number.
     VoteBelowPromise,
-    /// A voter that promises forgets which record it has accepted.
+    /// An acceptor that promises forgets which record it has accepted.
     PromiseClearsVote,
-    /// A member votes on a record before it has entered the record before that.
+    /// A member votes on a record before it has entered the previous record.
     VoteBeforeEntering,
-    /// Votes are not on disk: a process that starts again has forgotten them.
+    /// Votes are not stored, so a restart loses them.
     VoteNotKept,
-    /// The record that is proposed says who votes on it.
+    /// The set of acceptors depends on the proposed record.
     VotersOfTheWish,
-    /// A member that has lost its disk votes at once.
+    /// A member that has lost its disk votes immediately.
     LostDiskVotes,
-    /// A member that has lost its disk takes no part in one decision, and then votes under its old name.
+    /// A member that has lost its disk skips one decision, and then votes under its old node id.
     LostDiskWaitsOnce,
     /// While two layouts are valid, operations need their level of the present owners only.
     JointNeedsPresentOnly,
@@ -104,81 +104,81 @@ pub enum Bug {
     HintsNotForNewOwners,
     /// A server that becomes a stand-in takes writes from times that a GC round may have closed.
     NewStandInTakesOldWrites,
-    /// A report of readiness for an earlier record counts for the present one.
+    /// A member's ready report for an earlier record counts for the current record.
     OldReportCounts,
-    /// A change goes on before the new owners have copied their slots.
+    /// A layout change advances before the new owners have copied their slots.
     CopyNotAwaited,
-    /// A server that has missed a record enters the one after it.
+    /// A server that has missed a record skips it and enters the next one.
     RecordSkipped,
     /// An old owner deletes its copy of a slot while two layouts are valid.
     OldOwnerForgetsEarly,
-    /// Acknowledgements under the record before count for the present one.
+    /// Acknowledgements under the previous layout record count for the current one.
     OldAcksCount,
-    /// A write that begins again under a new record is created again, above what came after it.
+    /// A write that is retried under a new layout record is minted again, and so outranks later writes.
     WriteCreatedAgain,
     /// A new owner that has copied before two layouts were valid counts as caught up.
     CaughtUpEarly,
-    /// A new owner catches up with enough old owners, although others answer too.
+    /// A new owner catches up with only the minimum of old owners, although more of them answer.
     CaughtUpFromEnough,
-    /// If a slot will have fewer owners, those that remain do not catch up.
+    /// If a slot will have fewer owners, the remaining owners do not catch up.
     RestNotCaughtUp,
     /// A server works under a record that is not on its disk.
     RecordNotKept,
-    /// While two layouts are valid, a strict read waits until the present owners are repaired, but not the next ones.
+    /// While two layouts are valid, a strict read awaits the read repair of the present owners only, not of the next owners.
     NextOwnersNotRepaired,
-    /// A new owner gets only what is on the disk of an old one, and not what that is still writing.
+    /// A new owner gets only what an old owner has on disk, and misses the writes that are not synced yet.
     AnsweredFromDisk,
-    /// A member that has lost its disk goes on under its old name, without a record that says so.
+    /// A member that has lost its disk keeps its old node id, and no layout record notes the loss.
     LostDiskKeepsName,
     /// At levels by data centre, the answers of owners in any data centre count.
     AllCountAsLocal,
     /// An owner accepts proposals below the number that it has promised.
     PromiseNotKept,
-    /// An owner that promises does not tell which proposal it has accepted.
+    /// An owner's promise does not report the proposal that the owner has accepted.
     AcceptedNotTold,
     /// A checked write takes effect whatever its token covers.
     TokenNotCompared,
-    /// A decision that changes nothing replaces concurrent values by one of them.
+    /// A read-modify-write that changes nothing still replaces the siblings by one of them.
     SiblingsDecidedAway,
-    /// Every owner applies read-modify-writes that need no vote, not only the first one that is up.
+    /// Any owner applies read-modify-writes that need no vote, not only the first live owner.
     ChangedAnywhere,
-    /// A proposer that goes on with the proposal of another one drops its retry tokens.
+    /// A proposer that adopts another proposer's proposal drops the retry tokens in it.
     RetriesNotAdopted,
-    /// When a key has too many retry tokens, the oldest one is dropped as if it had never been there.
+    /// When a key has too many retry tokens, the oldest is dropped without a trace.
     RetryFloorStays,
-    /// The answers in a proposal count although the proposal did not know a plain write.
+    /// The results in a proposal stay valid although the proposal has missed a plain write.
     AnswersStay,
     /// An owner answers reads although it has accepted a proposal that may be decided.
     DecisionsNotAwaited,
-    /// A proposer of a hot key gives a proposal the number of the one before.
+    /// The proposer of a hot key reuses the number of its previous proposal.
     NumberUsedTwice,
     /// A read-modify-write that changes nothing is answered from promises that were given before it arrived.
     LateChangesAnswered,
-    /// Each write of a key is forwarded by itself, whatever has become of the one before.
+    /// Each write of a key is forwarded independently, so it can overtake the previous one.
     ForwardsOvertake,
-    /// A forwarded write is created although its sender has stopped waiting.
+    /// A forwarded write is applied although its sender has stopped waiting.
     LateForwardsApplied,
     /// A plain write has a second round although a read-modify-write may have been computed from the first.
     SecondRoundUnchecked,
-    /// `DEL` is a plain write of the server that gets it.
+    /// `DEL` is a plain write, minted by whichever server receives it.
     DeleteAnywhere,
     /// The proposer deletes with a plain write whatever its record holds.
     DecidedValueDeletedPlainly,
-    /// A full table of promises forgets those of proposals under way too, and their proposers give up.
+    /// A full table of promises also evicts the promises for proposals under way, whose proposers then give up.
     AllPromisesForgotten,
-    /// An owner that refuses a proposal or never gets it counts as one that may hold it, and the proposer gives up.
+    /// An owner that refuses a proposal or never receives it counts as possibly having accepted it, and the proposer gives up.
     RefusalLeavesDoubt,
-    /// A proposer applies requests again although another one has adopted its proposal.
+    /// A proposer applies requests again although another proposer has adopted its proposal.
     AdoptionNotNoticed,
     /// A request is rejected if the first owner that gets it has no quorum.
     OnlyFirstOwnerAsked,
-    /// A deleted record is collected although a proposal for its key is held.
+    /// A tombstone is collected although a proposal for its key is pending.
     CollectedUnderProposal,
-    /// The first read-modify-write after a collection ranks below the delete that some owners still have.
+    /// The first read-modify-write after GC ranks below the tombstone that some owners still have.
     CollectedMarkForgotten,
     /// The master in the routing map passes read-modify-writes on to the first owner.
     MasterDoesNotPropose,
-    /// On the fast path, a replica stores the coordinator's record although its own is not the one that was overwritten.
+    /// On the fast path, a replica stores the coordinator's record although its own record differs from the overwritten one.
     OverwriteNotCompared,
     /// On the fast path, a replica answers a read with "same digest" without comparing the digests.
     DigestNotCompared,
@@ -240,7 +240,7 @@ impl Bug {
         Bug::LostDiskWaitsOnce,
     ];
 
-    /// Other bugs in changes of the layout, which tests in `core/tests` catch step by step.
+    /// Other bugs in layout changes, which tests in `core/tests` catch step by step.
     pub const OF_CHANGES: [Bug; 21] = [
         Bug::JointNeedsPresentOnly,
         Bug::JointNeedsNextOnly,
@@ -275,7 +275,7 @@ impl Bug {
         Bug::DecisionsNotAwaited,
     ];
 
-    /// Bugs that break the promises of the default level. `core/tests/coordinator/defaults` catches each step by step.
+    /// Bugs that break the guarantees of the default level. `core/tests/coordinator/defaults` catches each step by step.
     pub const OF_DEFAULTS: [Bug; 13] = [
         Bug::LateChangesAnswered,
         Bug::ForwardsOvertake,

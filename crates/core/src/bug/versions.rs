@@ -1,4 +1,4 @@
-//! Injected bugs in how a server handles the versions of a key. They spoil the input and the result of functions in
+//! Injected bugs in how a server handles the versions of a key. They corrupt the arguments and results of functions in
 //! [`version`](crate::version), which have no injected bugs themselves.
 
 use super::Bug;
@@ -24,7 +24,7 @@ impl Bug {
         Cow::Borrowed(token)
     }
 
-    /// A write was created over a record and joined into it. `was_empty`: before that, the record had no version.
+    /// Called after a write was minted and joined into a record. `was_empty`: the record had no version before the write.
     #[inline]
     pub fn spoil_counter(self, was_empty: bool, write: &mut Write, record: &mut Record) {
         if !was_empty || !self.is(Bug::CounterReset) {
