@@ -17,16 +17,16 @@ pub const NOT_AUTHENTICATED: &str = "NOAUTH Authentication required.";
 /// An error. The variant says what the caller must do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WireError {
-    /// The input was well formed, but the request cannot be served: answer with the text and go on.
+    /// The input was well formed, but the request cannot be served: answer with the text and keep the connection.
     Answer(Text),
-    /// The same, and the transaction to which the request belongs cannot be executed either.
+    /// Like `Answer`, but the transaction to which the request belongs cannot be executed either.
     Refuse(Text),
     /// The rest of the input cannot be trusted: answer with the text if the other side speaks RESP, and close.
     Close(Text),
 }
 
 impl WireError {
-    /// An answer after which the connection goes on.
+    /// An error after which the connection stays open.
     #[inline]
     pub fn answer(text: &'static str) -> WireError {
         WireError::Answer(Cow::Borrowed(text))
@@ -44,8 +44,8 @@ impl WireError {
         }
     }
 
-    /// Whether a transaction goes on. Redis notices wrong arguments only when it executes a command, so they are answered
-    /// in `EXEC`.
+    /// Whether the error can wait for `EXEC` without aborting the transaction. Redis notices wrong arguments only when
+    /// it executes a command, so it reports them in the reply to `EXEC`.
     pub fn can_wait(&self) -> bool {
         matches!(self, WireError::Answer(_))
     }

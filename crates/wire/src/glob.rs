@@ -1,10 +1,10 @@
 //! Patterns with `*`, `?`, `[set]` and `\`, as Redis reads them.
 //!
-//! Matching takes at most pattern × text steps. It only backtracks to the last `*`. This is enough, because the last
-//! `*` can match everything that an earlier one could have matched in addition.
+//! Matching takes at most pattern length × text length steps. It only backtracks to the last `*`. This is enough,
+//! because the last `*` can absorb any extra text that an earlier `*` could have matched.
 //!
-//! That is too slow for long patterns over many long keys. A [`Pattern`] follows all ways through a long pattern at once, 64
-//! in each machine word.
+//! Even that is too slow for long patterns over many long keys. So a [`Pattern`] tracks all positions in a long pattern
+//! in parallel, 64 per machine word.
 
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 /// Patterns up to this length are matched by backtracking, which needs no table.
 const SHORT_BYTES: usize = 32;
 
-/// A pattern that is prepared for many texts. It respects case.
+/// A pattern that is compiled for matching many texts. Case-sensitive.
 #[derive(Debug)]
 pub struct Pattern(Prepared);
 
@@ -23,7 +23,7 @@ enum Prepared {
 }
 
 impl Pattern {
-    /// Prepares a pattern. A long one takes about 32 times its length in memory.
+    /// Compiles a pattern. A long pattern takes about 32 times its length in memory.
     pub fn new(pattern: Bytes) -> Pattern {
         let is_short = pattern.len() <= SHORT_BYTES;
         Pattern(if is_short { Prepared::Short(pattern) } else { Prepared::Long(Automaton::new(&pattern)) })
@@ -46,7 +46,7 @@ impl Pattern {
     }
 }
 
-/// A bit-parallel automaton (shift-and). Bit `n` stands for the state in which `n` elements have matched. Stars are no elements.
+/// A bit-parallel automaton (shift-and). Bit `n` is the state in which `n` elements have matched. A star is not an element.
 #[derive(Debug)]
 struct Automaton {
     /// For each byte, the states whose next element matches it.

@@ -1,7 +1,7 @@
 //! Encoding and decoding of everything that Clockwise sends and receives, as functions over bytes.
 //!
-//! Nothing here owns a socket, a clock or a thread. No function panics on its input or allocates memory for an
-//! announced length. The result does not depend on how the network split the input.
+//! Nothing here owns a socket, a clock or a thread. No function panics on its input or allocates memory for a length
+//! prefix alone. The result does not depend on how the network split the input.
 //!
 //! | module | contents |
 //! |---|---|

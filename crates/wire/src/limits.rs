@@ -43,7 +43,7 @@ pub const CREDENTIAL_BYTES: usize = 1024;
 /// Longest text form of a context token, in bytes.
 pub const CONTEXT_TEXT_BYTES: usize = TOKEN_BYTES.div_ceil(3) * 4;
 
-/// A message with more bytes of key and records gets a frame of its own. A receiver may have to copy what is in a batch.
+/// A message with more bytes of key and records gets a frame of its own, because a receiver may have to copy batched messages.
 pub const BATCHED_BYTES: usize = 4 * 1024;
 /// A batch of this length takes no further message, so that the receiver need not wait long for its checksum.
 pub const BATCH_BYTES: usize = 16 * 1024;
@@ -55,13 +55,13 @@ pub const HANDSHAKE_BYTES: usize = 4 * 1024;
 pub const REPAIR_RECORDS: usize = REPLICAS;
 /// Most acknowledgements in a receipt: owners and stand-ins.
 pub const RECEIPT_ACKS: usize = 4 * REPLICAS;
-/// Longest encoded change, and longest answer to one, in bytes.
+/// Longest encoded read-modify-write, and longest reply to one, in bytes.
 pub const CHANGE_BYTES: usize = core_limits::CHANGE_BYTES;
 /// Most slot ranges in a `Count` message.
 pub const COUNT_RANGES: usize = 16_384;
-/// Most keys in one list of a server.
+/// Most keys in one server's reply to a `List` message.
 pub const LIST_KEYS: usize = core_limits::LIST_KEYS;
-/// Most slots of which a server cannot tell the keys: all of a cell.
+/// Most slots that a server may report as impossible to list: all slots of a cell.
 pub const LIST_SLOTS: usize = (core_limits::SLOTS / core_limits::CELLS) as usize;
 /// Most keys in one page that a coordinator has put together.
 pub const LISTED_KEYS: usize = core_limits::LIST_KEYS + core_limits::LIST_READS;
@@ -71,25 +71,25 @@ pub const EXCHANGE_ROOTS: usize = 1_024;
 pub const EXCHANGE_SUMS: usize = core_limits::EXCHANGE_SUMS;
 /// Most keys in one list of an exchange.
 pub const EXCHANGE_KEYS: usize = core_limits::EXCHANGE_KEYS;
-/// Most records in one question or answer of an exchange.
+/// Most records in one request or reply of an exchange.
 pub const EXCHANGE_RECORDS: usize = core_limits::EXCHANGE_RECORDS;
 /// Most records in one answer during a rebuild.
 pub const REBUILD_RECORDS: usize = core_limits::REBUILD_RECORDS;
-/// Most writes in one answer during a rebuild: all siblings of as many keys.
+/// Most writes in one reply during a rebuild: `REBUILD_RECORDS` keys, each with the maximum number of siblings.
 pub const REBUILD_WRITES: usize = core_limits::REBUILD_RECORDS * core_limits::SIBLINGS;
 /// Most steps of GC rounds in one message.
 pub const ROUND_STEPS: usize = core_limits::ROUND_STEPS;
 /// Longest encoded layout, in bytes.
 pub const LAYOUT_BYTES: usize = 8 * 1024 * 1024;
-/// Longest record of a layout, in bytes: it can hold two layouts.
+/// Longest layout record, in bytes: it can hold two layouts.
 pub const LAYOUT_RECORD_BYTES: usize = 2 * LAYOUT_BYTES + 64 * 1024;
-/// Most records of layouts in one message.
+/// Most layout records in one message.
 pub const RECORDS: usize = core_limits::RECORDS;
-/// Longest gossip, in bytes.
+/// Longest gossip message, in bytes.
 pub const GOSSIP_BODY_BYTES: usize = GOSSIP_BYTES;
 /// Longest reason in a refused handshake, in bytes.
 pub const REASON_BYTES: usize = 512;
-/// Most shards that a server may announce.
+/// Most shards that a server may report in its hello.
 pub const SHARDS: usize = 16;
 
 const _: () = assert!(BULK_BYTES > VALUE_BYTES && VALUE_BYTES > KEY_BYTES && BULK_BYTES > CONTEXT_TEXT_BYTES);

@@ -17,7 +17,7 @@ use clockwise_core::{
     slot::Slot,
 };
 
-/// The kind in the envelope.
+/// The frame kind of a batch, as written in the envelope.
 pub(super) const KIND: u8 = 35;
 
 const TAKEN: u8 = 0;

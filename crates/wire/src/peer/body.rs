@@ -28,7 +28,7 @@ use clockwise_core::{
 };
 use smallvec::SmallVec;
 
-// The number is the kind in the envelope. Numbers are never used again for another message. 35 is a batch.
+// The number is the frame kind in the envelope. A number is never reused for another message. Kind 35 is a batch.
 variants! {
     Body {
         1 => Write { op: OpId, write: Shared<Write> },

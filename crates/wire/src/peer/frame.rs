@@ -16,7 +16,7 @@ use clockwise_core::{
     varint::{Malformed, Reader, put_u64},
 };
 
-/// Bytes of the cluster tag, the first field of every frame.
+/// Length of the cluster tag, the first field of every frame.
 const TAG_BYTES: usize = 8;
 /// The number for "no slot".
 const NO_SLOT: u16 = u16::MAX;
@@ -57,7 +57,7 @@ pub enum Frame {
 }
 
 impl Frame {
-    /// Its messages, for callers that keep them.
+    /// Its messages as owned values, for callers that keep them.
     pub fn into_messages(self) -> Result<Vec<Message>, WireError> {
         match self {
             Frame::One(message) => Ok(vec![message]),

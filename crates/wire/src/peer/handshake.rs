@@ -8,9 +8,9 @@
 //!   ◀──── Welcome(MAC over both, as acceptor)
 //!   checks it
 //! ```
-//! A side that has met a later process of the other server before sends `Outlived(MAC over both, as witness)` in place
-//! of its proof or welcome. The receiver of `Outlived` runs on an old or copied data folder. The acceptor only sends it
-//! after the dialer's proof.
+//! A side that has already met a later process of the other server sends `Outlived(MAC over both, as witness)` in place
+//! of its proof or welcome. This means that the receiver runs on an old or copied data folder. The acceptor sends
+//! `Outlived` only after the dialer's proof.
 //!
 //! `Doubted(MAC over both, as doubter)` replaces `Outlived` if the sender has not met a majority that could be a
 //! running cluster: the whole cluster may have been restored from old copies. An acceptor that receives `Doubted`
@@ -18,12 +18,12 @@
 //!
 //! A server without a cluster answers with a hello for the cluster [`NO_CLUSTER`]. If the dialer has met a member at
 //! this address before, it names that member in `Awaited`. If a new layout has the server as a member, the dialer sends
-//! `Invited` and then the record of that layout. Versions that do not know these steps close the connection.
+//! `Invited` and then the record of that layout. Releases that do not know these steps close the connection.
 //!
 //! A server that has left the cluster gets `Left` in place of the acceptor's welcome.
 //!
-//! Each hello contains a new nonce, so that no proof is valid twice. The side is part of the signed bytes, so that a
-//! proof cannot be sent back to its author. The acceptor proves itself last, so that an unknown dialer receives nothing
+//! Each hello contains a new nonce, so that no proof can be replayed. The side is part of the signed bytes, so that a
+//! proof cannot be reflected to its author. The acceptor proves itself last, so that an unknown dialer receives nothing
 //! signed. Until the link is authenticated, nothing longer than [`HANDSHAKE_BYTES`] is accepted.
 
 use super::{
@@ -49,7 +49,7 @@ pub const NONCE_BYTES: usize = 32;
 /// Bytes of a message authentication code: HMAC-SHA256.
 pub const MAC_BYTES: usize = 32;
 
-// Far from the kinds of frames, so that the two cannot be confused.
+// Far from the kind numbers of frames, so that a handshake step cannot be mistaken for a frame.
 const HELLO: u8 = 0xF0;
 const PROOF: u8 = 0xF1;
 const WELCOME: u8 = 0xF2;
@@ -91,7 +91,7 @@ pub enum Side {
     Remaining,
 }
 
-/// The layout record that follows a step of the handshake.
+/// Describes the layout record that follows an `Invited` step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Invitation {
     /// Its length in bytes.
@@ -100,7 +100,7 @@ pub struct Invitation {
     pub digest: [u8; 32],
 }
 
-/// What a server says about itself. The protocol version is in the envelope.
+/// A server's identity, and the parameters of the link. The protocol version is in the envelope.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hello {
     /// The cluster.
@@ -149,7 +149,7 @@ pub enum Handshake {
     Invited(Invitation, [u8; MAC_BYTES]),
     /// No link: the receiver has left the cluster. Proves that the sender knows the secret.
     Left([u8; MAC_BYTES]),
-    /// No link, with a reason for people: no line breaks, at most [`REASON_BYTES`].
+    /// No link, with a human-readable reason: no line breaks, at most [`REASON_BYTES`].
     Refuse(String),
 }
 

@@ -6,8 +6,8 @@
 //!
 //! Messages are declared with the macros in [`field`], most of them in [`body`].
 //!
-//! Cryptography is not part of this module: it only determines which bytes are signed, and the node computes the MACs.
-//! The node also chooses links and decides about order and retries.
+//! Cryptography is not part of this module: it only determines which bytes are signed, and the caller computes the
+//! MACs. The caller also chooses links and decides about order and retries.
 
 mod anti_entropy;
 mod batch;

@@ -54,8 +54,8 @@ impl Field for Reply {
     }
 }
 
-/// The acknowledgements in a receipt, after one byte with their number. Acknowledgements beyond the limit are left out,
-/// but no slot has so many owners and stand-ins.
+/// The acknowledgements in a receipt, preceded by a one-byte count. Acknowledgements beyond the limit are left out, but
+/// no slot has so many owners and stand-ins.
 struct AckList;
 
 impl Field for AckList {
@@ -97,8 +97,8 @@ impl Field for Rejected {
             Rejected::BadContext => out.push(6),
             Rejected::NotReady => out.push(8),
             Rejected::Damaged => out.push(9),
-            // `AboveReplicas` needs no number of its own: the server that forwards a request has already compared the
-            // level with the same layout, unless its version is older than `AboveReplicas`.
+            // `AboveReplicas` needs no number of its own: the forwarding server has already checked the level against
+            // the same layout, unless its release predates `AboveReplicas`.
             Rejected::BadRequest | Rejected::AboveReplicas { .. } => out.push(10),
             Rejected::ReadTimeout { required, acked } => out.extend_from_slice(&[11, required, acked]),
         }

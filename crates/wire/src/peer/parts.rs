@@ -250,7 +250,7 @@ where
         items.iter().for_each(|item| F::put(item, out));
     }
 
-    /// Allocates for the items that have arrived, not for the announced number.
+    /// Allocates for the items that have arrived, not for the count in the prefix.
     fn get(reader: &mut Reader) -> Result<C, Malformed> {
         let count = reader.u64()?;
         if count > LIMIT as u64 {

@@ -43,7 +43,7 @@ const ALL: u8 = 3;
 const LOCAL_QUORUM: u8 = 4;
 const EACH_QUORUM: u8 = 5;
 
-/// Two bytes: `strict` and the need share the first.
+/// Two bytes: the first holds `strict` and the kind of `Need`, the second the count of `Need::Count`.
 impl Field for Level {
     type Value = Level;
 

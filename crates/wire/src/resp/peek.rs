@@ -4,7 +4,7 @@
 use super::request::{Header, header};
 use clockwise_core::limits::KEY_BYTES;
 
-/// The guessing ends at a command with more arguments.
+/// Peeking stops at a command with more arguments than this.
 const ARGUMENTS: usize = 6;
 
 /// The first argument of each complete command at the front of `buf`, and whether more arguments follow, as in a write.

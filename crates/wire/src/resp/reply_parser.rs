@@ -1,7 +1,7 @@
 //! A parser for replies, used by the command line and by tests.
 //!
 //! Incomplete aggregates are kept on a stack, so that no byte is scanned twice and nesting needs no recursion. An
-//! announced number of elements allocates nothing.
+//! element count alone allocates nothing.
 
 use super::Reply;
 use crate::{
@@ -30,7 +30,7 @@ struct Open {
     elements: Vec<Reply>,
 }
 
-/// Cuts a connection's input into replies.
+/// Splits a connection's input into replies.
 #[derive(Debug, Default)]
 pub struct ReplyParser {
     stack: Vec<Open>,

@@ -1,9 +1,9 @@
 //! A parser for requests, and the arguments that it finds: `*2\r\n$3\r\nGET\r\n$1\r\na\r\n`, or a line of words.
 //!
-//! The parser remembers how much of the current command it has parsed, so that nothing is scanned twice. An announced
-//! count or length allocates nothing. Error texts are those of Redis, if it has one. Unlike in Redis, an argument must
-//! end with `\r\n`. A command that is too large is read to its end without being kept ([`dropped`](super::dropped)) and
-//! answered with an error; then the next one is served.
+//! The parser remembers how much of the current command it has parsed, so that nothing is scanned twice. A count or
+//! length prefix alone allocates nothing. Error texts match Redis wherever Redis has the same error. Unlike in Redis,
+//! an argument must end with `\r\n`. A command that is too large is read to its end without being kept
+//! ([`dropped`](super::dropped)) and answered with an error; then the next command is served.
 
 use super::{dropped::Dropped, inline};
 use crate::{
@@ -30,7 +30,7 @@ pub(super) struct Span {
 pub(super) type Spans = SmallVec<[Span; 4]>;
 
 /// The arguments of one command: a slice of the connection's buffer with the position of each argument. Argument 0 is
-/// the command's name. A single argument shares the buffer instead of copying it.
+/// the command's name. Extracting an argument shares the buffer and copies nothing.
 #[derive(Clone, Debug)]
 pub struct Args {
     frame: Bytes,
@@ -80,7 +80,7 @@ impl Args {
         Some(self.frame.slice(span.start as usize..span.end as usize))
     }
 
-    /// The command that begins with this argument.
+    /// The arguments from index `at` on, as a command of their own.
     pub fn tail(&self, at: usize) -> Args {
         Args { frame: self.frame.clone(), spans: self.spans.iter().skip(at).copied().collect() }
     }
@@ -104,7 +104,7 @@ impl PartialEq for Args {
 
 impl Eq for Args {}
 
-/// Cuts a connection's input into commands.
+/// Splits a connection's input into commands.
 #[derive(Debug)]
 pub struct RequestParser {
     authenticated: bool,
@@ -206,8 +206,8 @@ impl RequestParser {
         Ok(Some(Args::new(frame, core::mem::take(&mut self.spans))))
     }
 
-    /// If the next command is a complete and valid `GET`: its key, and its length in `buf`. The caller may remove it from `buf`
-    /// instead of calling [`RequestParser::next`].
+    /// If the next command is a complete and valid `GET`: its key, and the command's length in `buf`. The caller may
+    /// remove the command from `buf` instead of calling [`RequestParser::next`].
     #[inline]
     pub fn peek_get<'a>(&self, buf: &'a [u8]) -> Option<(&'a [u8], usize)> {
         if self.is_between_commands() { RequestParser::leading_get(buf) } else { None }
@@ -247,7 +247,7 @@ impl RequestParser {
         Err(self.dropped.take().map_or_else(invalid_count, Dropped::into_error))
     }
 
-    /// Checks an announced length before the argument arrives. `None`: the rest of the command is dropped.
+    /// Checks a length prefix before the argument arrives. `None`: the rest of the command is dropped.
     #[inline]
     fn admit(&mut self, length: Option<i64>, start: usize) -> Result<Option<usize>, WireError> {
         let most = if self.authenticated { COMMAND_BYTES } else { UNAUTHENTICATED_COMMAND_BYTES };
@@ -262,7 +262,7 @@ impl RequestParser {
         }
     }
 
-    /// Drops the current command because of an argument of this length, or closes the connection if Redis does.
+    /// Drops the current command because of an argument of this length, or closes the connection where Redis would.
     #[cold]
     fn refuse(&mut self, length: Option<i64>) -> Result<(), WireError> {
         self.dropped = Some(match length {
@@ -279,7 +279,7 @@ impl RequestParser {
         Ok(())
     }
 
-    /// Reads a line of words.
+    /// Reads an inline command: a line of words.
     #[cold]
     fn line(&mut self, buf: &mut BytesMut) -> Result<Option<Args>, WireError> {
         let most = if self.authenticated { INLINE_BYTES } else { UNAUTHENTICATED_COMMAND_BYTES };

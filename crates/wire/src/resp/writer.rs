@@ -1,7 +1,7 @@
 //! Encoding of replies and commands.
 //!
 //! A [`ReplyWriter`] appends to the caller's buffer, in the client's protocol version: in RESP2, a map becomes a flat
-//! array and a null becomes `$-1`. After announcing n elements, the caller must write n.
+//! array and a null becomes `$-1`. After a header for n elements, the caller must write exactly n.
 
 use super::{Reply, reply_parser::is_big_number};
 use crate::decimal::{push_i64, push_u64};
@@ -147,7 +147,7 @@ impl<'a> ReplyWriter<'a> {
         });
     }
 
-    /// Text for people, shown without changes; a byte string in RESP2.
+    /// Human-readable text, shown without changes; a byte string in RESP2.
     pub fn verbatim(&mut self, text: &[u8]) {
         self.formatted(*b"txt", text);
     }
@@ -165,7 +165,7 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// A whole reply. Kinds that no server sends here become null.
+    /// A whole reply. Pushes and attributes, which Clockwise never sends, become null.
     pub fn reply(&mut self, reply: &Reply) {
         match reply {
             Reply::Simple(text) => self.simple(&String::from_utf8_lossy(text)),
