@@ -27,7 +27,6 @@ const BUCKETS: usize = 1024;
 #[derive(Debug)]
 struct WaitingRead {
     origin: Origin,
-    /// Monotonic milliseconds.
     deadline_ms: u64,
 }
 
@@ -53,7 +52,6 @@ pub(crate) struct CoalescedReads {
     next_id: u64,
     /// The number of waiting reads of all keys.
     waiting: usize,
-    /// Reads that were answered by another read, since the start.
     saved: u64,
 }
 
@@ -79,13 +77,13 @@ impl CoalescedReads {
         self.saved
     }
 
-    /// Whether the next read in this slot is certainly not coalesced with others.
+    /// Whether the next read in this slot certainly will not be coalesced.
     pub(super) fn is_cool(&self, slot: Slot) -> bool {
         self.heat[usize::from(slot.number()) % BUCKETS] < HOT_READS - 1
             && self.keys.iter().all(|hot| hot.slot != slot)
     }
 
-    /// Counts a read. Returns how many there were in its group of slots since the last tick.
+    /// Counts a read. Returns the number of reads in its group of slots since the last tick.
     pub(super) fn count(&mut self, slot: Slot) -> u8 {
         let heat = &mut self.heat[usize::from(slot.number()) % BUCKETS];
         *heat = heat.saturating_add(1);

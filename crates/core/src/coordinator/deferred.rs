@@ -1,9 +1,9 @@
-//! Deferred requests: they wait because this server cannot serve them yet, but probably can soon: too few other servers have
-//! answered it, or it may not create writes yet.
+//! Deferred requests: requests that this server cannot serve yet, but probably can soon. Either too few peers have answered this server, or
+//! it may not create writes yet.
 //!
-//! After its own start or the loss of a peer, a server expects the missing peers for [`AWAIT_MS`]. During that time it
-//! keeps requests that it would otherwise refuse, and starts each as soon as it can be served. A request that still
-//! waits at its deadline is refused for the reason for which it waited. Nothing of it was applied.
+//! After its own start or the loss of a peer, a server expects the missing peers for [`AWAIT_MS`]. During that time it defers requests that
+//! it would otherwise reject, and starts each as soon as it can be served. A request that is still deferred at its deadline is rejected
+//! with the reason for the wait. Nothing was applied.
 //!
 //! Requests for the same key start in the order in which they came. Once missing peers are no longer expected, a
 //! request that too few servers can answer is refused immediately.
@@ -69,17 +69,16 @@ impl DeferredRequests {
         now.mono_ms < self.expects_until_ms
     }
 
-    /// Whether requests wait.
     pub(crate) fn waits(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// Whether no request has to wait, except until this process is confirmed.
+    /// Whether no request is deferred and no missing peer is expected. Writes may still have to wait until this process is confirmed.
     pub(super) fn is_over(&self, now: Now) -> bool {
         self.started_ms.is_some() && now.mono_ms >= self.expects_until_ms && self.waiting.is_empty()
     }
 
-    /// Whether the process has started less than this long ago.
+    /// Whether the process started less than `ms` milliseconds ago.
     fn is_younger(&self, ms: u64, now: Now) -> bool {
         self.started_ms.is_none_or(|started_ms| now.mono_ms < started_ms + ms)
     }
@@ -89,7 +88,7 @@ impl DeferredRequests {
         self.unconfirmed
     }
 
-    /// Keeps a request until it can be served. False: too many wait already.
+    /// Defers a request until it can be served. Returns false if too many requests are deferred already.
     pub(super) fn push(&mut self, origin: Origin, request: Request, cx: &Context<'_>) -> bool {
         if self.waiting.len() >= cx.config.capacity.operations {
             return false;
@@ -107,7 +106,7 @@ impl DeferredRequests {
         core::mem::take(&mut self.waiting)
     }
 
-    /// Returns a request that can be served now, or its rejection after the deadline. `None`: it waits again.
+    /// Returns a request that can be served now, or its rejection after the deadline. `None`: the request stays deferred.
     pub(super) fn retry(
         &mut self,
         stand_ins: &StandIns,
@@ -148,8 +147,7 @@ impl DeferredRequests {
                 || expects && self.obstacle(stand_ins, origin, request, cx).is_some())
     }
 
-    /// The reason for which a request would be refused now, if waiting can help. It cannot help if the level needs more
-    /// owners than there are.
+    /// Why a request would be rejected now, if waiting can help. Waiting cannot help if the level needs more owners than the slot has.
     pub(super) fn obstacle(
         &self,
         stand_ins: &StandIns,
@@ -167,8 +165,8 @@ impl DeferredRequests {
         // Stand-ins replace owners that are down, not owners that this process has not met yet.
         let unmet = |owner: &&MemberNumber| **owner != cx.config.me && !cx.liveness.was_met(**owner);
         let starting = self.is_younger(STARTING_MS, cx.now) && owners.iter().any(|owner| unmet(&owner));
-        // An owner without a link to this server may still propose for the key. It would miss this server's proposals, and
-        // without them it cannot tell what has become of its own (rule R39).
+        // An owner without a link to this server may still propose for the key. That owner would miss this server's proposals, which it
+        // needs to learn whether its own proposals took effect (rule R39).
         if starting && self.is_younger(STARTING_PROPOSER_MS, cx.now) && needs_proposer(request, slot, cx) {
             return Some(no_quorum(required, live.min(required.saturating_sub(1))));
         }
@@ -183,7 +181,7 @@ impl DeferredRequests {
                     .then(|| no_quorum(required, 0));
             }
         };
-        // Waiting does not empty a disk.
+        // Waiting does not help against a full disk.
         if alive < required && stand_ins.required(level, slot, writes, cx) != Err(Rejected::DiskFull) {
             return Some(no_quorum(required, alive));
         }
@@ -192,7 +190,7 @@ impl DeferredRequests {
     }
 }
 
-/// Whether this process may create writes, and its clock has a time for one.
+/// Whether this process may create writes, and its clock can give out a timestamp.
 pub(super) fn may_mint_now(cx: &Context<'_>) -> bool {
     cx.config.confirmed && !cx.incarnations.is_changing() && cx.clock.may_mint(cx.now)
 }

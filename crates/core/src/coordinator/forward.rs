@@ -1,9 +1,9 @@
-//! Forwards requests to an owner, from a server that owns no replica of the slot or cannot coordinate with its own, and
-//! read-modify-writes to their proposer.
+//! Forwards requests to an owner if this server owns no replica of the slot or cannot coordinate. Also forwards read-modify-writes to their
+//! proposer.
 //!
-//! A request is with only one owner at a time, so that no write is created twice. Only a read that takes long is also
-//! sent to other owners. The first answer counts, later ones are ignored. A request that an owner certainly has not
-//! applied goes to the next one. Plain and causal writes are sent through `order`.
+//! A request is in flight to only one owner at a time, so that no write is minted twice. Only a slow read is hedged to other owners: the
+//! first answer counts, and later answers are ignored. If an owner certainly has not applied a request, the next owner gets it. Plain and
+//! causal writes are sent through `order`.
 
 use super::{
     Coordinator,
@@ -26,7 +26,7 @@ use crate::{
 };
 use alloc::boxed::Box;
 
-/// When a request that a server has not applied is sent again.
+/// When to resend a request that a server has not applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Again {
     /// With the next tick. The server was overloaded, or has another layout.
@@ -36,8 +36,8 @@ pub(crate) enum Again {
 }
 
 impl Coordinator {
-    /// Forwards a read-modify-write to its proposer, and a read to the first healthy owner, a slow one last. If there
-    /// is none and the level of the read is sloppy, the first healthy stand-in gets it.
+    /// Forwards a read-modify-write to its proposer, and a read to the first healthy owner, slow owners last. If no owner is healthy, a
+    /// sloppy read goes to the first healthy stand-in.
     pub(crate) fn forward(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
         let op = self.insert_forward(origin, slot, ForwardOp::new(request, false), cx);
         self.forward_next(op, cx);
@@ -70,7 +70,7 @@ impl Coordinator {
         self.operations.insert(Operation::new(origin, (slot, key), level, timeout_ms, kind, cx))
     }
 
-    /// Ends a forwarding without an outcome. Returns its request, with the time that is left.
+    /// Removes a forward operation without replying. Returns its request, with the remaining time as the timeout.
     pub(super) fn take_forward(&mut self, op: OpId, cx: &Context<'_>) -> (Origin, Request) {
         let operation = self.operations.remove(op).expect(IN_FLIGHT);
         let OperationKind::Forward(forward) = operation.kind else { unreachable!("{IN_FLIGHT}") };
@@ -78,7 +78,7 @@ impl Coordinator {
         (operation.origin, Request { timeout_ms, ..forward.request })
     }
 
-    /// Sends a request that no server has to the next one. That may be this server.
+    /// Sends a request that is not in flight anywhere to the next candidate, which may be this server.
     pub(super) fn forward_next(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.get(op).expect(IN_FLIGHT);
         let OperationKind::Forward(forward) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
@@ -119,7 +119,7 @@ impl Coordinator {
         let mut request = forward.request.clone();
         request.timeout_ms = u64::from(left_ms);
         if request.op.is_write() {
-            // If the other server rejects the write at its deadline, the answer must still arrive before this one.
+            // If the receiver rejects the write at its deadline, the rejection must still arrive before this server's deadline.
             request.timeout_ms -= (ANSWER_MS + cx.liveness.fastest_ms(to)).min(request.timeout_ms / 4);
         } else if request.op == Op::Get && forward.to.len() == 1 {
             self.watch_forwarded(op, cx);
@@ -159,7 +159,7 @@ impl Coordinator {
             _ if forward.to.len() > 1 => Again::Elsewhere,
             // An owner will have capacity soon. A stand-in may not, so its answer is passed on.
             Rejected::Overloaded if is_owner => Again::Soon,
-            // Another owner may reach more of the others.
+            // Another owner may be able to reach a quorum.
             Rejected::NoQuorum { .. } if !cx.config.bug.is(Bug::OnlyFirstOwnerAsked) => Again::Elsewhere,
             Rejected::NotReady => Again::Elsewhere,
             // The next proposer may have disk space.
@@ -172,8 +172,8 @@ impl Coordinator {
         self.hand_back(op, from, again, cx);
     }
 
-    /// A server certainly has not applied a request: it has refused, or the message was never sent. Returns false if the
-    /// operation is no forwarding.
+    /// A server certainly has not applied a request: the server refused, or the message was never sent. Returns false if `op` is not a
+    /// forward operation.
     pub(crate) fn hand_back(
         &mut self,
         op: OpId,
@@ -192,7 +192,7 @@ impl Coordinator {
             return true;
         }
         let is_queued = forward.is_queued;
-        // So that late answers to the old id are ignored.
+        // A new id, so that late answers to the old id are ignored.
         let renamed = self.operations.rename(op);
         let queue = self.operations.get(renamed).filter(|_| is_queued).map(Operation::queue);
         match again {
@@ -205,8 +205,8 @@ impl Coordinator {
         true
     }
 
-    /// The link to the server that has the request went down. A read can be sent to another one. A write may have been
-    /// applied, so its outcome is unknown.
+    /// The link to the server that has the request went down. A read goes to another server. A write may have been applied, so its outcome
+    /// is unknown.
     pub(crate) fn forward_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let required = operation.required.min(255) as u8;
@@ -230,7 +230,7 @@ pub(super) fn forward_target(
     };
     let near = |owner: &MemberNumber| cx.is_near(*owner);
     let all = || cx.layout.owners(slot).iter().copied().filter(usable);
-    // Near owners first.
+    // Owners in this data centre come first.
     let owners = || all().filter(near).chain(all().filter(|owner| !near(owner)));
     let stand_in = || healthy_stand_ins(slot, cx).find(|member| !level.is_owners_only() && usable(member));
     // A member that leaves may be gone before it answers.
@@ -246,7 +246,7 @@ pub(super) fn forward_target(
         .or_else(|| owners().find(|&owner| cx.liveness.is_up(owner) && !cx.liveness.is_stopping(owner)))
 }
 
-/// Whether another owner may take a write at this level. One that comes from another owner is not forwarded again.
+/// Whether a write at this level can be forwarded to another owner. A write that an owner has forwarded is not forwarded again.
 pub(super) fn may_forward(origin: &Origin, slot: Slot, need: Need, cx: &Context<'_>) -> bool {
     let owners = cx.layout.owners(slot);
     let first_hand = match origin {

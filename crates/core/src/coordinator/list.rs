@@ -1,11 +1,11 @@
 //! Lists the keys that exist, page by page and in the order of their points.
 //!
-//! Only as many owners of each slot are asked as a read at the same level needs. Each lists its live keys, with
-//! a digest of each record. A key exists if so many have the same record of it. All other keys that any owner names are
-//! read like any other key, which also repairs the owners that are behind. So a page shows what a read of each of its
-//! keys would have shown, and a key that exists all the time is in some page.
+//! For each slot, as many owners are asked as a read at the same level needs. Each lists its live keys with their record digests. A key
+//! exists if that many owners report the same digest. Every other listed key is *disputed*: it gets a normal read, which also repairs stale
+//! owners. So a page shows what a read of each of its keys would have shown, and a key that exists throughout the scan appears in some
+//! page.
 //!
-//! Nothing is kept between two pages.
+//! No state is kept between two pages.
 
 use super::{read::take, remaining_ms, stand_in::healthy_stand_ins};
 use crate::{
@@ -23,24 +23,24 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-/// A list of keys.
+/// The operation that builds one page of keys.
 #[derive(Debug)]
 pub(crate) struct ListOp {
     request: ListRequest,
-    /// The slots that are looked at, in order.
+    /// The slots that the page may cover, in order.
     slots: Vec<Slot>,
     lists: Vec<(MemberNumber, KeyList)>,
     /// Members that have not answered yet.
     outstanding: Members,
-    /// Members that take long. Their answers still count, but nothing waits for them.
+    /// Members that are slow to answer. Their answers still count, but other members are asked too.
     slow: Members,
     /// Members that will not answer.
     failed: Members,
-    /// The answer, while its last keys are being read.
+    /// The reply, while the disputed keys are being read.
     page: KeyPage,
-    /// The keys that are being read.
+    /// The keys on which the owners disagree.
     disputed: Vec<Bytes>,
-    /// How many of these reads are in flight.
+    /// How many reads of disputed keys are in flight.
     reading: usize,
 }
 
@@ -69,7 +69,7 @@ impl ListOp {
         Body::List { op, from, wanted: u32::try_from(wanted).unwrap_or(u32::MAX), ranges: ranges.clone() }
     }
 
-    /// The question for a member that has not answered and is not slow.
+    /// The request to resend to a member. `None` if the member has answered or is slow.
     pub(super) fn question_for(&self, op: OpId, member: MemberNumber) -> Option<Body> {
         self.outstanding.contains(&member).then(|| self.question(op))
     }
@@ -78,7 +78,7 @@ impl ListOp {
         self.outstanding.contains(&member) || self.slow.contains(&member)
     }
 
-    /// Stops waiting for the members that have not answered. False if there are none.
+    /// Marks all members that have not answered as slow. Returns false if there are none.
     pub(super) fn hedge(&mut self) -> bool {
         let any = !self.outstanding.is_empty();
         self.slow.append(&mut self.outstanding);
@@ -91,7 +91,7 @@ impl ListOp {
         (self.lists, self.disputed, self.page, self.reading) = Default::default();
     }
 
-    /// Takes a member's list, or with `None` its failure. False if no answer of the member was expected.
+    /// Records a member's list, or with `None` its failure. Returns false if no answer was expected from the member.
     pub(super) fn answered(&mut self, from: MemberNumber, list: Option<KeyList>) -> bool {
         let is_expected = take(&mut self.outstanding, from) || take(&mut self.slow, from);
         match list {
@@ -102,7 +102,7 @@ impl ListOp {
         is_expected
     }
 
-    /// Asks the servers that must be asked, or compares the lists if enough have answered.
+    /// Asks more servers if needed, or compares the lists if enough servers have answered.
     pub(super) fn advance(&mut self, op: OpId, deadline_ms: u64, cx: &mut Context<'_>) -> ListStep {
         let ListRequest { from, ref ranges, wanted, level, .. } = self.request;
         let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
@@ -150,7 +150,7 @@ impl ListOp {
         }
     }
 
-    /// Takes the read of a key about which the owners did not agree. Returns the outcome of the list once it is known.
+    /// Handles the result of reading a disputed key. Returns the outcome of the list once it is known.
     pub(super) fn key_read(&mut self, number: u16, outcome: &Outcome, cx: &Context<'_>) -> Option<Outcome> {
         match outcome {
             Outcome::Read(read) if read.record.plain(cx.now.wall_ms).is_none() => {}
@@ -171,13 +171,13 @@ impl ListOp {
 enum Sources {
     /// These members must be asked too.
     Lacking(Members),
-    /// All have been asked, and some have not answered.
+    /// Enough members have been asked, and some have not answered yet.
     Asked,
-    /// Enough have answered, for the slots before this one; `None`: for all.
+    /// Enough members have answered for all slots before this slot. `None`: for all slots of the page.
     Known(Option<Slot>),
 }
 
-/// The next slots that were asked for: as many as have enough keys according to this server's own copies.
+/// The next requested slots: just enough to fill the page, judging by this server's own key counts.
 fn slots(request: &ListRequest, cx: &Context<'_>) -> Vec<Slot> {
     let (mut slots, mut keys, mut next) = (Vec::new(), 0, Some(request.from.slot));
     while let Some(slot) = next.filter(|_| keys < request.wanted.max(1) as u64) {
@@ -196,7 +196,7 @@ fn counts(member: MemberNumber, slot: Slot, level: Level, cx: &Context<'_>) -> b
     cx.counted_owners(slot).contains(&member) || stands_in()
 }
 
-/// Goes through the slots of a page, as far as the answers reach.
+/// Checks, slot by slot, whether enough servers have answered. Stops where the shortest list ends.
 fn sources(list: &ListOp, level: Level, cx: &Context<'_>) -> Sources {
     let upto = list.lists.iter().filter_map(|(_, list)| list.upto).min();
     let (mut more, mut waits, mut gap) = (Members::new(), false, None);
@@ -271,7 +271,7 @@ struct Compared {
     keys: Vec<Bytes>,
     /// Keys that must be read.
     disputed: Vec<Bytes>,
-    /// The result is complete before this point. `None`: in all slots of the page.
+    /// The result is complete before this point. `None`: it is complete for all slots of the page.
     upto: Option<Point>,
 }
 

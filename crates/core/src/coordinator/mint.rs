@@ -31,7 +31,7 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         if let Some(operation) = self.operations.get(op).filter(|write| write.needs_read_phase(cx)) {
-            // A new layout was installed while the disk was asked. Its owners may know a higher mark.
+            // A new layout was installed during the disk read. The new owners may know a higher mark.
             let queue = operation.queue();
             self.requeue(op, false, cx);
             return self.advance(&queue, cx);
@@ -63,9 +63,8 @@ impl Coordinator {
         self.offer(op, Minted { write: Arc::new(write), lsn, is_hint: false }, existed, None, cx);
     }
 
-    /// Creates the write of an operation over `record`, which is what `place` knows of the key: the slot, or its slot
-    /// for hints. Also returns whether there was a live value before. `None`: the operation was rejected and nothing
-    /// has changed.
+    /// Mints the write of an operation over `record`, the key's state in `place`: the key's slot, or its slot for hints. Also returns
+    /// whether the key had a live value. `None`: the operation has ended or was requeued, and `record` is unchanged.
     pub(crate) fn mint_over(
         &mut self,
         op: OpId,
@@ -75,11 +74,10 @@ impl Coordinator {
         record: &mut version::Record,
         cx: &mut Context<'_>,
     ) -> Option<(Write, bool)> {
-        // Only an owner or a stand-in creates writes (rule R2). A new layout may have been installed while the disk was
-        // asked.
+        // Only an owner or a stand-in creates writes (rule R2). A new layout may have been installed during the disk read.
         let allowed = if place.keeps_hints() { cx.stands_in(place) } else { cx.owns(place) };
         if self.operations.get(op)?.deadline_ms <= cx.now.mono_ms {
-            // This server has stood still. Its client may have gone on to the next write of the key.
+            // This server has stalled past the deadline. The client may already have sent its next write of the key.
             self.timed_out(op, cx);
             return None;
         }
@@ -90,7 +88,7 @@ impl Coordinator {
         let is_second =
             |it: &Operation| matches!(&it.kind, OperationKind::Write(write) if write.minted.is_some());
         let clock = match clock {
-            // The first round is applied, so a refusal would leave the outcome unknown. The operations limit such writes.
+            // The first round is applied, so a rejection would make the outcome unknown. The limit on operations bounds such writes.
             Err(Rejected::Overloaded) if self.operations.get(op).is_some_and(is_second) => {
                 cx.clock.mint(cx.now).ok_or(Rejected::NotReady)
             }
@@ -136,9 +134,8 @@ impl Coordinator {
         }
     }
 
-    /// Whether a write can start again with the next tick, because this server is about to take a new incarnation or does
-    /// not own the slot any more. If another server has forwarded the write and this one does not own the slot,
-    /// the other one must choose a present owner.
+    /// Whether a write can be retried at the next tick, because this server is taking a new incarnation or has lost the slot. A forwarded
+    /// write for a lost slot cannot: its sender must choose a current owner.
     fn may_wait_for_identity(&self, op: OpId, cx: &Context<'_>) -> bool {
         self.operations.get(op).is_some_and(|operation| {
             let is_new = matches!(&operation.kind, OperationKind::Write(write) if write.minted.is_none());
@@ -159,8 +156,7 @@ impl Coordinator {
         self.write_rejected(op, reason, cx);
     }
 
-    /// The first step of a stand-in: takes over the slot metadata from its time as an owner, and looks up the hints of the
-    /// key.
+    /// A stand-in's first step: collects the slot metadata left from when this server owned the slot, and looks up the key's hints.
     pub(crate) fn mint_aside(
         &mut self,
         op: OpId,
@@ -169,7 +165,7 @@ impl Coordinator {
         current: &Current,
         cx: &mut Context<'_>,
     ) {
-        // A record from its time as an owner may still be stored here, and the present owners may have all of it.
+        // This server may still store a record from when it was an owner. The current owners may have all writes in that record.
         let mut past = cx.stored_meta(slot);
         if !current.record.is_empty() {
             past.handed_over(cx.actor(), &current.record);
@@ -204,7 +200,7 @@ impl Coordinator {
     }
 }
 
-/// The time of the next write that this server creates, or why there can be none now.
+/// The timestamp for this server's next write, or the reason why it cannot mint a write now.
 pub(super) fn time_of_write(usage: SpaceUse, cx: &mut Context<'_>) -> Result<Hlc, Rejected> {
     match cx.admits_for(usage) {
         Err(Refusal::DiskFull) => Err(Rejected::DiskFull),

@@ -83,9 +83,9 @@ pub(crate) struct Coordinator {
     pending_relays: PendingRelays,
     paxos: Paxos,
     stand_ins: StandIns,
-    /// When slow operations were last looked for, in monotonic milliseconds.
+    /// When operations were last checked for hedging, in monotonic milliseconds.
     hedged_ms: u64,
-    /// Requests that were also sent to another server, or moved to it, because the first one was slow.
+    /// Counts hedged requests: sent or moved to another server because the first server was slow.
     hedged: u64,
     sampler: repair_sampling::RepairSampler,
     /// Messages to send again at the next tick, because the receiver was not ready.
@@ -94,7 +94,7 @@ pub(crate) struct Coordinator {
     contested: Vec<OpId>,
     /// How many writes have begun here without the fast path.
     writes: u64,
-    /// Lists of keys that are under way.
+    /// How many list operations are in flight.
     lists: usize,
     /// Why requests of clients have taken the slow path.
     pub(crate) slow_path: SlowCounts,
@@ -154,7 +154,7 @@ impl Coordinator {
         self.pending_relays.relay_lost(peer, cx);
     }
 
-    /// A peer stops, and may be back soon.
+    /// A peer is shutting down, and may be back soon.
     pub(crate) fn peer_stops(&mut self, cx: &Context<'_>) {
         self.deferred.expects(cx.now);
     }
@@ -164,7 +164,7 @@ impl Coordinator {
         self.operations.get(op).map(|operation| operation.slot)
     }
 
-    /// Operations in flight.
+    /// The number of operations in flight.
     pub(crate) fn len(&self) -> usize {
         self.operations.len()
     }
@@ -189,7 +189,7 @@ impl Coordinator {
         (self.coalesced.saved(), self.hedged)
     }
 
-    /// Starts a request, lets it wait, or rejects it before anything is applied.
+    /// Starts a request, defers it, or rejects it before anything is applied.
     pub(crate) fn begin(&mut self, origin: Origin, request: Request, cx: &mut Context<'_>) {
         // A request may come before the first tick, also from a peer whose link is up already.
         if matches!(origin, Origin::Client(_) | Origin::Peer(..)) {
@@ -238,8 +238,8 @@ impl Coordinator {
         if required > replicas {
             return Err(Rejected::AboveReplicas { required: required as u8, replicas: replicas as u8 });
         }
-        // Forwarded requests may use only half of the capacity, so that this server's own clients always find some. Other
-        // servers offer again what was refused.
+        // Forwarded requests may use only half of the capacity, so that the rest stays free for this server's own clients. The senders
+        // retry rejected requests.
         let handed_over = matches!(origin, Origin::Peer(..)) && self.operations.is_crowded();
         if handed_over || !self.operations.has_capacity() {
             return Err(Rejected::Overloaded);
@@ -257,7 +257,7 @@ impl Coordinator {
         }
     }
 
-    /// Ends an operation.
+    /// Ends an operation and sends its outcome. Operations that depend on it end or continue too.
     pub(crate) fn finish(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
         if matches!(outcome, Outcome::Unknown { .. }) {
             self.answer_decided(op, cx);
@@ -356,7 +356,7 @@ impl Coordinator {
     }
 }
 
-/// How many answers are enough to continue: all that are required, except under an injected bug.
+/// How many answers are enough to continue: `required`, unless a bug is injected.
 fn enough(required: usize, cx: &Context<'_>) -> usize {
     if cx.config.bug.is(Bug::AckAtWMinusOne) { required.saturating_sub(1).max(1) } else { required }
 }
@@ -387,13 +387,13 @@ fn place(origin: &Origin, slot: Slot, request: &Request, cx: &Context<'_>) -> Pl
             && cx.layout.owners(slot).iter().any(takes)
     };
     let owner = cx.owns(slot) && !cx.withholds(slot) && !steps_back();
-    // Evaluated only if needed: the table of stand-ins is rarely in the processor's cache.
+    // Evaluated only if needed: the table of stand-ins is rarely in the CPU cache.
     let stands_in = || request.op != Op::Explain && coordinates_as_stand_in(request.level, slot, cx);
     match origin {
         _ if owner || stands_in() => Place::Here,
         Origin::Client(_) | Origin::Disputed(..) => Place::Elsewhere,
-        // A forwarded request is not forwarded again. The layouts of the two servers differ, and the epochs will show
-        // that.
+        // A forwarded request is not forwarded again. The two servers have different layouts, which the epochs in their messages will
+        // reveal.
         Origin::Peer(..)
         | Origin::Overtaken(_)
         | Origin::ReadPhase(_)

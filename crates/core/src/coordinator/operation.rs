@@ -1,9 +1,9 @@
 //! The operations in flight of a shard, and their deadlines.
 //!
-//! Each has an id with a generation, so that a late answer never matches a later operation that uses the same entry.
+//! Each operation has an id with a generation, so that a late answer never matches a later operation that uses the same entry.
 //!
-//! An answer, a lookup or a timer may outlive its operation, and a peer may name any id. So their handlers return if they
-//! do not find an operation of their kind. The steps that they call assert it.
+//! An answer, a lookup or a timer may outlive its operation, and a peer may send any id. So their handlers return early if they find no
+//! operation of the expected kind. The functions that the handlers call assert that it exists.
 
 use super::{
     deadline_ms,
@@ -29,7 +29,7 @@ use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-/// Why a step may rely on its operation.
+/// The panic message of functions that rely on their operation being in flight.
 pub(super) const IN_FLIGHT: &str = "the caller has found the operation in flight, and has checked its kind";
 
 /// Where a request comes from, and where its outcome goes.
@@ -40,16 +40,15 @@ pub(crate) enum Origin {
     /// Another server has forwarded the request. The answer is addressed to the slot, so that it reaches the shard that
     /// waits for it.
     Peer(MemberNumber, OpId, Slot),
-    /// A read for a write of this shard that was replaced before its second round: it must find out whether a majority
-    /// has the later write.
+    /// A read on behalf of a write that was overwritten before its second round. It checks whether a majority has the later write.
     Overtaken(OpId),
     /// The read phase of a strict plain write of this shard.
     ReadPhase(OpId),
-    /// A Paxos round that completes an abandoned proposal, or a decided write whose clients have their answers.
+    /// A Paxos round that completes an abandoned proposal, or a decided write whose clients were already answered.
     NoClient,
     /// A coalesced read, with the id of its hot key.
     Coalesced(u64),
-    /// A read of a key about which the owners do not agree, for a list of keys: the key's index among the disputed ones.
+    /// A read of a disputed key for a list operation, with the key's index among the disputed keys.
     Disputed(OpId, u16),
 }
 
@@ -74,7 +73,7 @@ impl Origin {
     }
 }
 
-/// One request under way.
+/// One request in flight.
 #[derive(Debug)]
 pub(crate) struct Operation {
     pub(crate) origin: Origin,
@@ -126,7 +125,7 @@ impl OperationKind {
 }
 
 impl Operation {
-    /// An operation that begins now, with as many required answers as its level needs.
+    /// A new operation that starts now. `required` follows from its level.
     #[inline]
     pub(super) fn new(
         origin: Origin,
@@ -146,7 +145,6 @@ impl Operation {
         now_ms + ((self.deadline_ms - self.began_ms) / 3).min(LAST_START_MS) > self.deadline_ms
     }
 
-    /// The receipt for these acknowledgements.
     pub(super) fn receipt(&self, acks: Acks) -> Receipt {
         Receipt { epoch: self.epoch, required: self.required.min(255) as u8, acks }
     }
@@ -178,13 +176,13 @@ impl Operation {
         }
     }
 
-    /// The queue that has this operation if it is a write.
+    /// The id of the queue that orders this operation, if it is a write.
     pub(super) fn queue(&self) -> QueueId {
         (self.slot, self.key.clone(), self.origin.peer())
     }
 }
 
-/// A write. It is created once, or twice if a later plain write beats it, and then waits for acknowledgements.
+/// A write. It is minted, and then waits for acknowledgements. It is minted a second time if a later plain write beats it.
 #[derive(Debug)]
 pub(crate) struct WriteOp {
     pub(crate) basis: Basis,
@@ -197,9 +195,9 @@ pub(crate) struct WriteOp {
     pub(crate) relays: Relays,
     /// When the write was sent, in monotonic milliseconds.
     pub(crate) sent_ms: u64,
-    /// For a plain write: what replicas know that beats it, or what a majority knew before it was created.
+    /// For a plain write: the context of the replicas that reported it as beaten, or the context from its read phase.
     pub(crate) learned: Option<Token>,
-    /// The layout under which a majority was asked for its marks. Such a write needs no second round.
+    /// The epoch in which the read phase asked a majority for its marks. Such a write needs no second round.
     pub(crate) asked: Option<Epoch>,
     /// The write's number among the writes of this shard.
     pub(crate) arrival: u64,
@@ -208,22 +206,21 @@ pub(crate) struct WriteOp {
     /// Since when the beaten write waits for the other owners, in monotonic milliseconds.
     pub(crate) contested_ms: Option<u64>,
     pub(crate) second_round: bool,
-    /// A majority was asked whether the first round is replaced for good, and it is not.
+    /// A majority read has shown that the first round is not permanently replaced.
     pub(crate) has_read: bool,
-    /// The acknowledgements of the first round, once the second has begun; of a decided write, who has accepted the
-    /// proposal.
+    /// The acknowledgements of the first round, once the second has begun. For a decided write: the owners that accepted the proposal.
     pub(crate) first_acks: Acks,
     /// Which stand-in keeps the write for which owner: (stand-in, owner).
     pub(crate) hinted: SmallVec<[(MemberNumber, MemberNumber); 2]>,
     /// Stand-ins that have refused to keep the write.
     pub(crate) unwilling: Members,
-    /// The owners have taken too long: from now on stand-ins are used for those that have not answered.
+    /// The owners are too slow: stand-ins are used for all owners that have not answered.
     pub(crate) hedged: bool,
-    /// Beaten writes that this one replaced before their second round. They are done when this one is.
+    /// Beaten writes that this write replaced before their second round. They complete together with this write.
     pub(crate) followers: Vec<OpId>,
     /// The write was decided, and is not in this server's record yet.
     pub(crate) decided: Option<Arc<Write>>,
-    /// For a decided write: its read-modify-writes with their results. The first one is this operation.
+    /// For a decided write: its read-modify-writes with their results. The first entry is this operation.
     pub(crate) results: Results,
 }
 
@@ -273,15 +270,14 @@ pub(crate) struct ReplicaRead {
     pub(crate) member: MemberNumber,
     /// `None`: a stand-in answered, from its hints. Such an answer is not used for read repair.
     pub(crate) stamp: Option<Stamp>,
-    /// The stored form; empty if the replica has no record of the key, or the same one as this server.
+    /// The stored form. Empty if the replica has no record of the key, or if its record equals this server's.
     pub(crate) encoded: Bytes,
     /// `None`: the same record as this server's.
     pub(crate) record: Option<Record>,
 }
 
-/// A read. It first collects as many answers as the level requires. At strict levels it then waits until as many
-/// replicas have the join of these answers. After the reply it stays for the remaining replicas, which may turn out to
-/// be behind.
+/// A read. It first collects as many answers as the level requires. At strict levels it then waits until that many replicas have the join
+/// of these answers. After the reply it stays in flight to compare the remaining replicas, which may be stale.
 #[derive(Debug, Default)]
 pub(crate) struct ReadOp {
     /// This server's record, once it has been read.
@@ -301,7 +297,7 @@ pub(crate) struct ReadOp {
     pub(crate) joined: Option<Record>,
     /// The client has its answer.
     pub(crate) answered: bool,
-    /// How often the read has started again because it found something newer.
+    /// How often the read has restarted because it found a newer write.
     pub(crate) again: u8,
 }
 
@@ -309,18 +305,18 @@ pub(crate) struct ReadOp {
 #[derive(Debug)]
 pub(crate) struct ForwardOp {
     pub(crate) request: Request,
-    /// The servers that have the request: one, or two for a read that takes long.
+    /// The servers that have the request: one, or more for a hedged read.
     pub(crate) to: Members,
-    /// Servers that certainly did not apply it.
+    /// Servers that certainly did not apply the request.
     pub(crate) refused: Members,
-    /// The reason of the last refusal, or of one that found no quorum.
+    /// The reason of the last refusal. `NoQuorum` is kept in preference to most later reasons.
     pub(crate) reason: Option<Rejected>,
     /// The request is a write in a queue: see `order`.
     pub(crate) is_queued: bool,
 }
 
 impl ForwardOp {
-    /// A request that no server has got.
+    /// A request that has not been sent yet.
     pub(super) fn new(request: Request, is_queued: bool) -> ForwardOp {
         ForwardOp { request, to: Members::new(), refused: Members::new(), reason: None, is_queued }
     }
@@ -345,15 +341,14 @@ struct OperationEntry {
 /// All operations of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Operations {
-    /// Which process of the server this is. It is part of every id, because peers may still answer to an earlier
-    /// process.
+    /// The number of this process. It is part of every id, because peers may still send answers meant for an earlier process.
     starts: u32,
     /// How many requests may be in flight.
     capacity: usize,
     entries: Vec<OperationEntry>,
     free: Vec<u32>,
     deadlines: BTreeMap<u64, Vec<OpId>>,
-    /// For each slot, how many operations are not forwarded. A server that forwards the requests of a slot mostly has none.
+    /// For each slot, the number of operations that are not forwarded. Usually 0 on a server that forwards the slot's requests.
     local: Vec<u16>,
 }
 
@@ -361,7 +356,7 @@ pub(crate) struct Operations {
 const TICK_SHIFT: u32 = 4;
 
 impl Operations {
-    /// Without operations. `starts`: how many processes have started on this server's data folder.
+    /// An empty table. `starts`: how many processes have started on this server's data folder.
     pub(crate) fn new(starts: u32, capacity: usize) -> Operations {
         assert!((2..=OPERATIONS).contains(&capacity), "ids suffice for so many operations");
         Operations { starts, capacity, local: vec![0; usize::from(SLOTS)], ..Operations::default() }
@@ -373,7 +368,6 @@ impl Operations {
         (OpId::new(self.starts, op.entry(), entry.generation) == op).then_some(op.entry() as usize)
     }
 
-    /// The number of operations in flight.
     pub(crate) fn len(&self) -> usize {
         self.entries.len() - self.free.len()
     }
@@ -383,17 +377,16 @@ impl Operations {
         self.len() < self.capacity * (ALL_OPERATIONS / OPERATIONS)
     }
 
-    /// Whether an operation may begin that others wait for. Such operations have extra capacity.
+    /// Whether there is capacity for an operation that other operations wait for. Such operations have a higher limit.
     pub(crate) fn has_extra_capacity(&self) -> bool {
         self.len() < self.capacity * (ALL_OPERATIONS / OPERATIONS) + self.capacity / 2
     }
 
-    /// Whether half of the capacity is in use. Then work that can wait does, and other servers' requests are refused.
+    /// Whether half of the capacity is in use. Then optional work is skipped, and forwarded requests are rejected.
     pub(crate) fn is_crowded(&self) -> bool {
         self.len() >= self.capacity / 2
     }
 
-    /// Adds an operation and returns its id.
     #[inline]
     pub(crate) fn insert(&mut self, operation: Operation) -> OpId {
         let index = self.free.pop().unwrap_or_else(|| {
@@ -441,7 +434,7 @@ impl Operations {
         self.entries[index].operation.as_mut()
     }
 
-    /// Ends an operation.
+    /// Removes an operation without replying. Its id becomes invalid.
     #[inline]
     pub(crate) fn remove(&mut self, op: OpId) -> Option<Operation> {
         let index = self.index(op)?;
@@ -460,7 +453,7 @@ impl Operations {
         self.insert(operation)
     }
 
-    /// The forwarding of an operation, if it is one.
+    /// The state of a forward operation. `None` for other kinds.
     pub(super) fn forward(&mut self, op: OpId) -> Option<&mut ForwardOp> {
         match &mut self.get_mut(op)?.kind {
             OperationKind::Forward(forward) => Some(forward),
@@ -468,7 +461,7 @@ impl Operations {
         }
     }
 
-    /// The plain and causal writes that this server coordinates for the key and the source of a queue.
+    /// The plain and causal writes that this server coordinates and that have the key and the source of this queue.
     pub(super) fn writes_of<'a>(&'a self, (slot, key, peer): &'a QueueId) -> impl Iterator<Item = OpId> + 'a {
         let local = usize::from(self.local[usize::from(slot.number())]);
         let all = self.entries.iter().enumerate().filter_map(|(index, entry)| {
@@ -490,7 +483,7 @@ impl Operations {
     /// The operation in flight that created this dot of this key.
     pub(crate) fn minting(&mut self, key: &[u8], dot: Dot) -> Option<&mut Operation> {
         let all = self.entries.iter_mut().filter_map(|entry| entry.operation.as_mut());
-        // Dots are counted per key: other keys have the same ones.
+        // Dots are counted per key, so other keys may have the same dot.
         all.filter(|operation| operation.key == key).find_map(|operation| {
             operation.expand();
             let OperationKind::Write(write) = &operation.kind else { return None };
@@ -504,11 +497,11 @@ impl Operations {
         open.map(|(index, entry)| OpId::new(self.starts, index as u32, entry.generation)).collect()
     }
 
-    /// Removes and returns deadlines that have passed, of operations that are still in flight.
+    /// Removes the deadlines that have passed, and returns their operations if these are still in flight.
     pub(crate) fn expired(&mut self, mono_ms: u64) -> Vec<OpId> {
         let mut expired = Vec::new();
         while let Some(bucket) = self.deadlines.first_entry() {
-            // A bucket is due when all of it has passed.
+            // A bucket is due when its whole time range has passed.
             if (bucket.key() + 1) << TICK_SHIFT > mono_ms {
                 break;
             }

@@ -1,9 +1,8 @@
-//! Keeps the order of the writes of a key that come from this server's clients, or from one other server (rule R41).
+//! Keeps the writes of a key in order, per source: this server's clients, or one other server (rule R41).
 //!
-//! Writes that this server creates keep their order because lookups of one key do. Every other write is in a queue: one
-//! that is forwarded, one that could not be created and starts again, and all that come behind these. A write is
-//! forwarded only when the earlier writes that this server has created have ended, and created here only when the
-//! forwarded ones have.
+//! Writes minted here stay in order because lookups of one key do. A write is queued if it is forwarded, if it could not be minted and must
+//! be retried, or if an earlier write is queued. A write is forwarded only after the earlier local writes have ended, and minted here only
+//! after the earlier forwarded writes have ended.
 
 use super::{
     Coordinator, Place,
@@ -32,8 +31,8 @@ impl Coordinator {
         self.advance(&id, cx);
     }
 
-    /// Puts a write that is not created yet back into its queue, with all others of its key that are not. They start
-    /// again with the next tick. `elsewhere`: at another owner if possible. Returns how many there are.
+    /// Puts a write that is not minted yet back into its queue, with all other unminted writes of the same key and source. They are retried
+    /// at the next tick. `elsewhere`: at another owner if possible. Returns how many writes were requeued.
     pub(super) fn requeue(&mut self, op: OpId, elsewhere: bool, cx: &mut Context<'_>) -> usize {
         let Some(id) = self.operations.get(op).map(Operation::queue) else { return 0 };
         let arrival = |op: OpId| match &self.operations.get(op)?.kind {
@@ -58,7 +57,7 @@ impl Coordinator {
             let mut forward = ForwardOp::new(request, true);
             if elsewhere {
                 forward.refused.push(cx.config.me);
-                // Waiting for the disk has taken its time, not a load that would hold up the other owner too.
+                // The time was spent waiting for this server's disk, which does not predict a delay at the other owner.
                 operation.began_ms = cx.now.mono_ms.min(operation.deadline_ms);
             }
             operation.kind = OperationKind::Forward(Box::new(forward));
@@ -68,8 +67,8 @@ impl Coordinator {
         writes.len()
     }
 
-    /// Forwards all writes of a key that wait for this server's disk, if `op` is one of them. They do not exist yet, so
-    /// each is still created only once.
+    /// Forwards all writes of a key that wait for this server's disk, if `op` is one of them. They are not minted yet, so each is still
+    /// minted only once.
     pub(super) fn forward_parked(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.get(op).expect(IN_FLIGHT);
         let (id, need) = (operation.queue(), operation.level.need);
@@ -98,7 +97,7 @@ impl Coordinator {
 
     /// Starts the writes at the head of a queue, as far as their order allows.
     pub(super) fn advance(&mut self, id: &QueueId, cx: &mut Context<'_>) {
-        // Nothing that follows uses the queue, except for writes that fail immediately, which a step puts back.
+        // The queue can be taken out: only writes that fail immediately would use it meanwhile, and a later step requeues those.
         let Some(mut queue) = self.queues.take(id) else { return };
         let is_ordered = !cx.config.bug.is(Bug::ForwardsOvertake);
         while let Some(op) = queue.next() {
@@ -129,8 +128,8 @@ impl Coordinator {
         self.queues.put_back(id, queue);
     }
 
-    /// Where the first write of a queue goes: to another server or, with `None`, to this one; and the bytes of its key and
-    /// value. The outer `None`: it waits.
+    /// The destination of the first write of a queue (`None`: this server), and the size of its key and value in bytes. The outer `None`:
+    /// the write must wait.
     fn place_of_queued(
         &self,
         op: OpId,

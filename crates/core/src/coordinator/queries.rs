@@ -23,14 +23,12 @@ use bytes::Bytes;
 /// An owner that has not answered after this long is reported as silent, in milliseconds.
 const PATIENCE_MS: u64 = 1_000;
 
-/// An `explain`.
 #[derive(Debug)]
 pub(crate) struct ExplainOp {
     pub(crate) holdings: Vec<Holding>,
     pub(crate) outstanding: Members,
 }
 
-/// A count of keys.
 #[derive(Debug)]
 pub(crate) struct CountOp {
     pub(crate) keys: u64,
@@ -95,7 +93,7 @@ impl Coordinator {
         }
     }
 
-    /// Asks each owner what it holds of a key, and how its storage engine has found the record.
+    /// Asks each owner for its record of a key, and how its storage engine found the record.
     pub(super) fn begin_explain(
         &mut self,
         origin: Origin,
@@ -117,7 +115,7 @@ impl Coordinator {
         cx.look_up(slot, request.key, Task::Explain(op));
     }
 
-    /// An owner has reported what it holds, or has failed.
+    /// An owner has reported its record, or has failed.
     pub(crate) fn explained(
         &mut self,
         op: OpId,
@@ -137,7 +135,7 @@ impl Coordinator {
         }
     }
 
-    /// Replies, because all owners have answered or the time is over.
+    /// Replies, because all owners have answered or the deadline has passed.
     pub(crate) fn finish_explain(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.remove(op).expect(IN_FLIGHT);
         let OperationKind::Explain(explain) = operation.kind else { unreachable!("{IN_FLIGHT}") };
@@ -213,7 +211,7 @@ impl Coordinator {
         }
     }
 
-    /// A key about which the owners did not agree was read.
+    /// The read of a disputed key has ended.
     pub(super) fn disputed_key_read(
         &mut self,
         op: OpId,

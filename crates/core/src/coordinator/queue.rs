@@ -1,9 +1,9 @@
-//! The writes of one key from one source that are not created here: those that another server has got, and those that wait
-//! (rule R41). This module only keeps their order; `order` sends them.
+//! Queues for the writes of one key from one source that are forwarded or waiting (rule R41). This module only keeps their order; `order`
+//! sends them.
 //!
-//! Several writes may be with the same server, because a link keeps their order. If that server hands one back, none is sent
-//! until it has answered all. Then those that it has handed back go again, in order. One that a later write has overtaken
-//! meanwhile must be rejected.
+//! Several writes may be in flight to the same server, because a link keeps their order. If that server *hands back* (refuses) a write,
+//! nothing more is sent until it has answered all writes. Then the refused writes are resent in order. A refused write that a later write
+//! has overtaken must be rejected.
 
 use super::{Again, operation::Origin};
 use crate::{ids::MemberNumber, limits::LARGE_MESSAGE_BYTES, message::OpId, slot::Slot};
@@ -20,9 +20,9 @@ pub(super) type QueueId = (Slot, Bytes, Option<MemberNumber>);
 #[derive(Debug)]
 struct Sent {
     op: OpId,
-    /// Its message may be large, so that smaller ones overtake it.
+    /// The message may be so large that smaller messages overtake it.
     is_large: bool,
-    /// The server has not applied it.
+    /// The server has handed the write back without applying it.
     is_back: bool,
     /// A later write may have taken effect.
     is_overtaken: bool,
@@ -47,7 +47,7 @@ impl Queue {
         self.sent.is_empty() && self.waiting.is_empty()
     }
 
-    /// Whether no write is with another server.
+    /// Whether no write is in flight to another server.
     pub(super) fn is_idle(&self) -> bool {
         self.sent.is_empty()
     }
@@ -57,12 +57,11 @@ impl Queue {
         self.waiting.front().copied().filter(|_| !self.is_paused)
     }
 
-    /// Adds a write that has just come.
     pub(super) fn push(&mut self, op: OpId) {
         self.waiting.push_back(op);
     }
 
-    /// Adds a write that has come before all that wait.
+    /// Adds a write that arrived before all waiting writes.
     pub(super) fn push_front(&mut self, op: OpId) {
         self.waiting.push_front(op);
     }
@@ -76,7 +75,7 @@ impl Queue {
             return false;
         }
         let op = self.waiting.pop_front().expect("the caller has found the next write");
-        // The rest of a message is much less than half of that.
+        // Half the limit leaves a margin for the rest of the message, which is much smaller than that.
         let is_large = bytes >= LARGE_MESSAGE_BYTES / 2;
         self.large += usize::from(is_large);
         self.to = Some(to);
@@ -84,7 +83,7 @@ impl Queue {
         true
     }
 
-    /// The server has not applied a write, which has a new id from now on. False: the write is overtaken.
+    /// The server has not applied a write, whose id changes to `renamed`. Returns false if a later write has overtaken it.
     fn hand_back(&mut self, op: OpId, renamed: OpId) -> bool {
         let Some(sent) = self.sent.iter_mut().find(|sent| sent.op == op) else { return true };
         sent.op = renamed;
@@ -97,7 +96,7 @@ impl Queue {
         true
     }
 
-    /// Removes a write. Returns the writes that must be rejected, if this one may have taken effect.
+    /// Removes a write. If it may have taken effect, returns the earlier writes that were handed back: these must be rejected.
     pub(super) fn remove(&mut self, op: OpId, may_be_applied: bool) -> Vec<OpId> {
         let Some(at) = self.sent.iter().position(|sent| sent.op == op) else {
             if let Some(at) = self.waiting.iter().position(|other| *other == op) {
@@ -119,7 +118,7 @@ impl Queue {
         overtaken
     }
 
-    /// Once all writes that were sent are back, they wait again.
+    /// Once all sent writes are handed back, moves them to the front of the waiting writes.
     fn go_back(&mut self) {
         if self.back == self.sent.len() {
             self.sent.drain(..).rev().for_each(|sent| self.waiting.push_front(sent.op));
@@ -128,7 +127,7 @@ impl Queue {
     }
 }
 
-/// The queues of a shard. Each write in them is an operation, which limits their size.
+/// The queues of a shard. Each queued write is an operation, so the limit on operations bounds the queues.
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     queues: BTreeMap<QueueId, Queue>,

@@ -66,8 +66,8 @@ impl Coordinator {
         }
     }
 
-    /// For the read of a record: whether its level is strict, if it must see all read-modify-writes that were answered
-    /// before. A read of one owner need not.
+    /// `Some` if the task is a read that must see all acknowledged read-modify-writes, with whether its level is strict. A sloppy read from
+    /// one owner need not see them.
     pub(crate) fn needs_decisions(&self, task: &Task) -> Option<bool> {
         match task {
             Task::AnswerRead(.., strict) => Some(*strict),
@@ -80,7 +80,7 @@ impl Coordinator {
         }
     }
 
-    /// The read of an operation, if it is one.
+    /// The state of a read operation. `None` for other kinds, or if the operation has ended.
     fn reading(&mut self, op: OpId) -> Option<&mut ReadOp> {
         match &mut self.operations.expand_mut(op)?.kind {
             OperationKind::Read(read) => Some(read),
@@ -239,7 +239,7 @@ impl Coordinator {
             return self.advance_read(op, cx);
         }
         if expected < required {
-            // If this server's replica refuses a repair, perhaps for lack of disk space, that is not damage.
+            // A refused repair at this server's own replica, perhaps for lack of disk space, does not count as damage.
             let reason = match owed && member == me {
                 true => Rejected::Damaged,
                 false => Rejected::NoQuorum { required: required as u8, alive: have as u8 },
@@ -262,7 +262,7 @@ impl Coordinator {
         let have = cx.tally(slot, level, answered.clone());
         let expected = cx.tally(slot, level, answered.chain(read.outstanding.iter().copied()));
         if have < enough(required, cx) {
-            // The others may have stopped between the first check and the answer of this server's replica.
+            // The other owners may have stopped between the first check and the answer of this server's replica.
             if expected < required {
                 let reason = Rejected::NoQuorum { required: required as u8, alive: have as u8 };
                 self.finish(op, Outcome::Rejected(reason), cx);
@@ -287,7 +287,7 @@ impl Coordinator {
             return self.read_done(op, record, cx);
         }
         if is_read_phase {
-            // The write that asks is about to replace all of it, so no repair is needed.
+            // The write behind this read phase is about to replace the whole record, so no repair is needed.
             let record = join(read);
             return self.read_done(op, record, cx);
         }
@@ -298,7 +298,7 @@ impl Coordinator {
         }
         read.joined = Some(joined);
         if !strict || cx.config.bug.is(Bug::ReadRepairNotAwaited) {
-            // Before any repair, because a refused repair must not change the answer.
+            // Answer before any repair, because a refused repair must not change the answer.
             self.answer_now(op, cx);
         }
         // Where two owners differ, the others may be behind too.
@@ -369,8 +369,8 @@ impl Coordinator {
         self.finish(op, Outcome::Rejected(Rejected::ReadTimeout { required, acked: have as u8 }), cx);
     }
 
-    /// An answer after the required ones. It does not change the reply, unless a strict read still waits and finds a later
-    /// plain write: then the read starts again.
+    /// Handles an answer that arrives after the quorum. The reply stays the same, unless a strict read has not replied yet and the answer
+    /// has a later plain write: then the read restarts.
     fn late_answer(&mut self, op: OpId, cx: &mut Context<'_>) {
         let read = self.operations.in_flight(op).kind.read();
         drop_collectable(read);
@@ -409,9 +409,9 @@ impl Coordinator {
         }
     }
 
-    /// Starts a strict read again that has not answered yet and learns of a plain write above what it has read. That
-    /// write wins by its time, although it may have completed before the write that was read had even begun. The next
-    /// read would return it, so this one must not return the other. False: the read does not start again.
+    /// Restarts a strict read that has not replied yet and learns of a plain write above the one it has read. The higher write wins by
+    /// timestamp, even if it completed before the lower write began. The next read would return the higher write, so this read must not
+    /// return the lower one. Returns false if the read does not restart.
     fn read_again(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
         let strict = self.operations.expand_mut(op).is_some_and(|operation| operation.level.strict);
         let Some(read) = self.reading(op) else { return false };
@@ -443,7 +443,7 @@ impl Coordinator {
                     self.repaired(op, cx);
                 }
             }
-            // Its write fence or GC watermark is above those under which the records were read.
+            // The owner's write fence or GC watermark is above the values under which the records were read.
             RepairVerdict::Again { fence, watermark } => {
                 let Some(repair) = self.operations.repair(op) else { return };
                 repair.raise_watermarks(Watermarks { fence, watermark }, cx);

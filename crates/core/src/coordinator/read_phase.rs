@@ -1,7 +1,7 @@
-//! The read phase of a strict plain write: asks a majority of the owners for the highest plain write that they know.
+//! The read phase of a strict plain write: asks a majority of the owners for the highest plain write that they have seen.
 //!
-//! The new write is then created above that one, so it never needs a second round: a write that still beats it is
-//! concurrent with it. It has one dot and one time from its first copy on.
+//! The new write is then minted above that write, so it never needs a second round: any write that still beats it is concurrent. All its
+//! copies have the same dot and timestamp.
 //!
 //! Together with the read repair of strict reads this is the multi-writer register of Attiya, Bar-Noy and Dolev
 //! ("Sharing memory robustly in message-passing systems", 1995; two rounds for writers as in Lynch and Shvartsman,
@@ -26,7 +26,6 @@ pub(crate) struct WritesInReadPhase {
 }
 
 impl WritesInReadPhase {
-    /// Adds a write.
     pub(super) fn push(&mut self, key: &Bytes, op: OpId) {
         self.keys.entry(key.clone()).or_default().push(op);
     }
@@ -36,8 +35,8 @@ impl WritesInReadPhase {
         self.keys.get(key).is_some_and(|ops| ops.contains(&op))
     }
 
-    /// Removes and returns a write and all that started before it. The marks that were read for the write are valid for
-    /// the others too, because that read began after they had started.
+    /// Removes and returns the write `op` and all writes that started before it. The marks read for `op` are valid for the earlier writes
+    /// too, because the read began after they had started.
     pub(super) fn up_to(&mut self, key: &Bytes, op: OpId) -> Vec<OpId> {
         let Some(waiting) = self.keys.get_mut(key) else { return Vec::new() };
         let Some(at) = waiting.iter().position(|&other| other == op) else { return Vec::new() };
@@ -48,7 +47,6 @@ impl WritesInReadPhase {
         ready
     }
 
-    /// Removes one write.
     pub(super) fn forget(&mut self, key: &Bytes, op: OpId) {
         let Some(waiting) = self.keys.get_mut(key) else { return };
         waiting.retain(|&other| other != op);
@@ -59,7 +57,7 @@ impl WritesInReadPhase {
 }
 
 impl Operation {
-    /// Whether a write must ask for marks before it is created: a plain one at a strict level of a majority or more.
+    /// Whether a write needs a read phase before it is minted: plain writes at a strict level of a majority or more do.
     pub(super) fn needs_read_phase(&self, cx: &Context<'_>) -> bool {
         let (epoch, level, slot, required) = (cx.layout.epoch(), self.level, self.slot, self.required);
         let OperationKind::Write(write) = &self.kind else { return false };

@@ -1,6 +1,5 @@
-//! Read repair at the coordinator (rule R11). Owners that lack something that a read has found get the answers of the
-//! other owners, each under the stamp with which it was read. Strict reads wait for the repair, sloppy ones are
-//! answered before it.
+//! Read repair at the coordinator (rule R11). Stale owners get the records of the other owners, each with the stamp under which it was
+//! read. Strict reads wait for the repair, sloppy reads do not.
 
 use super::{
     operation::{OperationKind, Operations, ReadOp, ReplicaRead},
@@ -49,7 +48,7 @@ impl ReadRepair<'_> {
         for answer in read.answers.iter().filter(|answer| answer.stamp.is_some()) {
             match holds(read, answer) {
                 true => read.fresh.push(answer.member),
-                // The list is empty if only a stand-in knows more.
+                // The list is empty if the owner lacks only writes that a stand-in has reported.
                 false => behind.push((answer.member, answers_of_others(read, answer.member))),
             }
         }
@@ -58,7 +57,7 @@ impl ReadRepair<'_> {
         }
     }
 
-    /// Compares a late answer with the join. Its owner may be behind, or know something that the others lack.
+    /// Compares a late answer with the join. Its sender may be stale, or have writes that the other owners lack.
     pub(super) fn compare_last(&mut self, cx: &mut Context<'_>) {
         let read = &mut *self.read;
         let answer = read.answers.last().expect("an answer has arrived");
@@ -77,7 +76,7 @@ impl ReadRepair<'_> {
         }
     }
 
-    /// Sends a repair. `counts`: the member will have the join after it, so a strict read waits for it.
+    /// Sends a repair. `counts`: the repair gives the member the whole join, so a strict read waits for the acknowledgement.
     fn send(
         &mut self,
         member: MemberNumber,
@@ -95,8 +94,8 @@ impl ReadRepair<'_> {
         }
     }
 
-    /// Raises the write fence and GC watermark of all owners that have answered to the highest known ones (rule R5). That
-    /// cannot wait, because records that were read under the lower ones have just been refused.
+    /// Raises the write fence and GC watermark of all owners that have answered to the highest known ones (rule R5). This is urgent: an
+    /// owner has just refused records that were read under lower watermarks.
     pub(super) fn raise_watermarks(&self, watermarks: Watermarks, cx: &mut Context<'_>) {
         let stamps = || self.read.answers.iter().filter_map(|answer| Some((answer.member, answer.stamp?)));
         let watermarks = stamps().fold(watermarks, |watermarks, (_, stamp)| Watermarks {
@@ -126,8 +125,8 @@ impl ReadOp {
         last.and_then(|record| record.mark) > self.joined.as_ref().and_then(|joined| joined.mark)
     }
 
-    /// Whether this replica itself has returned the latest plain write of the read. Its repair does not contain that
-    /// write, so the replica reports it as newer.
+    /// Whether this replica itself returned the latest plain write of the read. The repair sent to the replica does not contain that write,
+    /// so the replica answers `Newer`.
     pub(super) fn gave_latest(&self, member: MemberNumber) -> bool {
         let Some(answer) = self.answers.iter().find(|answer| answer.member == member) else { return false };
         let latest = self.joined.as_ref().and_then(|joined| joined.mark);
@@ -151,13 +150,13 @@ fn is_in_join(read: &ReadOp, answer: &ReplicaRead) -> bool {
     record.is_known_to(joined)
 }
 
-/// The answers of the other owners. Those with no record, or with the same one as this server, are left out.
+/// The records of all owners except `member`. Leaves out owners without a record, and owners that answered "same digest".
 fn answers_of_others(read: &ReadOp, member: MemberNumber) -> Vec<StampedRecord> {
     let others = owners(read).filter(|answer| answer.member != member && !answer.encoded.is_empty());
     others.filter_map(stamped).collect()
 }
 
-/// The answers of owners.
+/// The answers of owners, without those of stand-ins.
 fn owners(read: &ReadOp) -> impl Iterator<Item = &ReplicaRead> {
     read.answers.iter().filter(|answer| answer.stamp.is_some())
 }

@@ -1,12 +1,12 @@
 //! Relays: one copy of a write goes to each other data centre, and an owner there passes it on to the others.
 //!
-//! Links between data centres are slow and expensive. All owners answer the coordinator directly. If a relay fails, refuses
-//! or takes too long, its targets get the write directly. Getting it twice does no harm.
+//! Links between data centres are slow and expensive. All owners answer the coordinator directly. If a relay fails, refuses or takes too
+//! long, its targets get the write directly. Receiving a write twice does no harm.
 //!
-//! A write is often acknowledged before other data centres have answered. If the relay fails then, its targets are up and
-//! lack the write, and nobody holds a hint for them. So the coordinator keeps the write until they have answered, for
-//! [`RELAY_MS`] at most. Then it sends the write to the targets that are up, and has stand-ins keep it for the others.
-//! If too many writes are pending, that happens without waiting. Anti-entropy repairs what is still missing.
+//! A write is often acknowledged before other data centres have answered. If the relay fails then, its targets are up and lack the write,
+//! and nobody holds a hint for them. So the coordinator keeps the write until the targets have answered, for [`RELAY_MS`] at most. Then it
+//! sends the write to the targets that are up, and sends hints for the other targets to stand-ins. If too many writes are pending, that
+//! happens without waiting. Anti-entropy repairs what is still missing.
 
 use super::{operation::WriteOp, stand_in::hint};
 use crate::{
@@ -27,7 +27,7 @@ use smallvec::SmallVec;
 pub(crate) struct Relays(SmallVec<[(MemberNumber, MemberNumber); 2]>);
 
 impl Relays {
-    /// Sends a write to owners.
+    /// Sends a write to owners, through one relay for each other data centre where possible.
     pub(super) fn send(
         to: Members,
         slot: Slot,
@@ -79,7 +79,7 @@ impl Relays {
 #[derive(Debug, Default)]
 pub(super) struct PendingRelays {
     writes: BTreeMap<OpId, PendingWrite>,
-    /// Keys and values of all these writes.
+    /// The total size of the keys and values in `writes`.
     bytes: usize,
 }
 
@@ -101,7 +101,6 @@ impl PendingWrite {
 }
 
 impl PendingRelays {
-    /// Whether no write is pending.
     pub(super) fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
@@ -123,7 +122,7 @@ impl PendingRelays {
         Some(pending)
     }
 
-    /// Removes and returns the chosen writes.
+    /// Removes and returns the writes that match a predicate.
     fn take_all(&mut self, is_chosen: impl Fn(&PendingWrite) -> bool) -> Vec<(OpId, PendingWrite)> {
         let ops: Vec<OpId> =
             self.writes.iter().filter(|(_, pending)| is_chosen(pending)).map(|(op, _)| *op).collect();
@@ -165,7 +164,7 @@ impl PendingRelays {
         self.take_all(by).iter().for_each(|(op, pending)| send_directly(*op, pending, cx));
     }
 
-    /// Time passed: gives up waiting for writes to be passed on.
+    /// Time passed: sends writes directly if their relays have taken too long.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         let late = |pending: &PendingWrite| pending.since_ms + RELAY_MS <= cx.now.mono_ms;
         self.take_all(late).iter().for_each(|(op, pending)| send_directly(*op, pending, cx));
@@ -184,7 +183,7 @@ fn send_directly(op: OpId, pending: &PendingWrite, cx: &mut Context<'_>) {
     let lacks = |member: &MemberNumber| cx.counted_owners(*slot).contains(member);
     let (up, mut down): (Members, Members) =
         owners.filter(lacks).partition(|&owner| cx.liveness.is_live(owner));
-    // A member that is up has got its copy, or has refused it.
+    // A relay that is up has received its copy, or has refused it.
     down.extend(silent_relays.iter().copied().filter(lacks).filter(|&member| !cx.liveness.is_live(member)));
     if !up.is_empty() {
         // The operation has ended, so the answers change nothing.

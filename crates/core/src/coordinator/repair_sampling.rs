@@ -1,8 +1,7 @@
-//! Chooses the reads that ask all owners although they need not, to repair those that are behind: one of
-//! [`REPAIR_SAMPLE_READS`].
+//! Samples reads for read repair: one in [`REPAIR_SAMPLE_READS`] reads asks all owners although its level needs fewer.
 //!
-//! Each such read wakes the other owners, which costs as much as dozens of reads from memory. So at a high rate of reads the
-//! chosen ones follow each other, and their messages travel together.
+//! Each sampled read wakes the other owners, which costs as much as dozens of reads from memory. So at a high read rate the samples are
+//! taken in bursts of consecutive reads, whose messages are sent together.
 
 use crate::limits::{REPAIR_SAMPLE_BURST, REPAIR_SAMPLE_BURST_MS, REPAIR_SAMPLE_READS};
 
@@ -14,14 +13,14 @@ pub(super) struct RepairSampler {
     /// Reads since the period began.
     reads: u32,
     began_ms: u64,
-    /// The last period was short, and this one may still be.
+    /// Samples come in a burst: the last period was short, and this period is short so far.
     together: bool,
-    /// The shard was busy at the first of the chosen reads that follow each other.
+    /// The shard was busy at the first read of the burst.
     was_busy: bool,
 }
 
 impl RepairSampler {
-    /// Whether the next read is chosen.
+    /// Whether the next read is sampled.
     #[inline]
     pub(super) fn is_due(&self) -> bool {
         if self.together {
@@ -31,7 +30,7 @@ impl RepairSampler {
         }
     }
 
-    /// Counts a read. Returns whether it is chosen.
+    /// Counts a read. Returns whether it is sampled.
     #[inline]
     pub(super) fn count(&mut self, now_ms: u64) -> bool {
         let is_due = self.is_due();
@@ -44,7 +43,7 @@ impl RepairSampler {
         is_due
     }
 
-    /// Like `count`, but a busy shard chooses none. Reads that follow each other make it busy themselves, which does not count.
+    /// Like `count`, but a busy shard samples no reads. Load that a burst causes itself is ignored.
     pub(super) fn count_unless(&mut self, is_busy: bool, now_ms: u64) -> bool {
         if !self.together || self.reads == 0 {
             self.was_busy = is_busy;

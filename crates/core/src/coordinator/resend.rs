@@ -10,11 +10,11 @@
 //! - a read that was forwarded to an owner is also sent to the next one;
 //! - a write that is not created yet, because it waits for this server's own disk, is forwarded to another owner.
 //!
-//! Reads that have asked only some of the other owners ask the rest sooner; see `speculative_read`. So does a read that
-//! was forwarded to an owner from which nothing at all is heard.
+//! Reads that have asked only some owners ask the rest sooner; see `speculative_read`. A read that was forwarded to a completely silent
+//! owner is hedged sooner too.
 //!
-//! A late answer is ignored, or shows that its sender is behind.
-//! A write that was forwarded to another owner stays there, because it may exist already.
+//! A late answer is ignored, or shows that its sender is behind. A write that was forwarded to another owner is never hedged, because that
+//! owner may have minted it already.
 
 use super::{Again, Coordinator, operation::OperationKind};
 use crate::{
@@ -27,7 +27,7 @@ use crate::{
 };
 
 impl Coordinator {
-    /// A new layout is valid from now on, also for operations that are under way.
+    /// A new layout has taken effect: restarts the operations in flight under it.
     pub(crate) fn restart_all(&mut self, cx: &mut Context<'_>) {
         self.pending_relays.flush(cx);
         for op in self.operations.ids() {
@@ -65,7 +65,7 @@ impl Coordinator {
                 Body::Read { op, key, digest: None, durable }
             }
             OperationKind::Forward(forward) if forward.to.is_empty() => return self.forward_next(op, cx),
-            // The refusal does not name its round.
+            // The refusal does not name its Paxos round, so it counts as a lost vote.
             OperationKind::Rmw(_) => return self.vote_lost(op, to, cx),
             OperationKind::Explain(explain) if explain.outstanding.contains(&to) => Body::Probe { op, key },
             OperationKind::List(list) => match list.question_for(op, to) {
@@ -84,9 +84,9 @@ impl Coordinator {
         operation.epoch = epoch;
         let may_create = cx.owns(operation.slot) || cx.stands_in(operation.slot);
         match &mut operation.kind {
-            // The write is decided, and will be offered to the present owners.
+            // The write is decided, and will be sent to the current owners.
             OperationKind::Write(write) if write.decided.is_some() => operation.required = required,
-            // This server may not create the write any more, so a present owner does.
+            // This server may no longer mint the write, so a current owner does.
             OperationKind::Write(write) if write.minted.is_none() && !may_create => {
                 self.requeue(op, false, cx);
             }
@@ -178,7 +178,7 @@ impl Coordinator {
         }
     }
 
-    /// Time passed: reads that were forwarded to an owner that seems frozen go to other owners too.
+    /// Time passed: reads that were forwarded to an owner that seems stalled go to other owners too.
     pub(super) fn hedge_forwarded(&mut self, cx: &mut Context<'_>) {
         let mut reads = core::mem::take(&mut self.forwarded_reads);
         let crowded = self.operations.is_crowded();
@@ -191,8 +191,7 @@ impl Coordinator {
             if crowded || !is_late || !cx.liveness.is_silent(owner, FORWARD_SILENT_MS, cx.now) {
                 return true;
             }
-            // Each owner asks `required - 1` others first, in turn after itself. So one of these does not ask the
-            // frozen one.
+            // Each owner first asks the `required - 1` owners after itself. So at least one of these owners does not ask the stalled owner.
             let asked = (0..operation.required).take_while(|_| self.forward_to_next(op, cx)).count();
             self.hedged += u64::from(asked > 0);
             false
@@ -200,7 +199,7 @@ impl Coordinator {
         self.forwarded_reads = reads;
     }
 
-    /// Time passed: finds operations that have waited for too long.
+    /// Time passed: hedges operations that have waited too long.
     pub(super) fn hedge(&mut self, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
         if self.hedged_ms + HEDGE_MS / 4 > now_ms {

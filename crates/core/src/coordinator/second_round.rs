@@ -1,8 +1,8 @@
-//! Sloppy plain writes that some owner finds beaten by a later plain write (rule R40).
+//! The second round of sloppy plain writes that an owner reports as beaten by a plain write with a later timestamp (rule R40).
 //!
-//! The other write may have been complete before this one began, with a clock that is ahead. Then this one must be
-//! written a second time, above it. But no write may take effect twice. So there is a second round only if no
-//! read-modify-write can have been computed from the first one, and if no later write of this server has replaced it.
+//! The winner may have completed before the beaten write began, on a clock that is ahead. Then the beaten write must be minted again, above
+//! the winner. But no write may take effect twice. So there is a second round only if no read-modify-write can have been computed from the
+//! first round, and no later write of this server has replaced the first round.
 
 use super::{
     Coordinator,
@@ -23,11 +23,11 @@ use crate::{
 /// The status of the first round, according to the owners' answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum FirstRound {
-    /// The write was the latest at a majority. Whatever beats it is concurrent, so it is done.
+    /// The write was the latest at a majority. Any write that beats it is concurrent, so the write is done.
     Stands,
     /// The write is beaten at so many owners that no read-modify-write over it can be decided.
     Beaten,
-    /// Neither, so far.
+    /// Too few owners have answered to tell.
     Open,
 }
 
@@ -75,14 +75,14 @@ impl Coordinator {
                 return self.contested.extend((!is_listed).then_some(op));
             }
             FirstRound::Open => {
-                // This server and those at which the write is beaten accept no proposal over it. Other owners may have.
+                // This server and the owners that reported the write as beaten accept no proposal over it. Other owners may have.
                 let owners = write.beaten.iter().copied().chain(cx.owns(slot).then_some(me));
                 let is_fenced =
                     cx.tally(slot, majority(level), owners) >= cx.needed(slot, majority(level).need);
                 let has_decided = |token: &Token| token.seen.last_decided().is_some();
                 if !is_fenced && write.learned.as_ref().is_some_and(has_decided) {
                     if write.acks.iter().any(|ack| !ack.owner) {
-                        // Stand-ins count, so the later time wins.
+                        // The quorum includes stand-ins, so the later timestamp simply wins.
                         return self.write_done(op, cx);
                     }
                     let unknown = operation.unknown(0);
@@ -115,8 +115,7 @@ impl Coordinator {
         }
     }
 
-    /// Looks at this server's record just before a write is created. True: the write has had a first round, and must not be
-    /// created again now.
+    /// Checks this server's record just before a write is minted. Returns true if the write had a first round and must not be minted again.
     pub(super) fn skips_second_round(&mut self, op: OpId, record: &Record, cx: &mut Context<'_>) -> bool {
         let Some(operation) = self.operations.get(op) else { return false };
         let OperationKind::Write(write) = &operation.kind else { return false };
@@ -135,10 +134,9 @@ impl Coordinator {
         true
     }
 
-    /// Before the second round of this plain write, another write that had seen the first round replaced it here. A
-    /// second round would bring an overwritten value back. If the other one (`by`) is under way on this server at a
-    /// majority or more, it will end above everything that beat this write, so this one is done when the other is.
-    /// Otherwise a majority is asked whether a write there has replaced this one.
+    /// Before its second round, the plain write `op` was replaced here by a write that had seen it. A second round would bring an
+    /// overwritten value back. If this server coordinates the replacing write `by` at a majority or more, `by` will end above everything
+    /// that beat `op`, so `op` completes with `by`. Otherwise a majority read checks whether `op` was replaced there.
     pub(crate) fn write_overtaken(&mut self, op: OpId, by: Option<Dot>, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let (slot, level) = (operation.slot, Level { need: operation.level.need, strict: true });
@@ -155,10 +153,9 @@ impl Coordinator {
         self.begin_read(Origin::Overtaken(op), slot, request, cx);
     }
 
-    /// A majority has reported what it has in place of a write that was replaced. The write is done if that has seen
-    /// it, is later than all that had beaten it, or comes from a later write of this server. Otherwise it may have lost
-    /// to an earlier write. Then it has a second round after all, or, if none may follow what has replaced it, its
-    /// outcome is unknown.
+    /// The majority read for the replaced write `op` has ended. `op` is done if the write found has seen `op`, is later than all writes
+    /// that beat `op`, or comes from a later write of this server. Otherwise `op` may have lost to an earlier write. Then `op` gets a
+    /// second round after all, or ends as unknown if no second round may follow the write that replaced it.
     pub(super) fn overtaker_read(&mut self, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let (slot, key, unknown) = (operation.slot, operation.key.clone(), operation.unknown(0));
@@ -166,7 +163,7 @@ impl Coordinator {
         let Some(dot) = write.minted.as_ref().map(|minted| minted.write.dot) else { return };
         let time = |mark: Mark| mark.map(|(time, _)| time);
         let beaten_at = write.learned.as_ref().map(|learned| learned.mark).unwrap_or_default();
-        // A later write of this server has begun after this one, so this one may come before it.
+        // A later write of this server began after `op`, so `op` may be ordered before it.
         let is_successor = |mark: Mark| {
             time(mark) >= time(beaten_at) && mark.is_some_and(|(_, by)| by.actor == dot.actor && by > dot)
         };
@@ -186,7 +183,7 @@ impl Coordinator {
         }
     }
 
-    /// The write that replaced this one is done, and so is this one.
+    /// Completes a write whose replacement is done, with the acknowledgements of its first round.
     pub(super) fn write_followed(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         if let OperationKind::Write(write) = &mut operation.kind {
@@ -196,10 +193,9 @@ impl Coordinator {
     }
 }
 
-/// Whether a write that had seen the plain write `first` has replaced it here, such that a second round must not follow
-/// it: a later write of this server, which may be the client's next command, or a causal write. A plain write of
-/// another server counts until a majority was read (`has_read`). A read-modify-write does not: it may have seen the
-/// write without using its value.
+/// Whether a write that had seen the plain write `first` has replaced it here and rules out a second round. That holds for a later write of
+/// this server, which may be the client's next command, and for a causal write. A plain write of another server counts until a majority was
+/// read (`has_read`). A read-modify-write does not count: it may have seen `first` without using its value.
 ///
 /// The inner dot is that of the latest write of this server.
 fn heir(first: &Write, record: &Record, me: Actor, has_read: bool) -> Option<Option<Dot>> {
@@ -217,7 +213,7 @@ fn heir(first: &Write, record: &Record, me: Actor, has_read: bool) -> Option<Opt
     (is_replaced || is_deleted || record.seen.top(first.dot.actor) > first.dot.counter).then_some(None)
 }
 
-/// Whether what is written at one level is found at another one.
+/// Whether a read at `level` can rely on a write at the level `leader`, as far as data centres are concerned.
 fn covers(leader: Need, level: Need) -> bool {
     match level {
         Need::LocalQuorum => matches!(leader, Need::LocalQuorum | Need::EachQuorum),

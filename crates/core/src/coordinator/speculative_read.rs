@@ -1,7 +1,7 @@
 //! Speculative reads: a sloppy read asks only as many owners as it needs, and keeps the others *in reserve*. They are asked
 //!
 //! - immediately, if an owner that was asked fails or refuses, or if the answers differ;
-//! - after [`HEDGE_READ_SILENT_MS`], if an owner that was asked is silent: it may be frozen;
+//! - after [`HEDGE_READ_SILENT_MS`], if an owner that was asked is silent: it may be stalled;
 //! - after [`HEDGE_READ_MS`] in any case. The owner may wait for its disk, so reads then ask all owners for [`ASK_ALL_MS`].
 //!
 //! A read that `repair_sampling` chooses asks all owners.
@@ -24,11 +24,11 @@ use alloc::vec::Vec;
 /// The reads that have owners in reserve.
 #[derive(Debug, Default)]
 pub(super) struct SpeculativeReads {
-    /// With the times at which they asked, in monotonic milliseconds. Those that have ended go with the next tick.
+    /// Each read with its send time, in monotonic milliseconds. Reads that have ended are removed at the next tick.
     reads: Vec<(u64, OpId)>,
     /// Reads ask all owners before this time, in monotonic milliseconds.
     from_ms: u64,
-    /// Whether the next tick comes soon. While a shard rests, ticks are too rare to notice a slow server in time.
+    /// Whether the next tick comes soon. While a shard is idle, ticks are too rare to notice a slow server in time.
     attended: bool,
 }
 
@@ -112,8 +112,7 @@ impl Operation {
     }
 }
 
-/// Owners with a lower rank are asked first. If possible these are always the same, so that many questions are sent
-/// together.
+/// Owners with a lower rank are asked first. The order is stable where possible, so that requests to one owner are batched.
 pub(super) fn rank(owner: MemberNumber, cx: &Context<'_>) -> (bool, bool, u32) {
     let is_doubtful = cx.liveness.is_silent(owner, ASK_LAST_MS, cx.now) || cx.is_slow(owner);
     (is_doubtful, !cx.is_near(owner), owner.0.wrapping_sub(cx.config.me.0))

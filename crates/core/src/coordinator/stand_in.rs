@@ -26,12 +26,11 @@ use smallvec::{SmallVec, smallvec};
 /// What this server knows about the stand-ins of its slots.
 #[derive(Debug, Default)]
 pub(super) struct StandIns {
-    /// (stand-in, owner) for each stand-in that has refused a hint, and until when that counts, in monotonic milliseconds.
+    /// (stand-in, owner) for each stand-in that has refused a hint, and when the refusal expires, in monotonic milliseconds.
     refusals: BTreeMap<(MemberNumber, MemberNumber), u64>,
 }
 
 impl StandIns {
-    /// Forgets old refusals.
     pub(super) fn expire(&mut self, now_ms: u64) {
         self.refusals.retain(|_, until_ms| *until_ms > now_ms);
     }
@@ -49,16 +48,15 @@ impl StandIns {
         cx.tally(slot, level, owners.chain(stand_ins.iter().copied()))
     }
 
-    /// Whether a stand-in may take a hint: there is an owner that is down for which it has not refused one
-    /// lately.
+    /// Whether a stand-in may accept a hint: it has not recently refused hints for at least one owner that is down or full.
     fn would_hold(&self, stand_in: MemberNumber, slot: Slot, cx: &Context<'_>) -> bool {
         let mut down =
             cx.counted_owners(slot).iter().filter(|&&owner| !cx.is_live(owner) || cx.is_full(owner));
         self.refusals.is_empty() || down.any(|&owner| !self.refusals.contains_key(&(stand_in, owner)))
     }
 
-    /// A stand-in has no space for hints. For [`REFUSAL_MS`], writes that would need it are rejected before anything is
-    /// applied. After that it is tried again.
+    /// A stand-in has no space for hints. For [`REFUSAL_MS`], writes that need this stand-in are rejected before anything is applied. Then
+    /// the stand-in is tried again.
     pub(super) fn note_refusal(&mut self, slot: Slot, from: MemberNumber, cx: &Context<'_>) {
         if !cx.layout_record.stand_ins(slot).contains(&from) {
             return;
@@ -89,7 +87,7 @@ impl StandIns {
         }
     }
 
-    /// Like [`Self::required`], for a write. A delete counts on owners with a full disk, as long as their reserves last.
+    /// Like [`Self::required`], for a write. A delete counts on owners with a full disk, while they have reserved space left.
     pub(super) fn required_to_write(
         &self,
         level: Level,
@@ -107,7 +105,7 @@ impl StandIns {
 }
 
 impl Operation {
-    /// Asks stand-ins to keep a write for owners that miss it, if too few owners have it or are expected to take it.
+    /// Sends hints to stand-ins if too few owners have the write or are expected to acknowledge it.
     pub(super) fn reinforce(&mut self, op: OpId, cx: &mut Context<'_>) {
         let (slot, required, level) = (self.slot, self.required, self.level);
         let left_ms = remaining_ms(self.deadline_ms, cx.now.mono_ms);
@@ -149,7 +147,6 @@ impl WriteOp {
     }
 }
 
-/// Whether only owners count.
 fn owners_only(level: Level, cx: &Context<'_>) -> bool {
     level.is_owners_only() && !cx.config.bug.is(Bug::StandInsCountAtStrictLevels)
 }
@@ -184,8 +181,8 @@ pub(super) fn hint(
     }
 }
 
-/// Which stand-in keeps a write for which owner: (stand-in, owner). One in the same data centre is the first choice, so that
-/// the hint does not cross to another one, and later back.
+/// Assigns stand-ins to owners: (stand-in, owner). A stand-in in the owner's data centre is preferred, so that the hint does not cross
+/// between data centres twice.
 fn pairs(
     mut stand_ins: Members,
     owners: &[MemberNumber],

@@ -33,7 +33,7 @@ impl Coordinator {
         self.look_up_for_mint(op, slot, key, cx);
     }
 
-    /// Adds the operation of a write.
+    /// Adds a write to the operation table.
     pub(super) fn insert_write(
         &mut self,
         origin: Origin,
@@ -67,7 +67,7 @@ impl Coordinator {
         self.begin_read(Origin::ReadPhase(op), slot, read, cx);
     }
 
-    /// The read for a majority's marks has ended.
+    /// The read phase of a strict write has ended: mints the write, or rejects it.
     pub(super) fn read_phase_ended(&mut self, op: OpId, outcome: &Outcome, cx: &mut Context<'_>) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let (slot, key) = (operation.slot, operation.key.clone());
@@ -92,7 +92,7 @@ impl Coordinator {
         }
     }
 
-    /// Looks up what a write is created over: this server's record, or as a stand-in what it knows of the key.
+    /// Looks up the state over which a write is minted: an owner's record, or a stand-in's hints.
     pub(super) fn look_up_for_mint(&mut self, op: OpId, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
         let task = if cx.owns(slot) { Task::Mint(op) } else { Task::MintAside(op) };
         cx.look_up(slot, key, task);
@@ -128,8 +128,8 @@ impl Coordinator {
         if write.minted.is_none() {
             write.existed = existed;
         }
-        // A new layout may have taken away the role, owner or stand-in, in which this server created the write. Then
-        // its copy is where no read looks for it, and does not count.
+        // Under a new layout this server may no longer be the owner or stand-in that it was when it minted the write. Then no read would
+        // find its copy, so the copy does not count.
         let own = match minted.is_hint {
             true => !level.is_owners_only() && cx.stands_in(slot),
             false => cx.owns(slot) && !cx.withholds(slot),
@@ -144,7 +144,7 @@ impl Coordinator {
             write.outstanding.push(me);
         }
         write.sent_ms = cx.now.mono_ms;
-        // Mostly enough owners are expected to take the write, so no stand-in is needed.
+        // Usually enough owners are expected to take the write, so no stand-in is needed.
         let expected = up.iter().filter(|&&owner| cx.is_live(owner)).count() + usize::from(own);
         let owners_suffice = own
             && expected >= operation.required
@@ -166,7 +166,7 @@ impl Coordinator {
         }
     }
 
-    /// Counts this server's copy of a write, once the log has it.
+    /// Counts this server's copy of a write, once the commit log has made it durable.
     pub(super) fn count_own(&mut self, op: OpId, lsn: Lsn, cx: &mut Context<'_>) {
         match cx.may_answer(lsn) {
             true => self.write_acked(op, cx.config.me, cx.answers_are_durable(), None, cx),
@@ -200,7 +200,7 @@ impl Coordinator {
         }
     }
 
-    /// A replica or stand-in has the write. Once enough have it, this answers, or starts the second round.
+    /// A replica or stand-in has the write. With enough acknowledgements, replies or starts the second round.
     pub(crate) fn write_acked(
         &mut self,
         op: OpId,
@@ -246,12 +246,12 @@ impl Coordinator {
         self.write_done(op, cx);
     }
 
-    /// Answers a write.
+    /// Completes a write: replies to its client and its followers, and sends hints for owners that are down.
     pub(super) fn write_done(&mut self, op: OpId, cx: &mut Context<'_>) {
         let mut operation = self.operations.remove(op).expect(IN_FLIGHT);
         let write = operation.kind.write();
         for follower in take(&mut write.followers) {
-            // A receipt with only owners promises that no earlier write wins, which a follower owes to this write.
+            // A receipt with only owners guarantees that no earlier write wins. A follower has that guarantee only through this write.
             let stand_ins = write.acks.iter().any(|ack| !ack.owner);
             if let Some(OperationKind::Write(follower)) =
                 self.operations.expand_mut(follower).map(|it| &mut it.kind)
@@ -309,7 +309,7 @@ impl Coordinator {
     }
 }
 
-/// Adds what a replica knows to what others have reported.
+/// Merges a replica's context into the contexts that other replicas have reported.
 fn learn(learned: &mut Option<Token>, token: Token) {
     match learned {
         None => *learned = Some(token),

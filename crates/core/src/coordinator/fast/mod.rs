@@ -93,7 +93,7 @@ impl Coordinator {
         }
     }
 
-    /// Answers a read that needs one answer. `None`: it must be begun as a request, which counts the reason.
+    /// Answers a read that needs one answer. `None`: the caller must start a normal request, which counts the slow-path reason.
     pub(crate) fn read_from_memory(
         &mut self,
         key: &Bytes,
@@ -130,7 +130,7 @@ impl Coordinator {
         Some(stored)
     }
 
-    /// Begins a client's request on the fast path. False: nothing has changed but the count of the reason.
+    /// Starts a client's request on the fast path. Returns false for the slow path: then only the reason's counter has changed.
     pub(crate) fn try_fast(&mut self, client: ClientRequest<'_>, cx: &mut Context<'_>) -> bool {
         let ClientRequest { slot, request, .. } = client;
         let begun = match &request.op {
@@ -146,11 +146,11 @@ impl Coordinator {
         begun.inspect_err(|reason| self.slow_path.count(*reason)).is_ok()
     }
 
-    /// Reads this server's record, and asks one other owner whether it has the same.
+    /// Reads this server's record, and asks one other owner whether its record has the same digest.
     fn fast_read(&mut self, client: ClientRequest<'_>, cx: &mut Context<'_>) -> Result<(), SlowReason> {
         let (slot, key, level) = (client.slot, &client.request.key, client.request.level);
         if cx.needed(slot, level.need) == 1 {
-            // The caller has tried to read from memory. If the guard passes, the record was not there.
+            // The caller has already tried to read from memory. So if the guard passes, the record is not in memory.
             return self
                 .fast_guard(Access::LocalRead, (slot, key), level, cx)
                 .and(Err(SlowReason::NotInMemory));
@@ -204,7 +204,7 @@ impl Coordinator {
         } else if let Some(current) = Current::decode(stored) {
             self.mint_over_record(op, slot, key, current, cx);
         } else {
-            // The lookup reports the damage.
+            // The record cannot be decoded. The slow path's lookup reports the damage.
             self.look_up_for_mint(op, slot, key.clone(), cx);
         }
         Ok(())

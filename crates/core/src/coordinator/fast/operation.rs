@@ -1,8 +1,8 @@
 //! Fast operations: plain writes and reads that need two of three healthy owners. They keep the stored form of the record,
 //! allocate nothing for small values, and end with a [`FastOutcome`].
 //!
-//! Only the expected answers are handled here: "taken" for a write, "same digest" for a read. Any other answer, a slow
-//! owner, the deadline or a new layout expands the operation into a general one in the same state.
+//! Only the expected answers are handled here: "taken" for a write, "same digest" for a read. Any other answer, a slow owner, the deadline
+//! or a new layout converts (*expands*) the operation into the equivalent slow-path operation.
 
 use super::{ClientRequest, are_live};
 use crate::{
@@ -30,7 +30,7 @@ pub(crate) struct FastOp {
     /// This server's record in its stored form. For a write it holds nothing but the write.
     record: Bytes,
     me: MemberNumber,
-    /// The other owners. A read has asked the first one and keeps the second in reserve.
+    /// The other owners. A read asks the first and keeps the second in reserve.
     others: [MemberNumber; 2],
     state: FastState,
 }
@@ -51,7 +51,7 @@ impl FastOp {
 }
 
 impl Operation {
-    /// Turns a fast operation into the general one that is in the same state.
+    /// Converts a fast operation into the equivalent slow-path operation.
     #[cold]
     pub(crate) fn expand(&mut self) {
         let OperationKind::Fast(FastOp { ref record, me, others, state }) = self.kind else { return };
@@ -64,13 +64,13 @@ impl Operation {
                 general.minted = Some(Minted { write, lsn, is_hint: false });
                 general.acks.extend(first);
                 general.outstanding.extend(others.into_iter().chain([me]).filter(owes));
-                // Only a value that does not expire is overwritten.
+                // A fast write only overwrites a value that does not expire, so the key existed.
                 (general.existed, general.sent_ms) = (true, self.began_ms);
                 OperationKind::Write(general)
             }
             FastState::Read { stamp } => {
                 let mut general = Box::new(ReadOp { asked: true, ..ReadOp::default() });
-                // A record that cannot be decoded is no answer, and neither is "the same as yours".
+                // If the local record cannot be decoded, it does not count as an answer, and neither does a peer's "same digest".
                 if let Ok(own) = Record::decode(record.clone()) {
                     general.own = Some(own);
                     general.answers.push(ReplicaRead {
@@ -114,7 +114,7 @@ impl Operations {
         (op, remaining_ms(deadline_ms, cx.now.mono_ms))
     }
 
-    /// An owner has taken a write. False: nothing has changed, and the answer takes the slow path.
+    /// An owner has acknowledged a write. False: nothing has changed, and the acknowledgement takes the slow path.
     pub(crate) fn fast_acked(&mut self, op: OpId, ack: Ack, cx: &mut Context<'_>) -> bool {
         let Some((ticket, fast)) = self.fast(op) else { return false };
         let FastState::Write { first, .. } = &mut fast.state else { return false };

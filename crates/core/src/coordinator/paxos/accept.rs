@@ -1,7 +1,7 @@
-//! The accept phase: applies a batch to what a majority has, and proposes the result.
+//! The accept phase: applies a batch to the joined records of a majority, and proposes the result.
 //!
-//! The proposer votes first. So with three owners one more vote decides, and if both others refuse, only the proposer
-//! holds the proposal and can withdraw it.
+//! The proposer votes first. So with three owners one more vote decides, and if both others refuse, only the proposer has stored the
+//! proposal, and can withdraw it.
 
 use super::{
     Accept, Base, Phase, Proposer, Results, RmwResult,
@@ -31,12 +31,12 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 /// The requests of a proposal, in order.
 struct Batch {
     requests: Vec<(OpId, RmwRequest)>,
-    /// How many of the requests were here before the owners were asked for their promises.
+    /// How many of the requests arrived before the prepare was sent.
     early: usize,
 }
 
 impl Proposer<'_> {
-    /// The batch that a request leads. Before its first proposal, it takes in the requests that wait behind it.
+    /// The batch that request `op` leads. Until the first proposal, the requests queued behind `op` join the batch.
     fn batch(&self, op: OpId, arrivals: u64, cx: &Context<'_>) -> Batch {
         let mut batch = Batch { requests: Vec::new(), early: 0 };
         let (leader, first) = self.get(op);
@@ -47,7 +47,7 @@ impl Proposer<'_> {
             let OperationKind::Rmw(rmw) = &operation.kind else { continue };
             let is_batched = match first.followers {
                 Some(_) => matches!(rmw.phase, Phase::Batched),
-                // All are answered when as many owners have the result as the first one asks for.
+                // The whole batch is answered at the leader's level, so all its requests must have that level.
                 None => {
                     operation.level == leader.level
                         && first.request.batches_with(&rmw.request)
@@ -63,8 +63,8 @@ impl Proposer<'_> {
         batch
     }
 
-    /// Applies a batch, unless an earlier proposal has done so, and proposes the result. `prepared`: by the prepare, if
-    /// this is the first proposal under its promise. Returns the results instead if they are final without a write.
+    /// Applies a batch, unless an earlier proposal has done so, and proposes the result. `prepared`: the result of the prepare, for the
+    /// first proposal under a promise. Returns the results instead if they are final without a write.
     pub(super) fn propose(
         &mut self,
         op: OpId,
@@ -100,16 +100,16 @@ impl Proposer<'_> {
             }
         };
         if applied.changes_nothing() && prepared.is_none() && rmw.followers.is_none() {
-            // A hot key. What a majority has can be found out without a write.
+            // A hot key, and nothing to write. A prepare reads a majority without a write.
             self.send_prepare(op, cx);
             return None;
         }
-        // If all promises carry the same record, a majority had that record when it was asked. The client of an
-        // outdated write gets a strict read, which needs no such agreement.
+        // If all promises carry the same record, a majority had that record when it was asked. The client of an outdated checked write gets
+        // a strict read, which needs no such agreement.
         let is_agreed = prepared.is_some_and(|it| it.is_agreed)
             || matches!(applied.results[..], [(_, RmwResult::Outdated)]);
         if applied.changes_nothing() && is_final && is_agreed {
-            // A request that has come later may follow a write that the owners have taken since.
+            // A request that arrived after the prepare may have to see a write that the owners have stored since.
             let answered = if is_repeat { applied.results.len() } else { early };
             return Some(applied.results.into_iter().take(answered).collect());
         }
@@ -159,8 +159,8 @@ impl Proposer<'_> {
         };
         let (epoch, fence) = (cx.layout.epoch(), known_watermarks(slot, rmw.watermarks, cx).fence);
         let dot = Dot { actor: Actor::decider(epoch), counter: number };
-        // Rule R38: like a plain delete, this one wins over earlier plain writes that no owner has yet.
-        // Rule R32: without a record, it must win over a delete that some owner has not collected yet.
+        // Rule R38: like a plain delete, a decided delete wins over earlier plain writes that no owner has yet. Rule R32: without a record,
+        // the proposal must win over a tombstone that some owner has not collected yet.
         let collected =
             if cx.config.bug.is(Bug::CollectedMarkForgotten) { Hlc::ZERO } else { base.watermarks.watermark };
         let (marked, source) = record.mark.unwrap_or((collected, dot));
@@ -171,7 +171,7 @@ impl Proposer<'_> {
         let lo = (record.seen.top(dot.actor) + 1).min(number);
         let kind = Kind::Register;
         let write = Write { key: key.clone(), dot, lo, ctx, cmark, time, kind, payload, epoch, retries };
-        // The client of a checked write must learn of every value that is there.
+        // The client of a checked write must learn of every existing value.
         let is_checked = matches!(rmw.request, RmwRequest::Replace(..));
         let current = base.is_current && !is_checked && cx.all_speak(ProtocolLevel::V3);
         let proposal =
@@ -221,7 +221,7 @@ impl Proposer<'_> {
         cx.send_all(others, Some(slot), left_ms, Body::Accept { op, watermark, repeats, current, write });
     }
 
-    /// `None`: no answer will come, but the owner may have accepted.
+    /// Counts an answer to the accept. `vote` is `None` if no answer will come, although the owner may have accepted.
     pub(super) fn accept_answered(
         &mut self,
         op: OpId,
@@ -271,7 +271,7 @@ impl Proposer<'_> {
         }
     }
 
-    /// The proposal of a request is decided.
+    /// A majority has accepted the proposal: starts the commit phase.
     fn decided(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (slot, key, epoch) = (operation.slot, operation.key.clone(), operation.epoch);

@@ -1,8 +1,8 @@
-//! Finds out whether a proposal has taken effect although its proposer got no majority for it (rule R39).
+//! Finds out whether a proposal has taken effect although its proposer saw no majority accept it (rule R39).
 //!
-//! Another proposer may have adopted it. Every proposal is computed from one earlier proposal, its *parent*, so the
-//! proposals before the present value form a chain. The requests of a proposal have taken effect if it is in that
-//! chain, and if no plain write had replaced its value when the next proposal was computed.
+//! Another proposer may have adopted the proposal. Every proposal is computed from one earlier proposal, its *parent*, so the proposals
+//! that led to the current value form a chain. A proposal's requests have taken effect if the proposal is in that chain, and no plain write
+//! had replaced its value when the next proposal was computed.
 //!
 //! This module only compares the proposals that it is given. Its verdict is final once a proposal over the same value
 //! is decided.
@@ -17,13 +17,13 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 
-/// A proposal of this server that some owner may hold.
+/// A proposal of this server that some owner may have accepted.
 #[derive(Debug)]
 pub(super) struct Attempt {
     pub(super) write: Arc<Write>,
     /// The results of its requests, should it take effect.
     pub(super) results: Results,
-    /// The owners that have got it and have not refused it.
+    /// The owners that were sent the proposal and have not refused it.
     pub(super) holders: Members,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Attempt {
 #[derive(Clone, Copy, Debug)]
 struct Link {
     parent: Option<Dot>,
-    /// The write that had the value: the parent, or a plain write.
+    /// The write whose value was used: the parent, or a plain write.
     source: Option<Dot>,
 }
 
@@ -41,12 +41,12 @@ impl Link {
     }
 }
 
-/// What has become of the attempts, for a proposal over some record.
+/// Whether a record contains the effect of an attempt.
 #[derive(Debug)]
 pub(super) enum AttemptFate<'a> {
     /// The record contains the effect of this attempt.
     Applied(&'a Attempt),
-    /// The record contains the effect of no attempt.
+    /// The record contains no attempt's effect.
     NotApplied,
     /// This server has missed a proposal in the chain.
     Unclear,
@@ -67,12 +67,12 @@ impl Attempts {
         self.attempts.is_empty()
     }
 
-    /// Adds a proposal that has failed.
+    /// Adds a proposal whose round has failed.
     pub(super) fn push(&mut self, attempt: Attempt) {
         self.attempts.push(attempt);
     }
 
-    /// An owner has refused a proposal after its round had failed. An attempt that all have refused cannot take effect.
+    /// An owner has refused a proposal after its round had failed. An attempt that all owners have refused cannot take effect.
     pub(super) fn refused(&mut self, number: u64, by: MemberNumber) {
         self.attempts.retain_mut(|attempt| {
             attempt.holders.retain(|holder| *holder != by || attempt.write.dot.counter != number);
@@ -80,7 +80,7 @@ impl Attempts {
         });
     }
 
-    /// No attempt can take effect any more.
+    /// Forgets all attempts, because none can take effect any more.
     pub(super) fn clear(&mut self) {
         self.attempts.clear();
     }

@@ -1,5 +1,5 @@
-//! The commit phase: a majority has accepted the proposal, so it is decided. It enters the records of the owners
-//! like any other write. The client is answered when as many have it as the level requires, or mostly earlier (rule R36).
+//! The commit phase: a majority has accepted the proposal, so it is decided. The owners join it into their records like any other write.
+//! The client is answered when the write meets its level, or usually earlier (rule R36).
 
 use super::{Results, RmwResult};
 use crate::{
@@ -30,7 +30,7 @@ pub(crate) struct BatchReply {
 }
 
 impl Coordinator {
-    /// This server's record was looked up: a decided write enters it.
+    /// Joins a decided write into this server's record, which has just been looked up.
     pub(crate) fn commit_decided(
         &mut self,
         op: OpId,
@@ -40,7 +40,7 @@ impl Coordinator {
     ) {
         let Some(write) = self.take_decided(op) else { return };
         let key = write.key.clone();
-        // A backlog does not keep it out: the next read-modify-write or delete of the key begins with this record.
+        // A storage backlog does not block the write: the next read-modify-write or delete of the key starts from this record.
         let has_space =
             matches!(cx.admits(), Ok(()) | Err(Refusal::Backlog)) || cx.open_proposal(&key).is_some();
         cx.observe(&key, write.cmark, &write.ctx, Fate::Decided);
@@ -56,7 +56,7 @@ impl Coordinator {
             self.paxos.hot.insert(&key, write.dot, cx);
         }
         let existed = matches!(self.operations.get(op).map(|it| &it.kind), Some(OperationKind::Write(it)) if it.existed);
-        // A list of keys does not ask for proposals: so the key must have had a value, and keep one.
+        // Key listing does not wait for proposals. So an early reply requires that the key has a value before and after the write.
         let early =
             (is_stored && existed && write.has_value()).then(|| self.early_reply(op, &write, cx)).flatten();
         self.offer(op, Minted { write, lsn, is_hint: !is_stored }, existed, None, cx);
@@ -66,12 +66,12 @@ impl Coordinator {
         self.proposer().begin_next(&key, cx);
     }
 
-    /// The answer to the requests in a decided write, if they need not wait until the other owners have the write (rule
-    /// R36). The operation stays, without a client, until they have it.
+    /// The answer to the requests in a decided write, if they need not wait until the other owners have the write (rule R36). The operation
+    /// stays in flight, without a client, until the owners acknowledge.
     fn early_reply(&mut self, op: OpId, write: &Arc<Write>, cx: &Context<'_>) -> Option<BatchReply> {
         let operation = self.operations.expand_mut(op)?;
         let OperationKind::Write(done) = &mut operation.kind else { return None };
-        // A read of one owner must see the write if all others must: so it is not answered early then.
+        // After a write at level `all`, a read from any one owner must see the write. So such a write is not answered early.
         let may_answer_early = cx.layout.owners(operation.slot).len() == EARLY_OWNERS
             && operation.required < EARLY_OWNERS
             && !operation.level.need.is_by_dc()
@@ -89,8 +89,8 @@ impl Coordinator {
         Some(BatchReply { origin, results, answer, read })
     }
 
-    /// A write will not get enough acknowledgements. If it is decided, its requests have taken effect all the same, and
-    /// reads wait for it.
+    /// A write will not get enough acknowledgements. If it is decided, its requests are answered anyway: they have taken effect, and reads
+    /// wait for the write.
     pub(crate) fn answer_decided(&mut self, op: OpId, cx: &mut Context<'_>) {
         let Some(OperationKind::Write(write)) = self.operations.get(op).map(|it| &it.kind) else { return };
         let Some(write) = write.minted.as_ref().filter(|minted| !minted.is_hint).map(|it| it.write.clone())
@@ -112,7 +112,7 @@ impl Coordinator {
             self.paxos.dequeue(&key, op);
             let Some(operation) = self.operations.remove(op) else { continue };
             let receipt = operation.receipt(Acks::new());
-            // Nothing was written, so nobody reads the rest.
+            // Nothing was written, so only the receipt is used. The other fields are placeholders.
             let answer = WriteAnswer { reply: Token::EMPTY.into(), time: Hlc::ZERO, existed: false, receipt };
             let read = operation.read_request(operation.level, cx);
             self.answer_request(operation.origin, result, answer, read, cx);
@@ -139,7 +139,7 @@ impl Coordinator {
         }
     }
 
-    /// Answers a request.
+    /// Converts the result of one request into an outcome, and sends it.
     fn answer_request(
         &mut self,
         origin: Origin,
@@ -167,7 +167,7 @@ pub(super) fn accepted(member: MemberNumber, cx: &Context<'_>) -> Ack {
     Ack { member, owner: true, durable: cx.answers_are_durable() }
 }
 
-/// A write whose place among the plain writes is final, with the answers to the requests in it.
+/// A write whose rank among plain writes is final, so it needs no second round. `results` answers its requests.
 pub(super) fn final_write(payload: Payload, epoch: Epoch, results: Results) -> WriteOp {
     WriteOp { asked: Some(epoch), results, ..WriteOp::new(Basis::Plain, payload) }
 }

@@ -37,7 +37,7 @@ impl Coordinator {
         Proposer { paxos: &mut self.paxos, operations: &mut self.operations, deferred: &self.deferred }
     }
 
-    /// Begins a request, or lets the proposer of its key carry it out.
+    /// Starts a read-modify-write here, or forwards it to the proposer of its key.
     pub(crate) fn begin_rmw(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
         let first_hand = matches!(origin, Origin::Client(_));
         let takes_all = cx.config.bug.is(Bug::ChangedAnywhere) && cx.owns(slot);
@@ -68,7 +68,7 @@ impl Coordinator {
             }
             op => RmwRequest::of(op).expect("only read-modify-writes have a proposer"),
         };
-        // A delete may need no majority, which the record shows.
+        // A sloppy delete may need no majority. That depends on the record, which is not loaded yet.
         if !matches!(rmw, RmwRequest::Delete { strict: false, .. })
             && let Err(reason) = reaches_majority(slot, level, cx)
         {
@@ -79,7 +79,7 @@ impl Coordinator {
 
     /// Completes an accepted proposal whose proposer is gone, with a Paxos round that changes nothing.
     pub(crate) fn recover(&mut self, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
-        // With a full table of operations too: requests may wait for the proposal. Their number limits these.
+        // This runs even if the operation table is full, because requests may wait for the proposal. Their number bounds recoveries.
         if !self.paxos.queues.contains_key(&key) && cx.owns(slot) && self.operations.has_extra_capacity() {
             let op = Op::Rmw { change: Bytes::new() };
             let request = Request { key, op, level: Level::MAJORITY, timeout_ms: SETTLE_MS };
@@ -87,7 +87,7 @@ impl Coordinator {
         }
     }
 
-    /// An acceptor has answered, or certainly has not got the message: that counts as [`Vote::Refused`].
+    /// An acceptor has answered, or certainly has not received the message, which counts as [`Vote::Refused`].
     pub(crate) fn voted(
         &mut self,
         op: OpId,
@@ -101,7 +101,7 @@ impl Coordinator {
         }
     }
 
-    /// An acceptor may have got the message of the present round, but no answer will come.
+    /// An acceptor may have received the message of the current round, but no answer will come.
     pub(crate) fn vote_lost(&mut self, op: OpId, from: MemberNumber, cx: &mut Context<'_>) {
         if let Some(results) = self.proposer().round_answered(op, from, None, cx) {
             self.answer_unchanged(results, cx);
@@ -141,8 +141,7 @@ impl Coordinator {
         self.proposer().begin_next(key, cx);
     }
 
-    /// Hedges a delete that has waited too long for this server's disk: the next owner gets it. That owner waits for
-    /// its own disk, however long it takes.
+    /// Hedges a delete that has waited too long for this server's disk: the next owner gets the delete, and does not hedge it again.
     pub(crate) fn hedge_delete(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (slot, me, rmw) = (operation.slot, cx.config.me, operation.kind.rmw());
@@ -163,7 +162,7 @@ impl Coordinator {
             return self.answer_origin(origin, Outcome::Rejected(reason), cx);
         }
         let Some(rmw @ RmwRequest::Apply(_)) = RmwRequest::of(request.op) else {
-            // Without a vote nobody can tell whether a client has seen all that is there.
+            // Without Paxos, nobody can check that a client has seen all existing values.
             return self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
         };
         let (key, level, timeout_ms) = (request.key.clone(), request.level, request.timeout_ms);

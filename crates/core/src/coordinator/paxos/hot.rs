@@ -1,8 +1,8 @@
 //! Requests that begin with this server's record instead of a prepare.
 //!
-//! *Hot keys*: a proposer whose last write of a key was decided still holds the promises for it. So it proposes the
-//! next request without a prepare (rule R35). The owners check such a proposal like any other. If another server has
-//! got promises meanwhile, or a plain write has come that this server does not know, they refuse it.
+//! *Hot keys*: a proposer whose last write of a key was decided still holds the promises for that key. So it proposes the next request
+//! without a prepare (rule R35). The owners check such a proposal like any other. If another server has got promises meanwhile, or an owner
+//! has a plain write that this server lacks, the proposal is refused.
 //!
 //! *Deletes*: at a sloppy level, a value that Paxos has not decided is deleted by a plain write (rule R38).
 
@@ -38,7 +38,7 @@ impl HotKeys {
             self.keys.retain(|_, (_, since_ms)| *since_ms + PREPARED_MS > now_ms);
             self.swept_ms = now_ms;
         }
-        // The next request must have enough numbers for all its tries.
+        // The promise must have enough proposal numbers left for all tries of the next request.
         let left = UNDER_ONE_PROMISE - 1 - decided.counter % UNDER_ONE_PROMISE;
         if self.keys.len() < most && left > u64::from(RMW_TRIES) {
             self.keys.insert(key.clone(), (decided, now_ms));
@@ -73,7 +73,7 @@ impl Proposer<'_> {
     ) -> Option<Current> {
         let rmw = self.rmw(op).filter(|rmw| matches!(rmw.phase, Phase::Lookup))?;
         let may_be_plain = matches!(rmw.request, RmwRequest::Delete { strict: false, .. });
-        // The entry returns when this request is decided. So after any failure the next one begins with a prepare.
+        // The key is hot again once this request is decided. So after any failure, the next request starts with a prepare.
         let promised = self.paxos.hot.keys.remove(key);
         if may_be_plain && current.as_ref().is_ok_and(|current| is_plain_value(key, &current.record, cx)) {
             return current.ok();
@@ -97,7 +97,7 @@ impl Proposer<'_> {
     }
 }
 
-/// Whether a key has a value, and no read-modify-write has made that value or may be about to replace it.
+/// Whether a key has a value that no read-modify-write has written, and that no open proposal may replace.
 fn is_plain_value(key: &Bytes, record: &Record, cx: &Context<'_>) -> bool {
     let mut live = record.versions.iter().filter(|version| !version.expired(cx.now.wall_ms)).peekable();
     let is_plain = live.peek().is_some() && live.all(|version| !version.dot.actor.decides());

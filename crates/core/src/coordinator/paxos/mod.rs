@@ -1,13 +1,13 @@
-//! Paxos for read-modify-writes: one server computes the new value of a key from the old one, and a majority of the owners
-//! decides on it (rules R30 to R38). This is CASPaxos (Rystsov, 2018) with a rule that makes it safe beside plain writes.
+//! Paxos for read-modify-writes: one server computes the new value of a key from the old one, and a majority of the owners decides on the
+//! result (rules R30 to R38). This is CASPaxos (Rystsov, 2018) with a rule that makes it safe beside plain writes.
 //!
 //! 1. *Prepare*: the proposer asks the owners for a promise and for their records.
 //! 2. *Accept*: it applies the request, and proposes the result as a write that nobody reads yet.
 //! 3. *Commit*: once a majority has accepted it, the write is decided, and all owners get it like any other write. The
-//!    client is answered when as many as its level requires have it, or mostly earlier (rule R36).
+//!    client is answered when the write meets its level, or usually earlier (rule R36).
 //!
-//! The requests of one key wait in a queue. Those that wait are applied one after another in one proposal. The first one
-//! *leads* the batch, and the others are its *followers*. A batch stays together until it has an outcome.
+//! The requests of one key wait in a queue, and are applied in order as one *batch*, in one proposal. The first request *leads* the batch,
+//! and the others are its *followers*. A batch stays together until it has an outcome.
 //!
 //! [`Paxos`] is the state and [`Proposer`] the protocol. The acceptor is in `replica::acceptor`.
 //!
@@ -15,7 +15,7 @@
 //! |---|---|
 //! | `entry` | how requests reach the proposer or leave it, and `rmw = available` |
 //! | `roles` | which server proposes, and which ones vote |
-//! | `request` | what clients ask to be done with a key, and their results |
+//! | `request` | read-modify-write requests, and their results |
 //! | `prepare`, `accept`, `commit` | the three phases |
 //! | `hot` | requests that need no prepare, and deletes that need no vote |
 //! | `retry` | what follows a failed round, a new layout, or the deadline |
@@ -63,7 +63,7 @@ use request::RmwRequest;
 /// The proposer's state in one shard.
 #[derive(Debug, Default)]
 pub(crate) struct Paxos {
-    /// The requests of each key, in order of arrival. The first one is under way.
+    /// The requests of each key, in order of arrival. The first is in progress.
     queues: BTreeMap<Bytes, VecDeque<OpId>>,
     /// Requests that have set [`RmwOp::retry_ms`].
     timers: Vec<OpId>,
@@ -78,12 +78,12 @@ pub(crate) struct Paxos {
 #[derive(Debug)]
 pub(crate) struct RmwOp {
     request: RmwRequest,
-    /// The level that the client has asked for. That of the operation is at least a strict majority.
+    /// The level that the client requested. The operation's own level is at least a strict majority.
     client_level: Level,
     /// The request's number among [`Paxos::arrivals`].
     arrival: u64,
     phase: Phase,
-    /// The other requests in this one's batch, from its first proposal on.
+    /// The other requests in the batch that this request leads. `None` before the first proposal.
     followers: Option<Vec<OpId>>,
     attempts: Attempts,
     /// The highest watermarks that owners have reported.
@@ -94,7 +94,7 @@ pub(crate) struct RmwOp {
     failures: u8,
     /// When the next round begins, in monotonic milliseconds.
     retry_ms: Option<u64>,
-    /// A proposal that this server has withdrawn would be back after a crash, until the log has this position.
+    /// The log position of the last withdrawal of a proposal. Until it is durable, a crash would bring the proposal back.
     withdrawn: Lsn,
 }
 
@@ -120,13 +120,13 @@ struct Prepare {
     number: u64,
     /// The watermarks under which the owners answer.
     watermarks: Watermarks,
-    /// Requests up to this arrival were here before the owners were asked.
+    /// Requests up to this arrival number arrived before the prepare was sent.
     arrivals: u64,
     outstanding: Members,
     promised: Members,
-    /// What the owners have, joined.
+    /// The join of the owners' records.
     base: Record,
-    /// The digest of the first record. All others have been the same.
+    /// The digest of the owners' records, as long as all of them are equal.
     same: Option<u128>,
     /// The accepted proposal with the highest number.
     accepted: Option<Arc<Write>>,
@@ -148,17 +148,17 @@ struct Base {
 struct Accept {
     proposal: Proposal,
     base: Base,
-    /// The requests in the proposal with their results. The first one is this operation.
+    /// The requests in the proposal with their results. The first entry is this operation.
     results: Results,
-    /// Whether the requests would take effect by this proposal. Otherwise it repeats what is there.
+    /// Whether this proposal applies the requests. Otherwise it only repeats the current value.
     applies: bool,
     outstanding: Members,
     accepted: Members,
-    /// Owners that have accepted it or may have.
+    /// Owners that have accepted the proposal, or may have.
     holders: Members,
-    /// Owners that have refused it with their records, which `base` has joined.
+    /// Owners that refused because the proposal does not cover their records. These records are joined into `base`.
     uncovered: Members,
-    /// The promise is lost, or `base` was read before a collection. The next round must be a prepare.
+    /// The promise is lost, or `base` was read under an older GC watermark. The next round must be a prepare.
     needs_prepare: bool,
 }
 
@@ -184,7 +184,7 @@ impl RmwOp {
         self.round().is_some_and(|(_, outstanding)| outstanding.contains(&member))
     }
 
-    /// The number of the present round, and who has not answered it.
+    /// The number of the current round, and the owners that have not answered it.
     fn round(&self) -> Option<(u64, &Members)> {
         match &self.phase {
             Phase::WithoutPaxos | Phase::Lookup | Phase::Queued | Phase::Batched | Phase::Backoff => None,
@@ -215,7 +215,7 @@ impl OperationKind {
     }
 }
 
-/// The Paxos proposer. It borrows only its own state, the operations, and whether missing peers are expected.
+/// The Paxos proposer. It borrows its own state, the operations, and the deferred requests, which know whether missing peers are expected.
 pub(crate) struct Proposer<'a> {
     paxos: &'a mut Paxos,
     operations: &'a mut Operations,
@@ -263,7 +263,7 @@ impl Proposer<'_> {
         None
     }
 
-    /// `None`: the acceptor may have got the message of the present round, but no answer will come.
+    /// Counts an answer in the current round. `None`: the acceptor may have received the message, but no answer will come.
     fn round_answered(
         &mut self,
         op: OpId,
@@ -285,7 +285,7 @@ impl Proposer<'_> {
         (operation, rmw)
     }
 
-    /// Another server has sent a write. If it is a proposal or decided, it may be computed from a proposal of this server.
+    /// Notes a write of another server. If Paxos produced that write, it may be computed from a proposal of this server.
     pub(crate) fn saw_proposal(&mut self, write: &Write) {
         if !write.dot.actor.decides() {
             return;

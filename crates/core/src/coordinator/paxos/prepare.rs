@@ -21,7 +21,7 @@ pub(super) struct PrepareResult {
     pub(super) is_agreed: bool,
     /// The value comes from a proposal that may not be decided.
     pub(super) is_open: bool,
-    /// Requests up to this arrival were here before the owners were asked.
+    /// Requests up to this arrival number arrived before the prepare was sent.
     pub(super) arrivals: u64,
 }
 
@@ -85,14 +85,14 @@ impl Proposer<'_> {
         prepare.outstanding.retain(|member| *member != from);
         let ballot = Dot { actor: Actor::decider(cx.layout.epoch()), counter: prepare.number };
         match vote {
-            // An owner accepts a proposal without having promised its number.
+            // An owner may accept a proposal without a promise, so its accepted proposal can be at or above this ballot.
             Vote::Promised { accepted: Some(write), .. } if write.dot >= ballot => {
                 rmw.preempted = rmw.preempted.max(write.dot.counter);
             }
             Vote::Promised { record: StampedRecord { stamp, .. }, .. }
                 if stamp.watermark > prepare.watermarks.watermark && stamp.epoch == cx.layout.epoch() =>
             {
-                // What the others have sent may have been collected there. All are asked again.
+                // This owner has a higher GC watermark, and may have collected what other owners sent. So the prepare is repeated.
                 rmw.watermarks =
                     learn_watermarks(slot, Watermarks { fence: stamp.fence, watermark: stamp.watermark }, cx);
                 self.send_prepare(op, cx);
@@ -115,7 +115,7 @@ impl Proposer<'_> {
         None
     }
 
-    /// A majority has promised: proposes the request, together with those that wait for it.
+    /// A majority has promised: proposes the request, together with the requests queued behind it.
     fn prepared(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<Results> {
         let rmw = self.operations.in_flight(op).kind.rmw();
         let Phase::Prepare(prepare) = core::mem::replace(&mut rmw.phase, Phase::Backoff) else {
@@ -130,8 +130,8 @@ impl Proposer<'_> {
                 rmw.attempts.note(write.dot, &write.ctx, write.cmark);
             }
         }
-        // A proposal that nobody has in a record may have been decided. It is the present value, unless a later decision
-        // or plain write is known.
+        // An accepted proposal that is in no record may have been decided. So it is the current value, unless a later decision or plain
+        // write is known.
         let decided = record.last_decided();
         let is_open = accepted.as_ref().is_some_and(|write| Some(write.dot) > decided);
         let last = accepted.filter(|write| Some(write.dot) >= decided);
@@ -176,9 +176,9 @@ impl Prepare {
     }
 }
 
-/// Takes in the proposal that an owner has accepted last. `is_open`: no record has it, so it may have been decided or not.
-/// Otherwise it was decided, and its retry tokens may be missing in the records. Returns whether the answers to its requests
-/// are unclear, because it does not know a write that may have come before them.
+/// Adopts the highest accepted proposal. `is_open`: no record has it, so it may or may not be decided. Otherwise it was decided, but the
+/// records may lack its retry tokens. Returns whether the replies to its requests are unclear, because the proposal did not know a write
+/// that may have preceded them.
 fn adopt(write: &Write, is_open: bool, base: &mut Record, cx: &Context<'_>) -> bool {
     let knows_all = base.seen.is_subset(&write.delta().seen) || cx.config.bug.is(Bug::AnswersStay);
     let before = base.retries.clone();
@@ -198,7 +198,7 @@ pub(super) fn known_watermarks(slot: Slot, reported: Watermarks, cx: &Context<'_
     Watermarks { fence: own.fence.max(reported.fence), watermark: own.watermark.max(reported.watermark) }
 }
 
-/// An owner has reported its watermarks. A server that does not keep the slot stores none.
+/// Raises this server's watermarks to those that an owner has reported, unless this server does not keep the slot.
 pub(super) fn learn_watermarks(slot: Slot, reported: Watermarks, cx: &mut Context<'_>) -> Watermarks {
     if cx.holds(slot) {
         cx.raise_watermarks(slot, reported);

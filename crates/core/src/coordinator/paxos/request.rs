@@ -20,18 +20,18 @@ use bytes::Bytes;
 /// What a read-modify-write does.
 #[derive(Clone, Debug)]
 pub(super) enum RmwRequest {
-    /// The program applies these bytes. Empty: the value stays, and is decided again.
+    /// An encoded operation for `config.apply`. Empty: the value is unchanged, and is only decided again.
     Apply(Bytes),
     /// The payload replaces all values, if the token covers them.
     Replace(Token, Payload),
-    /// The program applies these bytes, unless a request with this retry token has taken effect before.
+    /// Like `Apply`, unless a request with this retry token has already taken effect.
     Once(RetryToken, Bytes),
-    /// `DEL`, with the time at which it has reached the proposer.
+    /// `DEL`, with the time at which it reached the proposer.
     Delete { at: Hlc, strict: bool },
 }
 
 impl RmwRequest {
-    /// `None` if a request needs no decision.
+    /// `None` if the operation needs no Paxos.
     pub(super) fn of(op: Op) -> Option<RmwRequest> {
         match op {
             Op::Rmw { change } => Some(RmwRequest::Apply(change)),
@@ -44,8 +44,8 @@ impl RmwRequest {
         }
     }
 
-    /// Whether another request may be in the same proposal behind this one. The client of a checked write must learn exactly
-    /// what it has replaced, and a delete has a place of its own among plain writes.
+    /// Whether `other` may follow this request in the same proposal. The client of a checked write must learn exactly what the write
+    /// replaced, and a delete has its own rank among plain writes.
     pub(super) fn batches_with(&self, other: &RmwRequest) -> bool {
         match (self, other) {
             (RmwRequest::Apply(_) | RmwRequest::Once(..), RmwRequest::Apply(_) | RmwRequest::Once(..)) => {
@@ -56,7 +56,7 @@ impl RmwRequest {
         }
     }
 
-    /// The same request again.
+    /// Converts the request back into the client's operation.
     pub(super) fn into_op(self) -> Op {
         match self {
             RmwRequest::Apply(change) => Op::Rmw { change },
@@ -73,13 +73,13 @@ impl RmwRequest {
 /// The result of a read-modify-write, for its client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum RmwResult {
-    /// The reply that the program has computed.
+    /// The reply that `config.apply` has computed.
     Reply(Bytes),
-    /// The checked write took effect: by the decided write, or by this earlier one.
+    /// The checked write took effect: through the decided write (`None`), or through this earlier proposal.
     Written(Option<Arc<Write>>),
-    /// The key is deleted. Whether it had a value.
+    /// The key is deleted. True if it had a value.
     Deleted(bool),
-    /// The checked write took no effect, because there is more than its token covers. The client gets what is there.
+    /// The checked write had no effect, because its token does not cover all values. The client gets the current values.
     Outdated,
     /// The request has taken effect before, but its answer is not known any more.
     Done,
@@ -91,7 +91,7 @@ pub(crate) enum RmwResult {
 pub(crate) type Results = Vec<(OpId, RmwResult)>;
 
 impl RmwResult {
-    /// The same answer, for a request that has taken effect by an earlier proposal than the decided one.
+    /// This result, for a request that took effect through `write`, an earlier proposal than the decided one.
     pub(super) fn by(self, write: &Arc<Write>) -> RmwResult {
         if self == RmwResult::Written(None) { RmwResult::Written(Some(Arc::clone(write))) } else { self }
     }
@@ -136,13 +136,13 @@ impl Applied {
     }
 }
 
-/// Whether a client with this token has seen every value that is there.
+/// Whether a client with this token has seen every live value.
 fn has_seen_all(token: &Token, record: &Record, cx: &Context<'_>) -> bool {
     let mut there = record.versions.iter().filter(|version| !version.expired(cx.now.wall_ms));
     there.all(|version| token.seen.contains(version.dot)) || cx.config.bug.is(Bug::TokenNotCompared)
 }
 
-/// Applies requests one after another, to what was read under this GC watermark.
+/// Applies requests in order to `base`, which was read under this GC watermark.
 pub(super) fn apply(
     requests: &[(OpId, RmwRequest)],
     base: &Record,
@@ -150,7 +150,7 @@ pub(super) fn apply(
     cx: &Context<'_>,
 ) -> Applied {
     let mut applied = apply_each(requests, base, watermark, cx);
-    // Clients that watch the key must not take a write that repeats the value for a modification.
+    // Clients that watch the key must not mistake a write that repeats the value for a modification.
     let repeated = (applied.payload.is_none() && cx.all_speak(ProtocolLevel::V3)).then(|| Repeated::of(base));
     if repeated != applied.retries.as_ref().and_then(|retries| retries.repeated) {
         let retries = Arc::make_mut(applied.retries.get_or_insert_default());
@@ -219,7 +219,7 @@ fn apply_each(requests: &[(OpId, RmwRequest)], base: &Record, watermark: Hlc, cx
     Applied { results, payload: changed.then(|| payload(value)), retries, has_new_token }
 }
 
-/// For a batch of deletes: plain writes before this time lose to them.
+/// For a batch of deletes: the time before which plain writes lose to the deletes.
 pub(super) fn deletes_from(requests: &[(OpId, RmwRequest)]) -> Option<Hlc> {
     requests
         .iter()
@@ -238,12 +238,12 @@ fn look_up_token(retries: Option<&Retries>, token: RetryToken, watermark: Hlc) -
     }
 }
 
-/// A write of the value that `GET` returns.
+/// The payload that repeats the value that `GET` returns.
 pub(super) fn present(base: &Record, cx: &Context<'_>) -> Payload {
     payload(base.plain(cx.now.wall_ms).and_then(entry_of))
 }
 
-/// A write of the plain value, whatever causal versions there are.
+/// The payload that repeats the plain value, ignoring causal versions.
 pub(super) fn register(base: &Record, cx: &Context<'_>) -> Payload {
     let is_there = |it: &&Version| it.kind == Kind::Register && !it.expired(cx.now.wall_ms);
     payload(base.versions.iter().find(is_there).and_then(entry_of))

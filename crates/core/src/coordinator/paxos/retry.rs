@@ -1,7 +1,7 @@
-//! What follows a failed round, a new layout, or the deadline.
+//! Retries in Paxos: after a failed round, under a new layout, and at the deadline.
 //!
-//! A request is tried again until its time runs short. It is rejected if no owner holds a proposal with its effect. Its
-//! outcome is unknown only if some owner may hold one, and no later round has found out what became of it.
+//! A request is retried until its deadline is near. It is rejected if no owner has stored a proposal with its effect. Its outcome is
+//! unknown only if some owner may have stored such a proposal, and no later round has determined whether it took effect.
 
 use super::{
     Accept, Base, IN_FLIGHT, Phase, Proposer, RmwOp,
@@ -25,7 +25,7 @@ use crate::{
 use alloc::{boxed::Box, vec::Vec};
 
 impl RmwOp {
-    /// Whether a proposal with the effect of the batch may be at some owner.
+    /// Whether a proposal with the effect of the batch may be stored at some owner.
     fn is_in_doubt(&self, cx: &Context<'_>) -> bool {
         let is_held = matches!(&self.phase, Phase::Accept(it) if it.applies && !it.holders.is_empty());
         is_held || !self.attempts.is_empty() || !cx.may_answer(self.withdrawn)
@@ -33,7 +33,7 @@ impl RmwOp {
 }
 
 impl Proposer<'_> {
-    /// Rejects a batch that has no effect so far and is not likely to be decided in time. Returns false if it has ended.
+    /// Rejects a batch that has no effect so far and is not likely to be decided in time. Returns false if it was rejected.
     pub(super) fn may_begin_round(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
         let (operation, rmw) = self.get(op);
         // A follower may have less time than its leader: it has waited elsewhere.
@@ -51,10 +51,10 @@ impl Proposer<'_> {
         false
     }
 
-    /// Rejects a batch that has no effect so far and finds no disk space for its proposal. Returns false if it has ended.
+    /// Rejects a batch that has no effect so far if disk space for its proposal is lacking. Returns false if it was rejected.
     pub(super) fn may_propose(&mut self, op: OpId, usage: SpaceUse, cx: &mut Context<'_>) -> bool {
         let (operation, rmw) = self.get(op);
-        // No client waits for a key that is only decided again, so a refusal does no harm.
+        // No client waits for a round that only decides a value again, so it does no harm if owners refuse the proposal.
         let settles = operation.origin == Origin::NoClient
             && rmw.followers.as_ref().is_none_or(Vec::is_empty)
             && usage == SpaceUse::CatchUp;
@@ -66,8 +66,8 @@ impl Proposer<'_> {
         may
     }
 
-    /// An owner has not agreed in the present round. `may_succeed`: those that have not answered yet would be enough. They
-    /// may be frozen, so they are not awaited for long.
+    /// An owner has refused the current round. `may_succeed`: the owners that have not answered yet could still complete a quorum. They may
+    /// be stalled, so the wait for them is short.
     pub(super) fn round_refused(&mut self, op: OpId, may_succeed: bool, cx: &mut Context<'_>) {
         let rmw = self.operations.in_flight(op).kind.rmw();
         if !may_succeed {
@@ -89,7 +89,7 @@ impl Proposer<'_> {
         if needs_prepare || uncovered.is_empty() || base.tries >= RMW_TRIES {
             return self.back_off(op, cx);
         }
-        // Owners have writes that the proposal did not know. The promise stands, so it is computed again with them.
+        // Owners have writes that the proposal lacked. The promise still holds, so the proposal is recomputed with these writes.
         let reported =
             accepted.iter().chain(holders.iter().filter(|it| **it == cx.config.me && !accepted.contains(it)));
         let reported = cx.tally(slot, Level::MAJORITY, reported.chain(&uncovered).copied());
@@ -98,7 +98,7 @@ impl Proposer<'_> {
         self.propose_again(op, proposal.write.dot.counter + 1, base, cx);
     }
 
-    /// Gives up the present round, so that no late vote counts. Returns it if it was an accept.
+    /// Gives up the current round, so that no late vote counts. Returns the round's state if it was an accept phase.
     fn abandon_round(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<Box<Accept>> {
         let operation = self.operations.in_flight(op);
         let (slot, rmw) = (operation.slot, operation.kind.rmw());
@@ -122,8 +122,7 @@ impl Proposer<'_> {
         Some(accept)
     }
 
-    /// Begins the next round after a pause. The pause differs between servers and rounds, so that two proposers do not
-    /// go on in step.
+    /// Schedules the next round after a back-off. The back-off has jitter, so that duelling proposers do not retry in lockstep.
     pub(super) fn back_off(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let rmw = operation.kind.rmw();
@@ -143,8 +142,8 @@ impl Proposer<'_> {
         self.paxos.timers.push(op);
     }
 
-    /// It is not known yet whether an earlier proposal of the batch has taken effect. The proposals that are missing for
-    /// that may be on their way here.
+    /// It is not known yet whether an earlier proposal of the batch has taken effect. The proposals needed to find out may still be on
+    /// their way here.
     pub(super) fn fate_unclear(&mut self, op: OpId, cx: &mut Context<'_>) {
         let rmw = self.operations.in_flight(op).kind.rmw();
         rmw.failures = rmw.failures.saturating_add(1);
@@ -160,7 +159,7 @@ impl Proposer<'_> {
             let Some(operation) = self.operations.get_mut(op) else { continue };
             let OperationKind::Rmw(rmw) = &mut operation.kind else { continue };
             let Some(retry_ms) = rmw.retry_ms else { continue };
-            // The next round may answer without a proposal, or end in a plain write.
+            // The withdrawal must be durable first: the next round may answer without a proposal, or end in a plain write.
             let is_unsafe = matches!(rmw.phase, Phase::Backoff) && !cx.may_answer(rmw.withdrawn);
             if retry_ms > cx.now.mono_ms || is_unsafe {
                 self.paxos.timers.push(op);
@@ -210,12 +209,12 @@ impl Proposer<'_> {
                 operation.origin.reply(outcome.clone(), cx);
             }
         }
-        // As a step: thousands of requests may wait, and each may be rejected immediately.
+        // A step avoids deep recursion: thousands of requests may be queued, and each may be rejected immediately.
         cx.queue_step(Step::NextRmw(key));
     }
 
-    /// A new layout is valid. Votes under the old one do not count (rule R24). A batch that may have taken effect stays
-    /// here, to find out. Any other request is returned, because it may have another proposer now.
+    /// A new layout is valid. Votes under the old one do not count (rule R24). A batch that may have taken effect stays here until its
+    /// outcome is known. Any other request is returned, because it may have another proposer now.
     pub(crate) fn layout_changed(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<(Origin, Request)> {
         let operation = self.operations.in_flight(op);
         let (slot, rmw) = (operation.slot, operation.kind.rmw());

@@ -1,7 +1,7 @@
 //! Chooses the proposer of a read-modify-write, and the owners that vote on it.
 //!
-//! Any server may propose. Two proposers of one key are safe, but preempt each other, so all servers try to choose the same.
-//! The first choice is the slot's master in the routing map: cluster clients send their requests there.
+//! Any server may propose. Two proposers of one key are safe, but preempt each other, so all servers try to choose the same proposer. The
+//! first choice is the slot's master in the routing map: cluster clients send their requests there.
 
 use crate::{
     bug::Bug,
@@ -15,7 +15,7 @@ use crate::{
     task::Members,
 };
 
-/// Whether a request goes to the proposer of its key. `DEL` does at a majority or more (rule R38).
+/// Whether a request goes to the proposer of its key. `DEL` does so at levels of a majority or more (rule R38).
 pub(crate) fn needs_proposer(request: &Request, slot: Slot, cx: &Context<'_>) -> bool {
     let Op::Delete { basis: Basis::Plain } = request.op else { return request.op.is_decided() };
     let need = request.level.need;
@@ -29,15 +29,14 @@ pub(crate) fn needs_proposer(request: &Request, slot: Slot, cx: &Context<'_>) ->
 /// The owners in the order in which they propose.
 pub(super) fn candidates<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<Item = MemberNumber> + 'a {
     let owners = cx.layout.owners(slot);
-    // Each data centre has a map of its own. And two servers may have different maps for a moment, which only votes
-    // make safe.
+    // Each data centre has its own routing map. Also, two servers may briefly have different maps, which is safe only with Paxos.
     let follows_map = cx.layout.has_one_dc() && cx.config.rmw == Rmw::Linearizable;
     let map = cx.map.filter(|_| follows_map && !cx.config.bug.is(Bug::MasterDoesNotPropose));
     let master = map.map(|map| map.row(slot).master).filter(|master| owners.contains(master));
     master.into_iter().chain(owners.iter().copied().filter(move |owner| Some(*owner) != master))
 }
 
-/// The owner that carries out a request: the first one that is fit for it and has not refused it.
+/// The owner that proposes a request: the first candidate that is healthy and has not refused the request.
 pub(crate) fn proposer(
     request: &Request,
     slot: Slot,
@@ -50,7 +49,7 @@ pub(crate) fn proposer(
         true => !cx.withholds(slot) && cx.config.confirmed,
         false => cx.is_live_with_good_clock(*owner),
     };
-    // Servers often disagree on who is slow. Without votes that would lose updates, and a plain delete would count twice.
+    // Servers often disagree on who is slow. Without Paxos that would lose updates, and a plain delete would count twice.
     let lags = |owner: MemberNumber| match (cx.config.rmw, &request.op) {
         (Rmw::Available, _) => false,
         (Rmw::Linearizable, Op::Delete { basis: Basis::Plain }) => cx.liveness.is_stalled(owner, cx.now),
@@ -82,7 +81,7 @@ pub(super) fn level(client_level: Level, slot: Slot, cx: &Context<'_>) -> Level 
 /// Fails if too few owners would answer this server at a strict level.
 pub(crate) fn reaches_majority(slot: Slot, level: Level, cx: &Context<'_>) -> Result<(), Rejected> {
     let required = cx.needed(slot, level.need);
-    // A peer whose messages arrive may not get those of this server.
+    // Links can fail in one direction: a peer whose messages arrive may not receive this server's messages.
     let answers = |owner: &MemberNumber| cx.is_live(*owner) && !cx.liveness.is_deaf(*owner, cx.now);
     let owners = cx.counted_owners(slot).iter().copied().filter(answers);
     match cx.tally(slot, level, owners) {
@@ -98,8 +97,8 @@ fn is_full(member: MemberNumber, cx: &Context<'_>) -> bool {
     if member == cx.config.me { cx.admits() == Err(Refusal::DiskFull) } else { cx.is_full(member) }
 }
 
-/// Whether enough owners have disk space for a proposal. An owner that proposes must be among them: it cannot withdraw
-/// a proposal that others hold.
+/// Whether enough owners have disk space for a proposal. An owner that proposes must have space itself: it cannot withdraw a proposal that
+/// other owners have stored.
 pub(super) fn has_space(slot: Slot, level: Level, usage: SpaceUse, cx: &Context<'_>) -> bool {
     let owners = cx.counted_owners(slot);
     let with_space = owners.iter().copied().filter(|owner| !cx.lacks_space(*owner, usage));
