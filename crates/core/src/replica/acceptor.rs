@@ -1,8 +1,8 @@
 //! The Paxos acceptor: an owner's promises and votes on read-modify-writes (rules R30 to R33).
 //!
-//! A proposal that this owner has accepted is not in its record: nobody reads it, and no repair spreads it. It enters the
-//! record when a majority has accepted it. Until then it is stored beside the hints of the slot, because like a hint it is
-//! a write that may still come from this server.
+//! A proposal that this owner has accepted is not in its record: nobody reads it, and no repair spreads it. It enters the record when a
+//! majority has accepted it. Until then it is stored beside the hints of the slot, because like a hint it is a write that this server may
+//! still spread.
 
 use super::{Context, Current, Fate, Replica, promises::Promises};
 use crate::{
@@ -27,7 +27,7 @@ use bytes::Bytes;
 /// First byte of a stored proposal. Hints begin with another one.
 const FORMAT: u8 = 2;
 
-/// Numbers of proposals under one promise. Few, so that the numbers do not run ahead of the clock.
+/// How many proposal numbers one promise covers. Small, so that the numbers do not run ahead of the clock.
 pub(crate) const UNDER_ONE_PROMISE: u64 = 256;
 
 const _: () = assert!((RMW_TRIES as u64) < UNDER_ONE_PROMISE);
@@ -38,15 +38,15 @@ struct Accepted {
     write: Arc<Write>,
     lsn: Lsn,
     accepted_ms: u64,
-    /// When it was accepted, or when this server has last had the key decided again.
+    /// When the proposal was accepted, or when this server last started its recovery.
     since_ms: u64,
-    /// The record knows that it was decided, and lacks only its retry tokens.
+    /// The record includes the decision, and lacks only the proposal's retry tokens.
     known: bool,
-    /// The key may have been decided under an earlier layout in a way that only the voters know.
+    /// The key may have been decided under an earlier layout, with only the acceptors knowing the decision.
     unsettled: bool,
     /// The proposal was computed from a proposal that the record does not have, and whose requests may have been answered.
     adopts: bool,
-    /// For a proposal of this server that no promise has named: what it has replaced. It may be withdrawn.
+    /// `Some` for a proposal of this server that no promise has reported, so that it can be withdrawn: the proposal that it replaced.
     replaced: Option<Option<Box<Accepted>>>,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct Acceptor {
     accepted: BTreeMap<(Slot, Bytes), Accepted>,
     /// Slots whose stored proposals were not read since the start. `None`: it is not known yet which slots have some.
     unread: Option<BTreeSet<Slot>>,
-    /// When that was known, in monotonic milliseconds.
+    /// When `unread` was first set, in monotonic milliseconds.
     began_ms: u64,
     /// Slots in which accepted proposals may be lost. This server votes there again under the next layout.
     barred: BTreeSet<Slot>,
@@ -82,7 +82,7 @@ impl Acceptor {
 }
 
 impl Replica {
-    /// Accepted proposals whose decision the records do not know yet.
+    /// The number of accepted proposals whose decision is not in the records yet.
     pub(crate) fn proposals(&self) -> usize {
         self.acceptor.accepted.values().filter(|accepted| !accepted.known).count()
     }
@@ -99,13 +99,13 @@ impl Context<'_> {
             && !acceptor.barred.contains(&slot)
     }
 
-    /// Whether no higher promise was given here since this server got the one for the proposal with this number.
+    /// Whether this server still holds its own promise for this proposal number: it has given no higher promise since.
     pub(crate) fn holds_promise(&self, key: &Bytes, number: u64) -> bool {
         let (promised, to) = self.replica.acceptor.promises.of(key);
         to == Some(self.config.me) && promised / UNDER_ONE_PROMISE == number / UNDER_ONE_PROMISE
     }
 
-    /// Another server, or this one, asks for a promise: from now on no proposal with a lower number is accepted.
+    /// Handles a prepare, from this server or another: promises to accept no proposal with a lower number.
     pub(crate) fn promise(
         &mut self,
         requester: Requester,
@@ -127,12 +127,12 @@ impl Context<'_> {
         }
         match promises.give(&key, number, requester.from, most) {
             Err(highest) => self.vote((requester, slot, number), Lsn(0), Vote::Preempted { number: highest }),
-            // What is read after the promise includes every proposal that this owner has accepted before.
+            // A record that is read after the promise reflects every proposal that this owner accepted before.
             Ok(()) => self.look_up(slot, key, Task::Promise(requester, number)),
         }
     }
 
-    /// The record for a promise was read.
+    /// The record for a prepare has been read: answers with the promise, unless a higher ballot has preempted it.
     pub(crate) fn promised(
         &mut self,
         requester: Requester,
@@ -168,7 +168,7 @@ impl Context<'_> {
         self.vote((requester, slot, number), lsn, Vote::Promised { record, accepted });
     }
 
-    /// Judges a proposal. Returns whether this server has accepted it.
+    /// Votes on a proposal. Returns whether this server has accepted it.
     pub(crate) fn judge_proposal(
         &mut self,
         requester: Requester,
@@ -209,8 +209,8 @@ impl Context<'_> {
             let record = StampedRecord { stamp: self.stamp(slot), record: current.encoded };
             return (Lsn(0), Vote::Uncovered(record));
         }
-        // The operations of this server limit its own proposals. One that repeats a value may empty the table of another
-        // owner, so there is more capacity for it.
+        // The limit on operations bounds this server's own proposals. A proposal that repeats a value may free an entry in another owner's
+        // table, so it has a higher limit.
         let capacity = self.config.capacity;
         let most = capacity.proposals
             + if proposal.repeats { capacity.proposals + 4 * capacity.operations } else { 0 };
@@ -243,13 +243,13 @@ impl Context<'_> {
     /// Whether a proposal knows enough of this server's record (rules R31 and R37).
     fn is_covered(&self, slot: Slot, proposal: &Proposal, is_own: bool, record: &Record) -> bool {
         let (write, meta) = (&proposal.write, self.slot_meta(slot));
-        // What was read before a collection may contain what was deleted. Only a record can tell.
+        // A proposal computed under an older GC watermark may contain deleted data. Without a record, that cannot be checked.
         let collected = record.is_empty() && proposal.watermark < meta.watermark;
         if collected || write.time <= meta.fence.max(meta.watermark) {
             return false;
         }
         let knows = write.delta().seen;
-        // The proposer may have counted a plain delete of its own, so it must know all that it has.
+        // The proposer may have counted a plain delete of its own, so its proposal must cover its whole record.
         let is_overwritten = || {
             proposal.current
                 && !is_own
@@ -263,8 +263,8 @@ impl Context<'_> {
             || is_overwritten()
     }
 
-    /// Takes back a proposal of this server that no other owner has got or accepted. Returns the log position from
-    /// which on it is gone. `None`: another proposer may know it.
+    /// Withdraws a proposal of this server that no other owner has received or accepted. Returns the log position of the removal. `None`:
+    /// another proposer may know the proposal.
     pub(crate) fn withdraw_proposal(&mut self, slot: Slot, write: &Write) -> Option<Lsn> {
         let at = (slot, write.key.clone());
         let accepted =
@@ -279,7 +279,7 @@ impl Context<'_> {
         Some(lsn)
     }
 
-    /// The accepted proposal for a key, if the record does not know its fate.
+    /// The accepted proposal for a key, unless its decision is in the record.
     pub(crate) fn open_proposal(&self, key: &Bytes) -> Option<&Write> {
         let accepted = Some(&self.replica.acceptor.accepted).filter(|accepted| !accepted.is_empty())?;
         accepted.get(&(Slot::of(key), key.clone())).filter(|it| !it.known).map(|it| &*it.write)
@@ -314,7 +314,7 @@ impl Context<'_> {
         }
     }
 
-    /// Stores an accepted proposal, or removes it.
+    /// Stores an accepted proposal, or with `None` removes the stored one.
     fn store_proposal(&mut self, slot: Slot, key: &[u8], write: Option<&Write>, live: i8) -> Lsn {
         let name = self.name_of_proposal(slot, key);
         let Some(write) = write else {
@@ -326,15 +326,15 @@ impl Context<'_> {
         self.store.apply(slot.hints(), &[Mutation::Put { key: &name, record: &record, live, sums: &[] }])
     }
 
-    /// The key under which a proposal is stored. It belongs to another slot, so it is not that of any hint.
+    /// The storage key of a proposal. It hashes to another slot, so it cannot collide with the key of a hint.
     fn name_of_proposal(&self, slot: Slot, key: &[u8]) -> Vec<u8> {
         let digest = self.layout.spec().digest_key.name(key).to_le_bytes();
         let name = |tag: u8| core::iter::once(tag).chain(digest).collect::<Vec<u8>>();
         (0..=u8::MAX).map(name).find(|name| Slot::of(name) != slot).unwrap_or_default()
     }
 
-    /// A record has changed. An accepted proposal ends when the record knows it or a later decision. A record that has only
-    /// learned from another write that it was replaced lacks its retry tokens.
+    /// A record has changed. An accepted proposal is removed once the record includes it or a later decision. If the record knows the
+    /// proposal only from another write's context, it lacks the proposal's retry tokens, so the proposal stays.
     pub(super) fn settle_vote(&mut self, slot: Slot, key: &[u8], record: &Record) {
         let at = (slot, Bytes::copy_from_slice(key));
         let Some(accepted) = self.replica.acceptor.accepted.get_mut(&at) else { return };
@@ -342,7 +342,7 @@ impl Context<'_> {
         accepted.unsettled &= record.seen.top(epoch) == 0;
         let (dot, last) = (accepted.write.dot, record.last_decided());
         let has_tokens = !record.lacks_retries(&accepted.write);
-        // Of two layouts the later one has the later decisions.
+        // Decisions under a later layout have higher dots.
         let later = last > Some(dot);
         accepted.known = last >= Some(dot);
         if !accepted.known {
@@ -355,9 +355,9 @@ impl Context<'_> {
         self.decision_known(&at);
     }
 
-    /// Whether a read-modify-write of this key may have been answered although this server's record does not have it
-    /// (rule R36). A proposer answers none of its own requests before its record has it. Where a read need not be
-    /// strict, that counts only until a majority would have decided the key again.
+    /// Whether a read-modify-write of this key may have been acknowledged although this server's record lacks it (rule R36). A proposer
+    /// replies only after its own record has the write. For sloppy reads, a proposal counts only until a majority would have decided the
+    /// key again.
     #[inline]
     pub(super) fn may_be_decided(&self, slot: Slot, key: &[u8], strict: bool) -> bool {
         let acceptor = &self.replica.acceptor;
@@ -391,29 +391,29 @@ impl Context<'_> {
         (rank > write.rank()).then_some(rank.0)
     }
 
-    /// Whether no accepted proposal has to be looked for.
+    /// Whether this shard has no accepted proposals.
     pub(crate) fn has_no_votes(&self) -> bool {
         self.replica.acceptor.accepted.is_empty()
     }
 
-    /// The time of the oldest accepted proposal in a slot. A GC round must not close that time.
+    /// The time of the oldest accepted proposal in a slot. A GC round must stay below that time.
     pub(crate) fn oldest_proposal(&self, slot: Slot) -> Option<Hlc> {
         self.replica.acceptor.of_slot(slot).map(|(_, accepted)| accepted.write.time).min()
     }
 
-    /// Whether a key of the slot may have been decided under an earlier layout without being in this server's record.
-    /// Until that is settled, no new owner can rely on what this server has.
+    /// Whether a key of the slot may have been decided under an earlier layout without being in this server's record. Until that is
+    /// settled, no new owner can rely on this server's copy.
     pub(crate) fn has_unsettled(&self, slot: Slot) -> bool {
         !self.has_no_votes() && self.replica.acceptor.of_slot(slot).any(|(_, accepted)| accepted.unsettled)
     }
 
-    /// These slots may have stored proposals from before the start.
+    /// Notes the slots that may have stored proposals from before this process started.
     pub(crate) fn begin_votes(&mut self, slots: &BTreeSet<Slot>) {
         self.replica.acceptor.unread = Some(slots.clone());
         self.replica.acceptor.began_ms = self.now.mono_ms;
     }
 
-    /// A page of a slot for hints was read after the start.
+    /// Loads the stored proposals from a page of a slot for hints, after a restart.
     pub(crate) fn load_votes(&mut self, page: &Page) {
         let slot = page.slot.of_keys();
         for (_, record) in page.records.iter().filter(|(_, record)| record.first() == Some(&FORMAT)) {
@@ -438,7 +438,7 @@ impl Context<'_> {
         }
     }
 
-    /// A new layout is valid. What this server has accepted in slots that it has lost goes with them.
+    /// A new layout has taken effect: drops the accepted proposals of slots that this server no longer keeps.
     pub(crate) fn follow_votes(&mut self) {
         self.replica.acceptor.barred.clear();
         let lost = self.replica.acceptor.accepted.keys().filter(|(slot, _)| !self.holds(*slot));
@@ -449,7 +449,7 @@ impl Context<'_> {
         self.replica.acceptor.accepted.values_mut().for_each(|accepted| accepted.unsettled = true);
     }
 
-    /// Time passed: has proposals decided whose proposer seems to be gone.
+    /// Time passed: starts the recovery of proposals whose proposer seems to be gone.
     pub(crate) fn votes_tick(&mut self) {
         if self.has_no_votes() {
             return;

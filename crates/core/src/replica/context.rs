@@ -160,7 +160,7 @@ impl Context<'_> {
         u64::from(self.config.starts) << 32 | u64::from(self.replica.names)
     }
 
-    /// Identifies a delivery of writes. No operation of the coordinator has the same id.
+    /// A new id for a delivery of writes. No operation of the coordinator has the same id.
     pub(crate) fn name_delivery(&mut self) -> OpId {
         let number = self.next_request_id();
         OpId::of_delivery(self.config.starts, number as u32)
@@ -239,7 +239,7 @@ impl Context<'_> {
     /// until the incarnation is on disk.
     pub(crate) fn take_incarnation(&mut self, why: Forgets) {
         if let Some(next) = self.incarnations.take_next() {
-            // A planned change is no fault.
+            // A planned layout change is not reported as a fault.
             self.out.events.extend((why != Forgets::Moved).then_some(Event::Amnesia));
             self.out.actions.push(Action::TakeIncarnation(next, why));
         }
@@ -312,7 +312,6 @@ impl Context<'_> {
         }
     }
 
-    /// How many keys of a slot have a live version.
     pub(crate) fn live(&self, slot: Slot) -> u64 {
         self.store.live(slot)
     }

@@ -25,7 +25,7 @@ use bytes::Bytes;
 pub(crate) enum RecordUse {
     /// This server's coordinator writes, or reads with one answer. Its guard has checked the slot.
     Local,
-    /// This server's coordinator begins a sloppy quorum read, which must see every read-modify-write that was answered (rule R36).
+    /// This server's coordinator begins a sloppy quorum read, which must see every read-modify-write that was acknowledged (rule R36).
     LocalQuorumRead,
     /// Any other sloppy read.
     Read,
@@ -36,7 +36,7 @@ pub(crate) enum RecordUse {
 /// The result of overwriting a record.
 pub(crate) struct Replacement {
     pub(crate) lsn: Lsn,
-    /// What other owners need to do the same: `over`, `change` and `record` of [`Body::Overwrite`].
+    /// What other owners need to store the same record: `over`, `change` and `record` of [`Body::Overwrite`].
     pub(crate) parts: Option<(Bytes, u128, Bytes)>,
 }
 
@@ -112,7 +112,7 @@ impl Context<'_> {
         slot: Slot,
         write: &Write,
     ) -> Result<(), SlowReason> {
-        // A write of this server may show that it has forgotten it. Only the slow path checks that.
+        // A write with this server's dot may reveal that this server has forgotten the write. Only the slow path checks that.
         SlowReason::Record.unless(write.dot.actor != self.actor())?;
         let stored = self.fast_record(slot, &write.key, RecordUse::Write(write.time))?;
         let before = RecordHeader::of(&stored).ok_or(SlowReason::Record)?;
@@ -121,7 +121,7 @@ impl Context<'_> {
         Ok(())
     }
 
-    /// Stores and acknowledges the record that a coordinator has computed, if this replica has the record that it replaces.
+    /// Stores and acknowledges the record that a coordinator has computed, if this replica's old record equals the coordinator's.
     pub(crate) fn try_fast_overwrite(
         &mut self,
         from: MemberNumber,
@@ -198,7 +198,7 @@ impl Context<'_> {
     }
 }
 
-/// Whether a stored record is the join of another one and a write.
+/// Whether the stored record `after` is the join of `before` and `write`.
 fn is_joined(before: &Bytes, write: &Write, after: &[u8]) -> bool {
     let Ok(mut record) = Record::decode(before.clone()) else { return false };
     record.join_write(write);

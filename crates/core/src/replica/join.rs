@@ -109,7 +109,7 @@ impl Context<'_> {
             self.observe(&write.key, write.cmark, &write.ctx, Fate::Decided);
             return self.count_undone_rmws(record, write.cmark, write.has_value());
         }
-        // The client of a delete learns whether there was a value.
+        // The client of a delete learns whether there was a value, so the deleted write counts as observed.
         if !write.has_value() && write.cmark >= record.mark {
             self.observe(&write.key, write.cmark, &write.ctx, Fate::Latest);
         }

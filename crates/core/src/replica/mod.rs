@@ -94,7 +94,7 @@ impl Replica {
         self.parked.late
     }
 
-    /// How many slots were counted again, how many of these had wrong sums, and how many are due to be counted.
+    /// How many slots were recounted, how many of these had wrong sums, and how many are due for a recount.
     pub(crate) fn counts(&self) -> (u64, u64, u64) {
         self.trees.figures()
     }

@@ -1,8 +1,7 @@
-//! What has become of recent plain writes at this replica, where the records do not show it (rule R40).
+//! Remembers the fate of recent plain writes at this replica, where the records do not show it (rule R40).
 //!
-//! A sloppy plain write that a replica finds beaten is written a second time. That must not happen if a
-//! read-modify-write or a delete was computed from its value: it would take effect twice. A record only has the winner,
-//! so this table remembers the rest.
+//! A sloppy plain write that a replica finds beaten is written a second time. That must not happen if a read-modify-write or a delete was
+//! computed from its value: it would take effect twice. A record keeps only the winner, so this table remembers the other writes.
 //!
 //! The table is in memory and drops its oldest entries. An entry is needed only while its write is in flight.
 
@@ -18,9 +17,9 @@ use alloc::collections::{BTreeMap, VecDeque};
 /// What has become of a plain write. A higher fate replaces a lower one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Fate {
-    /// The write was the latest here, by a repair or as what a delete has removed.
+    /// The write was the latest here: a repair brought it, or a delete removed it.
     Latest,
-    /// Its coordinator was told that it is beaten. No proposal over its value is accepted any more.
+    /// This replica reported the write as beaten. No proposal over its value is accepted any more.
     Beaten,
     /// A proposal over its value was accepted here, and may be decided.
     Proposed,
@@ -28,14 +27,14 @@ pub(crate) enum Fate {
     Decided,
 }
 
-/// The hash of a key, and the time and dot of a plain write. A decided write names the write before it. After further
-/// decisions only the time is left, and writes of two servers may have the same.
+/// The hash of a key, and the time and dot of a plain write. A decided write carries the dot of the write before it. After further
+/// decisions only the time is left, and writes of two servers may have the same time.
 type Name = (u64, Hlc, Option<Dot>);
 
 #[derive(Debug)]
 struct Observation {
     fate: Fate,
-    /// For a name without a dot: what the first write that was noted under it had seen. The plain write is among that.
+    /// For a name without a dot: the context of the first write noted under the name. It includes the plain write's dot.
     seen: Option<DotSet>,
 }
 
@@ -89,7 +88,7 @@ impl Context<'_> {
         }
     }
 
-    /// The fate of a plain write. A proposal of this server counts while it is held.
+    /// The fate of a plain write. A proposal of this server counts only while it is stored.
     pub(crate) fn fate_of(&self, write: &Write) -> Option<Fate> {
         let (hash, observed) = (self.hash_of(&write.key), &self.replica.observed);
         let may_descend = |seen: &DotSet| seen.contains(write.dot) && !observed.has_rival(hash, write);

@@ -19,8 +19,8 @@ impl Context<'_> {
         u16::try_from(number).ok().filter(|_| cell < CELLS as usize).and_then(Slot::new)
     }
 
-    /// Slots of this shard with their places, from a place on. `next` chooses them: it returns the first suitable slot
-    /// of a cell, from a given slot on.
+    /// This shard's slots with their places, starting at place `from`. `next` filters: given a slot, it returns the first suitable slot of
+    /// the same cell at or after it.
     fn slots_from(
         &self,
         from: usize,
@@ -42,24 +42,22 @@ impl Context<'_> {
         })
     }
 
-    /// The slots of this shard whose sums are not known or include a bucket, with their places, from a place on. Other
-    /// slots may be among them.
+    /// This shard's slots whose sums are unknown or include a bucket, with their places, starting at `from`. May include other slots.
     pub(crate) fn special_slots(&self, from: usize) -> impl Iterator<Item = (usize, Slot)> {
         self.slots_from(from, |slot| self.store.next_special(slot))
     }
 
-    /// The slots of this shard that have a sum, or whose sums are not known, with their places, from a place on. Other
-    /// slots may be among them.
+    /// This shard's slots whose sums are unknown or not empty, with their places, starting at `from`. May include other slots.
     pub(super) fn summed_slots(&self, from: usize) -> impl Iterator<Item = (usize, Slot)> {
         self.slots_from(from, |slot| self.store.next_summed(slot))
     }
 
-    /// The slots of a cell whose sums are not known or include a bucket. Other slots may be among them.
+    /// The slots of a cell whose sums are unknown or include a bucket. May include other slots.
     pub(crate) fn special_slots_of(&self, cell: u16) -> impl Iterator<Item = Slot> {
         slots_of(cell, |slot| self.store.next_special(slot))
     }
 
-    /// The slots of a cell that have a sum, or whose sums are not known. Other slots may be among them.
+    /// The slots of a cell whose sums are unknown or not empty. May include other slots.
     pub(crate) fn summed_slots_of(&self, cell: u16) -> impl Iterator<Item = Slot> {
         slots_of(cell, |slot| self.store.next_summed(slot))
     }
@@ -87,7 +85,7 @@ impl Context<'_> {
     }
 }
 
-/// The slots of a cell that `next` chooses: it returns the first suitable one, from a given slot on.
+/// The slots of a cell that `next` selects. Given a slot, `next` returns the first suitable slot at or after it.
 fn slots_of(cell: u16, next: impl Fn(Slot) -> Option<Slot>) -> impl Iterator<Item = Slot> {
     let mut from = Slot::new(cell);
     iter::from_fn(move || {

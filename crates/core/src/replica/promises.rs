@@ -1,8 +1,8 @@
 //! The promises that an owner has given to proposers (rule R30).
 //!
-//! They are in memory only. Their numbers are times, and the clock of a new process begins above all that the last one
-//! can have promised. When the table is full, the older half goes, and its highest number counts as promised for all
-//! keys that are not listed. Proposals under way have newer numbers.
+//! Promises are kept in memory only. Ballots are timestamps, and a new process's clock starts above every ballot that the previous process
+//! can have promised. When the table is full, the older half is dropped, and its highest ballot counts as promised for all unlisted keys.
+//! Proposals in flight have newer ballots.
 
 use crate::ids::MemberNumber;
 use alloc::collections::BTreeMap;
@@ -20,7 +20,7 @@ struct Generation {
 pub(super) struct Promises {
     newer: Generation,
     older: Generation,
-    /// Higher numbers were never promised for keys that are not listed.
+    /// An upper bound on the ballots that were promised for unlisted keys.
     floor: u64,
 }
 

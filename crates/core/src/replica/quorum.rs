@@ -32,8 +32,8 @@ impl Context<'_> {
         }
     }
 
-    /// How far the answers of these members meet a level that needs [`Context::needed`] answers: that many or more if
-    /// they do. A member that does not keep the slot is a stand-in, which counts in each set.
+    /// Counts the answers of these members towards a level. The result reaches [`Context::needed`] exactly if the level is met. A member
+    /// that does not keep the slot is a stand-in, and counts in both sets of owners.
     pub(crate) fn tally(
         &self,
         slot: Slot,
@@ -87,8 +87,7 @@ impl Context<'_> {
         self.parts(layout, slot, need).iter().map(lacks).sum()
     }
 
-    /// Whether any two operations at this level have an owner in common: of all clients, or at [`Need::LocalQuorum`] of
-    /// those in one data centre.
+    /// Whether any two quorums at this level share an owner. At [`Need::LocalQuorum`] that holds for the clients of one data centre.
     pub(crate) fn overlaps(&self, slot: Slot, need: Need) -> bool {
         need == Need::LocalQuorum || self.needed(slot, need) > self.layout.owners(slot).len() / 2
     }
@@ -109,17 +108,17 @@ impl Context<'_> {
         one == other || dc(one).is_some_and(|name| Some(name) == dc(other))
     }
 
-    /// Time passed: more may be fetched from other data centres.
+    /// Time passed: refills the rate limit for fetches from other data centres.
     pub(crate) fn earn_far(&mut self) {
         self.far.refill(self.now.mono_ms);
     }
 
-    /// Whether data may be fetched from a member now, to repair this server's copies or to make them.
+    /// Whether the rate limit allows fetching data from a member now, to repair or build this server's copies.
     pub(crate) fn may_fetch_from(&self, member: MemberNumber) -> bool {
         self.far.allows() || self.is_near(member)
     }
 
-    /// Counts what was fetched from a member.
+    /// Charges fetched bytes to the rate limit, if the member is in another data centre.
     pub(crate) fn fetched(&mut self, from: MemberNumber, bytes: usize) {
         if !self.is_near(from) {
             self.far.spend(bytes);
@@ -152,7 +151,7 @@ impl Context<'_> {
             }
         }
         if need == Need::LocalQuorum {
-            // Without an owner near them, all servers of a data centre must use the same other one.
+            // If a data centre has no owner of the slot, all its servers must choose the same other data centre.
             let own = self.own_dc(layout);
             let used = parts.iter().find(|part| Some(part.dc) == own).or(parts.first()).map(|part| part.dc);
             parts.retain(|part| Some(part.dc) == used);

@@ -32,7 +32,7 @@ impl Cursor {
         (self.after.clone(), PageLimit { records: DELIVERED_WRITES, bytes: HINT_PAGE_BYTES })
     }
 
-    /// Takes a page. Returns its records, and how reading continues.
+    /// Advances past a page. Returns its records, and how reading continues.
     pub(crate) fn read<'a>(&mut self, page: &'a Page) -> (&'a [(Bytes, Bytes)], Progress) {
         let done = match page.result {
             Err(LoadError::Io) => return (&[], Progress::Retry),

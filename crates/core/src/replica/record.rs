@@ -51,7 +51,7 @@ pub(crate) struct Before {
 }
 
 impl Before {
-    /// Whether the new record includes everything that this one had seen.
+    /// Whether the new record includes everything that the old record had seen.
     fn is_within(&self, new: &Record) -> bool {
         let old = Record::decode(self.encoded.clone()).unwrap_or_default();
         old.seen.is_subset(&new.seen) && old.mark <= new.mark && old.hi <= new.hi
@@ -115,8 +115,7 @@ impl Context<'_> {
         if lsn.is_ok() && !self.has_no_votes() {
             self.settle_vote(slot, key, new);
         }
-        // The memory is used again for the next record. After a delete a large one is freed, because it may still
-        // contain the deleted value.
+        // The buffer is reused for the next record. After a delete a large buffer is freed, because it may still contain the deleted value.
         if !new.versions.is_empty() || encoded.capacity() <= SCRATCH_BYTES {
             self.replica.scratch = encoded;
         }

@@ -1,7 +1,7 @@
 //! The slot metadata: write fence, GC watermark, and what else a slot remembers beside its records.
 //!
-//! This module also knows which slots are not complete here. They are not read, and nothing is acknowledged that relies
-//! on lost data in them. The module `rebuild` decides what is done about them.
+//! This module also knows which slots are not complete here. Such slots are not read, and nothing that relies on their lost data is
+//! acknowledged. The module `rebuild` repairs them.
 
 use super::{Context, Replica};
 use crate::{
@@ -28,7 +28,7 @@ pub(crate) struct Partial {
 /// The slots of a shard that are not complete.
 #[derive(Debug, Default)]
 pub(super) struct Partials {
-    /// Whether the metadata of all slots was read since the start, so that `slots` lacks none.
+    /// Whether the metadata of all slots has been read since the start, so that `slots` lists every incomplete slot.
     known: bool,
     slots: BTreeMap<Slot, Partial>,
 }
@@ -44,14 +44,14 @@ impl Context<'_> {
     /// The slot metadata as stored, without what this server remembers of the slot in its other role, as owner or
     /// as stand-in.
     pub(crate) fn stored_meta(&self, slot: Slot) -> SlotMeta {
-        // The storage engine has verified the checksum. So metadata that cannot be decoded has another format, and what
-        // it promised is unknown. The slot counts as damaged and is rebuilt.
+        // The storage engine has verified the checksum. So metadata that cannot be decoded has another format, and its watermarks and
+        // counters are unknown. The slot counts as damaged and is rebuilt.
         let unknown = || SlotMeta { state: SlotState::Salvaging, ..SlotMeta::default() };
         let meta = self.store.slot_meta(slot);
         meta.map_or(SlotMeta::default(), |bytes| SlotMeta::decode(bytes).unwrap_or_else(|_| unknown()))
     }
 
-    /// The slot metadata. That of an owner includes what this server remembers of the slot as a stand-in.
+    /// The slot metadata. For a slot of keys, it includes what this server remembers of the slot as a stand-in.
     pub(crate) fn slot_meta(&self, slot: Slot) -> SlotMeta {
         let meta = self.stored_meta(slot);
         match slot.keeps_hints() {
@@ -88,7 +88,7 @@ impl Context<'_> {
     /// Raises the watermarks here to those of another owner in the same epoch (R5).
     pub(crate) fn raise_watermarks(&mut self, slot: Slot, to: Watermarks) {
         if self.withholds(slot) {
-            // The watermarks of such a slot rise with the records that are fetched.
+            // The watermarks of an incomplete slot rise with the records that the rebuild fetches.
             return;
         }
         if self.is_set_back(slot, to) {
@@ -106,8 +106,8 @@ impl Context<'_> {
         self.mark_slot(slot, &meta, false);
     }
 
-    /// Whether another owner's watermarks show that this copy of the slot is older than what this server has confirmed. Then
-    /// the slot must be rebuilt, and its watermarks must not rise before.
+    /// Whether another owner's watermarks show that this copy of the slot is older than what this server has confirmed. Then the slot must
+    /// be rebuilt, and its watermarks must not rise until then.
     fn is_set_back(&self, slot: Slot, theirs: Watermarks) -> bool {
         theirs.watermark > self.stored_meta(slot).fence
             && !slot.keeps_hints()
@@ -132,7 +132,7 @@ impl Context<'_> {
         Some(tree::total(&self.sums(slot)?, self.slot_meta(slot).watermark))
     }
 
-    /// From now on all slots that are not complete are known.
+    /// Notes that the list of incomplete slots is exhaustive.
     pub(crate) fn know_partial_slots(&mut self) {
         self.replica.partials.known = true;
     }
@@ -177,8 +177,8 @@ impl Context<'_> {
         !self.is_complete(slot) && self.holds(slot)
     }
 
-    /// Whether damage has hit the slot, and no other server has a copy. Missing keys may be lost, and nobody can tell.
-    /// An operator must accept that.
+    /// Whether the slot is damaged and no other server has a copy. Nobody can tell whether missing keys were lost, so an operator must
+    /// accept the loss.
     pub(crate) fn is_lost(&self, slot: Slot) -> bool {
         self.withholds(slot) && !self.holds_with_others(slot)
     }

@@ -1,13 +1,13 @@
-//! Keeps the digest trees of this shard's slots right. Each write changes the sums of its slot. Besides, slots are read
-//! through and counted again:
+//! Maintains the digest trees of this shard's slots. Each write updates the sums of its slot. In addition, a scrub scans slots and recounts
+//! their sums:
 //!
 //! - **Urgent:** a slot whose sums are not known, or whose leaves have become too full or too empty, is counted without delay.
 //! - **Regular:** all slots are counted in turn, to find bit rot and bugs. This reads a page a second, however many
 //!   keys a slot has. It waits up to a minute if the page would close a memtable: otherwise large slots that are written
 //!   would be flushed every second.
 //!
-//! A count is exact although writes continue. It adds up the pages, each as it was when it was asked for, and all later
-//! changes of their keys. Other modules answer the questions of other owners.
+//! A recount is exact although writes continue. It adds up the pages, each a snapshot from when it was requested, and all later changes to
+//! their keys. Other modules answer the requests of other owners.
 
 use super::Context;
 use crate::{
@@ -27,7 +27,7 @@ use alloc::{
 };
 use bytes::Bytes;
 
-/// A change of a key above the counted ones. It is added to the count if the page that is being read reaches the key.
+/// A change to a key that is not counted yet. It is added to the count if the page being read reaches the key.
 #[derive(Debug)]
 struct PendingDelta {
     key: Bytes,
@@ -46,31 +46,29 @@ struct Recount {
     after: Option<Bytes>,
     sums: Sums,
     live: i64,
-    /// Changes of keys above `after` since the page was asked for.
+    /// Changes to keys above `after` since the page was requested.
     pending: Vec<PendingDelta>,
 }
 
 /// The recounts of a shard's digest trees.
 #[derive(Debug, Default)]
 pub(super) struct Trees {
-    /// The urgent count.
     urgent: Option<Recount>,
-    /// The regular count.
     regular: Option<Recount>,
     due: BTreeSet<Slot>,
     /// The place after the last slot of the regular count.
     next: usize,
     /// When the regular count reads its next page.
     regular_ms: u64,
-    /// How many pauses it has waited for that page.
+    /// How many pauses the regular count has waited for its next page.
     waits: u32,
     /// The place of the last slot that was counted because its sums were not known.
     unknown: usize,
-    /// When to look again for slots whose sums are not known.
+    /// When to check again for slots with unknown sums.
     next_ms: u64,
-    /// Slots that could not be read through the last time, and when to try again.
+    /// Slots whose last scan failed, and when to retry them.
     unreadable: BTreeMap<Slot, u64>,
-    /// Whether the last slot without known sums was one of these. Then the next one must not be.
+    /// Whether the last slot chosen for its unknown sums was in `unreadable`. Then the next slot must not be.
     retried: bool,
     /// Slots counted so far.
     counted: u64,
@@ -102,8 +100,7 @@ impl Context<'_> {
         core::mem::take(&mut self.replica.trees.changes)
     }
 
-    /// Returns what the change of a record adds to the sums of its slot. A count of the slot that is under way takes
-    /// the change too.
+    /// Returns what the change of a record adds to the sums of its slot. Also applies the change to a running count of the slot.
     pub(crate) fn tree_changed(&mut self, slot: Slot, key: &[u8], live: i8, old: Item, new: Item) -> Deltas {
         let hash = tree::key_hash(&self.layout.spec().digest_key, key);
         if slot.keeps_hints() || self.config.bug.is(Bug::SumsNotKept) {
@@ -213,7 +210,7 @@ impl Context<'_> {
         let is_due = |slot: &Slot| {
             unreadable.get(slot).is_none_or(|&until_ms| !retried && until_ms <= self.now.mono_ms)
         };
-        // Continues at the last one, because after damage there are thousands of them.
+        // Resumes at the last such slot, because after damage there are thousands of them.
         let from = self.replica.trees.unknown;
         let before = self.special_slots(0).take_while(|(place, _)| *place < from);
         let (place, slot) = self
@@ -276,7 +273,7 @@ impl Recount {
         self.job = Some(store.page(self.slot, self.after.clone(), limit));
     }
 
-    /// Takes a change of a record. Returns false if too many changes are pending.
+    /// Applies a change of a record to the count. Returns false if too many changes are pending.
     fn change(&mut self, key: &[u8], live: i8, old: Item, new: Item, hash: u64) -> bool {
         let deltas = tree::delta(old, new, hash, self.depth);
         if self.after.as_ref().is_some_and(|after| key <= &after[..]) {
@@ -284,7 +281,7 @@ impl Recount {
             self.live += i64::from(live);
             return true;
         }
-        // If no page is being read, the next one will include the change.
+        // If no page is being read, the next page will include the change.
         if self.job.is_some() {
             self.pending.push(PendingDelta { key: Bytes::copy_from_slice(key), live, deltas });
         }

@@ -1,4 +1,4 @@
-//! What waits: tasks for the record of a key, reads for a Paxos decision, and answers for the commit log.
+//! Waiting work: tasks wait for the record of a key, reads for a Paxos decision, and answers for the commit log.
 //!
 //! A task gets the record immediately, or waits until the disk has returned it. Tasks for one key never overtake each
 //! other. An answer leaves only when the log position that it relies on is durable, as the durability setting defines
@@ -30,7 +30,7 @@ pub(super) struct Parked {
     pub(super) keys: BTreeMap<(Slot, Bytes), VecDeque<Task>>,
     jobs: BTreeMap<JobId, (Slot, Bytes)>,
     pub(super) tasks: usize,
-    /// Reads of other servers that were not answered.
+    /// How many reads of other servers were dropped because their deadline had passed.
     pub(super) late: u64,
 }
 
@@ -59,8 +59,8 @@ impl Replica {
     }
 }
 
-/// What waits for the commit log, in order of arrival. The log positions rise, except those of reads. So a read may
-/// wait a little longer than it must.
+/// Waiters for the commit log, in order of arrival. Their log positions are ascending, except for reads. So a read may wait slightly longer
+/// than necessary.
 #[derive(Debug, Default)]
 pub(super) struct LogWaiters {
     queue: VecDeque<(Lsn, Waiter)>,
@@ -93,8 +93,7 @@ impl Context<'_> {
         task: &mut Option<Task>,
     ) -> Option<(LookupResult, Probe)> {
         let parked = &mut self.replica.parked;
-        // A new layout may have emptied the queue of a key whose record is still being read. New tasks must wait for
-        // that too.
+        // A new layout may have emptied the queue of a key whose record is still being read. New tasks must still wait for that disk read.
         if !parked.keys.is_empty()
             && let Some(queue) = parked.keys.get_mut(&(slot, key.clone()))
         {
@@ -131,8 +130,8 @@ impl Context<'_> {
         Some((slot, key, tasks))
     }
 
-    /// The record for a task that has waited for the disk. An earlier task may have changed the record since it was
-    /// read, so that the memtable has it, or may have removed it.
+    /// The record for a task that has waited for the disk. Since the disk read, an earlier task may have written a newer record to the
+    /// memtable, or removed the record.
     pub(crate) fn refresh(
         &mut self,
         slot: Slot,
@@ -157,8 +156,7 @@ impl Context<'_> {
         mints.collect()
     }
 
-    /// The layout has changed. Drops the tasks of other servers, which were sent under the old one, and returns what
-    /// must be refused.
+    /// The layout has changed. Drops the tasks that other servers sent under the old layout, and returns the requests to refuse.
     pub(crate) fn drop_parked(&mut self) -> Vec<(Slot, MemberNumber, Option<OpId>)> {
         let parked = &mut self.replica.parked;
         let mut refused = Vec::new();
@@ -171,13 +169,12 @@ impl Context<'_> {
         refused
     }
 
-    /// Makes a waiter wait until answers may rely on `lsn`.
+    /// Queues a waiter until answers may rely on `lsn`.
     pub(crate) fn wait(&mut self, lsn: Lsn, waiter: Waiter) {
         self.replica.waiting.queue.push_back((lsn, waiter));
     }
 
-    /// Makes a waiter wait until `lsn` is synced, whatever the durability setting: other servers will remove data
-    /// because of it.
+    /// Queues a waiter until `lsn` is synced, whatever the durability setting, because other servers will remove data on that basis.
     pub(crate) fn wait_for_sync(&mut self, lsn: Lsn, waiter: Waiter) {
         let waiting = &mut self.replica.waiting;
         match self.config.durability {
@@ -186,7 +183,7 @@ impl Context<'_> {
         }
     }
 
-    /// Removes and returns the next waiter that has waited long enough.
+    /// Removes and returns the next waiter whose log position has been reached.
     pub(crate) fn pop_waiter(&mut self) -> Option<(Lsn, Waiter)> {
         let (answerable, durable) = (self.answerable(), self.store.durable());
         let waiting = &mut self.replica.waiting;
@@ -218,13 +215,13 @@ impl Context<'_> {
         self.config.durability == Durability::Sync
     }
 
-    /// Whether a read must wait because the key may have been decided without this server's record.
+    /// Whether a read must wait, because a write of the key may be decided but missing from this server's record.
     #[inline]
     pub(crate) fn awaits_decision(&self, slot: Slot, key: &[u8], strict: bool) -> bool {
         self.may_be_decided(slot, key, strict) && !self.config.bug.is(Bug::DecisionsNotAwaited)
     }
 
-    /// Makes a read wait. Gives it back if too many wait already.
+    /// Parks a read until the decision is known. Returns the task if too many reads wait already.
     pub(crate) fn await_decision(
         &mut self,
         slot: Slot,
@@ -241,7 +238,7 @@ impl Context<'_> {
         Ok(())
     }
 
-    /// The record of a key has what was decided: its reads go on.
+    /// The decision has reached the key's record: resumes the reads that waited for it.
     pub(super) fn decision_known(&mut self, at: &(Slot, Bytes)) {
         let reads = self.replica.awaited.reads.remove(at).unwrap_or_default();
         self.replica.awaited.count -= reads.len();
@@ -250,7 +247,7 @@ impl Context<'_> {
         }
     }
 
-    /// Time passed: lets reads go on that need not wait any more.
+    /// Time passed: resumes reads that no longer need to wait.
     pub(crate) fn reads_tick(&mut self) {
         if self.replica.awaited.reads.is_empty() {
             return;
@@ -269,7 +266,7 @@ impl Context<'_> {
         }
     }
 
-    /// The layout has changed: takes the reads of other servers out, which were sent under the old one.
+    /// The layout has changed: removes the waiting reads that other servers sent under the old layout.
     fn drop_awaited(&mut self) -> Vec<(Slot, MemberNumber, Option<OpId>)> {
         let mut refused = Vec::new();
         for (&(slot, _), reads) in &mut self.replica.awaited.reads {
