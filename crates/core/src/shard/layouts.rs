@@ -16,7 +16,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Layouts {
     epoch: Epoch,
-    /// Until when it does not report the same epoch again, in monotonic milliseconds.
+    /// The same epoch is not reported again before this time, in monotonic milliseconds.
     until_ms: u64,
 }
 
@@ -48,7 +48,7 @@ impl Layouts {
 }
 
 impl Machines {
-    /// The next record is valid from now on, also for operations that are under way.
+    /// A new layout record has taken effect, also for operations in flight.
     pub(super) fn follow(&mut self, before: &LayoutRecord, cx: &mut Context<'_>) {
         for (slot, from, op) in cx.drop_parked() {
             if from != cx.config.me {
@@ -65,7 +65,7 @@ impl Machines {
         self.coordinator.restart_all(cx);
     }
 
-    /// Time passed: reports once for each epoch that the part of this shard is done (rule R21).
+    /// Time passed: reports once per epoch that this shard has done its part of a layout change (rule R21).
     pub(super) fn report_ready(&mut self, cx: &mut Context<'_>) {
         let epoch = cx.layout.epoch();
         if self.ready != epoch && self.is_ready(cx) {

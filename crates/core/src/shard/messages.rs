@@ -140,8 +140,8 @@ impl Machines {
         }
     }
 
-    /// Whether this server takes a request that another one has forwarded at this time. A write loses the time for
-    /// which it was held up. After its deadline the client may have sent the next write of the key elsewhere.
+    /// Whether this server accepts a request that a peer forwarded at time `sent`. The delay in transit is subtracted from a write's
+    /// timeout: after the deadline, the client may have sent its next write of the key elsewhere.
     fn takes_forwarded(
         &self,
         from: MemberNumber,
@@ -376,7 +376,7 @@ impl Machines {
 fn asks(body: &Body) -> Option<Option<OpId>> {
     match body {
         Body::Exchange(exchange) => (!exchange.is_answer()).then_some(None),
-        // Questions and answers of GC rounds alike are valid only under one layout.
+        // Both requests and answers of GC rounds are valid only under one layout.
         Body::Rounds(_) => Some(None),
         Body::Write { op, .. }
         | Body::Overwrite { op, .. }

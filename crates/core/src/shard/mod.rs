@@ -64,7 +64,7 @@ pub enum LinkState {
 pub struct Shard {
     env: ShardEnv,
     machines: Machines,
-    /// When a client, or another server for one, last asked for something, in monotonic milliseconds.
+    /// When the last client request arrived, directly or through another server, in monotonic milliseconds.
     asked_ms: Option<u64>,
 }
 
@@ -85,7 +85,7 @@ struct Machines {
 }
 
 impl Shard {
-    /// A shard under a record that has this server as a member.
+    /// Creates a shard. `record` must list this server as a member.
     pub fn new(config: ShardConfig, record: Arc<LayoutRecord>) -> Shard {
         let seed = u64::from(config.me.0) << 40 ^ u64::from(config.starts) << 8 ^ u64::from(config.shard);
         let starts = if config.bug.is(Bug::OldSessionAccepted) { 0 } else { config.starts };
@@ -132,7 +132,7 @@ impl Shard {
         self.env.layout_record.layout()
     }
 
-    /// The record that is valid now.
+    /// The current layout record.
     pub fn record(&self) -> &Arc<LayoutRecord> {
         &self.env.layout_record
     }
@@ -212,8 +212,7 @@ impl Shard {
         }
     }
 
-    /// The link to a peer is full. A request is not failed because of that: it is sent again with the next ticks, until
-    /// its deadline.
+    /// The link to a peer is full. The request does not fail: it is resent at later ticks, until its deadline.
     pub fn on_link_full(
         &mut self,
         peer: MemberNumber,
@@ -251,10 +250,10 @@ impl Shard {
         self.input(now, store, out, |machines, cx| machines.send_failed(peer, &message.body, cx));
     }
 
-    /// The next record is on disk. From now on it is valid, also for operations that are under way.
+    /// The next layout record is on disk. It takes effect immediately, also for operations in flight.
     ///
-    /// If a process ends before all shards work under the record and have synced that, the next process starts its
-    /// shards under the record before, and gives them this one before any other input.
+    /// If a process ends before all shards have applied the record durably, the next process starts its shards under the previous record,
+    /// and passes them this record before any other input.
     pub fn on_record(
         &mut self,
         record: Arc<LayoutRecord>,
@@ -270,35 +269,35 @@ impl Shard {
         self.input(now, store, out, |machines, cx| machines.follow(&before, cx));
     }
 
-    /// This server has just become a member: it copies all slots that it keeps.
+    /// This server has just become a member: it starts to copy all slots that the layout assigns to it.
     pub fn begin_empty(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
         self.input(now, store, out, |machines, cx| machines.rebuilds.gain_all(cx));
     }
 
-    /// A member reports that it has done its part under the record of this epoch.
+    /// A member reports that it has done its part of the layout change in this epoch.
     pub fn on_report(&mut self, member: MemberNumber, epoch: Epoch) {
         self.env.reports.insert(member, epoch);
     }
 
-    /// What gossip knows of the members' protocol levels. With a member that cannot vote, `DEL` is a plain write.
+    /// Sets the members' protocol levels, as known from gossip. If a member's level has no Paxos, `DEL` is a plain write.
     pub fn set_protocol(&mut self, protocol: ClusterProtocol) {
         self.env.protocol = protocol;
     }
 
-    /// Whether this shard has applied the last layout record durably. Until that is so on all shards, this server must not
-    /// note the record as entered.
+    /// Whether this shard has applied the last layout record durably. Until all shards have, this server must not note the record as
+    /// entered.
     pub fn has_entered(&self, store: &dyn Storage) -> bool {
         self.machines.rebuilds.is_marked(store.durable())
     }
 
-    /// The routing map that cluster clients get from this server. Its masters are the Paxos proposers of their slots.
-    /// Without a map the first owners do.
+    /// The routing map that cluster clients get from this server. Its masters are the Paxos proposers of their slots. Without a map, each
+    /// slot's first owner proposes.
     pub fn set_routing_map(&mut self, map: impl Into<Option<Arc<RoutingMap>>>) {
         self.env.map = map.into();
     }
 
-    /// This server stops. It refuses what others forward from now on, and finishes what is under way. The caller must
-    /// hand it no more requests of clients.
+    /// Starts a graceful shutdown: the shard refuses forwarded requests and finishes the requests in flight. The caller must pass it no
+    /// more client requests.
     pub fn begin_stop(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
         self.input(now, store, out, |machines, cx| machines.drain.begin(cx));
     }
@@ -308,15 +307,15 @@ impl Shard {
         self.machines.drain.is_done() && !self.machines.coordinator.has_work()
     }
 
-    /// Limits how many bytes a second this shard copies for changes of the layout. 0 pauses the copying; `None` leaves it
-    /// to the shard, which copies slowly while it serves clients.
+    /// Limits how many bytes per second this shard copies for layout changes. 0 pauses the copying. With `None` the shard decides, and
+    /// copies slowly while it serves clients.
     pub fn limit_copies(&mut self, bytes_per_s: Option<u64>) {
         self.machines.rebuilds.limit_copies(bytes_per_s);
     }
 
-    /// The storage engine has found damage that may affect these slots. This server may have forgotten writes of its
-    /// own there, so it takes a new incarnation. Slots with other owners are rebuilt from those. Of the others, what
-    /// can still be read is served, and other reads end with an error.
+    /// The storage engine has found damage that may affect these slots. This server may have forgotten writes of its own there, so it takes
+    /// a new incarnation. Slots with other owners are rebuilt from those owners. In the remaining slots, readable records are served and
+    /// other reads fail.
     pub fn on_slots_damaged(
         &mut self,
         slots: impl Iterator<Item = Slot>,
@@ -327,8 +326,8 @@ impl Shard {
         self.input(now, store, out, |machines, cx| machines.rebuilds.slots_damaged(slots, cx));
     }
 
-    /// A piece of the log is lost that may have held changes of these slots. Reads would not notice that. So slots
-    /// without another owner are not served until an operator accepts the loss.
+    /// A lost piece of the commit log may have contained writes to these slots. Reads would not notice the loss. So slots without another
+    /// owner are not served until an operator accepts it.
     pub fn on_slots_lost(
         &mut self,
         slots: impl Iterator<Item = Slot>,
@@ -339,8 +338,8 @@ impl Shard {
         self.input(now, store, out, |machines, cx| machines.rebuilds.slots_lost(slots, cx));
     }
 
-    /// An operator declares slots complete as they are: damaged ones with what can be read of them, those that are
-    /// being rebuilt with what was fetched and with the buffer. Returns how many slots that changes.
+    /// An operator declares slots complete as they are. A damaged slot keeps its readable records. A slot that is being rebuilt keeps the
+    /// fetched and the buffered writes. Returns how many slots were affected.
     ///
     /// This is only for slots that no other server can restore. Acknowledged writes that can neither be read nor
     /// fetched are lost, and deleted values may come back.
@@ -387,9 +386,9 @@ impl Shard {
         self.env.liveness.judged(member, verdict);
     }
 
-    /// Runs the server's gossip, which has no links of its own. One shard does this: it passes on the gossip messages
-    /// that it has received, tells the time if `tick`, and sends the messages that gossip wants to send. The rest of
-    /// the result is for the whole server. Verdicts must go to every shard, also to this one.
+    /// Runs the server's gossip, which has no links of its own. One shard calls this: it passes on the gossip messages that it has
+    /// received, ticks gossip if `tick` is set, and sends gossip's outgoing messages. The rest of the result is for the whole server.
+    /// Verdicts must go to every shard, including this one.
     pub fn host_gossip(
         &mut self,
         gossip: &mut Gossip,
@@ -462,8 +461,8 @@ impl Shard {
         self.machines.coordinator.wants_confirmation() && !self.env.config.confirmed
     }
 
-    /// Whether nothing is under way that needs a tick every few milliseconds: no request, repair, rebuild, GC round or
-    /// reservation. Then rare ticks are enough.
+    /// Whether the shard is idle: no request, repair, rebuild, GC round or reservation needs a tick every few milliseconds. Then rare ticks
+    /// are enough.
     pub fn rests(&self, now: Now) -> bool {
         let Machines { coordinator, hints, rebuilds, comparer, gc, .. } = &self.machines;
         let waits = self.env.replica.parked() > 0 || self.env.replica.awaits_decisions();
@@ -502,7 +501,7 @@ impl Shard {
         }
     }
 
-    /// How many hints are held for each owner that is down.
+    /// How many hints are stored for each owner that is down.
     pub fn hints_held(&self) -> impl Iterator<Item = HintsFor> + '_ {
         self.machines.hints.held_for()
     }
@@ -517,7 +516,7 @@ impl Shard {
         self.machines.rebuilds.incomplete()
     }
 
-    /// For each other owner, how many incomplete slots wait for it.
+    /// For each other owner, how many incomplete slots wait for that owner.
     pub fn rebuilds_wait_for(&self) -> BTreeMap<MemberNumber, u64> {
         self.machines.rebuilds.wait_for()
     }
@@ -527,7 +526,7 @@ impl Shard {
         self.machines.gc.is_in_round()
     }
 
-    /// For each member, how many slots wait for it to take part in a GC round that this shard coordinates.
+    /// For each member, how many slots wait for that member to take part in a GC round that this shard coordinates.
     pub fn collect_waits(&self) -> BTreeMap<MemberNumber, u64> {
         self.machines.gc.waits_for()
     }

@@ -71,7 +71,7 @@ impl Machines {
         }
     }
 
-    /// Passes a task with its record to the state machine that has asked for it.
+    /// Passes a task with its record to the state machine that requested the lookup.
     pub(super) fn run(
         &mut self,
         slot: Slot,
@@ -84,7 +84,7 @@ impl Machines {
         if let Task::Hint(task) = task {
             return self.run_hint(slot.of_keys(), key, *task, looked, cx);
         }
-        // The slot may have been damaged while the disk was asked.
+        // The slot may have been damaged during the disk read.
         if is_withheld(slot, &task, cx) {
             return self.refuse_withheld(slot, task, cx);
         }
@@ -229,7 +229,7 @@ impl Machines {
         }
     }
 
-    /// Passes a page to the state machine that has asked for it.
+    /// Passes a page to the state machine that requested it.
     pub(super) fn paged(&mut self, page: Page, cx: &mut Context<'_>) {
         if page.slot.keeps_hints() && !self.hints.knows(page.slot.of_keys()) {
             cx.load_votes(&page);
@@ -258,7 +258,7 @@ impl Machines {
                 Waiter::Answer(to, slot, body) if cx.is_void(slot, lsn) => {
                     cx.send(to, Some(slot), 0, refusal(body));
                 }
-                // A refusal would claim that this server does not hold the proposal.
+                // A refusal would wrongly claim that this server has not stored the proposal.
                 Waiter::Vote(_, slot, _, Vote::Accepted) if cx.is_void(slot, lsn) => {}
                 Waiter::Vote(requester, slot, number, vote) => {
                     let vote = if cx.is_void(slot, lsn) { Vote::Refused } else { vote };

@@ -14,13 +14,13 @@ pub struct ShardStats {
     pub loading: usize,
     /// Reads of hot keys that were coalesced with another read.
     pub shared_reads: u64,
-    /// Requests that were also sent to another server, or moved to it, because the first one was slow.
+    /// Hedged requests: sent or moved to another server because the first server was slow.
     pub hedged: u64,
     /// Reads from other servers that were not answered because the disk took longer than their deadline.
     pub late_reads: u64,
     /// Why requests have left the fast path.
     pub slow_path: SlowPathStats,
-    /// Proposals for keys that this shard has accepted and whose decision its records do not know yet.
+    /// Paxos proposals that this shard has accepted and whose decision is not in its records yet.
     pub proposals: usize,
     /// Hints for owners that are down.
     pub hints: HintStats,
@@ -28,7 +28,7 @@ pub struct ShardStats {
     pub exchange: AntiEntropyStats,
     /// Slots whose copy on this server is incomplete.
     pub rebuild: RebuildStats,
-    /// Garbage collection of deletes.
+    /// Garbage collection of tombstones and expired records.
     pub collect: GcStats,
     /// Slots that a change of the layout gives to this server and that are not copied yet.
     pub slots_to_copy: u64,
