@@ -22,9 +22,9 @@ pub struct PrintedClock {
 /// The clock of a version, with at most `threshold` pairs. Pairs of `retired` actors are left out first, then the
 /// oldest.
 ///
-/// Pairs have no time, so the one with the lowest counter counts as the oldest: its actor has written the key least
-/// often. Among equal counters the lower actor is left out first, so that every server prints the same. The pair of the
-/// version's own dot is always printed, even at threshold 0.
+/// Pairs have no time, so the one with the lowest counter counts as the oldest: its actor has written the key least often. Among equal
+/// counters the lower actor is left out first, so that every server prints the same clock. The pair of the version's own dot is always
+/// printed, even at threshold 0.
 pub fn print_clock(version: &Version, threshold: usize, retired: &dyn Fn(Actor) -> bool) -> PrintedClock {
     let own = version.dot;
     let gap = (version.ctx.top(own.actor) + 1 < own.counter).then_some(own.actor);

@@ -1,8 +1,8 @@
 //! The digest of a record. Two replicas with the same digest have the same versions.
 //!
-//! It depends only on slot, key, `seen`, mark and the write that carried the retry tokens, because
-//! `hi` and the versions follow from these. So it stays the same when the bytes of an expired value
-//! are freed. It does not detect damaged bytes: block checksums and the scrub do.
+//! It depends only on slot, key, `seen`, mark and the write that carried the retry tokens, because `hi` and the versions follow from these.
+//! So the digest stays the same when the bytes of an expired value are freed. It does not detect damaged bytes: block checksums and the
+//! scrub do.
 
 use super::{DotSet, Mark, Record};
 use crate::{
@@ -72,7 +72,7 @@ fn head(slot: Slot, key_bytes: usize, ranges: usize) -> u64 {
     u64::from(slot.number()) << 48 | (key_bytes as u64) << 32 | ranges as u64
 }
 
-/// "No mark" is all zeros. No mark has these words, because counters start at 1.
+/// "No mark" is all zeros. No real mark encodes like that, because counters start at 1.
 fn mark_words(mark: Mark) -> [u64; 3] {
     match mark {
         Some((time, Dot { actor, counter })) => [time.0, actor_bits(actor), counter],

@@ -60,7 +60,7 @@ impl DotSet {
         (self.0[at].actor == dot.actor).then_some(at)
     }
 
-    /// Whether the dot is in it.
+    /// Whether the set contains the dot.
     pub fn contains(&self, dot: Dot) -> bool {
         self.at_or_before(dot).is_some_and(|at| dot.counter <= self.0[at].hi)
     }

@@ -72,8 +72,8 @@ pub fn mint(record: &mut Record, input: MintInput<'_>) -> Result<Write, MintErro
     // The write also claims counters below its own that were never used for this key, or whose record was collected.
     // Otherwise every counter that another key of the slot has used would leave a gap in `seen` forever.
     let lo = (top.max(meta.gone(me)) + 1).min(counter);
-    // Marks are never above the `hi` beside them. They are listed all the same, because a plain write below a mark that it
-    // covers would disappear together with what it has replaced.
+    // A mark is never above the `hi` of its record or token. Marks are included anyway: a plain write below a mark that it covers would
+    // disappear together with the value that it replaced.
     let marks = record.mark.max(ctx.mark).map_or(Hlc::ZERO, |(time, _)| time);
     let time = time_above(clock, meta, [record.hi, ctx.hi, marks]);
     let dot = Dot { actor: me, counter };
@@ -87,19 +87,18 @@ pub fn mint(record: &mut Record, input: MintInput<'_>) -> Result<Write, MintErro
     Ok(write)
 }
 
-/// The time of a write: above all times with which it can be compared.
+/// The timestamp of a write: at least `clock`, and above the slot's floors and all `known` times.
 pub(super) fn time_above<const N: usize>(clock: Hlc, meta: &SlotMeta, known: [Hlc; N]) -> Hlc {
     let floors = [meta.fence, meta.watermark, meta.time_floor].into_iter().chain(known);
     floors.fold(clock, |time, floor| time.max(floor.next()))
 }
 
-/// Whether the dots of a record or token that arrives prove that this server has forgotten a write of its own (rule
-/// R18).
+/// Whether the dots of an incoming record or token prove that this server has forgotten a write of its own (rule R18).
 pub fn amnesia(known: &Record, meta: &SlotMeta, me: Actor, arriving: &DotSet) -> bool {
     arriving.top(me) > known.seen.top(me).max(meta.used(me))
 }
 
-/// The context of the write: for a plain one all that the coordinator knows, for a causal one what its token covers.
+/// The context of the write: all that the coordinator knows for a plain write, and the client's token for a causal write.
 fn context(record: &Record, intent: Intent<'_>) -> (Kind, Token) {
     match intent {
         Intent::Plain { learned } => {
@@ -113,8 +112,8 @@ fn context(record: &Record, intent: Intent<'_>) -> (Kind, Token) {
     }
 }
 
-/// Whether the write would exceed the limit of versions. Joins can lead above the limit. Then a write that does not
-/// increase the number is accepted, because only such writes can reduce it again.
+/// Whether the write would exceed the limit of versions. Joins can push a record above the limit. Then a write that does not increase the
+/// number is accepted, because only such writes can reduce the number again.
 fn too_many_siblings(record: &Record, write: &Write) -> bool {
     if record.versions.len() < SIBLINGS {
         return false;

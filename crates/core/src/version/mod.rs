@@ -20,7 +20,7 @@
 //! | `digest` | the digest of a record, to compare replicas |
 //! | `clock` | the clock of a version, as clients see it |
 //! | `codec` | the stored and sent forms (`docs/formats/record.md`, `docs/formats/token.md`) |
-//! | `trim` | what a too long token in the reply to a write leaves out |
+//! | `trim` | which ranges are dropped from an oversized token in the reply to a write |
 //!
 //! Sources: Preguiça, Baquero et al., "Dotted Version Vectors" (2010, 2012); Kulkarni et al. (2014) for hybrid logical
 //! time. The rules are in `docs/internals/versions.md`.

@@ -1,9 +1,9 @@
 //! A record is what a replica keeps of a key. Replicas combine what they know only by joining records (rule R1).
 //! [`Record::check`] has the invariants.
 //!
-//! If only one record has a version and the other has seen its dot, the version was replaced or deleted there, so it is
-//! dropped. Times are compared only for the mark: of plain versions only the one that is the mark stays. The order,
-//! grouping and repetition of joins make no difference, so a record depends only on which writes it includes.
+//! If one record has a version and the other record has seen only its dot, the version was replaced or deleted, so the join drops it. Times
+//! are compared only for the mark: the only plain version that stays is the mark. The order, grouping and repetition of joins make no
+//! difference, so a record depends only on which writes it includes.
 
 use super::{COUNTER_MAX, DotRange, DotSet, Retries, Token, Write};
 use crate::{hlc::Hlc, ids::Dot};
@@ -34,26 +34,26 @@ pub enum Value {
 /// One of the concurrent values of a key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Version {
-    /// The name of its write.
+    /// The dot of the write that created the version.
     pub dot: Dot,
-    /// The dots that its writer had seen. It has replaced them.
+    /// The dots that the writer had seen. This version has replaced them.
     pub ctx: DotSet,
     /// When it was written.
     pub time: Hlc,
-    /// The instant from which it is hidden, in wall-clock milliseconds.
+    /// When the version expires, in wall-clock milliseconds.
     pub expires_ms: Option<u64>,
     /// Whether a causal or a plain write created it.
     pub kind: Kind,
-    /// For a causal or decided version: the highest plain write that its writer knew. With it the version can be sent
-    /// again as the write that it was. `None`: not known, because an older version of Clockwise has stored it. Always
-    /// `None` for any other plain version, which is itself above all plain writes that its writer knew.
+    /// For a causal or decided version: the highest plain write that its writer knew. It allows the original write to be rebuilt from the
+    /// version. `None`: not known, because an older release of Clockwise stored the version. Always `None` for any other plain version,
+    /// which is itself above all plain writes that its writer knew.
     pub cmark: Option<Mark>,
     /// Its value.
     pub value: Value,
 }
 
 impl Version {
-    /// Whether it is hidden at this instant.
+    /// Whether the version has expired at `wall_ms`.
     pub fn expired(&self, wall_ms: u64) -> bool {
         self.expires_ms.is_some_and(|at| at <= wall_ms) || self.value == Value::Freed
     }
@@ -97,7 +97,7 @@ impl Record {
         Token { seen: self.seen.clone(), mark: self.mark, hi: self.hi }
     }
 
-    /// All dots that the record has ever included, except those of the causal versions that are there.
+    /// All dots that the record has ever included, except the dots of its current causal versions.
     pub fn seen_beside_causal(&self) -> DotSet {
         let causal = self.versions.iter().filter(|version| version.kind == Kind::Causal);
         causal.fold(self.seen.clone(), |seen, version| seen.without(version.dot))
@@ -137,7 +137,7 @@ impl Record {
         self.keep_winners();
     }
 
-    /// Keeps the retry tokens of the higher ballot, which include those of the lower.
+    /// Keeps the retry tokens of the higher ballot, which include the tokens of the lower ballot.
     pub(crate) fn join_retries(&mut self, other: Option<&(Dot, Arc<Retries>)>) {
         let by = |retries: Option<&(Dot, Arc<Retries>)>| retries.map(|(by, _)| *by);
         if by(other) > by(self.retries.as_ref()) {
@@ -188,9 +188,8 @@ impl Record {
         self.versions.retain(|it| it.kind == Kind::Causal || mark == Some(it.rank()));
     }
 
-    /// Checks the invariants that `docs/internals/versions.md` lists under "Invariants of a record". The error
-    /// names the one that is broken. That is due to a bug, or to a peer that sends wrong data. Nothing is repaired
-    /// here.
+    /// Checks the invariants that `docs/internals/versions.md` lists under "Invariants of a record". The error names the broken invariant.
+    /// The cause is a bug, or a peer that sends wrong data. Nothing is repaired here.
     pub fn check(&self) -> Result<(), &'static str> {
         ensure(self.seen.is_well_formed(), "seen: ranges sorted, disjoint, maximal, counters in bounds")?;
         if self.is_empty() {

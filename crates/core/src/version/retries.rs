@@ -1,10 +1,10 @@
 //! The retry tokens that a record remembers, so that a repeated read-modify-write takes effect once (rule R34).
 //!
-//! Only decided writes change the list, and each carries all of it. So of two records, the one with the later decision
-//! has the tokens of both. The list outlives plain writes and deletes of the key.
+//! Only decided writes change the list, and each carries the whole list. So of two records, the one with the later decision has the tokens
+//! of both. The list outlives plain writes and deletes of the key.
 //!
-//! A name that is not in the list is either new or at most the floor. Older versions know only the first form, which has no
-//! times of use and so forgets names in the order in which they were made.
+//! A name that is not in the list is new, unless it is at or below the floor: then it may have been evicted. Older releases know only the
+//! first form of the list, which has no last-use times and so evicts names in the order of their creation.
 
 use super::Repeated;
 use crate::limits::{RETRIES, RETRIES_IN_USE, RETRY_ANSWER_BYTES, RETRY_MS, RETRY_SINGLE_MS};
@@ -68,7 +68,7 @@ pub struct Retries {
     pub floor: u128,
     /// In the order of the names; at most [`RETRIES`] in the first form, else [`RETRIES_IN_USE`].
     pub list: Vec<Retry>,
-    /// The second form: names are forgotten by their last use. Only if all members can read it.
+    /// The second form: names are evicted least recently used first. Set only if all members can read this form.
     pub by_use: bool,
     /// Set if the write that carries this list only repeats the present value. Only in the second form.
     pub repeated: Option<Repeated>,
@@ -107,8 +107,7 @@ impl Retries {
             true => RetryOutcome::Replied(Bytes::copy_from_slice(answer)),
             false => RetryOutcome::Done,
         };
-        // A name from a clock that is ahead is evicted last: the floor would rise above the names
-        // that other clients make now.
+        // A name from a clock that is ahead is evicted last. Otherwise the floor would rise above the names that other clients make now.
         let used_ms = RetryToken::made_ms(token.name).max(if self.by_use { wall_ms } else { 0 });
         let retry = Retry { name: token.name, number: token.number, ended, is_new: true, used_ms };
         match self.list.binary_search_by_key(&token.name, |retry| retry.name) {
@@ -168,7 +167,7 @@ impl Retries {
             stays
         });
         self.floor = floor;
-        // Each decided write carries the whole list, so it is long only while many clients need that.
+        // Each decided write carries the whole list, so idle names are evicted to keep it short.
         let is_idle =
             |retry: &Retry| retry.is_single() && retry.used_ms.saturating_add(RETRY_SINGLE_MS) < wall_ms;
         for _ in RETRIES..self.singles() {

@@ -1,13 +1,13 @@
-//! Tells whether a key was written between two reads, also if it has the same value again. `WATCH` needs that.
+//! Tells whether a key was written between two reads, even if it has the same value again. `WATCH` needs that.
 //!
-//! A decided write that only repeats the value is no write for clients. It carries the revision that the key had before, and
-//! the record has that revision until anything else is written. A collected record has the revision of an empty one: callers
-//! must read often enough to see a tombstone before it goes.
+//! A decided write that only repeats the value does not count as a write for clients. It carries the revision that the key had before, and
+//! the record has that revision until anything else is written. A collected record has the revision of an empty one: callers must read
+//! often enough to see a tombstone before GC removes it.
 
 use super::{Mark, Record};
 use crate::{hlc::Hlc, sip::Sip};
 
-/// How far the writes of a key have come. Every write that changes what `GET` returns raises one of the two parts.
+/// A key's position in its history of writes. Every write that changes what `GET` returns raises one of the two fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Revision {
     /// As in [`Record`].
@@ -23,13 +23,12 @@ impl Revision {
     }
 }
 
-/// What a decided write notes if it changes nothing.
+/// What a decided write carries if it does not change the value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Repeated {
-    /// The revision of the record from which it was computed.
+    /// The revision of the record from which the write was computed.
     pub revision: Revision,
-    /// A digest of the dots of that record, without those of decided writes. It shows later causal writes, which leave the
-    /// mark as it is.
+    /// A digest of the dots of that record, without those of decided writes. It reveals later causal writes, which do not change the mark.
     pub undecided: u64,
 }
 

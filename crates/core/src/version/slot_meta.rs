@@ -117,8 +117,8 @@ impl SlotMeta {
         self.used = self.used.max(counter);
     }
 
-    /// This metadata, raised by the same server's metadata of the slot in its other role, as owner or as stand-in.
-    /// Writes that it minted in that role may exist on other servers without being visible in this role.
+    /// This metadata, raised by the same server's metadata of the slot in its other role, as owner or as stand-in. Writes minted in the
+    /// other role may exist on other servers without being visible here.
     pub fn beside(mut self, me: Actor, other: &SlotMeta) -> SlotMeta {
         self.time_floor = self.time_floor.max(other.time_floor).max(other.fence).max(other.watermark);
         if other.used(me) > 0 {

@@ -30,7 +30,7 @@ pub enum Payload {
 pub struct Write {
     /// The key.
     pub key: Bytes,
-    /// Its name.
+    /// The write's unique name.
     pub dot: Dot,
     /// The write claims the unused counters from `lo` up to its own, so that they leave no gap (rule R13).
     pub lo: u64,
@@ -59,7 +59,7 @@ impl Write {
         Record { seen, mark: self.mark(), hi: self.time, versions, retries: self.named_retries() }
     }
 
-    /// The retries as a record has them.
+    /// The retry tokens with this write's dot, as a record stores them.
     pub(crate) fn named_retries(&self) -> Option<(Dot, Arc<Retries>)> {
         self.retries.clone().map(|retries| (self.dot, retries))
     }
@@ -77,9 +77,8 @@ impl Write {
         Token { seen, mark: self.mark(), hi: self.time }.trimmed(self.dot)
     }
 
-    /// The order of a plain write among plain writes; the last one wins. That is its time and its
-    /// dot. A decided write ranks directly behind the plain write from which it was computed, so
-    /// that no clock can place it behind a plain write that it does not know.
+    /// The order of a plain write among plain writes: by time, then by dot. The highest wins. A decided write ranks directly after the
+    /// plain write from which it was computed, so that no clock can rank it above a plain write that it has not seen.
     pub fn rank(&self) -> (Hlc, Dot) {
         rank(self.dot, self.time, self.cmark)
     }
@@ -119,12 +118,12 @@ impl Write {
         })
     }
 
-    /// Adds to `out` writes that repeat everything in a record that is later than an instant: later versions as in
-    /// [`Write::again`], and deletes for dots without a version. Returns how many versions cannot be repeated.
+    /// Appends to `out` writes that reproduce everything in a record later than `after`: versions as in [`Write::again`], and deletes for
+    /// dots without a version. Returns how many versions cannot be reproduced.
     ///
-    /// A record does not say which write has removed which version. So there is one delete for each actor, with its
-    /// highest dot that has no version. The context of each delete has all dots without a version. A replica that lacks
-    /// any of these highest dots joins that delete, and with it all the others.
+    /// A record does not say which write has removed which version. So there is one delete for each actor, with its highest dot that has no
+    /// version. The context of each delete has all dots without a version. A replica that lacks any of these highest dots joins that
+    /// delete, and so learns all other dots without a version.
     pub fn all_again(key: &Bytes, record: &Record, after: Hlc, epoch: Epoch, out: &mut Vec<Write>) -> u64 {
         if record.hi <= after {
             return 0;
@@ -172,13 +171,12 @@ impl Write {
         Write::again(&key, version, epoch).filter(|_| is_all && record.retries.is_none())
     }
 
-    /// The write that created this version of a key. It differs from the original in the epoch, by which no replica
-    /// judges a write, and does not claim counters below its own. `None`: the value was freed, or it is not known which
-    /// plain writes the writer had seen.
+    /// The write that created this version of a key. Unlike the original, it has the given epoch, which no replica checks, and claims no
+    /// counters below its own. `None`: the value was freed, or it is not known which plain writes the writer had seen.
     pub fn again(key: &Bytes, version: &Version, epoch: Epoch) -> Option<Write> {
         let Value::Bytes(bytes) = &version.value else { return None };
         let cmark = match version.kind {
-            // Not needed: the time and dot of the write itself are above it.
+            // The writer's mark is not needed: the write's own time and dot are above it.
             Kind::Register if !version.dot.actor.decides() => None,
             // A writer that had seen nothing had seen no plain write.
             Kind::Causal if version.ctx.is_empty() => None,

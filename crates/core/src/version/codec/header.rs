@@ -60,10 +60,10 @@ impl Rest<'_> {
         Some(Actor { member: MemberNumber(u32::try_from(member).ok()?), incarnation })
     }
 
-    /// A set with one range for each actor, from 1. Nearly all sets are like that.
+    /// Reads a set that has one range for each actor, starting at 1. Nearly all sets have that form.
     fn dots(&mut self) -> Option<DotSet> {
         let (mut dots, mut member) = (DotSet::EMPTY, 0);
-        // A write may add a range, and its record is not checked again.
+        // Stay below the limit: a write may add a range, and the resulting record is not checked again.
         for _ in 0..self.u64().filter(|actors| *actors < DOT_RANGES as u64)? {
             let head = self.u64()?;
             member += head >> 2;
@@ -132,8 +132,8 @@ impl RecordHeader {
 }
 
 impl Record {
-    /// Where the stored form of a record has the value that a read returns at this instant. The inner `None` means that there is
-    /// no value. `None`: the record must be decoded.
+    /// The position, in a stored record, of the value that a read returns at `wall_ms`. `Some(None)`: there is no value. `None`: the record
+    /// must be decoded.
     #[inline]
     pub(crate) fn value_at(
         stored: &[u8],
@@ -145,7 +145,7 @@ impl Record {
             if expires_ms <= wall_ms {
                 return Some(None);
             }
-            // Other owners may have collected it already, if this server's clock is behind.
+            // Other owners may have collected the record already, if this server's clock is behind.
             if expires_ms <= watermark().wall_ms() {
                 return None;
             }
@@ -158,7 +158,7 @@ impl Record {
         if stored.is_empty() {
             return Some(ValueView::default());
         }
-        // The latest time comes first.
+        // Skips `hi`, the first field.
         let mut rest = Rest(stored.strip_prefix(&[FORMAT])?.get(size_of::<u64>()..)?);
         rest.skip_dots()?;
         rest.skip_mark()?;

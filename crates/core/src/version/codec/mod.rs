@@ -48,7 +48,7 @@ fn get_bytes(reader: &mut Reader, limit: usize) -> Result<Bytes, Malformed> {
     if length > limit { Err(Malformed) } else { reader.take(length) }
 }
 
-/// Eight bytes, because a present time would take nine as a varint.
+/// Fixed eight bytes, because a current timestamp would take nine as a varint.
 pub(super) fn put_time(out: &mut Vec<u8>, time: Hlc) {
     out.extend_from_slice(&time.0.to_le_bytes());
 }

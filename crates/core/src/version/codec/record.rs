@@ -18,9 +18,9 @@ use crate::{
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 
-/// First byte.
+/// The first byte of a record without retry tokens.
 pub(super) const FORMAT: u8 = 1;
-/// First byte of a record that has retries.
+/// The first byte of a record with retry tokens.
 const WITH_RETRIES: u8 = 2;
 
 pub(super) const REGISTER: u8 = 1;
@@ -28,8 +28,8 @@ pub(super) const EXPIRES: u8 = 1 << 1;
 pub(super) const FREED: u8 = 1 << 2;
 /// The context is `seen` without the version's own dot.
 pub(super) const REST_OF_SEEN: u8 = 1 << 3;
-/// The mark that the writer of a causal or decided version knew follows. It is missing in causal versions that an older
-/// version of Clockwise has stored.
+/// The version includes the mark that its writer knew. Set for causal and decided versions, except for causal versions that an older
+/// release of Clockwise has stored.
 pub(super) const MARKED: u8 = 1 << 4;
 const FLAGS: u8 = REGISTER | EXPIRES | FREED | REST_OF_SEEN | MARKED;
 
@@ -37,11 +37,11 @@ const FLAGS: u8 = REGISTER | EXPIRES | FREED | REST_OF_SEEN | MARKED;
 const VERSION_BYTES: usize = 48;
 /// More than a range in a set of dots takes: two numbers of up to five bytes and two of up to ten.
 const RANGE_BYTES: usize = 32;
-/// Memory is reserved for at most this many versions, whatever number the record announces.
+/// Memory is reserved for at most this many versions, whatever number the record claims to have.
 const EXPECTED_VERSIONS: u64 = 4;
 
 impl Record {
-    /// Whether its stored form would exceed [`RECORD_BYTES`].
+    /// Whether the stored form would exceed [`RECORD_BYTES`].
     pub fn is_too_large(&self) -> bool {
         // An upper bound is enough for most records, without encoding them.
         let ranges =
@@ -63,7 +63,7 @@ impl Record {
         Some(Hlc(u64::from_le_bytes(*time)))
     }
 
-    /// Appends the stored form. That of the empty record has no bytes.
+    /// Appends the stored form. The empty record takes no bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         if self.is_empty() {
             return;

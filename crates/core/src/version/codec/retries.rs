@@ -14,12 +14,12 @@ const DONE: u8 = 1;
 const UNCLEAR: u8 = 2;
 const NEW: u8 = 1 << 2;
 
-/// Stands where the first form has its number of names.
+/// Marks the second form. It takes the position of the first form's number of names.
 const SECOND_FORM: u64 = 129;
 const _: () = assert!(SECOND_FORM > RETRIES as u64);
 
 impl Retries {
-    /// About how long the encoded form is.
+    /// An estimate of the encoded size, in bytes.
     pub(super) fn encoded_bytes(&self) -> usize {
         80 + self.list.len() * (32 + RETRY_ANSWER_BYTES)
     }

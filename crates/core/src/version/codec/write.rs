@@ -10,7 +10,6 @@ use crate::{
 };
 use alloc::{sync::Arc, vec::Vec};
 
-/// First byte.
 const FORMAT: u8 = 1;
 
 const REGISTER: u8 = 1;
