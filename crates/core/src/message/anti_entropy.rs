@@ -1,7 +1,7 @@
 //! Messages with which one owner finds out what it lacks and fetches it from another: for anti-entropy, GC rounds and
 //! rebuilds.
 //!
-//! Every question has a session of the requester, which the answer returns. The slot is in the message around it.
+//! Every request carries the requester's session id, which the answer echoes. The slot is in the enclosing message.
 
 use super::Stamp;
 use crate::{hlc::Hlc, tree::Sum, version::Write};
@@ -17,18 +17,18 @@ pub struct Watermarks {
     pub watermark: Hlc,
 }
 
-/// A question or an answer.
+/// A request or an answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Exchange {
-    /// Asks whether the receiver has the same total of roots, over all slots of a cell that both servers own. The slot
-    /// of the message is one of the cell.
+    /// Asks whether the receiver has the same total of roots, over all slots of a cell that both servers own. The message's slot identifies
+    /// the cell.
     Roots {
         /// The session.
         session: u64,
         /// The sum, modulo 2^128.
         root: u128,
     },
-    /// The answer: a sum for each group of slots of the cell; none if the total is the same.
+    /// The answer to `Roots`: a sum for each group of slots of the cell; none if the total is the same.
     Groups {
         /// The session.
         session: u64,
@@ -42,7 +42,7 @@ pub enum Exchange {
         /// The group.
         group: u8,
     },
-    /// The answer.
+    /// The answer to `Slots`.
     SlotRoots {
         /// The session.
         session: u64,
@@ -61,7 +61,7 @@ pub enum Exchange {
         /// slot meanwhile.
         watch: bool,
     },
-    /// The answer.
+    /// The answer to `Sums`.
     SlotSums {
         /// The session.
         session: u64,
@@ -82,7 +82,7 @@ pub enum Exchange {
         /// in, and a record that cannot be read ends the list with [`Exchange::Unreadable`].
         above: Option<Hlc>,
     },
-    /// The answer.
+    /// The answer to `Keys`.
     KeyList {
         /// The session.
         session: u64,
@@ -100,18 +100,18 @@ pub enum Exchange {
         /// The keys.
         keys: Vec<Bytes>,
     },
-    /// The answer. Records that cannot be read, or do not fit into one answer, are missing.
+    /// The answer to `Want`. Records that cannot be read, or do not fit into one answer, are missing.
     Records {
         /// The session.
         session: u64,
-        /// The state of the answering owner's slot before it read them.
+        /// The state of the answering owner's slot before it read the records.
         stamp: Stamp,
         /// Keys with their encoded records.
         records: Vec<(Bytes, Bytes)>,
     },
     /// Asks for all records of a slot, in pages, to rebuild it.
     Rebuild {
-        /// Identifies the question.
+        /// The session.
         session: u64,
         /// The requester's write fence and GC watermark.
         watermarks: Watermarks,
@@ -120,7 +120,7 @@ pub enum Exchange {
     },
     /// The answer of an owner whose copy is complete.
     Rebuilt {
-        /// Identifies the question.
+        /// The session.
         session: u64,
         /// The state of the answering owner's slot before it read the records.
         stamp: Stamp,
@@ -131,7 +131,7 @@ pub enum Exchange {
     },
     /// The answer of an owner that is rebuilding the slot itself: the writes in its buffer.
     Buffered {
-        /// Identifies the question.
+        /// The session.
         session: u64,
         /// In the order of their keys.
         writes: Vec<Write>,
@@ -156,7 +156,7 @@ pub enum Exchange {
 }
 
 impl Exchange {
-    /// Whether it answers a question.
+    /// Whether this is an answer and not a request.
     pub fn is_answer(&self) -> bool {
         match self {
             Exchange::Roots { .. }

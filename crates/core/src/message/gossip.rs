@@ -35,7 +35,7 @@ pub struct MemberProgress {
     pub held: u64,
 }
 
-/// A heartbeat that has stood still for too long, as one server sees it.
+/// A heartbeat that has been stalled for too long, as one server sees it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Suspicion {
     /// The member whose heartbeat it is.
@@ -52,27 +52,27 @@ pub struct GossipState {
     /// A hash of that layout.
     pub layout: u64,
     /// Bytes stored, bytes free on the disk, keys, [`GossipState::ready`], [`GossipState::protocol`], [`GossipState::report`], hints, and
-    /// [`GossipState::condition`]. Servers pass on numbers that they do not know.
+    /// [`GossipState::condition`]. Servers pass on fields that they do not understand.
     pub load: SmallVec<[u64; GOSSIP_LOADS]>,
     /// Its addresses.
     pub addresses: Addresses,
-    /// Heartbeats that have stood still for too long, by member.
+    /// Heartbeats that have been stalled for too long, by member.
     pub suspects: Vec<Suspicion>,
 }
 
-/// The place of [`GossipState::ready`] in the load.
+/// The index of [`GossipState::ready`] in the load.
 pub(crate) const READY: usize = 3;
 
-/// The place of [`GossipState::protocol`] in the load.
+/// The index of [`GossipState::protocol`] in the load.
 const PROTOCOL: usize = READY + 1;
 
-/// The place of [`GossipState::report`] in the load.
+/// The index of [`GossipState::report`] in the load.
 pub(crate) const REPORT: usize = PROTOCOL + 1;
 
-/// The place of the number of hints that the server holds.
+/// The index of the server's hint count in the load.
 pub(crate) const HINTS: usize = REPORT + 1;
 
-/// The place of [`GossipState::condition`] in the load.
+/// The index of [`GossipState::condition`] in the load.
 pub(crate) const CONDITION: usize = HINTS + 1;
 
 const _: () = assert!(CONDITION < GOSSIP_LOADS);
@@ -88,7 +88,7 @@ pub enum ProtocolLevel {
     /// Drain notices, proposers by routing map, and the messages and records that keep locks, watched keys and retry tokens
     /// right at every consistency level.
     V3,
-    /// Changes that carry a command as its arguments.
+    /// Read-modify-writes that carry a command as its arguments.
     V4,
 }
 
@@ -150,7 +150,7 @@ impl GossipState {
         ProtocolLevel::from_bits(self.load.get(PROTOCOL).copied().unwrap_or(0))
     }
 
-    /// The last epoch under which the server has done its part, so that a change of the layout can go on.
+    /// The last epoch in which the server has done its part of a layout change, so that the change can continue.
     pub fn ready(&self) -> Epoch {
         Epoch(self.load.get(READY).copied().unwrap_or(0))
     }
@@ -185,7 +185,7 @@ pub enum GossipMessage {
         /// The sender first, then as many others as fit.
         marks: Vec<MemberProgress>,
     },
-    /// The answer: what the digest lacks, and what the sender wants.
+    /// The answer: what the digest lacks, and a request for newer entries.
     News {
         /// Higher beats than in the digest.
         marks: Vec<MemberProgress>,
@@ -194,7 +194,7 @@ pub enum GossipMessage {
         /// Members whose newer entries the sender of the digest has.
         wants: Vec<MemberNumber>,
     },
-    /// The last message: the entries that were wanted.
+    /// The last message: the requested entries.
     Entries {
         /// The entries.
         entries: Vec<GossipEntry>,
@@ -205,7 +205,7 @@ pub enum GossipMessage {
 pub(crate) const FRAME_BYTES: usize = 1 + 3 * 3;
 const MEMBER_BYTES: usize = 5;
 const BEAT_BYTES: usize = 5 + 10;
-/// The longest entry.
+/// An upper bound on the encoded size of an entry.
 const ENTRY_BYTES: usize = MEMBER_BYTES
     + BEAT_BYTES
     + (10 + 8)

@@ -37,7 +37,7 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-/// Identifies an operation of the shard that asks. The answer returns it unchanged.
+/// Identifies an operation of the requesting shard. The answer returns it unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct OpId(pub u64);
 
@@ -52,7 +52,7 @@ const _: () = assert!(STARTS_BITS + GENERATION_BITS + ENTRY_BITS == u64::BITS);
 const _: () = assert!(ALL_OPERATIONS + OPERATIONS < NO_ENTRY as usize);
 
 impl OpId {
-    /// The id of an operation. `starts` identifies the process, because peers may still answer to an earlier one.
+    /// The id of an operation. `starts` identifies the process, because peers may still send answers meant for an earlier process.
     pub(crate) fn new(starts: u32, entry: u32, generation: u32) -> OpId {
         let starts = u64::from(starts) << (GENERATION_BITS + ENTRY_BITS);
         let generation = u64::from(generation & ((1 << GENERATION_BITS) - 1)) << ENTRY_BITS;
@@ -120,8 +120,7 @@ impl Message {
     }
 }
 
-/// The state of the sender's slot before a record was read. The receiver decides by it whether it may join the record
-/// (rule R5).
+/// The state of the sender's slot before a record was read. The receiver uses it to decide whether it may join the record (rule R5).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stamp {
     /// The epoch of the sender's layout.
@@ -148,7 +147,7 @@ pub struct StampedRecord {
 /// The answer of a replica or stand-in to a write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WriteVerdict {
-    /// The receiver has the write, perhaps since an earlier attempt.
+    /// The receiver has the write, perhaps from an earlier attempt.
     Taken {
         /// Whether the write is on the receiver's disk.
         durable: bool,
@@ -188,8 +187,8 @@ pub enum RepairVerdict {
         /// Whether they are on its disk.
         durable: bool,
     },
-    /// Nothing was applied: a stamp has lower watermarks than the owner. The coordinator must raise
-    /// them to these values and read again.
+    /// Nothing was applied: a stamp has lower watermarks than the owner. The coordinator must raise the watermarks to these values and read
+    /// again.
     Again {
         /// The owner's write fence.
         fence: Hlc,
@@ -330,12 +329,12 @@ pub enum Body {
     Hint {
         /// The operation that waits for the answer; `None` if enough owners have the write.
         op: Option<OpId>,
-        /// The owners that it is for.
+        /// The owners that the hint is for.
         targets: SmallVec<[MemberNumber; 2]>,
         /// The write; holds the key.
         write: Arc<Write>,
     },
-    /// Hints for the receiver, which owns the slot. It judges each write on its own.
+    /// Hints for the receiver, which owns the slot. It accepts or refuses each write separately.
     Deliver {
         /// The delivery.
         op: OpId,
@@ -353,12 +352,12 @@ pub enum Body {
     },
     /// The receiver, which owns the message's slot, has missed a write there for which no stand-in has a hint.
     Behind,
-    /// Nothing was applied: the refused message was sent under an older layout than that of this server.
+    /// Nothing was applied: the refused message was sent under an older layout than the replying server's.
     StaleEpoch {
         /// The operation that was refused, if it named one.
         op: Option<OpId>,
     },
-    /// Nothing was applied: the refused message was sent under a layout that this server does not have yet.
+    /// Nothing was applied: the refused message was sent under a layout that the replying server does not have yet.
     NeedLayout {
         /// The operation that was refused, if it named one.
         op: Option<OpId>,
@@ -377,7 +376,7 @@ pub enum Body {
         /// Live keys.
         keys: u64,
     },
-    /// Asks for the live keys of slots of the cell of the message's slot.
+    /// Asks for the live keys in ranges of slots, within the cell of the message's slot.
     List {
         /// The operation.
         op: OpId,
@@ -399,7 +398,7 @@ pub enum Body {
     Prepare {
         /// The operation.
         op: OpId,
-        /// The number of the first proposal under the promise, less 1.
+        /// The ballot. The first proposal under the promise has this number plus 1.
         number: u64,
         /// The proposer's watermarks for the slot.
         watermarks: Watermarks,
@@ -414,8 +413,8 @@ pub enum Body {
         watermark: Hlc,
         /// The write only repeats the present plain value. All causal versions stay, also those outside its context.
         repeats: bool,
-        /// The write was computed from a majority's state that was read after its read-modify-writes arrived. So an
-        /// unknown plain write that wins over it is concurrent with them (rule R37).
+        /// The write was computed from a majority's state that was read after its read-modify-writes arrived. So any unseen plain write
+        /// that wins over this write is concurrent with the read-modify-writes (rule R37).
         current: bool,
         /// The write; holds the key and the number of the proposal.
         write: Arc<Write>,
@@ -424,7 +423,7 @@ pub enum Body {
     Vote {
         /// The operation.
         op: OpId,
-        /// The number in the question.
+        /// The ballot or proposal number in the request.
         number: u64,
         /// The promise, acceptance or refusal.
         vote: Vote,
@@ -446,13 +445,13 @@ pub enum Body {
         /// The wall clock of the machine that answers, in milliseconds.
         wall_ms: u64,
     },
-    /// Goes before the answer to a ping while the sender's disk is full. Valid under any layout.
+    /// Precedes the answer to a ping while the sender's disk is full. Valid under any layout.
     DiskFull,
     /// Like [`Body::DiskFull`], if the disk is too full even for deletes.
     DiskExhausted,
-    /// The sender stops, and takes no new work in the cell of the message's slot. Valid under any layout.
+    /// The sender is shutting down, and takes no new work in the cell of the message's slot. Valid under any layout.
     Stopping,
-    /// The answer: no operation of that cell waits for the server that stops.
+    /// The answer to `Stopping`: no operation of that cell waits for the stopping server.
     Drained,
     /// Heartbeats and entries of members. Valid under any layout.
     Gossip(GossipMessage),

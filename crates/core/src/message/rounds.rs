@@ -4,8 +4,7 @@ use super::Watermarks;
 use crate::{hlc::Hlc, ids::MemberNumber};
 use alloc::vec::Vec;
 
-/// A step of a GC round. `round` identifies the round at its coordinator, which sends the questions and receives the
-/// answers.
+/// A step of a GC round. `round` identifies the round at its coordinator, which sends the requests and receives the answers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RoundStep {
     /// Asks for the floor: the time below which the receiver will neither accept nor create writes for this slot as a
@@ -14,7 +13,7 @@ pub enum RoundStep {
         /// The round.
         round: u64,
     },
-    /// The answer.
+    /// The answer to `Ask`.
     Floor {
         /// The round.
         round: u64,
@@ -23,19 +22,19 @@ pub enum RoundStep {
         /// No older write will come from the sender. `None`: it has not counted its hints yet.
         floor: Option<Hlc>,
     },
-    /// The coordinator wants all that an owner has up to an instant. The owner notes the incarnations, raises its write
-    /// fence to the instant and its GC watermark to the coordinator's, then answers.
+    /// The coordinator requests all of an owner's writes up to the time `upto`. The owner notes the incarnations, raises its write fence to
+    /// `upto` and its GC watermark to the coordinator's, then answers.
     Pull {
         /// The round.
         round: u64,
-        /// The instant.
+        /// The time up to which the round closes the slot.
         upto: Hlc,
         /// The coordinator's GC watermark.
         watermark: Hlc,
         /// The owners and the incarnations in which they take part.
         incarnations: Vec<(MemberNumber, u32)>,
     },
-    /// The answer. The coordinator fetches what the owner has, unless its own root is the same.
+    /// The answer to `Pull`. The coordinator fetches the owner's records, unless the two roots are equal.
     Pulled {
         /// The round.
         round: u64,
@@ -46,7 +45,7 @@ pub enum RoundStep {
         /// The root of its digest tree at its GC watermark; `None` if its sums are not known.
         root: Option<u128>,
     },
-    /// All owners have answered. The receiver fetches what the coordinator has, unless its own root is the same.
+    /// All owners have answered. The receiver fetches the coordinator's records, unless the two roots are equal.
     Push {
         /// The round.
         round: u64,
@@ -55,14 +54,14 @@ pub enum RoundStep {
         /// The root of its digest tree at its GC watermark; `None` if its sums are not known.
         root: Option<u128>,
     },
-    /// The answer, once all of that and the write fence are on disk.
+    /// The answer to `Push`, once the fetched records and the write fence are on disk.
     Confirm {
         /// The round.
         round: u64,
         /// The sender's incarnation.
         incarnation: u32,
     },
-    /// An answer instead of any other: the sender cannot take part in this round.
+    /// The answer to any request if the sender cannot take part in this round.
     Void {
         /// The round.
         round: u64,
