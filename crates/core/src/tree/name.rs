@@ -1,7 +1,7 @@
 //! Names of sums, which are leaves of the tree or buckets of time, and which sum a record belongs to.
 //!
-//! Leaves are numbered as in a binary heap: those at depth 4 are 16 to 31, and `name / 2` is the leaf from whose split
-//! a leaf comes. The names of buckets start at [`FIRST_BUCKET`] and hold the width and number of the bucket.
+//! Leaves are numbered as in a binary heap: those at depth 4 are 16 to 31, and `name / 2` is a leaf's parent. The names of buckets start at
+//! [`FIRST_BUCKET`] and hold the width and number of the bucket.
 
 use crate::{
     hlc::Hlc,
@@ -60,16 +60,16 @@ fn parts(bucket: u64) -> (u32, u64) {
     ((bucket & ((1 << WIDTH_BITS) - 1)) as u32, bucket >> WIDTH_BITS)
 }
 
-/// The bucket of a record that is dead from `die_ms` on, and whose latest time is `hi_ms`. The further these are apart,
-/// the wider is the bucket, so that a slot has only few buckets.
+/// The bucket of a record that is dead from `die_ms` on, and whose latest time is `hi_ms`. The further apart the two times are, the wider
+/// the bucket, so that a slot has few buckets.
 fn bucket(die_ms: u64, hi_ms: u64) -> u64 {
     let width_s = die_ms.saturating_sub(hi_ms) / 1_000 / 16;
     let width_log2 = width_s.checked_ilog2().unwrap_or(0).max(LEAST_WIDTH_LOG2);
     FIRST_BUCKET + (((die_ms / 1_000) >> width_log2) << WIDTH_BITS | u64::from(width_log2))
 }
 
-/// The time from which a record has no live version, in wall-clock milliseconds. `None` if it has a version that does
-/// not expire. While a client may send a change again, the record counts as alive.
+/// The time from which a record has no live version, in wall-clock milliseconds. `None` if it has a version that does not expire. While a
+/// client may retry a read-modify-write, the record counts as alive.
 pub fn die(record: &Record) -> Option<u64> {
     let stays_ms = record.retries.as_ref().map_or(0, |(_, retries)| retries.stays_ms());
     let latest = record.hi.wall_ms().max(stays_ms);
@@ -87,7 +87,7 @@ pub fn kept_until(written_ms: u64) -> Hlc {
     end(bucket(written_ms, written_ms)).expect("it is a bucket")
 }
 
-/// How many bits of items and sums count records. The others are from the digest.
+/// How many bits of items and sums count records. The other bits are from the digest.
 const COUNT_BITS: u32 = 32;
 
 /// How many records are in a sum.

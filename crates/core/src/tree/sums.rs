@@ -85,8 +85,8 @@ pub fn only_leaves(sums: &[Sum]) -> bool {
     sums.last().is_none_or(|last| last.name < FIRST_BUCKET)
 }
 
-/// The depth that a tree with this depth should change to if it has this many keys. The limits for splitting and
-/// merging are far apart, so that a tree rarely changes.
+/// The depth that a tree should have for this many keys, given its current `depth`. The thresholds for splitting and merging are far apart,
+/// so that the depth rarely changes.
 pub fn depth_for(keys: u64, depth: u8) -> u8 {
     let mut depth = depth.clamp(TREE_DEPTH_LEAST, TREE_DEPTH);
     let parts = |depth: u8| depth - TREE_DEPTH_LEAST;
@@ -177,8 +177,8 @@ pub fn bucket_ends(sums: &[Sum]) -> impl Iterator<Item = Hlc> + '_ {
     sums.iter().rev().map_while(|sum| end(sum.name))
 }
 
-/// About how many records are deleted or have expired: all in buckets that have begun. Some of these may not expire
-/// before the end of their bucket.
+/// About how many records are deleted or have expired: all records in buckets that have started. Some of them may expire only at the end of
+/// their bucket.
 pub fn gone(sums: &[Sum], now: Hlc) -> u64 {
     let buckets = sums.iter().rev().map_while(|sum| Some((start(sum.name)?, sum.value)));
     buckets.filter(|(start, _)| *start <= now).map(|(_, value)| records(value)).sum()
