@@ -102,7 +102,7 @@ pub enum Bug {
     LeavesWithHints,
     /// Hints do not go to the new owners of a slot.
     HintsNotForNewOwners,
-    /// A server that becomes a stand-in takes writes from times that a GC round may have closed.
+    /// A server that becomes a stand-in accepts writes with timestamps that a GC round may have closed.
     NewStandInTakesOldWrites,
     /// A member's ready report for an earlier record counts for the current record.
     OldReportCounts,

@@ -5,7 +5,7 @@
 //! [`Context::cover_quorums`] tells whether a set of old owners intersects every quorum. If a slot
 //! loses owners, the remaining owners catch up as well; rule R25 has the other cases.
 //!
-//! The roots of 128 slots are compared with one question. Only slots that differ are fetched.
+//! The roots of 128 slots are compared with one request. Only slots that differ are fetched.
 
 use crate::{
     bug::Bug,
@@ -25,7 +25,7 @@ use alloc::{
     vec::Vec,
 };
 
-/// Slots that are compared with one question: those of a cell in a group, with this old owner.
+/// The slots that one request compares with one old owner: a group of slots of one cell.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Group {
     owner: MemberNumber,
@@ -46,13 +46,13 @@ impl Group {
 /// The slots of a shard that have not caught up.
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
-    /// Whether `slots` is computed. A process may start in the middle of a change.
+    /// Whether `slots` is computed. A process may start in the middle of a layout change.
     begun: bool,
     /// For each slot that has not caught up: the old owners whose records are all here.
     slots: BTreeMap<Slot, Members>,
-    /// Groups that are not compared, and when they may be, in monotonic milliseconds.
+    /// Groups that are not compared yet, and the earliest time to compare each, in monotonic milliseconds.
     groups: BTreeMap<Group, u64>,
-    /// Questions about groups that have no answer yet, by session, and when they were sent.
+    /// Unanswered requests for groups, by session, and when they were sent.
     asked: BTreeMap<u64, (Group, u64)>,
     /// Slots that differ from an old owner's, and when they may be fetched.
     differ: BTreeMap<(Slot, MemberNumber), u64>,
@@ -65,7 +65,7 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
-    /// A new record is valid.
+    /// A new layout record has taken effect: finds the slots that must catch up.
     pub(crate) fn enter(&mut self, cx: &Context<'_>) {
         *self = CatchUp { begun: true, ..CatchUp::default() };
         if cx.layout_record.stage() != Stage::Joint || cx.config.bug.is(Bug::CaughtUpEarly) {
@@ -124,12 +124,12 @@ impl CatchUp {
         }
     }
 
-    /// Whether this question is about a group.
+    /// Whether this session belongs to a pending request for a group.
     pub(crate) fn is_asked(&self, session: u64) -> bool {
         self.asked.contains_key(&session)
     }
 
-    /// An old owner has answered a question about a group.
+    /// An old owner has answered a request for a group.
     pub(crate) fn answered(&mut self, from: MemberNumber, answer: Exchange, cx: &Context<'_>) {
         let Some((group, _)) = self.asked.remove(&answer.session()).filter(|(group, _)| group.owner == from)
         else {

@@ -1,7 +1,7 @@
 //! Read-modify-writes: requests that compute the new value of a key from the old one.
 //!
-//! This crate does not know what their bytes, the *change*, mean. The program that runs the shards passes a function
-//! that applies one, and every server must get the same result from it.
+//! This crate does not know what the encoded operation, the *change*, means. The program that runs the shards passes in a function that
+//! applies a change. That function must give the same result on every server.
 
 use bytes::Bytes;
 use core::hash::Hasher;
@@ -17,7 +17,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Tells the value with its expiry apart from all others.
+    /// A 128-bit hash of the value and its expiry.
     pub fn digest(&self) -> u128 {
         let mut hasher = SipHasher24::new();
         hasher.write_u64(self.expires_ms.unwrap_or(0));
@@ -29,7 +29,7 @@ impl Entry {
 /// What a change does to the value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// It stays as it is.
+    /// The value is unchanged.
     None,
     /// This is the new value.
     Set(Entry),
@@ -40,7 +40,7 @@ pub enum Effect {
 /// The result of a change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Changed {
-    /// What it does to the value.
+    /// What the change does to the value.
     pub effect: Effect,
     /// The answer for the client, in a form that only the program knows.
     pub reply: Bytes,
@@ -49,7 +49,7 @@ pub struct Changed {
 /// Applies a change to a value; `None` if the key does not exist. The last argument is the wall clock in milliseconds.
 pub type Apply = fn(&Bytes, Option<&Entry>, u64) -> Changed;
 
-/// Refuses to change anything. For programs without changes.
+/// An `Apply` that changes nothing, for programs without read-modify-writes.
 pub fn nothing(_: &Bytes, _: Option<&Entry>, _: u64) -> Changed {
     Changed { effect: Effect::None, reply: Bytes::new() }
 }

@@ -6,7 +6,6 @@ use crate::{
     limits::{CLOCK_SKEW_MS, HLC_MARGIN_MS, HLC_RESERVE_MS},
 };
 
-/// The clock.
 #[derive(Debug)]
 pub(crate) struct Clock {
     last: Hlc,
@@ -62,9 +61,9 @@ impl Clock {
         true
     }
 
-    /// The next reservation to make, once half of the present one is used up. Each is returned once. Reservations
-    /// follow the wall clock. If this clock is ahead of the wall clock, it gets only a small margin: a process starts
-    /// above the reservation, so a larger one would push the clock further ahead with every restart.
+    /// The next reservation to make, once half of the present one is used up. Each is returned once. Reservations follow the wall clock. If
+    /// this clock is ahead of the wall clock, it gets only a small margin: a process starts above the reservation, so a larger margin would
+    /// push the clock further ahead with every restart.
     pub(crate) fn wants(&mut self, now: Now) -> Option<Hlc> {
         let (wall_ms, last_ms) = (now.wall_ms, self.last.max(self.needed).wall_ms());
         let enough = (wall_ms + HLC_RESERVE_MS / 2).max(last_ms + HLC_MARGIN_MS / 2);
@@ -75,8 +74,8 @@ impl Clock {
         Some(self.asked)
     }
 
-    /// The latest time below which a stand-in may promise to create and accept nothing. A process that starts later
-    /// derives the promise from the reservation that it finds on disk.
+    /// The latest time below which a stand-in may promise to create and accept no writes. A process that starts later derives the promise
+    /// from the reservation that it finds on disk.
     pub(crate) fn promisable(&self, now: Now) -> Hlc {
         self.read(now).min(promisable(self.reserved))
     }
@@ -86,8 +85,8 @@ impl Clock {
         time <= self.reserved
     }
 
-    /// Lets the next reservation cover a time, unless no right clock can have given it out. A process that has just started
-    /// is ahead by up to a reservation.
+    /// Makes the next reservation cover `time`, unless no correct clock can have produced it. The clock of a process that has just started
+    /// is ahead by up to one reservation.
     pub(crate) fn need(&mut self, time: Hlc, now: Now) {
         if time.wall_ms() <= now.wall_ms + HLC_RESERVE_MS + 2 * CLOCK_SKEW_MS {
             self.needed = self.needed.max(time);

@@ -46,12 +46,11 @@ pub struct ShardConfig {
     /// Whether it is proven that no later process of this server exists. If not, the shard creates no write until
     /// `on_confirmed`.
     pub confirmed: bool,
-    /// How much work the shard holds at a time.
+    /// The sizes of the shard's tables.
     pub capacity: Capacity,
     /// Limits for the hints that the shard holds.
     pub hints: HintBudget,
-    /// Most bytes that the shard fetches in a second from other data centres, to repair its data and for changes of the
-    /// layout.
+    /// Most bytes that the shard fetches per second from other data centres, to repair its data and for layout changes.
     pub far_bytes_per_s: Option<u64>,
     /// Whether anti-entropy runs.
     pub anti_entropy: bool,

@@ -1,7 +1,7 @@
 //! Short-lived copies of records, without an allocation for each.
 //!
-//! Copies are slices of a buffer. The buffer is used again if all of them are gone when it is full, and stays in memory
-//! as long as one of them exists. So this is not for what is kept for long.
+//! Copies are slices of a buffer. A full buffer is reused if all its copies have been dropped, and stays in memory as long as one copy
+//! exists. So this is not for long-lived data.
 
 use crate::limits::COPIES_BYTES;
 use bytes::{Bytes, BytesMut};

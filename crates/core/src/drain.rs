@@ -1,7 +1,7 @@
 //! The orderly stop of a server, so that no request in flight loses its answer.
 //!
-//! A server that stops tells its peers, once for each of its cells. A peer then sends it no new work, and answers when the
-//! operations that waited for it have ended. The server closes its links when all peers have answered.
+//! A stopping server notifies its peers, once for each of its cells. A peer then sends the server no new work, and answers when the
+//! operations that waited for the server have ended. The server closes its links when all peers have answered.
 //!
 //! This module does not limit how long that takes: the program does.
 
@@ -20,12 +20,11 @@ use alloc::{
     vec::Vec,
 };
 
-/// A peer that stops.
 #[derive(Debug)]
 struct StoppingPeer {
-    /// The slots that name the cells for which it awaits an answer.
+    /// The cells for which the peer awaits an answer, each identified by one of its slots.
     cells: BTreeSet<Slot>,
-    /// The operations that waited for the peer when it announced its stop.
+    /// The operations that waited for the peer when its `Stopping` message arrived.
     operations: Vec<OpId>,
 }
 
@@ -50,12 +49,12 @@ impl Drain {
         }
     }
 
-    /// Whether this server stops.
+    /// Whether this server is shutting down.
     pub(crate) fn has_begun(&self) -> bool {
         self.awaited.is_some()
     }
 
-    /// Whether no peer waits for this server any more.
+    /// Whether all peers have answered this server's `Stopping` messages.
     pub(crate) fn is_done(&self) -> bool {
         self.awaited.as_ref().is_some_and(BTreeSet::is_empty)
     }
@@ -65,7 +64,7 @@ impl Drain {
         !self.leaving.is_empty()
     }
 
-    /// A peer stops.
+    /// A peer has sent `Stopping` for a cell.
     pub(crate) fn peer_stops(&mut self, peer: MemberNumber, cell: Slot, coordinator: &mut Coordinator) {
         let leaving = || StoppingPeer { cells: BTreeSet::new(), operations: coordinator.waiting_for(peer) };
         self.leaving.entry(peer).or_insert_with(leaving).cells.insert(cell);
@@ -84,7 +83,7 @@ impl Drain {
 
     /// Time passed: answers the peers for which no operation waits any more.
     pub(crate) fn tick(&mut self, coordinator: &mut Coordinator, cx: &mut Context<'_>) {
-        // A full link drops the question or the answer.
+        // Repeats `Stopping`, because a full link drops the request or the answer.
         self.awaited.iter().flatten().for_each(|&(peer, cell)| cx.send(peer, Some(cell), 0, Body::Stopping));
         self.leaving.retain(|&peer, leaving| {
             leaving.operations.retain(|op| coordinator.waits_for(*op, peer));

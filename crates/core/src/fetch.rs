@@ -35,13 +35,13 @@ pub(crate) struct Fetch {
     strict: Option<Hlc>,
     /// The names of the sums that differ; empty: all keys are compared.
     pub(crate) names: Vec<u64>,
-    /// A question is open.
+    /// A request is in flight.
     pub(crate) asked: bool,
     /// How many tasks have not ended yet.
     tasks: usize,
-    /// Keys whose records have to be asked for.
+    /// Keys whose records are still to be requested.
     to_request: VecDeque<Bytes>,
-    /// Keys whose records were asked for.
+    /// Keys whose records were requested.
     awaited: BTreeSet<Bytes>,
     /// The key after which the next list begins, if there is more.
     upto: Option<Bytes>,
@@ -66,7 +66,6 @@ pub(crate) enum FetchResult {
 }
 
 impl Fetch {
-    /// A fetch that has asked nothing yet.
     pub(crate) fn new(session: u64, slot: Slot, strict: Option<Hlc>) -> Fetch {
         Fetch {
             session,
@@ -83,7 +82,7 @@ impl Fetch {
         }
     }
 
-    /// The question for the sums.
+    /// The request for the sums.
     pub(crate) fn ask_sums(&mut self, cx: &Context<'_>) -> Exchange {
         self.asked = true;
         let watermarks = cx.watermarks(self.slot);
@@ -103,7 +102,7 @@ impl Fetch {
         Some(tree::differing(&cx.sums(self.slot)?, &theirs?, watermark))
     }
 
-    /// The question for the keys above this one.
+    /// The request for the keys above `after`.
     pub(crate) fn ask_keys(&mut self, after: Option<Bytes>) -> Exchange {
         self.asked = true;
         Exchange::Keys { session: self.session, names: self.names.clone(), after, above: self.strict }
@@ -127,7 +126,7 @@ impl Fetch {
             self.incomplete |= self.strict.is_some() || !awaited.is_empty();
             return 0;
         }
-        // Records that did not fit into the answer are asked for again.
+        // Records that did not fit into the answer are requested again.
         self.to_request.extend(awaited);
         let bytes = records.iter().map(|(key, record)| key.len() + record.len()).sum();
         for (key, record) in records {
@@ -164,7 +163,7 @@ impl Fetch {
         self.tasks == 0 && !self.asked
     }
 
-    /// The next question of an idle fetch; `None` at its end.
+    /// The next request of an idle fetch; `None` at its end.
     pub(crate) fn ask_next(&mut self, cx: &Context<'_>) -> Option<Exchange> {
         if self.to_request.is_empty() {
             return self.upto.take().map(|upto| self.ask_keys(Some(upto)));

@@ -9,15 +9,14 @@ use core::fmt;
 pub struct Now {
     /// Monotonic milliseconds since some fixed point of this process, for deadlines and timeouts.
     pub mono_ms: u64,
-    /// The time that the server goes by, in milliseconds since the Unix epoch: see [`crate::timekeeper`].
+    /// The server's effective wall-clock time, in milliseconds since the Unix epoch: see [`crate::timekeeper`].
     pub wall_ms: u64,
     /// What the machine's own wall clock shows, right or wrong. Only the timekeepers of other servers use it.
     pub machine_ms: u64,
 }
 
-/// The wall clock for expiries, if the latest time that they have seen is `latest_ms`. If the clock steps back by at
-/// most [`CLOCK_SKEW_MS`], the time stands still until the clock has caught up, so that no expired value is visible
-/// again.
+/// The wall-clock time for expiry checks, given the latest time used so far, `latest_ms`. If the clock steps back by at most
+/// [`CLOCK_SKEW_MS`], the result stays at `latest_ms` until the clock has caught up, so that no expired value reappears.
 pub fn steady_ms(latest_ms: u64, wall_ms: u64) -> u64 {
     match latest_ms.saturating_sub(wall_ms) {
         0..=CLOCK_SKEW_MS => latest_ms.max(wall_ms),

@@ -34,7 +34,7 @@ pub struct Identity {
 }
 
 const VERSION: u8 = 1;
-/// More than the starts that a majority of the other members can have missed.
+/// An upper bound on the number of starts that a majority of the other members can have missed.
 const UNMET_STARTS: u32 = 1_000;
 
 impl Identity {
@@ -43,15 +43,14 @@ impl Identity {
         Identity { node, incarnation: 1, starts: 1, reserved: Hlc::ZERO, clean: false, epoch: Epoch(0) }
     }
 
-    /// The identity of an empty folder that replaces a lost one. Nobody knows which writes the processes on the lost
-    /// folder have created, so the new incarnation is one that none of them can have had. For `met`, a majority of the
-    /// other members says up to which number of starts it has met the lost server, and the highest answer counts. It
-    /// covers every process that a majority has confirmed.
+    /// The identity of an empty folder that replaces a lost one. Nobody knows which writes the processes on the lost folder have created,
+    /// so the new incarnation is one that none of them can have had. `met` is the highest start count of the lost server that any of a
+    /// majority of the other members reports. That covers every process that a majority has confirmed.
     pub fn rejoin(node: NodeId, met: u32, epoch: Epoch, now: Now) -> Identity {
         let starts = met.saturating_add(UNMET_STARTS);
         Identity {
             node,
-            // The number of starts makes the difference if two folders are lost within a second.
+            // The number of starts keeps the incarnations distinct if two folders are lost within a second.
             incarnation: lone_incarnation(0, now.wall_ms).saturating_add(starts),
             starts,
             reserved: reservation(Hlc::ZERO, now),

@@ -25,7 +25,7 @@ impl NodeId {
     /// The id of a folder that replaces a lost one with this id.
     pub fn renewed(mut self, random: [u8; 4]) -> NodeId {
         let (_, last) = self.0.split_at_mut(16);
-        // The same random bits as before give another id too.
+        // Even if the random bits repeat, the new id must differ.
         let random = if last == random { random.map(|byte| !byte) } else { random };
         last.copy_from_slice(&random);
         self
@@ -82,8 +82,8 @@ impl Actor {
     /// All servers share this member number in the dots of decided writes. It is above that of every member.
     const DECIDER: MemberNumber = MemberNumber(u32::MAX);
 
-    /// The actor of the writes that a majority of the owners decides under the layout of this epoch. Their counters are
-    /// the numbers of their proposals, so the order of their dots is the order of the decisions.
+    /// The actor of the writes that a majority of the owners decides under the layout of this epoch. The counter of such a write is its
+    /// proposal number, so dots are ordered like the decisions.
     pub const fn decider(epoch: Epoch) -> Actor {
         Actor { member: Actor::DECIDER, incarnation: epoch.0 as u32 }
     }

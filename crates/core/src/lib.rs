@@ -9,9 +9,9 @@
 //! replica, sends messages to the other owners of the slot, and replies when enough of them have answered. At those
 //! owners `shard` routes the messages to `replica`, and the answers back to the coordinator.
 //!
-//! `Coordinator`, `Hints`, `Rebuilds`, [`anti_entropy`] and `GarbageCollector` each own their state. Each gets a
-//! `replica::Context` with every input: time, layout, storage and outbox. What one of them needs from another, it
-//! leaves as a `task::Step`, which `shard` delivers.
+//! `Coordinator`, `Hints`, `Rebuilds`, [`anti_entropy`] and `GarbageCollector` each own their state. Each gets a `replica::Context` with
+//! every input: time, layout, storage and outbox. To ask another state machine for something, each queues a `task::Step`, which `shard`
+//! delivers.
 //!
 //! | module | contents |
 //! |---|---|
@@ -34,7 +34,7 @@
 //! | [`gossip`] | heartbeats, and the verdict which members are down |
 //! | `liveness` | which peers answer pings |
 //! | [`scale`] | automatic scaling: when the cluster grows or shrinks |
-//! | [`timekeeper`] | which time a server goes by, and whose clock is wrong |
+//! | [`timekeeper`] | which time a server uses, and whose clock is wrong |
 //! | [`hlc`], `clock` | hybrid logical time, and the clock that gives it out |
 //! | [`identity`], `incarnations` | what must be on disk before a server creates writes; incarnations of all servers |
 //! | [`witness`] | detects data folders that are copies or outdated |

@@ -89,7 +89,7 @@ pub const CLOCK_MEMORY_MS: u64 = 10_000;
 pub const CLOCK_PATIENCE_MS: u64 = 1_000;
 /// After a step of its own clock a server measures the others for this long before it judges the step, in milliseconds.
 pub const CLOCK_SETTLE_MS: u64 = 600;
-/// After the time has leapt ahead, no deleted or expired record is collected for this long, in milliseconds.
+/// After the clock has jumped forward, no deleted or expired record is collected for this long, in milliseconds.
 pub const CLOCK_LEAP_REST_MS: u64 = 3_600_000;
 /// Fewest leaves of a slot's digest tree, as a power of two. A tree starts with them.
 pub const TREE_DEPTH_LEAST: u8 = 2;
@@ -109,7 +109,7 @@ pub const SCRUB_PAUSE_MS: u64 = 1_000;
 pub const SCRUB_WAITS: u32 = 60;
 /// A slot that could not be read through is tried again after this, in milliseconds.
 pub const SCRUB_AGAIN_MS: u64 = 10_000;
-/// Most slots that wait for a scrub, and most changes of records that a scrub holds back. More are left for later.
+/// Most slots that wait for a scrub, and most changes of records that a scrub keeps pending. More are left for later.
 pub const SCRUB_WAITING: usize = 4_096;
 /// Neighbouring slots of a cell whose roots are compared as one sum.
 pub const EXCHANGE_GROUP: usize = 128;
@@ -130,7 +130,7 @@ pub const EXCHANGE_COMPARISONS: u8 = 4;
 pub const EXCHANGE_KEYS: usize = 512;
 /// A list of keys, or an answer with records, ends once it has this many bytes.
 pub const EXCHANGE_BYTES: usize = 256 * 1024;
-/// Records that are asked for at a time.
+/// Records that are requested at a time.
 pub const EXCHANGE_RECORDS: usize = 64;
 /// Pause between two exchanges of a shard, in milliseconds.
 pub const EXCHANGE_PAUSE_MS: u64 = 100;
@@ -191,9 +191,9 @@ pub const REBUILD_LATE_MS: u64 = 11;
 pub const REBUILD_SAVED_BYTES: usize = 4 * 1024 * 1024;
 /// A rebuild that cannot continue at the moment is tried again after this, in milliseconds.
 pub const REBUILD_REST_MS: u64 = 200;
-/// When no owner of a slot is complete, the others are asked this often whether they are by now, in milliseconds.
+/// When no owner of a slot has a complete copy, the other owners are polled this often, in milliseconds.
 pub const REBUILD_AGAIN_MS: u64 = 5_000;
-/// A rebuild repeats an unanswered question after this, in milliseconds.
+/// A rebuild repeats an unanswered request after this, in milliseconds.
 pub const REBUILD_TIMEOUT_MS: u64 = 5_000;
 /// Once one owner has settled the salvaged writes, salvage waits this long for the others that can be reached, in
 /// milliseconds.
@@ -218,8 +218,7 @@ pub const ROUND_STEPS: usize = 256;
 pub const ROUND_FETCHES: usize = 8;
 /// A fetch of a GC round without progress has failed after this, in milliseconds.
 pub const ROUND_FETCH_MS: u64 = 5_000;
-/// Fetches by other owners for which this one notes whether a repair has changed the slot. Further fetches get all keys
-/// of the slot.
+/// Most fetches of other owners for which this server tracks whether a repair changes the slot. Further fetches get all keys of the slot.
 pub const ROUND_WATCHED: usize = 128;
 /// Slots that GC checks for garbage per tick.
 pub const GC_TICK_SLOTS: usize = 256;
@@ -280,15 +279,15 @@ pub const PAXOS_PATIENCE_MS: u64 = 50;
 pub const ATTEMPT_LINKS: usize = 4_096;
 /// If a proposer cannot tell after this many failed rounds whether its proposal took effect, the outcome is unknown.
 pub const UNCLEAR_TRIES: u8 = 16;
-/// A write is neither forwarded nor proposed in the last third of its time, or in at most this many milliseconds.
+/// A write is neither forwarded nor proposed in the last third of its timeout. That margin is capped at this many milliseconds.
 pub const LAST_START_MS: u64 = 500;
-/// A forwarded write ends this much earlier at the other server, in milliseconds, so that a refusal gets back in time.
+/// A forwarded write's deadline is this much earlier at the receiver, in milliseconds, so that a rejection gets back in time.
 pub const ANSWER_MS: u64 = 100;
 /// A plain write that one owner finds beaten waits this long for the other owners, in milliseconds.
 pub const CONTESTED_MS: u64 = 20;
 /// Recent plain writes whose fate a shard remembers.
 pub const OBSERVED_WRITES: usize = 32_768;
-/// A full disk takes writes of other servers for this long, in milliseconds: they learn of it with their next ping.
+/// A full disk still accepts writes of other servers for this long, in milliseconds: their next ping tells them that it is full.
 pub const FULL_GRACE_MS: u64 = 2 * PING_MS;
 /// Retry tokens that a key remembers at least.
 pub const RETRIES: usize = 128;
@@ -313,10 +312,10 @@ pub const PROMISES: usize = 65_536;
 pub const PROPOSALS: usize = 16_384;
 /// Another server completes a proposal that was accepted this long ago, in milliseconds.
 pub const SETTLE_MS: u64 = 1_000;
-/// A read-modify-write is answered as soon as a majority has accepted it only in slots with this many owners. Then a
-/// server that has lost data rebuilds from all other owners or not at all, and one of them has the write in its record.
+/// Only slots with this many owners answer a read-modify-write as soon as a majority has accepted it. In such a slot a server that has lost
+/// data rebuilds from all other owners or not at all, and one of these owners has the write in its record.
 pub const EARLY_OWNERS: usize = 3;
-/// The same as [`SETTLE_MS`] if a read waits for the decision. Longer than the proposer needs, also in another data centre.
+/// Replaces [`SETTLE_MS`] if a read waits for the decision. Longer than a proposer needs, even from another data centre.
 pub const SETTLE_AWAITED_MS: u64 = 250;
 /// With this many reads of a slot within a tick, reads of the same key are coalesced.
 pub const HOT_READS: u8 = 32;
@@ -360,15 +359,15 @@ pub const SLOW_MEMORY_MS: u64 = 5_000;
 pub const STALLED_MS: u64 = 500;
 /// Default milliseconds between two rounds of gossip.
 pub const GOSSIP_INTERVAL_MS: u64 = 200;
-/// A heartbeat that stands still for this long is stale by default, in milliseconds.
+/// A heartbeat that is stalled for this long is stale by default, in milliseconds.
 pub const DOWN_AFTER_MS: u64 = 3_000;
 /// A heartbeat is stale only after this many of its mean intervals, if that is longer than [`DOWN_AFTER_MS`].
 pub const GOSSIP_INTERVALS: u64 = 8;
-/// A single silence counts as at most this long in the usual interval, in milliseconds.
+/// A single gap between heartbeats counts as at most this long in the mean interval, in milliseconds.
 pub const GOSSIP_WINDOW_MS: u64 = 3_000;
-/// If a server itself stood still for this long, it does not count the silence of others meanwhile, in milliseconds.
+/// If a server itself was stalled for this long, that time does not count as silence of other servers, in milliseconds.
 pub const GOSSIP_STALL_MS: u64 = 500;
-/// A newer layout is asked for at most this often, in milliseconds.
+/// A newer layout is requested at most this often, in milliseconds.
 pub const GOSSIP_PULL_MS: u64 = 1_000;
 /// Longest gossip message, in bytes, without the frame around it.
 pub const GOSSIP_BYTES: usize = 8 * 1024;
@@ -384,7 +383,7 @@ pub const HEARTBEATS: u64 = 1 << 48;
 pub const RECORDS: usize = 256;
 /// Most bytes of layout records in one message, unless a single record is larger.
 pub const RECORDS_BYTES: usize = 4 << 20;
-/// When a change can go on, a member proposes its next step within this time, in milliseconds.
+/// When a layout change can continue, a member proposes its next step within this time, in milliseconds.
 pub const ADVANCE_MS: u64 = 200;
 /// A proposal for the next layout that is not decided is tried again after this long or up to twice as long, in
 /// milliseconds.
@@ -392,28 +391,28 @@ pub const BALLOT_TRY_MS: u64 = 1_000;
 /// An acceptor proposes an accepted but undecided record again after this long or up to twice as
 /// long, in milliseconds. Its proposer may have stopped.
 pub const BALLOT_FINISH_MS: u64 = 5_000;
-/// Time in which the smoothed load of a server follows a change by half, in milliseconds.
+/// The half-life of a server's smoothed load, in milliseconds.
 pub const SCALE_SMOOTH_MS: u64 = 20_000;
 /// Like [`SCALE_SMOOTH_MS`], for the trend of the load.
 pub const SCALE_TREND_MS: u64 = 30_000;
-/// The load is expected for this long ahead, in milliseconds: about what a new server needs to start and to copy.
+/// The load is forecast this far ahead, in milliseconds: about the time that a new server needs to start and to copy its slots.
 pub const SCALE_LEAD_MS: u64 = 60_000;
-/// The expected load is at most this much of the present one, in permille.
+/// The forecast load is at most this multiple of the current load, in permille.
 pub const SCALE_EXPECT_PERMILLE: u32 = 1_250;
 /// A process reports no load for this long after its start, in milliseconds.
 pub const SCALE_FIRST_MS: u64 = 20_000;
 /// The load needs this long to reflect a layout change, in milliseconds.
 pub const SCALE_SETTLE_MS: u64 = 60_000;
-/// So many servers are added that the expected load falls to this much of the target, in permille.
+/// Servers are added until the forecast load falls to this share of the target, in permille.
 pub const SCALE_AIM_PERMILLE: u32 = 900;
-/// A server is removed if the load of the others stays below this much of the target, in permille. A policy may have a lower
+/// A server is removed if the load of the remaining servers stays below this share of the target, in permille. A policy may have a lower
 /// value, down to [`SCALE_SPARE_LEAST_PERMILLE`].
 pub const SCALE_SPARE_PERMILLE: u32 = 700;
 /// See [`SCALE_SPARE_PERMILLE`].
 pub const SCALE_SPARE_LEAST_PERMILLE: u32 = 100;
 /// Most servers that are added by one decision.
 pub const SCALE_STEP_SERVERS: u16 = 32;
-/// After a change, servers are added after the cool-down divided by this.
+/// After a layout change, adding servers waits for the cool-down divided by this number.
 pub const SCALE_GROW_PART: u64 = 5;
 /// Growth within this many cool-downs after shrinking counts as oscillation.
 pub const SCALE_SOON: u64 = 12;
@@ -423,29 +422,29 @@ pub const SCALE_LONGER: u64 = 4;
 pub const SCALE_LONGEST: u64 = 64;
 /// A decision must stand for this long before a server acts, in milliseconds.
 pub const SCALE_SURE_MS: u64 = 15_000;
-/// If nobody acts, the next server does after this, in milliseconds.
+/// If a server does not act on a decision, the next server acts after this long, in milliseconds.
 pub const SCALE_TURN_MS: u64 = 30_000;
 /// Servers that may carry out decisions: those with the lowest numbers.
 pub const SCALE_ACTORS: usize = 4;
 /// A layout change that was proposed begins within this time, or has failed, in milliseconds.
 pub const SCALE_PROPOSE_MS: u64 = 30_000;
-/// A server that was started and is not needed any more is given back after this, in milliseconds.
+/// A server that was started and is not needed any more is released after this long, in milliseconds.
 pub const SCALE_KEEP_MS: u64 = 60_000;
-/// A server of a failed order is expected for this long, in milliseconds.
+/// After the provider has failed to start a server, that server may still appear for this long, in milliseconds.
 pub const SCALE_LATE_MS: u64 = 3_600_000;
-/// A late server that is not needed is given back after this long, in milliseconds.
+/// A late server that is not needed is released after this long, in milliseconds.
 pub const SCALE_LATE_KEEP_MS: u64 = 300_000;
-/// The provider may stop a server this long after it has left, in milliseconds. The server ends by itself before.
+/// The provider may stop a server this long after it has left, in milliseconds. The server exits by itself before that.
 pub const SCALE_LEAVE_MS: u64 = 10_000;
 /// Back-off after the first failure, in milliseconds. It doubles with each further failure.
 pub const SCALE_BACKOFF_MS: u64 = 60_000;
 /// How often the back-off doubles at most.
 pub const SCALE_BACKOFF_DOUBLINGS: u32 = 6;
-/// The provider is asked this often to stop a server.
+/// How many times the provider is asked to stop a server.
 pub const SCALE_STOPS: u32 = 5;
 /// Most servers that are started and not yet members, and most that the provider has yet to stop.
 pub const SCALE_HELD: usize = 64;
-/// Most operations in a second that a server reports.
+/// Most operations per second that a server reports.
 pub const SCALE_OPERATIONS: u32 = 8_000_000;
 /// Lowest target for the load of a machine, in percent.
 pub const SCALE_TARGET_LEAST: u32 = 5;

@@ -29,7 +29,7 @@ use bytes::Bytes;
 #[derive(Debug)]
 struct Listing {
     question: ListQuestion,
-    /// The next slot to look at.
+    /// The next slot to check.
     next: Option<Slot>,
     /// Slots that are being read.
     reading: usize,
@@ -66,7 +66,7 @@ enum KeySource {
 }
 
 impl Lister {
-    /// The layout has changed. Questions that were asked under the old one get no answer: the coordinators ask again.
+    /// The layout has changed. Requests from the old layout get no answer: the coordinators ask again.
     pub(crate) fn forget(&mut self) {
         self.lists.clear();
         self.pages.clear();
@@ -99,8 +99,8 @@ impl Lister {
         self.advance(self.last, cx);
     }
 
-    /// Begins to read slots that may have keys. Small databases have a key in every other slot, so many are read at a
-    /// time. The list is complete when none is left.
+    /// Begins to read slots that may have keys. Small databases have a key in every other slot, so many are read at a time. The list is
+    /// complete when no slot is left.
     fn advance(&mut self, number: u64, cx: &mut Context<'_>) {
         let list = self.lists.get_mut(&number).expect("only a running list advances");
         while list.reading == 0 || self.pages.len() < LIST_PAGES {

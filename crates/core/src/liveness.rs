@@ -1,8 +1,8 @@
 //! Which peers answer this server: the part of failure detection that is faster than gossip.
 //!
-//! A peer is *suspected* if its link is down, if it stops, or if it has been silent for [`SILENT_MS`]. Suspected peers, and those
-//! that are down according to gossip, are asked last and left out of the routing map. This changes neither who owns a
-//! slot nor how many answers are a quorum.
+//! A peer is *suspected* if its link is down, if it is shutting down, or if it has been silent for [`SILENT_MS`]. Suspected peers, and
+//! those that are down according to gossip, are asked last and left out of the routing map. This changes neither who owns a slot nor how
+//! many answers are a quorum.
 //!
 //! A peer that answers pings [`SLOW_MS`] later than it has before is *slow*, unless all peers are: then this server is more
 //! likely the cause. Another server is preferred to a slow one where there is a choice, for [`SLOW_MEMORY_MS`] from then on.
@@ -23,19 +23,19 @@ use alloc::{
 struct Peer {
     up: bool,
     heard_ms: u64,
-    /// `None`: not yet over this link. Then a ping is due at once, because a server that has just started waits for the
-    /// answer to compare its clock.
+    /// `None`: no ping was sent over this link yet. Then a ping is due immediately, because a server that has just started needs the answer
+    /// to compare its clock.
     pinged_ms: Option<u64>,
     live: bool,
     /// When the oldest ping without an answer was sent.
     asked_ms: Option<u64>,
     /// When the last answer to a ping came.
     answered_ms: u64,
-    /// The fastest answer to a ping over this link. Far servers need longer than near ones.
+    /// The shortest round trip of a ping over this link. Distant servers take longer than near ones.
     fastest_ms: Option<u64>,
     /// The peer was slow, and is avoided until then.
     late_until_ms: u64,
-    /// The peer has announced over this link that it stops.
+    /// The peer has sent `Stopping` over this link.
     stopping: bool,
     /// The peer's disk counts as full until then.
     full_until_ms: u64,
@@ -46,7 +46,7 @@ struct Peer {
 }
 
 impl Peer {
-    /// Notes how long a ping takes, or has taken.
+    /// Marks the peer as slow if a ping, answered or still pending, takes much longer than the fastest one.
     fn took(&mut self, trip_ms: u64, now: Now) {
         if trip_ms >= self.fastest_ms.unwrap_or(SILENT_MS) + SLOW_MS {
             self.late_until_ms = now.mono_ms + SLOW_MEMORY_MS;
@@ -79,17 +79,17 @@ impl Liveness {
         self.peers.get(&peer).is_some_and(|peer| peer.live)
     }
 
-    /// Whether nothing has arrived from the peer for this long. That is usual if it was not asked anything.
+    /// Whether nothing has arrived from the peer for this long. That is normal if the peer has had no requests.
     pub(crate) fn is_silent(&self, peer: MemberNumber, for_ms: u64, now: Now) -> bool {
         self.peers.get(&peer).is_none_or(|peer| peer.heard_ms + for_ms <= now.mono_ms)
     }
 
-    /// The fastest answer of a peer to a ping, in milliseconds; 0 if there was none yet.
+    /// The shortest round trip of a ping to a peer, in milliseconds; 0 if there was none yet.
     pub(crate) fn fastest_ms(&self, peer: MemberNumber) -> u64 {
         self.peers.get(&peer).and_then(|peer| peer.fastest_ms).unwrap_or(0)
     }
 
-    /// Whether a peer answers much later than usual, while another one does not.
+    /// Whether a peer answers much later than usual, while some other peer does not.
     pub(crate) fn is_slow(&self, peer: MemberNumber, now: Now) -> bool {
         let is_late = self.peers.get(&peer).is_some_and(|peer| peer.is_late(now));
         is_late && self.peers.values().any(|other| other.live && !other.is_late(now))
@@ -111,7 +111,7 @@ impl Liveness {
         self.peers.get(&peer).and_then(since_ms).is_some_and(|since_ms| since_ms + for_ms <= now.mono_ms)
     }
 
-    /// A peer stops. It is suspected until it has a new link.
+    /// A peer is shutting down. It is suspected until it has a new link.
     pub(crate) fn stops(&mut self, number: MemberNumber, now: Now, events: &mut Vec<Event>) {
         if let Some(peer) = self.peers.get_mut(&number) {
             peer.stopping = true;
@@ -119,7 +119,7 @@ impl Liveness {
         }
     }
 
-    /// Whether a peer has announced that it stops.
+    /// Whether a peer has sent `Stopping`.
     pub(crate) fn is_stopping(&self, peer: MemberNumber) -> bool {
         self.peers.get(&peer).is_some_and(|peer| peer.stopping)
     }
@@ -148,8 +148,7 @@ impl Liveness {
         self.peers.get(&peer).is_some_and(|peer| peer.exhausted)
     }
 
-    /// How much longer than usual a message of a peer was under way, by the time on it, in milliseconds. 0 if that cannot be
-    /// told.
+    /// How much longer than usual a peer's message was in transit, judging by its timestamp, in milliseconds. 0 if that is unknown.
     pub(crate) fn delay_ms(&self, peer: MemberNumber, sent: Hlc, now: Now) -> u64 {
         let behind_ms = self.peers.get(&peer).and_then(|peer| peer.behind_ms);
         let Some(behind_ms) = behind_ms.filter(|ms| ms.unsigned_abs() <= 2 * CLOCK_SKEW_MS) else { return 0 };
@@ -161,7 +160,7 @@ impl Liveness {
         self.down.contains(&peer)
     }
 
-    /// Takes over a verdict of gossip.
+    /// Records a verdict of gossip.
     pub(crate) fn judged(&mut self, peer: MemberNumber, verdict: Verdict) {
         match verdict {
             Verdict::Down => self.down.insert(peer),

@@ -29,9 +29,9 @@ pub enum Action {
     LayoutLog(MemberNumber, LayoutMessage),
     /// Remember this script of a client.
     Script(Bytes),
-    /// This peer works under a newer layout: tell the server's [`LayoutLog`](crate::layout_log::LayoutLog).
+    /// This peer works under a newer layout: notify the server's [`LayoutLog`](crate::layout_log::LayoutLog).
     PeerHasNewer(MemberNumber),
-    /// This shard has done its part under the record of this epoch. When all shards have, tell the other members.
+    /// This shard has done its part of the layout change in this epoch. When all shards have, notify the other members.
     Ready(Epoch),
     /// Write this incarnation to disk, then call `on_incarnation` of every shard.
     TakeIncarnation(u32, Forgets),
@@ -70,7 +70,7 @@ pub enum Event {
     Amnesia,
     /// A plain write had to be written a second time, above a later one that a replica knew.
     SecondRound,
-    /// A plain write below a majority met a later one. It is not written a second time: the later timestamp wins.
+    /// A plain write at a level below a majority was beaten. It gets no second round: the later timestamp wins.
     BeatenBelowMajority,
     /// A plain write has arrived late, and has replaced read-modify-writes that were applied after it (rule R32).
     ChangesUndone,
@@ -91,9 +91,9 @@ pub struct Outbox {
     pub sends: Vec<Send>,
     /// Replies to clients of this shard.
     pub replies: Vec<(Ticket, Outcome)>,
-    /// The same, for requests that need no whole outcome.
+    /// Replies from the fast path, for requests that need no full outcome.
     pub fast_replies: Vec<(Ticket, FastOutcome)>,
-    /// What must be written to disk outside the storage engine.
+    /// Effects for the whole server, such as disk writes outside the storage engine.
     pub actions: Vec<Action>,
     /// For metrics and logs.
     pub events: Vec<Event>,

@@ -8,7 +8,7 @@ use crate::{slot::Slot, tree, version::DigestKey};
 /// Bits of [`Point::hash`].
 pub const POINT_HASH_BITS: u32 = 29;
 
-/// A place in the order of the keys. Every key with this slot and hash is behind it, or exactly at it.
+/// A place in the order of the keys. Every key with this slot and hash is at or after the point.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Point {
     /// The slot.

@@ -18,7 +18,7 @@ impl Random {
 
     /// A number below `bound`, or 0 if `bound` is 0.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
-        // With 64 random bits and a small bound, the numbers are uneven by less than one in a billion.
+        // With 64 random bits and a small bound, the bias is less than one in a billion.
         ((u128::from(self.next()) * bound as u128) >> 64) as usize
     }
 }

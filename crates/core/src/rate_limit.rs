@@ -1,6 +1,6 @@
 //! A token bucket that limits how many bytes are received in a second.
 
-/// A longer time between two ticks refills no more than this, in milliseconds.
+/// One refill counts at most this much elapsed time, in milliseconds.
 const MOST_MS: u64 = 1_000;
 
 /// A rate limit in bytes per second. Answers may be larger than expected, so it holds only on average.
@@ -19,7 +19,7 @@ impl RateLimit {
         RateLimit { bytes_per_s, ..RateLimit::default() }
     }
 
-    /// Time passed.
+    /// Adds the budget for the time since the last refill.
     pub(crate) fn refill(&mut self, now_ms: u64) {
         let Some(bytes_per_s) = self.bytes_per_s else { return };
         let passed_ms = now_ms.saturating_sub(core::mem::replace(&mut self.raised_ms, now_ms)).min(MOST_MS);
@@ -27,7 +27,7 @@ impl RateLimit {
         self.budget = self.budget.saturating_add_unsigned(earned).min((bytes_per_s / 10).max(1) as i64);
     }
 
-    /// Whether another answer may be asked for.
+    /// Whether more data may be requested.
     pub(crate) fn allows(&self) -> bool {
         self.bytes_per_s.is_none_or(|bytes_per_s| bytes_per_s > 0 && self.budget > 0)
     }

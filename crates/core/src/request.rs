@@ -82,8 +82,8 @@ pub enum Basis {
     Plain,
     /// A causal write (`CW.SET`) replaces exactly what the token covers. [`Token::EMPTY`] replaces nothing.
     Causal(Token),
-    /// A checked write (`CW.SET … IF`) takes effect only if the token covers every value that is there. The owners decide
-    /// on it like on a read-modify-write. If it does not take effect, its outcome is [`Outcome::Read`], with what is there.
+    /// A checked write (`CW.SET … IF`) takes effect only if the token covers every existing value. The owners decide it like a
+    /// read-modify-write. If it does not take effect, its outcome is [`Outcome::Read`], with the current values.
     Checked(Token),
 }
 
@@ -129,8 +129,8 @@ impl Op {
         !matches!(self, Op::Get | Op::Explain)
     }
 
-    /// Whether several writes like this one may be in flight for one key and one connection, at one level. The shard keeps
-    /// their order. Any other write must wait for the connection's earlier writes of its key, and later ones for it.
+    /// Whether several writes like this one may be in flight for one key and one connection, at one level. The shard keeps their order. Any
+    /// other write must wait for the connection's earlier writes of its key, and later writes must wait for it.
     pub fn may_overlap(&self) -> bool {
         matches!(self, Op::Set { basis: Basis::Plain, .. })
     }
@@ -266,13 +266,13 @@ pub struct ReadAnswer {
     pub receipt: Receipt,
 }
 
-/// The context in the answer to a write: it covers the writer's context and the write. Few clients want it, so it is put
-/// together only when it is asked for.
+/// The context in the answer to a write: it covers the writer's context and the write. Few clients need the context, so it is built on
+/// demand.
 #[derive(Clone, Debug)]
 pub enum Reply {
-    /// That of a write.
+    /// The context is computed from this write.
     To(Arc<Write>),
-    /// As another server has sent it.
+    /// The context as another server has sent it.
     Token(Box<Token>),
 }
 
@@ -305,7 +305,7 @@ impl Eq for Reply {}
 pub struct WriteAnswer {
     /// The context for the client.
     pub reply: Reply,
-    /// Its time.
+    /// The write's timestamp.
     pub time: Hlc,
     /// Whether the coordinator knew a live value before this write.
     pub existed: bool,
@@ -394,7 +394,7 @@ pub struct FastOutcome {
 /// What a request with a [`FastOutcome`] has done.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FastKind {
-    /// A read, with the place of the value in the record if there is one.
+    /// A read, with the position of the value in the record if there is one.
     Read(Option<Range<usize>>),
     /// A write.
     Written,

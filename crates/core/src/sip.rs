@@ -4,7 +4,7 @@
 /// A keyed hash of numbers and bytes, in the order in which they are added.
 pub(crate) struct Sip {
     state: [u64; 4],
-    /// The last bytes, if they are no whole word: the first one is the lowest.
+    /// The trailing bytes that do not fill a word, in little-endian order.
     tail: u64,
     tail_bits: u32,
     length: u64,
@@ -38,7 +38,7 @@ impl Sip {
     pub(crate) fn word(&mut self, word: u64) {
         self.length += 8;
         self.absorb(self.tail | word << self.tail_bits);
-        // In two steps, because without a tail all 64 bits are gone.
+        // Two shifts, because without a tail this would be a shift by 64 bits, which overflows.
         self.tail = word >> 1 >> (63 - self.tail_bits);
     }
 

@@ -68,7 +68,7 @@ impl Slot {
 /// The part of a key that is hashed: the text between the first `{` and the next `}` if it is not empty, else the whole
 /// key.
 fn hash_tag(key: &[u8]) -> &[u8] {
-    // Most keys have none. Without an early end the compiler compares many bytes at once.
+    // Most keys have no hash tag. Without an early exit, the compiler vectorises this search.
     if !key.iter().fold(false, |found, &byte| found | (byte == b'{')) {
         return key;
     }
@@ -80,7 +80,7 @@ fn hash_tag(key: &[u8]) -> &[u8] {
     }
 }
 
-/// CRC16/XMODEM (polynomial 0x1021, start 0). Each step waits for the one before, so a step takes four bytes.
+/// CRC16/XMODEM (polynomial 0x1021, start 0). Each step depends on the previous step, so four bytes are processed per step.
 fn crc16(bytes: &[u8]) -> u16 {
     let (words, rest) = bytes.as_chunks::<4>();
     let of = |zeros: usize, byte: u8| TABLES[zeros][usize::from(byte)];

@@ -1,9 +1,9 @@
 //! The storage engine as `core` needs it: one current record for each key, as opaque bytes, in the order of slot and
 //! key.
 //!
-//! Nothing here blocks, and nothing here knows files. A lookup returns its result at once, or the number of a job that
-//! reads from the disk and delivers the result later. A change returns its log position, and [`Storage::durable`] tells
-//! up to which position changes are durable.
+//! Nothing here blocks, and nothing here knows files. A lookup returns its result immediately, or the number of a job that reads from the
+//! disk and delivers the result later. A change returns its log position, and [`Storage::durable`] tells up to which position changes are
+//! durable.
 
 use crate::{ids::Lsn, slot::Slot, tree::Sum};
 use alloc::{borrow::Cow, vec::Vec};
@@ -83,7 +83,7 @@ pub struct LoadedRecord {
     pub job: JobId,
     /// The record, or `None` if there is none. Damage is an error, and never counts as a missing record.
     pub result: Result<Option<Found>, LoadError>,
-    /// How it was looked for.
+    /// How the record was looked up.
     pub probe: Probe,
 }
 
@@ -96,8 +96,7 @@ pub struct PageLimit {
     pub bytes: usize,
 }
 
-/// Records of a slot in the order of their keys, as they were when the scan was asked for. Keys whose record may be
-/// damaged are left out.
+/// Records of a slot in the order of their keys, as they were when the scan was requested. Keys whose record may be damaged are left out.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Page {
     /// The scan.
@@ -186,7 +185,7 @@ pub enum SpaceUse {
     CatchUp,
     /// A delete. Its record is small, but clients can send any number of them.
     Delete,
-    /// The removal of records and slots, and the marks of a slot.
+    /// The removal of records and slots, and writes of slot metadata.
     Cleanup,
 }
 
@@ -196,7 +195,7 @@ impl SpaceUse {
         if has_value { SpaceUse::Data } else { SpaceUse::Delete }
     }
 
-    /// How much of a reserve must be free. Merges need what is left.
+    /// How much of the disk's reserve must be free for this use. Merges need the remainder.
     pub fn share_of(self, reserve_bytes: u64) -> u64 {
         match self {
             SpaceUse::Data => reserve_bytes,
@@ -222,8 +221,8 @@ pub trait Storage {
     /// close a memtable if the slot is large, so it must not be done for every request.
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId;
 
-    /// Whether a page of this slot would close a memtable now. Then the newest records are flushed early, and lookups of
-    /// them read from the disk. What is not urgent should wait.
+    /// Whether a page of this slot would close a memtable now. Then the newest records are flushed early, and lookups of them read from the
+    /// disk. Scans that are not urgent should wait.
     fn page_is_costly(&self, _slot: Slot) -> bool {
         false
     }
@@ -242,35 +241,34 @@ pub trait Storage {
     /// them or may be damaged. Then they must be counted again.
     fn sums(&self, slot: Slot) -> Option<Cow<'_, [Sum]>>;
 
-    /// The total of the slot's sums, if they are known and no bucket is among them. This is asked for all slots all the
-    /// time, so an engine should answer without making a list.
+    /// The total of the slot's sums, if they are known and no bucket is among them. This is called constantly for all slots, so an engine
+    /// should answer without building a list.
     fn leaves_total(&self, slot: Slot) -> Option<u128> {
         let sums = self.sums(slot)?;
         crate::tree::only_leaves(&sums).then(|| crate::tree::total(&sums, crate::hlc::Hlc::ZERO))
     }
 
-    /// The first slot of the same cell, from this one on, whose sums are not known or include a bucket. An engine may
-    /// return other slots as well, but must not skip such a slot. They are rare and looked for all the time, so an
-    /// engine should find them without checking each slot.
+    /// The first slot of the same cell, from this one on, whose sums are not known or include a bucket. An engine may return other slots as
+    /// well, but must not skip such a slot. Such slots are rare and this is called constantly, so an engine should find them without
+    /// checking each slot.
     fn next_special(&self, from: Slot) -> Option<Slot> {
         Some(from)
     }
 
-    /// The first slot of the same cell, from this one on, that has a sum, or whose sums are not known. An engine may
-    /// return other slots as well, but must not skip such a slot. After deletes and in a new cluster they are rare, and
-    /// they are looked for all the time.
+    /// The first slot of the same cell, from this one on, that has a sum, or whose sums are not known. An engine may return other slots as
+    /// well, but must not skip such a slot. After deletes and in a new cluster such slots are rare, and this is called constantly.
     fn next_summed(&self, from: Slot) -> Option<Slot> {
         Some(from)
     }
 
-    /// The first slot of the same cell, from this one on, that has slot metadata or a live key. An engine may return other
-    /// slots as well, but must not skip such a slot. Every start looks for all of them, so an engine should find them
-    /// without checking each slot.
+    /// The first slot of the same cell, from this one on, that has slot metadata or a live key. An engine may return other slots as well,
+    /// but must not skip such a slot. Every start of a server enumerates these slots, so an engine should find them without checking each
+    /// slot.
     fn next_kept(&self, from: Slot) -> Option<Slot> {
         Some(from)
     }
 
-    /// The depth of the slot's digest tree, if its sums are known. Every write asks for it.
+    /// The depth of the slot's digest tree, if its sums are known. Called for every write.
     fn tree_depth(&self, slot: Slot) -> Option<u8> {
         self.sums(slot).map(|sums| crate::tree::depth(&sums))
     }

@@ -39,15 +39,15 @@ pub(crate) enum Step {
     Deliver(MemberNumber),
     /// The coordinator needs a list of this server's keys.
     List(ListQuestion),
-    /// The list for an operation of the coordinator; `None` if too many questions were waiting.
+    /// The list for an operation of the coordinator; `None` if too many requests were queued.
     Listed(OpId, Option<KeyList>),
-    /// This server has answered a question of its own with this number.
+    /// This server's acceptor has voted on its own proposer's prepare or accept with this number.
     Voted(OpId, u64, Vote),
     /// The first read-modify-write of a key has ended, so the next one may begin.
     NextRmw(Bytes),
     /// A proposal for a key was accepted long ago, and its proposer seems to be gone.
     Recover(Slot, Bytes),
-    /// The fetch from an old owner of a slot has ended; whether this server now has all that the owner has.
+    /// The fetch from an old owner of a slot has ended. True if this server has all of that owner's records.
     CaughtUp(Slot, MemberNumber, bool),
 }
 
@@ -69,16 +69,16 @@ pub(crate) struct Proposal {
     pub(crate) write: Arc<Write>,
 }
 
-/// A question for the keys of some slots.
+/// A request for the keys of some slots.
 #[derive(Clone, Debug)]
 pub(crate) struct ListQuestion {
-    /// The coordinator, which may be that of this shard.
+    /// The coordinator, which may be this shard's own.
     pub(crate) requester: Requester,
     /// Only keys from here on, in slots of the same cell.
     pub(crate) from: Point,
     /// First and last slot of each range. Other slots are left out.
     pub(crate) ranges: Vec<(Slot, Slot)>,
-    /// No further slot is begun once there are as many keys.
+    /// No further slot is started once the list has this many keys.
     pub(crate) wanted: usize,
 }
 
@@ -96,9 +96,9 @@ pub(crate) enum Task {
     RmwWithoutPaxos(OpId),
     /// The proposer tries to skip the prepare phase.
     SkipPrepare(OpId),
-    /// A promise to a proposer, with the number of the proposal.
+    /// A prepare from a proposer, with its ballot.
     Promise(Requester, u64),
-    /// A proposal.
+    /// An accept request from a proposer.
     Propose(Requester, Box<Proposal>),
     /// The coordinator reads.
     Read(OpId),
@@ -108,7 +108,7 @@ pub(crate) enum Task {
     Explain(OpId),
     /// A write from another server.
     TakeWrite(MemberNumber, OpId, Arc<Write>),
-    /// A read from another server: the digest of its own record, and whether only data on disk may be returned.
+    /// A read from another server: the digest of the sender's record, and whether only data on disk may be returned.
     AnswerRead(Requester, Option<u128>, bool),
     /// A read repair from another server.
     TakeRepair(MemberNumber, Option<OpId>, Vec<StampedRecord>),
@@ -120,7 +120,7 @@ pub(crate) enum Task {
     Rebuild(Box<RebuildTask>),
     /// A part of a GC round or of a collection.
     Gc(Box<GcTask>),
-    /// A hint for this server: from which stand-in, in which delivery, at which place in it.
+    /// A hint for this server, with the stand-in, the delivery, and the hint's index in the delivery.
     TakeHint(MemberNumber, OpId, usize, Arc<Write>),
     /// A task for the hints of the key.
     Hint(Box<HintTask>),
@@ -204,7 +204,7 @@ pub(crate) enum HintTask {
     Read(OpId),
     /// A read from another server.
     AnswerRead(Requester),
-    /// An owner has this write, so its hint can go.
+    /// An owner has this write, so the hint for that owner can be removed.
     Delivered(Dot, MemberNumber),
     /// The targets of the hints have changed with the layout.
     Retarget,
@@ -228,13 +228,13 @@ impl HintTask {
 pub(crate) enum BufferTask {
     /// Buffers a write from its coordinator.
     Take(MemberNumber, OpId, Arc<Write>),
-    /// Buffers a write from the buffer of another owner: the rebuild, that owner.
+    /// Buffers a write from another owner's buffer. The fields are the rebuild's round, that owner, and the write.
     Adopt(u64, MemberNumber, Arc<Write>),
     /// Buffers a write from this server's own, outdated copy of the slot.
     Keep(Arc<Write>),
 }
 
-/// What can go on once a position of the commit log is on disk.
+/// What continues once a position of the commit log is on disk.
 #[derive(Debug)]
 pub(crate) enum Waiter {
     /// This server's copy of a write that it coordinates.
@@ -245,7 +245,7 @@ pub(crate) enum Waiter {
     OwnRepair(OpId, RepairVerdict),
     /// An answer to another server.
     Answer(MemberNumber, Slot, Body),
-    /// A vote for a proposer, with the slot and the number in the question.
+    /// A vote for a proposer, with the slot and the number in the request.
     Vote(Requester, Slot, u64, Vote),
     /// The confirmation of a GC round: slot, coordinator, round.
     Confirm(Slot, MemberNumber, u64),
@@ -264,6 +264,6 @@ pub(crate) struct Receipt {
     pub(crate) verdicts: Vec<Delivered>,
     /// How many of its writes have no verdict yet.
     pub(crate) left: usize,
-    /// The answer can go once the log is on disk up to here.
+    /// The answer can be sent once the log is on disk up to this position.
     pub(crate) lsn: Lsn,
 }

@@ -1,11 +1,11 @@
-//! Decides which time a server goes by, and whose clock is wrong.
+//! Decides which time a server uses (its *effective time*), and whose clock is wrong.
 //!
 //! Each server measures the wall clocks of the others by the round trips of its pings, relative to its own monotonic
 //! clock, which does not step. Clocks that are at most [`CLOCK_SKEW_MS`] apart agree. A clock is right if it agrees
 //! with more than half of all members, itself counted. This is Marzullo's algorithm, as in the clock selection of NTP.
 //!
-//! - A server whose own clock is right goes by it.
-//! - One whose own clock is wrong goes by the time of the majority, and forwards requests to others where it can.
+//! - A server whose own clock is right uses that clock.
+//! - A server whose own clock is wrong uses the time of the majority, and forwards requests to others where it can.
 //! - If no majority agrees, a server keeps the time that it had, and does not follow steps of its own clock.
 //!
 //! Between two measurements the time runs on with the monotonic clock, so that a step of the wall clock has no effect
@@ -50,7 +50,7 @@ pub enum Standing {
     /// It agrees with a majority, or no other clock contradicts it.
     #[default]
     Right,
-    /// A majority agrees on another time, and the server goes by that time.
+    /// A majority agrees on another time, and the server uses that time.
     Wrong,
     /// Clocks differ, and no majority agrees: the server keeps the time that it had.
     Apart,
@@ -63,8 +63,8 @@ pub struct Judgement {
     pub standing: Standing,
     /// Other members whose clocks are wrong, by number.
     pub wrong: Vec<MemberNumber>,
-    /// The time has leapt ahead within [`CLOCK_LEAP_REST_MS`]. Nothing is collected meanwhile: if the leap was a
-    /// mistake, values that expired by it are still there when the clocks are set back.
+    /// The effective time has jumped forward within [`CLOCK_LEAP_REST_MS`]. GC pauses meanwhile: if the jump was a mistake, the values that
+    /// it made expire are still there when the clocks are set back.
     pub leapt: bool,
 }
 
@@ -125,7 +125,7 @@ struct Measured {
 pub struct Timekeeper {
     members: usize,
     clocks: BTreeMap<MemberNumber, Measured>,
-    /// How far the time that the server goes by is ahead of its monotonic clock, in milliseconds.
+    /// How far the server's effective time is ahead of its monotonic clock, in milliseconds.
     ahead_ms: i64,
     /// How far the machine's wall clock is ahead of the monotonic clock, in milliseconds.
     own_ms: i64,
@@ -139,7 +139,7 @@ pub struct Timekeeper {
 }
 
 impl Timekeeper {
-    /// For a process that starts. It goes by its machine's clock until it has measured others.
+    /// For a process that starts. It uses its machine's clock until it has measured other clocks.
     pub fn new(mono_ms: u64, machine_ms: u64) -> Timekeeper {
         let own_ms = ahead(machine_ms, mono_ms);
         Timekeeper {
@@ -155,12 +155,12 @@ impl Timekeeper {
         }
     }
 
-    /// How far the time that the server goes by is ahead of its monotonic clock, in milliseconds.
+    /// How far the server's effective time is ahead of its monotonic clock, in milliseconds.
     pub fn ahead_ms(&self) -> i64 {
         self.ahead_ms
     }
 
-    /// The time that the server goes by.
+    /// The server's effective time.
     pub fn wall_ms(&self, mono_ms: u64) -> u64 {
         wall_ms(mono_ms, self.ahead_ms)
     }
@@ -170,18 +170,18 @@ impl Timekeeper {
         &self.judgement
     }
 
-    /// How far the machine's own clock is ahead of the time that the server goes by, in milliseconds.
+    /// How far the machine's own clock is ahead of the server's effective time, in milliseconds.
     pub fn own_off_ms(&self) -> i64 {
         self.own_ms - self.ahead_ms
     }
 
-    /// How far each recently measured clock is ahead of the time that the server goes by, in milliseconds.
+    /// How far each recently measured clock is ahead of the server's effective time, in milliseconds.
     pub fn off_ms(&self, mono_ms: u64) -> impl Iterator<Item = (MemberNumber, i64)> + '_ {
         let fresh = self.clocks.iter().filter(move |(_, clock)| is_fresh(clock, mono_ms));
         fresh.map(|(&member, clock)| (member, clock.span.middle() - self.ahead_ms))
     }
 
-    /// A peer has answered a ping and said what its clock shows.
+    /// A peer has answered a ping with a reading of its wall clock.
     pub fn on_pong(&mut self, pong: Pong) {
         let Pong { from, sent_ms, heard_ms, wall_ms } = pong;
         if heard_ms.checked_sub(sent_ms).is_none_or(|trip_ms| trip_ms > CLOCK_TRIP_MS) {
@@ -231,7 +231,7 @@ impl Timekeeper {
         news
     }
 
-    /// Sets the time to go by. Returns the standing of this server's clock, and the members whose clocks are wrong.
+    /// Sets the effective time. Returns the standing of this server's clock, and the members whose clocks are wrong.
     fn judge(&mut self, mono_ms: u64) -> (Standing, Vec<MemberNumber>) {
         let margin = |was_wrong| if was_wrong { RETURN_MARGIN_MS } else { MARGIN_MS };
         let own = Interval::at(self.own_ms).widened(margin(self.judgement.standing == Standing::Wrong));
@@ -279,7 +279,7 @@ impl Timekeeper {
         if !stepped {
             self.ahead_ms = self.own_ms;
         }
-        // The margin of these spans is half of what clocks may be apart.
+        // These spans are already widened by half of the allowed skew.
         let differs = others.iter().any(|span| distance(*span, self.ahead_ms) > MARGIN_MS);
         if stepped || differs { Standing::Apart } else { Standing::Right }
     }

@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// The bytes are not what the format says.
+/// The bytes do not match the format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Malformed;
 
@@ -56,7 +56,7 @@ impl Reader {
     #[inline]
     pub fn u64(&mut self) -> Result<u64, Malformed> {
         match self.bytes.get(self.at) {
-            // Nearly all are this short.
+            // Nearly all integers take one byte.
             Some(&byte) if byte < 0x80 => {
                 self.at += 1;
                 Ok(u64::from(byte))

@@ -1,14 +1,13 @@
 //! Detects data folders that are copies or outdated: each member remembers the latest process of every other member
 //! that it has met.
 //!
-//! A folder does not show that it is older than what its server has done since. So a process creates writes only after
-//! a majority of the other members has met it and none of them knew a later process, or else under an incarnation that
-//! no other process can have. A server stops when a member of a current majority has met a later process of it, because
-//! its data may lack what that process has acknowledged.
+//! A data folder alone does not show that it is outdated. So a process creates writes only after a majority of the other members has met it
+//! without knowing a later process, or else under an incarnation that no other process can have. A server stops if a member of an
+//! up-to-date majority has met a later process of that server: its data may lack what the later process acknowledged.
 //!
-//! If the folders of the whole cluster are outdated, for example after a restore, it must still be able to start. The
-//! sign is that the members whose data may be current are no majority ([`Doubts`]). Then there is no running cluster
-//! that the outdated members could harm.
+//! If the folders of the whole cluster are outdated, for example after a restore, the cluster must still be able to start. The sign is that
+//! the members whose data may be current are no majority ([`Doubts`]). Then there is no running cluster that the outdated members could
+//! harm.
 //!
 //! "Met" means: connected over a link on which the other side has proven its identity. See "Witnesses" in
 //! `docs/internals/clocks.md`.
@@ -36,15 +35,14 @@ pub struct Process {
     pub run: u64,
 }
 
-/// How a process that is met compares with those that were met before.
+/// How a newly met process compares with the known processes of the same member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Met {
-    /// It is the latest one that is known.
+    /// The process is the latest known one.
     Same,
-    /// It is later than all that were met. This must be remembered on disk.
+    /// The process is later than all known ones. This must be remembered on disk.
     Newer,
-    /// Another process was met that is later, or has the same number of starts: the folder of this one is a copy or
-    /// outdated.
+    /// Another process was met that is later, or has the same number of starts: this process's folder is a copy or outdated.
     Outlived,
 }
 
@@ -144,8 +142,8 @@ impl Confirmation {
         self.by.is_empty()
     }
 
-    /// Whether the members that have met this process and this server together are a majority of the cluster. Only such
-    /// a server may tell another that its data is outdated.
+    /// Whether this server, together with the members that have met this process, is a majority of the cluster. Only then may it report
+    /// another server's data as outdated.
     pub fn is_majority(&self, others: impl Iterator<Item = MemberNumber> + Clone) -> bool {
         let all = others.clone().count() + 1;
         let met = others.filter(|other| self.by.contains(other)).count() + 1;
@@ -189,7 +187,7 @@ impl Doubts {
         self.others.remove(&member);
     }
 
-    /// Whether all of a cluster with this many members is outdated: those that may be current are no majority.
+    /// Whether the whole cluster counts as outdated: the members that may be up to date are no majority of `members`.
     pub fn are_all(&self, members: usize) -> bool {
         let old = self.others.len() + usize::from(self.own);
         !self.others.is_empty() && members.saturating_sub(old) <= members / 2
