@@ -20,7 +20,7 @@ pub fn alike(members: &[Member]) -> Vec<String> {
 }
 
 /// Normalises a name: Unicode has several forms of the same accent or space, which look the same.
-pub fn one_form(name: &str) -> String {
+pub fn normalised_name(name: &str) -> String {
     let composed: String = name.nfc().map(|c| if c.is_whitespace() { ' ' } else { c }).collect();
     composed.trim().to_owned()
 }

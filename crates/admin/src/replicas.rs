@@ -2,7 +2,7 @@
 
 use crate::{
     error::{Error, Result, bail, ensure, err},
-    names::one_form,
+    names::normalised_name,
 };
 use clockwise_core::{
     layout::{LayoutSpec, Member},
@@ -46,7 +46,7 @@ impl FromStr for Replicas {
         for part in parts_of(text) {
             let (name, number) = part
                 .rsplit_once('=')
-                .map(|(name, number)| (one_form(name), number.trim()))
+                .map(|(name, number)| (normalised_name(name), number.trim()))
                 .filter(|(name, number)| !name.is_empty() && !number.is_empty())
                 .ok_or_else(|| {
                     err!(Invalid, "`{part}` is not the number of a data centre: write it like {EXAMPLE}")

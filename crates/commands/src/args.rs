@@ -150,7 +150,7 @@ pub(crate) fn is(argument: &[u8], word: &str) -> bool {
 }
 
 /// Records an option. It may be repeated, but a different option is an error, because the two exclude each other.
-pub(crate) fn once_or_again<T: PartialEq>(before: Option<T>, now: T) -> Result<Option<T>, WireError> {
+pub(crate) fn exclusive_option<T: PartialEq>(before: Option<T>, now: T) -> Result<Option<T>, WireError> {
     if before.is_some_and(|before| before != now) { Err(syntax()) } else { Ok(Some(now)) }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     ids::{Lsn, MemberNumber},
     layout_log::Stage,
     limits::{
-        CATCH_UP_FETCHES, CATCH_UP_LOOK_MS, CATCH_UP_REST_MS, CATCH_UP_TIMEOUT_MS, CELLS, EXCHANGE_GROUP,
+        CATCH_UP_CHECK_MS, CATCH_UP_FETCHES, CATCH_UP_REST_MS, CATCH_UP_TIMEOUT_MS, CELLS, EXCHANGE_GROUP,
     },
     message::{Body, Exchange},
     replica::Context,
@@ -118,7 +118,7 @@ impl CatchUp {
             self.open.insert((slot, owner));
             gc.catch_up(slot, owner, cx);
         }
-        if now_ms >= self.looked_ms + CATCH_UP_LOOK_MS {
+        if now_ms >= self.looked_ms + CATCH_UP_CHECK_MS {
             self.looked_ms = now_ms;
             self.end_slots(cx);
         }

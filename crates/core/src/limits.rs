@@ -170,7 +170,7 @@ pub const CATCH_UP_TIMEOUT_MS: u64 = 2_000;
 /// Catch-up repeats a failed request after this long, in milliseconds.
 pub const CATCH_UP_REST_MS: u64 = 200;
 /// How often a shard checks which slots have caught up, in milliseconds.
-pub const CATCH_UP_LOOK_MS: u64 = 50;
+pub const CATCH_UP_CHECK_MS: u64 = 50;
 /// Slots that a shard has lost by a layout change and whose data it removes in one tick.
 pub const LOST_SLOTS_A_TICK: usize = 64;
 /// Records in one page for an owner that rebuilds a slot.

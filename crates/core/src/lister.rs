@@ -16,7 +16,7 @@ use crate::{
     replica::Context,
     slot::Slot,
     storage::{JobId, Page, PageEnd, PageLimit},
-    task::{ListQuestion, Requester, Step},
+    task::{KeyListRequest, Requester, Step},
     version::Record,
 };
 use alloc::{
@@ -28,7 +28,7 @@ use bytes::Bytes;
 /// A list that is being made.
 #[derive(Debug)]
 struct Listing {
-    question: ListQuestion,
+    question: KeyListRequest,
     /// The next slot to check.
     next: Option<Slot>,
     /// Slots that are being read.
@@ -52,7 +52,7 @@ pub(crate) struct Lister {
     last: u64,
     /// The pages that are being read: for which list, and of which slot of keys.
     pages: BTreeMap<JobId, (u64, Slot)>,
-    waiting: VecDeque<ListQuestion>,
+    waiting: VecDeque<KeyListRequest>,
 }
 
 /// Where the keys of a slot are read from.
@@ -74,7 +74,7 @@ impl Lister {
     }
 
     /// A coordinator asks for a list.
-    pub(crate) fn asked(&mut self, question: ListQuestion, cx: &mut Context<'_>) {
+    pub(crate) fn asked(&mut self, question: KeyListRequest, cx: &mut Context<'_>) {
         match () {
             () if self.lists.len() < LISTS_SERVED => self.begin(question, cx),
             () if self.waiting.len() < LISTS_WAITING => self.waiting.push_back(question),
@@ -82,7 +82,7 @@ impl Lister {
         }
     }
 
-    fn begin(&mut self, question: ListQuestion, cx: &mut Context<'_>) {
+    fn begin(&mut self, question: KeyListRequest, cx: &mut Context<'_>) {
         self.last += 1;
         let list = Listing {
             next: Some(question.from.slot),
@@ -237,7 +237,7 @@ fn source(slot: Slot, cx: &Context<'_>) -> KeySource {
 }
 
 /// Answers a coordinator. `None` refuses the request because the queue is full.
-fn answer(question: &ListQuestion, list: Option<KeyList>, cx: &mut Context<'_>) {
+fn answer(question: &KeyListRequest, list: Option<KeyList>, cx: &mut Context<'_>) {
     let Requester { from, op, .. } = question.requester;
     match from == cx.config.me {
         true => cx.queue_step(Step::Listed(op, list)),

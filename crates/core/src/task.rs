@@ -38,7 +38,7 @@ pub(crate) enum Step {
     /// Hints for this owner may be delivered.
     Deliver(MemberNumber),
     /// The coordinator needs a list of this server's keys.
-    List(ListQuestion),
+    List(KeyListRequest),
     /// The list for an operation of the coordinator; `None` if too many requests were queued.
     Listed(OpId, Option<KeyList>),
     /// This server's acceptor has voted on its own proposer's prepare or accept with this number.
@@ -71,7 +71,7 @@ pub(crate) struct Proposal {
 
 /// A request for the keys of some slots.
 #[derive(Clone, Debug)]
-pub(crate) struct ListQuestion {
+pub(crate) struct KeyListRequest {
     /// The coordinator, which may be this shard's own.
     pub(crate) requester: Requester,
     /// Only keys from here on, in slots of the same cell.
@@ -89,7 +89,7 @@ pub(crate) enum Task {
     Mint(OpId),
     /// The coordinator creates a write as a stand-in, and needs to know what this server has created as an owner
     /// before.
-    MintAside(OpId),
+    MintAsStandIn(OpId),
     /// A decided write enters the record.
     Commit(OpId),
     /// The coordinator applies a read-modify-write without Paxos.

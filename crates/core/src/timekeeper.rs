@@ -70,7 +70,7 @@ pub struct Judgement {
 
 impl Judgement {
     /// Whether this server forwards requests to servers whose clocks are right.
-    pub(crate) fn steps_back(&self) -> bool {
+    pub(crate) fn defers_to_peers(&self) -> bool {
         matches!(self.standing, Standing::Unknown | Standing::Wrong)
     }
 

@@ -19,9 +19,9 @@ pub(crate) const ANSWER_VALUES: usize = 100_000;
 /// ... and most bytes of text.
 pub(crate) const ANSWER_BYTES: usize = CHANGE_BYTES / 2;
 /// Longest text of an error, in characters.
-pub(crate) const ERROR_LETTERS: usize = 1_000;
+pub(crate) const ERROR_CHARS: usize = 1_000;
 /// Longest message of `redis.log`, in characters.
-pub(crate) const LOG_LETTERS: usize = 1_000;
+pub(crate) const LOG_CHARS: usize = 1_000;
 /// Most messages that the scripts of one read-modify-write may log.
 pub(crate) const LOG_LINES: usize = 100;
 /// Deepest nesting of JSON, as in Redis.
@@ -40,7 +40,7 @@ pub(crate) const PATTERN_STEPS: usize = 10_000;
 ///
 /// One instruction may read a whole object: a comparison of strings takes up to 10 ns for each byte. Five instructions can
 /// make a string four times as long. With these numbers, the instructions between two checks read at most about 24 MiB.
-pub(crate) const LOOK_EVERY: [(usize, u32); 5] =
+pub(crate) const SAMPLE_EVERY: [(usize, u32); 5] =
     [(2 * KIB, 32), (192 * KIB, 16), (2 * MIB, 8), (5 * MIB, 4), (10 * MIB, 2)];
 /// A loop in a C function of Lua cannot be stopped. It may run if its steps times the size of the largest object are at
 /// most this, in bytes.

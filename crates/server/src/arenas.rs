@@ -16,7 +16,7 @@ const ARENAS: (&str, &str) = ("MALLOC_ARENA_MAX", "2");
 /// Holds the id of a process that has already executed itself again, to prevent an endless loop. For a program with
 /// more rights than its user, for example by a file capability, the system removes glibc's variable from the
 /// environment, but keeps this one.
-const BEGUN_ANEW: &str = "CLOCKWISE_BEGUN_ANEW";
+const REEXECUTED_PID: &str = "CLOCKWISE_BEGUN_ANEW";
 
 /// Executes this process again with the number of heaps set, unless the user has chosen a number. It stays the same
 /// process, with the same arguments. Must be called before anything else is done.
@@ -29,7 +29,7 @@ pub fn limit() -> Result<Option<&'static str>, String> {
         return Ok(None);
     }
     let own = process::id().to_string();
-    if env::var_os(BEGUN_ANEW).is_some_and(|begun| *begun == *own) {
+    if env::var_os(REEXECUTED_PID).is_some_and(|begun| *begun == *own) {
         return Ok(Some(
             "MALLOC_ARENA_MAX does not reach this program, as is so with file capabilities: it may use more memory. \
              Let the service manager give the capability instead (AmbientCapabilities= of systemd)",
@@ -39,7 +39,7 @@ pub fn limit() -> Result<Option<&'static str>, String> {
     let mut arguments = env::args_os();
     let called = arguments.next().unwrap_or_else(|| program.clone().into());
     let error =
-        Command::new(&program).arg0(called).args(arguments).env(name, number).env(BEGUN_ANEW, own).exec();
+        Command::new(&program).arg0(called).args(arguments).env(name, number).env(REEXECUTED_PID, own).exec();
     // The failed `exec` has changed the signal handling of this process, so the process must exit.
     Err(format!(
         "cannot run {} again to set {name}: {error}. Start it with {name}={number} in its environment",

@@ -66,7 +66,7 @@ pub const SCRIPTS_BYTES: usize = 16 * 1024 * 1024;
 /// Clients that read their replies are not closed while the excess over the memory limit is at most the limit divided by this.
 pub const CLIENT_MEMORY_EXCESS: usize = 8;
 /// After a client has read none of its waiting replies for this long, its commands are read ahead, in milliseconds.
-pub const STUCK_MS: u64 = 20;
+pub const READ_AHEAD_AFTER_MS: u64 = 20;
 /// A client whose socket has accepted nothing for this long counts as not reading, in milliseconds.
 pub const STALLED_MS: u64 = 1_000;
 /// Longest time that a large command or reply over several keys waits for others that make no progress, in
@@ -85,7 +85,7 @@ pub const TURN_COMMANDS: usize = 16;
 /// Commands of a connection, or messages of a link, whose records are prefetched together.
 pub const PREFETCH_KEYS: usize = 32;
 /// The interval at which a shard or the log thread chooses its scheduling policy, in milliseconds.
-pub const POLICY_LOOK_MS: u64 = 20;
+pub const POLICY_SAMPLE_MS: u64 = 20;
 /// The thread does not preempt others while it handles requests in at least this many milliseconds of the interval, ...
 pub const POLICY_ACTIVE_MS: u64 = 9;
 /// ... or uses at least this share of a core, ...
@@ -93,7 +93,7 @@ pub const POLICY_BUSY_PERCENT: u64 = 20;
 /// ... and its mean batch is larger than this, in tenths of a request.
 pub const POLICY_BATCH_TENTHS: u64 = 15;
 /// A thread that stays busy with single requests tries `SCHED_BATCH` once in this many intervals, to see whether batches form.
-pub const POLICY_TRY_LOOKS: u64 = 32;
+pub const POLICY_TRY_SAMPLES: u64 = 32;
 /// A batch of this many requests is worth a wake-up.
 pub const POLICY_FULL_BATCH: u64 = 8;
 /// How long a shard on a crowded core sleeps after a smaller batch, in microseconds. The kernel adds up to 50.
@@ -110,7 +110,7 @@ pub const SCAN_KEYS: u64 = 100_000;
 /// ... and bytes of keys after which it ends.
 pub const SCAN_BYTES: usize = 1024 * 1024;
 /// Most key scans on a server that list several cells concurrently. Further scans list one cell after another.
-pub const LOOKING_AHEAD: usize = 8;
+pub const PREFETCHING_SCANS: usize = 8;
 /// Most commands in the slow log.
 pub const SLOW_COMMANDS: usize = 1_024;
 /// Longest part of a key that the slow log keeps, in bytes, as in Redis.
@@ -122,7 +122,7 @@ pub const GATHER_FIRST: usize = 4;
 /// While clients hold much memory, an incomplete command of more than this many bytes waits for others.
 pub const INPUT_LARGE_BYTES: usize = 1024 * 1024;
 /// How often such a command checks whether it may go on, in milliseconds.
-pub const INPUT_LOOK_MS: u64 = 5;
+pub const INPUT_POLL_MS: u64 = 5;
 /// File descriptors that are reserved for links to peers.
 pub const PEER_FILES: usize = 1_024;
 /// Lowest limit on open files with which a server can work. Half of them are then reserved for the server itself, which
@@ -185,7 +185,7 @@ pub const CLIENT_READ_BYTES: usize = 1024;
 /// Most space that is added to a client's read buffer at a time.
 pub const CLIENT_READ_MOST_BYTES: usize = 64 * 1024;
 /// A link sends batches once this many consecutive checks of gossip, a second apart, show that the peer can read batches.
-pub const BATCHES_AFTER_LOOKS: u8 = 3;
+pub const BATCHES_AFTER_CHECKS: u8 = 3;
 /// Space that is added to a peer's read buffer when there is too little.
 pub const PEER_READ_BYTES: usize = 64 * 1024;
 /// Least free space in a peer's read buffer.
@@ -309,7 +309,7 @@ pub const HTTP_VALUE_MS: u64 = 30_000;
 /// An HTTP client that has read nothing of its answer for this long is disconnected, in milliseconds.
 pub const HTTP_STALLED_MS: u64 = 10_000;
 /// Time over which the read rate of HTTP clients is measured while memory is short, in milliseconds.
-pub const HTTP_LOOK_MS: u64 = 2_000;
+pub const HTTP_SAMPLE_MS: u64 = 2_000;
 /// While memory is short, an HTTP client that would need more milliseconds than this for the rest of its answer is disconnected.
 pub const HTTP_REST_MS: u64 = 5_000;
 /// After a refusal, up to this many bytes of the request are read and dropped: if a socket is closed with unread bytes,
@@ -356,4 +356,4 @@ const _: () = assert!(REDIAL_FIRST_MS < REDIAL_LAST_MS && REDIAL_LAST_MS <= SILE
 const _: () = assert!(HTTP_HEAD_BYTES > 3 * KEY_BYTES + CONTEXT_TEXT_BYTES + 2 * CREDENTIAL_BYTES + 4096);
 const _: () = assert!(CLIENT_MEMORY_LEAST_BYTES / HTTP_MEMORY_PART > 2 * RECORD_BYTES);
 // An HTTP request that waits for memory must get it before the request times out.
-const _: () = assert!(HTTP_LOOK_MS * 3 < SLOWED_MS && HTTP_REST_MS < SLOWED_MS);
+const _: () = assert!(HTTP_SAMPLE_MS * 3 < SLOWED_MS && HTTP_REST_MS < SLOWED_MS);

@@ -9,8 +9,8 @@
 //! its own the policy changes nothing.
 
 use crate::limits::{
-    POLICY_ACTIVE_MS, POLICY_BATCH_TENTHS, POLICY_BUSY_PERCENT, POLICY_FULL_BATCH, POLICY_LOOK_MS,
-    POLICY_PAUSE_MS, POLICY_SLEEP_US, POLICY_TRY_LOOKS,
+    POLICY_ACTIVE_MS, POLICY_BATCH_TENTHS, POLICY_BUSY_PERCENT, POLICY_FULL_BATCH, POLICY_PAUSE_MS,
+    POLICY_SAMPLE_MS, POLICY_SLEEP_US, POLICY_TRY_SAMPLES,
 };
 use clockwise_kernel::Policy;
 use rustix::time::{ClockId, clock_gettime};
@@ -27,7 +27,7 @@ pub(crate) struct ThreadPolicy {
     /// The number of distinct milliseconds in which batches were handled, and the latest such millisecond.
     active_ms: u64,
     last_ms: u64,
-    looked_ms: u64,
+    sampled_ms: u64,
     /// The CPU time of the thread at the last sample.
     used_us: u64,
     /// The normal policy stays at least until this time, in monotonic milliseconds.
@@ -39,7 +39,7 @@ pub(crate) struct ThreadPolicy {
     /// Requests since the last call of [`ThreadPolicy::sleep_for`].
     latest: u64,
     /// For how many samples in a row the thread was busy with single requests.
-    single_looks: u64,
+    unbatched_samples: u64,
 }
 
 impl ThreadPolicy {
@@ -54,13 +54,13 @@ impl ThreadPolicy {
             requests: 0,
             active_ms: 0,
             last_ms: 0,
-            looked_ms: 0,
+            sampled_ms: 0,
             used_us: 0,
             normal_until_ms: 0,
             pause_ms: 0,
             is_crowded: false,
             latest: 0,
-            single_looks: 0,
+            unbatched_samples: 0,
         }
     }
 
@@ -88,28 +88,29 @@ impl ThreadPolicy {
 
     /// The policy to change to.
     fn next_policy(&mut self, now_ms: u64, used_us: impl FnOnce() -> u64) -> Option<Policy> {
-        let passed_ms = now_ms.saturating_sub(self.looked_ms);
-        let present = self.present.filter(|_| passed_ms >= POLICY_LOOK_MS)?;
+        let passed_ms = now_ms.saturating_sub(self.sampled_ms);
+        let present = self.present.filter(|_| passed_ms >= POLICY_SAMPLE_MS)?;
         let has_requests = self.requests > 0;
         let are_full = self.requests >= POLICY_FULL_BATCH * self.batches;
         let are_batched = 10 * self.requests > POLICY_BATCH_TENTHS * self.batches;
         let before_us = std::mem::replace(&mut self.used_us, used_us());
         let is_busy = self.used_us.saturating_sub(before_us) >= 10 * POLICY_BUSY_PERCENT * passed_ms;
-        let runs_often = is_busy || self.active_ms * POLICY_LOOK_MS >= POLICY_ACTIVE_MS * passed_ms;
-        (self.batches, self.requests, self.active_ms, self.looked_ms) = (0, 0, 0, now_ms);
+        let runs_often = is_busy || self.active_ms * POLICY_SAMPLE_MS >= POLICY_ACTIVE_MS * passed_ms;
+        (self.batches, self.requests, self.active_ms, self.sampled_ms) = (0, 0, 0, now_ms);
         if present == Policy::Batch && runs_often {
             self.pause_ms /= 4;
         } else if present == Policy::Batch && are_batched {
             self.is_crowded = are_full;
             self.normal_until_ms = now_ms + self.pause_ms;
-            self.pause_ms = (4 * self.pause_ms).clamp(POLICY_LOOK_MS, POLICY_PAUSE_MS);
+            self.pause_ms = (4 * self.pause_ms).clamp(POLICY_SAMPLE_MS, POLICY_PAUSE_MS);
         } else if !runs_often || !are_batched {
             // Sleeping has produced no batches.
             self.is_crowded = false;
         }
-        self.single_looks = if is_busy && !are_batched && has_requests { self.single_looks + 1 } else { 0 };
-        let tries = matches!(self.single_looks, 1 | 4)
-            || self.single_looks % POLICY_TRY_LOOKS == POLICY_TRY_LOOKS / 2;
+        self.unbatched_samples =
+            if is_busy && !are_batched && has_requests { self.unbatched_samples + 1 } else { 0 };
+        let tries = matches!(self.unbatched_samples, 1 | 4)
+            || self.unbatched_samples % POLICY_TRY_SAMPLES == POLICY_TRY_SAMPLES / 2;
         let batches = (are_batched || tries) && runs_often && now_ms >= self.normal_until_ms;
         Some(if batches { Policy::Batch } else { Policy::Normal }).filter(|next| *next != present)
     }
@@ -128,7 +129,7 @@ mod tests {
     /// For how many thousandths of a minute the policy is `Batch`. `load` returns the time to the next wake-up in microseconds,
     /// and how many sockets are ready then. Each takes 5 microseconds.
     fn share(policy: &mut ThreadPolicy, load: impl Fn(bool) -> (u64, usize)) -> u64 {
-        let (began_ms, mut passed_us, mut batch_us) = (policy.looked_ms, 0, 0);
+        let (began_ms, mut passed_us, mut batch_us) = (policy.sampled_ms, 0, 0);
         let mut used_us = policy.used_us;
         while passed_us < 60_000_000 {
             let batches = policy.present == Some(Policy::Batch);
@@ -147,8 +148,8 @@ mod tests {
         let sleeps = |waited, slept| {
             let policy = &mut ThreadPolicy { present: Some(Policy::Normal), ..ThreadPolicy::new(false) };
             share(policy, |batches| if batches { (4_000, waited) } else { (200, 4) });
-            let began_ms = policy.looked_ms;
-            for now_ms in began_ms..began_ms + 3 * POLICY_LOOK_MS {
+            let began_ms = policy.sampled_ms;
+            for now_ms in began_ms..began_ms + 3 * POLICY_SAMPLE_MS {
                 policy.next_policy(now_ms, || 0);
                 policy.sleep_for();
                 policy.note_batch(slept, now_ms);

@@ -8,7 +8,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// Signals within this time count as one, in milliseconds: `timeout` and some supervisors signal a process and then its
 /// group.
-const ONE_WISH_MS: u64 = 500;
+const DEBOUNCE_MS: u64 = 500;
 
 /// What happens when the terminal is closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,7 +48,7 @@ pub fn on_stop(hangup: Hangup, mut stop: impl FnMut(usize) + Send + 'static) -> 
                     }
                     _ => {}
                 }
-                if last.is_none_or(|last| last.elapsed() > Duration::from_millis(ONE_WISH_MS)) {
+                if last.is_none_or(|last| last.elapsed() > Duration::from_millis(DEBOUNCE_MS)) {
                     stop(before);
                     before += 1;
                 }

@@ -61,7 +61,7 @@ impl Clock {
     }
 
     /// Changes how far the time that the process uses is ahead of its monotonic clock.
-    pub fn go_by(&mut self, ahead_ms: i64, at_us: u64) {
+    pub fn use_time_offset(&mut self, ahead_ms: i64, at_us: u64) {
         self.extremes_us = self.extremes_us(at_us);
         self.shown_ahead_ms = ahead_ms;
         self.extremes_us = self.extremes_us(at_us);

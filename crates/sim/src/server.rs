@@ -304,7 +304,7 @@ impl SimServer {
             next_job: 0,
         });
         // The shards must know of damage before the first request.
-        self.tell_damage(now);
+        self.notify_damage(now);
         Ok(())
     }
 
@@ -403,7 +403,7 @@ impl SimServer {
         if hosts {
             process.host_gossip(tick, now);
             if let Some(ahead_ms) = process.judge_clocks(tick, now) {
-                self.clock.go_by(ahead_ms, at_us);
+                self.clock.use_time_offset(ahead_ms, at_us);
             }
         }
     }
@@ -447,13 +447,13 @@ impl SimServer {
 
     /// Lets time pass for the stores.
     pub fn tick_stores(&mut self, at_us: u64) {
-        self.tell_damage(self.clock.now(at_us));
+        self.notify_damage(self.clock.now(at_us));
         let Some(process) = &mut self.process else { return };
         self.disk.tick(process.units.iter_mut().map(|unit| &mut unit.store));
     }
 
     /// Notifies the shards of the damage that the stores have found.
-    fn tell_damage(&mut self, now: Now) {
+    fn notify_damage(&mut self, now: Now) {
         let Some(process) = &mut self.process else { return };
         for Unit { shard, store, out } in &mut process.units {
             let slots = store.take_damaged();

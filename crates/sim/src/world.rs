@@ -40,7 +40,7 @@ const IDLE_TICK_US: u64 = 50_000;
 /// How often a server that has lost its disk asks for a record with its new node id.
 const RENEW_US: u64 = 200_000;
 /// Longest time until a peer notices that a server has lost its power.
-const DEAF_US: u64 = 1_500_000;
+const POWER_LOSS_NOTICE_US: u64 = 1_500_000;
 
 /// The most by which a server's last large frame arrives later than a small one.
 const FLUSH_US: u64 = 10_000;
@@ -204,10 +204,10 @@ impl World {
                 self.request_arrives(server, operation, *request, context);
             }
             Event::Answer { operation, answer, .. } if Applications::has(operation) => {
-                self.tell_application(operation, Some(*answer));
+                self.notify_application(operation, Some(*answer));
             }
             Event::Timeout { operation, .. } if Applications::has(operation) => {
-                self.tell_application(operation, None);
+                self.notify_application(operation, None);
             }
             Event::Wake { client } if self.apps.is_some() => self.wake_application(client),
             Event::Answer { client, operation, answer } => self.answer_arrives(client, operation, *answer),
@@ -294,7 +294,7 @@ impl World {
         }
         for peer in (0..self.servers.len()).filter(|peer| *peer != server) {
             // Without power the server cannot close its connections.
-            let deaf = if how == Stop::Power { DEAF_US } else { 10_000 };
+            let deaf = if how == Stop::Power { POWER_LOSS_NOTICE_US } else { 10_000 };
             let late = flush_us + self.link_rng.u64(100..deaf);
             self.lose_link(server, peer, late);
         }

@@ -284,7 +284,7 @@ impl Engine {
     /// Learns that the log has failed. From now on writes are refused; reads go on.
     pub fn fail(&mut self) {
         self.failed = true;
-        self.give_checkpoint_up();
+        self.abort_checkpoint();
     }
 
     /// Backpressure: how far flushes and merges are behind, from 0 (not at all) to 1,000 (writes are about to be refused).
@@ -444,13 +444,13 @@ impl Storage for Engine {
     }
 
     fn page_is_costly(&self, slot: Slot) -> bool {
-        self.has_many_of(self.place(slot), slot)
+        self.slot_is_large(self.place(slot), slot)
     }
 
     fn apply(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
         let place = self.place(slot);
         if mutations.iter().any(|mutation| matches!(mutation, Mutation::DropSlot)) {
-            self.freeze_unless_little_of(place, slot);
+            self.freeze_if_slot_is_large(place, slot);
             self.retain_nothing(place);
         }
         let lsn = Lsn(self.next_lsn);

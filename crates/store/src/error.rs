@@ -26,7 +26,7 @@ pub struct LogError {
 
 /// Whether an error means that the disk accepts no writes at the moment: it is full, a quota is used up, or the file
 /// system is mounted read-only. All of these can end without a restart, and none of them harms what was written before.
-pub fn takes_nothing(kind: io::ErrorKind) -> bool {
+pub fn is_full_or_read_only(kind: io::ErrorKind) -> bool {
     use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
     matches!(kind, StorageFull | QuotaExceeded | ReadOnlyFilesystem)
 }
@@ -72,7 +72,7 @@ impl LogError {
     /// For steps that can be repeated when the disk has space again. A sync cannot be repeated: the data that it should have
     /// covered may be lost.
     pub(crate) fn unless_it_waits(doing: &'static str) -> impl Fn(io::Error) -> LogError {
-        move |error| LogError { doing, kind: error.kind(), waits: takes_nothing(error.kind()) }
+        move |error| LogError { doing, kind: error.kind(), waits: is_full_or_read_only(error.kind()) }
     }
 }
 

@@ -50,7 +50,7 @@ pub use damage::SlotRange;
 pub use disk::{Disk, DiskFile, RealDisk, SimDisk, Space, SubDisk};
 pub use engine::job::{Job, JobDone, JobKind, Lane};
 pub use engine::{Engine, EngineStats, Scan, ScanRange, Scanned};
-pub use error::{LogError, MetaError, OpenError, takes_nothing};
+pub use error::{LogError, MetaError, OpenError, is_full_or_read_only};
 pub use log::{Flushed, Log, LogBatch, LogStats, Preparing, Syncing, TryWrite};
 pub use open::{Opened, RecoveryReport, open};
 pub use options::{Compression, Options, RecordTime, SyncPart};

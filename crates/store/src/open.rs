@@ -75,7 +75,7 @@ pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Opened, OpenError> 
     let space = disk.space()?;
     let options = options.fitting(space);
     let nearly_full = options.nearly_full(space);
-    let engines = deal(cells, &options, nearly_full);
+    let engines = create_engines(cells, &options, nearly_full);
     let mut replaying = Replaying { disk: &*disk, engines, shards: options.shards, replayed: 0 };
     let accept_torn = options.bug.is(Bug::TornTailAccepted);
     let found = recover::recover(&*disk, &mut replaying, accept_torn)?;
@@ -167,7 +167,7 @@ fn open_cells(
 }
 
 /// Gives each shard its cells.
-fn deal(cells: Vec<Cell>, options: &Options, nearly_full: bool) -> Vec<Engine> {
+fn create_engines(cells: Vec<Cell>, options: &Options, nearly_full: bool) -> Vec<Engine> {
     let mut hands: Vec<Vec<Cell>> = (0..options.shards).map(|_| Vec::new()).collect();
     for cell in cells {
         hands[usize::from(cell.number) % options.shards].push(cell);

@@ -6,7 +6,7 @@
 
 use crate::{
     disk::{Disk, DiskFile},
-    error::takes_nothing,
+    error::is_full_or_read_only,
     limits::{SPARE_BYTES, SPARE_PIECE_BYTES},
 };
 use std::io;
@@ -35,7 +35,7 @@ pub fn keep(disk: &dyn Disk) -> io::Result<()> {
 pub fn with_room<T>(disk: &dyn Disk, mut act: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match act() {
-            Err(error) if takes_nothing(error.kind()) && give_back(disk) => {}
+            Err(error) if is_full_or_read_only(error.kind()) && give_back(disk) => {}
             other => return other,
         }
     }

@@ -134,7 +134,7 @@ impl Table {
     }
 
     /// Whether the table says that it has no key of a slot.
-    pub(crate) fn has_nothing_of(&self, slot: Slot) -> bool {
+    pub(crate) fn lacks_slot(&self, slot: Slot) -> bool {
         self.properties().is_some_and(|properties| properties.slot(slot).entries == 0)
     }
 

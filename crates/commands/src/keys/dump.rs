@@ -180,7 +180,7 @@ fn restored(payload: &[u8]) -> Result<Bytes, WireError> {
         return Err(wrong);
     }
     match payload[..end].split_first() {
-        Some((0, value)) if announced(value).is_some_and(|length| length > VALUE_BYTES) => {
+        Some((0, value)) if declared_length(value).is_some_and(|length| length > VALUE_BYTES) => {
             Err(too_long("value", VALUE_BYTES))
         }
         Some((0, value)) => string(value).ok_or(WireError::answer("ERR Bad data format")),
@@ -190,7 +190,7 @@ fn restored(payload: &[u8]) -> Result<Bytes, WireError> {
 }
 
 /// The uncompressed length that a string's header declares.
-fn announced(bytes: &[u8]) -> Option<usize> {
+fn declared_length(bytes: &[u8]) -> Option<usize> {
     let at_length = match bytes {
         [0xc3, rest @ ..] => length(rest)?.1,
         _ => bytes,

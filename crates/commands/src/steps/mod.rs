@@ -224,17 +224,17 @@ impl BitOperation {
 pub struct SetNew {
     pairs: Vec<(Bytes, Bytes)>,
     /// How many keys have been checked and found absent.
-    looked: usize,
+    checked: usize,
     /// How many keys have the new value.
     written: usize,
-    gives_up: bool,
+    rolls_back: bool,
 }
 
 impl SetNew {
     pub(crate) fn new(pairs: Vec<(Bytes, Bytes)>) -> SetNew {
         // For a repeated key, the last value wins.
         let pairs: BTreeMap<_, _> = pairs.into_iter().collect();
-        SetNew { pairs: pairs.into_iter().collect(), looked: 0, written: 0, gives_up: false }
+        SetNew { pairs: pairs.into_iter().collect(), checked: 0, written: 0, rolls_back: false }
     }
 
     pub(crate) fn uses(&self, key: &Bytes) -> bool {
@@ -248,24 +248,24 @@ impl SetNew {
     pub(crate) fn next(&mut self, answer: StepOutcome) -> Step {
         match answer {
             StepOutcome::Begun | StepOutcome::Observed(_) => {}
-            StepOutcome::Value(None) => self.looked += 1,
+            StepOutcome::Value(None) => self.checked += 1,
             StepOutcome::Value(Some(_)) => return Step::Reply(Reply::Integer(0)),
-            StepOutcome::Changed(_) if self.gives_up => self.written -= 1,
-            StepOutcome::Changed(ChangeResult::Reply(Reply::Integer(0))) => self.gives_up = true,
+            StepOutcome::Changed(_) if self.rolls_back => self.written -= 1,
+            StepOutcome::Changed(ChangeResult::Reply(Reply::Integer(0))) => self.rolls_back = true,
             StepOutcome::Changed(_) => self.written += 1,
         }
-        if self.gives_up {
-            return self.take_back();
+        if self.rolls_back {
+            return self.roll_back();
         }
         // A single key needs no existence check: the write itself is conditional.
-        match (self.pairs.get(self.looked), self.pairs.get(self.written)) {
+        match (self.pairs.get(self.checked), self.pairs.get(self.written)) {
             (Some((key, _)), _) if self.pairs.len() > 1 => Step::Read(key.clone()),
             (_, Some((key, value))) => Step::Change(key.clone(), set_entry(persistent(value), Some(false))),
             _ => Step::Reply(Reply::Integer(1)),
         }
     }
 
-    fn take_back(&self) -> Step {
+    fn roll_back(&self) -> Step {
         let Some((key, value)) = self.written.checked_sub(1).and_then(|last| self.pairs.get(last)) else {
             return Step::Reply(Reply::Integer(0));
         };

@@ -44,7 +44,7 @@ enum Last {
     /// Reads the old key again, because another client has changed it.
     SourceAgain,
     /// Rolls back the write to the new key.
-    TakeBack,
+    RollBack,
 }
 
 impl Rename {
@@ -110,9 +110,9 @@ impl Rename {
             (Last::SourceAgain, _) => {
                 let before = self.replaced.take().map_or(Change::Delete, |value| set_entry(value, None));
                 let change = self.unless_changed(before);
-                self.write(change, Last::TakeBack)
+                self.write(change, Last::RollBack)
             }
-            (Last::Source | Last::Target | Last::TakeBack, _) => missing(),
+            (Last::Source | Last::Target | Last::RollBack, _) => missing(),
         }
     }
 

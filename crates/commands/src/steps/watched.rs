@@ -62,8 +62,8 @@ impl Watch {
 
     /// Compares a later read with the read of `WATCH`.
     pub fn observe(&mut self, now: Observation) {
-        let may_be_collected =
-            now.revision == Revision::default() && now.answered_ms >= traces_stay_ms(self.last.asked_ms);
+        let may_be_collected = now.revision == Revision::default()
+            && now.answered_ms >= writes_kept_until_ms(self.last.asked_ms);
         self.is_broken |= now.digest != self.last.digest
             || now.revision.is_after(&self.last.revision)
             || may_be_collected
@@ -101,7 +101,7 @@ fn batch_end_ms(wall_ms: u64) -> u64 {
 }
 
 /// The time until which GC keeps a record of every write made after `wall_ms`.
-fn traces_stay_ms(wall_ms: u64) -> u64 {
+fn writes_kept_until_ms(wall_ms: u64) -> u64 {
     batch_end_ms(wall_ms) + ROUND_MARGIN_MS
 }
 

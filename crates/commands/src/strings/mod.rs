@@ -9,7 +9,7 @@ pub(crate) mod ranges;
 
 use crate::{
     Change, Command, Draft, Expiry, SetNew, SetReply, Steps,
-    args::{LimitedArgs, NOT_AN_INTEGER, Params, is, once_or_again, syntax},
+    args::{LimitedArgs, NOT_AN_INTEGER, Params, exclusive_option, is, syntax},
     command::{row::*, wrong_arity},
     expiry::Clause,
     reply::{error, integer, ok},
@@ -68,11 +68,11 @@ fn set_options(args: &Args) -> Result<SetOptions, WireError> {
     let mut params = Params::from(args, 3);
     while let Some(word) = params.next() {
         if let Some(found) = Clause::of(word).filter(|_| !keeps_expiry) {
-            (clause, number) = (once_or_again(clause, found)?, Some(params.value()?));
+            (clause, number) = (exclusive_option(clause, found)?, Some(params.value()?));
         } else if let Some((_, exists)) =
             [("nx", false), ("xx", true)].iter().find(|(name, _)| is(word, name))
         {
-            only_if = once_or_again(only_if, *exists)?;
+            only_if = exclusive_option(only_if, *exists)?;
         } else if is(word, "keepttl") && clause.is_none() {
             keeps_expiry = true;
         } else if is(word, "get") {
@@ -172,7 +172,7 @@ fn parse_getex(args: &Args) -> Result<Command, WireError> {
         if is(word, "persist") && clause.is_none() {
             persists = true;
         } else if let Some(found) = Clause::of(word).filter(|_| !persists) {
-            (clause, number) = (once_or_again(clause, found)?, Some(params.value()?));
+            (clause, number) = (exclusive_option(clause, found)?, Some(params.value()?));
         } else {
             return Err(syntax());
         }

@@ -147,18 +147,18 @@ fn group(words: &mut dyn Iterator<Item = &str>) -> Vec<Argument> {
         }
     }
     if alternatives.is_empty() {
-        return behind_word(row);
+        return attach_token(row);
     }
     alternatives.push(row);
     let longer = alternatives[0].len() > alternatives[1].len();
     let word = longer.then(|| alternatives[0].remove(0));
-    let either = alternatives.into_iter().map(|row| one(behind_word(row))).collect();
+    let either = alternatives.into_iter().map(|row| one(attach_token(row))).collect();
     let either = Argument::of("oneof", either);
     alloc::vec![Argument { token: word.and_then(|word| word.token), ..either }]
 }
 
 /// Attaches a leading literal word: `WORD a` becomes an argument with a token, `WORD a b` a block with a token.
-fn behind_word(mut row: Vec<Argument>) -> Vec<Argument> {
+fn attach_token(mut row: Vec<Argument>) -> Vec<Argument> {
     if row.len() < 2 || row[0].kind != "pure-token" {
         return row;
     }

@@ -201,7 +201,7 @@ impl AntiEntropy {
         self.initiator.now_ms = cx.now.mono_ms;
         self.update_shared_slots(cx);
         let now_ms = cx.now.mono_ms;
-        let ticks = match (cx.load.serving, hints.takes_many()) {
+        let ticks = match (cx.load.serving, hints.is_throttling()) {
             (false, _) => 1,
             (true, false) => EXCHANGE_SERVING_TICKS,
             (true, true) => EXCHANGE_HINTED_TICKS,

@@ -17,7 +17,7 @@ use crate::{
     replica::Context,
     request::{KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request},
     slot::Slot,
-    task::{ListQuestion, Members, Requester, Step},
+    task::{KeyListRequest, Members, Requester, Step},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
@@ -70,7 +70,7 @@ impl ListOp {
     }
 
     /// The request to resend to a member. `None` if the member has answered or is slow.
-    pub(super) fn question_for(&self, op: OpId, member: MemberNumber) -> Option<Body> {
+    pub(super) fn request_for(&self, op: OpId, member: MemberNumber) -> Option<Body> {
         self.outstanding.contains(&member).then(|| self.question(op))
     }
 
@@ -114,7 +114,7 @@ impl ListOp {
                 self.outstanding.extend(members.iter().copied());
                 if members.contains(&cx.config.me) {
                     let requester = Requester { from: cx.config.me, op, until_ms: deadline_ms };
-                    cx.queue_step(Step::List(ListQuestion {
+                    cx.queue_step(Step::List(KeyListRequest {
                         requester,
                         from,
                         ranges: ranges.clone(),

@@ -157,7 +157,7 @@ impl Coordinator {
     }
 
     /// A stand-in's first step: collects the slot metadata left from when this server owned the slot, and looks up the key's hints.
-    pub(crate) fn mint_aside(
+    pub(crate) fn mint_as_stand_in(
         &mut self,
         op: OpId,
         slot: Slot,

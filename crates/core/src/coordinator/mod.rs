@@ -380,13 +380,13 @@ fn place(origin: &Origin, slot: Slot, request: &Request, cx: &Context<'_>) -> Pl
     // Another owner coordinates while this server's copy is incomplete, or its clock is wrong or not yet compared.
     let takes =
         |&owner: &MemberNumber| cx.is_live_with_good_clock(owner) && cx.may_coordinate(slot, need, owner);
-    let steps_back = || {
-        cx.clocks.steps_back()
+    let defers_to_peers = || {
+        cx.clocks.defers_to_peers()
             && request.op != Op::Explain
             && matches!(origin, Origin::Client(_))
             && cx.layout.owners(slot).iter().any(takes)
     };
-    let owner = cx.owns(slot) && !cx.withholds(slot) && !steps_back();
+    let owner = cx.owns(slot) && !cx.withholds(slot) && !defers_to_peers();
     // Evaluated only if needed: the table of stand-ins is rarely in the CPU cache.
     let stands_in = || request.op != Op::Explain && coordinates_as_stand_in(request.level, slot, cx);
     match origin {

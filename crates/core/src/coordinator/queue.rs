@@ -23,7 +23,7 @@ struct Sent {
     /// The message may be so large that smaller messages overtake it.
     is_large: bool,
     /// The server has handed the write back without applying it.
-    is_back: bool,
+    is_handed_back: bool,
     /// A later write may have taken effect.
     is_overtaken: bool,
 }
@@ -79,7 +79,7 @@ impl Queue {
         let is_large = bytes >= LARGE_MESSAGE_BYTES / 2;
         self.large += usize::from(is_large);
         self.to = Some(to);
-        self.sent.push_back(Sent { op, is_large, is_back: false, is_overtaken: false });
+        self.sent.push_back(Sent { op, is_large, is_handed_back: false, is_overtaken: false });
         true
     }
 
@@ -90,7 +90,7 @@ impl Queue {
         if sent.is_overtaken {
             return false;
         }
-        sent.is_back = true;
+        sent.is_handed_back = true;
         self.back += 1;
         self.go_back();
         true
@@ -108,11 +108,11 @@ impl Queue {
         for earlier in self.sent.iter_mut().take(at).filter(|earlier| may_be_applied && !earlier.is_overtaken)
         {
             earlier.is_overtaken = true;
-            overtaken.extend(earlier.is_back.then_some(earlier.op));
+            overtaken.extend(earlier.is_handed_back.then_some(earlier.op));
         }
         if let Some(sent) = self.sent.remove(at) {
             self.large -= usize::from(sent.is_large);
-            self.back -= usize::from(sent.is_back);
+            self.back -= usize::from(sent.is_handed_back);
         }
         self.go_back();
         overtaken

@@ -68,7 +68,7 @@ impl Coordinator {
             // The refusal does not name its Paxos round, so it counts as a lost vote.
             OperationKind::Rmw(_) => return self.vote_lost(op, to, cx),
             OperationKind::Explain(explain) if explain.outstanding.contains(&to) => Body::Probe { op, key },
-            OperationKind::List(list) => match list.question_for(op, to) {
+            OperationKind::List(list) => match list.request_for(op, to) {
                 Some(question) => question,
                 None => return,
             },

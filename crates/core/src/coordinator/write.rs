@@ -94,7 +94,7 @@ impl Coordinator {
 
     /// Looks up the state over which a write is minted: an owner's record, or a stand-in's hints.
     pub(super) fn look_up_for_mint(&mut self, op: OpId, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
-        let task = if cx.owns(slot) { Task::Mint(op) } else { Task::MintAside(op) };
+        let task = if cx.owns(slot) { Task::Mint(op) } else { Task::MintAsStandIn(op) };
         cx.look_up(slot, key, task);
     }
 

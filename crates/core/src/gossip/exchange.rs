@@ -199,7 +199,7 @@ impl Gossip {
             let Some(at) = self.place(mark.member, hint) else { continue };
             hint = at + 1;
             if mark.member == self.config.me {
-                self.hear_of_myself(mark.beat, out);
+                self.on_own_beat(mark.beat, out);
                 continue;
             }
             let down_after_ms = self.config.down_after_ms;
@@ -216,7 +216,7 @@ impl Gossip {
         for entry in entries {
             let Some(at) = self.place(entry.member, 0) else { continue };
             if entry.member == self.config.me {
-                self.hear_of_myself(entry.written, out);
+                self.on_own_beat(entry.written, out);
                 continue;
             }
             let known = &mut self.members[at];
@@ -241,7 +241,7 @@ impl Gossip {
     /// Handles this server's own beat as another member reports it. A beat of a later process means that the local data
     /// folder is a copy or outdated. A higher heartbeat of the current process is forged; this server then continues
     /// above the forged value, so that its real heartbeats are not ignored.
-    fn hear_of_myself(&mut self, beat: Beat, out: &mut GossipOut) {
+    fn on_own_beat(&mut self, beat: Beat, out: &mut GossipOut) {
         if beat.generation > self.config.starts {
             out.outlived |= !core::mem::replace(&mut self.outlived, true);
         }

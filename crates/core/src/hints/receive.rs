@@ -52,13 +52,13 @@ impl Receiving {
 
 impl Hints {
     /// Whether this owner applies backpressure to deliveries.
-    pub(crate) fn takes_many(&self) -> bool {
+    pub(crate) fn is_throttling(&self) -> bool {
         !self.receiving.throttled.is_empty()
     }
 
     /// Whether hints are being delivered, to this owner or by this server.
     pub(crate) fn are_moving(&self, liveness: &Liveness) -> bool {
-        self.takes_many() || self.ledger.targets().any(|(target, _)| liveness.is_live(target))
+        self.is_throttling() || self.ledger.targets().any(|(target, _)| liveness.is_live(target))
     }
 
     /// Handles a delivery of hints from a stand-in.

@@ -109,7 +109,7 @@ impl Hints {
             let kept = cx.kept_slots(true).into_iter();
             let held = kept.filter(|slot| cx.live(*slot) > 0).map(Slot::of_keys);
             let held = held.collect();
-            cx.begin_votes(&held);
+            cx.begin_loading_proposals(&held);
             self.ledger.begin(held);
             self.begin_moving(cx);
         }
@@ -117,7 +117,7 @@ impl Hints {
         self.advance_retargeting(cx);
         self.grant_deliveries(cx);
         self.give_up_deliveries(cx);
-        self.tell_behind(cx);
+        self.notify_behind(cx);
         let targets: Vec<MemberNumber> = self.ledger.targets().map(|(target, _)| target).collect();
         self.replays.walks.retain(|target, walk| walk.reading || targets.contains(target));
         for target in targets {
@@ -127,7 +127,7 @@ impl Hints {
 
     /// Notifies owners that are back of the slots in which they are behind. If the message is lost, anti-entropy finds
     /// the same differences later.
-    fn tell_behind(&mut self, cx: &mut Context<'_>) {
+    fn notify_behind(&mut self, cx: &mut Context<'_>) {
         let live = self.behind.iter().filter(|(owner, _)| cx.liveness.is_live(*owner));
         let told: Vec<(MemberNumber, Slot)> = live.take(BEHIND_PER_TICK).collect();
         for (owner, slot) in told {
@@ -176,7 +176,7 @@ impl Hints {
             Progress::Done => {
                 replays.counted = Cursor::default();
                 self.ledger.counted(slot);
-                cx.votes_read(slot);
+                cx.proposals_loaded(slot);
             }
         }
     }
@@ -286,7 +286,7 @@ impl Hints {
             }
             walk.unanswered_bytes += bytes;
             self.leave_slot(target, slot, cx.now.mono_ms);
-            let op = cx.name_delivery();
+            let op = cx.next_delivery_id();
             let names = writes.iter().map(|write| (write.key.clone(), write.dot)).collect();
             let delivery = Delivery { target, slot, sent_ms: cx.now.mono_ms, bytes, writes: names };
             self.replays.deliveries.insert(op, delivery);

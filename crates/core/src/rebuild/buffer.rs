@@ -100,7 +100,7 @@ impl Rebuilds {
                         Some(lsn) => {
                             let durable = cx.answers_are_durable();
                             let verdict = WriteVerdict::Taken { durable, beaten_by: None };
-                            self.absorb_too(slot, write, cx);
+                            self.absorb_if_joining(slot, write, cx);
                             return cx.answer(from, slot, lsn, Body::WriteAck { op, verdict });
                         }
                         None => WriteVerdict::Refused,
@@ -193,13 +193,13 @@ impl Rebuilds {
         absorbing.left += 1;
         let round = absorbing.round;
         for write in buffered_writes(page, cx.config.me) {
-            self.absorb_too(slot, Arc::new(write), cx);
+            self.absorb_if_joining(slot, Arc::new(write), cx);
         }
         self.absorbed(slot, round, true, cx);
     }
 
     /// Joins a write that is already in the buffer, if the slot is in the phase `Absorbing`.
-    fn absorb_too(&mut self, slot: Slot, write: Arc<Write>, cx: &mut Context<'_>) {
+    fn absorb_if_joining(&mut self, slot: Slot, write: Arc<Write>, cx: &mut Context<'_>) {
         let Some(absorbing) = self.absorbing(slot) else { return };
         absorbing.left += 1;
         let (round, key) = (absorbing.round, write.key.clone());

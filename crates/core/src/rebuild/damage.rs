@@ -156,8 +156,8 @@ impl Rebuilds {
         if before.layout().owners(slot) == cx.layout.owners(slot)
             && before.holders(slot) == cx.layout_record.holders(slot)
         {
-            self.forget_open(slot);
-            return self.give_up_open(slot);
+            self.forget_pending(slot);
+            return self.time_out_pending(slot);
         }
         let phase = match self.work(slot).map(|work| &work.phase) {
             Some(Phase::Marking | Phase::Salvaging(_)) => Phase::Marking,

@@ -56,5 +56,5 @@ mod work;
 pub use stats::RebuildStats;
 pub use vacant::vacant;
 
-pub(crate) use serve::PageQuestion;
+pub(crate) use serve::PageRequest;
 pub(crate) use work::Rebuilds;

@@ -23,7 +23,7 @@ use bytes::Bytes;
 
 impl Rebuilds {
     /// Whether the session belongs to a pending request of a rebuild.
-    pub(crate) fn is_source_asked(&self, session: u64) -> bool {
+    pub(crate) fn is_rebuild_session(&self, session: u64) -> bool {
         self.asked.contains_key(&session)
     }
 

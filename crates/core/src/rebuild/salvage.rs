@@ -171,7 +171,7 @@ impl Rebuilds {
             salvage.offers.retain(|_, offer| *offer != Offer::Refused);
         }
         for &owner in &ask {
-            let op = cx.name_delivery();
+            let op = cx.next_delivery_id();
             self.offers.insert(op, (slot, owner));
             cx.send(owner, Some(slot), 0, Body::Deliver { op, writes: writes.clone() });
         }

@@ -28,7 +28,7 @@ struct PageRead {
 
 /// Another owner's request for a page of a slot, with keys above `after`.
 #[derive(Debug)]
-pub(crate) struct PageQuestion {
+pub(crate) struct PageRequest {
     pub(crate) from: MemberNumber,
     pub(crate) slot: Slot,
     pub(crate) session: u64,
@@ -41,7 +41,7 @@ pub(crate) struct PageQuestion {
 #[derive(Debug, Default)]
 pub(crate) struct Served {
     pages: BTreeMap<JobId, PageRead>,
-    waiting: VecDeque<PageQuestion>,
+    waiting: VecDeque<PageRequest>,
     /// Bytes that may be sent before the next tick.
     budget: i64,
     /// The average size of recent pages in bytes: the estimate for each page that is being read.
@@ -80,14 +80,14 @@ impl Served {
 
 impl Rebuilds {
     /// Queues another owner's request for a page. Requests are served in order, as fast as the budget allows.
-    pub(crate) fn asked_for(&mut self, question: PageQuestion, cx: &mut Context<'_>) {
+    pub(crate) fn asked_for(&mut self, question: PageRequest, cx: &mut Context<'_>) {
         // An owner that times out repeats its request, and ignores the reply to the earlier request.
-        let same = |other: &&mut PageQuestion| (other.from, other.slot) == (question.from, question.slot);
+        let same = |other: &&mut PageRequest| (other.from, other.slot) == (question.from, question.slot);
         let is_full = self.served.pages.len() + self.served.waiting.len() >= REBUILD_SERVED;
         match self.served.waiting.iter_mut().find(same) {
             Some(earlier) => *earlier = question,
             None if is_full => {
-                let PageQuestion { from, slot, session, .. } = question;
+                let PageRequest { from, slot, session, .. } = question;
                 return self.answer_rebuild(from, slot, Exchange::Busy { session }, cx);
             }
             None => self.served.waiting.push_back(question),
@@ -104,8 +104,8 @@ impl Rebuilds {
         }
     }
 
-    fn serve(&mut self, question: PageQuestion, cx: &mut Context<'_>) {
-        let PageQuestion { from, slot, session, watermarks, after } = question;
+    fn serve(&mut self, question: PageRequest, cx: &mut Context<'_>) {
+        let PageRequest { from, slot, session, watermarks, after } = question;
         // Replies for clients queue behind a whole page on the link, so a layout change uses small pages while clients are served.
         let bytes = if is_copying(cx) && cx.load.serving { REBUILD_LEAST_BYTES } else { EXCHANGE_BYTES };
         let limit = PageLimit { records: REBUILD_RECORDS, bytes };
@@ -132,7 +132,7 @@ impl Rebuilds {
     }
 
     /// Sends a page to the owner that has asked for it. Returns false if the page was read for something else.
-    pub(crate) fn page_to_give(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn send_served_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
         let Some(serving) = self.served.pages.remove(&page.job) else { return false };
         let PageRead { to, session, slot, stamp } = serving;
         self.served.spend(page.records.iter().map(|(key, record)| key.len() + record.len()).sum());

@@ -115,7 +115,7 @@ impl Rebuilds {
         let (mut writes, mut lost) = (Vec::new(), 0);
         for (key, record) in records {
             match Record::decode(record.clone()) {
-                Ok(record) => lost += Write::all_again(key, &record, closed, epoch, &mut writes),
+                Ok(record) => lost += Write::replay_all(key, &record, closed, epoch, &mut writes),
                 Err(_) => lost += 1,
             }
         }

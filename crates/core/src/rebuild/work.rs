@@ -151,7 +151,7 @@ impl Rebuilds {
 
     /// Moves a slot to another phase. Replies to its pending requests will be ignored.
     pub(super) fn set_phase(&mut self, slot: Slot, phase: Phase, cx: &mut Context<'_>) -> Next {
-        self.forget_open(slot);
+        self.forget_pending(slot);
         let work = self.slots.get_mut(&slot).expect("only a slot in work has a phase");
         work.phase = phase;
         cx.set_partial(slot, Some(work.partial()));
@@ -163,12 +163,12 @@ impl Rebuilds {
         // Its entries in `due` and `backing_off` stay, and are skipped when their turn comes.
         self.slots.remove(&slot);
         self.active.remove(&slot);
-        self.forget_open(slot);
+        self.forget_pending(slot);
         cx.set_partial(slot, None);
     }
 
     /// Forgets the pending requests of a slot, so that replies to them are ignored.
-    pub(super) fn forget_open(&mut self, slot: Slot) {
+    pub(super) fn forget_pending(&mut self, slot: Slot) {
         self.asked.retain(|_, (other, _)| *other != slot);
         self.offers.retain(|_, (other, _)| *other != slot);
         self.pages.retain(|_, other| *other != slot);
@@ -257,15 +257,15 @@ impl Rebuilds {
         self.copies.refill(now_ms);
         self.wake(now_ms);
         for slot in self.late(now_ms) {
-            self.give_up_open(slot);
+            self.time_out_pending(slot);
             self.rebuild_step(slot, cx);
         }
         self.advance_due(cx);
     }
 
     /// Replies for a slot did not arrive in time. Its requests will be repeated.
-    pub(super) fn give_up_open(&mut self, slot: Slot) {
-        self.forget_open(slot);
+    pub(super) fn time_out_pending(&mut self, slot: Slot) {
+        self.forget_pending(slot);
         match self.work(slot).map(|work| &mut work.phase) {
             Some(Phase::Salvaging(salvage)) => salvage.give_up(),
             Some(Phase::Keeping(keeping)) => keeping.give_up(),

@@ -28,9 +28,9 @@ use bytes::Bytes;
 const FORMAT: u8 = 2;
 
 /// How many proposal numbers one promise covers. Small, so that the numbers do not run ahead of the clock.
-pub(crate) const UNDER_ONE_PROMISE: u64 = 256;
+pub(crate) const PROPOSALS_PER_PROMISE: u64 = 256;
 
-const _: () = assert!((RMW_TRIES as u64) < UNDER_ONE_PROMISE);
+const _: () = assert!((RMW_TRIES as u64) < PROPOSALS_PER_PROMISE);
 
 /// An accepted proposal.
 #[derive(Debug)]
@@ -102,7 +102,7 @@ impl Context<'_> {
     /// Whether this server still holds its own promise for this proposal number: it has given no higher promise since.
     pub(crate) fn holds_promise(&self, key: &Bytes, number: u64) -> bool {
         let (promised, to) = self.replica.acceptor.promises.of(key);
-        to == Some(self.config.me) && promised / UNDER_ONE_PROMISE == number / UNDER_ONE_PROMISE
+        to == Some(self.config.me) && promised / PROPOSALS_PER_PROMISE == number / PROPOSALS_PER_PROMISE
     }
 
     /// Handles a prepare, from this server or another: promises to accept no proposal with a lower number.
@@ -150,7 +150,7 @@ impl Context<'_> {
                 Vote::Preempted { number: highest.max(decided) },
             );
         }
-        if !self.has_no_votes() {
+        if !self.has_no_proposals() {
             // The record may have learned the decision while the stored proposal was not read yet.
             self.settle_vote(slot, key, &current.record);
         }
@@ -194,7 +194,7 @@ impl Context<'_> {
         if let Some((_, lsn)) = before.filter(|(dot, _)| *dot == write.dot) {
             return (lsn, Vote::Accepted);
         }
-        let broken = number / UNDER_ONE_PROMISE < promised / UNDER_ONE_PROMISE;
+        let broken = number / PROPOSALS_PER_PROMISE < promised / PROPOSALS_PER_PROMISE;
         if broken && !self.config.bug.is(Bug::PromiseNotKept) || number < known.max(decided) {
             return (Lsn(0), Vote::Preempted { number: promised.max(known).max(decided) });
         }
@@ -259,7 +259,7 @@ impl Context<'_> {
                 && !self.builds_on_beaten(write)
         };
         record.seen.is_subset(&knows)
-            || proposal.repeats && record.seen_beside_causal().is_subset(&knows)
+            || proposal.repeats && record.seen_without_causal().is_subset(&knows)
             || is_overwritten()
     }
 
@@ -383,7 +383,7 @@ impl Context<'_> {
 
     /// The time that a plain write must exceed, if it loses to a proposal that this server has accepted.
     pub(super) fn proposal_above(&self, slot: Slot, write: &Write) -> Option<Hlc> {
-        if self.has_no_votes() {
+        if self.has_no_proposals() {
             return None;
         }
         let accepted = self.replica.acceptor.accepted.get(&(slot, write.key.clone()))?;
@@ -392,7 +392,7 @@ impl Context<'_> {
     }
 
     /// Whether this shard has no accepted proposals.
-    pub(crate) fn has_no_votes(&self) -> bool {
+    pub(crate) fn has_no_proposals(&self) -> bool {
         self.replica.acceptor.accepted.is_empty()
     }
 
@@ -404,17 +404,18 @@ impl Context<'_> {
     /// Whether a key of the slot may have been decided under an earlier layout without being in this server's record. Until that is
     /// settled, no new owner can rely on this server's copy.
     pub(crate) fn has_unsettled(&self, slot: Slot) -> bool {
-        !self.has_no_votes() && self.replica.acceptor.of_slot(slot).any(|(_, accepted)| accepted.unsettled)
+        !self.has_no_proposals()
+            && self.replica.acceptor.of_slot(slot).any(|(_, accepted)| accepted.unsettled)
     }
 
     /// Notes the slots that may have stored proposals from before this process started.
-    pub(crate) fn begin_votes(&mut self, slots: &BTreeSet<Slot>) {
+    pub(crate) fn begin_loading_proposals(&mut self, slots: &BTreeSet<Slot>) {
         self.replica.acceptor.unread = Some(slots.clone());
         self.replica.acceptor.began_ms = self.now.mono_ms;
     }
 
     /// Loads the stored proposals from a page of a slot for hints, after a restart.
-    pub(crate) fn load_votes(&mut self, page: &Page) {
+    pub(crate) fn load_proposals(&mut self, page: &Page) {
         let slot = page.slot.of_keys();
         for (_, record) in page.records.iter().filter(|(_, record)| record.first() == Some(&FORMAT)) {
             let mut reader = crate::varint::Reader::new(record.slice(1..));
@@ -432,14 +433,14 @@ impl Context<'_> {
     }
 
     /// All stored proposals of a slot were read.
-    pub(crate) fn votes_read(&mut self, slot: Slot) {
+    pub(crate) fn proposals_loaded(&mut self, slot: Slot) {
         if let Some(unread) = &mut self.replica.acceptor.unread {
             unread.remove(&slot);
         }
     }
 
     /// A new layout has taken effect: drops the accepted proposals of slots that this server no longer keeps.
-    pub(crate) fn follow_votes(&mut self) {
+    pub(crate) fn drop_lost_proposals(&mut self) {
         self.replica.acceptor.barred.clear();
         let lost = self.replica.acceptor.accepted.keys().filter(|(slot, _)| !self.holds(*slot));
         for (slot, key) in lost.cloned().collect::<Vec<_>>() {
@@ -451,7 +452,7 @@ impl Context<'_> {
 
     /// Time passed: starts the recovery of proposals whose proposer seems to be gone.
     pub(crate) fn votes_tick(&mut self) {
-        if self.has_no_votes() {
+        if self.has_no_proposals() {
             return;
         }
         let now_ms = self.now.mono_ms;

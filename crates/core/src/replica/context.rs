@@ -161,7 +161,7 @@ impl Context<'_> {
     }
 
     /// A new id for a delivery of writes. No operation of the coordinator has the same id.
-    pub(crate) fn name_delivery(&mut self) -> OpId {
+    pub(crate) fn next_delivery_id(&mut self) -> OpId {
         let number = self.next_request_id();
         OpId::of_delivery(self.config.starts, number as u32)
     }

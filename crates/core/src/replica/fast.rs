@@ -59,7 +59,7 @@ impl Context<'_> {
                 SlowReason::Proposal.unless(!self.awaits_decision(slot, key, false))?;
             }
             RecordUse::Write(time) => {
-                SlowReason::Proposal.unless(self.has_no_votes())?;
+                SlowReason::Proposal.unless(self.has_no_proposals())?;
                 SlowReason::Backpressure.unless(self.admits().is_ok())?;
                 let meta = self.stored_meta(slot);
                 SlowReason::Record.unless(time > meta.fence.max(meta.watermark))?;
@@ -181,7 +181,7 @@ impl Context<'_> {
         debug_assert!(is_joined(stored, write, &encoded), "the fast path gives the same record");
         let replacement = (encoded.len() <= RECORD_BYTES).then(|| {
             let digest_key = &self.layout.spec().digest_key;
-            let item = |header| Item::of_summary(digest_key, slot, &write.key, header);
+            let item = |header| Item::of_header(digest_key, slot, &write.key, header);
             let (old, new) = (item(before), item(&after));
             let live = 1 - i8::from(before.has_version);
             let sums = self.tree_changed(slot, &write.key, live, old, new);

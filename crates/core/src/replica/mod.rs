@@ -39,7 +39,7 @@ mod waiting;
 
 pub(crate) use context::{Context, Load, ShardEnv};
 
-pub(crate) use acceptor::UNDER_ONE_PROMISE;
+pub(crate) use acceptor::PROPOSALS_PER_PROMISE;
 pub(crate) use fast::{RecordUse, Replacement};
 pub(crate) use observed::Fate;
 pub(crate) use reader::{Cursor, Progress};

@@ -109,7 +109,7 @@ impl Context<'_> {
     }
 
     /// Time passed: refills the rate limit for fetches from other data centres.
-    pub(crate) fn earn_far(&mut self) {
+    pub(crate) fn refill_far_limit(&mut self) {
         self.far.refill(self.now.mono_ms);
     }
 

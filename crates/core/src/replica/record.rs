@@ -112,7 +112,7 @@ impl Context<'_> {
             }
             _ => Err(NotKept::TooLarge),
         };
-        if lsn.is_ok() && !self.has_no_votes() {
+        if lsn.is_ok() && !self.has_no_proposals() {
             self.settle_vote(slot, key, new);
         }
         // The buffer is reused for the next record. After a delete a large buffer is freed, because it may still contain the deleted value.

@@ -27,7 +27,7 @@ impl Backoff {
     }
 
     /// Allows no attempt before `until_ms`.
-    pub(super) fn put_off(&mut self, until_ms: u64) {
+    pub(super) fn postpone(&mut self, until_ms: u64) {
         self.not_before_ms = self.not_before_ms.max(until_ms);
     }
 

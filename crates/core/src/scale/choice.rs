@@ -35,7 +35,7 @@ pub(super) enum Next {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Choice {
     /// The provider has answered yes or no at least once.
-    knows_question: bool,
+    supports_asking: bool,
     /// The member that leaves if the provider does not support the request.
     first: Option<Candidate>,
     /// Candidates without an answer yet.
@@ -54,7 +54,7 @@ impl Choice {
 
     /// The answer about the server of the last [`Next::Ask`].
     pub(super) fn hear(&mut self, consent: Consent, me: MemberNumber) {
-        self.knows_question |= consent != Consent::Unknown;
+        self.supports_asking |= consent != Consent::Unknown;
         self.agreed = self.open.pop_front().filter(|(number, _)| consent == Consent::Yes && *number != me);
     }
 
@@ -62,7 +62,7 @@ impl Choice {
         match (&self.agreed, self.open.front(), &self.first) {
             (Some(agreed), ..) => Next::Remove(agreed.clone()),
             (None, Some((_, name)), _) => Next::Ask(name.clone()),
-            (None, None, Some(first)) if !self.knows_question => Next::Remove(first.clone()),
+            (None, None, Some(first)) if !self.supports_asking => Next::Remove(first.clone()),
             (None, None, _) => Next::Nobody,
         }
     }

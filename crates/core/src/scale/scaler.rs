@@ -482,7 +482,7 @@ impl Scaler {
             self.changes.succeeded();
             self.trouble = None;
             // The removed server still announces its removal, and stops by itself.
-            self.stops.put_off(now_ms + SCALE_LEAVE_MS);
+            self.stops.postpone(now_ms + SCALE_LEAVE_MS);
             self.discard([name].into());
         } else if self.began || now_ms >= self.until_ms {
             self.fail(Trouble::NotRemoved(server), now_ms);

@@ -56,7 +56,7 @@ impl Machines {
             }
         }
         self.hints.follow(before, cx);
-        cx.follow_votes();
+        cx.drop_lost_proposals();
         self.comparer.forget();
         self.lister.forget();
         self.rebuilds.follow(before, cx);

@@ -8,12 +8,12 @@ use crate::{
     ids::MemberNumber,
     message::{Body, BodyRef, Exchange, Message, MessageRef, OpId, ReadVerdict, Vote, WriteVerdict},
     outbox::{Action, Outbox},
-    rebuild::PageQuestion,
+    rebuild::PageRequest,
     replica::Context,
     request::{Outcome, Rejected, Request},
     slot::Slot,
     storage::{LoadError, Refusal, SpaceUse, Storage},
-    task::{HintTask, ListQuestion, Proposal, Requester, Task},
+    task::{HintTask, KeyListRequest, Proposal, Requester, Task},
     timekeeper::Pong,
     version::{Record, Write},
 };
@@ -213,12 +213,12 @@ impl Machines {
             Body::Probe { op, key } => {
                 self.task(slot, key, Task::AnswerProbe(Requester { from, op, until_ms }), cx);
             }
-            other => self.other_question(from, slot, until_ms, other, cx),
+            other => self.other_request(from, slot, until_ms, other, cx),
         }
     }
 
     /// Handles a request of a peer that is not for the record of one key.
-    fn other_question(
+    fn other_request(
         &mut self,
         from: MemberNumber,
         slot: Slot,
@@ -239,7 +239,7 @@ impl Machines {
             Body::Exchange(Exchange::Rebuild { session, watermarks, after })
                 if cx.holds(slot) && cx.layout_record.holders(slot).contains(&from) =>
             {
-                self.rebuilds.asked_for(PageQuestion { from, slot, session, watermarks, after }, cx);
+                self.rebuilds.asked_for(PageRequest { from, slot, session, watermarks, after }, cx);
             }
             Body::Exchange(ask) => self.comparer.asked(from, slot, ask, cx),
             Body::Rounds(steps) => self.gc.arrived(from, slot, steps, &mut self.hints, cx),
@@ -253,7 +253,7 @@ impl Machines {
             Body::List { op, from: point, wanted, ranges } if point.slot.cell() == slot.cell() => {
                 let requester = Requester { from, op, until_ms };
                 self.lister
-                    .asked(ListQuestion { requester, from: point, ranges, wanted: wanted as usize }, cx);
+                    .asked(KeyListRequest { requester, from: point, ranges, wanted: wanted as usize }, cx);
             }
             // A peer has named the wrong slot.
             _ => {}
@@ -292,7 +292,7 @@ impl Machines {
             }
             Body::Exchange(answer) => {
                 let session = answer.session();
-                if self.rebuilds.is_source_asked(session) {
+                if self.rebuilds.is_rebuild_session(session) {
                     self.rebuilds.answered(from, answer, cx);
                 } else if self.catch_up.is_asked(session) {
                     self.catch_up.answered(from, answer, cx);

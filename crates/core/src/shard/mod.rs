@@ -171,7 +171,7 @@ impl Shard {
             {
                 cx.out.actions.push(Action::ReserveHlc(reserved));
             }
-            cx.earn_far();
+            cx.refill_far_limit();
             machines.coordinator.begin_tick(cx);
             machines.rebuilds.tick(cx);
             if cx.config.anti_entropy {

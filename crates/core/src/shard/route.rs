@@ -104,7 +104,7 @@ impl Machines {
             Task::Rebuild(task) => self.rebuilds.run(slot, &key, *task, current, cx),
             Task::Gc(task) => self.gc.run(slot, &key, *task, current, cx),
             Task::Mint(op) => self.coordinator.mint_write(op, slot, key, current, cx),
-            Task::MintAside(op) => self.coordinator.mint_aside(op, slot, key, &current, cx),
+            Task::MintAsStandIn(op) => self.coordinator.mint_as_stand_in(op, slot, key, &current, cx),
             Task::Read(op) => self.coordinator.read_own(op, current.record, current.encoded, current.lsn, cx),
             Task::ReadRepair(op, records) => {
                 self.coordinator.repair_own(op, (slot, &key), &records, current, cx)
@@ -152,7 +152,7 @@ impl Machines {
             Task::Exchange(task) => self.comparer.refused(slot, *task, error, cx),
             Task::Rebuild(task) => self.rebuilds.refused(slot, *task, cx),
             Task::Gc(task) => self.gc.refused(*task, error, cx),
-            Task::Mint(op) | Task::MintAside(op) => self.coordinator.write_rejected(op, error.into(), cx),
+            Task::Mint(op) | Task::MintAsStandIn(op) => self.coordinator.write_rejected(op, error.into(), cx),
             Task::Commit(op) => self.coordinator.commit_decided(op, slot, Err(error), cx),
             Task::RmwWithoutPaxos(op) => {
                 self.coordinator.rmw_without_paxos(op, slot, &Bytes::new(), Err(error), cx)
@@ -232,11 +232,11 @@ impl Machines {
     /// Passes a page to the state machine that requested it.
     pub(super) fn paged(&mut self, page: Page, cx: &mut Context<'_>) {
         if page.slot.keeps_hints() && !self.hints.knows(page.slot.of_keys()) {
-            cx.load_votes(&page);
+            cx.load_proposals(&page);
         }
         let _taken = self.hints.hints_read(&page, cx)
             || self.rebuilds.rebuild_paged(&page, cx)
-            || self.rebuilds.page_to_give(&page, cx)
+            || self.rebuilds.send_served_page(&page, cx)
             || cx.counted_page(&page)
             || self.gc.swept_page(&page, cx)
             || self.lister.listed_page(&page, cx)

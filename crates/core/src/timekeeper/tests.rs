@@ -128,7 +128,7 @@ fn without_a_majority_a_server_does_not_follow_a_step_of_its_clock() {
     lab.own_ms = 2_000;
     lab.pass(60_000);
     assert_eq!((lab.standing(), lab.off_ms()), (Standing::Apart, 0));
-    assert!(!lab.keeper.judgement().steps_back(), "nothing shows whose clock is wrong");
+    assert!(!lab.keeper.judgement().defers_to_peers(), "nothing shows whose clock is wrong");
     // The other server sees the same from its side.
     (lab.own_ms, lab.others[0]) = (0, Some(2_000));
     lab.pass(2_000);

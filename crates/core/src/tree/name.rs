@@ -71,8 +71,8 @@ fn bucket(die_ms: u64, hi_ms: u64) -> u64 {
 /// The time from which a record has no live version, in wall-clock milliseconds. `None` if it has a version that does not expire. While a
 /// client may retry a read-modify-write, the record counts as alive.
 pub fn die(record: &Record) -> Option<u64> {
-    let stays_ms = record.retries.as_ref().map_or(0, |(_, retries)| retries.stays_ms());
-    let latest = record.hi.wall_ms().max(stays_ms);
+    let keep_until_ms = record.retries.as_ref().map_or(0, |(_, retries)| retries.keep_until_ms());
+    let latest = record.hi.wall_ms().max(keep_until_ms);
     record.versions.iter().try_fold(latest, |die, version| Some(die.max(version.expires_ms?)))
 }
 
@@ -114,7 +114,7 @@ impl Item {
     }
 
     /// The item of a record, from its header.
-    pub(crate) fn of_summary(digest_key: &DigestKey, slot: Slot, key: &[u8], header: &RecordHeader) -> Item {
+    pub(crate) fn of_header(digest_key: &DigestKey, slot: Slot, key: &[u8], header: &RecordHeader) -> Item {
         let RecordHeader { seen, mark, hi, has_version, expires_ms, .. } = header;
         if seen.is_empty() {
             return Item::default();

@@ -141,7 +141,7 @@ impl DotSet {
     }
 
     /// Appends a range that comes after all others and touches none. Otherwise returns false and changes nothing.
-    pub(super) fn push_behind(&mut self, range: DotRange) -> bool {
+    pub(super) fn try_push(&mut self, range: DotRange) -> bool {
         let fits = self.0.last().is_none_or(|last| {
             last.actor < range.actor || last.actor == range.actor && last.hi.saturating_add(1) < range.lo
         });

@@ -98,7 +98,7 @@ impl Record {
     }
 
     /// All dots that the record has ever included, except the dots of its current causal versions.
-    pub fn seen_beside_causal(&self) -> DotSet {
+    pub fn seen_without_causal(&self) -> DotSet {
         let causal = self.versions.iter().filter(|version| version.kind == Kind::Causal);
         causal.fold(self.seen.clone(), |seen, version| seen.without(version.dot))
     }

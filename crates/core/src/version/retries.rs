@@ -153,7 +153,7 @@ impl Retries {
 
     /// Prepares the list for the next decided write, and expires old names. `adopted`: whether the
     /// previous write may have been decided without a plain write that is known now.
-    pub fn carry_on(&mut self, adopted: bool, wall_ms: u64) {
+    pub fn prepare_next_write(&mut self, adopted: bool, wall_ms: u64) {
         for retry in self.list.iter_mut().filter(|retry| retry.is_new) {
             retry.is_new = false;
             if adopted {
@@ -178,7 +178,7 @@ impl Retries {
 
     /// Until when the record must stay, in wall-clock milliseconds: an hour after the last use of a name. By then all its
     /// names are an hour old, and such a name never counts as new.
-    pub fn stays_ms(&self) -> u64 {
+    pub fn keep_until_ms(&self) -> u64 {
         let forgotten = (self.floor > 0).then(|| RetryToken::made_ms(self.floor));
         let last = self.list.iter().map(|retry| retry.used_ms).chain(forgotten).max();
         last.map_or(0, |last| last.saturating_add(RETRY_MS))
@@ -239,12 +239,12 @@ mod tests {
             [RetryStatus::Forgotten, RetryStatus::Forgotten]
         );
         assert_eq!((retries.look(token(3, 0)), retries.look(token(3, 1))), (replied("x"), RetryStatus::New));
-        retries.carry_on(false, RETRY_MS + 6);
+        retries.prepare_next_write(false, RETRY_MS + 6);
         assert_eq!(
             (retries.look(token(5, 0)), retries.look(token(6, 0))),
             (RetryStatus::Forgotten, replied("x"))
         );
-        retries.carry_on(false, 3 * RETRY_MS);
+        retries.prepare_next_write(false, 3 * RETRY_MS);
         assert_eq!((retries.list.len(), retries.look(token(6, 0))), (0, RetryStatus::Forgotten));
     }
 
@@ -252,9 +252,9 @@ mod tests {
     fn only_the_last_answers_become_unclear() {
         let mut retries = Retries::default();
         retries.note(token(1, 0), &"a".into(), 0);
-        retries.carry_on(false, 0);
+        retries.prepare_next_write(false, 0);
         retries.note(token(2, 0), &"b".into(), 0);
-        retries.carry_on(true, 0);
+        retries.prepare_next_write(true, 0);
         assert_eq!(retries.look(token(1, 0)), replied("a"));
         assert_eq!(retries.look(token(2, 0)), RetryStatus::Before(RetryOutcome::Unclear));
     }
@@ -293,7 +293,7 @@ mod tests {
             (replied("a"), RetryStatus::Forgotten)
         );
         assert_eq!(retries.look(token(last_ms + 1, 0)), RetryStatus::New);
-        retries.carry_on(false, last_ms + RETRY_SINGLE_MS + 1);
+        retries.prepare_next_write(false, last_ms + RETRY_SINGLE_MS + 1);
         assert_eq!((retries.list.len(), retries.look(token(1, 2))), (RETRIES + 1, RetryStatus::New));
         assert!((2..=last_ms).all(|made_ms| retries.look(token(made_ms, 0)) != RetryStatus::New));
     }
@@ -303,13 +303,13 @@ mod tests {
         let mut retries = by_use();
         retries.note(token(1, 1), &"a".into(), RETRY_MS);
         retries.note(token(2, 1), &"b".into(), 2);
-        assert_eq!(retries.stays_ms(), 2 * RETRY_MS);
-        retries.carry_on(false, 2 * RETRY_MS);
+        assert_eq!(retries.keep_until_ms(), 2 * RETRY_MS);
+        retries.prepare_next_write(false, 2 * RETRY_MS);
         assert_eq!(
             (retries.look(token(1, 1)), retries.look(token(2, 2))),
             (replied("a"), RetryStatus::Forgotten)
         );
-        retries.carry_on(false, 2 * RETRY_MS + 1);
+        retries.prepare_next_write(false, 2 * RETRY_MS + 1);
         assert_eq!(retries.look(token(1, 2)), RetryStatus::Forgotten);
     }
 }

@@ -96,8 +96,8 @@ impl Token {
         if ranges <= RANGES_THAT_FIT || self.fits() {
             return self;
         }
-        let by_worth = self.seen.by_worth(newest);
-        let keep = |count: usize| Token { seen: by_worth.first(count), mark: self.mark, hi: self.hi };
+        let by_importance = self.seen.by_importance(newest);
+        let keep = |count: usize| Token { seen: by_importance.first(count), mark: self.mark, hi: self.hi };
         // One range always fits. A range takes at least two bytes, so `too_many` ranges never fit.
         let (mut fits, mut too_many) = (1, ranges.min(TOKEN_BYTES / 2) + 1);
         while fits + 1 < too_many {

@@ -10,12 +10,12 @@ use crate::ids::Dot;
 use alloc::vec::Vec;
 
 /// The ranges of a set, the most important first.
-pub(super) struct ByWorth(Vec<DotRange>);
+pub(super) struct ByImportance(Vec<DotRange>);
 
 impl DotSet {
     /// First the range with `newest`, then the highest range of each actor, then the second highest of each, and so on.
     /// Within each of these steps, higher counters come first.
-    pub(super) fn by_worth(&self, newest: Dot) -> ByWorth {
+    pub(super) fn by_importance(&self, newest: Dot) -> ByImportance {
         let holds =
             |range: &DotRange| range.actor == newest.actor && (range.lo..=range.hi).contains(&newest.counter);
         let groups = self.ranges().chunk_by(|a, b| a.actor == b.actor);
@@ -24,11 +24,11 @@ impl DotSet {
             .map(|(rank, range)| (!holds(range), rank, u64::MAX - range.hi, *range))
             .collect();
         ranked.sort_unstable();
-        ByWorth(ranked.into_iter().map(|(.., range)| range).collect())
+        ByImportance(ranked.into_iter().map(|(.., range)| range).collect())
     }
 }
 
-impl ByWorth {
+impl ByImportance {
     /// The set of the `count` most important ranges.
     pub(super) fn first(&self, count: usize) -> DotSet {
         let mut kept = DotSet::EMPTY;

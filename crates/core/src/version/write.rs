@@ -124,7 +124,7 @@ impl Write {
     /// A record does not say which write has removed which version. So there is one delete for each actor, with its highest dot that has no
     /// version. The context of each delete has all dots without a version. A replica that lacks any of these highest dots joins that
     /// delete, and so learns all other dots without a version.
-    pub fn all_again(key: &Bytes, record: &Record, after: Hlc, epoch: Epoch, out: &mut Vec<Write>) -> u64 {
+    pub fn replay_all(key: &Bytes, record: &Record, after: Hlc, epoch: Epoch, out: &mut Vec<Write>) -> u64 {
         if record.hi <= after {
             return 0;
         }

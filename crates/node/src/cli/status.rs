@@ -92,7 +92,7 @@ fn page(server: &str, survey: &Survey) -> String {
     let mut rows =
         Vec::from_iter(cells.first().map(|row| row.iter().map(|(head, _)| (*head).to_owned()).collect()));
     rows.extend(cells.into_iter().map(|row| row.into_iter().map(|(_, cell)| cell).collect::<Vec<_>>()));
-    let same = take_same(&mut rows);
+    let same = collapse_equal_columns(&mut rows);
     text.push_str(&columns(&rows));
     text.push_str(&same);
     for remark in REMARKS {
@@ -111,7 +111,7 @@ const MOSTLY_SAME: [&str; 8] =
     ["dc", "rack", "weight", "epoch", "shards", "durability", "version", "owned slots"];
 
 /// Removes each `MOSTLY_SAME` column on which all answering servers agree, so that the table fits a terminal. Returns them as one line.
-fn take_same(rows: &mut [Vec<String>]) -> String {
+fn collapse_equal_columns(rows: &mut [Vec<String>]) -> String {
     let mut same = Vec::new();
     for name in MOSTLY_SAME {
         let Some(at) = rows.first().and_then(|heads| heads.iter().position(|head| head == name)) else {

@@ -58,7 +58,7 @@ impl DevFolder {
             Ok(text) => {
                 let here = serde_json::from_str::<Shape>(&text)
                     .map_err(|error| io::Error::other(format!("{}: {error}", self.shape_file().display())))?;
-                given.shape_again(here, &self.path)
+                given.existing_shape(here, &self.path)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => given.shape(),
             Err(error) => return Err(error),

@@ -103,7 +103,7 @@ impl ShapeFlags {
     }
 
     /// The shape of the cluster that is in `folder` already. Fails if the flags give other numbers.
-    pub(super) fn shape_again(&self, here: Shape, folder: &Path) -> Result<Shape, String> {
+    pub(super) fn existing_shape(&self, here: Shape, folder: &Path) -> Result<Shape, String> {
         let mut asked = here;
         asked.servers = self.servers.unwrap_or(here.servers);
         if let Some(DataCentres { number, servers_each }) = self.data_centres {
@@ -229,7 +229,7 @@ mod tests {
         let refused = later(40).shape().unwrap_err();
         assert!(refused.contains("--data-centres"), "{refused}");
         let shape = ShapeFlags { delay_ms: Some(40), ..given("3x2") }.shape().unwrap();
-        let again = |given: ShapeFlags| given.shape_again(shape, Path::new("/data"));
+        let again = |given: ShapeFlags| given.existing_shape(shape, Path::new("/data"));
         assert_eq!(again(ShapeFlags::default()), Ok(shape));
         assert_eq!(again(given("3x2")), Ok(shape));
         assert_eq!(again(later(80)), Ok(Shape { delay_ms: 80, ..shape }));

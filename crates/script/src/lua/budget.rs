@@ -5,7 +5,9 @@
 //! samples the interpreter's memory ([`Budget::sample`]). The growth between two samples bounds the size of the largest object.
 //! The larger that bound, the more often the budget samples.
 
-use crate::limits::{INLINE_OBJECT_BYTES, LOOK_EVERY, MEMORY_BYTES, STRING_BYTES, TIME_MS, UNWATCHED_BYTES};
+use crate::limits::{
+    INLINE_OBJECT_BYTES, MEMORY_BYTES, SAMPLE_EVERY, STRING_BYTES, TIME_MS, UNWATCHED_BYTES,
+};
 use clockwise_commands::limits::DRAFT_BYTES;
 use mlua::{Error, HookTriggers, Lua, Result, VmState};
 use rustix::time::{ClockId, clock_gettime};
@@ -111,7 +113,7 @@ impl Budget {
         if largest_bytes > INLINE_OBJECT_BYTES && !self.is_on_worker.get() {
             return Err(self.exceed(Excess::Inline));
         }
-        let interval = LOOK_EVERY.iter().find(|(most, _)| largest_bytes <= *most).map_or(1, |row| row.1);
+        let interval = SAMPLE_EVERY.iter().find(|(most, _)| largest_bytes <= *most).map_or(1, |row| row.1);
         if self.interval.replace(interval) != interval {
             self.arm(lua)?;
         }
@@ -133,11 +135,11 @@ impl Budget {
 
     /// Whether a loop ends soon even if each of its steps reads the largest object.
     pub(super) fn is_short(&self, steps: usize) -> bool {
-        steps.saturating_mul(self.largest_bytes.get().max(LOOK_EVERY[0].0)) <= UNWATCHED_BYTES
+        steps.saturating_mul(self.largest_bytes.get().max(SAMPLE_EVERY[0].0)) <= UNWATCHED_BYTES
     }
 
     /// How long a string outside of the interpreter may become.
-    pub(super) fn room_bytes(&self) -> usize {
+    pub(super) fn free_string_bytes(&self) -> usize {
         STRING_BYTES.saturating_sub(self.outside_bytes.get())
     }
 

@@ -1,7 +1,7 @@
 //! `redis.log`. A message is one line of the server's log. The scripts of one read-modify-write share a limited number of lines.
 
 use super::{native::raised, number};
-use crate::limits::{LOG_LETTERS, LOG_LINES};
+use crate::limits::{LOG_CHARS, LOG_LINES};
 use mlua::{Lua, MultiValue, Result};
 use std::cell::Cell;
 
@@ -42,11 +42,11 @@ pub(super) fn write(lua: &Lua, words: &MultiValue) -> Result<()> {
 fn line(lua: &Lua, words: &MultiValue) -> String {
     let mut bytes = Vec::new();
     for word in words.iter().skip(1).filter_map(|word| lua.coerce_string(word.clone()).ok().flatten()) {
-        let free = (LOG_LETTERS * size_of::<char>()).saturating_sub(bytes.len());
+        let free = (LOG_CHARS * size_of::<char>()).saturating_sub(bytes.len());
         bytes.extend(word.as_bytes().iter().chain(b" ").take(free));
     }
     let mut line = String::new();
-    for letter in String::from_utf8_lossy(&bytes).trim_end().chars().take(LOG_LETTERS) {
+    for letter in String::from_utf8_lossy(&bytes).trim_end().chars().take(LOG_CHARS) {
         match letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}') {
             true => line.extend(letter.escape_default()),
             false => line.push(letter),

@@ -35,7 +35,7 @@ mod worker;
 use crate::{
     digest,
     limits::{
-        COMPILED, COMPILED_BYTES, ERROR_LETTERS, KEPT_BYTES, LATE_TIME_MS, LEFT_BYTES, LEFT_OBJECT_BYTES,
+        COMPILED, COMPILED_BYTES, ERROR_CHARS, KEPT_BYTES, LATE_TIME_MS, LEFT_BYTES, LEFT_OBJECT_BYTES,
         MEMORY_BYTES, TIME_MS,
     },
 };
@@ -333,7 +333,7 @@ fn explained(problem: &Table, digest: &str) -> String {
 fn message(error: &Error) -> String {
     match error {
         Error::SyntaxError { message, .. } | Error::RuntimeError(message) => {
-            short(unplaced(message).as_bytes())
+            short(without_guard_prefixes(message).as_bytes())
         }
         Error::CallbackError { cause, .. } => message(cause),
         other => other.to_string(),
@@ -341,7 +341,7 @@ fn message(error: &Error) -> String {
 }
 
 /// An error message without the `prelude:<line>: ` prefixes that the guards have added.
-fn unplaced(mut text: &str) -> &str {
+fn without_guard_prefixes(mut text: &str) -> &str {
     while let Some((_, rest)) = text.strip_prefix("prelude:").and_then(|rest| rest.split_once(": ")) {
         text = rest;
     }
@@ -350,8 +350,8 @@ fn unplaced(mut text: &str) -> &str {
 
 /// Truncates a text that a script may have produced.
 fn short(text: &[u8]) -> String {
-    let beginning = &text[..text.len().min(ERROR_LETTERS * size_of::<char>())];
-    String::from_utf8_lossy(beginning).chars().take(ERROR_LETTERS).collect()
+    let beginning = &text[..text.len().min(ERROR_CHARS * size_of::<char>())];
+    String::from_utf8_lossy(beginning).chars().take(ERROR_CHARS).collect()
 }
 
 fn first_line(text: &str) -> &str {

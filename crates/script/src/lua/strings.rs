@@ -27,7 +27,7 @@ fn repeat(lua: &Lua, state: &Rc<State>, (text, times): (LuaString, Number)) -> R
     let (text, times) = (text.as_bytes(), times as usize);
     match text.len().saturating_mul(times) {
         0 => lua.create_string(""),
-        bytes if bytes > state.budget.room_bytes() => Err(state.budget.exceed(Excess::Memory)),
+        bytes if bytes > state.budget.free_string_bytes() => Err(state.budget.exceed(Excess::Memory)),
         _ => lua.create_string(text.repeat(times)),
     }
 }
@@ -147,8 +147,8 @@ fn substitute(
 
 /// Fails if a result of `string.gsub` is too long, together with the unfinished results of the enclosing calls.
 fn fits(state: &State, bytes: usize) -> Result<()> {
-    let has_room = bytes <= state.budget.room_bytes();
-    if has_room { Ok(()) } else { Err(Error::runtime("the resulting string is too long")) }
+    let is_within_limit = bytes <= state.budget.free_string_bytes();
+    if is_within_limit { Ok(()) } else { Err(Error::runtime("the resulting string is too long")) }
 }
 
 fn put_replacement(

@@ -57,7 +57,7 @@ impl Workers {
                 Ok(Progress::Began(time, stat)) => began = Some((time, stat)),
                 Err(RecvTimeoutError::Timeout) => {
                     let Some((time, stat)) = &began else { continue };
-                    let used = stat.as_deref().and_then(processor_time).map(|now| now.saturating_sub(*time));
+                    let used = stat.as_deref().and_then(cpu_time).map(|now| now.saturating_sub(*time));
                     if used.unwrap_or_else(|| sent.elapsed()) > limit + Duration::from_millis(WORKER_GRACE_MS)
                     {
                         break;
@@ -83,7 +83,7 @@ impl Workers {
 }
 
 /// The CPU time of a thread, from its `stat` file in `/proc`.
-fn processor_time(stat: &Path) -> Option<Duration> {
+fn cpu_time(stat: &Path) -> Option<Duration> {
     // Linux has 100 ticks a second in this file.
     const TICK_MS: u64 = 10;
     let text = std::fs::read_to_string(stat).ok()?;

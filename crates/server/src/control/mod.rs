@@ -16,7 +16,7 @@ use bytes::Bytes;
 use clockwise_core::{
     hlc::Hlc, layout::Layout, layout_log::LayoutRecord, limits::HLC_RESERVE_MS, outbox::Forgets,
 };
-use clockwise_store::takes_nothing;
+use clockwise_store::is_full_or_read_only;
 use heap::HeapTrimmer;
 use layout_log::LayoutLogHost;
 use std::{
@@ -55,7 +55,7 @@ pub(crate) fn start_control_thread(
             retries: Vec::new(),
             disk_full: false,
         };
-        control.start_chain();
+        control.start_layout_log();
         let mut heap = HeapTrimmer::new(Instant::now());
         loop {
             let is_idle = control.retries.is_empty() && control.chain.is_idle();
@@ -65,7 +65,7 @@ pub(crate) fn start_control_thread(
                 Err(RecvTimeoutError::Timeout) => {}
             }
             control.retry_due();
-            control.poll_chain();
+            control.poll_layout_log();
             control.backups.poll(&control.shared, &control.folder);
             heap.poll(&control.shared.metrics);
         }
@@ -143,7 +143,9 @@ impl ControlThread {
             Control::Incarnation(incarnation, why) => {
                 ("take an incarnation", self.take_incarnation(incarnation, why))
             }
-            Control::LoneIncarnation(incarnation) => ("take an incarnation", self.go_alone(incarnation)),
+            Control::LoneIncarnation(incarnation) => {
+                ("take an incarnation", self.take_lone_incarnation(incarnation))
+            }
             Control::Outlived => {
                 let result = self.folder.mark_outlived();
                 self.shared.lifecycle.end_outlived();
@@ -165,7 +167,7 @@ impl ControlThread {
                 return self.backups.on_made(&self.shared, &self.folder, result, to);
             }
             Control::Addresses(known) => match self.folder.save_addresses(&known) {
-                Err(error) if !takes_nothing(error.kind()) => {
+                Err(error) if !is_full_or_read_only(error.kind()) => {
                     // The next change of an address tries again. Until then, a restarted server may search longer for the others.
                     tracing::warn!(%error, "the addresses of the other servers cannot be written down");
                     return;
@@ -182,7 +184,7 @@ impl ControlThread {
     fn handle_result(&mut self, action: &str, result: io::Result<()>, retry: Option<Control>) {
         match result {
             Ok(()) => self.disk_full = false,
-            Err(error) if takes_nothing(error.kind()) => {
+            Err(error) if is_full_or_read_only(error.kind()) => {
                 if !std::mem::replace(&mut self.disk_full, true) {
                     tracing::error!(%error, "cannot {action}: it is tried again until the disk takes it");
                 }
@@ -194,12 +196,12 @@ impl ControlThread {
         }
     }
 
-    fn start_chain(&mut self) {
+    fn start_layout_log(&mut self) {
         let result = self.chain.start(&mut self.folder);
         self.handle_result(CHANGE_LAYOUT, result, None);
     }
 
-    fn poll_chain(&mut self) {
+    fn poll_layout_log(&mut self) {
         if let Err(error) = self.chain.poll(&mut self.folder) {
             self.handle_result(CHANGE_LAYOUT, Err(error), None);
         }
@@ -253,7 +255,7 @@ impl ControlThread {
         self.shared.set_record(Arc::clone(&record));
         self.shared.identity.confirm_if_enough();
         self.shared.mailboxes.broadcast(|| ShardMessage::Record(Arc::clone(&record)));
-        self.start_chain();
+        self.start_layout_log();
         Ok(())
     }
 
@@ -282,7 +284,7 @@ impl ControlThread {
     }
 
     /// Takes an incarnation that no other process can have, because too few others have confirmed this process in time.
-    fn go_alone(&mut self, incarnation: u32) -> io::Result<()> {
+    fn take_lone_incarnation(&mut self, incarnation: u32) -> io::Result<()> {
         self.folder.take_incarnation(incarnation)?;
         tracing::warn!(
             incarnation,

@@ -23,7 +23,7 @@ fn threads_of(lane: JobLane) -> (&'static str, usize) {
 /// A flush or merge that is not urgent pauses when it has run for this long, ...
 const TURN: Duration = Duration::from_micros(200);
 /// ... for as long as it has run, but no longer than this.
-const PATIENCE: Duration = Duration::from_millis(2);
+const MAX_PAUSE: Duration = Duration::from_millis(2);
 
 /// Longest pause after a part of a table was synced.
 const REST: Duration = Duration::from_millis(20);
@@ -80,7 +80,7 @@ fn run_lane(shared: &Shared, disk: &dyn Disk, lane: JobLane) {
 fn pause_if_due(since: &mut Instant) {
     let ran = since.elapsed();
     if ran >= TURN {
-        thread::sleep(ran.min(PATIENCE));
+        thread::sleep(ran.min(MAX_PAUSE));
         *since = Instant::now();
     }
 }

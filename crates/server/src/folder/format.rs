@@ -78,7 +78,7 @@ fn foreign(disk: &dyn Disk) -> io::Result<Option<String>> {
     let own = |name: &str| {
         name == "LOCK" || name == spare::NAME || name.starts_with("format") || name == "identity.tmp"
     };
-    let others = disk.list("")?.into_iter().filter(|name| !own(name) && !is_of_systems(name));
+    let others = disk.list("")?.into_iter().filter(|name| !own(name) && !is_system_file(name));
     for name in others {
         if !MAY_BE_EMPTY.contains(&name.as_str()) {
             return Ok(Some(name));
@@ -102,7 +102,7 @@ fn foreign(disk: &dyn Disk) -> io::Result<Option<String>> {
 const MAY_BE_EMPTY: [&str; 2] = ["lost+found", "..data"];
 
 /// Whether storage systems or desktops create files of this name on their own.
-fn is_of_systems(name: &str) -> bool {
+fn is_system_file(name: &str) -> bool {
     const WHOLE: [&str; 12] = [
         ".snapshot",
         ".snapshots",

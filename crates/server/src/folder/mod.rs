@@ -37,7 +37,7 @@ use clockwise_core::{
     layout_log::LayoutRecord,
     witness::Witness,
 };
-use clockwise_store::{Disk, MetaError, RealDisk, meta, spare, takes_nothing};
+use clockwise_store::{Disk, MetaError, RealDisk, is_full_or_read_only, meta, spare};
 use std::{
     fmt, io,
     path::Path,
@@ -284,7 +284,7 @@ impl Folder {
     /// Reserves a little free space, if there is any, so that records can still be written when the disk is full.
     pub fn keep_spare(&self) {
         if let Err(error) = spare::keep(&*self.disk)
-            && !takes_nothing(error.kind())
+            && !is_full_or_read_only(error.kind())
         {
             tracing::warn!(%error, "cannot keep a little room for when the disk is full");
         }

@@ -82,7 +82,7 @@ impl NewFolder {
 
     /// The slots that are not complete, once the commit log is replayed.
     pub fn incomplete(&self) -> Result<BTreeSet<Slot>, BootError> {
-        let lines = self.slot_lines()?.into_iter();
+        let lines = self.slot_metas()?.into_iter();
         Ok(lines.filter(|(_, lines)| !is_complete(Some(lines.clone()))).map(|(slot, _)| slot).collect())
     }
 
@@ -95,7 +95,7 @@ impl NewFolder {
         states: &[(Slot, SlotState)],
     ) -> Result<(), BootError> {
         if !states.is_empty() {
-            let stored = self.slot_lines()?;
+            let stored = self.slot_metas()?;
             let lines = states.iter().map(|&(slot, state)| {
                 let lines = stored.get(&slot).and_then(|lines| SlotMeta::decode(lines.clone()).ok());
                 let mut encoded = Vec::new();
@@ -112,7 +112,7 @@ impl NewFolder {
         Ok(())
     }
 
-    fn slot_lines(&self) -> Result<BTreeMap<Slot, Bytes>, BootError> {
+    fn slot_metas(&self) -> Result<BTreeMap<Slot, Bytes>, BootError> {
         let failed = |error| self.failed("read the states of its slots")(error);
         let opened =
             open(Arc::clone(&self.disk), Options::default()).map_err(|error| failed(other(error)))?;

@@ -6,7 +6,7 @@
 //! answers hold no memory and are left alone.
 
 use crate::{
-    limits::{HTTP_LOOK_MS, HTTP_REST_MS},
+    limits::{HTTP_REST_MS, HTTP_SAMPLE_MS},
     sync::Mutex,
 };
 use std::{
@@ -109,7 +109,7 @@ impl Responses {
         let _waiting = MemoryWait { all: self, bytes };
         loop {
             self.0.lock().evict_slowest(Instant::now());
-            sleep(Duration::from_millis(HTTP_LOOK_MS)).await;
+            sleep(Duration::from_millis(HTTP_SAMPLE_MS)).await;
         }
     }
 }
@@ -168,14 +168,14 @@ impl PendingResponse {
     fn measure(&mut self, now: Instant) -> Option<u64> {
         let (at, before) = self.seen;
         let passed_ms = now.saturating_duration_since(at).as_millis() as u64;
-        if passed_ms < HTTP_LOOK_MS {
+        if passed_ms < HTTP_SAMPLE_MS {
             return None;
         }
         let taken = self.reader.taken.load(Relaxed);
         self.seen = (now, taken);
         let rest = self.end.saturating_sub(taken);
         let rest_ms = (rest * passed_ms).checked_div(taken - before).unwrap_or(u64::MAX);
-        (passed_ms < 3 * HTTP_LOOK_MS && rest > 0).then_some(rest_ms)
+        (passed_ms < 3 * HTTP_SAMPLE_MS && rest > 0).then_some(rest_ms)
     }
 }
 
@@ -194,7 +194,7 @@ mod tests {
             answers.begin(reader, 4 * MIB, begun);
         });
         let slow = || readers.iter().map(|reader| reader.is_slow()).collect::<Vec<_>>();
-        let after = |looks: u64| begun + Duration::from_millis(looks * HTTP_LOOK_MS);
+        let after = |looks: u64| begun + Duration::from_millis(looks * HTTP_SAMPLE_MS);
         // The last one has got everything, and the one before is quick enough.
         let read = |bytes: [usize; 5]| readers.iter().zip(bytes).for_each(|(reader, it)| reader.took(it));
         read([1_000, 0, 2_000, 2 * MIB, 4 * MIB]);

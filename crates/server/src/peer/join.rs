@@ -22,7 +22,7 @@ const REASONS: usize = 16;
 pub(crate) async fn wait_to_be_added(shared: Arc<Shared>) {
     let mut logged = BTreeSet::new();
     while !shared.settings.seeds.is_empty() && shared.record().is_none() && !shared.lifecycle.stopping() {
-        match tell_any(&shared).await {
+        match ask_any_seed(&shared).await {
             Ok(member) => {
                 if shared.joining.wants(Some((member.cluster, member.addresses.cluster)))
                     && let Some(advice) = shared.joining_advice()
@@ -43,7 +43,7 @@ pub(crate) async fn wait_to_be_added(shared: Arc<Shared>) {
 }
 
 /// Asks the seeds in order until one member accepts the request. One is enough: the members together know all new servers.
-async fn tell_any(shared: &Shared) -> Result<Hello, String> {
+async fn ask_any_seed(shared: &Shared) -> Result<Hello, String> {
     let mut last = String::new();
     for seed in &shared.settings.seeds {
         let places = match resolve(seed).await {

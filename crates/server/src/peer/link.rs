@@ -2,8 +2,8 @@
 
 use crate::{
     limits::{
-        BATCHES_AFTER_LOOKS, KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES, LINK_LARGE_BYTES,
-        LINK_NEXT_BYTES, LINK_PATIENCE,
+        BATCHES_AFTER_CHECKS, KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES,
+        LINK_LARGE_BYTES, LINK_NEXT_BYTES, LINK_PATIENCE,
     },
     transport::{Output, WriteResult},
 };
@@ -121,7 +121,7 @@ impl Link {
 
     /// Whether batches may be sent. A new connection may come from an older release before gossip has reported that.
     pub(super) fn takes_batches(&self) -> bool {
-        self.batch_confirmations >= BATCHES_AFTER_LOOKS
+        self.batch_confirmations >= BATCHES_AFTER_CHECKS
     }
 
     /// Queues a message in a batch.

@@ -73,7 +73,7 @@ impl Clients {
     }
 
     /// Closes the newest connections of this shard if the server needs their file descriptors.
-    pub(super) fn give_back_files(&mut self, driver: &mut Driver) {
+    pub(super) fn shed_connections(&mut self, driver: &mut Driver) {
         let lacking = driver.shared.files.lacking().div_ceil(u64::from(driver.shared.shards));
         if lacking == 0 {
             return;

@@ -188,7 +188,7 @@ impl Clients {
     /// Called once a second.
     pub(crate) fn on_second(&mut self, driver: &mut Driver) {
         self.queues.large_reply /= 2;
-        self.give_back_files(driver);
+        self.shed_connections(driver);
         self.evict_unauthenticated(driver);
     }
 

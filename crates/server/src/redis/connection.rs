@@ -220,7 +220,7 @@ pub(crate) struct Connection {
     /// How long the next write has waited for admission, in milliseconds.
     pub(crate) waited_ms: u64,
     /// The place of the latest write other than a plain `SET`. Later `SET`s of the same key must wait for such a write.
-    pub(crate) last_change: Option<Seq>,
+    pub(crate) last_ordered_write: Option<Seq>,
     /// The last place in the reply queue that may still start requests after the server began to stop: see [`Connection::last_begun`].
     pub(crate) begun_before_stop: Option<Seq>,
     /// The transaction that is being executed.
@@ -250,7 +250,7 @@ pub(crate) struct Connection {
 impl Connection {
     /// Whether a write other than a plain `SET` may be unfinished. Replies leave in order, so checking the latest one is enough.
     pub(crate) fn changes(&self) -> bool {
-        self.last_change.is_some_and(|seq| self.replies.has(seq))
+        self.last_ordered_write.is_some_and(|seq| self.replies.has(seq))
     }
 
     pub(crate) fn new(
@@ -275,7 +275,7 @@ impl Connection {
             wrote: false,
             admission: Admission::None,
             waited_ms: 0,
-            last_change: None,
+            last_ordered_write: None,
             begun_before_stop: None,
             due: None,
             broken: false,
@@ -305,7 +305,7 @@ impl Connection {
     }
 
     /// Whether a reply of about this many bytes may be rendered: that depends on how much waits for the socket.
-    pub(crate) fn takes_reply(&self, bytes: usize) -> bool {
+    pub(crate) fn can_render(&self, bytes: usize) -> bool {
         let most = if bytes <= SMALL_REPLY_BYTES { CONNECTION_REPLY_BYTES } else { OUTPUT_SOFT_BYTES };
         self.output.waiting() < most
     }
@@ -318,7 +318,7 @@ impl Connection {
         bytes: usize,
         reply: impl FnOnce(Pending) -> Ready,
     ) -> Option<Ready> {
-        let leaves = self.takes_reply(bytes) && self.replies.is_first(seq);
+        let leaves = self.can_render(bytes) && self.replies.is_first(seq);
         self.replies.finish(seq, leaves, bytes, |pending| {
             let mut ready = reply(pending);
             if !leaves {
@@ -337,7 +337,7 @@ impl Connection {
     /// The next reply whose turn it is, if it fits the output.
     pub(crate) fn next_reply(&mut self) -> Option<Ready> {
         let bytes = self.replies.next_bytes()?;
-        if self.takes_reply(bytes) { self.replies.next() } else { None }
+        if self.can_render(bytes) { self.replies.next() } else { None }
     }
 
     /// Whether to read commands ahead because the client does not read its replies: many clients send all their

@@ -332,7 +332,7 @@ impl Handler<'_> {
         let outcome = Outcome::Read(answer);
         let bytes = outcome_bytes(&outcome);
         let ready = Ready::One(pending, Box::new(outcome));
-        if self.client.replies.is_empty() && self.client.takes_reply(bytes) {
+        if self.client.replies.is_empty() && self.client.can_render(bytes) {
             return self.render(Some(ready));
         }
         self.client.keep(ready, bytes);

@@ -114,7 +114,7 @@ impl Handler<'_> {
         let changes = request.op.is_write() && !request.op.may_overlap();
         let seq = self.client.replies.start(pending, Some(uses));
         if changes {
-            self.client.last_change = Some(seq);
+            self.client.last_ordered_write = Some(seq);
         }
         let bytes = self.submit(detail, seq, 0, request);
         self.client.replies.charge(seq, bytes);

@@ -118,7 +118,7 @@ impl Handler<'_> {
             AdminCommand::Backup { release } => self.back_up(release),
             AdminCommand::Meet { addresses } => {
                 self.driver.shared.book.add_given(&addresses);
-                self.driver.shared.keep_addresses();
+                self.driver.shared.store_addresses();
                 self.reply(|writer| writer.ok());
             }
             AdminCommand::ForceComplete { slots } => {

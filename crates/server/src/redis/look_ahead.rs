@@ -4,7 +4,7 @@
 //! servers, which is slow across data centres. So once a whole cell has fitted into one page, the first pages of the next cells
 //! are requested concurrently. A prefetch that fails is forgotten, and the page is requested again when the scan reaches it.
 
-use crate::{limits::LOOKING_AHEAD, shared::Permits};
+use crate::{limits::PREFETCHING_SCANS, shared::Permits};
 use clockwise_core::request::{KeyPage, Outcome};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -31,7 +31,7 @@ impl LookAhead {
     /// Notes that the first pages of these cells are requested. False if the scan may not prefetch them.
     pub(super) fn begin(&mut self, cells: &[u16], permits: &Permits) -> bool {
         // `Permits` itself holds one reference, so the count is the number of prefetching scans plus one.
-        if self.permit.is_some() || cells.len() < 2 || Arc::strong_count(&permits.0) > LOOKING_AHEAD {
+        if self.permit.is_some() || cells.len() < 2 || Arc::strong_count(&permits.0) > PREFETCHING_SCANS {
             return false;
         }
         self.permit = Some(Arc::clone(&permits.0));
@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn only_a_few_walks_look_ahead_at_a_time() {
         let permits = Permits::default();
-        let mut scans: Vec<LookAhead> = (0..LOOKING_AHEAD).map(|_| LookAhead::default()).collect();
+        let mut scans: Vec<LookAhead> = (0..PREFETCHING_SCANS).map(|_| LookAhead::default()).collect();
         assert!(scans.iter_mut().all(|scan| scan.begin(&[1, 2], &permits)));
         assert!(!LookAhead::default().begin(&[1, 2], &permits));
         scans.pop();

@@ -46,7 +46,7 @@ impl Connection {
     }
 
     /// Whether the connection may read more of a large command, of which `bytes` have arrived.
-    pub(super) fn may_read_on(&mut self, driver: &Driver, bytes: usize, waited: bool) -> bool {
+    pub(super) fn may_keep_reading(&mut self, driver: &Driver, bytes: usize, waited: bool) -> bool {
         let memory = &driver.shared.client_memory;
         self.note_input(memory, bytes);
         self.broken

@@ -12,7 +12,7 @@ pub(super) type KeyWrite = (Bytes, Option<Bytes>);
 
 /// Whether a command should keep waiting for overloaded servers. `progress_ms`: its last progress, in wall-clock milliseconds.
 /// `deadline_ms`: the deadline that the client has set, if any.
-pub(super) fn has_patience(progress_ms: u64, deadline_ms: Option<u64>, wall_ms: u64) -> bool {
+pub(super) fn may_keep_retrying(progress_ms: u64, deadline_ms: Option<u64>, wall_ms: u64) -> bool {
     wall_ms.abs_diff(progress_ms) < deadline_ms.unwrap_or(SLOWED_MS)
 }
 
@@ -58,7 +58,7 @@ impl Resend {
         let keeps = self.place(part).is_some()
             && self
                 .progress_ms
-                .is_none_or(|progress_ms| has_patience(progress_ms, self.deadline_ms, wall_ms));
+                .is_none_or(|progress_ms| may_keep_retrying(progress_ms, self.deadline_ms, wall_ms));
         if keeps {
             self.refused.insert(part);
             self.rests = true;

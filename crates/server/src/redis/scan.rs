@@ -13,7 +13,7 @@ use super::{
     failure::Failure,
     gather::{Gather, GatherKind, KeysLeft, Requests},
     look_ahead::{FirstPage, LookAhead},
-    resend::has_patience,
+    resend::may_keep_retrying,
     routing::KeylessCommand,
 };
 use crate::{
@@ -298,7 +298,7 @@ impl KeyScan {
             (Some(Failure::Rejected(Rejected::Overloaded)), _)
                 if self
                     .progress_ms
-                    .is_some_and(|progress_ms| has_patience(progress_ms, deadline_ms, wall_ms)) =>
+                    .is_some_and(|progress_ms| may_keep_retrying(progress_ms, deadline_ms, wall_ms)) =>
             {
                 return ScanStep::Retry;
             }

@@ -13,8 +13,8 @@ use super::{
 };
 use crate::{
     limits::{
-        DRAIN_MS, INPUT_LARGE_BYTES, INPUT_LOOK_MS, LINGER_MS, SLOW_WRITES_MS, SLOWED_MS, STUCK_MS,
-        UNAUTHENTICATED_COMMANDS, UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
+        DRAIN_MS, INPUT_LARGE_BYTES, INPUT_POLL_MS, LINGER_MS, READ_AHEAD_AFTER_MS, SLOW_WRITES_MS,
+        SLOWED_MS, UNAUTHENTICATED_COMMANDS, UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
     },
     shared::{ConnectionId, Port},
     transport::Detached,
@@ -153,7 +153,7 @@ impl ConnectionTask {
     async fn wait(&self, input: &mut ClientInput) -> io::Result<()> {
         let sends_ahead = self.with(|handler| handler.client.may_send_ahead());
         let read_ahead = async {
-            sleep(Duration::from_millis(STUCK_MS)).await;
+            sleep(Duration::from_millis(READ_AHEAD_AFTER_MS)).await;
             loop {
                 match input.read_ahead().await {
                     Err(error) => return error,
@@ -162,7 +162,7 @@ impl ConnectionTask {
                 self.note_input(input.waiting());
                 // A fast client could send many megabytes before the next tick closes the connections that use the most memory.
                 while self.shard.driver.borrow().shared.client_memory.is_exceeded() {
-                    sleep(Duration::from_millis(INPUT_LOOK_MS)).await;
+                    sleep(Duration::from_millis(INPUT_POLL_MS)).await;
                 }
             }
         };
@@ -235,10 +235,10 @@ impl ConnectionTask {
         loop {
             let waited = began.elapsed() > Duration::from_millis(SLOWED_MS);
             self.begin();
-            if self.with(|handler| handler.client.may_read_on(handler.driver, bytes, waited)) {
+            if self.with(|handler| handler.client.may_keep_reading(handler.driver, bytes, waited)) {
                 return;
             }
-            sleep(Duration::from_millis(INPUT_LOOK_MS)).await;
+            sleep(Duration::from_millis(INPUT_POLL_MS)).await;
         }
     }
 

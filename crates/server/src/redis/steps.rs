@@ -6,7 +6,7 @@ use super::{
     connection::{Pending, PendingWork},
     failure::Failure,
     handler::{Counted, Handler},
-    resend::has_patience,
+    resend::may_keep_retrying,
     transaction::{Form, Transaction},
     watch::{live_entry, majority_level, observation, watch_level},
 };
@@ -145,7 +145,7 @@ impl Handler<'_> {
                 return self.send_step(seq);
             }
             let is_overloaded = failure == Failure::Rejected(Rejected::Overloaded);
-            if is_overloaded && pending.wrote && has_patience(request.since_ms, deadline_ms, wall_ms) {
+            if is_overloaded && pending.wrote && may_keep_retrying(request.since_ms, deadline_ms, wall_ms) {
                 return self.queues.retries.push((self.connection, seq));
             }
             let text = if pending.wrote { failure.in_part().text() } else { failure.text() };

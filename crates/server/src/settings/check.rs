@@ -9,7 +9,7 @@ use super::{
 };
 use crate::limits::{CLIENT_MEMORY_LEAST_BYTES, DELAY_MS};
 use clap::Args;
-use clockwise_admin::names::one_form;
+use clockwise_admin::names::normalised_name;
 use clockwise_core::limits::{CELLS, MAX_TIMEOUT_MS, NAME_BYTES, SILENT_MS};
 use clockwise_wire::limits::CREDENTIAL_BYTES;
 use std::{fmt, net::SocketAddr, ops::RangeInclusive, os::unix::fs::PermissionsExt, path::Path};
@@ -70,7 +70,7 @@ pub(super) fn check(mut settings: Settings) -> Result<Checked, SettingsError> {
     s.cluster_secret = cluster_secret.unwrap_or_default().into_bytes();
     s.password = secret("password", &s.password, s.password_file.as_deref(), CREDENTIAL_BYTES)?;
     s.memory_bytes = s.memory.map_or(s.memory_bytes, |size| size.0);
-    (s.dc, s.rack) = (one_form(&s.dc), one_form(&s.rack));
+    (s.dc, s.rack) = (normalised_name(&s.dc), normalised_name(&s.rack));
     bounds(s)?;
     s.autoscale = policy(s)?;
     safety(s)?;

@@ -138,7 +138,7 @@ impl GossipHost {
             if let Some(contents) = contents {
                 driver.shared.layouts.note_ready(member, contents.ready());
                 driver.shared.book.hear(member, &contents.addresses);
-                driver.shared.keep_addresses();
+                driver.shared.store_addresses();
             }
         }
         for &(member, verdict) in &verdicts {
@@ -179,7 +179,7 @@ impl GossipHost {
 
     /// Updates the load that this server reports, and publishes the state of the members.
     pub(super) fn publish_membership(&mut self, driver: &Driver) {
-        driver.shared.keep_addresses();
+        driver.shared.store_addresses();
         let Some(gossip) = &mut self.gossip else { return };
         let load = driver.shared.metrics.load();
         gossip.set_load([load.kept_bytes, load.disk_free_bytes, load.live_keys]);

@@ -73,7 +73,7 @@ impl ShardThread {
     fn new(id: u16, shared: &Arc<Shared>, engine: Engine, ticker: Ticker) -> ShardThread {
         let driver = Rc::new(RefCell::new(Driver::new(id, Arc::clone(shared), engine)));
         let io = SocketIo {
-            ring: Ring::new(id, shared.settings.io_uring, shared.files.are_many()),
+            ring: Ring::new(id, shared.settings.io_uring, shared.files.allow_io_uring()),
             policy: ThreadPolicy::new(shared.settings.batch_scheduling),
             dirty_links: Vec::new(),
             dirty_clients: Vec::new(),

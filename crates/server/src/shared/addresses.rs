@@ -8,7 +8,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// Pause between attempts to resolve this server's own name.
-const AGAIN: Duration = Duration::from_secs(2);
+const RESOLVE_RETRY: Duration = Duration::from_secs(2);
 
 /// What is known about this server's own address.
 #[derive(Debug, Default)]
@@ -50,11 +50,11 @@ impl Shared {
         if self.book.learn(peer, addresses, shards, dialled) {
             self.mailboxes.broadcast(|| ShardMessage::PeerShards);
         }
-        self.keep_addresses();
+        self.store_addresses();
     }
 
     /// Has the control thread store the addresses of the others, if they have changed.
-    pub(crate) fn keep_addresses(&self) {
+    pub(crate) fn store_addresses(&self) {
         if let Some(known) = self.book.unsaved()
             && !self.control.send(Control::Addresses(known))
         {
@@ -119,6 +119,6 @@ pub(crate) async fn look_up_own_name(shared: Arc<Shared>) {
                 *shared.own_address.unresolved.lock() = Some(why);
             }
         }
-        sleep(AGAIN).await;
+        sleep(RESOLVE_RETRY).await;
     }
 }

@@ -82,7 +82,7 @@ impl Files {
     }
 
     /// Whether each shard may spend a file descriptor on io_uring, which only makes it faster.
-    pub(crate) fn are_many(&self) -> bool {
+    pub(crate) fn allow_io_uring(&self) -> bool {
         self.limit >= FILES_MANY
     }
 

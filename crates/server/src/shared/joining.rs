@@ -13,7 +13,7 @@ use std::{
 };
 
 /// A new server that is silent for this long counts as gone. The margin is wide because silent seeds delay its announcements.
-const FORGOTTEN: Duration = Duration::from_millis(10 * JOIN_AGAIN_MS);
+const FORGET_AFTER: Duration = Duration::from_millis(10 * JOIN_AGAIN_MS);
 
 /// New servers that wait for this cluster, or the cluster for which this new server waits.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl Joining {
     /// Records the announcement of a new server that waits to be added.
     pub(crate) fn waits(&self, node: NodeId, addresses: Addresses) {
         let mut waiting = self.waiting.lock();
-        waiting.retain(|_, (_, since)| since.elapsed() < FORGOTTEN);
+        waiting.retain(|_, (_, since)| since.elapsed() < FORGET_AFTER);
         if waiting.len() < NEW_SERVERS || waiting.contains_key(&node) {
             waiting.insert(node, (addresses.cluster, Instant::now()));
         }
@@ -63,7 +63,7 @@ impl Shared {
         let waiting = self.joining.waiting.lock();
         waiting
             .iter()
-            .filter(|(node, (_, since))| since.elapsed() < FORGOTTEN && is_new(**node))
+            .filter(|(node, (_, since))| since.elapsed() < FORGET_AFTER && is_new(**node))
             .map(|(node, (address, _))| (node.to_string(), address.clone()))
             .collect()
     }

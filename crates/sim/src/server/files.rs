@@ -109,7 +109,7 @@ impl Files {
     pub fn fail_sync(&mut self) -> bool {
         self.disk.fail_sync_after(0);
         let failed = self.sync().is_err();
-        self.disk.spare_syncs();
+        self.disk.cancel_sync_failure();
         failed
     }
 

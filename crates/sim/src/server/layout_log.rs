@@ -28,7 +28,7 @@ impl SimServer {
     }
 
     /// Makes a record durable. The caller must then pass it to all shards.
-    pub(crate) fn begin_to_enter(&mut self, record: &Arc<LayoutRecord>) -> Result<(), String> {
+    pub(crate) fn begin_entering(&mut self, record: &Arc<LayoutRecord>) -> Result<(), String> {
         let Some(process) = &mut self.process else { return Ok(()) };
         if self.bug != Bug::RecordNotKept {
             self.disk.save_layout_record(record)?;
@@ -38,7 +38,7 @@ impl SimServer {
     }
 
     /// Marks a record as entered once all shards have applied it durably. Returns whether that has just happened.
-    pub(crate) fn end_to_enter(&mut self, at_us: u64) -> Result<bool, String> {
+    pub(crate) fn finish_entering(&mut self, at_us: u64) -> Result<bool, String> {
         let now = self.clock.now(at_us);
         let Some(process) = &mut self.process else { return Ok(false) };
         let Some(epoch) = process.entering else { return Ok(false) };

@@ -32,7 +32,7 @@ impl World {
     }
 
     /// An application gets an answer, or gives up waiting.
-    pub fn tell_application(&mut self, ticket: u64, answer: Option<ClientAnswer>) {
+    pub fn notify_application(&mut self, ticket: u64, answer: Option<ClientAnswer>) {
         let Some(apps) = &mut self.apps else { return };
         let is_taken = !matches!(answer, Some(ClientAnswer::Refused));
         let outcome = match apps.end(ticket, answer, &mut self.queue) {

@@ -145,13 +145,13 @@ impl World {
 
     /// The one server whose disk rots and gets lost. It is the same for the whole run, so that whatever a majority has
     /// acknowledged is on another server too.
-    fn frail(&self) -> usize {
+    fn faulty_disk_server(&self) -> usize {
         (self.plan.seed % self.servers.len() as u64) as usize
     }
 
     /// A server loses its disk and gets an empty one.
     fn lose_disk(&mut self) {
-        let server = self.frail();
+        let server = self.faulty_disk_server();
         self.halt(server, Stop::Power);
         self.replace_disk(server);
     }
@@ -179,7 +179,7 @@ impl World {
     }
 
     fn rot(&mut self) {
-        let server = self.frail();
+        let server = self.faulty_disk_server();
         let log = chance(&mut self.fault_rng, 300);
         // In the last piece of a log that a crash has cut short, a flipped bit looks like data that was never written.
         // So the server is stopped cleanly first.
@@ -327,7 +327,7 @@ impl World {
             // A session that has lost frames must not go on: no TCP connection loses bytes.
             if closes || cut == Cut::Swallow {
                 let late = if closes { 0 } else { lasts };
-                self.doom_link(from, to, late);
+                self.break_link_after(from, to, late);
             }
         }
     }

@@ -108,7 +108,7 @@ impl World {
         let collected = self.await_collection();
         let used: BTreeSet<usize> = self.history.operations.iter().map(|operation| operation.key).collect();
         let keys: Vec<usize> = used.into_iter().collect();
-        let mut unread = if self.plan.anti_entropy { self.look_everywhere(&keys) } else { BTreeMap::new() };
+        let mut unread = if self.plan.anti_entropy { self.explain_all(&keys) } else { BTreeMap::new() };
         let mut reads = BTreeMap::new();
         for attempt in 0..TRIES {
             if attempt > 0 && reads.len() < keys.len() {
@@ -199,7 +199,7 @@ impl World {
     fn meet_damage(&mut self) {
         let keys: Vec<usize> = (0..self.history.keys.len()).collect();
         for _ in 0..TRIES {
-            self.look_everywhere(&keys);
+            self.explain_all(&keys);
             self.run_for(DRAIN_STEP_US);
             self.drain_hints();
         }
@@ -328,7 +328,7 @@ impl World {
     }
 
     /// Asks each owner of each key what it holds. No key is read, because reading would repair it.
-    fn look_everywhere(&mut self, keys: &[usize]) -> BTreeMap<usize, Vec<(u32, Option<OwnerCopy>)>> {
+    fn explain_all(&mut self, keys: &[usize]) -> BTreeMap<usize, Vec<(u32, Option<OwnerCopy>)>> {
         let mut holdings = BTreeMap::new();
         for _ in 0..TRIES {
             self.drain_hints();

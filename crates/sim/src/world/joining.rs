@@ -41,7 +41,7 @@ impl World {
             let [Some(own), Some(theirs)] = records else { return false };
             if own.member(self.servers[other].number).is_none() {
                 if own.epoch() >= theirs.epoch() {
-                    self.tell_left(other, by);
+                    self.notify_left(other, by);
                 }
                 return false;
             }
@@ -49,7 +49,7 @@ impl World {
         true
     }
 
-    fn tell_left(&mut self, server: usize, by: usize) {
+    fn notify_left(&mut self, server: usize, by: usize) {
         let by = self.servers[by].number;
         match &mut self.servers[server].process {
             Some(process) if process.layout_log.has_left() => process.layout_log.informed(by),

@@ -82,7 +82,7 @@ impl World {
     /// Lets time pass for a server's layout log.
     pub fn tick_layout_log(&mut self, server: usize) {
         let at_us = self.queue.now_us();
-        let entered = self.servers[server].end_to_enter(at_us);
+        let entered = self.servers[server].finish_entering(at_us);
         if self.must(server, entered) == Some(true) {
             let out = self.servers[server].on_layout_log(at_us, |layout_log, _, _| layout_log.entered());
             self.carry_out_layout_log(server, out);
@@ -193,7 +193,7 @@ impl World {
             self.drive(server, 0, ShardInput::LayoutLog(out.sends));
         }
         if let Some(record) = out.enter {
-            let begun = self.servers[server].begin_to_enter(&record);
+            let begun = self.servers[server].begin_entering(&record);
             self.must(server, begun);
             self.note(|| {
                 let by_dc = record.next().map(|next| &next.layout.spec().replicas_by_dc);

@@ -28,7 +28,7 @@ impl World {
     }
 
     /// Breaks a link after this time.
-    pub fn doom_link(&mut self, a: usize, b: usize, late_us: u64) {
+    pub fn break_link_after(&mut self, a: usize, b: usize, late_us: u64) {
         if late_us == 0 {
             self.break_link(a, b);
         } else {

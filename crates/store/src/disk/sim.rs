@@ -140,7 +140,7 @@ impl SimDisk {
     }
 
     /// Cancels [`SimDisk::fail_sync_after`] if no sync has failed yet.
-    pub fn spare_syncs(&self) {
+    pub fn cancel_sync_failure(&self) {
         self.state().fail_sync_at = None;
     }
 

@@ -261,7 +261,7 @@ impl Cell {
                 self.active.touch(lsn);
             }
             Mutation::SlotMeta(slot_meta) => {
-                assert!(slot_meta.len() <= SLOT_META_BYTES, "a slot's lines are short");
+                assert!(slot_meta.len() <= SLOT_META_BYTES, "the metadata of a slot is short");
                 self.slot_meta.insert(place(slot), Bytes::copy_from_slice(slot_meta));
                 self.active.touch(lsn);
             }
@@ -361,11 +361,11 @@ impl Cell {
         for change in &applied.changes {
             let mutation = match change {
                 Change::Put { key, record, live, sums } => {
-                    let sums = self.believe(applied.slot, sums.as_deref());
+                    let sums = self.replayed_deltas(applied.slot, sums.as_deref());
                     Mutation::Put { key, record, live: *live, sums }
                 }
                 Change::Forget { key, live, sums } => {
-                    let sums = self.believe(applied.slot, sums.as_deref());
+                    let sums = self.replayed_deltas(applied.slot, sums.as_deref());
                     Mutation::Forget { key, live: *live, sums }
                 }
                 Change::Tree { live, sums } => Mutation::Tree { live: *live, sums },
@@ -381,7 +381,7 @@ impl Cell {
     }
 
     /// The deltas of a replayed change. If the log has none for it, the slot's sums are unknown from now on.
-    fn believe<'a>(&mut self, slot: Slot, sums: Option<&'a [Sum]>) -> &'a [Sum] {
+    fn replayed_deltas<'a>(&mut self, slot: Slot, sums: Option<&'a [Sum]>) -> &'a [Sum] {
         if sums.is_none() {
             self.distrust(slot);
         }

@@ -91,7 +91,7 @@ impl Engine {
     }
 
     /// Aborts a checkpoint that waits for flushes, because flushes fail.
-    pub(super) fn give_checkpoint_up(&mut self) {
+    pub(super) fn abort_checkpoint(&mut self) {
         let waits = |making: &Making| making.goals.iter().any(Option::is_some);
         if self.checkpoint.as_ref().is_some_and(waits) {
             self.checkpoint_done(Err(io::Error::other("the engine failed, or its disk takes nothing")));

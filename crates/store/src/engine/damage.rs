@@ -108,7 +108,7 @@ impl Engine {
         let reported =
             |known: &TableDamage| known.looking || known.ranges.iter().any(|range| range.contains(slot));
         if !known.is_some_and(reported) {
-            self.look_through(place, owner, false);
+            self.start_survey(place, owner, false);
         }
     }
 
@@ -116,11 +116,11 @@ impl Engine {
     pub(super) fn note_unmergeable(&mut self, place: usize, table: &Table, drops: &Drops) {
         // If the table is not mergeable, known damage explains the failure and no survey is needed.
         if self.damages.is_mergeable(table, drops) {
-            self.look_through(place, table.owner(), true);
+            self.start_survey(place, table.owner(), true);
         }
     }
 
-    fn look_through(&mut self, place: usize, owner: u64, by_merge: bool) {
+    fn start_survey(&mut self, place: usize, owner: u64, by_merge: bool) {
         let table = self.cells[place].tables.iter().find(|table| table.owner() == owner);
         // Recovery has already reported all slots of a broken table.
         let Some(table) = table.filter(|table| !table.is_broken()) else { return };

@@ -41,7 +41,7 @@ impl Savings {
 
 /// The tables of a cell from the newest one with forgotten keys to the oldest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Stain {
+struct ErasureCandidate {
     cost_bytes: u64,
     cell: usize,
     first: usize,
@@ -62,15 +62,19 @@ impl Engine {
         if !self.savings.due {
             return;
         }
-        let stains = self.cells.iter().enumerate().filter_map(|(at, cell)| {
+        let candidates = self.cells.iter().enumerate().filter_map(|(at, cell)| {
             let first = cell.tables.iter().position(|table| table.info().forgotten > 0)?;
             let stained = &cell.tables[first..];
             let readable = || stained.iter().all(|table| self.damages.is_mergeable(table, &Drops::default()));
             let cost_bytes = cost_bytes(stained);
             let is_due = self.space.is_full() || self.savings.suffice(cost_bytes);
-            (!cell.work.resting && is_due && readable()).then_some(Stain { cost_bytes, cell: at, first })
+            (!cell.work.resting && is_due && readable()).then_some(ErasureCandidate {
+                cost_bytes,
+                cell: at,
+                first,
+            })
         });
-        let Some(Stain { cost_bytes, cell: at, first }) = stains.min() else {
+        let Some(ErasureCandidate { cost_bytes, cell: at, first }) = candidates.min() else {
             self.savings.due = false;
             return;
         };

@@ -185,7 +185,7 @@ impl Engine {
             self.note_damaged(place, owner, job.slot);
         }
         let key = KeyRef { slot: job.slot, key: &job.key };
-        self.keep_read(place, key, job.stage, &result, blocks);
+        self.cache_read_result(place, key, job.stage, &result, blocks);
         let cell = &self.cells[place];
         let (result, lsn, probe) = if let Some(entry) = cell.in_memory(self.settings.hash_seed, key) {
             // Written since the lookup started, so it is newer than anything on disk.
@@ -214,7 +214,7 @@ impl Engine {
 
     /// Caches what a lookup found, as of the stage at which it started: the record, partitions of indexes, and blocks
     /// that are likely to be read again.
-    fn keep_read(
+    fn cache_read_result(
         &mut self,
         place: usize,
         key: KeyRef<'_>,

@@ -55,13 +55,13 @@ impl Engine {
     }
 
     /// The most memory that indexes and filters may take, in bytes.
-    fn most_of_tables(&self) -> usize {
+    fn table_memory_limit(&self) -> usize {
         self.settings.cache_bytes / 4 * 3
     }
 
     /// Counts the tables when an engine starts. If an earlier process had more memory, the largest filters are dropped.
     pub(super) fn count_tables(&mut self) {
-        let most = self.most_of_tables();
+        let most = self.table_memory_limit();
         let mut tables: Vec<_> = self.cells.iter_mut().flat_map(|cell| &mut cell.tables).collect();
         let mut held: usize = tables.iter().map(|table| table.memory_bytes()).sum();
         if held > most {
@@ -84,7 +84,7 @@ impl Engine {
     /// Chooses how a job must build its tables, so that they fit into the free memory, and reserves memory for their
     /// filters. `keys` is the most keys that all of them have together.
     pub(super) fn promise(&mut self, by: Builds, keys: u64, tables: usize) -> BuilderOptions {
-        let free = self.most_of_tables().saturating_sub(self.table_memory.all_bytes());
+        let free = self.table_memory_limit().saturating_sub(self.table_memory.all_bytes());
         let builder = self.settings.builder;
         let bits = (free as u64 / 2 * 8 / keys.max(1)).min(u64::from(builder.bloom_bits_per_key));
         self.table_memory.promised_bytes[by as usize] = (keys * bits / 8) as usize;

@@ -21,7 +21,7 @@ use crate::{
         CompactDone, CompactJob, CompactPlan, Done, FlushDone, FlushJob, Flushing, FreeJob, Installed, Job,
         Work,
     },
-    error::takes_nothing,
+    error::is_full_or_read_only,
     limits::{COMPACT_RUNS, FLUSH_BYTES, HELD_TABLES, RECLAIM_TABLES, SLOW_RUNS, STALL_RUNS},
     log::Flushed,
     table::Table,
@@ -69,12 +69,12 @@ impl Engine {
     }
 
     /// Closes a cell's memtable if it has too many entries of a slot to visit them in one step.
-    pub(super) fn freeze_unless_little_of(&mut self, at: usize, slot: Slot) {
-        self.freeze_if(at, self.has_many_of(at, slot));
+    pub(super) fn freeze_if_slot_is_large(&mut self, at: usize, slot: Slot) {
+        self.freeze_if(at, self.slot_is_large(at, slot));
     }
 
     /// Whether a cell's memtable has too many entries of a slot to visit them in one step.
-    pub(super) fn has_many_of(&self, at: usize, slot: Slot) -> bool {
+    pub(super) fn slot_is_large(&self, at: usize, slot: Slot) -> bool {
         let active = &self.cells[at].active;
         // Counting visits some thousand entries.
         active.len() > FEW_ENTRIES && active.count_of(slot) > FEW_ENTRIES
@@ -209,7 +209,7 @@ impl Engine {
     /// When no other merge is due: rewrites or deletes the table with the most dropped data, if there is enough of it.
     fn plan_reclaim(&mut self, jobs: &mut Vec<Job>) {
         let (mut most, mut tables) = (None, 0);
-        let room_bytes = self.space.is_full().then_some(self.space.free_bytes);
+        let free_bytes_if_full = self.space.is_full().then_some(self.space.free_bytes);
         for (at, cell) in self.cells.iter_mut().enumerate() {
             if !std::mem::take(&mut cell.work.reclaim_due) || !cell.has_drops() {
                 continue;
@@ -223,7 +223,7 @@ impl Engine {
             tables += cell.tables.len();
             let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
             let drops = cell.durable_drops(until);
-            if let Some(waste) = reclaim::most_wasteful(cell, &drops, &self.damages, room_bytes) {
+            if let Some(waste) = reclaim::most_wasteful(cell, &drops, &self.damages, free_bytes_if_full) {
                 cell.work.reclaim_due = true;
                 most = most.max(Some((waste, at)));
             }
@@ -338,7 +338,7 @@ impl Engine {
             }
             Installed::Not(error) => {
                 self.note_failure(&error);
-                self.give_checkpoint_up();
+                self.abort_checkpoint();
                 places.for_each(|at| self.cells[at].work.resting = true);
             }
             // The disk may have the old or the new manifest, and the engine must not rely on either.
@@ -368,9 +368,9 @@ impl Engine {
     /// until a manifest has been written. Free space alone does not show that: a quota may be used up.
     fn note_failure(&mut self, error: &io::Error) {
         self.stats.failed_jobs += 1;
-        if takes_nothing(error.kind()) {
+        if is_full_or_read_only(error.kind()) {
             self.space.refuses = true;
-            self.give_checkpoint_up();
+            self.abort_checkpoint();
         }
     }
 

@@ -21,15 +21,15 @@ pub(super) struct Waste {
     pub(super) table: usize,
 }
 
-/// The table of a cell with the most dropped data, if it is worth rewriting or deleting. `room_bytes`: the free space, if the
+/// The table of a cell with the most dropped data, if it is worth rewriting or deleting. `free_bytes_if_full`: the free space, if the
 /// disk is nearly full. Tables that do not fit wait until smaller ones have freed space.
 pub(super) fn most_wasteful(
     cell: &Cell,
     drops: &Drops,
     damages: &Damages,
-    room_bytes: Option<u64>,
+    free_bytes_if_full: Option<u64>,
 ) -> Option<Waste> {
-    let part = if room_bytes.is_some() { DROPPED_PART_WHEN_FULL } else { DROPPED_PART };
+    let part = if free_bytes_if_full.is_some() { DROPPED_PART_WHEN_FULL } else { DROPPED_PART };
     let older = cell.tables.iter().enumerate().filter(|(_, table)| drops.can_hide(table.info().newest));
     let wastes = older.filter_map(|(at, table)| {
         let all = table.info().raw_bytes;
@@ -38,7 +38,7 @@ pub(super) fn most_wasteful(
         let much = bytes > 0 && bytes >= all / part || damages.is_damaged(table);
         let stays = u128::from(table.info().file_bytes) * u128::from(all.saturating_sub(bytes))
             / u128::from(all.max(1));
-        let fits = room_bytes.is_none_or(|room_bytes| stays < u128::from(room_bytes));
+        let fits = free_bytes_if_full.is_none_or(|free_bytes_if_full| stays < u128::from(free_bytes_if_full));
         (waste.whole || much && fits && damages.is_mergeable(table, drops)).then_some(waste)
     });
     wastes.max()

@@ -96,7 +96,7 @@ impl Engine {
         let at = self.place(range.first);
         // The scan copies its entries from the active memtable. If there are too many, the memtable is closed instead.
         match range.only_slot() {
-            Some(slot) => self.freeze_unless_little_of(at, slot),
+            Some(slot) => self.freeze_if_slot_is_large(at, slot),
             None => self.freeze_unless_small(at),
         }
         let cell = &self.cells[at];
@@ -183,7 +183,7 @@ impl Bounds {
         }
         // If a table has no keys of the slot, the search would end in a block of other slots, and fail if that is
         // damaged.
-        self.range.only_slot().is_none_or(|slot| !table.has_nothing_of(slot))
+        self.range.only_slot().is_none_or(|slot| !table.lacks_slot(slot))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Erases removed keys from the disk: the log begins a new segment, and the earlier ones are removed, not reused, once no cell needs them.
 
 use super::Log;
-use crate::error::{LogError, takes_nothing};
+use crate::error::{LogError, is_full_or_read_only};
 use std::sync::{Arc, PoisonError};
 
 /// Length of the segment that follows, in bytes, unless one is prepared. It is short, because there may be no further writes.
@@ -29,7 +29,7 @@ impl Log {
             }
             log.remove_spares(0);
             match next.make(&*log.disk, log.segment_bytes.min(TURNED_BYTES)) {
-                Err(error) if takes_nothing(error.kind()) => return Ok(()),
+                Err(error) if is_full_or_read_only(error.kind()) => return Ok(()),
                 made => made.map_err(LogError::of("making the file of a segment"))?,
             }
             drop(next);

@@ -4,7 +4,7 @@
 use super::{Log, NextSegment};
 use crate::{
     disk::Disk,
-    error::{LogError, takes_nothing},
+    error::{LogError, is_full_or_read_only},
 };
 use std::{
     io,
@@ -87,7 +87,7 @@ impl Log {
     pub fn end_preparing(&mut self, result: io::Result<()>) -> Result<(), LogError> {
         match result {
             // The segment is not needed yet, and there may be space by the time it is needed.
-            Err(error) if takes_nothing(error.kind()) => Ok(()),
+            Err(error) if is_full_or_read_only(error.kind()) => Ok(()),
             other => self.unless_failed(|_| other.map_err(LogError::of("preparing a segment"))),
         }
     }

@@ -6,7 +6,7 @@
 use crate::{
     checksum,
     disk::{Disk, DiskFile, remove_if_there},
-    error::takes_nothing,
+    error::is_full_or_read_only,
 };
 use clockwise_core::ids::Lsn;
 use std::io;
@@ -136,7 +136,9 @@ impl Blank {
         let reserved = match file.reserve(length) {
             Ok(()) => length,
             // The missing space is added when it is needed, or the segment becomes shorter.
-            Err(error) if error.kind() == io::ErrorKind::Unsupported || takes_nothing(error.kind()) => {
+            Err(error)
+                if error.kind() == io::ErrorKind::Unsupported || is_full_or_read_only(error.kind()) =>
+            {
                 HEADER_BYTES
             }
             Err(error) => return Err(error),
@@ -204,7 +206,7 @@ impl Blank {
     /// Allocates the full length of the file. If the disk lacks the space, the segment is shortened to `least` bytes.
     pub(super) fn complete(&mut self, least: u64) -> io::Result<()> {
         match self.make_whole() {
-            Err(error) if takes_nothing(error.kind()) && least < self.length => {
+            Err(error) if is_full_or_read_only(error.kind()) && least < self.length => {
                 self.file.set_len(least)?;
                 self.length = least;
                 self.ready = self.ready.min(least);

@@ -85,7 +85,7 @@ pub fn open(disk: &dyn Disk, cell: u16, listed: TableInfo) -> Result<Table, Open
         Err(PartsError::Io(error)) => match error.kind() {
             io::ErrorKind::NotFound => Broken::Missing,
             io::ErrorKind::UnexpectedEof => Broken::Damaged,
-            _ if is_of_the_medium(&error) => Broken::Unreadable,
+            _ if is_media_error(&error) => Broken::Unreadable,
             _ => return Err(error.into()),
         },
     };
@@ -94,7 +94,7 @@ pub fn open(disk: &dyn Disk, cell: u16, listed: TableInfo) -> Result<Table, Open
 
 /// Whether an error means that data on the disk cannot be read. File systems return these errors if a sector is bad or
 /// their own checksum is wrong.
-fn is_of_the_medium(error: &io::Error) -> bool {
+fn is_media_error(error: &io::Error) -> bool {
     const OF_THE_MEDIUM: [Errno; 6] =
         [Errno::IO, Errno::NODATA, Errno::REMOTEIO, Errno::ILSEQ, Errno::BADMSG, Errno::UCLEAN];
     Errno::from_io_error(error).is_some_and(|errno| OF_THE_MEDIUM.contains(&errno))

@@ -199,7 +199,7 @@ impl RequestParser {
             self.missing -= 1;
         }
         if self.dropped.is_some() {
-            return self.drop_on(buf);
+            return self.skip_oversized(buf);
         }
         let frame = buf.split_to(self.at).freeze();
         self.at = 0;
@@ -234,7 +234,7 @@ impl RequestParser {
 
     /// Reads the rest of a command that is too large. Returns its error once the whole command was read.
     #[cold]
-    fn drop_on(&mut self, buf: &mut BytesMut) -> Result<Option<Args>, WireError> {
+    fn skip_oversized(&mut self, buf: &mut BytesMut) -> Result<Option<Args>, WireError> {
         buf.advance(core::mem::take(&mut self.at));
         self.spans.clear();
         let Some(dropped) = &mut self.dropped else { return Ok(None) };

@@ -77,7 +77,7 @@ impl Coordinator {
         SlowReason::NotOwner.unless(cx.owns(slot))?;
         SlowReason::IncompleteSlot.unless(!cx.withholds(slot))?;
         SlowReason::NotReady
-            .unless(cx.config.confirmed && !cx.clocks.steps_back() && self.deferred.is_over(cx.now))?;
+            .unless(cx.config.confirmed && !cx.clocks.defers_to_peers() && self.deferred.is_over(cx.now))?;
         match access {
             Access::LocalRead => SlowReason::RepairSample.unless(!self.sampler.is_due()),
             Access::QuorumRead => {
@@ -235,7 +235,7 @@ fn mint_overwrite(
     cx: &mut Context<'_>,
 ) -> Result<(Write, bool, Replacement), SlowReason> {
     let Op::Set { value, expires_ms, .. } = &request.op else { return Err(SlowReason::Command) };
-    SlowReason::Proposal.unless(cx.has_no_votes())?;
+    SlowReason::Proposal.unless(cx.has_no_proposals())?;
     let before = RecordHeader::of(stored).ok_or(SlowReason::Record)?;
     let clock = time_of_write(SpaceUse::Data, cx).or(Err(SlowReason::Backpressure))?;
     let (me, meta, epoch) = (cx.actor(), cx.slot_meta(slot), cx.layout.epoch());

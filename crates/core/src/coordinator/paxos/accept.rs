@@ -154,7 +154,7 @@ impl Proposer<'_> {
         let deletes_from = payload.as_ref().and_then(|_| deletes_from(requests)).unwrap_or(Hlc::ZERO);
         let (ctx, payload) = match payload {
             Some(payload) => (record.seen.clone(), payload),
-            None if repeats => (record.seen_beside_causal(), register(record, cx)),
+            None if repeats => (record.seen_without_causal(), register(record, cx)),
             None => (record.seen.clone(), present(record, cx)),
         };
         let (epoch, fence) = (cx.layout.epoch(), known_watermarks(slot, rmw.watermarks, cx).fence);

@@ -12,7 +12,7 @@ use crate::{
     ids::{Actor, Dot},
     limits::{PREPARED_MS, RMW_TRIES},
     message::OpId,
-    replica::{Context, Current, UNDER_ONE_PROMISE},
+    replica::{Context, Current, PROPOSALS_PER_PROMISE},
     slot::Slot,
     storage::LoadError,
     task::Task,
@@ -39,7 +39,7 @@ impl HotKeys {
             self.swept_ms = now_ms;
         }
         // The promise must have enough proposal numbers left for all tries of the next request.
-        let left = UNDER_ONE_PROMISE - 1 - decided.counter % UNDER_ONE_PROMISE;
+        let left = PROPOSALS_PER_PROMISE - 1 - decided.counter % PROPOSALS_PER_PROMISE;
         if self.keys.len() < most && left > u64::from(RMW_TRIES) {
             self.keys.insert(key.clone(), (decided, now_ms));
         }
@@ -88,7 +88,7 @@ impl Proposer<'_> {
             return None;
         };
         if let Some((_, retries)) = &mut record.retries {
-            Arc::make_mut(retries).carry_on(false, cx.now.wall_ms);
+            Arc::make_mut(retries).prepare_next_write(false, cx.now.wall_ms);
         }
         let number = last.counter + u64::from(!cx.config.bug.is(Bug::NumberUsedTwice));
         let base = Base { record, watermarks: cx.watermarks(slot), is_current: false, tries: 1 };

@@ -6,7 +6,7 @@ use crate::{
     coordinator::remaining_ms,
     ids::{Actor, Dot, MemberNumber},
     message::{Body, OpId, StampedRecord, Vote, Watermarks},
-    replica::{Context, UNDER_ONE_PROMISE},
+    replica::{Context, PROPOSALS_PER_PROMISE},
     slot::Slot,
     task::{Members, Requester},
     version::{Record, Write},
@@ -31,12 +31,12 @@ impl Proposer<'_> {
         if !self.may_begin_round(op, cx) {
             return;
         }
-        let now = cx.clock.read(cx.now).0 / UNDER_ONE_PROMISE;
+        let now = cx.clock.read(cx.now).0 / PROPOSALS_PER_PROMISE;
         let operation = self.operations.in_flight(op);
         let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
         let rmw = operation.kind.rmw();
-        self.paxos.highest = now.max(self.paxos.highest.max(rmw.preempted / UNDER_ONE_PROMISE) + 1);
-        let number = self.paxos.highest.saturating_mul(UNDER_ONE_PROMISE);
+        self.paxos.highest = now.max(self.paxos.highest.max(rmw.preempted / PROPOSALS_PER_PROMISE) + 1);
+        let number = self.paxos.highest.saturating_mul(PROPOSALS_PER_PROMISE);
         let watermarks = known_watermarks(slot, rmw.watermarks, cx);
         let mut outstanding = voters(slot, cx);
         if cx.tally(slot, operation.level, outstanding.iter().copied()) < operation.required {
@@ -137,7 +137,7 @@ impl Proposer<'_> {
         let last = accepted.filter(|write| Some(write.dot) >= decided);
         let is_unclear = last.is_some_and(|write| adopt(&write, is_open, &mut record, cx));
         if let Some((_, retries)) = &mut record.retries {
-            Arc::make_mut(retries).carry_on(is_unclear, cx.now.wall_ms);
+            Arc::make_mut(retries).prepare_next_write(is_unclear, cx.now.wall_ms);
         }
         let base = Base { record, watermarks, is_current: false, tries: 1 };
         self.propose(

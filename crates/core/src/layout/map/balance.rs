@@ -53,17 +53,17 @@ impl<'a> Balance<'a> {
 
     /// Makes moves until nothing improves or the limits are reached. Returns the masters.
     pub(super) fn run(mut self, most_rows: usize) -> Vec<u16> {
-        self.pass_until_still();
+        self.pass_until_stable();
         for _ in 0..ROUNDS {
             if !self.carve(most_rows) {
                 break;
             }
-            self.pass_until_still();
+            self.pass_until_stable();
         }
         self.masters
     }
 
-    fn pass_until_still(&mut self) {
+    fn pass_until_stable(&mut self) {
         for _ in 0..PASSES {
             let mut moved = false;
             let rows = self.rows();

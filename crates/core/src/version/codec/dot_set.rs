@@ -98,5 +98,5 @@ fn get_ranges(reader: &mut Reader, set: &mut DotSet, actor: Actor) -> Result<(),
 
 fn push(set: &mut DotSet, actor: Actor, lo: u64, hi: u64) -> Result<(), Malformed> {
     let sound = lo <= hi && hi <= COUNTER_MAX && set.ranges().len() < DOT_RANGES;
-    if sound && set.push_behind(DotRange { actor, lo, hi }) { Ok(()) } else { Err(Malformed) }
+    if sound && set.try_push(DotRange { actor, lo, hi }) { Ok(()) } else { Err(Malformed) }
 }

@@ -69,7 +69,7 @@ impl Rest<'_> {
             member += head >> 2;
             let actor = self.actor(member, head & 2 != 0)?;
             let hi = self.u64().filter(|hi| (1..=COUNTER_MAX).contains(hi))?;
-            let fits = head & 1 == 0 && dots.push_behind(DotRange { actor, lo: 1, hi });
+            let fits = head & 1 == 0 && dots.try_push(DotRange { actor, lo: 1, hi });
             fits.then_some(())?;
         }
         Some(dots)

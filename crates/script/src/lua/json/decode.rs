@@ -20,7 +20,7 @@ pub(super) fn value(lua: &Lua, budget: &Rc<Budget>, settings: Settings, text: &[
 }
 
 /// Values decoded between two checks of the budget.
-const LOOK_EVERY: usize = 16;
+const SAMPLE_EVERY: usize = 16;
 
 struct Decoder<'a> {
     lua: &'a Lua,
@@ -87,7 +87,7 @@ impl Decoder<'_> {
     #[inline(never)]
     fn key(&mut self, is_array: bool, count: i32) -> Result<Option<Value>> {
         self.values += 1;
-        if self.values.is_multiple_of(LOOK_EVERY) {
+        if self.values.is_multiple_of(SAMPLE_EVERY) {
             self.budget.sample(self.lua)?;
         }
         if self.takes(if is_array { b"]" } else { b"}" }) {

@@ -3,7 +3,7 @@
 
 use super::{LinkChange, LinkPlan, Links};
 use crate::{
-    limits::BATCHES_AFTER_LOOKS,
+    limits::BATCHES_AFTER_CHECKS,
     transport::{Output, Transport},
 };
 use bytes::BytesMut;
@@ -141,7 +141,7 @@ fn a_peer_that_may_run_an_older_version_gets_no_batches() {
         // The second connection may be that of an older version, which gossip has not reported yet.
         for (session, output) in (1..).zip(outputs) {
             links.connect(PEER, 0, session, output).expect("it is needed");
-            for _ in 0..BATCHES_AFTER_LOOKS {
+            for _ in 0..BATCHES_AFTER_CHECKS {
                 assert!(!is_batched(&mut links));
                 links.note_reads_batches(true);
             }

@@ -62,7 +62,7 @@ impl ReadJob {
             match reading.look_in(table, known.take(), key, hash) {
                 Ok(None) => {}
                 // The table has no keys of the slot. So the key is absent, and the damaged block holds only other slots.
-                Err(LoadError::Damaged) if table.has_nothing_of(key.slot) => reading.false_blocks += 1,
+                Err(LoadError::Damaged) if table.lacks_slot(key.slot) => reading.false_blocks += 1,
                 Ok(Some(TableValue::Forgotten)) => break,
                 Ok(Some(TableValue::Record(record))) => {
                     result = Ok(Some(record));
