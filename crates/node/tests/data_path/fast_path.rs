@@ -37,22 +37,23 @@ fn the_redis_layer_counts_each_command_once_with_its_reason() {
 }
 
 #[test]
-fn plain_commands_on_an_existing_key_count_in_no_layer_and_others_do() {
+fn plain_commands_on_an_existing_key_take_the_fast_path_and_others_are_counted() {
     let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.timeout_ms = 9_000);
     let mut client = cluster.servers[0].plain_client();
     let total = || ["redis", "coordinator", "replica"].map(|layer| slow(&cluster, layer, ""));
     assert_eq!(client.text("SET k v"), "OK");
     wait_until("the new key is counted", || total()[1] > 0);
 
-    // A start, a slow server or a sample for read repair is a reason too, so some rounds may count.
-    wait_for(Duration::from_secs(90), "a round counts nothing", || {
+    // The first reads of an idle shard, reads beside a slow server and samples for read repair always count. If either command
+    // had no fast path, a round would count 100.
+    wait_for(Duration::from_secs(90), "most commands of a round take the fast path", || {
         let before = total();
-        for _ in 0..3 {
+        for _ in 0..100 {
             assert_eq!([client.text("SET k v"), client.text("GET k")], ["OK", "v"]);
         }
         // Shards publish these counts once a second.
         sleep(Duration::from_millis(2_500));
-        total() == before
+        total().into_iter().zip(before).all(|(now, before)| now - before < 50)
     });
 
     let counts = || {
