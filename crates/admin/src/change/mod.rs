@@ -1,5 +1,5 @@
-//! Layout changes. [`plan`] turns a [`ChangeRequest`] into a [`ChangePlan`], [`propose::begin`] proposes it to the members,
-//! and [`follow`] reports its [`ChangeProgress`]. The servers carry a change out by themselves.
+//! Layout changes. [`plan()`] turns a [`ChangeRequest`] into a [`ChangePlan`], [`propose::begin`] proposes it to the members,
+//! and [`follow()`] reports its [`ChangeProgress`]. The servers carry a change out by themselves.
 //!
 //! Plan and progress are data with a JSON form. Tables and progress bars are left to the caller.
 

@@ -4,7 +4,7 @@
 //! that nobody else knows. A restarted server dials soon after its start, because the others dial it rarely by then, and its
 //! clients wait for a quorum. If both dial concurrently, both keep the connection with the higher session number.
 //!
-//! The [book](crate::shared::PeerBook) says where to dial. If another member answers there, that member is dialled next at the
+//! The `PeerBook` says where to dial. If another member answers there, that member is dialled next at the
 //! address where it was found.
 //!
 //! After a failure, the next attempt follows after 50 ms to 1 s with jitter, with no limit on the attempts. Each reason

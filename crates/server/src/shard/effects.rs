@@ -135,7 +135,7 @@ impl EventLoop<'_> {
         }
     }
 
-    /// Lets waiting writes start. `all`: see [`Driver::admit_waiters`].
+    /// Lets waiting writes start. `all`: see `Driver::admit_waiters`.
     pub(super) fn admit_waiters(&mut self, all: bool) {
         self.driver.note_link_backlog(|counts| self.links.large_bytes(counts));
         for (connection, admission) in self.driver.admit_waiters(all) {

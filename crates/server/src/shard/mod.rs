@@ -100,7 +100,7 @@ impl ShardThread {
     }
 }
 
-/// Starts a shard's thread. Shard 0 also gets the listening sockets. The thread ends after [`ShardMessage::Stop`].
+/// Starts a shard's thread. Shard 0 also gets the listening sockets. The thread ends after `ShardMessage::Stop`.
 pub(crate) fn start_shard(
     id: u16,
     shared: &Arc<Shared>,

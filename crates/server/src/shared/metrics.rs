@@ -21,7 +21,7 @@ use counter::{Counter, Histogram};
 use std::sync::{Arc, OnceLock, atomic::AtomicU64};
 use traffic::{ServerTraffic, ShardTraffic};
 
-/// The outcomes and the total time of a command. [`CommandCounts`] explains the fields.
+/// The outcomes and the total time of a command. `CommandCounts` explains the fields.
 #[derive(Debug, Default)]
 pub(crate) struct CommandCounters {
     pub(crate) done: Counter,
