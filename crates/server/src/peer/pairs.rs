@@ -5,7 +5,7 @@
 //!
 //! - [`Form::EachShard`]: two shards have a link if they share a cell, and every message takes the link to its
 //!   destination shard. That is at most one link per cell and pair of servers, and exactly one per shard if both have
-//! have the same number of shards.
+//!   the same number of shards.
 //! - [`Form::EachServer`]: each shard has one link to the other server. Shard `i` of the server with more shards is
 //!   linked to shard `i` modulo the other's number of shards. If a shard has no link to a message's destination, the
 //!   message takes another of its links, always the same one for the same cell, and crosses to its destination there.
