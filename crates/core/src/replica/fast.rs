@@ -42,7 +42,7 @@ pub(crate) struct Replacement {
 
 impl Context<'_> {
     /// The guard of the replica's fast path. Returns the stored form of a record, which is empty if there is none.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn fast_record(
         &mut self,
         slot: Slot,

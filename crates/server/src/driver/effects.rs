@@ -12,6 +12,7 @@ use std::task::{Context, Poll};
 
 impl Driver {
     /// Schedules the flush for the end of this wake-up.
+    #[inline]
     pub(crate) fn flush_later(&mut self) {
         if !self.flush_is_due {
             self.flush_is_due = true;

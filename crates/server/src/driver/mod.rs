@@ -111,6 +111,7 @@ impl Driver {
     }
 
     /// The replication logic of the shard. `None` until there is a layout.
+    #[inline]
     pub(crate) fn core(&self) -> Option<&Shard> {
         self.core.as_ref()
     }

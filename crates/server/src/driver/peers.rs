@@ -17,7 +17,7 @@ use clockwise_core::{
 impl Driver {
     /// Prefetches the record of a key before its lookup, so that the records of a batch are fetched together. No reply
     /// depends on this.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn prefetch_key(&mut self, slot: Slot, key: &[u8], changes: bool) {
         if self.owner_of(slot) == self.id {
             self.store.engine.expect(slot, key, changes);

@@ -100,6 +100,7 @@ impl Driver {
     }
 
     /// Like [`Driver::read_from_memory`], for the value only. The inner `None` means that the key has no value.
+    #[inline(always)]
     pub(crate) fn value_from_memory(&mut self, key: &[u8], level: Level) -> Option<Option<Bytes>> {
         let slot = Slot::of(key);
         if self.stopping || self.owner_of(slot) != self.id {

@@ -430,6 +430,7 @@ impl Connection {
     }
 
     /// Updates the estimate of reply sizes: a maximum that decays with each reply.
+    #[inline]
     pub(crate) fn replied(&mut self, bytes: usize) {
         self.largest_reply = bytes.max(self.largest_reply - self.largest_reply / 8);
     }

@@ -22,7 +22,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 impl Handler<'_> {
     /// Whether a `GET`, or a `SET` of `value_bytes`, may take the fast path, or else the first reason against it.
-    #[inline]
+    #[inline(always)]
     fn allows_fast_path(&mut self, key: &[u8], value_bytes: Option<usize>) -> Result<(), SlowReason> {
         let require = |holds: bool, reason| if holds { Ok(()) } else { Err(reason) };
         let (client, shared) = (&*self.client, &self.driver.shared);

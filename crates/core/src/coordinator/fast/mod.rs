@@ -123,6 +123,7 @@ impl Coordinator {
     }
 
     /// The stored record for a read that needs one answer.
+    #[inline(always)]
     fn local_record(&mut self, slot: Slot, key: &[u8], level: Level, cx: &mut Context<'_>) -> Option<Bytes> {
         self.fast_guard(Access::LocalRead, (slot, key), level, cx).ok()?;
         let stored = cx.fast_record(slot, key, RecordUse::Local).ok()?;

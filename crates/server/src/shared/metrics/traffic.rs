@@ -23,6 +23,7 @@ pub(crate) struct ShardTraffic {
 
 impl ShardTraffic {
     /// Counts a key that was read for a client.
+    #[inline]
     pub(crate) fn looked_up(&self, found: bool) {
         if found { &self.hits } else { &self.misses }.one();
     }
