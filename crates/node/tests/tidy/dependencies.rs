@@ -9,22 +9,24 @@ use crate::{
 const NETWORK: &[&str] = &["tokio", "mio", "socket2", "hyper", "axum"];
 
 /// Each crate, the crates of the workspace that it may use, and the outside ones. Dev-dependencies do not count.
-const ALLOWED: [(&str, &[&str], Outside); 11] = [
+const ALLOWED: [(&str, &[&str], Outside); 13] = [
     ("kernel", &[], Outside::Only(&["bytes", "io-uring", "libc"])),
     ("heap", &[], Outside::Only(&[])),
+    ("tls", &[], Outside::Except(NETWORK)),
     ("core", &[], Outside::Only(&["bytes", "siphasher", "smallvec"])),
     ("wire", &["core"], Outside::Only(&["base64", "bytes", "crc32c", "memchr", "smallvec"])),
     ("commands", &["core", "wire"], Outside::Only(&["base64", "bytes", "memchr", "smallvec"])),
     ("store", &["core"], Outside::Except(NETWORK)),
     ("script", &["core", "wire", "commands"], Outside::Except(NETWORK)),
+    ("policy", &["core", "wire", "commands"], Outside::Except(NETWORK)),
     ("sim", &["core", "wire", "commands", "store"], Outside::Except(NETWORK)),
-    ("admin", &["core", "wire"], Outside::Except(&["tokio", "clap"])),
+    ("admin", &["core", "wire", "tls"], Outside::Except(&["tokio", "clap"])),
     (
         "server",
-        &["core", "wire", "commands", "store", "script", "admin", "heap", "kernel"],
+        &["core", "wire", "commands", "store", "script", "policy", "tls", "admin", "heap", "kernel"],
         Outside::Except(&[]),
     ),
-    ("node", &["core", "wire", "store", "admin", "server", "heap"], Outside::Except(&[])),
+    ("node", &["core", "wire", "store", "policy", "tls", "admin", "server", "heap"], Outside::Except(&[])),
 ];
 
 /// The crates from outside the workspace that a crate may use.
@@ -34,7 +36,8 @@ enum Outside {
 }
 
 /// Words that must not appear in a crate's code.
-const FORBIDDEN_WORDS: [(&str, &[&str]); 2] = [
+const FORBIDDEN_WORDS: [(&str, &[&str]); 3] = [
+    ("policy", &["std::net", "std::thread", "std::fs", "Instant", "SystemTime"]),
     ("store", &["std::net", "std::thread", "thread::spawn", "Instant", "SystemTime"]),
     ("sim", &["std::net", "Instant::now", "SystemTime"]),
 ];

@@ -1,0 +1,2 @@
+//! The policy: one document with the users and the settings of the whole cluster. No I/O.
+#![forbid(unsafe_code)]

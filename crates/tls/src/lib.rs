@@ -1,0 +1,2 @@
+//! Certificates and TLS configurations, for servers and for the command line.
+#![forbid(unsafe_code)]
