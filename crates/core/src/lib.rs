@@ -43,6 +43,7 @@
 //! | [`request`], [`outbox`] | requests and replies of clients; all effects of a shard |
 //! | [`storage`] | what core needs from a storage engine |
 //! | [`ids`], [`slot`] | names: nodes, members, actors, dots, epochs, log positions; slots |
+//! | [`key`] | stored keys: databases, and keys that clients cannot name |
 //! | [`copies`] | short-lived copies of records, without an allocation for each |
 //! | `random` | pseudorandom numbers from a seed |
 //! | `sip` | the keyed hash of keys and records |
@@ -73,6 +74,7 @@ pub mod hlc;
 pub mod identity;
 pub mod ids;
 mod incarnations;
+pub mod key;
 pub mod layout;
 pub mod layout_log;
 pub mod limits;

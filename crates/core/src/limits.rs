@@ -6,8 +6,10 @@ pub const SLOTS: u16 = 16_384;
 pub const STORED_SLOTS: u16 = 2 * SLOTS;
 /// Cells of a data folder. A slot is in cell `slot mod CELLS`.
 pub const CELLS: u16 = 16;
-/// Longest key, in bytes.
+/// Longest key of a client, in bytes.
 pub const KEY_BYTES: usize = 4 * 1024;
+/// Longest stored key, in bytes: a [hidden key](crate::key) has a prefix.
+pub const STORED_KEY_BYTES: usize = KEY_BYTES + 32;
 /// Longest value, in bytes.
 pub const VALUE_BYTES: usize = 1024 * 1024;
 /// Longest encoded read-modify-write, and longest reply to one, in bytes. A transaction may carry several values.
@@ -465,9 +467,9 @@ pub const HLC_RESERVE_MS: u64 = 4_000;
 pub const HLC_MARGIN_MS: u64 = 100;
 
 const _: () = assert!(SLOTS.is_multiple_of(CELLS) && STORED_SLOTS == 2 * SLOTS);
-const _: () = assert!(RECORD_BYTES > VALUE_BYTES + KEY_BYTES + TOKEN_BYTES);
+const _: () = assert!(RECORD_BYTES > VALUE_BYTES + STORED_KEY_BYTES + TOKEN_BYTES);
 const _: () = assert!(PING_MS * 3 < SILENT_MS && PING_MS + SLOW_MS < SILENT_MS);
-const _: () = assert!(LIST_BYTES >= 16 * KEY_BYTES && LISTS + LIST_READS * LISTS <= OPERATIONS);
+const _: () = assert!(LIST_BYTES >= 16 * STORED_KEY_BYTES && LISTS + LIST_READS * LISTS <= OPERATIONS);
 const _: () = assert!(
     UNANSWERED_BYTES / DELIVERY_TICK_BYTES * DELIVERY_TICKS as usize * 10 < DELIVERY_TIMEOUT_MS as usize
 );
@@ -481,7 +483,7 @@ const _: () = assert!(SLOTS as u64 / GC_TICK_SLOTS as u64 * 10 + ROUND_BACKOFF_M
 const _: () = assert!(ROUND_FETCH_MS < ROUND_TIMEOUT_MS && ROUND_TIMEOUT_MS < ROUND_SILENCE_MS);
 const _: () = assert!(ROUND_MARGIN_MS > 2 * CLOCK_SKEW_MS && ROUND_MARGIN_MS <= HLC_RESERVE_MS);
 const _: () = assert!(DEFAULT_TIMEOUT_MS <= MAX_TIMEOUT_MS && SILENT_MS < DEFAULT_TIMEOUT_MS);
-const _: () = assert!(HEDGE_MS < RELAY_MS && RELAY_BYTES > VALUE_BYTES + KEY_BYTES);
+const _: () = assert!(HEDGE_MS < RELAY_MS && RELAY_BYTES > VALUE_BYTES + STORED_KEY_BYTES);
 const _: () = assert!(HEDGE_MS * 4 < DEFAULT_TIMEOUT_MS && DEFAULT_TIMEOUT_MS < 2_000);
 const _: () = assert!(TREE_DEPTH_LEAST < TREE_DEPTH && TREE_MERGE_KEYS * 2 < TREE_SPLIT_KEYS);
 const _: () = assert!(GOSSIP_INTERVALS * GOSSIP_INTERVAL_MS < DOWN_AFTER_MS && SILENT_MS < DOWN_AFTER_MS);

@@ -148,7 +148,7 @@ impl Op {
 /// One request for one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
-    /// The key, at most [`crate::limits::KEY_BYTES`].
+    /// The key, at most [`crate::limits::STORED_KEY_BYTES`].
     pub key: Bytes,
     /// What is asked.
     pub op: Op,

@@ -1,6 +1,9 @@
 //! Slots, and how keys map to them: exactly as in Redis Cluster, so that its clients route correctly.
 
-use crate::limits::{CELLS, SLOTS, STORED_SLOTS};
+use crate::{
+    key,
+    limits::{CELLS, SLOTS, STORED_SLOTS},
+};
 
 /// One of the [`SLOTS`] partitions of the keys: the unit of ownership and repair.
 ///
@@ -39,8 +42,13 @@ impl Slot {
         Slot(self.0 % SLOTS)
     }
 
-    /// The slot of a key: CRC16 of the key or of its `{hash tag}`, mod 16384.
+    /// The slot of a stored key: that of its name, without the prefix of a [hidden key](crate::key).
     pub fn of(key: &[u8]) -> Slot {
+        Slot::of_client(key::name(key))
+    }
+
+    /// The slot of a key as a client names it: CRC16 of the key or of its `{hash tag}`, mod 16384.
+    pub fn of_client(key: &[u8]) -> Slot {
         Slot(crc16(hash_tag(key)) % SLOTS)
     }
 

@@ -1,11 +1,11 @@
 //! All limits of this crate, with checks of the relations that must hold between them.
 
-use clockwise_core::limits::{CELLS, KEY_BYTES, RECORD_BYTES, STORED_SLOTS, TREE_DEPTH};
+use clockwise_core::limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES, STORED_SLOTS, TREE_DEPTH};
 
 /// Longest meta record, in bytes.
 pub const META_BYTES: usize = 512 * 1024 * 1024;
 /// Longest entry of a table: slot, key, record and their lengths, in bytes.
-pub const ENTRY_BYTES: usize = KEY_BYTES + RECORD_BYTES + 64;
+pub const ENTRY_BYTES: usize = STORED_KEY_BYTES + RECORD_BYTES + 64;
 /// Longest decompressed block of a table, in bytes: a block that lacks one byte to be full, plus one more entry.
 pub const BLOCK_BYTES: usize = ENTRY_BYTES + 128 * 1024;
 /// Largest target size of a block that options may ask for, in bytes.
@@ -75,7 +75,7 @@ pub const SLOT_SUMS: usize = 3_000;
 /// The most bytes of a manifest: slot metadata and sums of all slots of a cell, two keys of each table, and the other fields of
 /// slots and tables.
 const MANIFEST_BYTES: usize = (STORED_SLOTS / CELLS) as usize * (SLOT_META_BYTES + SLOT_SUMS * 26 + 32)
-    + TABLES * (2 * KEY_BYTES + 128)
+    + TABLES * (2 * STORED_KEY_BYTES + 128)
     + 128;
 
 const _: () = assert!(MANIFEST_BYTES < META_BYTES && SLOT_SUMS > 2 << TREE_DEPTH);

@@ -97,8 +97,10 @@ const _: () = assert!(COMMAND_BYTES > 4 * BULK_BYTES && (BULK_BYTES as i64) < RE
 const _: () = assert!(UNAUTHENTICATED_BULK_BYTES > CREDENTIAL_BYTES && UNAUTHENTICATED_ARGUMENTS >= 7);
 const _: () = assert!(UNAUTHENTICATED_COMMAND_BYTES > 2 * CREDENTIAL_BYTES + CLIENT_NAME_BYTES + 256);
 const _: () = assert!(COMMAND_BYTES < u32::MAX as usize);
-const _: () =
-    assert!(FRAME_BYTES > 3 * (RECORD_BYTES + KEY_BYTES + 4096) && FRAME_BYTES > LAYOUT_RECORD_BYTES + 4096);
+const _: () = assert!(
+    FRAME_BYTES > 3 * (RECORD_BYTES + core_limits::STORED_KEY_BYTES + 4096)
+        && FRAME_BYTES > LAYOUT_RECORD_BYTES + 4096
+);
 const _: () = assert!(CHANGE_BYTES < FRAME_BYTES / 4);
 const _: () = assert!(HANDSHAKE_BYTES > 8 * NAME_BYTES);
 const _: () = assert!(LAYOUT_BYTES > MEMBERS * 1500);

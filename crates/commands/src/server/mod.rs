@@ -84,7 +84,7 @@ pub(crate) static CLUSTER: CommandSpec =
             .docs("3.0.0", "Answers the slot of a key")
             .complexity("O(N) for N bytes")
             .metric(Metric::Cluster)
-            .parse(|args| Ok(ClusterCommand::KeySlot(Slot::of(&args.key(2)?)).into())),
+            .parse(|args| Ok(ClusterCommand::KeySlot(Slot::of_client(&args.key(2)?)).into())),
         subcommand("cluster|myid", Group::Cluster, &[Stale])
             .docs("3.0.0", "Answers the server's node id")
             .metric(Metric::Cluster)

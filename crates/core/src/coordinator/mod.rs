@@ -50,7 +50,7 @@ pub(crate) use queries::count_live;
 use crate::{
     bug::Bug,
     ids::MemberNumber,
-    limits::{BUSY_OPERATIONS, CHANGE_BYTES, KEY_BYTES, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, VALUE_BYTES},
+    limits::{BUSY_OPERATIONS, CHANGE_BYTES, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, STORED_KEY_BYTES, VALUE_BYTES},
     message::OpId,
     replica::{Context, SlowCounts},
     request::{Op, Outcome, Rejected, Request},
@@ -230,7 +230,7 @@ impl Coordinator {
 
     /// Admission: the checks that need no replica.
     fn admit(&self, origin: &Origin, request: &Request, cx: &Context<'_>) -> Result<(), Rejected> {
-        if request.key.len() > KEY_BYTES {
+        if request.key.len() > STORED_KEY_BYTES {
             return Err(Rejected::BadRequest);
         }
         let replicas = cx.layout.replicas();

@@ -29,7 +29,7 @@ use crate::{
     layout::Addresses,
     layout_log::LayoutRecord,
     limits::{GOSSIP_LOAD_MS, GOSSIP_LOADS, GOSSIP_STALL_MS, HEARTBEATS},
-    message::{CONDITION, HINTS, READY, REPORT, first_load},
+    message::{CONDITION, HINTS, PROTOCOL, READY, REPORT, first_load},
     random::Random,
     scale::ScaleReport,
 };
@@ -188,6 +188,14 @@ impl Gossip {
     /// Sets this server's report for automatic scaling.
     pub fn set_report(&mut self, report: ScaleReport) {
         self.load[REPORT] = report.encode();
+    }
+
+    /// Sets the level that this server announces, which is [`ProtocolLevel::CURRENT`] by default. A new level goes out with the
+    /// next heartbeat.
+    pub fn set_protocol(&mut self, level: ProtocolLevel) {
+        if core::mem::replace(&mut self.load[PROTOCOL], level.bits()) != level.bits() {
+            self.load_due_ms = 0;
+        }
     }
 
     /// Sets [`GossipState::condition`]. Unlike the rest of the load, a new value goes out with the next heartbeat.

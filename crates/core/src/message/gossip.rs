@@ -64,7 +64,7 @@ pub struct GossipState {
 pub(crate) const READY: usize = 3;
 
 /// The index of [`GossipState::protocol`] in the load.
-const PROTOCOL: usize = READY + 1;
+pub(crate) const PROTOCOL: usize = READY + 1;
 
 /// The index of [`GossipState::report`] in the load.
 pub(crate) const REPORT: usize = PROTOCOL + 1;
@@ -90,20 +90,27 @@ pub enum ProtocolLevel {
     V3,
     /// Read-modify-writes that carry a command as its arguments.
     V4,
+    /// TLS between servers, and the messages that spread the policy.
+    V5,
+    /// [Hidden keys](crate::key). A server announces this level only when its folder has a format that older programs refuse,
+    /// because they would put such keys into other slots.
+    V6,
 }
 
 impl ProtocolLevel {
-    /// The level of this build.
+    /// The highest level of this build.
     pub const CURRENT: ProtocolLevel = ProtocolLevel::LEVELS[0].0;
 
     /// The gossip bits that each level adds, newest first. Older servers test single bits, so all of them are sent.
     const LEVELS: &[(ProtocolLevel, u64)] = &[
+        (ProtocolLevel::V6, 0b10_0000_0000_0000),
+        (ProtocolLevel::V5, 0b1_0000_0000_0000),
         (ProtocolLevel::V4, 0b1000_0000_0000),
         (ProtocolLevel::V3, 0b100_0000_0000),
         (ProtocolLevel::V2, 0b11_1001_1111),
     ];
 
-    fn bits(self) -> u64 {
+    pub(crate) fn bits(self) -> u64 {
         ProtocolLevel::LEVELS.iter().filter(|(level, _)| *level <= self).map(|(_, bits)| bits).sum()
     }
 
@@ -271,11 +278,11 @@ impl GossipMessage {
 
 #[cfg(test)]
 mod tests {
-    use super::ProtocolLevel::{self, V1, V2, V3, V4};
+    use super::ProtocolLevel::{self, V1, V2, V3, V4, V5, V6};
 
     #[test]
     fn levels_keep_their_released_bits_and_partial_bits_count_as_the_level_below() {
-        assert_eq!([V1, V2, V3, V4].map(ProtocolLevel::bits), [0, 927, 1951, 3999]);
+        assert_eq!([V1, V2, V3, V4, V5, V6].map(ProtocolLevel::bits), [0, 927, 1951, 3999, 8095, 16287]);
         assert_eq!([0, 415, 927, 1024, 1951, 3999].map(ProtocolLevel::from_bits), [V1, V1, V2, V1, V3, V4]);
         assert_eq!(ProtocolLevel::from_bits(u64::MAX), ProtocolLevel::CURRENT);
     }

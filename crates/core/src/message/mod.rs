@@ -17,7 +17,7 @@ pub use borrowed::{BodyRef, MessageRef};
 pub use gossip::{
     Beat, ClusterProtocol, GossipEntry, GossipMessage, GossipState, MemberProgress, ProtocolLevel, Suspicion,
 };
-pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, READY, REPORT, first_load, member_bytes};
+pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, PROTOCOL, READY, REPORT, first_load, member_bytes};
 pub use keys::KeyList;
 pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
 pub use rounds::RoundStep;

@@ -7,7 +7,7 @@
 use super::{DotSet, Mark, Record};
 use crate::{
     ids::{Actor, Dot},
-    limits::{DOT_RANGES, KEY_BYTES},
+    limits::{DOT_RANGES, STORED_KEY_BYTES},
     sip::Sip,
     slot::Slot,
 };
@@ -68,7 +68,7 @@ impl DigestKey {
 
 /// The lengths come first, so that no two inputs give the same bytes.
 fn head(slot: Slot, key_bytes: usize, ranges: usize) -> u64 {
-    const { assert!(KEY_BYTES < 1 << 16 && DOT_RANGES < 1 << 32) };
+    const { assert!(STORED_KEY_BYTES < 1 << 16 && DOT_RANGES < 1 << 32) };
     u64::from(slot.number()) << 48 | (key_bytes as u64) << 32 | ranges as u64
 }
 

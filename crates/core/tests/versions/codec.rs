@@ -5,7 +5,7 @@ use bytes::Bytes;
 use clockwise_core::{
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber},
-    limits::{KEY_BYTES, VALUE_BYTES},
+    limits::{STORED_KEY_BYTES, VALUE_BYTES},
     varint::{Malformed, Reader},
     version::{
         DotSet, Kind, Mark, Payload, Record, Repeated, Retries, Retry, RetryOutcome, RetryToken, Revision,
@@ -303,11 +303,11 @@ fn keys_and_values_of_a_write_are_bounded() {
     let mut write = some_write(&mut rng);
     let zeros = |length: usize| Bytes::from(std::vec![0; length]);
     write.payload = Payload::Value { bytes: zeros(VALUE_BYTES), expires_ms: None };
-    write.key = zeros(KEY_BYTES);
+    write.key = zeros(STORED_KEY_BYTES);
     assert!(read_write(&of_write(&write)).is_ok());
-    write.key = zeros(KEY_BYTES + 1);
+    write.key = zeros(STORED_KEY_BYTES + 1);
     assert!(read_write(&of_write(&write)).is_err());
-    write.key = zeros(KEY_BYTES);
+    write.key = zeros(STORED_KEY_BYTES);
     write.payload = Payload::Value { bytes: zeros(VALUE_BYTES + 1), expires_ms: None };
     assert!(read_write(&of_write(&write)).is_err());
 }

@@ -33,7 +33,7 @@ pub(crate) struct Written {
     copies: Option<usize>,
 }
 
-const _: () = assert!(clockwise_core::limits::KEY_BYTES <= u16::MAX as usize);
+const _: () = assert!(clockwise_core::limits::STORED_KEY_BYTES <= u16::MAX as usize);
 
 impl Written {
     /// Remembers a key that is about to be written. The `connections` of a shard share the memory for this.

@@ -17,7 +17,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     ids::Lsn,
-    limits::{CELLS, KEY_BYTES, RECORD_BYTES, STORED_SLOTS},
+    limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES, STORED_SLOTS},
     slot::Slot,
     storage::Mutation,
     tree::Sum,
@@ -246,7 +246,10 @@ impl Cell {
             Mutation::Put { key, live, sums, .. } | Mutation::Forget { key, live, sums } => {
                 let record = if let Mutation::Put { record, .. } = *mutation { Some(record) } else { None };
                 let record_bytes = record.map_or(0, <[u8]>::len);
-                assert!(key.len() <= KEY_BYTES && record_bytes <= RECORD_BYTES, "core keeps these limits");
+                assert!(
+                    key.len() <= STORED_KEY_BYTES && record_bytes <= RECORD_BYTES,
+                    "core keeps these limits"
+                );
                 debug_assert!((-1..=1).contains(&live));
                 let key = KeyRef { slot, key };
                 self.active.put(memtable::hash(seed, key), key, record, lsn);

@@ -8,7 +8,7 @@ use crate::{checksum, limits::FRAME_BYTES};
 use bytes::Bytes;
 use clockwise_core::{
     ids::Lsn,
-    limits::{CELLS, KEY_BYTES, RECORD_BYTES},
+    limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES},
     slot::Slot,
     storage::Mutation,
     tree::{self, Deltas, Sum},
@@ -320,12 +320,12 @@ fn decode_change(reader: &mut Reader, tag: u8) -> Result<Change, Malformed> {
     let sums = get_deltas(reader, tag)?;
     Ok(match kind {
         PUT => Change::Put {
-            key: within(reader.bytes()?, KEY_BYTES)?,
+            key: within(reader.bytes()?, STORED_KEY_BYTES)?,
             record: within(reader.bytes()?, RECORD_BYTES)?,
             live,
             sums,
         },
-        FORGET => Change::Forget { key: within(reader.bytes()?, KEY_BYTES)?, live, sums },
+        FORGET => Change::Forget { key: within(reader.bytes()?, STORED_KEY_BYTES)?, live, sums },
         SLOT_META => Change::SlotMeta(reader.bytes()?),
         _ => Change::DropSlot,
     })

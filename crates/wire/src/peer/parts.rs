@@ -7,7 +7,7 @@ use clockwise_core::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber, NodeId},
     layout::Addresses,
-    limits::{KEY_BYTES, NAME_BYTES, RECORD_BYTES},
+    limits::{NAME_BYTES, RECORD_BYTES, STORED_KEY_BYTES},
     message::{OpId, Stamp, StampedRecord, Watermarks},
     point::{POINT_HASH_BITS, Point},
     slot::Slot,
@@ -36,7 +36,7 @@ pub(super) struct Stamped<F>(PhantomData<F>);
 /// `host:port`. Servers pass addresses on to clients unchanged, so only printable ASCII is accepted.
 pub(super) struct Address;
 
-pub(super) type Key = Prefixed<KEY_BYTES>;
+pub(super) type Key = Prefixed<STORED_KEY_BYTES>;
 pub(super) type EncodedRecord = Prefixed<RECORD_BYTES>;
 pub(super) type LastRecord = Rest<RECORD_BYTES>;
 

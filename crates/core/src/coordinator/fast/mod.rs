@@ -22,7 +22,7 @@ use super::{
 use crate::{
     gossip::ProtocolLevel,
     ids::MemberNumber,
-    limits::{KEY_BYTES, VALUE_BYTES},
+    limits::{STORED_KEY_BYTES, VALUE_BYTES},
     message::Body,
     replica::{Context, Current, RecordUse, Replacement, SlowReason},
     request::{Ack, Basis, Detail, Level, Op, ReadAnswer, Receipt, Request, Ticket, narrow},
@@ -73,7 +73,7 @@ impl Coordinator {
             SlowReason::LayoutChange.unless(cx.layout_record.next().is_none())?;
             SlowReason::Backpressure.unless(self.operations.has_capacity())?;
         }
-        SlowReason::Command.unless(key.len() <= KEY_BYTES)?;
+        SlowReason::Command.unless(key.len() <= STORED_KEY_BYTES)?;
         SlowReason::NotOwner.unless(cx.owns(slot))?;
         SlowReason::IncompleteSlot.unless(!cx.withholds(slot))?;
         SlowReason::NotReady

@@ -4,7 +4,7 @@
 use super::{get_bytes, get_dot, get_mark, get_time, minimal_u64, put_dot, put_mark, put_time};
 use crate::{
     ids::Epoch,
-    limits::{KEY_BYTES, VALUE_BYTES},
+    limits::{STORED_KEY_BYTES, VALUE_BYTES},
     varint::{Malformed, Reader, put_bytes, put_u64},
     version::{DotSet, Kind, Payload, Retries, Write},
 };
@@ -54,7 +54,7 @@ impl Write {
         }
         let flags = reader.u8()?;
         let kind = if flags & REGISTER != 0 { Kind::Register } else { Kind::Causal };
-        let key = get_bytes(reader, KEY_BYTES)?;
+        let key = get_bytes(reader, STORED_KEY_BYTES)?;
         let dot = get_dot(reader)?;
         let fill = minimal_u64(reader)?;
         let lo = dot.counter.checked_sub(fill).filter(|&lo| lo >= 1).ok_or(Malformed)?;

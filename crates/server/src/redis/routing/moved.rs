@@ -50,7 +50,7 @@ impl Connection {
         if self.map.as_ref()?.is_settled(number) || self.due.is_some() {
             return None;
         }
-        let slot = Slot::of(call.redirected_key()?);
+        let slot = Slot::of_client(call.redirected_key()?);
         let (history, topology) = (shared.admin.maps.history()?, shared.topology()?);
         let is_idle = self.is_idle() && self.session.transaction.is_none() && self.session.watched.is_empty();
         let (program, fetches) =

@@ -1,0 +1,132 @@
+//! Stored keys: the keys of clients in their databases, and the keys that the cluster uses for itself.
+//!
+//! A key of database 0 is stored as it is. Every other key is a *hidden key*: [`MAGIC`], a kind, a database, and a name.
+//! A key of database 0 that begins with [`MAGIC`] is hidden too, so no client can name a key outside its database. The
+//! slot of a hidden key is the slot of its name, so a key has the same slot in all databases.
+
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::fmt;
+
+/// The first bytes of every hidden key. They are random, and the first one occurs in no UTF-8 text.
+const MAGIC: [u8; 8] = [0xFF, 0xEE, 0x90, 0x7A, 0x8D, 0x12, 0x94, 0xBE];
+
+/// The bytes of a hidden key before its name.
+pub const PREFIX_BYTES: usize = MAGIC.len() + 2;
+
+/// The kind of a client's key.
+const CLIENT: u8 = 0;
+
+/// The key whose value is the policy: the users and settings of the cluster. Its kind is 1.
+pub const POLICY: &[u8] = b"\xFF\xEE\x90\x7A\x8D\x12\x94\xBE\x01\x00policy";
+
+/// One of the numbered key spaces that `SELECT` chooses from.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Database(u8);
+
+impl Database {
+    /// How many databases there are.
+    pub const COUNT: usize = 16;
+    /// The database of a client that has not chosen one.
+    pub const ZERO: Database = Database(0);
+
+    /// The database with this number, if there is one.
+    pub fn new(number: impl TryInto<u8>) -> Option<Database> {
+        number.try_into().ok().filter(|number| usize::from(*number) < Database::COUNT).map(Database)
+    }
+
+    /// Its number.
+    #[inline]
+    pub fn number(self) -> u8 {
+        self.0
+    }
+
+    /// All databases in order.
+    pub fn all() -> impl Iterator<Item = Database> {
+        (0..Database::COUNT as u8).map(Database)
+    }
+}
+
+impl fmt::Display for Database {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// What a stored key stands for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StoredKey<'a> {
+    /// A key of a client, as the client names it.
+    Client(Database, &'a [u8]),
+    /// A key that no client can name, such as [`POLICY`].
+    Internal,
+}
+
+impl StoredKey<'_> {
+    /// The reverse of [`stored`].
+    #[inline]
+    pub fn parse(key: &[u8]) -> StoredKey<'_> {
+        if !is_hidden(key) {
+            return StoredKey::Client(Database::ZERO, key);
+        }
+        match key[MAGIC.len()..] {
+            [CLIENT, database, ref name @ ..] => {
+                Database::new(database).map_or(StoredKey::Internal, |it| StoredKey::Client(it, name))
+            }
+            _ => StoredKey::Internal,
+        }
+    }
+}
+
+/// Whether the key begins with the reserved bytes.
+#[inline]
+pub fn is_hidden(key: &[u8]) -> bool {
+    key.first_chunk() == Some(&MAGIC)
+}
+
+/// The stored key for a client's key.
+#[inline]
+pub fn stored(database: Database, key: Bytes) -> Bytes {
+    if database == Database::ZERO && !is_hidden(&key) { key } else { hidden(database, &key) }
+}
+
+fn hidden(database: Database, name: &[u8]) -> Bytes {
+    let mut key = Vec::with_capacity(PREFIX_BYTES + name.len());
+    key.extend_from_slice(&MAGIC);
+    key.extend_from_slice(&[CLIENT, database.0]);
+    key.extend_from_slice(name);
+    key.into()
+}
+
+/// A stored key without its prefix, if it has one.
+#[inline]
+pub fn name(key: &[u8]) -> &[u8] {
+    if is_hidden(key) { key.get(PREFIX_BYTES..).unwrap_or_default() } else { key }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::slot::Slot;
+
+    #[test]
+    fn hidden_keys_keep_their_bytes() {
+        let key = stored(Database(3), Bytes::from_static(b"a"));
+        assert_eq!(&key[..], b"\xFF\xEE\x90\x7A\x8D\x12\x94\xBE\x00\x03a");
+        assert_eq!(stored(Database::ZERO, Bytes::from_static(b"\xFFa")), &b"\xFFa"[..]);
+        assert_eq!((StoredKey::parse(POLICY), name(POLICY)), (StoredKey::Internal, &b"policy"[..]));
+    }
+
+    #[test]
+    fn every_name_stays_in_its_database_and_in_its_slot() {
+        let other = stored(Database(1), Bytes::from_static(b"{tag}a"));
+        for name in [&b""[..], b"a", b"x{tag}", &MAGIC, &MAGIC[..7], POLICY, &other] {
+            for database in Database::all() {
+                let key = stored(database, Bytes::copy_from_slice(name));
+                assert_eq!(StoredKey::parse(&key), StoredKey::Client(database, name));
+                assert_eq!(Slot::of(&key), Slot::of_client(name));
+            }
+        }
+        assert_eq!([Database::new(-1), Database::new(16), Database::new(256)], [None; 3]);
+    }
+}
