@@ -95,6 +95,7 @@ impl Control {
             Control::Addresses(known) => Some(Control::Addresses(known.clone())),
             Control::CopyLimit => Some(Control::CopyLimit),
             Control::ScalePause => Some(Control::ScalePause),
+            Control::RaiseFormat => Some(Control::RaiseFormat),
             Control::ReserveClock(up_to) => Some(Control::ReserveClock(*up_to)),
             // The operator or the peer repeats the request.
             Control::ChangeLayout(_)
@@ -174,6 +175,7 @@ impl ControlThread {
                 }
                 result => ("write down the addresses of the other servers", result),
             },
+            Control::RaiseFormat => ("raise the format of the folder", self.raise_format()),
             Control::ReserveClock(up_to) => ("reserve the clock", self.reserve_clock(up_to)),
             Control::End => unreachable!("the loop of the thread ends on it"),
         };
@@ -294,6 +296,13 @@ impl ControlThread {
         self.shared.identity.set_start_state(|start| start.incarnation = incarnation);
         self.shared.mailboxes.broadcast(|| ShardMessage::Incarnation(incarnation));
         self.shared.identity.confirmed_alone();
+        Ok(())
+    }
+
+    fn raise_format(&mut self) -> io::Result<()> {
+        self.folder.raise_format()?;
+        tracing::info!("all servers are upgraded: the data folder has format 2, which older versions refuse");
+        self.shared.upgrade.note_raised();
         Ok(())
     }
 

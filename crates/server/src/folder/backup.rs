@@ -23,6 +23,7 @@ use std::{
 pub struct Copied {
     path: PathBuf,
     pub(super) disk: RealDisk,
+    pub(super) format: format::FormatVersion,
     pub(super) identity: Identity,
     /// The record of the newest layout that the server had installed.
     pub record: LayoutRecord,
@@ -45,7 +46,7 @@ impl Copied {
             }
             _ => Problem::Io("open it", error).at(path),
         })?;
-        let is_backup = format::is_backup(&disk).map_err(not_a_copy)?;
+        let format::Format { version: format, is_backup } = format::read(&disk).map_err(not_a_copy)?;
         let stored = |name| match meta::read(&disk, name) {
             Ok(Some(bytes)) => Ok(bytes),
             Ok(None) if name == LAYOUT && !is_backup => {
@@ -69,7 +70,16 @@ impl Copied {
         let record = read(first.epoch()).filter(|record| record.layout().spec() == first.layout().spec());
         let record = record.unwrap_or(first);
         let incomplete = if is_backup { incomplete_in_manifests(&disk) } else { BTreeSet::new() };
-        Ok(Copied { path: path.to_path_buf(), disk, identity, record, entering, incomplete, is_backup })
+        Ok(Copied {
+            path: path.to_path_buf(),
+            disk,
+            format,
+            identity,
+            record,
+            entering,
+            incomplete,
+            is_backup,
+        })
     }
 
     /// The newest layout that the server had installed.

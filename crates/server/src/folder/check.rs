@@ -30,7 +30,7 @@ pub struct Checked {
 
 /// Reads all of a folder. An error means that it is neither a data folder nor a backup, or that it cannot be read.
 pub fn check(disk: &dyn Disk) -> Result<Checked, String> {
-    let is_backup = format::is_backup(disk)?;
+    let is_backup = format::read(disk)?.is_backup;
     let mut found = CheckReport::default();
     records(disk, &mut found)?;
     // Backups of older versions have no list of their files.

@@ -6,24 +6,55 @@ use std::{io, path::Path};
 
 /// The name of the record, which is the first one that is written to a new folder.
 pub(super) const FORMAT: &str = "format";
-/// What this version writes and reads.
-const OURS: &[u8] = b"clockwise 1";
 
-/// The format of a backup. It differs from that of a data folder, so that no server starts on a backup.
-const BACKUP: &[u8] = b"clockwise backup 1";
+/// The version of a data folder or a backup.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum FormatVersion {
+    /// All releases read it.
+    V1,
+    /// May hold hidden keys and a policy, which programs that know only version 1 would misplace and ignore.
+    V2,
+}
 
-/// Whether the folder is new. A folder that is neither new nor of this format is refused.
-pub(super) fn check(disk: &dyn Disk, path: &Path) -> Result<bool, BootError> {
+/// The content of the record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Format {
+    pub(super) version: FormatVersion,
+    /// A backup has another text than a data folder, so that no server starts on it.
+    pub(super) is_backup: bool,
+}
+
+const TEXTS: [(&[u8], Format); 4] = [
+    (b"clockwise 1", Format { version: FormatVersion::V1, is_backup: false }),
+    (b"clockwise 2", Format { version: FormatVersion::V2, is_backup: false }),
+    (b"clockwise backup 1", Format { version: FormatVersion::V1, is_backup: true }),
+    (b"clockwise backup 2", Format { version: FormatVersion::V2, is_backup: true }),
+];
+
+impl Format {
+    /// The error is the beginning of the unknown text.
+    fn parse(found: &[u8]) -> Result<Format, String> {
+        let known = TEXTS.iter().find(|(text, _)| *text == found).map(|(_, format)| *format);
+        known.ok_or_else(|| String::from_utf8_lossy(&found[..found.len().min(64)]).into_owned())
+    }
+
+    fn save(self, disk: &dyn Disk) -> io::Result<()> {
+        let (text, _) = TEXTS.iter().find(|(_, format)| *format == self).expect("each format has a text");
+        meta::save(disk, FORMAT, text)
+    }
+}
+
+/// The version of a data folder; `None` if the folder is new. Any other folder is refused.
+pub(super) fn check(disk: &dyn Disk, path: &Path) -> Result<Option<FormatVersion>, BootError> {
     let io = |doing| move |error| Problem::Io(doing, error).at(path);
     match meta::load(disk, FORMAT) {
-        Ok(Some(found)) if found[..] == *OURS => Ok(false),
-        Ok(Some(found)) if found[..] == *BACKUP => Err(Problem::IsBackup.at(path)),
-        Ok(Some(found)) => {
-            let found = String::from_utf8_lossy(&found[..found.len().min(64)]).into_owned();
-            Err(Problem::OtherFormat(found).at(path))
-        }
+        Ok(Some(found)) => match Format::parse(&found) {
+            Ok(Format { is_backup: true, .. }) => Err(Problem::IsBackup.at(path)),
+            Ok(Format { version, .. }) => Ok(Some(version)),
+            Err(found) => Err(Problem::OtherFormat(found).at(path)),
+        },
         Ok(None) => match foreign(disk).map_err(io("list it"))? {
-            None => Ok(true),
+            None => Ok(None),
             Some(found) => Err(Problem::NotOurs(found).at(path)),
         },
         Err(MetaError::Damaged) => Err(Problem::Damaged(FORMAT).at(path)),
@@ -31,15 +62,11 @@ pub(super) fn check(disk: &dyn Disk, path: &Path) -> Result<bool, BootError> {
     }
 }
 
-/// Whether this is a backup and not a data folder. If it is neither, the error says why.
-pub(super) fn is_backup(disk: &dyn Disk) -> Result<bool, String> {
+/// The format of a backup or a data folder. If it is neither, the error says why.
+pub(super) fn read(disk: &dyn Disk) -> Result<Format, String> {
     match meta::read(disk, FORMAT) {
-        Ok(Some(found)) if found[..] == *OURS => Ok(false),
-        Ok(Some(found)) if found[..] == *BACKUP => Ok(true),
-        Ok(Some(found)) => {
-            let found = String::from_utf8_lossy(&found[..found.len().min(64)]).into_owned();
-            Err(format!("it has the format `{found}`, which this version does not read"))
-        }
+        Ok(Some(found)) => Format::parse(&found)
+            .map_err(|found| format!("it has the format `{found}`, which this version does not read")),
         Ok(None) if disk.list(table::DIR).is_ok() => {
             Err("it has data but no record `format`: the backup or restore that made it was interrupted"
                 .to_owned())
@@ -58,13 +85,13 @@ pub fn is_unfinished(path: &Path) -> bool {
 }
 
 /// Writes the record `format` of a backup. Must come after all other files.
-pub(super) fn mark_backup(disk: &dyn Disk) -> io::Result<()> {
-    meta::save(disk, FORMAT, BACKUP)
+pub(super) fn mark_backup(disk: &dyn Disk, version: FormatVersion) -> io::Result<()> {
+    Format { version, is_backup: true }.save(disk)
 }
 
 /// Writes the record `format` of a data folder.
-pub(super) fn mark(disk: &dyn Disk) -> io::Result<()> {
-    meta::save(disk, FORMAT, OURS)
+pub(super) fn mark(disk: &dyn Disk, version: FormatVersion) -> io::Result<()> {
+    Format { version, is_backup: false }.save(disk)
 }
 
 /// Whether the folder holds only files that a new folder may have.

@@ -23,7 +23,7 @@ pub(crate) fn complete(folder: &Folder) -> io::Result<()> {
     let disk = SubDisk::new(&*folder.disk, BACKUP);
     disk.create(LOCK)?;
     save_membership(&disk, record, &folder.identity)?;
-    format::mark_backup(&disk)
+    format::mark_backup(&disk, folder.format)
 }
 
 /// Lets the server remove the folder `kept` as soon as its readers are gone. The caller must hold the shared lock.

@@ -22,7 +22,7 @@ pub use addresses::KnownAddresses;
 pub use backup::Copied;
 pub use check::{Checked, check, damage};
 pub use error::{BootError, Problem};
-pub use format::is_unfinished;
+pub use format::{FormatVersion, is_unfinished};
 pub use new_folder::NewFolder;
 pub use rejoin::{may_rejoin, rejoin};
 
@@ -69,6 +69,8 @@ const LEFT: &str = "left";
 pub struct Folder {
     /// Where the engine's files are.
     pub disk: Arc<dyn Disk>,
+    /// The version of its format.
+    pub format: FormatVersion,
     /// The identity as it is on the disk.
     pub identity: Identity,
     /// This process gives no write a time at or below this.
@@ -122,7 +124,7 @@ impl Folder {
     fn begin(disk: Arc<dyn Disk>, settings: &Settings) -> Result<Folder, BootError> {
         let path = &settings.data_dir;
         let io = |doing| move |error| Problem::Io(doing, error).at(path);
-        let fresh = format::check(&*disk, path)?;
+        let marked = format::check(&*disk, path)?;
         let found = load(&*disk, path, IDENTITY)?;
         let layout = load(&*disk, path, LAYOUT)?;
         // Without the witness record, this server may fail to notice that another server's folder is outdated.
@@ -149,8 +151,9 @@ impl Folder {
         let layout = layout.map(|bytes| Layout::decode(bytes).map_err(|_| Problem::Damaged(LAYOUT).at(path)));
         let layout = layout.transpose()?.map(Arc::new);
         let record = layout.map(|layout| load_record(&*disk, path, layout)).transpose()?;
-        if fresh {
-            format::mark(&*disk).map_err(io("mark it"))?;
+        let format = marked.unwrap_or(FormatVersion::V2);
+        if marked.is_none() {
+            format::mark(&*disk, format).map_err(io("mark it"))?;
         }
         let (mut identity, clock_floor) = match before {
             Some(identity) => identity.start(Bug::None),
@@ -167,10 +170,18 @@ impl Folder {
         if identity.epoch.0 > installed {
             return Err(Problem::LayoutLost { epoch: identity.epoch.0, found: installed }.at(path));
         }
-        let mut folder = Folder { disk, identity, clock_floor, record, witness, addresses, clean_start };
+        let mut folder =
+            Folder { disk, format, identity, clock_floor, record, witness, addresses, clean_start };
         folder.save(identity).map_err(io("write its identity"))?;
         folder.keep_spare();
         Ok(folder)
+    }
+
+    /// Makes format 2 durable, so that older programs refuse the folder.
+    pub(crate) fn raise_format(&mut self) -> io::Result<()> {
+        spare::with_room(&*self.disk, || format::mark(&*self.disk, FormatVersion::V2))?;
+        self.format = FormatVersion::V2;
+        Ok(())
     }
 
     /// Makes the first layout durable, and the server a member of its cluster.

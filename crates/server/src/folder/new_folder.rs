@@ -39,7 +39,7 @@ impl NewFolder {
     pub fn create(path: &Path) -> Result<NewFolder, BootError> {
         let (existed, path) = (path.exists(), path.to_path_buf());
         let disk = match RealDisk::open(&path) {
-            Ok(disk) if matches!(format::check(&disk, &path), Ok(true)) => Arc::new(disk),
+            Ok(disk) if matches!(format::check(&disk, &path), Ok(None)) => Arc::new(disk),
             Err(error) if error.kind() != io::ErrorKind::ResourceBusy => {
                 return Err(Problem::Unwritten("create it", error).at(&path));
             }
@@ -75,7 +75,7 @@ impl NewFolder {
             contents.add(&*self.disk, name).map_err(self.failed("read its records again"))?;
         }
         meta::save(&*self.disk, CONTENTS, &contents.encode()).map_err(self.failed("list its files"))?;
-        format::mark_backup(&*self.disk).map_err(self.failed("mark it"))?;
+        format::mark_backup(&*self.disk, from.format).map_err(self.failed("mark it"))?;
         self.finished = true;
         Ok(report)
     }
@@ -107,7 +107,7 @@ impl NewFolder {
         }
         let member = record.member(from.member().number).expect("the caller made the layout for this copy");
         self.save(record, &from.identity.restore(member.node, record.epoch(), now()))?;
-        format::mark(&*self.disk).map_err(self.failed("mark it"))?;
+        format::mark(&*self.disk, from.format).map_err(self.failed("mark it"))?;
         self.finished = true;
         Ok(())
     }

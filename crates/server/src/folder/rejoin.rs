@@ -20,7 +20,7 @@ pub fn may_rejoin(path: &Path) -> Result<(), BootError> {
 /// second case.
 fn open(path: &Path) -> Result<(Arc<dyn Disk>, bool), BootError> {
     let disk: Arc<dyn Disk> = lock(path)?;
-    let is_new = format::check(&*disk, path)?;
+    let is_new = format::check(&*disk, path)?.is_none();
     if !is_new && !never_served(&*disk, path)? {
         return Err(Problem::NotEmpty.at(path));
     }
@@ -45,7 +45,7 @@ pub fn rejoin(
         disk.remove(IDENTITY).and_then(|()| disk.sync_dir("")).map_err(io("remove its identity"))?;
     }
     let node = record.member(member).expect("the caller found the member in this layout").node;
-    format::mark(&*disk).map_err(io("mark it"))?;
+    format::mark(&*disk, format::FormatVersion::V2).map_err(io("mark it"))?;
     vacant(Arc::clone(&disk), Options::default(), rebuild::vacant(record, member)).map_err(|error| {
         let error = match error {
             OpenError::Io(error) => error,

@@ -93,6 +93,7 @@ impl Server {
         let (node, witness) = (folder.identity.node, folder.witness.clone());
         let addresses = std::mem::take(&mut folder.addresses);
         let shared = Arc::new(Shared::new(settings, node, start, process, witness, addresses, control));
+        shared.upgrade.start(folder.format);
         shared.copy_limit.restore(&folder.copy_limit());
         shared.scaling.pause(folder.scaling_is_paused());
         shared.metrics.recovered(&opened.report);

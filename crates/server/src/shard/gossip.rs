@@ -99,7 +99,9 @@ impl GossipHost {
             addresses: settings.advertise.clone(),
             seed: u64::from_le_bytes(seed),
         };
-        self.gossip = Some(Gossip::new(config, &membership, now_ms));
+        self.gossip
+            .insert(Gossip::new(config, &membership, now_ms))
+            .set_protocol(driver.shared.upgrade.own_level());
     }
 
     /// Reports the incomplete slots of this shard. Shard 0 also exchanges the conditions of all servers with gossip.
@@ -116,6 +118,7 @@ impl GossipHost {
             board.note_incomplete(driver.id, slots, owns, now_ms);
         }
         let Some(gossip) = &mut self.gossip else { return };
+        gossip.set_protocol(driver.shared.upgrade.own_level());
         gossip.set_condition(board.gossiped(&driver.shared, now_ms));
         let others = gossip.reports().map(|(member, _)| member).filter(|member| *member != me);
         let peers = others.map(|member| {

@@ -59,6 +59,8 @@ pub(crate) enum Control {
     CopyLimit,
     /// Store whether automatic scaling is paused.
     ScalePause,
+    /// Raise the format of the folder, so that older programs refuse it.
+    RaiseFormat,
     /// Mark the folder as outdated, so that no server starts on it again, and stop.
     Outlived,
     /// Preserve the data as of now for a client to copy, or remove it again if `release` is set.

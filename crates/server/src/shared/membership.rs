@@ -50,6 +50,11 @@ impl MembershipView {
         self.protocol
     }
 
+    /// The highest protocol level that a member is known to have.
+    pub(crate) fn highest_level(&self) -> ProtocolLevel {
+        self.levels.iter().filter_map(|(_, level)| *level).max().unwrap_or(ProtocolLevel::V1)
+    }
+
     /// The first member that is known to be below `level`.
     pub(crate) fn first_below(&self, level: ProtocolLevel) -> Option<MemberNumber> {
         if self.protocol.at_most >= level {

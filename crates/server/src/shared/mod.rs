@@ -31,6 +31,7 @@ pub(crate) mod scaling;
 mod scripts;
 mod slow_log;
 mod topology;
+mod upgrade;
 
 pub(crate) use addresses::look_up_own_name;
 pub(crate) use admin::Permits;
@@ -59,7 +60,7 @@ use self::{
     addresses::OwnAddress, admin::Admin, book::PeerBook, cache_parts::CacheParts, client_memory::ClientCount,
     clock::Clock, copy_limit::CopyLimit, crossing::Gate, crowding::Crowding, health::HealthBoard,
     identity::Identity, job_queue::JobQueue, joining::Joining, layouts::Layouts, lifecycle::Lifecycle,
-    mailbox::Mailboxes, metrics::Metrics, scaling::Scaling,
+    mailbox::Mailboxes, metrics::Metrics, scaling::Scaling, upgrade::Upgrade,
 };
 use crate::{folder::KnownAddresses, settings::Settings, sync::Published};
 use clockwise_core::{
@@ -107,6 +108,7 @@ pub(crate) struct Shared {
     own_address: OwnAddress,
     pub(crate) joining: Joining,
     pub(crate) scaling: Scaling,
+    pub(crate) upgrade: Upgrade,
     pub(crate) clients: ClientCount,
     pub(crate) client_memory: ClientMemory,
     pub(crate) admin: Admin,
@@ -162,6 +164,7 @@ impl Shared {
             own_address: OwnAddress::new(&settings.advertise),
             joining: Joining::default(),
             scaling: Scaling::default(),
+            upgrade: Upgrade::default(),
             log: Arc::new(LogQueue::default()),
             jobs: JobQueue::default(),
             metrics: Metrics::new(usize::from(shards)),
@@ -219,7 +222,9 @@ impl Shared {
     }
 
     pub(crate) fn set_membership(&self, view: MembershipView) {
-        self.membership.set(Arc::new(view));
+        let view = Arc::new(view);
+        self.membership.set(Arc::clone(&view));
+        self.follow_upgrade(&view);
     }
 
     /// Admission of a Redis or HTTP connection: counts it as a client, or as refused if connections or files are short.
