@@ -57,6 +57,7 @@ fn all(settings: &Settings, slow_log: &SlowLog) -> Vec<(&'static str, String)> {
         ("cw-gossip-interval-ms", settings.gossip_interval_ms.to_string()),
         ("cw-hints", settings.hint_bytes.to_string()),
         ("cw-memory", settings.memory_bytes.to_string()),
+        ("cw-peer-encryption", settings.peer_encryption.text().to_owned()),
         ("cw-rack", settings.rack.clone()),
         ("cw-read-level", level_text(settings.read_level)),
         ("cw-rmw", rmw_text(settings.rmw).to_owned()),

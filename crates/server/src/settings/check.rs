@@ -127,10 +127,27 @@ fn secret(
     Ok(Some(found))
 }
 
+/// Reads a cluster secret while the server runs. The error does not name the file.
+pub(crate) fn read_cluster_secret(file: &Path) -> Result<Vec<u8>, String> {
+    // Reading a pipe may never end.
+    if !file.metadata().map_err(|error| error.to_string())?.is_file() {
+        return Err("it is no regular file".to_owned());
+    }
+    let text = read_text(file, SECRET_BYTES_MAX as u64 + 2)?;
+    let secret = text.trim_end_matches(['\r', '\n']);
+    match (SECRET_BYTES_MIN..=SECRET_BYTES_MAX).contains(&secret.len()) {
+        true => Ok(secret.into()),
+        false => Err(format!("a cluster secret has {SECRET_BYTES_MIN} to {SECRET_BYTES_MAX} bytes")),
+    }
+}
+
 /// Settings that are accepted but are probably mistakes.
 fn warnings(settings: &Settings) -> Vec<String> {
-    let files =
-        [("cluster-secret-file", &settings.cluster_secret_file), ("password-file", &settings.password_file)];
+    let files = [
+        ("cluster-secret-file", &settings.cluster_secret_file),
+        ("cluster-secret-extra-file", &settings.cluster_secret_extra_file),
+        ("password-file", &settings.password_file),
+    ];
     let open = files.into_iter().filter_map(|(name, file)| {
         let mode = std::fs::metadata(file.as_ref()?).ok()?.permissions().mode();
         let file = file.as_ref()?.display();

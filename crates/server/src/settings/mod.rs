@@ -19,6 +19,7 @@ mod words;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use check::read_cluster_secret;
 pub use check::{Checked, LogSettings, SettingsError};
 pub use duration::parse_ms;
 pub use load::{Flags, load};
@@ -26,7 +27,8 @@ pub(crate) use machine::{memory_bytes as machine_memory_bytes, millicores as mac
 pub use size::ByteSize;
 pub use text::read_text;
 pub use words::{
-    DurabilityName, LogFormat, compression_text, durability_text, parse_compression, parse_level, rmw_text,
+    DurabilityName, LogFormat, PeerEncryption, compression_text, durability_text, parse_compression,
+    parse_level, rmw_text,
 };
 
 use crate::limits::CLIENT_MEMORY_BYTES;
@@ -140,6 +142,11 @@ settings! {
         cluster_secret_text as "cluster_secret": Option<String> = None => String, "TEXT", "CLOCKWISE_CLUSTER_SECRET";
         /// File with the cluster secret
         cluster_secret_file: Option<PathBuf> = None => PathBuf, "FILE", "CLOCKWISE_CLUSTER_SECRET_FILE";
+        /// File with a second cluster secret, to change the secret without a restart. The file may be missing
+        cluster_secret_extra_file: Option<PathBuf> = None => PathBuf, "FILE", "CLOCKWISE_CLUSTER_SECRET_EXTRA_FILE";
+        /// When links between servers are encrypted [default: auto]
+        #[arg(ignore_case = true)]
+        peer_encryption: PeerEncryption = PeerEncryption::Auto => PeerEncryption, "WHEN", "CLOCKWISE_PEER_ENCRYPTION";
         /// Password that clients must give with AUTH. Others on this machine can see flags: prefer a file
         #[arg(hide_env_values = true)]
         password: Option<String> = None => String, "TEXT", "CLOCKWISE_PASSWORD";
@@ -272,7 +279,7 @@ settings! {
         /// Where others reach the server: from `listen` and `advertise_host`.
         #[arg(skip)]
         advertise: Addresses = Listen::default().addresses();
-        /// The cluster secret, from its text or its file; may be empty while everything is on loopback.
+        /// The cluster secret at the start, from its text or its file; may be empty while everything is on loopback.
         #[arg(skip)]
         cluster_secret: Vec<u8> = Vec::new();
         /// The policy of automatic scaling, from the settings that begin with `autoscale`.

@@ -1,7 +1,10 @@
 //! How the values of settings are written. In the file, words may have any letter case, and numbers and booleans may
 //! have quotes.
 
-use super::{ByteSize, DurabilityName, LogFormat, parse_compression, parse_level, parse_ms, words::RmwName};
+use super::{
+    ByteSize, DurabilityName, LogFormat, PeerEncryption, parse_compression, parse_level, parse_ms,
+    words::RmwName,
+};
 use clap::{
     ValueEnum,
     builder::{TypedValueParser, ValueParser},
@@ -78,6 +81,7 @@ syntaxes! {
     Compression => Compression: parse_compression, scalar(parse_compression);
     Durability => DurabilityName: value_parser!(DurabilityName).map(Durability::from), scalar(parse_word);
     Rmw => RmwName: value_parser!(RmwName).map(Rmw::from), scalar(parse_word);
+    PeerEncryption => PeerEncryption: value_parser!(PeerEncryption), scalar(parse_word);
     LogFormat => LogFormat: value_parser!(LogFormat), scalar(parse_word);
 }
 

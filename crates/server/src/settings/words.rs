@@ -62,6 +62,25 @@ pub fn rmw_text(rmw: Rmw) -> &'static str {
     }
 }
 
+/// When links between servers are encrypted.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PeerEncryption {
+    /// Unless both servers listen for other servers on loopback
+    Auto,
+    /// On loopback too
+    Always,
+}
+
+impl PeerEncryption {
+    /// The text that `--peer-encryption` reads.
+    pub fn text(self) -> &'static str {
+        match self {
+            PeerEncryption::Auto => "auto",
+            PeerEncryption::Always => "always",
+        }
+    }
+}
+
 /// How logs are written.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum LogFormat {

@@ -29,6 +29,7 @@ mod own_load;
 mod resolve;
 pub(crate) mod scaling;
 mod scripts;
+pub(crate) mod secrets;
 mod slow_log;
 mod topology;
 mod upgrade;
@@ -95,6 +96,7 @@ pub(crate) struct Shared {
     /// How close each shard is to refusing writes.
     pub(crate) crowding: Crowding,
     pub(crate) book: PeerBook,
+    pub(crate) secrets: secrets::ClusterSecrets,
     pub(crate) log: Arc<LogQueue>,
     pub(crate) jobs: JobQueue,
     pub(crate) cache_parts: CacheParts,
@@ -161,6 +163,7 @@ impl Shared {
             gates: (0..shards).map(|_| Gate::default()).collect(),
             crowding: Crowding::default(),
             book: PeerBook::new(&settings.advertise, &settings.seeds, addresses),
+            secrets: secrets::ClusterSecrets::new(&settings),
             own_address: OwnAddress::new(&settings.advertise),
             joining: Joining::default(),
             scaling: Scaling::default(),
