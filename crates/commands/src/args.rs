@@ -2,7 +2,10 @@
 
 use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
+use clockwise_core::{
+    key::Database,
+    limits::{KEY_BYTES, VALUE_BYTES},
+};
 use clockwise_wire::{
     decimal,
     error::{Text, WireError},
@@ -127,15 +130,12 @@ impl<'a> Params<'a> {
         Ok(argument)
     }
 
-    /// The next argument as the number of a database. There is only number 0.
-    pub(crate) fn database(&mut self) -> Result<(), WireError> {
-        match self.integer()? {
-            0 => Ok(()),
-            number if i32::try_from(number).is_err() => Err(WireError::answer(
-                "ERR value is out of range, value must between -2147483648 and 2147483647",
-            )),
-            _ => Err(WireError::answer("ERR DB index is out of range")),
-        }
+    /// The next argument as the number of a database.
+    pub(crate) fn database(&mut self) -> Result<Database, WireError> {
+        let number = i32::try_from(self.integer()?).map_err(|_| {
+            WireError::answer("ERR value is out of range, value must between -2147483648 and 2147483647")
+        })?;
+        Database::new(number).ok_or(WireError::answer("ERR DB index is out of range"))
     }
 
     /// The next argument as an integer.

@@ -104,7 +104,7 @@ pub enum Change {
 pub struct Script {
     /// The source.
     pub text: Bytes,
-    /// The key.
+    /// The stored key. The script sees the key of the client.
     pub key: Bytes,
     /// How often the key appears in `KEYS`; 0 if the script has no key.
     pub keys: u32,

@@ -2,7 +2,10 @@
 
 use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::request::{Level, Need};
+use clockwise_core::{
+    key::Database,
+    request::{Level, Need},
+};
 use clockwise_wire::resp::Protocol;
 
 /// A command that uses or changes the state of its connection.
@@ -18,9 +21,11 @@ pub enum ConnectionCommand {
     Unwatch,
     /// `QUIT`: answer OK and close.
     Quit,
-    /// `RESET`: answer `+RESET`. Name, protocol version, authentication and session defaults become those of a new
-    /// connection.
+    /// `RESET`: answer `+RESET`. Name, protocol version, authentication, database and session defaults become those of a
+    /// new connection.
     Reset,
+    /// `SELECT index`: the database of all later commands.
+    Select(Database),
     /// `HELLO …`.
     Hello(Hello),
     /// `AUTH [user] password`.

@@ -3,6 +3,7 @@
 
 pub(crate) mod attributes;
 pub(crate) mod connection;
+mod database;
 pub(crate) mod keyspace;
 pub(crate) mod row;
 pub(crate) mod server;
@@ -27,7 +28,8 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
-/// What a parsed command makes the server do. Commands with the same effect share a variant.
+/// What a parsed command makes the server do. Commands with the same effect share a variant. The keys are those of the
+/// client until [`Command::enter`] has made them stored keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "fields such as `key` and `value` need no comment")]
 pub enum Command {

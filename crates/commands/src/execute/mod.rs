@@ -6,18 +6,21 @@ pub(crate) mod transaction;
 mod tests;
 
 use crate::{
-    Change, ChangeResult, Command, Draft, Script, ServerCommand,
+    Change, ChangeResult, Command, ConnectionCommand, Draft, Script, ServerCommand,
     bits::{self, fields},
     command::Handler,
     keys::expire,
     limits::{DRAFT_BYTES, ENCODING_BYTES},
-    reply::integer,
+    reply::{integer, ok},
     strings::{self, numbers, ranges},
     table::resolve,
 };
 use alloc::{format, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::change::{Changed, Effect, Entry};
+use clockwise_core::{
+    change::{Changed, Effect, Entry},
+    key::Database,
+};
 use clockwise_wire::{
     limits::CHANGE_BYTES,
     resp::{Args, Reply},
@@ -168,17 +171,20 @@ pub enum ScriptRefusal {
     NotAllowed,
     /// The command names a key other than the script's key.
     OtherKey,
+    /// The command selects a database other than that of the script's key.
+    OtherDatabase,
     /// The script has written too much: none of its writes may be stored.
     TooLarge,
 }
 
 impl Command {
-    /// Executes a `redis.call` of a script on its draft. `own_key`: the key of the script, if it has one.
+    /// Executes a `redis.call` of a script on its draft. `own`: the database and the key of the script, if it has a key.
     pub fn execute_in_script(
         self,
-        own_key: Option<&Bytes>,
+        own: Option<&(Database, Bytes)>,
         draft: &mut Draft,
     ) -> Result<Reply, ScriptRefusal> {
+        let own_key = own.map(|(_, key)| key);
         let check = |key: &Bytes| if own_key == Some(key) { Ok(()) } else { Err(ScriptRefusal::OtherKey) };
         let change = match self {
             Command::Get { key } => return check(&key).map(|()| strings::get(draft)),
@@ -192,6 +198,11 @@ impl Command {
                 return Ok(integer(draft.value().map_or(0, |_| keys.len())));
             }
             Command::Reply(reply) => return Ok(reply),
+            // As in Redis, the connection keeps its database. A script without a key has nothing that depends on one.
+            Command::Connection(ConnectionCommand::Select(selected)) => {
+                let stays = own.is_none_or(|(database, _)| *database == selected);
+                return if stays { Ok(ok()) } else { Err(ScriptRefusal::OtherDatabase) };
+            }
             Command::Server(ServerCommand::Time) => {
                 let parts = [draft.wall_ms() / 1_000, draft.wall_ms() % 1_000 * 1_000];
                 return Ok(Reply::Array(parts.map(|part| Reply::Bulk(part.to_string().into())).to_vec()));

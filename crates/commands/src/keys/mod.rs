@@ -1,4 +1,4 @@
-//! Commands on keys, whatever their values are: `DEL`, `EXISTS`, `TYPE`, `COPY`, `RENAME`, `OBJECT`.
+//! Commands on keys, whatever their values are: `DEL`, `EXISTS`, `TYPE`, `COPY`, `RENAME`, `MOVE`, `OBJECT`.
 //!
 //! `UNLINK` is `DEL`, because space is always freed in the background. `TOUCH` is `EXISTS`, because reads do not change
 //! keys. `OBJECT` answers how Redis would keep a value: Clockwise keeps all values in the same way.
@@ -12,6 +12,7 @@ use crate::{
     args::{LimitedArgs, Params, is, syntax},
     command::row::*,
     reply::{bulk, error, integer, simple},
+    steps::SAME_KEY,
 };
 use clockwise_wire::{
     decimal,
@@ -98,26 +99,37 @@ pub(crate) static RENAMENX: CommandSpec = write("renamenx", Group::Generic, &[Fa
     .key_flags(&[Rw, Access, Update, Delete])
     .parse(|args| parse_rename(args, true));
 
+pub(crate) static MOVE: CommandSpec = write("move", Group::Generic, &[Fast], Metric::Rename)
+    .args(3, "key db")
+    .docs("1.0.0", "Moves a value with its expiry to another database that lacks the key, in several steps")
+    .key_flags(&[Rw, Access, Update])
+    .parse(parse_move);
+
+fn parse_move(args: &Args) -> Result<Command, WireError> {
+    let rename = Rename::to_database(args.key(1)?, Params::from(args, 2).database()?);
+    Ok(Command::Steps(Steps::Rename(rename)))
+}
+
 fn parse_rename(args: &Args, only_new: bool) -> Result<Command, WireError> {
     Ok(Command::Steps(Steps::Rename(Rename::new(args.key(1)?, args.key(2)?, only_new))))
 }
 
 fn parse_copy(args: &Args) -> Result<Command, WireError> {
-    let (from, to, mut replaces) = (args.key(1)?, args.key(2)?, false);
+    let (from, to, mut database, mut replaces) = (args.key(1)?, args.key(2)?, None, false);
     let mut params = Params::from(args, 3);
     while let Some(word) = params.next() {
         if is(word, "replace") {
             replaces = true;
         } else if is(word, "db") {
-            params.database()?;
+            database = Some(params.database()?);
         } else {
             return Err(syntax());
         }
     }
-    if from == to {
-        return Err(WireError::answer("ERR source and destination objects are the same"));
+    if from == to && database.is_none() {
+        return Err(WireError::answer(SAME_KEY));
     }
-    Ok(Command::Steps(Steps::Copy { from, to, replaces }))
+    Ok(Command::Steps(Steps::Copy { from, to, database, replaces }))
 }
 
 /// The longest value that Redis stores together with its header.

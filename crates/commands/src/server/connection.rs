@@ -6,7 +6,7 @@ use crate::{
     Command, ConnectionCommand, Flag, Hello, Steps, Watched,
     args::{LimitedArgs, Params, answer, is, syntax},
     command::{constant, row::*, wrong_arity},
-    reply::{ok, simple},
+    reply::simple,
     server::client::check_name,
 };
 use alloc::format;
@@ -137,8 +137,8 @@ impl HelloReply {
 
 pub(crate) static SELECT: CommandSpec = command("select", Group::Connection, &[Loading, Stale, Fast])
     .args(2, "index")
-    .docs("1.0.0", "Selects the database; there is only number 0")
-    .parse(|args| Params::from(args, 1).database().and(constant(ok())));
+    .docs("1.0.0", "Selects the database, 0 to 15, for the later commands of the connection")
+    .parse(|args| Ok(Command::Connection(ConnectionCommand::Select(Params::from(args, 1).database()?))));
 
 pub(crate) static READONLY: CommandSpec = command("readonly", Group::Cluster, &[Loading, Stale, Fast])
     .docs("3.0.0", "Welcomes reads from any replica on this connection")

@@ -12,8 +12,11 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::change::Entry;
+use clockwise_core::{change::Entry, key::Database};
 use clockwise_wire::resp::Reply;
+
+/// The error of a `COPY` or `MOVE` of a key onto itself.
+pub(crate) const SAME_KEY: &str = "ERR source and destination objects are the same";
 
 /// A command with its progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,10 +27,12 @@ pub enum Steps {
         from: Bytes,
         /// The key to write.
         to: Bytes,
+        /// `DB`: the database of `to`, if the command names one.
+        database: Option<Database>,
         /// `REPLACE`: overwrite `to` if it exists.
         replaces: bool,
     },
-    /// `RENAME` and `RENAMENX`.
+    /// `RENAME`, `RENAMENX` and `MOVE`.
     Rename(Rename),
     /// `BITOP`.
     Combine {
@@ -103,6 +108,22 @@ impl Steps {
         }
     }
 
+    /// Visits the keys of a command that has not begun, each with the database that the command names for the key.
+    pub(crate) fn for_each_key(&mut self, mut visit: impl FnMut(&mut Bytes, Option<Database>)) {
+        match self {
+            Steps::Copy { from, to, database, .. } => {
+                visit(from, None);
+                visit(to, *database);
+            }
+            Steps::Rename(rename) => rename.for_each_key(visit),
+            Steps::Combine { to, from, .. } => from.iter_mut().chain([to]).for_each(|key| visit(key, None)),
+            Steps::SetNew(new) => new.pairs.iter_mut().for_each(|(key, _)| visit(key, None)),
+            Steps::Watch { keys, .. } => keys.iter_mut().for_each(|key| visit(key, None)),
+            // No client sends this command. Its keys come from `WATCH`.
+            Steps::Compare { .. } => {}
+        }
+    }
+
     /// Memory of the values that have been read.
     pub fn memory_bytes(&self) -> usize {
         match self {
@@ -120,7 +141,8 @@ impl Steps {
             return Step::Reply(Reply::Error(text));
         }
         match self {
-            Steps::Copy { from, to, replaces } => match answer {
+            Steps::Copy { from, to, .. } if from == to => Step::Reply(Reply::Error(SAME_KEY.into())),
+            Steps::Copy { from, to, replaces, .. } => match answer {
                 StepOutcome::Begun | StepOutcome::Observed(_) => Step::Read(from.clone()),
                 StepOutcome::Value(None) => Step::Reply(Reply::Integer(0)),
                 StepOutcome::Value(Some(value)) => {
@@ -394,7 +416,7 @@ mod tests {
     #[test]
     fn a_copy_replaces_only_if_it_may() {
         let mut store = keys(&[("a", "1"), ("b", "2")]);
-        let copy = |replaces| Steps::Copy { from: "a".into(), to: "b".into(), replaces };
+        let copy = |replaces| Steps::Copy { from: "a".into(), to: "b".into(), database: None, replaces };
         assert_eq!(run(&mut store, copy(false), |_, _| {}), Step::Reply(Reply::Integer(0)));
         assert_eq!(run(&mut store, copy(true), |_, _| {}), Step::Reply(Reply::Integer(1)));
         assert_eq!(store, keys(&[("a", "1"), ("b", "1")]));

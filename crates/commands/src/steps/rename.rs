@@ -1,23 +1,29 @@
-//! The steps of `RENAME` and `RENAMENX`.
+//! The steps of `RENAME`, `RENAMENX` and `MOVE`, which is a `RENAMENX` into another database.
 //!
 //! The value is written to the new key first, so that it is never lost. Then the old key is deleted, if it still has that
 //! value. If another client has removed the old key in between, the command rolls its write back. So of several clients
 //! that rename the same key, only one succeeds.
 
-use crate::{Change, ChangeResult, Step, StepOutcome, reply::ok, steps::set_entry};
+use crate::{
+    Change, ChangeResult, Step, StepOutcome,
+    reply::ok,
+    steps::{SAME_KEY, set_entry},
+};
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::change::Entry;
+use clockwise_core::{change::Entry, key::Database};
 use clockwise_wire::resp::Reply;
 
 /// The maximum number of attempts to move the value while other clients keep overwriting the old key.
 const MOVES: usize = 16;
 
-/// `RENAME` or `RENAMENX` with its progress.
+/// `RENAME`, `RENAMENX` or `MOVE` with its progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rename {
     from: Bytes,
     to: Bytes,
+    /// For `MOVE`: the database of the new key.
+    database: Option<Database>,
     /// Only if the new key does not exist.
     only_new: bool,
     /// The last step.
@@ -49,7 +55,26 @@ enum Last {
 
 impl Rename {
     pub(crate) fn new(from: Bytes, to: Bytes, only_new: bool) -> Rename {
-        Rename { from, to, only_new, last: Last::Source, replaced: None, moved: None, moves: 0 }
+        Rename {
+            from,
+            to,
+            database: None,
+            only_new,
+            last: Last::Source,
+            replaced: None,
+            moved: None,
+            moves: 0,
+        }
+    }
+
+    /// `MOVE`.
+    pub(crate) fn to_database(key: Bytes, database: Database) -> Rename {
+        Rename { database: Some(database), ..Rename::new(key.clone(), key, true) }
+    }
+
+    pub(crate) fn for_each_key(&mut self, mut visit: impl FnMut(&mut Bytes, Option<Database>)) {
+        visit(&mut self.from, None);
+        visit(&mut self.to, self.database);
     }
 
     pub(crate) fn uses(&self, key: &Bytes) -> bool {
@@ -61,8 +86,11 @@ impl Rename {
     }
 
     pub(crate) fn next(&mut self, answer: StepOutcome) -> Step {
-        let missing = || error_step(b"ERR no such key");
+        let is_move = self.database.is_some();
+        let missing =
+            || if is_move { Step::Reply(Reply::Integer(0)) } else { error_step(b"ERR no such key") };
         match (self.last, answer) {
+            (_, StepOutcome::Begun) if is_move && self.from == self.to => error_step(SAME_KEY.as_bytes()),
             (_, StepOutcome::Begun) => Step::Read(self.from.clone()),
             (Last::Source, StepOutcome::Value(None)) => missing(),
             (Last::Source, StepOutcome::Value(Some(_))) if self.from == self.to => self.done(false),

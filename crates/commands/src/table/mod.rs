@@ -99,6 +99,7 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &diagnostics::MEMORY,
     &strings::MGET,
     &server::MODULE,
+    &keys::MOVE,
     &strings::MSET,
     &strings::MSETNX,
     &connection::MULTI,
@@ -225,6 +226,11 @@ pub(crate) fn resolve(args: &Args) -> Result<&'static CommandSpec, WireError> {
 
 #[cold]
 fn unknown_command(args: &Args) -> WireError {
+    if args.get(0).is_some_and(|name| is(name, "swapdb")) {
+        let text =
+            "ERR SWAPDB is not supported: the database is part of every stored key. MOVE moves single keys";
+        return WireError::Refuse(Text::Owned(text.into()));
+    }
     let mut text = format!(
         "ERR unknown command '{}', with args beginning with: ",
         echo(args.get(0).unwrap_or_default())

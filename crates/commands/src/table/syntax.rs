@@ -23,11 +23,12 @@ struct Argument {
 }
 
 /// Names of integer arguments. Every other name in lower case is a key, a pattern, a time or a string.
-const INTEGERS: [&str; 20] = [
+const INTEGERS: [&str; 21] = [
     "bit",
     "bytes",
     "count",
     "cursor",
+    "db",
     "end",
     "epoch",
     "id",

@@ -134,7 +134,8 @@ fn plain_commands_are_parsed() {
         parse("CLUSTER KEYSLOT foo"),
         Ok(Command::Server(ServerCommand::Cluster(ClusterCommand::KeySlot(Slot::of(b"foo")))))
     );
-    assert_eq!(parse("SELECT 0"), Ok(Command::Reply(Reply::Simple("OK".into()))));
+    let first = clockwise_core::key::Database::ZERO;
+    assert_eq!(parse("SELECT 0"), Ok(Command::Connection(ConnectionCommand::Select(first))));
     assert_eq!(
         parse("INFO Server ALL"),
         Ok(Command::Server(ServerCommand::Info { sections: vec!["server".into(), "all".into()] }))
@@ -307,7 +308,8 @@ fn errors_are_those_of_redis() {
         ("hello 3 setname a\tb", names),
         ("select x", integer),
         ("select 2147483648", "ERR value is out of range, value must between -2147483648 and 2147483647"),
-        ("select 1", "ERR DB index is out of range"),
+        ("move a 16", "ERR DB index is out of range"),
+        ("select 16", "ERR DB index is out of range"),
         ("select -1", "ERR DB index is out of range"),
         ("ping a b", "ERR wrong number of arguments for 'ping' command"),
         ("auth a b c", syntax),

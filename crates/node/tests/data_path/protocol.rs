@@ -45,7 +45,7 @@ fn strings_keys_and_expiries() {
         ("PING", "PONG"),
         ("ECHO hello", "hello"),
         ("SELECT 0", "OK"),
-        ("SELECT 1", "ERR DB index is out of range"),
+        ("SELECT 16", "ERR DB index is out of range"),
         ("NOSUCH x", "ERR unknown command 'NOSUCH', with args beginning with: 'x' "),
         ("READONLY", "OK"),
         ("CLIENT SETNAME tester", "OK"),

@@ -4,6 +4,7 @@ use super::{State, budget::Excess, convert::to_lua, native::raised, number};
 use crate::limits::STRING_BYTES;
 use bytes::Bytes;
 use clockwise_commands::{Call, Draft, Flag, ScriptRefusal, find};
+use clockwise_core::key::Database;
 use clockwise_wire::resp::{Args, Reply};
 use mlua::{BorrowedBytes, Error, Lua, MultiValue, Result, Value};
 
@@ -14,8 +15,8 @@ const NOT_ALLOWED: &[u8] = b"ERR This Redis command is not allowed from script";
 /// The state of a script that is running.
 pub(crate) struct Running {
     pub(crate) draft: Draft,
-    /// The key; `None` if the script names none.
-    pub(crate) key: Option<Bytes>,
+    /// The key as the client names it, with its database; `None` if the script names none.
+    pub(crate) key: Option<(Database, Bytes)>,
     pub(crate) reads_only: bool,
     pub(crate) resp3: bool,
     /// The source has only one line.
@@ -97,6 +98,9 @@ impl Running {
             ScriptRefusal::OtherKey => {
                 refuse(b"ERR a script may only use the key that it is called with in KEYS")
             }
+            ScriptRefusal::OtherDatabase => refuse(
+                b"ERR a script stays in the database of its key: SELECT the database before the script",
+            ),
             ScriptRefusal::TooLarge => Err(Refusal::Excess),
         })
     }

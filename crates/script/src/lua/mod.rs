@@ -289,7 +289,7 @@ impl Interpreter {
         let Compiled { digest, header, place, is_one_line } = self.compiled(&script.text)?;
         self.state.running.replace(Some(Running {
             draft: Draft::new(old.cloned(), wall_ms),
-            key: (script.keys > 0).then(|| script.key.clone()),
+            key: script.client_key(),
             reads_only: Header::reads_only(header, script.reads_only)?,
             resp3: false,
             is_one_line,
@@ -309,7 +309,7 @@ impl Interpreter {
 
     /// Returns whether the script has ended without an error, and its result or the error.
     fn start(&self, script: &Script, place: usize) -> Result<(bool, Value)> {
-        let key = self.lua.create_string(&script.key)?;
+        let key = self.lua.create_string(clockwise_core::key::name(&script.key))?;
         let keys = self.lua.create_sequence_from(std::iter::repeat_n(key, script.keys as usize))?;
         let args = self.lua.create_table_with_capacity(script.args.len(), 0)?;
         for arg in &script.args {

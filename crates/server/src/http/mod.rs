@@ -76,6 +76,8 @@ pub trait KeyService: Send + Sync {
     fn wall_ms(&self) -> u64;
     /// A member whose release does not support this level, if there is one.
     fn lacks_level(&self, level: Level) -> Option<MemberNumber>;
+    /// Whether all members know databases. The error is that for Redis clients.
+    fn allows_hidden_keys(&self) -> Result<(), String>;
     /// Counts a connection as a client. `None`: there are too many.
     fn count_client(&self, socket: RawFd) -> Option<ResourceGuard>;
     /// Reserves client memory. Waits until enough is free.

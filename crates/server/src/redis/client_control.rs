@@ -37,7 +37,7 @@ pub(super) fn describe(client: &Connection, now_ms: u64) -> String {
     let queued = session.transaction.as_ref().map(|transaction| transaction.len());
     let commands = queued.map_or(-1, |commands| i64::try_from(commands).unwrap_or(i64::MAX));
     let mut line = format!(
-        "id={} addr={} laddr={local} fd={} name={} age={} idle={} flags={} db=0 sub=0 psub=0 ssub=0 \
+        "id={} addr={} laddr={local} fd={} name={} age={} idle={} flags={} db={} sub=0 psub=0 ssub=0 \
          multi={commands}",
         client.id,
         client.remote,
@@ -46,6 +46,7 @@ pub(super) fn describe(client: &Connection, now_ms: u64) -> String {
         wall_ms().saturating_sub(client.connected_ms) / 1000,
         now_ms.saturating_sub(client.active_ms) / 1000,
         if commands < 0 { "N" } else { "x" },
+        session.database.number(),
     );
     write!(
         line,

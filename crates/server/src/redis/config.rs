@@ -66,7 +66,7 @@ fn all(settings: &Settings, slow_log: &SlowLog) -> Vec<(&'static str, String)> {
         ("cw-timeout-ms", settings.timeout_ms.to_string()),
         ("cw-weight", settings.weight.unwrap_or(1).to_string()),
         ("cw-write-level", level_text(settings.write_level)),
-        ("databases", "1".to_owned()),
+        ("databases", clockwise_core::key::Database::COUNT.to_string()),
         ("dir", settings.data_dir.display().to_string()),
         ("latency-monitor-threshold", "0".to_owned()),
         ("latency-tracking", yes_no(false)),

@@ -35,6 +35,7 @@ use bytes::Bytes;
 use clockwise_commands::{Metric, Watched, watched_bytes};
 use clockwise_core::{
     copies::detached,
+    key::Database,
     request::{Level, Outcome},
     version::{Record, Value},
 };
@@ -46,6 +47,8 @@ use std::{net::SocketAddr, task::Waker};
 pub(crate) struct Session {
     pub(crate) protocol: Protocol,
     pub(crate) authenticated: bool,
+    /// The database that `SELECT` has chosen. It does not change while a barrier is running.
+    pub(crate) database: Database,
     pub(crate) name: Vec<u8>,
     pub(crate) library: Vec<u8>,
     pub(crate) library_version: Vec<u8>,
@@ -70,6 +73,7 @@ impl Session {
         Session {
             protocol: Protocol::Resp2,
             authenticated: settings.password.is_none(),
+            database: Database::ZERO,
             name: Vec::new(),
             library: Vec::new(),
             library_version: Vec::new(),

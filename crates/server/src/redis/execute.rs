@@ -50,11 +50,13 @@ pub(super) fn short_hash(key: &[u8]) -> u32 {
     (rest.iter().fold(hash, |hash, &byte| mix(hash, u64::from(byte))) >> 32) as u32
 }
 
-/// Whether `MULTI`, `EXEC`, `DISCARD` or `UNWATCH` must wait. A `WATCH` may still be running, and `EXEC` compares the
-/// watched keys only after all earlier commands have finished.
-fn waits_for_watch(command: &Command, client: &Connection) -> bool {
-    use ConnectionCommand::{Discard, Exec, Multi, Unwatch};
-    let Command::Connection(command @ (Multi | Exec | Discard | Unwatch)) = command else { return false };
+/// Whether `MULTI`, `EXEC`, `DISCARD`, `UNWATCH` or `SELECT` must wait. A `WATCH` or a scan of the database may still be
+/// running, and `EXEC` compares the watched keys only after all earlier commands have finished.
+fn waits_for_barrier(command: &Command, client: &Connection) -> bool {
+    use ConnectionCommand::{Discard, Exec, Multi, Select, Unwatch};
+    let Command::Connection(command @ (Multi | Exec | Discard | Unwatch | Select(_))) = command else {
+        return false;
+    };
     let compares = *command == Exec && !client.session.watched.is_empty();
     client.barrier.is_some() || compares && !client.replies.is_empty()
 }
@@ -173,7 +175,7 @@ impl Handler<'_> {
     fn waits_in_pipeline(&mut self, call: &Call) -> bool {
         let (client, replies) = (&*self.client, &self.client.replies);
         let conflicts = match call.order() {
-            PipelineOrder::Free => return waits_for_watch(&call.command, client),
+            PipelineOrder::Free => return waits_for_barrier(&call.command, client),
             PipelineOrder::Barrier => !replies.is_empty(),
             PipelineOrder::Key(key) => {
                 let hash = short_hash(key);

@@ -15,8 +15,12 @@ use crate::{
     limits::{CONNECTION_READS, OUTPUT_CROWDED_BYTES},
     shared::{Seq, metrics::SlowReason},
 };
+use bytes::Bytes;
 use clockwise_commands::{Call, Command, Metric};
-use clockwise_core::request::{Basis, Detail, FastKind, FastOutcome, Level, Op, Request};
+use clockwise_core::{
+    key::{self, Database},
+    request::{Basis, Detail, FastKind, FastOutcome, Level, Op, Request},
+};
 use clockwise_wire::resp::{ReplyWriter, RequestParser};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -129,6 +133,26 @@ impl Handler<'_> {
         }
         let level = self.client.session.read;
         let (key, length) = RequestParser::leading_get(input).filter(|_| self.needs_one(level))?;
+        let database = self.client.session.database;
+        if database != Database::ZERO {
+            return self.answer_get_in(database, key).map(|()| length);
+        }
+        // A key that must be escaped is left to the parser.
+        if key::is_hidden(key) {
+            return None;
+        }
+        self.answer_get(key).map(|()| length)
+    }
+
+    #[inline(never)]
+    fn answer_get_in(&mut self, database: Database, key: &[u8]) -> Option<()> {
+        self.answer_get(&key::stored(database, Bytes::copy_from_slice(key)))
+    }
+
+    /// Answers a `GET` of a stored key from memory, if possible.
+    #[inline(always)]
+    fn answer_get(&mut self, key: &[u8]) -> Option<()> {
+        let level = self.client.session.read;
         // The reason for the slow path is counted later, in `try_fast_path`.
         self.allows_fast_path(key, None).ok()?;
         let value = self.driver.value_from_memory(key, level)?;
@@ -143,7 +167,7 @@ impl Handler<'_> {
         self.driver.metrics.commands[Metric::Get].done.one();
         self.queues.ended.push((Metric::Get, self.driver.reading.mono_us));
         self.mark_dirty();
-        Some(length)
+        Some(())
     }
 
     /// Finishes a `GET` or `SET` with its outcome from the fast path.

@@ -52,6 +52,10 @@ impl Handler<'_> {
                 self.client.session = Session::new(&self.driver.shared);
                 self.reply(|writer| writer.simple("RESET"));
             }
+            ConnectionCommand::Select(database) => {
+                self.client.session.database = database;
+                self.reply(|writer| writer.ok());
+            }
             ConnectionCommand::Hello(hello) => self.hello(hello),
             ConnectionCommand::Auth { user, password } => self.auth(user, &password),
             ConnectionCommand::Client(command) => self.client(command),

@@ -11,6 +11,7 @@ mod clients;
 mod cluster;
 mod config;
 mod connection;
+mod database;
 mod execute;
 mod failure;
 mod fast_path;

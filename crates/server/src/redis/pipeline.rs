@@ -8,9 +8,12 @@ use crate::{
         TURN_LEAST_US, TURN_MOST_US,
     },
 };
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, Command, ConnectionCommand};
-use clockwise_core::slot::Slot;
+use clockwise_core::{
+    key::{self, Database},
+    slot::Slot,
+};
 use clockwise_wire::resp::{RequestParser, peek_keys};
 
 /// What the task does next.
@@ -58,8 +61,8 @@ impl Turn {
     }
 
     /// Prefetches the keys of further commands, unless the key of the next command is already prefetched.
-    fn prefetch_next(&mut self, driver: &mut Driver, input: &[u8]) {
-        let expected = if self.expected > 0 { self.expected } else { prefetch_keys(driver, input) };
+    fn prefetch_next(&mut self, driver: &mut Driver, database: Database, input: &[u8]) {
+        let expected = if self.expected > 0 { self.expected } else { prefetch_keys(driver, database, input) };
         self.expected = expected.saturating_sub(1);
     }
 
@@ -100,7 +103,7 @@ pub(super) fn run_commands(
             }
         }
         if next.is_none() {
-            turn.prefetch_next(handler.driver, input);
+            turn.prefetch_next(handler.driver, handler.client.session.database, input);
             if parser.is_between_commands()
                 && let Some(length) = handler.try_get(input)
             {
@@ -115,8 +118,15 @@ pub(super) fn run_commands(
             None => match parser.next(input) {
                 Ok(None) => return NextStep::Read,
                 Ok(Some(args)) => {
-                    frame = args.frame_bytes() + args.len() * size_of::<bytes::Bytes>();
-                    Call::parse(&args)
+                    frame = args.frame_bytes() + args.len() * size_of::<Bytes>();
+                    let mut parsed = Call::parse(&args);
+                    if let Ok(call) = &mut parsed
+                        && let Err(error) =
+                            handler.client.session.enter_database(&handler.driver.shared, call)
+                    {
+                        parsed = Err(error);
+                    }
+                    parsed
                 }
                 Err(error) => Err(error),
             },
@@ -151,10 +161,15 @@ pub(super) fn run_commands(
 }
 
 /// Prefetches the keys of the next commands in a client's input. Returns the number of these commands.
-pub(super) fn prefetch_keys(driver: &mut Driver, input: &[u8]) -> usize {
+pub(super) fn prefetch_keys(driver: &mut Driver, database: Database, input: &[u8]) -> usize {
     let mut commands = 0;
     for (key, changes) in peek_keys(input).take(PREFETCH_KEYS) {
-        driver.prefetch_key(Slot::of(key), key, changes);
+        if database == Database::ZERO {
+            driver.prefetch_key(Slot::of(key), key, changes);
+        } else {
+            let stored = key::stored(database, Bytes::copy_from_slice(key));
+            driver.prefetch_key(Slot::of(&stored), &stored, changes);
+        }
         commands += 1;
     }
     commands

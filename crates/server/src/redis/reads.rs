@@ -12,6 +12,7 @@ use crate::{
     transport::{Input, Ring},
 };
 use bytes::{Buf, BytesMut};
+use clockwise_core::key::Database;
 use clockwise_kernel::BATCH_CALLS;
 use std::{
     collections::VecDeque,
@@ -47,6 +48,8 @@ pub(super) struct Reader {
     /// The task, while it waits for input.
     task: Option<Waker>,
     request: ReadRequest,
+    /// The database of the connection, for prefetching.
+    database: Database,
     prefetched: usize,
 }
 
@@ -113,7 +116,7 @@ pub(super) async fn read_batched(
             let on_ready = Waker::from(Arc::new(OnReady(clients.reads.ready.clone(), task.connection)));
             let input =
                 Input { transport: client.output.transport().clone(), buffer: BytesMut::new(), result: None };
-            Box::new(Reader { input, on_ready, task: None, request, prefetched: 0 })
+            Box::new(Reader { input, on_ready, task: None, request, database: Database::ZERO, prefetched: 0 })
         });
         if let Some(result) = reader.input.result.take() {
             std::mem::swap(buffer, &mut reader.input.buffer);
@@ -121,7 +124,7 @@ pub(super) async fn read_batched(
         }
         if reader.task.replace(cx.waker().clone()).is_none() {
             std::mem::swap(buffer, &mut reader.input.buffer);
-            reader.request = request;
+            (reader.request, reader.database) = (request, client.session.database);
             reader.watch();
         }
         Poll::Pending
@@ -151,7 +154,8 @@ impl Clients {
         ring.receive(&mut batch, |(_, reader)| &mut reader.input);
         for (_, reader) in &mut batch {
             let are_few = reader.input.buffer.len() <= PREFETCH_INPUT_BYTES;
-            reader.prefetched = if are_few { prefetch_keys(driver, &reader.input.buffer) } else { 0 };
+            reader.prefetched =
+                if are_few { prefetch_keys(driver, reader.database, &reader.input.buffer) } else { 0 };
         }
         driver.begin();
         let sockets = batch.len();

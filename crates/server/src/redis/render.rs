@@ -344,7 +344,7 @@ fn written_context(key: &[u8], written: &WriteAnswer, cx: &RenderContext<'_>, wr
 fn explain(key: &[u8], explanation: &Explanation, cx: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
     writer.map(4);
     field("key", writer);
-    writer.bulk(key);
+    writer.bulk(clockwise_core::key::name(key));
     field("slot", writer);
     number(u64::from(explanation.slot.number()), writer);
     field("epoch", writer);

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use clockwise_commands::{
     Call, Change, ChangeResult, ClientCommand, Command, ConnectionCommand, Guarded, Steps,
 };
-use clockwise_core::gossip::ProtocolLevel;
+use clockwise_core::{gossip::ProtocolLevel, key::Database};
 use clockwise_wire::error::WireError;
 use std::collections::VecDeque;
 
@@ -30,6 +30,8 @@ pub(crate) struct Transaction {
     bytes: usize,
     /// A command was refused, so none will be executed.
     aborted: bool,
+    /// The database of the last queued `SELECT`.
+    pub(super) selected: Option<Database>,
     /// How the commands are executed if no watched key was written.
     pub(super) form: Form,
 }
@@ -75,6 +77,9 @@ impl Transaction {
         let bytes = frame + size_of::<Call>() + COMMAND_BYTES;
         let fits = self.bytes + bytes <= TRANSACTION_BYTES;
         if fits && !self.aborted {
+            if let Command::Connection(ConnectionCommand::Select(database)) = call.command {
+                self.selected = Some(database);
+            }
             self.bytes += bytes;
             self.commands.push_back(call);
         }

@@ -74,6 +74,10 @@ impl KeyService for ServerHandle {
         level.need.is_by_dc().then(|| self.shared.membership().first_below(ProtocolLevel::V2)).flatten()
     }
 
+    fn allows_hidden_keys(&self) -> Result<(), String> {
+        self.shared.allows_hidden_keys()
+    }
+
     fn count_client(&self, socket: RawFd) -> Option<ResourceGuard> {
         self.shared
             .admit_client(socket)

@@ -61,7 +61,7 @@ impl SlowLog {
     fn add(&self, metric: Metric, key: &[u8], took_us: u64, remote: SocketAddr, client: &[u8]) {
         let mut arguments = vec![metric.label().as_bytes().to_vec()];
         if !key.is_empty() {
-            arguments.push(shortened(key));
+            arguments.push(shortened(clockwise_core::key::name(key)));
         }
         let mut entries = self.entries.lock();
         let number = entries.next;

@@ -60,6 +60,15 @@ impl Failure {
         Failure::rejected(StatusCode::BAD_REQUEST, "old_version", message)
     }
 
+    /// `why` is the error for Redis clients.
+    pub(super) fn no_hidden_keys(why: String) -> Failure {
+        match why.split_once(' ') {
+            Some(("ERR", message)) => Failure::rejected(StatusCode::BAD_REQUEST, "old_version", message),
+            Some((_, message)) => Failure::not_ready(message),
+            None => Failure::not_ready(why),
+        }
+    }
+
     pub(super) fn unauthorized(message: &str) -> Failure {
         Failure::rejected(StatusCode::UNAUTHORIZED, "unauthorized", message)
     }

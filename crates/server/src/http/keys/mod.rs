@@ -39,6 +39,7 @@ use axum::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    key,
     request::{Basis, Op, Outcome, Request as KeyRequest},
     version::Token,
 };
@@ -92,7 +93,11 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
         Method::DELETE => Verb::Delete,
         _ => Verb::Get,
     };
-    let Target { key, options, expiry } = target::read(&head.uri, verb)?;
+    let Target { key, database, options, expiry } = target::read(&head.uri, verb)?;
+    let key = key::stored(database, key);
+    if key::is_hidden(&key) {
+        keys.allows_hidden_keys().map_err(Failure::no_hidden_keys)?;
+    }
     let settings = keys.settings();
     let level = options.level(if verb == Verb::Get { settings.read_level } else { settings.write_level });
     if let Some(member) = keys.lacks_level(level) {

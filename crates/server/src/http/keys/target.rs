@@ -1,10 +1,11 @@
-//! Parses the URL of a request: key, level, deadline, time to live.
+//! Parses the URL of a request: key, database, level, deadline, time to live.
 
 use super::{Failure, PATH, without_code};
 use axum::http::Uri;
 use bytes::Bytes;
 use clockwise_commands::{Expiry, RequestOptions, read_need, read_timeout_ms};
-use clockwise_core::limits::KEY_BYTES;
+use clockwise_core::{key::Database, limits::KEY_BYTES};
+use clockwise_wire::decimal;
 use percent_encoding::percent_decode_str;
 
 /// What is to be done with the key.
@@ -18,7 +19,9 @@ pub(super) enum Verb {
 /// The key and the options of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Target {
+    /// The key as the client names it.
     pub(super) key: Bytes,
+    pub(super) database: Database,
     pub(super) options: RequestOptions,
     pub(super) expiry: Option<Expiry>,
 }
@@ -27,9 +30,9 @@ impl Verb {
     /// The query parameters that the method accepts.
     fn parameters(self) -> &'static [&'static str] {
         match self {
-            Verb::Get => &["r", "level", "timeout_ms"],
-            Verb::Put => &["w", "level", "timeout_ms", "ttl_ms"],
-            Verb::Delete => &["w", "level", "timeout_ms"],
+            Verb::Get => &["r", "level", "timeout_ms", "db"],
+            Verb::Put => &["w", "level", "timeout_ms", "ttl_ms", "db"],
+            Verb::Delete => &["w", "level", "timeout_ms", "db"],
         }
     }
 }
@@ -48,7 +51,12 @@ pub(super) fn read(uri: &Uri, verb: Verb) -> Result<Target, Failure> {
             key.len()
         )));
     }
-    let mut target = Target { key: key.into(), options: RequestOptions::default(), expiry: None };
+    let mut target = Target {
+        key: key.into(),
+        database: Database::ZERO,
+        options: RequestOptions::default(),
+        expiry: None,
+    };
     let mut seen = Vec::new();
     for parameter in uri.query().unwrap_or_default().split('&').filter(|parameter| !parameter.is_empty()) {
         let (name, text) = parameter.split_once('=').unwrap_or((parameter, ""));
@@ -74,6 +82,10 @@ impl Target {
         match name {
             "r" | "w" => self.options.need = Some(read_need(value).map_err(message)?),
             "timeout_ms" => self.options.timeout_ms = Some(read_timeout_ms(value).map_err(message)?),
+            "db" => {
+                let database = decimal::parse_u64(value).and_then(Database::new);
+                self.database = database.ok_or("expected the number of a database, 0 to 15")?;
+            }
             "ttl_ms" => {
                 self.expiry =
                     Some(Expiry::after_ms(value).ok_or("expected a number of milliseconds, at least 1")?);
@@ -142,6 +154,8 @@ mod tests {
             ("r=1&r=2", Verb::Get, "twice"),
             ("level=loose", Verb::Get, "level=loose: expected strict or sloppy"),
             ("timeout_ms=0", Verb::Get, "1 to 60000 ms"),
+            ("db=16", Verb::Get, "db=16: expected the number of a database, 0 to 15"),
+            ("db=", Verb::Delete, "0 to 15"),
             ("ttl_ms=0", Verb::Put, "at least 1"),
             ("ttl_ms=-5", Verb::Put, "at least 1"),
         ] {

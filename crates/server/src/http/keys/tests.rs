@@ -90,6 +90,10 @@ impl KeyService for FakeServer {
         level.need.is_by_dc().then_some(MemberNumber(2))
     }
 
+    fn allows_hidden_keys(&self) -> Result<(), String> {
+        Ok(())
+    }
+
     fn count_client(&self, _socket: RawFd) -> Option<ResourceGuard> {
         self.free_connections
             .fetch_update(SeqCst, SeqCst, |free_connections| free_connections.checked_sub(1))
