@@ -1,17 +1,23 @@
-//! Addresses of servers as people type them: `HOST:PORT`, `redis://` URLs, and lists of both. Does no I/O.
+//! Addresses of servers as people type them: `HOST:PORT`, `redis://` and `rediss://` URLs, and lists of both. Does no I/O.
 //!
 //! No error of this module contains a password.
 
 use crate::error::{Result, bail, ensure, err};
 use std::{borrow::Cow, fmt};
 
-/// The addresses in one argument, and the password that its URLs contain.
+/// The addresses in one argument, and what its URLs say about the connection.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct ServerList {
     /// Each is `HOST:PORT`.
     pub servers: Vec<String>,
+    /// The user from the URLs, if any has one.
+    pub user: Option<String>,
     /// The password from the URLs, if any has one.
     pub password: Option<String>,
+    /// Whether the URLs begin with `rediss://`; `None` without a URL.
+    pub tls: Option<bool>,
+    /// The database from the URLs, if any has one.
+    pub database: Option<u8>,
 }
 
 // The password stays out of messages.
@@ -32,23 +38,32 @@ impl ServerList {
         Ok(all)
     }
 
-    /// Merges several lists. Fails if their passwords differ.
+    /// Merges several lists. Fails if their URLs contradict each other.
     pub fn join(parts: impl Iterator<Item = Result<ServerList>>) -> Result<ServerList> {
         let mut all = ServerList::default();
         for part in parts {
-            let ServerList { servers, password } = part?;
-            if password.is_some() && all.password.is_some() && password != all.password {
-                bail!(Invalid, "the URLs have different passwords, but all servers of a cluster share one");
-            }
+            let ServerList { servers, user, password, tls, database } = part?;
             all.servers.extend(servers);
-            all.password = all.password.or(password);
+            all.user = agreed(all.user, user, "users")?;
+            all.password = agreed(all.password, password, "passwords")?;
+            all.tls = agreed(all.tls, tls, "schemes")?;
+            all.database = agreed(all.database, database, "databases")?;
         }
         Ok(all)
     }
 }
 
+fn agreed<T: PartialEq>(first: Option<T>, second: Option<T>, what: &str) -> Result<Option<T>> {
+    let differ = first.is_some() && second.is_some() && first != second;
+    ensure!(!differ, Invalid, "the URLs have different {what}, but a command uses one for all servers");
+    Ok(first.or(second))
+}
+
+/// The highest number of a database.
+const LAST_DATABASE: u8 = 15;
 const NOT_AN_ADDRESS: &str = "this is not HOST:PORT, such as 127.0.0.1:7001";
-const URL_EXAMPLE: &str = "write HOST:PORT or redis://:PASSWORD@HOST:PORT, such as redis://127.0.0.1:7001";
+const URL_EXAMPLE: &str =
+    "write HOST:PORT or redis[s]://USER:PASSWORD@HOST:PORT, such as redis://127.0.0.1:7001";
 
 /// Splits at commas, except inside the password of a URL.
 fn items(text: &str) -> Vec<&str> {
@@ -69,29 +84,34 @@ fn items(text: &str) -> Vec<&str> {
 
 fn parse_item(item: &str, host: fn(&str) -> Result<String>) -> Result<ServerList> {
     let Some((scheme, rest)) = item.split_once("://") else {
-        return Ok(ServerList { servers: vec![host(item)?], password: None });
+        return Ok(ServerList { servers: vec![host(item)?], ..ServerList::default() });
     };
-    match scheme.to_ascii_lowercase().as_str() {
-        "redis" | "valkey" => {}
-        "rediss" | "valkeys" => bail!(Invalid, "Clockwise has no TLS: write redis:// with one s"),
+    let tls = match scheme.to_ascii_lowercase().as_str() {
+        "redis" | "valkey" => false,
+        "rediss" | "valkeys" => true,
         _ => bail!(Invalid, "commands use the cluster port or the plain port: {URL_EXAMPLE}"),
-    }
+    };
     let (login, place) = rest.rsplit_once('@').unwrap_or(("", rest));
     ensure!(!place.contains('?'), Invalid, "options after `?` are not supported: {URL_EXAMPLE}");
     let (place, database) = place.split_once('/').unwrap_or((place, ""));
-    ensure!(matches!(database, "" | "0"), Invalid, "there is only the database 0");
-    // Without a colon, the login is only a password, as in redis-cli.
-    let (user, password) = login.split_once(':').unwrap_or(("", login));
-    ensure!(matches!(user, "" | "default"), Invalid, "there is only the user `default`");
-    let password = Some(percent_decoded(password)?).filter(|password| !password.is_empty());
-    Ok(ServerList { servers: vec![host(place)?], password })
+    let number = database.parse().ok().filter(|number| *number <= LAST_DATABASE);
+    ensure!(
+        database.is_empty() || number.is_some(),
+        Invalid,
+        "a database is a number from 0 to {LAST_DATABASE}"
+    );
+    // Without a colon, the login of `redis://` is a password, as in redis-cli. That of `rediss://` is a user.
+    let (user, password) = login.split_once(':').unwrap_or(if tls { (login, "") } else { ("", login) });
+    let given = |text| percent_decoded(text).map(|text| Some(text).filter(|text| !text.is_empty()));
+    let (user, password) = (given(user)?, given(password)?);
+    Ok(ServerList { servers: vec![host(place)?], user, password, tls: Some(tls), database: number })
 }
 
 /// Decodes escapes such as `%40`. A `%` without two hex digits is kept, as in Redis client libraries.
 fn percent_decoded(text: &str) -> Result<String> {
     let decoded = percent_encoding::percent_decode_str(text).decode_utf8();
     Ok(decoded
-        .map_err(|_| err!(Invalid, "the password in the URL is not UTF-8: write `%` as %25"))?
+        .map_err(|_| err!(Invalid, "the login in the URL is not UTF-8: write `%` as %25"))?
         .into_owned())
 }
 
@@ -181,13 +201,29 @@ mod tests {
     }
 
     #[test]
+    fn urls_name_user_tls_and_database() {
+        for (text, user, password, tls, database) in [
+            ("a:1", None, None, None, None),
+            ("redis://shop:pw@a:1/3", Some("shop"), Some("pw"), Some(false), Some(3)),
+            ("redis://shop:@a:1", Some("shop"), None, Some(false), None),
+            ("rediss://shop@a:1,b:2", Some("shop"), None, Some(true), None),
+            ("valkeys://:pw@a:1/0", None, Some("pw"), Some(true), Some(0)),
+            ("rediss://a%40b:p:w@[::1]:1/15", Some("a@b"), Some("p:w"), Some(true), Some(15)),
+        ] {
+            let read = ServerList::parse(text).unwrap();
+            let found = (read.user.as_deref(), read.password.as_deref(), read.tls, read.database);
+            assert_eq!(found, (user, password, tls, database), "{text}");
+        }
+    }
+
+    #[test]
     fn mistakes_are_named_without_the_password() {
         for (text, why) in [
-            ("rediss://:sesame@a:1", "no TLS"),
+            ("rediss://:sesame@a:1,redis://b:1", "different schemes"),
             ("http://:sesame@a:1", "cluster port"),
             ("redis://:sesame@a", "HOST:PORT"),
-            ("redis://:sesame@a:1/3", "database 0"),
-            ("redis://sesame:x@a:1", "user `default`"),
+            ("redis://:sesame@a:1/16", "0 to 15"),
+            ("redis://sesame:x@a:1,redis://other:x@b:1", "different users"),
             ("redis://a:1?password=sesame", "after `?`"),
             ("redis://:sesame,x://y@a:1", "HOST:PORT"),
             (":sesame@a:1", "HOST:PORT"),

@@ -1,6 +1,7 @@
 //! Asks a running server for a checkpoint: a point-in-time snapshot of its data, in a folder that stays unchanged. Copies nothing.
 
 use crate::{
+    Credentials,
     client::{Client, connect},
     error::{Result, bail, err},
     view::{BACKUP_UNDER_WAY, Identified, MemberView, Mismatch, StatusView},
@@ -53,8 +54,8 @@ impl BackupSource {
     }
 
     /// Connects, and checks the identity. Each answer may take up to `timeout`.
-    pub fn connect(&self, password: Option<&str>, timeout: Duration) -> Result<Client> {
-        let (client, found) = connect(&self.address, password)?.wait_up_to(timeout)?.identified()?;
+    pub fn connect(&self, credentials: &Credentials, timeout: Duration) -> Result<Client> {
+        let (client, found) = connect(&self.address, credentials)?.wait_up_to(timeout)?.identified()?;
         let Some((cluster, node)) = &self.expected else { return Ok(client) };
         let who = match found.mismatch(cluster, node) {
             None => return Ok(client),

@@ -1,6 +1,7 @@
 //! Connections to servers that the operator lists explicitly, and introducing those servers to each other.
 
 use crate::{
+    Credentials,
     client::{Client, connect},
     error::{Error, Result, bail, ensure},
     view::{Identified, StatusView},
@@ -28,8 +29,8 @@ pub struct Contact {
 
 impl Contact {
     /// Connects, and asks for the identity.
-    pub fn open(server: &str, password: Option<&str>) -> Result<Contact> {
-        let connected = connect(server, password).and_then(Client::identified);
+    pub fn open(server: &str, credentials: &Credentials) -> Result<Contact> {
+        let connected = connect(server, credentials).and_then(Client::identified);
         let (client, identified) = connected.map_err(|error| naming(server, error))?;
         Ok(Contact { server: server.to_owned(), client, identified })
     }

@@ -25,6 +25,8 @@ pub enum ErrorKind {
     Unavailable,
     /// A server answered with this error reply, which begins with its code.
     Refused(String),
+    /// TLS failed in a way that another attempt does not mend: a certificate is refused, or only one side uses TLS.
+    Tls,
     /// A different server than expected answers at the address.
     WrongServer,
     /// A server runs an incompatible version. Upgrade that server or this program.

@@ -4,6 +4,7 @@
 //! | module | owns |
 //! |---|---|
 //! | [`client`] | a small Redis client, and the health checks over HTTP |
+//! | `credentials`, [`proof`] | user, password and TLS of a client; the login by cluster secret |
 //! | [`view`] | the replies of servers: status, identity, metrics |
 //! | [`members`] | requests to all members of a cluster |
 //! | [`survey`], [`findings`] | the status of all members, and what is wrong with the cluster |
@@ -24,12 +25,14 @@ pub mod backup;
 pub mod change;
 pub mod client;
 pub mod contacts;
+mod credentials;
 pub mod error;
 pub mod findings;
 pub mod hex;
 pub mod init;
 pub mod members;
 pub mod names;
+pub mod proof;
 pub mod random;
 pub mod rejoin;
 pub mod replicas;
@@ -37,6 +40,8 @@ pub mod restore;
 pub mod survey;
 pub mod view;
 mod weights;
+
+pub use credentials::{Credentials, Fallbacks};
 
 #[cfg(test)]
 mod fixtures;

@@ -4,6 +4,7 @@
 //! counts as not answering.
 
 use crate::{
+    Credentials,
     client::{Client, connect},
     error::{Error, Result, bail, err},
     hex::hex,
@@ -37,7 +38,7 @@ pub fn failures<T>(answers: &Answers<T>) -> impl Iterator<Item = (MemberNumber, 
 pub struct Members {
     /// The server that was asked first. Behind a load balancer it may be another member each time.
     pub(crate) entry: String,
-    pub(crate) password: Option<String>,
+    pub(crate) credentials: Credentials,
     /// The newest known record.
     pub record: LayoutRecord,
     /// The members' current addresses, which may have changed since the layout was written.
@@ -46,16 +47,16 @@ pub struct Members {
 
 impl Members {
     /// Asks a server, or one of a list, who the members are.
-    pub fn of(server: &str, password: Option<String>) -> Result<Members> {
-        let mut client = connect(server, password.as_deref())?;
+    pub fn of(server: &str, credentials: Credentials) -> Result<Members> {
+        let mut client = connect(server, &credentials)?;
         let status = client.status()?;
-        Members::from_status(client.address(), &status, password)
+        Members::from_status(client.address(), &status, credentials)
     }
 
     pub(crate) fn from_status(
         server: &str,
         status: &StatusView,
-        password: Option<String>,
+        credentials: Credentials,
     ) -> Result<Members> {
         let identity = &status.identity;
         if identity.cluster.is_none() {
@@ -74,7 +75,7 @@ impl Members {
         let moved = status.members.iter().filter_map(|view| {
             Some((find_member(record.everyone(), &view.member)?, view.addresses.cluster.clone()))
         });
-        Ok(Members { entry: server.to_owned(), password, moved: moved.collect(), record })
+        Ok(Members { entry: server.to_owned(), credentials, moved: moved.collect(), record })
     }
 
     /// The cluster port of a member of the record.
@@ -92,7 +93,7 @@ impl Members {
 
     /// Connects to `address`, and checks that the server belongs to the cluster and has the id `node`, if given.
     pub(crate) fn connect_at(&self, address: &str, node: Option<NodeId>) -> Result<(Client, Identified)> {
-        let (client, found) = identify(address, self.password.as_deref())?;
+        let (client, found) = identify(address, &self.credentials)?;
         match stranger(&self.record, node, &found) {
             Some(who) => bail!(WrongServer, "another server answers at {address}: {who}"),
             None => Ok((client, found)),
@@ -134,7 +135,7 @@ impl Members {
     /// waiting, because the operator may want it to rejoin.
     pub(crate) fn vacated(&self, name: &str) -> Option<String> {
         let address = self.address(find_member(self.record.everyone(), name)?);
-        let (_, found) = identify(address, self.password.as_deref()).ok()?;
+        let (_, found) = identify(address, &self.credentials).ok()?;
         found.cluster.is_none().then(|| address.to_owned())
     }
 
@@ -146,7 +147,7 @@ impl Members {
             let announced = views.values().flatten().flat_map(|view| &view.new_nodes);
             let nodes: Vec<&String> =
                 announced.filter(|(_, at)| *at == address).map(|(node, _)| node).collect();
-            let found = || identify(address, self.password.as_deref()).ok();
+            let found = || identify(address, &self.credentials).ok();
             // Older members do not report the node id.
             nodes.is_empty() || found().is_none_or(|(_, found)| nodes.contains(&&found.node))
         });
@@ -159,13 +160,13 @@ pub(crate) fn new_servers(views: &Answers<ChangeView>) -> BTreeSet<String> {
     views.values().flatten().flat_map(|view| view.new_servers.iter().cloned()).collect()
 }
 
-fn identify(address: &str, password: Option<&str>) -> Result<(Client, Identified)> {
-    Client::connect(address, password, TIMEOUT)?.identified()
+fn identify(address: &str, credentials: &Credentials) -> Result<(Client, Identified)> {
+    Client::open(address, credentials, TIMEOUT)?.identified()
 }
 
 /// Sends `CW.IDENTIFY` to the servers at these addresses.
-pub fn identify_each(addresses: &[String], password: Option<&str>) -> Vec<Result<Identified>> {
-    in_parallel(addresses, |address| Ok(identify(address, password)?.1))
+pub fn identify_each(addresses: &[String], credentials: &Credentials) -> Vec<Result<Identified>> {
+    in_parallel(addresses, |address| Ok(identify(address, credentials)?.1))
 }
 
 fn in_parallel<A: Sync, T: Send>(all: &[A], ask: impl Fn(&A) -> T + Sync) -> Vec<T> {

@@ -5,6 +5,7 @@
 //! member needs a new node id because its Paxos votes on layout changes are lost too.
 
 use crate::{
+    Credentials,
     address::without_password,
     change::propose::renew,
     client::{Client, connect},
@@ -49,13 +50,13 @@ pub struct LostMember {
 impl LostMember {
     /// Asks the cluster of `server` about the member with this name or address. The error is `NotFound` only if no
     /// cluster answers there, or if it has no such member.
-    pub fn find(server: &str, password: Option<String>, member: &str) -> Result<LostMember> {
-        let mut client = match connect(server, password.as_deref()) {
+    pub fn find(server: &str, credentials: Credentials, member: &str) -> Result<LostMember> {
+        let mut client = match connect(server, &credentials) {
             Err(error) if error.kind == ErrorKind::Unavailable => bail!(NotFound, "{error}"),
             client => client?,
         };
         let status = client.status()?;
-        let members = Members::from_status(client.address(), &status, password)?;
+        let members = Members::from_status(client.address(), &status, credentials)?;
         let number = resolve(&members, member)?;
         let name = number.to_string();
         let others: Vec<MemberNumber> =

@@ -2,6 +2,7 @@
 //! and node id match the member.
 
 use crate::{
+    Credentials,
     client::{Client, connect},
     error::{Result, err},
     view::{Identified, MemberView, Mismatch, StatusView},
@@ -45,8 +46,8 @@ pub struct Surveyed {
 }
 
 /// Asks one server, or one of a list. Also returns its address.
-pub fn ask_first(server: &str, password: Option<&str>) -> Result<(String, StatusReply)> {
-    let client = connect(server, password)?.wait_up_to(FIRST_TIMEOUT)?;
+pub fn ask_first(server: &str, credentials: &Credentials) -> Result<(String, StatusReply)> {
+    let client = connect(server, credentials)?.wait_up_to(FIRST_TIMEOUT)?;
     Ok((client.address().to_owned(), read_status(client)?))
 }
 
@@ -58,7 +59,7 @@ fn read_status(mut client: Client) -> Result<StatusReply> {
 
 impl Survey {
     /// Asks every server that `first` lists.
-    pub fn around(first: StatusReply, password: Option<&str>) -> Survey {
+    pub fn around(first: StatusReply, credentials: &Credentials) -> Survey {
         let view = &first.view;
         let record = view.identity.decode_record();
         let is_new = |member: &&Member| view.member(&member.number.to_string()).is_none();
@@ -67,7 +68,7 @@ impl Survey {
         let members = members.chain(new.map(|member| (joining(member, &view.identity), true)));
         let servers = members.map(|(member, joins)| {
             let answer =
-                if member.own { Ok(first.clone()) } else { ask(&member, joins, &view.identity, password) };
+                if member.own { Ok(first.clone()) } else { ask(&member, joins, &view.identity, credentials) };
             Surveyed { member, joins, answer }
         });
         Survey { servers: servers.collect(), record, first }
@@ -99,9 +100,14 @@ fn joining(member: &Member, first: &Identified) -> MemberView {
     }
 }
 
-fn ask(member: &MemberView, joins: bool, first: &Identified, password: Option<&str>) -> Result<StatusReply> {
+fn ask(
+    member: &MemberView,
+    joins: bool,
+    first: &Identified,
+    credentials: &Credentials,
+) -> Result<StatusReply> {
     let (name, address) = (&member.member, &member.addresses.cluster);
-    let reply = read_status(Client::connect(address, password, MEMBER_TIMEOUT)?)?;
+    let reply = read_status(Client::open(address, credentials, MEMBER_TIMEOUT)?)?;
     let view = &reply.view;
     let who = match view.identity.mismatch(first.cluster.as_deref().unwrap_or_default(), &member.node) {
         None => return Ok(reply),

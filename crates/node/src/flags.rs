@@ -1,17 +1,19 @@
-//! Flags that several commands share: the servers to talk to, and their password.
+//! Flags that several commands share: the servers to talk to, and how to connect and log in.
 //!
 //! `--server` may be a list. Its servers must belong to one cluster, and the command talks to one that answers.
 
 use crate::out::{self, CommandResult};
-use clap::{ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};
+use clap::{ArgMatches, Args, Command, FromArgMatches, builder::BoolishValueParser, parser::ValueSource};
 use clockwise::settings::{parse_ms, read_text};
 use clockwise_admin::{
+    Credentials,
     address::ServerList,
     client::{Client, connect},
     contacts::Contact,
     error::ErrorKind,
     members::Members,
 };
+use clockwise_tls::client::Connector;
 use serde_json::Value;
 use std::{
     io,
@@ -44,16 +46,71 @@ impl Password {
     }
 }
 
+/// User, password and TLS. The variables differ from those of `start`, so that one environment serves both.
+#[derive(Args, Clone)]
+struct LoginFlags {
+    /// User to log in as [default: `default`, or the user that --cert names]
+    #[arg(long, value_name = "NAME", env = "CLOCKWISE_USER")]
+    user: Option<String>,
+    #[command(flatten)]
+    password: Password,
+    /// Connect with TLS. rediss://, --cacert and --cert imply it
+    #[arg(long, env = "CLOCKWISE_CLIENT_TLS", value_parser = BoolishValueParser::new())]
+    tls: bool,
+    /// Certificates of the CAs to trust, as PEM [default: those of the system]
+    #[arg(long, value_name = "FILE", env = "CLOCKWISE_CACERT")]
+    cacert: Option<PathBuf>,
+    /// Client certificate, as PEM
+    #[arg(long = "cert", value_name = "FILE", env = "CLOCKWISE_CLIENT_CERT")]
+    client_cert: Option<PathBuf>,
+    /// Private key of --cert, as PEM [default: the file of --cert]
+    #[arg(long = "key", value_name = "FILE", env = "CLOCKWISE_CLIENT_KEY", requires = "client_cert")]
+    client_key: Option<PathBuf>,
+}
+
+impl LoginFlags {
+    /// Takes user, password and TLS from the URLs, where they have one.
+    fn overruled_by(mut self, urls: &ServerList) -> LoginFlags {
+        self.user = urls.user.clone().or(self.user);
+        if urls.password.is_some() {
+            self.password = Password { password: urls.password.clone(), password_file: None };
+        }
+        self.tls |= urls.tls == Some(true);
+        self
+    }
+
+    /// Reads the files of TLS, if it is on.
+    fn connector(&self) -> CommandResult<Option<Connector>> {
+        let identity =
+            self.client_cert.as_deref().map(|cert| (cert, self.client_key.as_deref().unwrap_or(cert)));
+        let is_on = self.tls || self.cacert.is_some() || identity.is_some();
+        Ok(is_on.then(|| Connector::new(self.cacert.as_deref(), identity)).transpose()?)
+    }
+
+    fn read(&self) -> CommandResult<Credentials> {
+        let (user, password) = (self.user.clone().filter(|user| !user.is_empty()), self.password.read()?);
+        if user.as_ref().is_some_and(|user| user != "default")
+            && password.is_none()
+            && self.client_cert.is_none()
+        {
+            // The name is not shown: it may be a password in the wrong place of a URL.
+            let why = "a user needs a password: give --password-file FILE, or write rediss://USER:PASSWORD@HOST:PORT";
+            return Err(why.into());
+        }
+        Ok(Credentials { user, password, tls: self.connector()?, ..Credentials::default() })
+    }
+}
+
 /// The flags as they are typed.
 #[derive(Args)]
 struct RawServerFlags {
-    /// Cluster or plain port of any server, also as redis://:PASSWORD@HOST:PORT. Of several, separated by commas, one
-    /// that answers is used
+    /// Cluster or plain port of any server, also as redis[s]://USER:PASSWORD@HOST:PORT. Of several, separated by commas,
+    /// one that answers is used
     #[arg(long, value_name = "HOST:PORT", env = "CLOCKWISE_SERVER", hide_env_values = true)]
     #[arg(default_value = "127.0.0.1:7001", value_parser = ServerList::parse)]
     server: Vec<ServerList>,
     #[command(flatten)]
-    password: Password,
+    login: LoginFlags,
 }
 
 /// The server that a command talks to.
@@ -61,7 +118,9 @@ struct RawServerFlags {
 pub struct ServerFlags {
     /// `HOST:PORT`, or a comma-separated list, as [`connect`] takes it. It contains no password, so it is safe to print.
     pub server: String,
-    password: Password,
+    /// The database that the URL names. Only commands on keys select it.
+    pub database: Option<u8>,
+    login: LoginFlags,
 }
 
 impl Args for ServerFlags {
@@ -76,18 +135,26 @@ impl Args for ServerFlags {
 
 impl FromArgMatches for ServerFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<ServerFlags, clap::Error> {
-        let RawServerFlags { server, password } = RawServerFlags::from_arg_matches(matches)?;
-        let all = ServerList::join(server.into_iter().map(Ok)).map_err(|why| {
+        let RawServerFlags { server, login } = RawServerFlags::from_arg_matches(matches)?;
+        let mut all = ServerList::join(server.into_iter().map(Ok)).map_err(|why| {
             clap::Error::raw(clap::error::ErrorKind::ValueValidation, format!("--server: {why}\n"))
         })?;
         let is_flag = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
-        // The password of a URL wins, unless the URL is from the environment and a flag gives another.
-        let overruled = !is_flag("server") && (is_flag("password") || is_flag("password_file"));
-        let of_url = all
-            .password
-            .filter(|_| !overruled)
-            .map(|text| Password { password: Some(text), password_file: None });
-        Ok(ServerFlags { server: all.servers.join(","), password: of_url.unwrap_or(password) })
+        // User and password of a URL win, unless the URL is from the environment and a flag gives another.
+        if !is_flag("server") {
+            if is_flag("password") || is_flag("password_file") {
+                all.password = None;
+            }
+            // The password in the URL is that of the URL's user.
+            if is_flag("user") && login.user.as_deref() != Some(all.user.as_deref().unwrap_or("default")) {
+                (all.user, all.password) = (None, None);
+            }
+        }
+        Ok(ServerFlags {
+            server: all.servers.join(","),
+            database: all.database,
+            login: login.overruled_by(&all),
+        })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -96,9 +163,9 @@ impl FromArgMatches for ServerFlags {
 }
 
 impl ServerFlags {
-    /// The password, if there is one.
-    pub fn password(&self) -> io::Result<Option<String>> {
-        self.password.read()
+    /// How to connect and log in. Reads the files that the flags name.
+    pub fn credentials(&self) -> CommandResult<Credentials> {
+        self.login.read()
     }
 
     /// The address, for a command that targets one specific server. Fails for a list, where any server might answer.
@@ -114,12 +181,20 @@ impl ServerFlags {
 
     /// Asks the server who the members of its cluster are.
     pub fn members(&self) -> CommandResult<Members> {
-        Ok(Members::of(&self.server, self.password()?)?)
+        Ok(Members::of(&self.server, self.credentials()?)?)
     }
 
     /// Connects to the server, or to one of the list. [`Client::address`] says which.
     pub fn connect(&self) -> CommandResult<Client> {
-        Ok(connect(&self.server, self.password()?.as_deref())?)
+        Ok(connect(&self.server, &self.credentials()?)?)
+    }
+
+    /// Like [`connect`](ServerFlags::connect), and selects the database. For commands on keys.
+    pub fn connect_to_database(&self) -> CommandResult<Client> {
+        Ok(connect(
+            &self.server,
+            &Credentials { database: self.database.unwrap_or(0), ..self.credentials()? },
+        )?)
     }
 }
 
@@ -131,27 +206,27 @@ const WARN_AFTER: Duration = Duration::from_secs(2);
 /// Flags that name all servers of a cluster.
 #[derive(Args)]
 pub struct AllServers {
-    /// Cluster or plain port of every server, also as redis://:PASSWORD@HOST:PORT. Separate them by commas, or repeat the
-    /// flag
+    /// Cluster or plain port of every server, also as redis[s]://USER:PASSWORD@HOST:PORT. Separate them by commas, or
+    /// repeat the flag
     #[arg(long = "server", value_name = "HOST:PORT", required = true, num_args = 1.., value_parser = ServerList::parse)]
     servers: Vec<ServerList>,
     /// How long to wait for servers that are still starting, such as 2m
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_ms)]
     timeout_ms: u64,
     #[command(flatten)]
-    password: Password,
+    login: LoginFlags,
 }
 
 impl AllServers {
     /// Connects to each server as soon as it answers, and asks for its identity.
     pub fn contact(self) -> CommandResult<Vec<Contact>> {
-        let ServerList { servers, password } = ServerList::join(self.servers.into_iter().map(Ok))?;
-        let password = if password.is_some() { password } else { self.password.read()? };
+        let all = ServerList::join(self.servers.into_iter().map(Ok))?;
+        let credentials = self.login.overruled_by(&all).read()?;
         let (began, limit) = (Instant::now(), Duration::from_millis(self.timeout_ms));
         let contact = |server: &String| {
             let mut warned = false;
             loop {
-                let error = match Contact::open(server, password.as_deref()) {
+                let error = match Contact::open(server, &credentials) {
                     Err(error) if error.kind == ErrorKind::Unavailable => error,
                     result => return Ok(result?),
                 };
@@ -166,7 +241,7 @@ impl AllServers {
                 sleep(RETRY);
             }
         };
-        servers.iter().map(contact).collect()
+        all.servers.iter().map(contact).collect()
     }
 }
 

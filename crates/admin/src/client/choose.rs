@@ -2,7 +2,8 @@
 
 use super::{Client, unreachable};
 use crate::{
-    error::{Result, bail, err},
+    Credentials,
+    error::{ErrorKind, Result, bail, err},
     view::Identified,
 };
 use std::{
@@ -20,10 +21,10 @@ const ANSWER_MS: u64 = clockwise_core::limits::MAX_TIMEOUT_MS + 2_000;
 const GRACE: Duration = Duration::from_millis(300);
 
 /// Connects to a server, or to one of several that are separated by commas.
-pub fn connect(server: &str, password: Option<&str>) -> Result<Client> {
+pub fn connect(server: &str, credentials: &Credentials) -> Result<Client> {
     let client = match server.contains(',') {
-        true => choose(server, identify_all(server, password))?,
-        false => Client::connect(server, password, Duration::from_millis(CONNECT_MS))?,
+        true => choose(server, identify_all(server, credentials))?,
+        false => Client::open(server, credentials, Duration::from_millis(CONNECT_MS))?,
     };
     client.wait_up_to(Duration::from_millis(ANSWER_MS))
 }
@@ -31,13 +32,13 @@ pub fn connect(server: &str, password: Option<&str>) -> Result<Client> {
 type Greeting = Result<(Client, Identified)>;
 
 /// Sends `CW.IDENTIFY` to all servers of a list concurrently. Returns the answers in the order of the list.
-fn identify_all(list: &str, password: Option<&str>) -> Vec<Greeting> {
+fn identify_all(list: &str, credentials: &Credentials) -> Vec<Greeting> {
     let (send, arrived) = mpsc::channel();
     let mut answers: Vec<(usize, Greeting)> = Vec::new();
     for (at, address) in list.split(',').enumerate() {
-        let (send, server, password) = (send.clone(), address.to_owned(), password.map(str::to_owned));
+        let (send, server, credentials) = (send.clone(), address.to_owned(), credentials.clone());
         let ask = move || {
-            let client = Client::connect(&server, password.as_deref(), Duration::from_millis(CONNECT_MS));
+            let client = Client::open(&server, &credentials, Duration::from_millis(CONNECT_MS));
             // The receiver is gone if the caller has already chosen another server.
             let _ = send.send((at, client.and_then(Client::identified)));
         };
@@ -83,7 +84,9 @@ fn choose(list: &str, answers: Vec<Greeting>) -> Result<Client> {
     for answer in answers {
         match answer {
             Ok(server) => up.push(server),
-            Err(error) if error.reply().is_some() => refusal = refusal.or(Some(error)),
+            Err(error) if error.reply().is_some() || error.kind == ErrorKind::Tls => {
+                refusal = refusal.or(Some(error))
+            }
             Err(error) => reasons.push(error.to_string()),
         }
     }

@@ -1,8 +1,8 @@
-//! Asks the HTTP listener of a server about its health.
+//! Asks the HTTP listener of a server about its health. These routes answer without TLS and without a login on every server.
 
-use super::open_socket;
+use super::socket::Socket;
 use std::{
-    io::{self, Read, Write},
+    io::{self, Read},
     time::Duration,
 };
 
@@ -31,8 +31,8 @@ pub fn is_safe_to_stop(http: &str, timeout: Duration) -> io::Result<Result<(), S
 }
 
 fn ask(http: &str, path: &str, timeout: Duration) -> io::Result<Result<(), String>> {
-    let mut stream = open_socket(http, timeout)?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n")?;
+    let mut stream = Socket::open(http, None, timeout)?;
+    stream.send(format!("GET {path} HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n").as_bytes())?;
     let mut answer = String::new();
     stream.take(ANSWER_BYTES).read_to_string(&mut answer)?;
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));

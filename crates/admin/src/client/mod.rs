@@ -5,6 +5,8 @@
 mod choose;
 mod health;
 mod json;
+mod login;
+mod socket;
 
 #[cfg(test)]
 mod tests;
@@ -14,16 +16,18 @@ pub use health::{has_quorum, is_ready, is_safe_to_stop};
 pub use json::to_json;
 
 use crate::{
+    Credentials,
     error::{Error, ErrorKind, Result, err},
     view::{ChangeView, Identified, StatusView},
 };
 use bytes::BytesMut;
+use clockwise_tls::client::{Connector, explain};
 use clockwise_wire::resp::{Reply, ReplyParser, encode_command};
 use serde::de::DeserializeOwned;
+use socket::Socket;
 use std::{
     fmt,
-    io::{self, Read, Write},
-    net::{TcpStream, ToSocketAddrs},
+    io::{self, Read},
     time::Duration,
 };
 
@@ -34,27 +38,25 @@ const READ_BYTES: usize = 16 * 1024;
 #[derive(Debug)]
 pub struct Client {
     address: String,
-    stream: TcpStream,
+    socket: Socket,
     parser: ReplyParser,
     input: BytesMut,
 }
 
 impl Client {
-    /// Connects, and authenticates if there is a password. Each step takes up to `timeout`.
+    /// Connects and logs in. Each step takes up to `timeout`.
+    pub fn open(address: &str, credentials: &Credentials, timeout: Duration) -> Result<Client> {
+        login::open(address, credentials, timeout)
+    }
+
+    /// Like [`open`](Client::open), in plain text and as the user `default`.
     pub fn connect(address: &str, password: Option<&str>, timeout: Duration) -> Result<Client> {
-        let open = || {
-            let stream = open_socket(address, timeout)?;
-            stream.set_nodelay(true)?;
-            stream.set_write_timeout(Some(timeout)).map(|()| stream)
-        };
-        let stream = open().map_err(|error| unreachable(address, &error))?;
-        let (address, parser, input) = (address.to_owned(), ReplyParser::new(), BytesMut::new());
-        let mut client = Client { address, stream, parser, input };
-        match password {
-            Some(password) => client.call(&[b"HELLO", b"3", b"AUTH", b"default", password.as_bytes()])?,
-            None => client.call(&[b"HELLO", b"3"])?,
-        };
-        Ok(client)
+        Client::open(address, &Credentials::with_password(password), timeout)
+    }
+
+    fn dial(address: &str, tls: Option<&Connector>, timeout: Duration) -> Result<Client> {
+        let socket = Socket::open(address, tls, timeout).map_err(|error| unreachable(address, &error))?;
+        Ok(Client { address: address.to_owned(), socket, parser: ReplyParser::new(), input: BytesMut::new() })
     }
 
     /// The address of the server.
@@ -89,7 +91,7 @@ impl Client {
 
     /// Changes how long to wait for an answer.
     pub fn wait_up_to(self, timeout: Duration) -> Result<Client> {
-        self.stream.set_read_timeout(Some(timeout)).map_err(|error| self.broken(error))?;
+        self.socket.tcp().set_read_timeout(Some(timeout)).map_err(|error| self.broken(error))?;
         Ok(self)
     }
 
@@ -97,7 +99,7 @@ impl Client {
     pub fn call(&mut self, arguments: &[&[u8]]) -> Result<Reply> {
         let mut command = Vec::new();
         encode_command(&mut command, arguments);
-        self.stream.write_all(&command).map_err(|error| self.broken(error))?;
+        self.socket.send(&command).map_err(|error| self.broken(error))?;
         loop {
             if self.input.starts_with(b"HTTP/") {
                 return Err(self
@@ -121,7 +123,7 @@ impl Client {
 
     fn fill(&mut self) -> Result<()> {
         let mut chunk = [0; READ_BYTES];
-        match self.stream.read(&mut chunk) {
+        match self.socket.read(&mut chunk) {
             Ok(0) => Err(self.broken(io::Error::new(io::ErrorKind::UnexpectedEof, "the server hung up"))),
             Ok(count) => {
                 self.input.extend_from_slice(&chunk[..count]);
@@ -144,24 +146,10 @@ impl Client {
     }
 }
 
-/// Tries every address of a host name.
-fn open_socket(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-    if port.is_none() || address.contains('/') {
-        let why = "write HOST:PORT, such as 127.0.0.1:7001";
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
-    }
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for candidate in address.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&candidate, timeout) {
-            Ok(stream) => return stream.set_read_timeout(Some(timeout)).map(|()| stream),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
-}
-
 fn unreachable(address: &str, error: &io::Error) -> Error {
+    if let Some(why) = explain(error) {
+        return err!(Tls, "{address}: {why}");
+    }
     let advice = match error.kind() {
         io::ErrorKind::ConnectionRefused => ": no server listens there",
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {

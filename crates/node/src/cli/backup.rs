@@ -11,6 +11,7 @@ use clockwise::{
     folder::{Copied, NewFolder, Problem, damage, kept, last_backup},
 };
 use clockwise_admin::{
+    Credentials,
     backup::{BackupSource, Checkpoint, RETRY, Release, checkpoint},
     client::connect,
     hex::hex,
@@ -54,12 +55,12 @@ impl Backup {
     /// Backs up one server, or all.
     pub fn run(self) -> CommandResult {
         local_folder(&self.to)?;
-        let password = self.server.password()?;
+        let credentials = self.server.credentials()?;
         let taken = match self.all {
-            true => self.take_all(password.as_deref())?,
+            true => self.take_all(&credentials)?,
             false => vec![take(
                 BackupSource { address: self.server.one()?.to_owned(), expected: None },
-                password.as_deref(),
+                &credentials,
             )],
         };
         let (mut failed, mut newest) = (false, None::<Layout>);
@@ -81,12 +82,12 @@ impl Backup {
 
     /// Takes the snapshots of all members before any is copied, so that they are close in time. Retries if the layout
     /// changes in between. Members are taken in the order of their numbers, so two concurrent backups cannot deadlock.
-    fn take_all(&self, password: Option<&str>) -> CommandResult<Vec<Taken>> {
+    fn take_all(&self, credentials: &Credentials) -> CommandResult<Vec<Taken>> {
         let mut client = self.server.connect()?;
         let mut sources = BackupSource::members(client.status()?)?;
         let mut attempts = 1;
         loop {
-            let taken: Vec<Taken> = sources.into_iter().map(|source| take(source, password)).collect();
+            let taken: Vec<Taken> = sources.into_iter().map(|source| take(source, credentials)).collect();
             if are_of_one_layout(&taken) || attempts == BACKUP_ATTEMPTS {
                 return Ok(taken);
             }
@@ -99,7 +100,7 @@ impl Backup {
                 members.iter().any(|member| source.is_node(&member.node.to_string()))
             };
             if let Some(source) = sources_up.find(stays) {
-                client = connect(&source.address, password)?;
+                client = connect(&source.address, credentials)?;
             }
             drop(taken);
             attempts += 1;
@@ -132,8 +133,8 @@ impl Backup {
     }
 }
 
-fn take(source: BackupSource, password: Option<&str>) -> Taken {
-    let snapshot = Snapshot::take(&source, password);
+fn take(source: BackupSource, credentials: &Credentials) -> Taken {
+    let snapshot = Snapshot::take(&source, credentials);
     (source, snapshot)
 }
 
@@ -175,9 +176,9 @@ struct Snapshot {
 impl Snapshot {
     /// Waits for other backups of the server, and takes a snapshot during which the epoch does not change. Otherwise the
     /// snapshot's layout could name slots that its data lacks.
-    fn take(source: &BackupSource, password: Option<&str>) -> CommandResult<Snapshot> {
+    fn take(source: &BackupSource, credentials: &Credentials) -> CommandResult<Snapshot> {
         // The server answers only when all shards have written their in-memory data to disk.
-        let mut client = source.connect(password, Duration::from_millis(2 * BACKUP_MS))?;
+        let mut client = source.connect(credentials, Duration::from_millis(2 * BACKUP_MS))?;
         let on_wait = || out::complain(&format!("{}: waiting for another backup to end", source.address));
         let mut answer = checkpoint(&mut client, on_wait)?;
         let mut release = Release(client);

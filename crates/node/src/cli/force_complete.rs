@@ -28,7 +28,7 @@ pub struct ForceComplete {
 impl ForceComplete {
     /// Sends the command to the server.
     pub fn run(self) -> CommandResult {
-        let mut client = connect(self.server.one()?, self.server.password()?.as_deref())?;
+        let mut client = connect(self.server.one()?, &self.server.credentials()?)?;
         let status = client.status()?;
         client.call(&[b"CW.FORCE-COMPLETE", self.slot.as_bytes()])?;
         let place = status.name().zip(status.identity.cluster.as_ref());

@@ -108,7 +108,7 @@ pub struct Del {
 impl Get {
     /// Reads and prints.
     pub fn run(self) -> CommandResult {
-        let mut client = self.server.connect()?;
+        let mut client = self.server.connect_to_database()?;
         let mut command = vec!["CW.GET".to_owned(), self.key];
         self.request.options("R", self.r, &mut command);
         let reply = client.call_words(&command)?;
@@ -143,7 +143,7 @@ impl Put {
                 value
             }
         };
-        let mut client = self.server.connect()?;
+        let mut client = self.server.connect_to_database()?;
         let causal = self.causal || self.context.is_some();
         let mut rest = Vec::from_iter(option("PX", self.ttl_ms));
         if causal {
@@ -164,7 +164,7 @@ impl Put {
 impl Del {
     /// Deletes.
     pub fn run(self) -> CommandResult {
-        let mut client = self.server.connect()?;
+        let mut client = self.server.connect_to_database()?;
         let mut command = vec!["DEL".to_owned(), self.key];
         if let Some(token) = self.context {
             command[0] = "CW.DEL".to_owned();

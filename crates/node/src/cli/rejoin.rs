@@ -46,7 +46,7 @@ impl Rejoin {
         if self.if_lost && folder::may_rejoin(&self.data).is_err_and(has_data) {
             return out::done(format!("nothing to do: {} has data", self.data.display()));
         }
-        let mut lost = match LostMember::find(&self.server.server, self.server.password()?, &self.member) {
+        let mut lost = match LostMember::find(&self.server.server, self.server.credentials()?, &self.member) {
             Err(why) if self.if_lost && why.kind == ErrorKind::NotFound => {
                 return out::done(format!("nothing to do: {why}"));
             }

@@ -32,9 +32,9 @@ pub struct Status {
 impl Status {
     /// Asks one server, then all members that it names.
     pub fn run(self) -> CommandResult {
-        let password = self.server.password()?;
-        let (address, first) = ask_first(&self.server.server, password.as_deref())?;
-        let survey = Survey::around(first, password.as_deref());
+        let credentials = self.server.credentials()?;
+        let (address, first) = ask_first(&self.server.server, &credentials)?;
+        let survey = Survey::around(first, &credentials);
         let findings = Findings::of(&survey);
         if self.json {
             out::line(serde_json::to_string_pretty(&as_json(&address, &survey, &findings))?)?;

@@ -7,6 +7,7 @@ use crate::{
 use clap::{Args, ValueEnum};
 use clockwise::settings::parse_ms;
 use clockwise_admin::{
+    Credentials,
     error::ErrorKind,
     findings::{no_quorum, not_ready, unhealthy, unsafe_to_stop, unstable},
     survey::{Survey, ask_first},
@@ -72,12 +73,12 @@ impl Wait {
         if matches!(state, Goal::Ready | Goal::Quorum | Goal::SafeToStop) {
             server.one()?;
         }
-        let password = server.password()?;
+        let credentials = server.credentials()?;
         let (began, limit) = (Instant::now(), Duration::from_millis(timeout_ms));
         // Poll in another thread, so that a frozen server cannot delay this thread beyond the timeout.
         let (sender, probes) = mpsc::sync_channel(0);
         thread::Builder::new().name("ask".to_owned()).spawn(move || {
-            while sender.send(probe(state, &server, password.as_deref())).is_ok() {
+            while sender.send(probe(state, &server, &credentials)).is_ok() {
                 thread::sleep(POLL);
             }
         })?;
@@ -96,8 +97,8 @@ impl Wait {
     }
 }
 
-fn probe(state: Goal, server: &ServerFlags, password: Option<&str>) -> Probe {
-    let first = match ask_first(&server.server, password) {
+fn probe(state: Goal, server: &ServerFlags, credentials: &Credentials) -> Probe {
+    let first = match ask_first(&server.server, credentials) {
         Ok((_, first)) => first,
         Err(error) if error.kind == ErrorKind::Unavailable => return Probe::NotYet(error.message),
         Err(error) if error.message.contains("max number of clients") => return Probe::NotYet(error.message),
@@ -106,9 +107,9 @@ fn probe(state: Goal, server: &ServerFlags, password: Option<&str>) -> Probe {
     let why = match state {
         Goal::Ready => not_ready(&first.view),
         Goal::Quorum => not_ready(&first.view).or_else(|| no_quorum(&first.view)),
-        Goal::Healthy => unhealthy(&Survey::around(first, password)),
-        Goal::Stable => unstable(&Survey::around(first, password)),
-        Goal::SafeToStop => unsafe_to_stop(&Survey::around(first, password)),
+        Goal::Healthy => unhealthy(&Survey::around(first, credentials)),
+        Goal::Stable => unstable(&Survey::around(first, credentials)),
+        Goal::SafeToStop => unsafe_to_stop(&Survey::around(first, credentials)),
     };
     why.map_or(Probe::Reached, Probe::NotYet)
 }

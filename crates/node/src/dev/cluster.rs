@@ -8,6 +8,7 @@ use super::{
 use crate::out::CommandResult;
 use clockwise::{folder, stderr};
 use clockwise_admin::{
+    Credentials,
     client::{Client, has_quorum, is_ready},
     contacts::Contact,
     init::initialise,
@@ -76,7 +77,8 @@ impl<'a> DevCluster<'a> {
         let lost = self.lost(&identified)?;
         // If all running servers already belong to a cluster, skip `init`: the cluster works without the servers that fail to start.
         if lost.is_empty() && identified[..first].iter().flatten().any(|server| server.cluster.is_none()) {
-            let contact = |server| Contact::open(&address(server), self.plan.password());
+            let contact =
+                |server| Contact::open(&address(server), &Credentials::with_password(self.plan.password()));
             let mut contacts: Vec<Contact> =
                 self.servers[..first].iter().map(contact).collect::<Result<_, _>>()?;
             initialise(&mut contacts, &Replicas::InAll(self.plan.shape.replicas))?;

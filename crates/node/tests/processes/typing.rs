@@ -60,7 +60,7 @@ fn mistakes_on_the_command_line_do_not_repeat_secrets() {
     for (words, why) in [
         ("status --server redis://:sesame@db1", "redis://***@db1"),
         ("status --server=:sesame@db1:7001", "***@db1:7001"),
-        ("status --server rediss://:sesame@db1:7001", "no TLS"),
+        ("status --server rediss://:sesame@db1:7001/16", "0 to 15"),
         ("status redis://:sesame@db1:7001", "unexpected argument"),
         ("redis://:sesame@db1:7001", "unrecognized subcommand"),
         ("init --server redis://db1:7001?password=sesame", "after `?`"),

@@ -5,6 +5,7 @@
 
 use crate::{server::ServerHandle, settings::Settings};
 use clockwise_admin::{
+    Credentials,
     change::{ChangeRequest, plan, propose},
     error::{Error, ErrorKind, Result},
     hex::hex,
@@ -30,7 +31,7 @@ pub(super) struct ClusterAccess {
     server: ServerHandle,
     /// The cluster port that this server advertises.
     address: String,
-    password: Option<String>,
+    credentials: Credentials,
 }
 
 impl ClusterAccess {
@@ -38,7 +39,7 @@ impl ClusterAccess {
         ClusterAccess {
             server,
             address: settings.advertise.cluster.clone(),
-            password: settings.password.clone(),
+            credentials: Credentials::with_password(settings.password.as_deref()),
         }
     }
 
@@ -51,7 +52,7 @@ impl ClusterAccess {
             );
             return Err(Error { kind: ErrorKind::WrongServer, message });
         }
-        Members::of(address, self.password.clone())
+        Members::of(address, self.credentials.clone())
     }
 
     /// Begins to add new servers and to remove members.
@@ -104,9 +105,6 @@ impl ClusterAccess {
                 Some(_) => member.map_or(Relation::Former, |member| Relation::Member(member.number)),
             }
         };
-        identify_each(addresses, self.password.as_deref())
-            .into_iter()
-            .map(|server| server.map(relation))
-            .collect()
+        identify_each(addresses, &self.credentials).into_iter().map(|server| server.map(relation)).collect()
     }
 }
