@@ -9,7 +9,7 @@ use crate::{
     shared::Shared,
     transport::Transport,
 };
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BytesMut};
 use clockwise_core::ids::MemberNumber;
 use std::{
     collections::VecDeque,
@@ -89,7 +89,7 @@ impl Delayed {
     fn fill(&mut self) {
         while self.end.is_none() && self.waiting.has_space() {
             self.waiting.bytes.reserve(PEER_READ_BYTES);
-            match self.reader.try_read(&mut (&mut self.waiting.bytes).limit(PEER_READ_BYTES)) {
+            match self.reader.try_read_at_most(&mut self.waiting.bytes, PEER_READ_BYTES) {
                 Ok(0) => self.end = Some(Ok(0)),
                 Ok(bytes) => self.waiting.note(Instant::now() + self.delay, bytes),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,

@@ -35,8 +35,8 @@ pub(crate) async fn accept(shard: ClientsRef, listener: TcpListener, port: Port)
         // This fails only if the client has already disconnected.
         let Ok(transport) = sockets::prepare(&stream).map(|()| Transport::new(stream)) else { continue };
         if !shared.admit_client(transport.file_number()) {
-            // The text is the one that Redis sends. A failed write means that the client has already disconnected.
-            let _ = transport.try_write(format!("-{TOO_MANY}\r\n").as_bytes());
+            // The text is the one that Redis sends.
+            transport.write_and_finish(format!("-{TOO_MANY}\r\n").as_bytes());
             continue;
         }
         let Ok(socket) = transport.detach() else {

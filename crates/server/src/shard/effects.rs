@@ -181,9 +181,7 @@ impl EventLoop<'_> {
     /// Writes many outputs in one system call, if that is possible. [`EventLoop::write`] must follow for each.
     fn write_batches(&mut self, mut writers: impl Iterator<Item = Writer>) {
         while self.io.ring.is_available() {
-            let has_bytes = |writer: &Writer| {
-                self.output(*writer).is_some_and(|output| !output.blocked && output.waiting() > 0)
-            };
+            let has_bytes = |writer: &Writer| self.output(*writer).is_some_and(Output::prepare_batch);
             let batch: SmallVec<[Writer; BATCH_CALLS]> =
                 writers.by_ref().filter(has_bytes).take(BATCH_CALLS).collect();
             if batch.len() < 2 {
