@@ -149,6 +149,11 @@ pub(crate) fn is(argument: &[u8], word: &str) -> bool {
     argument.eq_ignore_ascii_case(word.as_bytes())
 }
 
+/// Whether an argument from index `first` on is this word, in any case.
+pub(crate) fn has_word(args: &Args, first: usize, word: &str) -> bool {
+    args.iter().skip(first).any(|argument| is(argument, word))
+}
+
 /// Records an option. It may be repeated, but a different option is an error, because the two exclude each other.
 pub(crate) fn exclusive_option<T: PartialEq>(before: Option<T>, now: T) -> Result<Option<T>, WireError> {
     if before.is_some_and(|before| before != now) { Err(syntax()) } else { Ok(Some(now)) }

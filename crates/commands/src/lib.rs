@@ -70,4 +70,4 @@ pub use steps::{
     rename::Rename,
     watched::{Observation, Watch, Watched, watched_bytes},
 };
-pub use table::{COMMANDS, all_specs, describe::write_help, find};
+pub use table::{COMMANDS, all_specs, describe::write_help, find, resolve};

@@ -2,7 +2,7 @@
 
 use crate::{
     Change, Command, Draft, FieldOp, FieldStep, Overflow,
-    args::{LimitedArgs, Params, is, syntax},
+    args::{LimitedArgs, Params, has_word, is, syntax},
     command::row::*,
     limits::CHANGES,
 };
@@ -23,6 +23,10 @@ pub(crate) static BITFIELD: CommandSpec = write("bitfield", Group::Bitmap, &[Den
     .docs("3.2.0", "Reads and changes numbers in the bits of a value")
     .complexity("O(1) for each subcommand")
     .key_flags(&[Rw, Access, Update, Variable])
+    .flags_by_key(|args, _| {
+        let writes = has_word(args, 2, "set") || has_word(args, 2, "incrby");
+        if writes { &[Rw, Access, Update] } else { &[Ro, Access] }
+    })
     .parse(|args| parse_bitfield(args, false));
 
 pub(crate) static BITFIELD_RO: CommandSpec =

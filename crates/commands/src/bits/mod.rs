@@ -175,6 +175,7 @@ pub(crate) static BITOP: CommandSpec = write("bitop", Group::Bitmap, &[DenyOom],
     .complexity("O(N) for N bytes")
     .key_range(2, -1, 1)
     .key_flags(&[Ow, Update])
+    .flags_by_key(|_, index| if index == 2 { &[Ow, Update] } else { &[Ro, Access] })
     .parse(parse_bitop);
 
 fn parse_bitop(args: &Args) -> Result<Command, WireError> {

@@ -6,7 +6,7 @@
 pub(crate) use super::attributes::{Category, Flag::*, Group, KeyFlag::*, Tip::*};
 pub(crate) use crate::{CommandSpec, Metric};
 
-use super::{Handler, ParseFn, ReadFn, WriteFn};
+use super::{Handler, ParseFn, ReadFn, WriteFn, spec::KeyFlagsFn};
 use crate::{Flag, KeyFlag, Tip, args::syntax};
 
 /// The flags of most commands for operators.
@@ -33,6 +33,7 @@ pub(crate) const fn command(name: &'static str, group: Group, flags: &[Flag]) ->
         },
         tips: &[],
         key_flags: &[],
+        flags_by_key: None,
         summary: "",
         syntax: "",
         group,
@@ -97,6 +98,8 @@ impl CommandSpec {
         key_range(first: i64, last: i64, step: i64) { first, last, step }
         counted_keys(index: usize) { counted_keys: Some(index) }
         key_flags(key_flags: &'static [KeyFlag]) { key_flags }
+        /// The flags of the key in one argument, if they are not always `key_flags`. Access rules follow them.
+        flags_by_key(function: KeyFlagsFn) { flags_by_key: Some(function) }
         /// Replaces the category of the group. Categories that follow from flags stay.
         categories(own_categories: &'static [Category]) { own_categories }
         tips(tips: &'static [Tip]) { tips }

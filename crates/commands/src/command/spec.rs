@@ -32,6 +32,8 @@ pub struct CommandSpec {
     pub tips: &'static [Tip],
     /// How the command uses its keys; empty if it has none.
     pub key_flags: &'static [KeyFlag],
+    /// For a command whose use of a key depends on the key's position or on other arguments.
+    pub(crate) flags_by_key: Option<KeyFlagsFn>,
     /// One line for people.
     pub summary: &'static str,
     /// Syntax of the arguments, for people.
@@ -113,6 +115,16 @@ impl CommandSpec {
 
     /// The keys of the command that begins with argument `at`.
     pub fn keys(&self, args: &Args, at: usize) -> Vec<Bytes> {
+        self.key_indices(args, at).filter_map(|index| args.bytes(index)).collect()
+    }
+
+    /// How the command in `args` uses the key in argument `index`.
+    pub fn flags_of_key(&self, args: &Args, index: usize) -> &'static [KeyFlag] {
+        self.flags_by_key.map_or(self.key_flags, |flags| flags(args, index))
+    }
+
+    /// The indices in `args` of the keys of the command that begins with argument `at`.
+    pub fn key_indices(&self, args: &Args, at: usize) -> impl Iterator<Item = usize> + use<> {
         let arguments = args.len() - at;
         let counted = self.counted_keys.map(|index| {
             let count = args.get(at + index).and_then(decimal::parse_i64).unwrap_or(0);
@@ -121,7 +133,7 @@ impl CommandSpec {
         let last = if self.last < 0 { arguments as i64 + self.last } else { self.last };
         let (first, last) = counted.unwrap_or((self.first, last));
         let indices = (first..=last.min(arguments as i64 - 1)).step_by(self.step.max(1) as usize);
-        indices.filter(|_| first > 0).filter_map(|index| args.bytes(at + index as usize)).collect()
+        indices.filter(move |_| first > 0).map(move |index| at + index as usize)
     }
 }
 
@@ -152,6 +164,7 @@ pub(crate) enum Handler {
 
 pub(crate) type ReadFn = fn(&Args, &Draft) -> Result<Reply, WireError>;
 pub(crate) type WriteFn = fn(&Args, &mut Draft) -> Result<Reply, WireError>;
+pub(crate) type KeyFlagsFn = fn(&Args, usize) -> &'static [KeyFlag];
 pub(crate) type ParseFn = fn(&Args) -> Result<Command, WireError>;
 
 /// A read of one key with its arguments.

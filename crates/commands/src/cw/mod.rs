@@ -4,7 +4,7 @@ pub(crate) mod admin;
 
 use crate::{
     Command, ConnectionCommand, Expiry, RequestOptions, SessionChange,
-    args::{LimitedArgs, Params, is, syntax},
+    args::{LimitedArgs, Params, has_word, is, syntax},
     command::row::*,
     expiry::Clause,
 };
@@ -35,7 +35,9 @@ pub(crate) static CW_SET: CommandSpec = write("cw.set", Group::String, &[DenyOom
          milliseconds|EXAT unix-seconds|PXAT unix-milliseconds] [TIMEOUT ms]",
     )
     .docs("0.1.0", "Writes a version that replaces exactly what its context covers")
-    .key_flags(&[Rw, Update])
+    .key_flags(&[Rw, Access, Update, Variable])
+    // A write with `IF` that fails answers the values of the key.
+    .flags_by_key(|args, _| if has_word(args, 3, "if") { &[Rw, Access, Update] } else { &[Rw, Update] })
     .not_redirected()
     .parse(parse_cw_set);
 
@@ -56,7 +58,8 @@ fn parse_cw_set(args: &Args) -> Result<Command, WireError> {
 pub(crate) static CW_DEL: CommandSpec = write("cw.del", Group::Generic, &[Fast], Metric::CwDel)
     .args(-2, "key [CONTEXT token] [IF] [W n|ONE|QUORUM|ALL] [STRICT|SLOPPY] [TIMEOUT ms]")
     .docs("0.1.0", "Deletes exactly the versions that its context covers")
-    .key_flags(&[Rm, Delete])
+    .key_flags(&[Rw, Access, Delete, Variable])
+    .flags_by_key(|args, _| if has_word(args, 2, "if") { &[Rw, Access, Delete] } else { &[Rm, Delete] })
     .not_redirected()
     .parse(parse_cw_del);
 
@@ -76,7 +79,6 @@ pub(crate) static CW_EXPLAIN: CommandSpec = readonly("cw.explain", Group::Generi
     .args(2, "key")
     .docs("0.1.0", "Answers slot and owners of a key, and what each of them holds")
     .complexity("O(N) for N owners")
-    .key_flags(&[Ro])
     .categories(&[])
     .tips(&[Nondeterministic])
     .not_redirected()

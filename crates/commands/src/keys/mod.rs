@@ -83,6 +83,7 @@ pub(crate) static COPY: CommandSpec = write("copy", Group::Generic, &[DenyOom], 
     .complexity("O(N) for N bytes")
     .key_range(1, 2, 1)
     .key_flags(&[Ro, Access])
+    .flags_by_key(|_, index| if index == 1 { &[Ro, Access] } else { &[Ow, Update] })
     .parse(parse_copy);
 
 pub(crate) static RENAME: CommandSpec = write("rename", Group::Generic, &[], Metric::Rename)
@@ -90,6 +91,7 @@ pub(crate) static RENAME: CommandSpec = write("rename", Group::Generic, &[], Met
     .docs("1.0.0", "Moves a value with its expiry to another key, in several steps")
     .key_range(1, 2, 1)
     .key_flags(&[Rw, Access, Update, Delete])
+    .flags_by_key(|_, index| if index == 1 { &[Rw, Access, Delete] } else { &[Ow, Update] })
     .parse(|args| parse_rename(args, false));
 
 pub(crate) static RENAMENX: CommandSpec = write("renamenx", Group::Generic, &[Fast], Metric::Rename)
@@ -97,6 +99,7 @@ pub(crate) static RENAMENX: CommandSpec = write("renamenx", Group::Generic, &[Fa
     .docs("1.0.0", "Moves a value to another key if that one does not exist, in several steps")
     .key_range(1, 2, 1)
     .key_flags(&[Rw, Access, Update, Delete])
+    .flags_by_key(|_, index| if index == 1 { &[Rw, Access, Delete] } else { &[Ow, Insert] })
     .parse(|args| parse_rename(args, true));
 
 pub(crate) static MOVE: CommandSpec = write("move", Group::Generic, &[Fast], Metric::Rename)

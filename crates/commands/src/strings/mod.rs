@@ -9,7 +9,7 @@ pub(crate) mod ranges;
 
 use crate::{
     Change, Command, Draft, Expiry, SetNew, SetReply, Steps,
-    args::{LimitedArgs, NOT_AN_INTEGER, Params, exclusive_option, is, syntax},
+    args::{LimitedArgs, NOT_AN_INTEGER, Params, exclusive_option, has_word, is, syntax},
     command::{row::*, wrong_arity},
     expiry::Clause,
     reply::{error, integer, ok},
@@ -40,6 +40,7 @@ pub(crate) static SET: CommandSpec = write("set", Group::String, &[DenyOom], Met
     )
     .docs("1.0.0", "Sets a key to a value, with or without an expiry")
     .key_flags(&[Rw, Access, Update, Variable])
+    .flags_by_key(|args, _| if has_word(args, 3, "get") { &[Rw, Access, Update] } else { &[Ow, Update] })
     .parse(parse_set);
 
 fn parse_set(args: &Args) -> Result<Command, WireError> {

@@ -212,7 +212,7 @@ impl Call {
 }
 
 /// The row of the command or subcommand, if it takes this many arguments. For `CLIENT HELP`, the row of `CLIENT`.
-pub(crate) fn resolve(args: &Args) -> Result<&'static CommandSpec, WireError> {
+pub fn resolve(args: &Args) -> Result<&'static CommandSpec, WireError> {
     let spec = find(args.get(0).unwrap_or_default()).ok_or_else(|| unknown_command(args))?;
     spec.check_arity(args.len())?;
     match args.get(1).filter(|_| !spec.subcommands.is_empty()) {

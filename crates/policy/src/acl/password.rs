@@ -1,0 +1,41 @@
+//! Passwords are kept as their SHA-256, as in Redis.
+
+use sha2::{Digest, Sha256};
+use std::fmt;
+use subtle::ConstantTimeEq;
+
+/// The SHA-256 of a password. Comparisons take constant time, and `Debug` does not show the hash.
+#[derive(Clone, Copy, Eq)]
+pub struct PasswordHash([u8; 32]);
+
+impl PasswordHash {
+    /// The hash of this password.
+    pub fn of(password: &[u8]) -> PasswordHash {
+        PasswordHash(Sha256::digest(password).into())
+    }
+
+    /// Reads 64 hex digits in lower case.
+    pub(super) fn from_hex(text: &[u8]) -> Option<PasswordHash> {
+        let digit = |byte: u8| b"0123456789abcdef".iter().position(|digit| *digit == byte);
+        let (pairs, []) = text.as_chunks::<2>() else { return None };
+        let bytes = pairs.iter().map(|[high, low]| u8::try_from(digit(*high)? << 4 | digit(*low)?).ok());
+        bytes.collect::<Option<Vec<u8>>>()?.try_into().ok().map(PasswordHash)
+    }
+
+    /// 64 hex digits, as in the rule `#hash`.
+    pub fn to_hex(&self) -> String {
+        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
+impl PartialEq for PasswordHash {
+    fn eq(&self, other: &PasswordHash) -> bool {
+        self.0.ct_eq(&other.0).into()
+    }
+}
+
+impl fmt::Debug for PasswordHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PasswordHash(redacted)")
+    }
+}

@@ -1,0 +1,315 @@
+//! One user: applies rules, checks commands against them, and writes them back as text.
+
+use super::{
+    catalog,
+    command_rights::CommandRights,
+    credentials::{Credentials, StartupPassword},
+    denial::Denial,
+    key_rights::{KeyAccess, Patterns},
+    limits::{COMMAND_RULES, PASSWORDS, PATTERNS},
+    password::PasswordHash,
+    rule::Rule,
+};
+use bytes::Bytes;
+use clockwise_commands::{CommandSpec, Flag, find, resolve};
+use clockwise_wire::resp::{Args, ReplyWriter};
+
+/// The user of a connection that has not logged in, and of `AUTH` without a name.
+pub const DEFAULT_USER: &[u8] = b"default";
+
+const AFTER_ALL_KEYS: &str = "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does \
+                              not have any effect. Try 'resetkeys' to start with an empty list of patterns";
+const AFTER_ALL_CHANNELS: &str = "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and \
+                                  does not have any effect. Try 'resetchannels' to start with an empty list of channels";
+
+/// A user with its passwords and rights.
+///
+/// Methods with the argument `startup` answer for a server whose start-up password has this hash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct User {
+    name: Bytes,
+    enabled: bool,
+    /// Only shown: `RESTORE` always checks its payload. `None` for a `default` that never had the rule.
+    sanitize_payload: Option<bool>,
+    pub(super) credentials: Credentials,
+    keys: Patterns,
+    channels: Patterns,
+    pub(super) commands: CommandRights,
+}
+
+impl User {
+    /// A user that is off, and has no password and no rights.
+    pub(super) fn new(name: &[u8]) -> User {
+        User { sanitize_payload: Some(true), ..User::without_flags(name) }
+    }
+
+    /// The user to which stored rules are applied.
+    pub(super) fn without_flags(name: &[u8]) -> User {
+        User {
+            name: Bytes::copy_from_slice(name),
+            enabled: false,
+            sanitize_payload: None,
+            credentials: Credentials::default(),
+            keys: Patterns::default(),
+            channels: Patterns::default(),
+            commands: CommandRights::default(),
+        }
+    }
+
+    /// A user with all rights and without a password, for a login that does not depend on the policy.
+    pub fn unrestricted(name: &[u8]) -> User {
+        let (keys, channels, commands) = (Patterns::ALL, Patterns::ALL, CommandRights::all(true));
+        User { enabled: true, keys, channels, commands, ..User::without_flags(name) }
+    }
+
+    /// The name.
+    pub fn name(&self) -> &Bytes {
+        &self.name
+    }
+
+    /// Whether the user is `on`. Connections of a user that is `off` go on, but no new one logs in.
+    pub fn is_enabled(&self) -> bool {
+        self.enabled
+    }
+
+    /// Whether any password is right. The user may be `off`.
+    pub fn is_nopass(&self, startup: Option<&PasswordHash>) -> bool {
+        self.credentials.is_nopass(startup)
+    }
+
+    /// Whether this is one of the passwords, in a time that does not depend on the answer. The user may be `off`.
+    pub fn has_password(&self, given: &PasswordHash, startup: Option<&PasswordHash>) -> bool {
+        self.credentials.hashes(startup).fold(false, |found, hash| found | (hash == *given))
+    }
+
+    /// Whether a client certificate with the user's name logs in: the user is `on`, has no password and is not `nopass`.
+    pub fn accepts_certificate(&self) -> bool {
+        self.enabled && self.credentials.is_empty()
+    }
+
+    /// Whether the user can log in with a password, and may change users.
+    pub fn is_administrator(&self) -> bool {
+        let may_set_users =
+            catalog::number(b"acl|setuser").is_some_and(|number| self.commands.allows(number, None));
+        self.enabled && !self.credentials.is_empty() && may_set_users
+    }
+
+    /// Whether the user may read and write every key.
+    pub fn may_use_all_keys(&self) -> bool {
+        self.keys.allows_all(KeyAccess::ReadWrite)
+    }
+
+    /// Whether the user may read every key.
+    pub fn may_read_all_keys(&self) -> bool {
+        self.keys.allows_all(KeyAccess::Read)
+    }
+
+    /// Whether no check can fail: the user may run every command on every key.
+    pub fn is_unrestricted(&self) -> bool {
+        self.may_use_all_keys() && self.commands.allows_all()
+    }
+
+    /// Whether the user may use a key. `key` is the client's key, without the prefix of a database.
+    #[inline]
+    pub fn may_use_key(&self, key: &[u8], access: KeyAccess) -> bool {
+        self.keys.allows(key, access)
+    }
+
+    /// Like [`Self::may_use_key`], with the denial.
+    pub fn check_key(&self, key: &[u8], access: KeyAccess) -> Result<(), Denial> {
+        if self.may_use_key(key, access) { Ok(()) } else { Err(Denial::Key(Bytes::copy_from_slice(key))) }
+    }
+
+    /// Checks that the user may run a command with any arguments.
+    pub fn check_command(&self, spec: &CommandSpec) -> Result<(), Denial> {
+        self.check_command_with(spec, None)
+    }
+
+    /// Checks that the user may run a command with this first argument, as the rule `+select|1` allows.
+    pub fn check_command_with(
+        &self,
+        spec: &CommandSpec,
+        first_argument: Option<&[u8]>,
+    ) -> Result<(), Denial> {
+        // Without `AUTH`, `HELLO`, `RESET` and `QUIT` a connection could not become another user.
+        if spec.has_flag(Flag::NoAuth) {
+            return Ok(());
+        }
+        let number = catalog::number(spec.name.as_bytes()).ok_or(Denial::Command(spec.name))?;
+        // The row of a command with subcommands stands for its `HELP`, unless the command runs alone.
+        let is_help = !spec.subcommands.is_empty() && (first_argument.is_some() || !spec.takes(1));
+        let number = number + usize::from(is_help);
+        match self.commands.allows(number, first_argument) {
+            true => Ok(()),
+            false => Err(Denial::Command(&catalog::entries()[number].name)),
+        }
+    }
+
+    /// Checks that the user may reach the database with this number: every user begins in 0, and any other database
+    /// needs the right to `SELECT` it.
+    pub fn check_database(&self, number: &[u8]) -> Result<(), Denial> {
+        match find(b"select") {
+            Some(select) if number != b"0" => self.check_command_with(select, Some(number)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks a whole command: its name, its keys, the database that it names, and the command inside `CW.ONCE`. An
+    /// unknown command and a wrong number of arguments pass, because the parser refuses them.
+    pub fn check(&self, args: &Args) -> Result<(), Denial> {
+        let Ok(spec) = resolve(args) else { return Ok(()) };
+        if spec.name != "cw.once" {
+            return self.check_resolved(spec, args);
+        }
+        self.check_command(spec)?;
+        let inner = args.tail(2);
+        resolve(&inner).map_or(Ok(()), |spec| self.check_resolved(spec, &inner))
+    }
+
+    fn check_resolved(&self, spec: &CommandSpec, args: &Args) -> Result<(), Denial> {
+        self.check_command_with(spec, args.get(1))?;
+        if !self.keys.all {
+            for index in spec.key_indices(args, 0) {
+                let access = KeyAccess::of(spec.flags_of_key(args, index));
+                self.check_key(args.get(index).unwrap_or_default(), access)?;
+            }
+        }
+        match spec.name {
+            "move" => self.check_database(args.get(2).unwrap_or_default()),
+            "copy" => (args.iter().zip(args.iter().skip(1)).skip(3))
+                .filter(|(option, _)| option.eq_ignore_ascii_case(b"db"))
+                .try_for_each(|(_, number)| self.check_database(number)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Applies one rule. The error is the reason, in the words of Redis.
+    pub(super) fn apply(&mut self, rule: &Rule) -> Result<(), &'static str> {
+        let all_or_none = |all: bool| if all { Patterns::ALL } else { Patterns::default() };
+        match rule {
+            Rule::Enabled(enabled) => self.enabled = *enabled,
+            Rule::SanitizePayload(sanitize) => self.sanitize_payload = Some(*sanitize),
+            Rule::AddPassword(hash) => self.credentials.add(*hash),
+            Rule::RemovePassword { hash, is_startup } => {
+                if !self.credentials.remove(*hash, *is_startup) {
+                    return Err("The password you are trying to remove from the user does not exist");
+                }
+            }
+            Rule::NoPass => self.credentials = Credentials { nopass: true, ..Credentials::default() },
+            Rule::ResetPasswords => self.credentials = Credentials::default(),
+            Rule::Startup(_) if self.name != DEFAULT_USER => {
+                return Err("Only the 'default' user can have the start-up password");
+            }
+            Rule::Startup(startup) => (self.credentials.startup, self.credentials.nopass) = (*startup, false),
+            Rule::AllKeys(all) => self.keys = all_or_none(*all),
+            Rule::Keys(..) if self.keys.all => return Err(AFTER_ALL_KEYS),
+            Rule::Keys(pattern, access) => self.keys.add(pattern, *access),
+            Rule::AllChannels(all) => self.channels = all_or_none(*all),
+            Rule::Channels(_) if self.channels.all => return Err(AFTER_ALL_CHANNELS),
+            Rule::Channels(pattern) => self.channels.add(pattern, KeyAccess::ReadWrite),
+            Rule::AllCommands(allows) => self.commands = CommandRights::all(*allows),
+            Rule::Command(rule) => self.commands.apply(rule),
+            Rule::Reset => *self = User::new(&self.name),
+            Rule::Nothing => {}
+        }
+        Ok(())
+    }
+
+    /// The reply to a change that leaves the user too large.
+    pub(super) fn check_limits(&self) -> Result<(), String> {
+        let (most, what) = match () {
+            () if self.credentials.passwords.len() > PASSWORDS => (PASSWORDS, "passwords"),
+            () if self.keys.is_too_long() => (PATTERNS, "key patterns"),
+            () if self.channels.is_too_long() => (PATTERNS, "channel patterns"),
+            () if self.commands.rule_count() > COMMAND_RULES => (COMMAND_RULES, "rules about commands"),
+            () => return Ok(()),
+        };
+        Err(format!("ERR A user may have at most {most} {what}"))
+    }
+
+    fn flags(&self, nopass: bool) -> Vec<Vec<u8>> {
+        let flags = [
+            Some(Rule::Enabled(self.enabled)),
+            nopass.then_some(Rule::NoPass),
+            self.sanitize_payload.map(Rule::SanitizePayload),
+        ];
+        flags.iter().flatten().map(Rule::shown).collect()
+    }
+
+    /// The rules about keys, such as `~cart:*` and `%R~price:*`.
+    pub fn key_rules(&self) -> Vec<Vec<u8>> {
+        let patterns = self.keys.list.iter().map(|(pattern, access)| [access.prefix(), pattern].concat());
+        if self.keys.all { vec![b"~*".to_vec()] } else { patterns.collect() }
+    }
+
+    fn channel_rules(&self) -> Vec<Vec<u8>> {
+        let patterns = self.channels.list.iter().map(|(pattern, _)| [b"&", &pattern[..]].concat());
+        if self.channels.all { vec![b"&*".to_vec()] } else { patterns.collect() }
+    }
+
+    /// The rules that make this user from one without flags. They do not depend on a server.
+    pub(super) fn stored_rules(&self) -> Vec<Vec<u8>> {
+        let Credentials { nopass, passwords, startup } = &self.credentials;
+        let mut words = self.flags(*nopass);
+        words.extend(passwords.iter().map(hash_rule));
+        words.extend((*startup != StartupPassword::Unused).then(|| Rule::Startup(*startup).shown()));
+        // `~*` would be read back as `allkeys`, which no other pattern may follow.
+        let exact = |rule: Vec<u8>| if rule == b"~*" && !self.keys.all { b"%RW~*".to_vec() } else { rule };
+        words.extend(self.key_rules().into_iter().map(exact));
+        words.extend(self.channel_rules());
+        words.extend(self.commands.words());
+        words
+    }
+
+    /// The user's line in `ACL LIST`.
+    pub fn line(&self, startup: Option<&PasswordHash>) -> Vec<u8> {
+        let mut words = vec![b"user".to_vec(), self.name.to_vec()];
+        words.extend(self.flags(self.is_nopass(startup)));
+        words.extend(self.credentials.hashes(startup).map(|hash| hash_rule(&hash)));
+        words.extend(self.key_rules());
+        words.extend((!self.channels.all).then(|| Rule::AllChannels(false).shown()));
+        words.extend(self.channel_rules());
+        words.extend(self.commands.words());
+        words.join(&b' ')
+    }
+
+    /// Reads a line of `ACL LIST`.
+    pub fn from_line(line: &[u8]) -> Option<User> {
+        let mut words = line.strip_prefix(b"user ")?.split(|byte| *byte == b' ');
+        let mut user = User::without_flags(words.next()?);
+        for word in words {
+            match Rule::parse_stored(word).ok()? {
+                Rule::Keys(..) if user.keys.all => {}
+                rule => user.apply(&rule).ok()?,
+            }
+        }
+        Some(user)
+    }
+
+    /// Writes the reply to `ACL GETUSER`.
+    pub fn describe(&self, startup: Option<&PasswordHash>, writer: &mut ReplyWriter<'_>) {
+        let flags = self.flags(self.is_nopass(startup));
+        writer.map(6);
+        writer.bulk(b"flags");
+        writer.set(flags.len());
+        flags.iter().for_each(|flag| writer.bulk(flag));
+        writer.bulk(b"passwords");
+        writer.array(self.credentials.hashes(startup).count());
+        self.credentials.hashes(startup).for_each(|hash| writer.bulk(hash.to_hex().as_bytes()));
+        let rules = [
+            ("commands", self.commands.words()),
+            ("keys", self.key_rules()),
+            ("channels", self.channel_rules()),
+        ];
+        for (name, words) in rules {
+            writer.bulk(name.as_bytes());
+            writer.bulk(&words.join(&b' '));
+        }
+        writer.bulk(b"selectors");
+        writer.array(0);
+    }
+}
+
+fn hash_rule(hash: &PasswordHash) -> Vec<u8> {
+    format!("#{}", hash.to_hex()).into_bytes()
+}
