@@ -84,6 +84,13 @@ fn keys_are_the_same_over_http_and_redis() {
 
     assert_eq!(send(one, "PUT /v1/kv/short?ttl_ms=60000", None, "v").status, 204);
     assert!(redis.text("PTTL short").parse::<u64>().is_ok_and(|ms| (1..=60_000).contains(&ms)));
+    assert_eq!(send(one, "PUT /v1/kv/short?db=3", None, "third").status, 204);
+    assert_eq!(["GET short", "SELECT 3", "GET short"].map(|line| redis.text(line)), ["v", "OK", "third"]);
+    let third = send(two, "GET /v1/kv/short?db=3", None, "");
+    assert_eq!(third.body, "third");
+    assert_eq!(send(two, "PUT /v1/kv/short", Some(third.seen()), "x").json()["code"], "bad_context");
+    // The stored form of that key is a key of database 0 like any other.
+    assert_eq!(send(two, "GET /v1/kv/%FF%EE%90%7A%8D%12%94%BE%00%03short", None, "").status, 404);
     let above = send(one, "GET /v1/kv/short?r=4", None, "");
     assert_eq!((above.status, above.json()["applied"].as_str()), (400, Some("no")), "{}", above.body);
     let commands = cluster.servers.iter().flat_map(|server| server.handle().metrics().commands);

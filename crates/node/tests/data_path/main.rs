@@ -7,6 +7,7 @@ mod batches;
 mod bursts;
 mod changes;
 mod connections;
+mod databases;
 mod failures;
 mod fast_path;
 mod growing;

@@ -67,6 +67,13 @@ fn moves(source: &mut Pipe, target: &mut Pipe, address: SocketAddr) {
         assert!(matches!(call(target, &["TTL", key]), Reply::Integer(800..=1_000)), "{key}");
         assert_eq!(call(source, &["EXISTS", key]), Reply::Integer(0));
     }
+    assert_eq!(call(source, &["SET", "third", "3"]), ok());
+    let port = address.port().to_string();
+    assert_eq!(call(source, &["MIGRATE", "127.0.0.1", &port, "third", "3", "20000", "AUTH", PASSWORD]), ok());
+    for (database, found) in [("3", 1), ("0", 0)] {
+        assert_eq!(call(target, &["SELECT", database]), ok());
+        assert_eq!(call(target, &["EXISTS", "third"]), Reply::Integer(found), "database {database}");
+    }
     call(source, &["RPUSH", "list", "a"]);
     call(source, &["SET", "long", &compressible.repeat(3)]);
     for (key, why) in [("list", "only strings"), ("long", "value is too long")] {

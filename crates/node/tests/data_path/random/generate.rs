@@ -6,6 +6,9 @@ use super::arguments::{Draft, Fill, PATTERNS, SCRIPTS, Words};
 use clockwise_commands::{Call, Command, ConnectionCommand, Steps};
 use clockwise_wire::resp::Args;
 
+/// Few databases, so that commands meet, and one that does not exist.
+const DATABASES: [&str; 7] = ["0", "0", "0", "1", "1", "15", "16"];
+
 /// The commands that are made: the name as in `COMMAND`, how often it is chosen, and its arguments.
 pub const MADE: &[(&str, u32, Fill)] = &[
     ("get", 8, |it| it.key()),
@@ -47,6 +50,9 @@ pub const MADE: &[(&str, u32, Fill)] = &[
     ("rename", 3, |it| it.key().key()),
     ("renamenx", 3, |it| it.key().key()),
     ("copy", 4, |it| it.key().key().maybe(2, |it| it.one_of(&["REPLACE", "replace", "DB"]))),
+    ("copy", 3, |it| it.key().key().add("DB").one_of(&DATABASES).maybe(2, |it| it.add("REPLACE"))),
+    ("move", 4, |it| it.key().one_of(&DATABASES)),
+    ("select", 5, |it| it.one_of(&DATABASES)),
     ("expire", 4, |it| it.key().time("EX").conditions()),
     ("pexpire", 3, |it| it.key().time("PX").conditions()),
     ("expireat", 3, |it| it.key().time("EXAT").conditions()),
@@ -128,6 +134,7 @@ fn next(it: &mut Draft, state: State) -> Words {
         State::Watching if roll < 70 => return it.begin(begin("set")).key().value().take(),
         State::Watching if roll < 80 => return begin("unwatch"),
         State::Watching if roll < 85 => return it.begin(begin("watch")).keys().take(),
+        State::Watching if roll < 92 => return it.begin(begin("select")).one_of(&DATABASES).take(),
         State::Watching => return it.begin(begin("mget")).keys().take(),
         State::Free | State::Queuing => {}
     }
