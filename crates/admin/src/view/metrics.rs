@@ -138,6 +138,8 @@ pub struct MetricsSnapshot {
     /// Statistics about clients.
     #[serde(skip_deserializing)]
     pub traffic: Traffic,
+    /// Refusals, failed logins, and lost lines of the audit log.
+    pub audit: AuditCounts,
     /// What recovery found when the server started.
     pub recovery: Numbers,
     /// Events of replication.
@@ -223,6 +225,24 @@ pub struct Rates {
     pub bytes_in: u64,
     /// Bytes written to clients.
     pub bytes_out: u64,
+}
+
+/// Events of the audit trail since the start.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AuditCounts {
+    /// Logins with a wrong name or password.
+    pub failed_logins: u64,
+    /// Commands that the user may not run.
+    pub refused_commands: u64,
+    /// Commands on a key that the user may not use.
+    pub refused_keys: u64,
+    /// Administration commands that the audit log lacks.
+    pub lost_commands: u64,
+    /// Failed logins that the audit log lacks.
+    pub lost_logins: u64,
+    /// Refusals that the audit log lacks.
+    pub lost_refusals: u64,
 }
 
 /// Statistics about clients, over all shards.

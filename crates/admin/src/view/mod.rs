@@ -12,7 +12,8 @@ pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
 pub(crate) use identity::Mismatch;
 pub use identity::{Capacity, Identified, ServerAddresses};
 pub use metrics::{
-    CommandCounts, HistogramSnapshot, MetricGroup, MetricsSnapshot, Numbers, Rates, ShardNumbers, Traffic,
+    AuditCounts, CommandCounts, HistogramSnapshot, MetricGroup, MetricsSnapshot, Numbers, Rates,
+    ShardNumbers, Traffic,
 };
 pub use scale::{ScaleEvent, ScaleLoad, ScaleView};
 pub use status::{ClockView, GossipView, HealthView, HintsView, LoadView, MemberView, StatusView, WaitView};

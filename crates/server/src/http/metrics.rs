@@ -11,8 +11,8 @@ use crate::{
     stderr,
 };
 use clockwise_admin::view::{
-    ChangeView, ClockView, GossipView, HintsView, HistogramSnapshot, MetricGroup, MetricsSnapshot, Numbers,
-    ScaleLoad, ScaleView, StatusView, WaitView,
+    AuditCounts, ChangeView, ClockView, GossipView, HintsView, HistogramSnapshot, MetricGroup,
+    MetricsSnapshot, Numbers, ScaleLoad, ScaleView, StatusView, WaitView,
 };
 use std::path::Path;
 
@@ -103,8 +103,27 @@ fn server(numbers: &MetricsSnapshot) -> Vec<Family> {
         labelled("events", "Events of replication, by name", "event", &numbers.events, Value::Counter),
         labelled("recovery", "What recovery found at the start, by name", "number", &numbers.recovery, level),
     ];
+    families.extend(audit(&numbers.audit));
     families.extend(shards(numbers));
     families
+}
+
+fn audit(counts: &AuditCounts) -> [Family; 2] {
+    let by = |label, counts: [(&str, u64); 3]| {
+        counts.map(|(name, count)| Sample::new([(label, name)], Value::Counter(count)))
+    };
+    let denied =
+        [("auth", counts.failed_logins), ("command", counts.refused_commands), ("key", counts.refused_keys)];
+    let lost =
+        [("command", counts.lost_commands), ("login", counts.lost_logins), ("refusal", counts.lost_refusals)];
+    [
+        Family::new(
+            "access_denied",
+            "Failed logins, and requests refused for lack of a right",
+            by("reason", denied),
+        ),
+        Family::new("audit_lost_lines", "Events that the audit log lacks", by("event", lost)),
+    ]
 }
 
 fn labelled(

@@ -94,6 +94,9 @@ impl Server {
         let addresses = std::mem::take(&mut folder.addresses);
         let shared = Arc::new(Shared::new(settings, node, start, process, witness, addresses, control));
         shared.upgrade.start(folder.format);
+        if let Some(path) = &shared.settings.audit_log {
+            shared.audit.file.open(path).map_err(StartError::Machine)?;
+        }
         shared.copy_limit.restore(&folder.copy_limit());
         shared.scaling.pause(folder.scaling_is_paused());
         shared.metrics.recovered(&opened.report);
@@ -193,6 +196,7 @@ fn supervise(shared: &Arc<Shared>, threads: Threads) {
         shared.log.close();
         joined(threads.log);
     }
+    shared.audit.file.close();
     shared.control.end();
     let exit = match (shared.lifecycle.failure(), threads.control.join()) {
         (Some(why), _) => Exit::Failed(why),

@@ -265,6 +265,8 @@ settings! {
         /// How they are written, to stderr [default: text]
         #[arg(ignore_case = true)]
         log_format: LogFormat = LogFormat::Text => LogFormat, "FORMAT", "CLOCKWISE_LOG_FORMAT";
+        /// File that gets a JSON line for each administration command, failed login and refusal
+        audit_log: Option<PathBuf> = None => PathBuf, "FILE", "CLOCKWISE_AUDIT_LOG";
     }
 
     not_in_file {

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod admin;
+pub(crate) mod audit;
 mod book;
 mod cache_parts;
 mod client_memory;
@@ -114,6 +115,7 @@ pub(crate) struct Shared {
     pub(crate) clients: ClientCount,
     pub(crate) client_memory: ClientMemory,
     pub(crate) admin: Admin,
+    pub(crate) audit: audit::Audit,
     topology: Published<Option<Arc<Topology>>>,
     maps: AtomicU64,
     membership: Published<Arc<MembershipView>>,
@@ -180,6 +182,7 @@ impl Shared {
             clients: ClientCount::default(),
             client_memory: ClientMemory::new(settings.client_memory_bytes),
             admin: Admin::default(),
+            audit: audit::Audit::default(),
             topology: Published::default(),
             maps: AtomicU64::new(0),
             membership: Published::default(),

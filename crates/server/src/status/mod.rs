@@ -57,6 +57,7 @@ pub(crate) fn snapshot(shared: &Shared) -> MetricsSnapshot {
         log_backlog_bytes: shared.log.backlog_bytes() as u64,
         clients: shared.clients.open() as u64,
         owned_slots: shared.topology().map_or(0, |topology| u64::from(topology.map.owned_slots)),
+        audit: shared.audit.counts(),
         ..counted
     }
 }

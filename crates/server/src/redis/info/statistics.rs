@@ -31,6 +31,10 @@ pub(super) fn totals(metrics: &MetricsSnapshot, since: &MetricsSnapshot) -> Line
         ("pubsub_patterns", "0".to_owned()),
         ("latest_fork_usec", "0".to_owned()),
         ("total_error_replies", less(errors(metrics), errors(since))),
+        ("acl_access_denied_auth", less(metrics.audit.failed_logins, since.audit.failed_logins)),
+        ("acl_access_denied_cmd", less(metrics.audit.refused_commands, since.audit.refused_commands)),
+        ("acl_access_denied_key", less(metrics.audit.refused_keys, since.audit.refused_keys)),
+        ("acl_access_denied_channel", "0".to_owned()),
     ]
 }
 
