@@ -43,7 +43,7 @@
 //! | [`request`], [`outbox`] | requests and replies of clients; all effects of a shard |
 //! | [`storage`] | what core needs from a storage engine |
 //! | [`ids`], [`slot`] | names: nodes, members, actors, dots, epochs, log positions; slots |
-//! | [`key`] | stored keys: databases, and keys that clients cannot name |
+//! | [`key`], [`counts`] | stored keys: databases, and keys that clients cannot name; how many keys each database has |
 //! | [`copies`] | short-lived copies of records, without an allocation for each |
 //! | `random` | pseudorandom numbers from a seed |
 //! | `sip` | the keyed hash of keys and records |
@@ -65,6 +65,7 @@ mod clock;
 pub mod config;
 mod coordinator;
 pub mod copies;
+pub mod counts;
 mod drain;
 mod fetch;
 pub mod gc;

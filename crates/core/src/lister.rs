@@ -7,6 +7,7 @@
 //! The lister does not decide whether a key exists. The coordinator does, by comparing the lists of several owners.
 
 use crate::{
+    key::{Database, StoredKey},
     limits::{
         CELLS, LIST_BYTES, LIST_KEYS, LIST_PAGES, LIST_SLOTS, LISTS_SERVED, LISTS_WAITING, SCRUB_BYTES,
         SCRUB_RECORDS,
@@ -105,7 +106,7 @@ impl Lister {
         let list = self.lists.get_mut(&number).expect("only a running list advances");
         while list.reading == 0 || self.pages.len() < LIST_PAGES {
             let Some(slot) = list.next_slot() else { break };
-            match source(slot, cx) {
+            match source(slot, list.question.database, cx) {
                 KeySource::Nothing => {}
                 KeySource::Unknown => list.lacking.push(slot),
                 KeySource::Stored(stored) => {
@@ -180,6 +181,10 @@ impl Listing {
 
     fn take(&mut self, page: &Page, cx: &Context<'_>) {
         for (key, record) in &page.records {
+            let is_asked = |database| self.question.database.is_none_or(|asked| asked == database);
+            if !matches!(StoredKey::parse(key), StoredKey::Client(database, _) if is_asked(database)) {
+                continue;
+            }
             let point = Point::of(&cx.layout.spec().digest_key, key);
             if point < self.question.from || self.upto.is_some_and(|upto| point >= upto) {
                 continue;
@@ -223,15 +228,15 @@ pub(crate) fn following(slot: Slot) -> Option<Slot> {
     Slot::new(slot.number() + CELLS)
 }
 
-fn source(slot: Slot, cx: &Context<'_>) -> KeySource {
-    let has_any = |stored: Slot| cx.live(stored) > 0;
+fn source(slot: Slot, database: Option<Database>, cx: &Context<'_>) -> KeySource {
+    let has_keys = || cx.hidden(slot).has_keys(cx.live(slot), database);
     match () {
         () if cx.withholds(slot) => KeySource::Unknown,
         // Without sums, the number of live keys may be wrong too.
-        () if cx.holds(slot) && (has_any(slot) || !cx.has_sums(slot)) => KeySource::Stored(slot),
+        () if cx.holds(slot) && (has_keys() || !cx.has_sums(slot)) => KeySource::Stored(slot),
         () if cx.holds(slot) => KeySource::Nothing,
         () if !cx.stands_in(slot) => KeySource::Unknown,
-        () if has_any(slot.hints()) => KeySource::Stored(slot.hints()),
+        () if cx.live(slot.hints()) > 0 => KeySource::Stored(slot.hints()),
         () => KeySource::Nothing,
     }
 }

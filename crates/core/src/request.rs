@@ -1,8 +1,10 @@
 //! Requests of clients to a shard, and the replies.
 
 use crate::{
+    counts::DatabaseCounts,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
+    key::Database,
     point::Point,
     slot::Slot,
     storage::Probe,
@@ -172,6 +174,8 @@ pub struct ListRequest {
     pub from: Point,
     /// First and last slot of each range, ascending. Other slots are left out.
     pub ranges: Vec<(Slot, Slot)>,
+    /// Only keys of this database. `None`: of all. Any choice but database 0 needs protocol level V6.
+    pub database: Option<Database>,
     /// About how many keys the page should have. The answer has more if a slot has more, and fewer at the end of the cell.
     pub wanted: usize,
     /// How many owners of each slot must answer, as for a read.
@@ -183,7 +187,7 @@ pub struct ListRequest {
 /// The answer to a [`ListRequest`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KeyPage {
-    /// Keys that exist, in no particular order.
+    /// Stored keys that exist, in no particular order.
     pub keys: Vec<Bytes>,
     /// Where the next page begins; `None` at the end of the cell.
     pub next: Option<Point>,
@@ -353,8 +357,8 @@ pub enum Outcome {
     Written(WriteAnswer),
     /// A read-modify-write.
     Changed(RmwAnswer),
-    /// A number of live keys.
-    Counted(u64),
+    /// Numbers of live keys.
+    Counted(DatabaseCounts),
     /// Keys that exist.
     Listed(KeyPage),
     /// An explanation.

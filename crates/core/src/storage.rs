@@ -5,7 +5,7 @@
 //! disk and delivers the result later. A change returns its log position, and [`Storage::durable`] tells up to which position changes are
 //! durable.
 
-use crate::{ids::Lsn, slot::Slot, tree::Sum};
+use crate::{counts::HiddenCounts, ids::Lsn, slot::Slot, tree::Sum};
 use alloc::{borrow::Cow, vec::Vec};
 use bytes::Bytes;
 
@@ -156,6 +156,8 @@ pub enum Mutation<'a> {
     Tree {
         /// The number of live keys.
         live: u64,
+        /// How many of the live keys are hidden.
+        hidden: &'a HiddenCounts,
         /// The sums. They must be valid according to [`crate::tree::is_sound`].
         sums: &'a [Sum],
     },
@@ -236,6 +238,9 @@ pub trait Storage {
 
     /// How many keys of the slot have a live version, as counted by [`Mutation`]s.
     fn live(&self, slot: Slot) -> u64;
+
+    /// How many of the slot's live keys are hidden, as counted by [`Mutation`]s. Hints are not counted.
+    fn hidden(&self, slot: Slot) -> &HiddenCounts;
 
     /// The slot's sums, as changed by [`Mutation`]s. `None` if they are not known, because the slot was written without
     /// them or may be damaged. Then they must be counted again.

@@ -4,6 +4,7 @@
 use crate::{
     hlc::Hlc,
     ids::{Dot, Lsn, MemberNumber},
+    key::Database,
     message::{Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks},
     point::Point,
     slot::Slot,
@@ -78,6 +79,8 @@ pub(crate) struct KeyListRequest {
     pub(crate) from: Point,
     /// First and last slot of each range. Other slots are left out.
     pub(crate) ranges: Vec<(Slot, Slot)>,
+    /// Only keys of this database. `None`: of all.
+    pub(crate) database: Option<Database>,
     /// No further slot is started once the list has this many keys.
     pub(crate) wanted: usize,
 }

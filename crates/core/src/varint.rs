@@ -18,6 +18,11 @@ pub fn put_u64(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
+/// Appends a signed integer in zigzag encoding, so that small numbers are short whatever their sign.
+pub fn put_i64(out: &mut Vec<u8>, value: i64) {
+    put_u64(out, ((value << 1) ^ (value >> 63)) as u64);
+}
+
 /// Appends a length and the bytes.
 #[inline]
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
@@ -63,6 +68,11 @@ impl Reader {
             }
             _ => self.long_u64(),
         }
+    }
+
+    /// Reads what [`put_i64`] has written.
+    pub fn i64(&mut self) -> Result<i64, Malformed> {
+        self.u64().map(|zigzag| (zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
     }
 
     fn long_u64(&mut self) -> Result<u64, Malformed> {

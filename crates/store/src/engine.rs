@@ -19,6 +19,7 @@ use bytes::Bytes;
 use cell::Cell;
 use clockwise_core::{
     copies::Copies,
+    counts::HiddenCounts,
     ids::Lsn,
     limits::CELLS,
     slot::Slot,
@@ -482,6 +483,10 @@ impl Storage for Engine {
 
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
         self.cells[self.place(slot)].slot_meta(slot)
+    }
+
+    fn hidden(&self, slot: Slot) -> &HiddenCounts {
+        self.cells[self.place(slot)].hidden(slot)
     }
 
     fn live(&self, slot: Slot) -> u64 {

@@ -12,10 +12,11 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    counts::HiddenCounts,
     ids::Lsn,
     slot::Slot,
     tree::Sum,
-    varint::{Malformed, Reader, put_bytes, put_u64},
+    varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
 };
 use std::sync::Arc;
 
@@ -26,6 +27,8 @@ const HAS_SLOT_META: u8 = 1;
 const HAS_DROP: u8 = 2;
 const HAS_SUMS: u8 = 4;
 const SUMS_UNKNOWN: u8 = 8;
+/// Only in folders of format 2.
+const HAS_HIDDEN: u8 = 16;
 
 /// The manifest of a cell.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -47,6 +50,8 @@ pub struct SlotInfo {
     pub slot: Slot,
     /// The sum of the live counts of its changes. It is below zero only if damage has lost changes.
     pub live: i64,
+    /// The hidden keys among the live ones.
+    pub hidden: HiddenCounts,
     /// Its slot metadata.
     pub slot_meta: Option<Bytes>,
     /// Entries that were written before this position are dropped; 0 if none are.
@@ -92,15 +97,17 @@ impl Manifest {
         put_u64(&mut out, self.slots.len() as u64);
         for info in &self.slots {
             put_u64(&mut out, u64::from(info.slot.number()));
-            // Zigzag encoding, so that small counts are short whatever their sign.
-            put_u64(&mut out, ((info.live << 1) ^ (info.live >> 63)) as u64);
+            put_i64(&mut out, info.live);
+            let has_hidden = if info.hidden.is_empty() { 0 } else { HAS_HIDDEN };
             let has_drop = if info.dropped.0 > 0 { HAS_DROP } else { 0 };
             let has_sums = match &info.sums {
                 None => SUMS_UNKNOWN,
                 Some(sums) if sums.is_empty() => 0,
                 Some(_) => HAS_SUMS,
             };
-            out.push(has_drop | has_sums | if info.slot_meta.is_some() { HAS_SLOT_META } else { 0 });
+            out.push(
+                has_hidden | has_drop | has_sums | if info.slot_meta.is_some() { HAS_SLOT_META } else { 0 },
+            );
             if let Some(slot_meta) = &info.slot_meta {
                 put_bytes(&mut out, slot_meta);
             }
@@ -109,6 +116,9 @@ impl Manifest {
             }
             if let Some(sums) = info.sums.as_ref().filter(|sums| !sums.is_empty()) {
                 put_sums(&mut out, sums);
+            }
+            if !info.hidden.is_empty() {
+                info.hidden.encode(&mut out);
             }
         }
         out
@@ -130,10 +140,9 @@ impl Manifest {
         }
         for _ in 0..reader.u64()? {
             let slot = u16::try_from(reader.u64()?).ok().and_then(Slot::stored).ok_or(Malformed)?;
-            let zigzag = reader.u64()?;
-            let live = (zigzag >> 1) as i64 ^ -((zigzag & 1) as i64);
+            let live = reader.i64()?;
             let has = reader.u8()?;
-            if has & !(HAS_SLOT_META | HAS_DROP | HAS_SUMS | SUMS_UNKNOWN) != 0
+            if has & !(HAS_SLOT_META | HAS_DROP | HAS_SUMS | SUMS_UNKNOWN | HAS_HIDDEN) != 0
                 || has & HAS_SUMS != 0 && has & SUMS_UNKNOWN != 0
             {
                 return Err(Malformed);
@@ -148,7 +157,11 @@ impl Manifest {
                 HAS_SUMS => Some(get_sums(&mut reader)?.into()),
                 _ => None,
             };
-            manifest.slots.push(SlotInfo { slot, live, slot_meta, dropped, sums });
+            let hidden = match has & HAS_HIDDEN {
+                0 => HiddenCounts::default(),
+                _ => HiddenCounts::decode(&mut reader)?,
+            };
+            manifest.slots.push(SlotInfo { slot, live, hidden, slot_meta, dropped, sums });
         }
         reader.end()?;
         Ok(manifest)

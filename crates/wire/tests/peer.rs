@@ -381,6 +381,11 @@ fn golden_lists() {
     let (op, point) = ([2, 1, 0, 0, 0, 0, 0, 0], [0x96, 0x2f, 4, 3, 2, 1]);
     let content = [&op[..], &point, &[0xac, 2, 1, 0x96, 0x2f, 0xa6, 0x2f]].concat();
     assert_eq!(body(ask), (28, content));
+    let (ranges, database) = (vec![], clockwise_core::key::Database::new(3));
+    let ask = Body::ListDatabase { op: OpId(258), from, wanted: 1, ranges, database };
+    assert_eq!(body(ask), (61, [&op[..], &point, &[1, 0, 1, 3]].concat()));
+    let keys = clockwise_core::counts::DatabaseCounts::new(&[0, 300, 0]);
+    assert_eq!(body(Body::DatabasesAck { op: OpId(258), keys }), (60, [&op[..], &[2, 0, 0xac, 2]].concat()));
     let list = KeyList { keys: vec![("ab".into(), 5)], upto: Some(from), lacking: vec![last] };
     let keys = [1, 2, b'a', b'b', 5, 0, 0, 0, 0, 0, 0, 0];
     let content = [&op[..], &[1], &keys, &[1], &point, &[1, 0xa6, 0x2f]].concat();

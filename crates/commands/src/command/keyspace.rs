@@ -22,7 +22,9 @@ use clockwise_core::{
 /// A command about all keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyspaceCommand {
-    /// `FLUSHALL` and `FLUSHDB`: deletes all keys.
+    /// `FLUSHDB`.
+    Delete,
+    /// `FLUSHALL`.
     DeleteAll,
     /// `DBSIZE`.
     CountKeys,

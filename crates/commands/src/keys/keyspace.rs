@@ -1,4 +1,4 @@
-//! Commands about all keys: `DBSIZE`, `SCAN`, `KEYS`, `RANDOMKEY`, `FLUSHALL`, `FLUSHDB`. There is one database.
+//! Commands about all keys: `DBSIZE`, `SCAN`, `KEYS`, `RANDOMKEY`, `FLUSHALL`, `FLUSHDB`.
 
 use crate::{
     Command, Cursor, KeyspaceCommand, Scan,
@@ -8,7 +8,7 @@ use crate::{
 use clockwise_wire::{error::WireError, resp::Args};
 
 pub(crate) static DBSIZE: CommandSpec = command("dbsize", Group::Server, &[ReadOnly, Fast])
-    .docs("1.0.0", "Answers the number of keys")
+    .docs("1.0.0", "Answers the number of keys in the database")
     .categories(&[Category::Keyspace])
     .tips(&[AllShards, AggSum])
     .metric(Metric::Dbsize)
@@ -67,17 +67,19 @@ pub(crate) static RANDOMKEY: CommandSpec = command("randomkey", Group::Generic, 
 
 pub(crate) static FLUSHALL: CommandSpec = command("flushall", Group::Server, &[Write])
     .args(-1, "[ASYNC|SYNC]")
-    .docs("1.0.0", "Deletes all keys, one after another")
+    .docs("1.0.0", "Deletes the keys of all databases, one after another")
     .complexity("O(N) for N keys")
     .categories(&[Category::Keyspace, Category::Dangerous])
     .tips(&[AllShards, AllSucceeded])
     .metric(Metric::Flushall)
     .barrier()
-    .parse(parse_flush);
+    .parse(|args| parse_flush(args, KeyspaceCommand::DeleteAll));
 
-pub(crate) static FLUSHDB: CommandSpec = CommandSpec { name: "flushdb", ..FLUSHALL };
+pub(crate) static FLUSHDB: CommandSpec = CommandSpec { name: "flushdb", ..FLUSHALL }
+    .docs("1.0.0", "Deletes the keys of the database, one after another")
+    .parse(|args| parse_flush(args, KeyspaceCommand::Delete));
 
-fn parse_flush(args: &Args) -> Result<Command, WireError> {
+fn parse_flush(args: &Args, command: KeyspaceCommand) -> Result<Command, WireError> {
     flush_mode(args, 1, syntax())?;
-    Ok(Command::Keyspace(KeyspaceCommand::DeleteAll))
+    Ok(Command::Keyspace(command))
 }

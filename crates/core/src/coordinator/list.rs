@@ -10,6 +10,7 @@
 use super::{read::take, remaining_ms, stand_in::healthy_stand_ins};
 use crate::{
     ids::MemberNumber,
+    key::Database,
     limits::{LIST_KEYS, LIST_READS},
     lister::following,
     message::{Body, KeyList, OpId},
@@ -65,8 +66,12 @@ impl ListOp {
     }
 
     fn question(&self, op: OpId) -> Body {
-        let ListRequest { from, ref ranges, wanted, .. } = self.request;
-        Body::List { op, from, wanted: u32::try_from(wanted).unwrap_or(u32::MAX), ranges: ranges.clone() }
+        let ListRequest { from, ref ranges, wanted, database, .. } = self.request;
+        let (wanted, ranges) = (u32::try_from(wanted).unwrap_or(u32::MAX), ranges.clone());
+        match database {
+            Some(Database::ZERO) => Body::List { op, from, wanted, ranges },
+            _ => Body::ListDatabase { op, from, wanted, ranges, database },
+        }
     }
 
     /// The request to resend to a member. `None` if the member has answered or is slow.
@@ -104,7 +109,7 @@ impl ListOp {
 
     /// Asks more servers if needed, or compares the lists if enough servers have answered.
     pub(super) fn advance(&mut self, op: OpId, deadline_ms: u64, cx: &mut Context<'_>) -> ListStep {
-        let ListRequest { from, ref ranges, wanted, level, .. } = self.request;
+        let ListRequest { from, ref ranges, wanted, level, database, .. } = self.request;
         let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
         if self.reading > 0 {
             return ListStep::Wait;
@@ -118,6 +123,7 @@ impl ListOp {
                         requester,
                         from,
                         ranges: ranges.clone(),
+                        database,
                         wanted,
                     }));
                 }
@@ -183,7 +189,7 @@ fn slots(request: &ListRequest, cx: &Context<'_>) -> Vec<Slot> {
     while let Some(slot) = next.filter(|_| keys < request.wanted.max(1) as u64) {
         if request.ranges.iter().any(|(first, last)| (*first..=*last).contains(&slot)) {
             slots.push(slot);
-            keys += cx.live(slot);
+            keys += if cx.hidden(slot).has_keys(cx.live(slot), request.database) { cx.live(slot) } else { 0 };
         }
         next = following(slot);
     }

@@ -7,6 +7,7 @@ use super::{
     read::take,
 };
 use crate::{
+    counts::DatabaseCounts,
     ids::MemberNumber,
     limits::{CELLS, DEFAULT_TIMEOUT_MS, LISTS},
     message::{Body, KeyList, OpId},
@@ -31,7 +32,7 @@ pub(crate) struct ExplainOp {
 
 #[derive(Debug)]
 pub(crate) struct CountOp {
-    pub(crate) keys: u64,
+    pub(crate) keys: DatabaseCounts,
     pub(crate) outstanding: Members,
 }
 
@@ -52,7 +53,8 @@ impl Coordinator {
         }
         let me = cx.config.me;
         let own = targets.iter().filter(|(member, _)| *member == me);
-        let keys = own.map(|(_, ranges)| count_live(slot.cell(), ranges, cx)).sum();
+        let mut keys = DatabaseCounts::default();
+        own.for_each(|(_, ranges)| keys += &count_live(slot.cell(), ranges, cx));
         let others = targets.iter().filter(|(member, ranges)| *member != me && !ranges.is_empty());
         let outstanding: Members = others.clone().map(|(member, _)| *member).collect();
         let required = outstanding.len();
@@ -64,11 +66,17 @@ impl Coordinator {
             let body = Body::Count { op, ranges: ranges.clone() };
             cx.send(*member, Some(slot), DEFAULT_TIMEOUT_MS as u32, body);
         }
-        self.counted(op, None, 0, cx);
+        self.counted(op, None, &DatabaseCounts::default(), cx);
     }
 
     /// A member has counted its keys.
-    pub(crate) fn counted(&mut self, op: OpId, from: Option<MemberNumber>, keys: u64, cx: &mut Context<'_>) {
+    pub(crate) fn counted(
+        &mut self,
+        op: OpId,
+        from: Option<MemberNumber>,
+        keys: &DatabaseCounts,
+        cx: &mut Context<'_>,
+    ) {
         let Some(operation) = self.operations.expand_mut(op) else { return };
         let OperationKind::Count(count) = &mut operation.kind else { return };
         if let Some(from) = from
@@ -76,8 +84,8 @@ impl Coordinator {
         {
             count.keys += keys;
         }
-        let total = count.keys;
         if count.outstanding.is_empty() {
+            let total = core::mem::take(&mut count.keys);
             self.finish(op, Outcome::Counted(total), cx);
         }
     }
@@ -226,7 +234,11 @@ impl Coordinator {
 }
 
 /// Counts the live keys of one cell in ranges of slots.
-pub(crate) fn count_live(cell: u16, ranges: &[(Slot, Slot)], cx: &Context<'_>) -> u64 {
+pub(crate) fn count_live(cell: u16, ranges: &[(Slot, Slot)], cx: &Context<'_>) -> DatabaseCounts {
     let slots = ranges.iter().flat_map(|(first, last)| first.number()..=last.number());
-    slots.filter_map(Slot::new).filter(|slot| slot.cell() == cell).map(|slot| cx.live(slot)).sum()
+    let mut counts = DatabaseCounts::default();
+    for slot in slots.filter_map(Slot::new).filter(|slot| slot.cell() == cell) {
+        cx.hidden(slot).count_live(cx.live(slot), &mut counts);
+    }
+    counts
 }

@@ -24,8 +24,10 @@ pub use rounds::RoundStep;
 pub use vote::Vote;
 
 use crate::{
+    counts::DatabaseCounts,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
+    key::Database,
     limits::{ALL_OPERATIONS, OPERATIONS},
     point::Point,
     request::{Outcome, Request},
@@ -111,6 +113,7 @@ impl Message {
                 | Body::ForwardAck { .. }
                 | Body::ProbeAck { .. }
                 | Body::CountAck { .. }
+                | Body::DatabasesAck { .. }
                 | Body::ListAck { .. }
                 | Body::DeliverAck { .. }
                 | Body::Vote { .. }
@@ -376,7 +379,27 @@ pub enum Body {
         /// Live keys.
         keys: u64,
     },
-    /// Asks for the live keys in ranges of slots, within the cell of the message's slot.
+    /// The answer to [`Body::Count`] if other databases than 0 have keys.
+    DatabasesAck {
+        /// The operation.
+        op: OpId,
+        /// Live keys.
+        keys: DatabaseCounts,
+    },
+    /// Like [`Body::List`], for other databases than 0.
+    ListDatabase {
+        /// The operation.
+        op: OpId,
+        /// Only keys from here on.
+        from: Point,
+        /// The receiver begins no further slot once it has this many keys.
+        wanted: u32,
+        /// First and last slot of each range.
+        ranges: Vec<(Slot, Slot)>,
+        /// `None`: all databases.
+        database: Option<Database>,
+    },
+    /// Asks for the live keys of database 0 in ranges of slots, within the cell of the message's slot.
     List {
         /// The operation.
         op: OpId,

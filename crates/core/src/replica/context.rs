@@ -4,6 +4,7 @@ use super::Replica;
 use crate::{
     clock::Clock,
     config::{Durability, ShardConfig},
+    counts::HiddenCounts,
     gossip::{ClusterProtocol, ProtocolLevel},
     hlc::{Hlc, Now},
     ids::{Actor, Epoch, Lsn, MemberNumber},
@@ -310,6 +311,10 @@ impl Context<'_> {
             Durability::Sync => self.store.durable(),
             Durability::Periodic => self.store.written(),
         }
+    }
+
+    pub(crate) fn hidden(&self, slot: Slot) -> &HiddenCounts {
+        self.store.hidden(slot)
     }
 
     pub(crate) fn live(&self, slot: Slot) -> u64 {

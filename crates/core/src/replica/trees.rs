@@ -12,6 +12,7 @@
 use super::Context;
 use crate::{
     bug::Bug,
+    counts::HiddenCounts,
     hlc::Hlc,
     limits::{SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING, SCRUB_WAITS},
     outbox::Event,
@@ -46,6 +47,7 @@ struct Recount {
     after: Option<Bytes>,
     sums: Sums,
     live: i64,
+    hidden: HiddenCounts,
     /// Changes to keys above `after` since the page was requested.
     pending: Vec<PendingDelta>,
 }
@@ -163,7 +165,16 @@ impl Context<'_> {
     fn begin_count(&self, slot: Slot) -> Recount {
         let depth = tree::depth_for(self.live(slot), self.store.tree_depth(slot).unwrap_or(0));
         let (sums, pending) = (Sums::default(), Vec::new());
-        Recount { slot, job: None, depth, after: None, sums, live: 0, pending }
+        Recount {
+            slot,
+            job: None,
+            depth,
+            after: None,
+            sums,
+            live: 0,
+            hidden: HiddenCounts::default(),
+            pending,
+        }
     }
 
     /// The next slot for an urgent count.
@@ -254,7 +265,9 @@ impl Context<'_> {
         self.replica.trees.unreadable.remove(&count.slot);
         let (slot, live) = (count.slot, count.live.max(0) as u64);
         let known = self.store.sums(slot);
-        let right = known.as_deref() == Some(count.sums.list()) && self.store.live(slot) == live;
+        let right = known.as_deref() == Some(count.sums.list())
+            && self.store.live(slot) == live
+            && *self.store.hidden(slot) == count.hidden;
         if right || !self.admits_cleanup() {
             return;
         }
@@ -263,7 +276,7 @@ impl Context<'_> {
             self.replica.trees.repaired += 1;
             self.out.events.push(Event::TreeRepaired);
         }
-        self.store.apply(slot, &[Mutation::Tree { live, sums: count.sums.list() }]);
+        self.store.apply(slot, &[Mutation::Tree { live, hidden: &count.hidden, sums: count.sums.list() }]);
     }
 }
 
@@ -273,12 +286,17 @@ impl Recount {
         self.job = Some(store.page(self.slot, self.after.clone(), limit));
     }
 
+    fn add(&mut self, key: &[u8], live: i8, deltas: &[Sum]) {
+        deltas.iter().for_each(|delta| self.sums.add(*delta));
+        self.live += i64::from(live);
+        self.hidden.add(key, live, deltas);
+    }
+
     /// Applies a change of a record to the count. Returns false if too many changes are pending.
     fn change(&mut self, key: &[u8], live: i8, old: Item, new: Item, hash: u64) -> bool {
         let deltas = tree::delta(old, new, hash, self.depth);
         if self.after.as_ref().is_some_and(|after| key <= &after[..]) {
-            deltas.into_iter().for_each(|delta| self.sums.add(delta));
-            self.live += i64::from(live);
+            self.add(key, live, &deltas);
             return true;
         }
         // If no page is being read, the next page will include the change.
@@ -295,8 +313,7 @@ impl Recount {
             let item = cx.item(self.slot, key, &record);
             let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
             let deltas: Deltas = tree::delta(Item::default(), item, hash, self.depth);
-            deltas.into_iter().for_each(|delta: Sum| self.sums.add(delta));
-            self.live += i64::from(!record.versions.is_empty());
+            self.add(key, i8::from(!record.versions.is_empty()), &deltas);
         }
         if let Some((last, _)) = page.records.last() {
             self.after = Some(last.clone());
@@ -305,8 +322,7 @@ impl Recount {
         for change in core::mem::take(&mut self.pending) {
             // The next page includes the changes of later keys.
             if all || self.after.as_ref().is_some_and(|after| change.key <= *after) {
-                change.deltas.into_iter().for_each(|delta| self.sums.add(delta));
-                self.live += i64::from(change.live);
+                self.add(&change.key, change.live, &change.deltas);
             }
         }
     }

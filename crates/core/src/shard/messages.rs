@@ -4,8 +4,10 @@ use super::{Machines, Shard, layouts};
 use crate::{
     bug::Bug,
     coordinator::{Again, Origin, count_live},
+    counts::DatabaseCounts,
     hlc::{Hlc, Now},
     ids::MemberNumber,
+    key::Database,
     message::{Body, BodyRef, Exchange, Message, MessageRef, OpId, ReadVerdict, Vote, WriteVerdict},
     outbox::{Action, Outbox},
     rebuild::PageRequest,
@@ -31,6 +33,7 @@ fn serves(body: &Body) -> bool {
             | Body::Read { .. }
             | Body::Forward { .. }
             | Body::List { .. }
+            | Body::ListDatabase { .. }
     )
 }
 
@@ -226,6 +229,10 @@ impl Machines {
         body: Body,
         cx: &mut Context<'_>,
     ) {
+        let list = |op, point, wanted: u32, ranges, database| {
+            let requester = Requester { from, op, until_ms };
+            KeyListRequest { requester, from: point, ranges, database, wanted: wanted as usize }
+        };
         match body {
             Body::Hint { op, targets, write } => {
                 let (key, right) = (write.key.clone(), Slot::of(&write.key) == slot);
@@ -248,12 +255,19 @@ impl Machines {
             }
             Body::Count { op, ranges } => {
                 let keys = count_live(slot.cell(), &ranges, cx);
-                cx.send(from, Some(slot), 0, Body::CountAck { op, keys });
+                let answer = match keys.numbers() {
+                    [] | [_] => Body::CountAck { op, keys: keys[Database::ZERO] },
+                    _ => Body::DatabasesAck { op, keys },
+                };
+                cx.send(from, Some(slot), 0, answer);
             }
             Body::List { op, from: point, wanted, ranges } if point.slot.cell() == slot.cell() => {
-                let requester = Requester { from, op, until_ms };
-                self.lister
-                    .asked(KeyListRequest { requester, from: point, ranges, wanted: wanted as usize }, cx);
+                self.lister.asked(list(op, point, wanted, ranges, Some(Database::ZERO)), cx);
+            }
+            Body::ListDatabase { op, from: point, wanted, ranges, database }
+                if point.slot.cell() == slot.cell() =>
+            {
+                self.lister.asked(list(op, point, wanted, ranges, database), cx);
             }
             // A peer has named the wrong slot.
             _ => {}
@@ -283,7 +297,10 @@ impl Machines {
                 let record = record.and_then(|bytes| Record::decode(bytes).ok());
                 self.coordinator.explained(op, from, record, probe, cx);
             }
-            Body::CountAck { op, keys } => self.coordinator.counted(op, Some(from), keys, cx),
+            Body::CountAck { op, keys } => {
+                self.coordinator.counted(op, Some(from), &DatabaseCounts::new(&[keys]), cx)
+            }
+            Body::DatabasesAck { op, keys } => self.coordinator.counted(op, Some(from), &keys, cx),
             Body::ListAck { op, list } => self.coordinator.listed(op, from, list, cx),
             Body::DeliverAck { op, verdicts, .. }
                 if self.rebuilds.salvage_answered(from, op, &verdicts, cx) => {}
@@ -359,6 +376,7 @@ impl Machines {
             | Body::Probe { op, .. }
             | Body::Count { op, .. }
             | Body::List { op, .. }
+            | Body::ListDatabase { op, .. }
             | Body::Hint { op: Some(op), .. }
             | Body::Repair { op: Some(op), .. } => self.coordinator.member_failed(*op, peer, cx),
             Body::Exchange(Exchange::Rebuild { .. }) => self.rebuilds.peer_lost(peer, cx),
@@ -389,7 +407,8 @@ fn asks(body: &Body) -> Option<Option<OpId>> {
         | Body::Accept { op, .. }
         | Body::Deliver { op, .. }
         | Body::Count { op, .. }
-        | Body::List { op, .. } => Some(Some(*op)),
+        | Body::List { op, .. }
+        | Body::ListDatabase { op, .. } => Some(Some(*op)),
         Body::Repair { op, .. } | Body::Hint { op, .. } => Some(*op),
         _ => None,
     }

@@ -32,5 +32,5 @@ mod tests;
 pub use name::{Item, collectable_from, die, kept_until, key_hash};
 pub use sums::{
     Deltas, Sum, Sums, add, are_names, bucket_ends, delta, depth, depth_for, differing, gone, holds,
-    is_sound, lasting, only_leaves, total,
+    is_sound, lasting, lasting_change, only_leaves, total,
 };

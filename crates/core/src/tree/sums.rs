@@ -189,6 +189,13 @@ pub fn lasting(sums: &[Sum]) -> u64 {
     sums.iter().take_while(|sum| sum.name < FIRST_BUCKET).map(|sum| records(sum.value)).sum()
 }
 
+/// How [`lasting`] changes by these deltas.
+pub fn lasting_change(deltas: &[Sum]) -> i64 {
+    let leaves = deltas.iter().filter(|delta| delta.name < FIRST_BUCKET);
+    // The count of a delta is in two's complement.
+    leaves.map(|delta| i64::from(records(delta.value) as u32 as i32)).sum()
+}
+
 /// Whether an item is in one of these sums, with the names that [`differing`] returns. `hash` is the hash of its key.
 pub fn holds(names: &[u64], item: Item, hash: u64) -> bool {
     let depth = names.first().and_then(|&first| depth_of(first)).unwrap_or(TREE_DEPTH_LEAST);

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use clockwise_core::{
+    counts::HiddenCounts,
     ids::Lsn,
     limits::RECORD_BYTES,
     slot::Slot,
@@ -26,6 +27,7 @@ pub struct Memory {
     tables: BTreeMap<(Slot, Vec<u8>), Bytes>,
     meta: BTreeMap<Slot, Bytes>,
     live: BTreeMap<Slot, i64>,
+    hidden: BTreeMap<Slot, HiddenCounts>,
     sums: BTreeMap<Slot, Sums>,
     /// Slots whose sums are unknown.
     pub unknown: BTreeSet<Slot>,
@@ -172,17 +174,20 @@ impl Storage for Memory {
                     let record = Bytes::copy_from_slice(record);
                     self.records.insert((slot, key.to_vec()), (record, Lsn(self.last)));
                     *self.live.entry(slot).or_default() += i64::from(live);
+                    self.hidden.entry(slot).or_default().add(key, live, sums);
                 }
                 Mutation::Forget { key, live, sums } => {
                     sums.iter().for_each(|sum| self.sums.entry(slot).or_default().add(*sum));
                     self.records.remove(&(slot, key.to_vec()));
                     self.tables.remove(&(slot, key.to_vec()));
                     *self.live.entry(slot).or_default() += i64::from(live);
+                    self.hidden.entry(slot).or_default().add(key, live, sums);
                 }
                 Mutation::SlotMeta(meta) => {
                     self.meta.insert(slot, Bytes::copy_from_slice(meta));
                 }
-                Mutation::Tree { live, sums } => {
+                Mutation::Tree { live, hidden, sums } => {
+                    self.hidden.insert(slot, hidden.clone());
                     self.live.insert(slot, live as i64);
                     self.sums.insert(slot, Sums::new(sums.to_vec()));
                     self.unknown.remove(&slot);
@@ -194,6 +199,7 @@ impl Storage for Memory {
                     self.records.retain(|(of, _), _| *of != slot);
                     self.tables.retain(|(of, _), _| *of != slot);
                     self.live.remove(&slot);
+                    self.hidden.remove(&slot);
                 }
             }
         }
@@ -205,6 +211,10 @@ impl Storage for Memory {
 
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
         self.meta.get(&slot).cloned()
+    }
+
+    fn hidden(&self, slot: Slot) -> &HiddenCounts {
+        self.hidden.get(&slot).unwrap_or(HiddenCounts::NONE)
     }
 
     fn live(&self, slot: Slot) -> u64 {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use clockwise_core::{
     anti_entropy::Exchange,
     bug::Bug,
+    counts::HiddenCounts,
     hlc::Hlc,
     ids::MemberNumber,
     limits::{BUSY_OPERATIONS, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITS},
@@ -248,7 +249,9 @@ fn sums_that_are_wrong_are_found_and_counted() {
     set(&mut cluster, 1, "key", "value");
     let slot = Slot::of(b"key");
     let wrong = [tree::Sum { name: 17, value: 5 }];
-    cluster.servers[1].store.apply(slot, &[Mutation::Tree { live: 1, sums: &wrong }]);
+    cluster.servers[1]
+        .store
+        .apply(slot, &[Mutation::Tree { live: 1, hidden: HiddenCounts::NONE, sums: &wrong }]);
     cluster.pass_with_disks(5_000);
     trees_are_right(&cluster);
     assert!(cluster.events.contains(&(MemberNumber(2), Event::TreeRepaired)));
@@ -266,7 +269,9 @@ fn slots_that_cannot_be_read_do_not_keep_the_others_from_their_turn() {
         cluster.servers[1].store.damage(Slot::of(key.as_bytes()), key.as_bytes());
     }
     let wrong = [tree::Sum { name: 17, value: 5 }];
-    cluster.servers[1].store.apply(Slot::of(b"key"), &[Mutation::Tree { live: 1, sums: &wrong }]);
+    cluster.servers[1]
+        .store
+        .apply(Slot::of(b"key"), &[Mutation::Tree { live: 1, hidden: HiddenCounts::NONE, sums: &wrong }]);
     cluster.pass_with_disks(60_000);
     assert_eq!(cluster.servers[1].shard.stats().exchange.trees_repaired, 1);
 }

@@ -4,6 +4,7 @@ use crate::cluster::{BLIND, Cluster, layout, level};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
+    key::Database,
     limits::{CELLS, LIST_KEYS, LIST_READS},
     message::Body,
     point::Point,
@@ -16,9 +17,20 @@ const ALL: (Slot, Slot) = (Slot::FIRST, Slot::LAST);
 
 /// One page. The disks of all servers answer.
 fn page(cluster: &mut Cluster, at: u32, from: Point, wanted: usize, level: Level) -> Outcome {
+    page_of(cluster, at, from, wanted, level, Some(Database::ZERO))
+}
+
+fn page_of(
+    cluster: &mut Cluster,
+    at: u32,
+    from: Point,
+    wanted: usize,
+    level: Level,
+    database: Option<Database>,
+) -> Outcome {
     // Other requests of the harness count from 1.
     let ticket = Ticket(u64::MAX - cluster.mono_ms - cluster.replies.len() as u64 * 1_000_000);
-    let request = ListRequest { from, ranges: vec![ALL], wanted, level, timeout_ms: 1_000 };
+    let request = ListRequest { from, ranges: vec![ALL], database, wanted, level, timeout_ms: 1_000 };
     cluster.with(at, |shard, now, store, out| shard.on_list(ticket, request, now, store, out));
     for _ in 0..200 {
         cluster.settle();
@@ -195,6 +207,7 @@ fn only_the_wanted_slots_are_listed() {
     let request = ListRequest {
         from: Point::first(Slot::new(slot.cell()).expect("a slot")),
         ranges: vec![(slot, slot)],
+        database: Some(Database::ZERO),
         wanted: 100,
         level: Level::DEFAULT,
         timeout_ms: 1_000,

@@ -237,7 +237,7 @@ impl Driver {
                 let own = slots.filter_map(Slot::new).filter(|slot| {
                     slot.cell() == cell && layout.owners(*slot).iter().any(|owner| Some(*owner) == me)
                 });
-                let keys = own.map(|slot| self.store.expiring(slot)).sum();
+                let keys = self.store.expiring(own);
                 self.outbox.replies.push((ticket, Outcome::Counted(keys)));
             }
             Some(core) if owner == self.id => {

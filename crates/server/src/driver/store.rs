@@ -4,6 +4,7 @@
 use crate::{limits::SLOW_READ_BYTES, shared::LogQueue};
 use bytes::Bytes;
 use clockwise_core::{
+    counts::{DatabaseCounts, HiddenCounts},
     ids::Lsn,
     slot::Slot,
     storage::{JobId, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
@@ -69,10 +70,14 @@ impl Store {
         self.engine.pressure().max(self.log.pressure())
     }
 
-    /// How many live keys of a slot have an expiry; 0 while the slot's Merkle tree is unknown.
-    pub(crate) fn expiring(&self, slot: Slot) -> u64 {
-        let live = self.engine.live(slot);
-        self.engine.sums(slot).map_or(0, |sums| live.saturating_sub(lasting(&sums)))
+    /// How many live keys of these slots have an expiry. A slot counts only while its Merkle tree is known.
+    pub(crate) fn expiring(&self, slots: impl Iterator<Item = Slot>) -> DatabaseCounts {
+        let mut counts = DatabaseCounts::default();
+        for (slot, sums) in slots.filter_map(|slot| Some((slot, self.engine.sums(slot)?))) {
+            let all = self.engine.live(slot).saturating_sub(lasting(&sums));
+            self.engine.hidden(slot).count_expiring(all, &mut counts);
+        }
+        counts
     }
 
     /// Notes that the log is written to the operating system up to this position.
@@ -133,6 +138,10 @@ impl Storage for Store {
 
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
         self.engine.slot_meta(slot)
+    }
+
+    fn hidden(&self, slot: Slot) -> &HiddenCounts {
+        self.engine.hidden(slot)
     }
 
     fn live(&self, slot: Slot) -> u64 {

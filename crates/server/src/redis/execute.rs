@@ -250,11 +250,10 @@ impl Handler<'_> {
             KeyspaceCommand::Scan(scan) => self.scan(scan),
             KeyspaceCommand::Keys { pattern } => self.start_scan(ScanGoal::All, Cursor::START, Some(pattern)),
             KeyspaceCommand::RandomKey => self.start_scan(ScanGoal::Random, random_cursor(), None),
-            KeyspaceCommand::DeleteAll => {
-                if !self.refuses_level(self.client.session.write) {
-                    self.start_scan(ScanGoal::Delete, Cursor::START, None);
-                }
-            }
+            KeyspaceCommand::Delete | KeyspaceCommand::DeleteAll
+                if self.refuses_level(self.client.session.write) => {}
+            KeyspaceCommand::Delete => self.start_scan(ScanGoal::Delete, Cursor::START, None),
+            KeyspaceCommand::DeleteAll => self.start_scan(ScanGoal::DeleteAll, Cursor::START, None),
         }
     }
 

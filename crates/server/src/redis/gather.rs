@@ -18,6 +18,8 @@ use bytes::Bytes;
 use clockwise_commands::{Keys, Lcs};
 use clockwise_core::{
     copies::detached,
+    counts::DatabaseCounts,
+    key::Database,
     request::{Basis, Level, Op, Outcome, Rejected, Request},
     version::Value,
 };
@@ -35,7 +37,7 @@ pub(crate) enum GatherKind {
     /// The number of keys that existed (`EXISTS`, `DEL`).
     Present,
     /// The sum of counts (`DBSIZE`).
-    Sum,
+    Sum(Database),
     /// What the values of two keys have in common (`LCS`).
     Lcs(Lcs),
 }
@@ -89,7 +91,8 @@ pub(crate) struct Gather {
     values: Vec<Option<Bytes>>,
     value_bytes: usize,
     count: u64,
-    expiring: u64,
+    /// The sums of counts: all keys, and the keys that expire.
+    pub(crate) counts: (DatabaseCounts, DatabaseCounts),
     wrote: bool,
     failure: Option<Failure>,
     pub(super) resend: Resend,
@@ -154,7 +157,7 @@ impl Gather {
             values,
             value_bytes: 0,
             count: 0,
-            expiring: 0,
+            counts: Default::default(),
             wrote: false,
             failure: None,
             resend: Resend::default(),
@@ -272,8 +275,8 @@ impl Gather {
                 (self.wrote, self.resend.progress_ms) = (true, Some(wall_ms));
                 self.count += u64::from(written.existed);
             }
-            Outcome::Counted(keys) if part >= EXPIRING_PARTS => self.expiring += keys,
-            Outcome::Counted(keys) => self.count += keys,
+            Outcome::Counted(keys) if part >= EXPIRING_PARTS => self.counts.1 += &keys,
+            Outcome::Counted(keys) => self.counts.0 += &keys,
             Outcome::Listed(_)
             | Outcome::Changed(_)
             | Outcome::Explained(_)
@@ -331,14 +334,9 @@ impl Gather {
         &self.values
     }
 
-    /// The sum of counts of keys that expire.
-    pub(crate) fn expiring(&self) -> u64 {
-        self.expiring
-    }
-
     /// The number of keys that existed, or the sum of counts.
     pub(crate) fn count(&self) -> u64 {
-        self.count
+        if let GatherKind::Sum(database) = self.kind { self.counts.0[database] } else { self.count }
     }
 }
 

@@ -10,7 +10,7 @@ use super::{
     info::Report,
     render::ReplyKind,
     routing::KeylessCommand,
-    scan::{KeyScan, ScanContext, ScanGoal, ScanStep, is_page, slots_of},
+    scan::{KeyScan, KeySelection, ScanContext, ScanGoal, ScanStep, is_page, slots_of},
     wait::{PendingWait, WaitStep},
     watch::watch_level,
 };
@@ -27,6 +27,7 @@ use clockwise_core::{
     request::{Detail, Op, Outcome, Rejected},
     slot::Slot,
 };
+use clockwise_wire::glob::Pattern;
 use std::{collections::BTreeMap, sync::Arc};
 
 impl Handler<'_> {
@@ -163,7 +164,7 @@ impl Handler<'_> {
             }
         };
         if let Some(report) = gather.report.take() {
-            let keys = gather.failure().is_none().then(|| (gather.count(), gather.expiring()));
+            let keys = gather.failure().is_none().then(|| std::mem::take(&mut gather.counts));
             let text = report.finish(self.driver, keys);
             return self.finish_with(seq, Counted::Done, |writer| writer.verbatim(text.as_bytes()));
         }
@@ -200,7 +201,8 @@ impl Handler<'_> {
         let targets: Arc<CountTargets> = Arc::new(by_master.into_iter().collect());
         let cells = usize::from(CELLS);
         let counts = if report.is_some() { 2 } else { 1 };
-        let mut gather = Box::new(Gather::of_started(GatherKind::Sum, counts * cells));
+        let mut gather =
+            Box::new(Gather::of_started(GatherKind::Sum(self.client.session.database), counts * cells));
         gather.report = report;
         let seq = self.begin_barrier(PendingWork::Many(gather));
         for cell in 0..CELLS {
@@ -215,7 +217,7 @@ impl Handler<'_> {
     pub(super) fn count_slot(&mut self, slot: Slot) {
         let Some(topology) = self.driver.shared.topology() else { return self.refuse(Rejected::NotReady) };
         let targets = Arc::new(vec![(topology.map.row(slot).master, vec![(slot, slot)])]);
-        let seq = self.begin(PendingWork::One(ReplyKind::Number));
+        let seq = self.begin(PendingWork::One(ReplyKind::Count(self.client.session.database)));
         self.driver.submit_count(self.requester(seq, 0), slot.cell(), &targets, false);
     }
 
@@ -245,7 +247,15 @@ impl Handler<'_> {
             Ok(slots) => slots,
             Err(text) => return self.reply(|writer| writer.error(&text)),
         };
-        let scan = KeyScan::new(goal, pattern, ranges, Cursor { part, ..from });
+        // Members of older versions have only database 0, and do not know the message that asks for all.
+        let is_all = goal == ScanGoal::DeleteAll && self.driver.shared.allows_hidden_keys().is_ok();
+        let database = (!is_all).then_some(self.client.session.database);
+        let scan = KeyScan::new(
+            goal,
+            KeySelection { database, pattern: pattern.map(Pattern::new) },
+            ranges,
+            Cursor { part, ..from },
+        );
         let seq = self.begin_barrier(PendingWork::KeyScan(Box::new(scan)));
         self.advance_scan(seq, |scan, cx| scan.list_from(cx, from.point));
     }

@@ -15,6 +15,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{ChangeResult, Draft, KeyRead};
 use clockwise_core::{
+    key::Database,
     layout::Layout,
     request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, WriteAnswer},
     slot::Slot,
@@ -29,7 +30,9 @@ pub(crate) enum ReplyKind {
     Value,
     /// `SET`.
     Done,
-    /// `DEL` of one key, or a count of keys.
+    /// The number of keys in a database.
+    Count(Database),
+    /// `DEL` of one key.
     Number,
     /// Any other read of one key: the command makes the reply from the value.
     Read(Box<KeyRead>),
@@ -180,8 +183,8 @@ fn one(kind: &ReplyKind, outcome: &Outcome, cx: &RenderContext<'_>, writer: &mut
         }
         (ReplyKind::Done, Outcome::Written(_)) => writer.ok(),
         (ReplyKind::Number, Outcome::Written(written)) => writer.integer(i64::from(written.existed)),
-        (ReplyKind::Number, Outcome::Counted(keys)) => {
-            writer.integer(i64::try_from(*keys).unwrap_or(i64::MAX))
+        (ReplyKind::Count(database), Outcome::Counted(keys)) => {
+            writer.integer(i64::try_from(keys[*database]).unwrap_or(i64::MAX))
         }
         (ReplyKind::Change, Outcome::Changed(changed)) => return change_result(&changed.reply, writer),
         (ReplyKind::Change, Outcome::Written(_)) => {
@@ -241,7 +244,7 @@ fn many(gather: &Gather, writer: &mut ReplyWriter<'_>) -> Verdict {
     }
     match gather.kind() {
         GatherKind::Done => writer.ok(),
-        GatherKind::Present | GatherKind::Sum => {
+        GatherKind::Present | GatherKind::Sum(_) => {
             writer.integer(i64::try_from(gather.count()).unwrap_or(i64::MAX))
         }
         GatherKind::Values => {

@@ -1,11 +1,11 @@
-//! `SCAN`, `KEYS`, `RANDOMKEY` and `FLUSHALL`: go through the keys page by page, cell after cell.
+//! `SCAN`, `KEYS`, `RANDOMKEY`, `FLUSHDB` and `FLUSHALL`: go through the keys page by page, cell after cell.
 //!
 //! Nothing is kept between two calls of `SCAN`: the cursor says where to go on, on any server. The plain port has all
 //! keys, the cluster port those in its [part](super::routing) of the slots. If the routing map has changed since
 //! the scan began, the scan goes on over all slots: cluster clients then get some keys twice, but miss none that this
 //! server would have listed.
 //!
-//! `FLUSHALL` deletes the keys that it has listed before it goes on. These are deletes like any others, so a server
+//! A flush deletes the keys that it has listed before it goes on. These are deletes like any others, so a server
 //! that was away learns of them.
 
 use super::{
@@ -24,6 +24,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::Cursor;
 use clockwise_core::{
+    key::{self, Database},
     limits::{CELLS, LIST_KEYS},
     point::Point,
     request::{KeyPage, ListRequest, Outcome, Rejected},
@@ -58,15 +59,32 @@ pub(super) enum ScanGoal {
     All,
     /// `RANDOMKEY`.
     Random,
-    /// `FLUSHALL`.
+    /// `FLUSHDB`.
     Delete,
+    /// `FLUSHALL`.
+    DeleteAll,
+}
+
+/// The keys that a scan returns or deletes.
+#[derive(Debug)]
+pub(super) struct KeySelection {
+    /// `None`: all databases.
+    pub(super) database: Option<Database>,
+    pub(super) pattern: Option<Pattern>,
+}
+
+impl KeySelection {
+    /// Whether a listed key is selected. Lists have only the keys of the database.
+    fn has(&self, name: &[u8]) -> bool {
+        self.pattern.as_ref().is_none_or(|pattern| pattern.matches(name))
+    }
 }
 
 /// A command that goes through the keys.
 #[derive(Debug)]
 pub(crate) struct KeyScan {
     goal: ScanGoal,
-    pattern: Option<Pattern>,
+    selection: KeySelection,
     ranges: Ranges,
     /// The digest of `ranges`, as the cursor carries it.
     part: u16,
@@ -74,9 +92,10 @@ pub(crate) struct KeyScan {
     began: (u16, bool),
     /// The number of keys examined, whether they match or not.
     looked: u64,
+    /// As they are stored.
     keys: Vec<Bytes>,
     bytes: usize,
-    /// For `FLUSHALL`: the deletes in flight, ...
+    /// For a flush: the deletes in flight, ...
     pub(crate) deletes: Option<Gather>,
     /// ... where the next page begins, ...
     after: Option<Point>,
@@ -86,10 +105,10 @@ pub(crate) struct KeyScan {
 }
 
 impl KeyScan {
-    pub(super) fn new(goal: ScanGoal, pattern: Option<Bytes>, ranges: Ranges, from: Cursor) -> KeyScan {
+    pub(super) fn new(goal: ScanGoal, selection: KeySelection, ranges: Ranges, from: Cursor) -> KeyScan {
         KeyScan {
             goal,
-            pattern: pattern.map(Pattern::new),
+            selection,
             ranges,
             part: from.part,
             began: (from.point.slot.cell(), false),
@@ -103,9 +122,9 @@ impl KeyScan {
         }
     }
 
-    /// Whether it is `FLUSHALL`.
+    /// Whether it is `FLUSHDB` or `FLUSHALL`.
     pub(super) fn is_flush(&self) -> bool {
-        self.goal == ScanGoal::Delete
+        matches!(self.goal, ScanGoal::Delete | ScanGoal::DeleteAll)
     }
 
     /// The cells after `cell` that will probably be needed, if each has as many `keys`.
@@ -114,7 +133,7 @@ impl KeyScan {
             ScanGoal::Some(_) | ScanGoal::Random => {
                 self.next_count().checked_div(keys).map_or(usize::MAX, |it| it + 1)
             }
-            ScanGoal::All | ScanGoal::Delete => usize::MAX,
+            ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => usize::MAX,
         };
         let wraps = self.goal == ScanGoal::Random && !self.began.1;
         let again = (0..=self.began.0).filter(|_| wraps);
@@ -123,13 +142,20 @@ impl KeyScan {
 
     fn request(&self, from: Point, session: &Session) -> ListRequest {
         let (ranges, count) = (self.ranges.clone(), self.next_count());
-        ListRequest { from, ranges, wanted: count, level: session.read, timeout_ms: session.timeout_ms }
+        ListRequest {
+            from,
+            ranges,
+            database: self.selection.database,
+            wanted: count,
+            level: session.read,
+            timeout_ms: session.timeout_ms,
+        }
     }
 
     /// Memory of the keys.
     pub(crate) fn memory_bytes(&self) -> usize {
         let deletes = self.deletes.as_ref().map_or(0, Gather::memory_bytes);
-        let pattern = self.pattern.as_ref().map_or(0, Pattern::held);
+        let pattern = self.selection.pattern.as_ref().map_or(0, Pattern::held);
         self.bytes + self.keys.len() * size_of::<Bytes>() + deletes + self.ahead.memory_bytes() + pattern
     }
 
@@ -137,7 +163,7 @@ impl KeyScan {
     fn take(&mut self, page: KeyPage, cell: u16) -> Option<Point> {
         self.looked += page.keys.len() as u64;
         for key in page.keys {
-            if self.pattern.as_ref().is_none_or(|pattern| pattern.matches(&key)) {
+            if self.selection.has(key::name(&key)) {
                 self.bytes += key.len();
                 self.keys.push(key);
             }
@@ -159,8 +185,8 @@ impl KeyScan {
     fn is_done(&self) -> bool {
         match self.goal {
             ScanGoal::Some(count) => self.looked >= count.min(SCAN_KEYS) || self.bytes > SCAN_BYTES,
-            ScanGoal::All | ScanGoal::Delete => false,
-            ScanGoal::Random => self.looked >= RANDOM_KEYS,
+            ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => false,
+            ScanGoal::Random => self.looked >= RANDOM_KEYS && !self.keys.is_empty(),
         }
     }
 
@@ -168,7 +194,7 @@ impl KeyScan {
     fn next_count(&self) -> usize {
         let left = match self.goal {
             ScanGoal::Some(count) => count.min(SCAN_KEYS).saturating_sub(self.looked),
-            ScanGoal::All | ScanGoal::Delete => LIST_KEYS as u64,
+            ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => LIST_KEYS as u64,
             ScanGoal::Random => RANDOM_KEYS,
         };
         left.clamp(1, LIST_KEYS as u64) as usize
@@ -177,9 +203,9 @@ impl KeyScan {
     fn write(&self, next: Option<Point>, random: u64, writer: &mut ReplyWriter<'_>) {
         if self.goal == ScanGoal::Random {
             let at = random.checked_rem(self.keys.len() as u64).map(|at| at as usize);
-            return writer.optional(at.map(|at| &self.keys[at][..]));
+            return writer.optional(at.map(|at| key::name(&self.keys[at])));
         }
-        if self.goal == ScanGoal::Delete {
+        if self.is_flush() {
             return writer.ok();
         }
         if let ScanGoal::Some(_) = self.goal {
@@ -189,7 +215,7 @@ impl KeyScan {
         }
         writer.reserve(self.bytes + 16 * self.keys.len());
         writer.array(self.keys.len());
-        self.keys.iter().for_each(|key| writer.bulk(key));
+        self.keys.iter().for_each(|key| writer.bulk(key::name(key)));
     }
 }
 
@@ -374,7 +400,12 @@ mod tests {
 
     fn key_scan(goal: ScanGoal, pattern: Option<&'static str>, cell: u16) -> KeyScan {
         let from = Cursor { point: first_of(cell).expect("a cell"), part: 0 };
-        KeyScan::new(goal, pattern.map(Bytes::from), Vec::new(), from)
+        KeyScan::new(
+            goal,
+            KeySelection { database: None, pattern: pattern.map(|it| Pattern::new(it.into())) },
+            Vec::new(),
+            from,
+        )
     }
 
     fn page(keys: &[&'static str]) -> KeyPage {

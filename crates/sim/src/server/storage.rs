@@ -4,6 +4,7 @@ use crate::server::{Stop, files::Files};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
+    counts::HiddenCounts,
     identity::Identity,
     ids::{Epoch, Lsn, MemberNumber},
     layout_log::{LayoutRecord, Vote},
@@ -210,6 +211,10 @@ impl Storage for ShardStore {
 
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
         self.engine.slot_meta(slot)
+    }
+
+    fn hidden(&self, slot: Slot) -> &HiddenCounts {
+        self.engine.hidden(slot)
     }
 
     fn live(&self, slot: Slot) -> u64 {

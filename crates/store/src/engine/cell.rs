@@ -16,7 +16,9 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_core::{
+    counts::HiddenCounts,
     ids::Lsn,
+    key::is_hidden,
     limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES, STORED_SLOTS},
     slot::Slot,
     storage::Mutation,
@@ -50,6 +52,8 @@ pub(crate) struct Cell {
     pub(crate) stages: Vec<u64>,
     /// The number of live keys, by the slot's index in the cell.
     live: Vec<i64>,
+    /// The hidden keys among them, for the slots that have any.
+    hidden: BTreeMap<usize, HiddenCounts>,
     /// The sums, by the slot's index in the cell.
     trees: Trees,
     /// Slot metadata, by the slot's index in the cell. Every write looks it up and most slots have none, so it has its own map.
@@ -135,10 +139,11 @@ impl Cell {
     /// A cell as its manifest describes it.
     pub(crate) fn new(number: u16, manifest: Manifest, tables: Vec<Arc<Table>>) -> Cell {
         let mut live = vec![0; usize::from(STORED_SLOTS / CELLS)];
-        let (mut slot_meta, mut dropped) = (BTreeMap::new(), BTreeMap::new());
+        let (mut hidden, mut slot_meta, mut dropped) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let mut trees = Trees::new();
         for info in &manifest.slots {
             live[place(info.slot)] = info.live;
+            hidden.extend((!info.hidden.is_empty()).then(|| (place(info.slot), info.hidden.clone())));
             trees.set(place(info.slot), info.sums.as_deref());
             slot_meta.extend(info.slot_meta.clone().map(|slot_meta| (place(info.slot), slot_meta)));
             dropped.extend((info.dropped.0 > 0).then_some((place(info.slot), info.dropped)));
@@ -156,6 +161,7 @@ impl Cell {
             drops_over: 0,
             flushed_slots: Arc::new(Remembered::Listed(manifest.slots)),
             live,
+            hidden,
             trees,
             slot_meta,
             dropped,
@@ -173,6 +179,19 @@ impl Cell {
 
     pub(crate) fn live(&self, slot: Slot) -> u64 {
         self.live[place(slot)].max(0) as u64
+    }
+
+    pub(crate) fn hidden(&self, slot: Slot) -> &HiddenCounts {
+        self.hidden.get(&place(slot)).unwrap_or(HiddenCounts::NONE)
+    }
+
+    #[inline(never)]
+    fn change_hidden(&mut self, slot: Slot, change: impl FnOnce(&mut HiddenCounts)) {
+        let counts = self.hidden.entry(place(slot)).or_default();
+        change(counts);
+        if counts.is_empty() {
+            self.hidden.remove(&place(slot));
+        }
     }
 
     /// The slot's sums, if they are known.
@@ -197,9 +216,10 @@ impl Cell {
         Slot::new(from.cell() + place as u16 * CELLS)
     }
 
-    /// How many keys have a live version.
+    /// How many keys of clients have a live version.
     pub(crate) fn live_keys(&self) -> u64 {
-        self.live.iter().take(place(Slot::LAST) + 1).map(|&live| live.max(0) as u64).sum()
+        let all: u64 = self.live.iter().take(place(Slot::LAST) + 1).map(|&live| live.max(0) as u64).sum();
+        all.saturating_sub(self.hidden.values().map(HiddenCounts::internal).sum())
     }
 
     /// See [`clockwise_core::storage::Storage::next_kept`].
@@ -251,6 +271,9 @@ impl Cell {
                     "core keeps these limits"
                 );
                 debug_assert!((-1..=1).contains(&live));
+                if is_hidden(key) && !slot.keeps_hints() {
+                    self.change_hidden(slot, |counts| counts.add(key, live, sums));
+                }
                 let key = KeyRef { slot, key };
                 self.active.put(memtable::hash(seed, key), key, record, lsn);
                 if live != 0 {
@@ -258,7 +281,8 @@ impl Cell {
                 }
                 self.trees.add(place(slot), sums);
             }
-            Mutation::Tree { live, sums } => {
+            Mutation::Tree { live, hidden, sums } => {
+                self.change_hidden(slot, |counts| counts.clone_from(hidden));
                 self.live[place(slot)] = live as i64;
                 self.trees.set(place(slot), Some(sums));
                 self.active.touch(lsn);
@@ -273,6 +297,7 @@ impl Cell {
                 let earlier = self.dropped.insert(place(slot), lsn);
                 self.earlier.extend(earlier.map(|dropped| (place(slot), dropped)));
                 self.live[place(slot)] = 0;
+                self.hidden.remove(&place(slot));
                 self.trees.set(place(slot), Some(&[]));
             }
         }
@@ -371,7 +396,7 @@ impl Cell {
                     let sums = self.replayed_deltas(applied.slot, sums.as_deref());
                     Mutation::Forget { key, live: *live, sums }
                 }
-                Change::Tree { live, sums } => Mutation::Tree { live: *live, sums },
+                Change::Tree { live, hidden, sums } => Mutation::Tree { live: *live, hidden, sums },
                 Change::SlotMeta(slot_meta) if slot_meta.len() > SLOT_META_BYTES => continue,
                 Change::SlotMeta(slot_meta) => Mutation::SlotMeta(slot_meta),
                 Change::DropSlot => Mutation::DropSlot,
@@ -411,7 +436,14 @@ impl Cell {
     pub(crate) fn freeze(&mut self) -> usize {
         let memtable = std::mem::replace(&mut self.active, Memtable::new());
         let bytes = memtable.bytes();
-        let slots = Remembered::copy(self.number, &self.live, &self.trees, &self.slot_meta, &self.dropped);
+        let slots = Remembered::copy(
+            self.number,
+            &self.live,
+            &self.hidden,
+            &self.trees,
+            &self.slot_meta,
+            &self.dropped,
+        );
         let slots = Arc::new(slots);
         self.frozen.push_front(Arc::new(Frozen { memtable, oldest_mark: self.oldest_mark, slots }));
         bytes

@@ -7,7 +7,7 @@ use crate::{
     table::Table,
 };
 use bytes::Bytes;
-use clockwise_core::{ids::Lsn, limits::CELLS, slot::Slot};
+use clockwise_core::{counts::HiddenCounts, ids::Lsn, limits::CELLS, slot::Slot};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The per-slot state of a cell.
@@ -21,6 +21,7 @@ pub(crate) enum Remembered {
 pub(crate) struct Copied {
     cell: u16,
     live: Vec<i64>,
+    hidden: BTreeMap<usize, HiddenCounts>,
     trees: Trees,
     slot_meta: BTreeMap<usize, Bytes>,
     dropped: BTreeMap<usize, Lsn>,
@@ -30,13 +31,14 @@ impl Remembered {
     pub(crate) fn copy(
         cell: u16,
         live: &[i64],
+        hidden: &BTreeMap<usize, HiddenCounts>,
         trees: &Trees,
         slot_meta: &BTreeMap<usize, Bytes>,
         dropped: &BTreeMap<usize, Lsn>,
     ) -> Remembered {
-        let (live, trees) = (live.to_vec(), trees.as_kept());
+        let (live, hidden, trees) = (live.to_vec(), hidden.clone(), trees.as_kept());
         let (slot_meta, dropped) = (slot_meta.clone(), dropped.clone());
-        Remembered::Copied(Box::new(Copied { cell, live, trees, slot_meta, dropped }))
+        Remembered::Copied(Box::new(Copied { cell, live, hidden, trees, slot_meta, dropped }))
     }
 
     /// All slots that have any state, in order.
@@ -50,18 +52,33 @@ impl Remembered {
 
 impl Copied {
     fn slots(&self) -> Vec<SlotInfo> {
-        // Both maps are walked along with the slots. Two lookups for each slot would take longer than everything else
+        // The maps are walked along with the slots. Lookups for each slot would take longer than everything else
         // here.
         let (mut slot_meta, mut dropped) = (self.slot_meta.iter().peekable(), self.dropped.iter().peekable());
+        let mut hidden = self.hidden.iter().peekable();
         let remembered = self.live.iter().enumerate().filter_map(|(at, &live)| {
             let slot = Slot::stored(at as u16 * CELLS + self.cell)?;
             let slot_meta =
                 slot_meta.next_if(|(place, _)| **place == at).map(|(_, slot_meta)| slot_meta.clone());
             let dropped = dropped.next_if(|(place, _)| **place == at).map_or(Lsn(0), |(_, lsn)| *lsn);
-            if live == 0 && slot_meta.is_none() && dropped.0 == 0 && !self.trees.is_summed(at) {
+            let hidden =
+                hidden.next_if(|(place, _)| **place == at).map_or(HiddenCounts::NONE, |(_, counts)| counts);
+            if live == 0
+                && hidden.is_empty()
+                && slot_meta.is_none()
+                && dropped.0 == 0
+                && !self.trees.is_summed(at)
+            {
                 return None;
             }
-            Some(SlotInfo { slot, live, slot_meta, dropped, sums: self.trees.shared(at) })
+            Some(SlotInfo {
+                slot,
+                live,
+                hidden: hidden.clone(),
+                slot_meta,
+                dropped,
+                sums: self.trees.shared(at),
+            })
         });
         remembered.collect()
     }

@@ -7,6 +7,7 @@
 use crate::{checksum, limits::FRAME_BYTES};
 use bytes::Bytes;
 use clockwise_core::{
+    counts::HiddenCounts,
     ids::Lsn,
     limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES},
     slot::Slot,
@@ -23,6 +24,8 @@ const DROP: u8 = 3;
 const SUMS: u8 = 1 << 4;
 /// A tag of its own, only in version 2, like [`DROP`].
 const TREE: u8 = 1 << 5;
+/// [`TREE`] for a slot with hidden keys. Only in folders of format 2.
+const TREE_AND_HIDDEN: u8 = TREE | 1;
 /// The most sums that one change updates.
 const DELTAS: u64 = 2;
 
@@ -70,7 +73,7 @@ pub(super) struct FrameHeader {
 pub(crate) enum Change {
     Put { key: Bytes, record: Bytes, live: i8, sums: Option<Deltas> },
     Forget { key: Bytes, live: i8, sums: Option<Deltas> },
-    Tree { live: u64, sums: Vec<Sum> },
+    Tree { live: u64, hidden: HiddenCounts, sums: Vec<Sum> },
     SlotMeta(Bytes),
     DropSlot,
 }
@@ -143,10 +146,13 @@ impl LogBatch {
                     self.payload.push(tag(SLOT_META, 0));
                     put_bytes(&mut self.payload, slot_meta);
                 }
-                Mutation::Tree { live, sums } => {
-                    self.payload.push(TREE);
+                Mutation::Tree { live, hidden, sums } => {
+                    self.payload.push(if hidden.is_empty() { TREE } else { TREE_AND_HIDDEN });
                     put_u64(&mut self.payload, live);
                     put_sums(&mut self.payload, sums);
+                    if !hidden.is_empty() {
+                        hidden.encode(&mut self.payload);
+                    }
                 }
                 Mutation::DropSlot => self.payload.push(DROP | 1 << 2),
             }
@@ -309,8 +315,10 @@ fn decode_one(reader: &mut Reader, last: Lsn) -> Result<Applied, Malformed> {
 }
 
 fn decode_change(reader: &mut Reader, tag: u8) -> Result<Change, Malformed> {
-    if tag == TREE {
-        return Ok(Change::Tree { live: reader.u64()?, sums: get_sums(reader)? });
+    if tag == TREE || tag == TREE_AND_HIDDEN {
+        let (live, sums) = (reader.u64()?, get_sums(reader)?);
+        let hidden = if tag == TREE { HiddenCounts::default() } else { HiddenCounts::decode(reader)? };
+        return Ok(Change::Tree { live, hidden, sums });
     }
     let (kind, count) = (tag & 3, tag >> 2 & 3);
     if tag >> 5 > 0 || count > 2 || tag & SUMS > 0 && kind != PUT && kind != FORGET {

@@ -12,8 +12,10 @@ use crate::limits::{CHANGE_BYTES, COUNT_RANGES, LIST_KEYS, LIST_SLOTS, REPAIR_RE
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    counts::DatabaseCounts,
     hlc::Hlc,
     ids::MemberNumber,
+    key::Database,
     limits::{DELIVERED_WRITES, REPLICAS},
     message::{
         Body, Delivered, Exchange, KeyList, LayoutMessage, OpId, ReadVerdict, RepairVerdict, RoundStep,
@@ -79,6 +81,14 @@ variants! {
         37 => Stopping,
         38 => Drained,
         39 => DiskExhausted,
+        60 => DatabasesAck { op: OpId, keys: DatabaseCounts },
+        61 => ListDatabase {
+            op: OpId,
+            from: Point,
+            wanted: u32,
+            ranges: List<(Slot, Slot), COUNT_RANGES> where are_ascending(&ranges),
+            database: Option<Database>,
+        },
     }
     by hand {
         3 => Read { op, key, digest, durable }: put_read, get_read,

@@ -7,8 +7,10 @@ use super::{
 use crate::limits::{CHANGE_BYTES, LISTED_KEYS, RECEIPT_ACKS};
 use alloc::vec::Vec;
 use clockwise_core::{
+    counts::DatabaseCounts,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
+    key::Database,
     limits::REPLICAS,
     point::Point,
     request::{
@@ -21,6 +23,21 @@ use clockwise_core::{
     version::{Record, Token},
 };
 
+/// The count of database 0 alone. Counts are never forwarded, so the other databases need no form here.
+struct FirstDatabase;
+
+impl Field for FirstDatabase {
+    type Value = DatabaseCounts;
+
+    fn put(value: &DatabaseCounts, out: &mut Vec<u8>) {
+        u64::put(&value[Database::ZERO], out);
+    }
+
+    fn get(reader: &mut Reader) -> Result<DatabaseCounts, Malformed> {
+        Ok(DatabaseCounts::new(&[reader.u64()?]))
+    }
+}
+
 variants! {
     Outcome {
         0 => Read(answer: ReadAnswer),
@@ -28,7 +45,7 @@ variants! {
         2 => Explained(explanation: Explanation),
         3 => Rejected(rejected: Rejected),
         4 => Unknown { required: u8, acked: u8 },
-        5 => Counted(keys: u64),
+        5 => Counted(keys: FirstDatabase),
         6 => Listed(page: KeyPage),
         7 => Changed(answer: RmwAnswer),
     }

@@ -4,8 +4,10 @@ use super::field::{Field, fields};
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    counts::DatabaseCounts,
     hlc::Hlc,
     ids::{Epoch, MemberNumber, NodeId},
+    key::Database,
     layout::Addresses,
     limits::{NAME_BYTES, RECORD_BYTES, STORED_KEY_BYTES},
     message::{OpId, Stamp, StampedRecord, Watermarks},
@@ -327,5 +329,29 @@ impl Field for Address {
             return Err(Malformed);
         }
         String::from_utf8(bytes.to_vec()).map_err(|_| Malformed)
+    }
+}
+
+impl Field for Database {
+    type Value = Database;
+
+    fn put(value: &Database, out: &mut Vec<u8>) {
+        out.push(value.number());
+    }
+
+    fn get(reader: &mut Reader) -> Result<Database, Malformed> {
+        Database::new(reader.u8()?).ok_or(Malformed)
+    }
+}
+
+impl Field for DatabaseCounts {
+    type Value = DatabaseCounts;
+
+    fn put(value: &DatabaseCounts, out: &mut Vec<u8>) {
+        <List<u64, { Database::COUNT }>>::put(&value.numbers().to_vec(), out);
+    }
+
+    fn get(reader: &mut Reader) -> Result<DatabaseCounts, Malformed> {
+        <List<u64, { Database::COUNT }>>::get(reader).map(|numbers| DatabaseCounts::new(&numbers))
     }
 }

@@ -6,8 +6,10 @@ mod rounds;
 use bytes::Bytes;
 use clockwise_core::{
     anti_entropy::{Exchange, Watermarks},
+    counts::DatabaseCounts,
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
+    key::Database,
     layout::Addresses,
     message::{
         AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyList, LayoutMessage, Message, OpId,
@@ -97,6 +99,9 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
         11 => Body::NeedLayout { op: rng.bool().then_some(op) },
         12 => Body::LayoutLog(chain(rng)),
         13 => Body::Count { op, ranges: ranges(rng) },
+        14 if rng.bool() => {
+            Body::DatabasesAck { op, keys: DatabaseCounts::new(&[number(rng), 0, number(rng)]) }
+        }
         14 => Body::CountAck { op, keys: number(rng) },
         15 => Body::Ping { sent_ms: number(rng) },
         16 => Body::Hint {
@@ -127,6 +132,13 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
 /// Kinds that came later.
 fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
     match kind {
+        26 if rng.bool() => Body::ListDatabase {
+            op,
+            from: point(rng),
+            wanted: number(rng) as u32,
+            ranges: ranges(rng),
+            database: Database::new(rng.u8(..20)),
+        },
         26 => Body::List { op, from: point(rng), wanted: number(rng) as u32, ranges: ranges(rng) },
         27 => Body::ListAck { op, list: rng.bool().then(|| key_list(rng)) },
         28 => {
@@ -436,7 +448,7 @@ fn outcome(rng: &mut Rng) -> Outcome {
             existed: rng.bool(),
             receipt: receipt(rng),
         }),
-        2 => Outcome::Counted(number(rng)),
+        2 => Outcome::Counted(DatabaseCounts::new(&[number(rng)])),
         3 => {
             let holding = |rng: &mut Rng| Holding {
                 member: member(rng),

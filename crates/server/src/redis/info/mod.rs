@@ -15,7 +15,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::view::MetricsSnapshot;
 use clockwise_commands::REDIS_VERSION;
-use clockwise_core::{limits::SLOTS, shard::Durability, slot::Slot};
+use clockwise_core::{counts::DatabaseCounts, key::Database, limits::SLOTS, shard::Durability, slot::Slot};
 use std::fmt::Write;
 
 /// Sections, and whether `INFO` without arguments has them.
@@ -43,22 +43,7 @@ pub(crate) struct Report {
     pub(super) text: String,
     /// Whether the keys must be counted for the last section.
     pub(super) needs_keys: bool,
-    /// The previous count, used if the new count fails: all keys, and the keys that expire.
-    keys: (u64, u64),
     port: Port,
-}
-
-impl Report {
-    /// The whole text.
-    fn with_keys(&self, (keys, expiring): (u64, u64)) -> String {
-        let mut text = self.text.clone();
-        if keys > 0 {
-            let expiring = expiring.min(keys);
-            write!(text, "db0:keys={keys},expires={expiring},avg_ttl=0\r\n")
-                .expect("writing to a string cannot fail");
-        }
-        text
-    }
 }
 
 fn push_section(
@@ -233,27 +218,35 @@ impl Report {
             keys |= section == "keyspace";
         }
         let needs_keys = keys && driver.shared.topology().is_some();
-        Report { text, needs_keys, keys: driver.shared.metrics.counted_keys(port == Port::Cluster), port }
+        Report { text, needs_keys, port }
     }
 
-    /// The whole text. `keys` is the new count, or `None` if counting has failed.
-    pub(super) fn finish(&self, driver: &Driver, keys: Option<(u64, u64)>) -> String {
-        let keys = keys.map(|(keys, expiring)| match self.port {
-            Port::Cluster => (keys, expiring),
-            Port::Plain => (keys, in_all_slots(driver, expiring)),
-        });
-        if let Some(keys) = keys {
-            driver.shared.metrics.set_counted_keys(self.port == Port::Cluster, keys);
+    /// The whole text. `counts` are all keys and the keys that expire. If counting has failed, the last counts are shown.
+    pub(super) fn finish(
+        mut self,
+        driver: &Driver,
+        counts: Option<(DatabaseCounts, DatabaseCounts)>,
+    ) -> String {
+        let (metrics, is_cluster) = (&driver.shared.metrics, self.port == Port::Cluster);
+        if let Some(counts) = counts {
+            metrics.set_counted_keys(is_cluster, counts);
         }
-        self.with_keys(keys.unwrap_or(self.keys))
+        let (keys, expiring) = metrics.counted_keys(is_cluster);
+        // Only this server's copies tell what expires. Keys are spread evenly, so the other slots are estimated from those.
+        let counted_slots = if is_cluster { u64::from(SLOTS) } else { own_slots(driver) };
+        for database in Database::all().filter(|database| keys[*database] > 0) {
+            let keys = keys[database];
+            let expiring = (expiring[database] * u64::from(SLOTS) / counted_slots.max(1)).min(keys);
+            write!(self.text, "db{database}:keys={keys},expires={expiring},avg_ttl=0\r\n")
+                .expect("writing to a string cannot fail");
+        }
+        self.text
     }
 }
 
-/// Estimates the number for all slots from the slots that this server owns: keys are spread evenly.
-fn in_all_slots(driver: &Driver, counted: u64) -> u64 {
-    let (Some(layout), Some(me)) = (driver.shared.layout(), driver.me()) else { return counted };
-    let own = Slot::all().filter(|&slot| layout.owners(slot).contains(&me)).count() as u64;
-    counted * u64::from(SLOTS) / own.max(1)
+fn own_slots(driver: &Driver) -> u64 {
+    let (Some(layout), Some(me)) = (driver.shared.layout(), driver.me()) else { return u64::from(SLOTS) };
+    Slot::all().filter(|&slot| layout.owners(slot).contains(&me)).count() as u64
 }
 
 #[cfg(test)]

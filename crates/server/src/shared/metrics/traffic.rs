@@ -3,6 +3,7 @@
 use super::{Metrics, counter::Counter};
 use crate::sync::Mutex;
 use clockwise_admin::view::{Rates, Traffic};
+use clockwise_core::counts::DatabaseCounts;
 use std::{
     collections::BTreeMap,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -51,7 +52,7 @@ impl ShardTraffic {
 pub(crate) struct ServerTraffic {
     pub(crate) accepted: AtomicU64,
     /// The last counts of all keys and of keys that expire, for the plain port and for the cluster port.
-    keys: [[AtomicU64; 2]; 2],
+    keys: [Mutex<(DatabaseCounts, DatabaseCounts)>; 2],
     last: Mutex<Measurement>,
 }
 
@@ -86,16 +87,13 @@ impl Metrics {
     }
 
     /// The last counts of all keys and of keys that expire, for this port.
-    pub(crate) fn counted_keys(&self, cluster: bool) -> (u64, u64) {
-        let [keys, expiring] = &self.traffic.keys[usize::from(cluster)];
-        (keys.load(Relaxed), expiring.load(Relaxed))
+    pub(crate) fn counted_keys(&self, cluster: bool) -> (DatabaseCounts, DatabaseCounts) {
+        self.traffic.keys[usize::from(cluster)].lock().clone()
     }
 
     /// Stores new counts for this port.
-    pub(crate) fn set_counted_keys(&self, cluster: bool, (all, expiring): (u64, u64)) {
-        let [keys, expire] = &self.traffic.keys[usize::from(cluster)];
-        keys.store(all, Relaxed);
-        expire.store(expiring, Relaxed);
+    pub(crate) fn set_counted_keys(&self, cluster: bool, counts: (DatabaseCounts, DatabaseCounts)) {
+        *self.traffic.keys[usize::from(cluster)].lock() = counts;
     }
 
     pub(crate) fn traffic(&self) -> Traffic {
