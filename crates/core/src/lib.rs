@@ -45,7 +45,7 @@
 //! | [`ids`], [`slot`] | names: nodes, members, actors, dots, epochs, log positions; slots |
 //! | [`key`], [`counts`] | stored keys: databases, and keys that clients cannot name; how many keys each database has |
 //! | [`copies`] | short-lived copies of records, without an allocation for each |
-//! | `random` | pseudorandom numbers from a seed |
+//! | [`random`] | pseudorandom numbers from a seed |
 //! | `sip` | the keyed hash of keys and records |
 //! | [`varint`] | integers and byte strings in all formats |
 //! | [`config`], [`limits`] | settings of a shard; all limits and timeouts, with the relations between them |
@@ -84,7 +84,7 @@ mod liveness;
 pub mod message;
 pub mod outbox;
 pub mod point;
-mod random;
+pub mod random;
 mod rate_limit;
 pub mod rebuild;
 mod replica;

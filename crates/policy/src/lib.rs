@@ -2,5 +2,15 @@
 #![forbid(unsafe_code)]
 
 mod acl;
+mod document;
+mod edit;
+mod keeper;
+mod message;
+mod record;
 
 pub use acl::{DEFAULT_USER, Denial, KeyAccess, PasswordHash, Role, Rules, User, Users};
+pub use document::{CHANGES, ClusterPolicy, Document, POLICY_BYTES, PolicyChange, PolicyVersion, Unreadable};
+pub use edit::{EditError, EditResult, EditStamp, Edited, PolicyEdit};
+pub use keeper::{Effect, Input, Keeper, KeyOutcome, PolicyPeer, Situation};
+pub use message::PolicyMessage;
+pub use record::PolicyRecord;

@@ -173,6 +173,13 @@ impl Clients {
         }
     }
 
+    /// Wakes the connections that wait for the policy or for the end of a pause. Each checks again.
+    pub(crate) fn resume_paused(&mut self, driver: &mut Driver) {
+        for connection in std::mem::take(&mut self.queues.paused) {
+            self.with(driver, connection, |handler| handler.client.wake());
+        }
+    }
+
     fn poll_waits(&mut self, driver: &mut Driver) {
         if self.queues.waits.is_empty() {
             return;

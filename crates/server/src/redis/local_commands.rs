@@ -20,6 +20,7 @@ use clockwise_commands::{
     SessionChange, write_help,
 };
 use clockwise_core::request::{Level, Rejected};
+use clockwise_policy::{EditResult, PolicyEdit};
 use clockwise_wire::resp::ReplyWriter;
 use std::{
     sync::Arc,
@@ -246,6 +247,35 @@ impl Handler<'_> {
         self.finish_with(seq, Counted::No, |writer| match result {
             Ok(text) => writer.bulk(text.as_bytes()),
             Err(why) => writer.error(&format!("ERR {why}")),
+        });
+    }
+
+    /// Whether a command must wait because the server's policy may be outdated. The connection is woken later.
+    #[inline]
+    pub(super) fn awaits_policy(&mut self) -> bool {
+        let waits = !self.driver.shared.policy.is_current(self.driver.reading.now.mono_ms);
+        if waits {
+            self.queues.paused.push(self.connection);
+        }
+        waits
+    }
+
+    /// Edits the policy. The reply comes when the edit is decided and spread, and later commands wait for it.
+    pub(super) fn edit_policy(&mut self, edit: PolicyEdit) {
+        let (connection, seq) = (self.connection, self.begin_barrier(PendingWork::One(ReplyKind::Done)));
+        let (mailboxes, shard) = (self.driver.shared.mailboxes.clone(), usize::from(self.driver.id));
+        let author = "default".to_owned();
+        self.driver.shared.policy.submit(edit, author, move |result| {
+            mailboxes[shard].post(ShardMessage::PolicyEdited { connection, seq, result });
+        });
+    }
+
+    /// The answer to [`Self::edit_policy`].
+    pub(crate) fn on_policy_edited(&mut self, seq: Seq, result: EditResult) {
+        self.finish_with(seq, Counted::Done, |writer| match result.map(|edited| edited.count) {
+            Ok(None) => writer.ok(),
+            Ok(Some(count)) => writer.integer(count as i64),
+            Err(error) => writer.error(&error.to_string()),
         });
     }
 

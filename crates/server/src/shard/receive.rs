@@ -119,6 +119,10 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Answer { connection, seq, result } => {
             clients().with(&mut driver(), connection, |client| client.on_answer(seq, result))
         }
+        ShardMessage::PolicyChanged => on_policy_changed(shard),
+        ShardMessage::PolicyEdited { connection, seq, result } => {
+            clients().with(&mut driver(), connection, |client| client.on_policy_edited(seq, result))
+        }
         ShardMessage::ListClients(query) => clients().on_list_query(&mut driver(), &query),
         ShardMessage::ClientLines { connection, seq, lines } => {
             clients().on_list_part(&mut driver(), connection, seq, lines)
@@ -141,6 +145,11 @@ fn with_core(shard: &ShardThread, step: impl FnOnce(&mut Shard)) {
     if let Some(core) = shard.driver.borrow_mut().core_mut() {
         step(core);
     }
+}
+
+fn on_policy_changed(shard: &ShardThread) {
+    let (mut driver, mut clients) = (shard.driver.borrow_mut(), shard.clients.borrow_mut());
+    clients.resume_paused(&mut driver);
 }
 
 fn on_record(shard: &ShardThread, record: Arc<LayoutRecord>, joins: bool) {

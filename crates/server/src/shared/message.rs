@@ -77,6 +77,10 @@ pub(crate) enum ShardMessage {
     Checkpoint(std::sync::mpsc::Sender<std::io::Result<clockwise_store::checkpoint::Part>>),
     /// The answer to a command of a client that another thread has worked on, or why nothing was done.
     Answer { connection: ConnectionId, seq: Seq, result: Result<String, String> },
+    /// This server has a newer policy, or its copy of the policy is current again.
+    PolicyChanged,
+    /// A client's edit of the policy has ended.
+    PolicyEdited { connection: ConnectionId, seq: Seq, result: clockwise_policy::EditResult },
     /// The rate limit for copying slots has changed.
     CopyLimit,
     /// A client asks for a list of all connections.

@@ -27,6 +27,7 @@ mod membership;
 mod message;
 pub(crate) mod metrics;
 mod own_load;
+pub(crate) mod policy;
 mod resolve;
 pub(crate) mod scaling;
 mod scripts;
@@ -116,6 +117,7 @@ pub(crate) struct Shared {
     pub(crate) client_memory: ClientMemory,
     pub(crate) admin: Admin,
     pub(crate) audit: audit::Audit,
+    pub(crate) policy: policy::PolicyCopy,
     topology: Published<Option<Arc<Topology>>>,
     maps: AtomicU64,
     membership: Published<Arc<MembershipView>>,
@@ -160,6 +162,7 @@ impl Shared {
             layouts,
             shards,
             cache_parts: CacheParts::new(cache_bytes, usize::from(shards)),
+            policy: policy::PolicyCopy::new(mailboxes.clone()),
             clock,
             mailboxes,
             gates: (0..shards).map(|_| Gate::default()).collect(),
