@@ -13,6 +13,7 @@ use clockwise_admin::{
     error::ErrorKind,
     members::Members,
 };
+use clockwise_core::key::Database;
 use clockwise_tls::client::Connector;
 use serde_json::Value;
 use std::{
@@ -188,13 +189,23 @@ impl ServerFlags {
     pub fn connect(&self) -> CommandResult<Client> {
         Ok(connect(&self.server, &self.credentials()?)?)
     }
+}
 
-    /// Like [`connect`](ServerFlags::connect), and selects the database. For commands on keys.
+/// The server and the database of a command on a key.
+#[derive(Args)]
+pub struct DatabaseFlags {
+    /// Database of the key, 0 to 15 [default: the one in the URL of --server, else 0]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(..Database::COUNT as i64))]
+    db: Option<u8>,
+    #[command(flatten)]
+    server: ServerFlags,
+}
+
+impl DatabaseFlags {
+    /// Like [`ServerFlags::connect`], and selects the database.
     pub fn connect_to_database(&self) -> CommandResult<Client> {
-        Ok(connect(
-            &self.server,
-            &Credentials { database: self.database.unwrap_or(0), ..self.credentials()? },
-        )?)
+        let database = self.db.or(self.server.database).unwrap_or(0);
+        Ok(connect(&self.server.server, &Credentials { database, ..self.server.credentials()? })?)
     }
 }
 

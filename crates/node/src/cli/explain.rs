@@ -1,7 +1,7 @@
 //! `explain`: where a key is stored, and who holds which version of it.
 
 use crate::{
-    flags::ServerFlags,
+    flags::DatabaseFlags,
     out::{self, CommandResult},
 };
 use clap::Args;
@@ -18,7 +18,7 @@ pub struct Explain {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    server: ServerFlags,
+    server: DatabaseFlags,
 }
 
 impl Explain {

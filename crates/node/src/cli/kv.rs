@@ -1,7 +1,7 @@
 //! `get`, `put` and `del`.
 
 use crate::{
-    flags::ServerFlags,
+    flags::DatabaseFlags,
     out::{self, CommandResult},
 };
 use clap::{Args, ValueEnum};
@@ -55,7 +55,7 @@ pub struct Get {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    server: ServerFlags,
+    server: DatabaseFlags,
 }
 
 /// Flags of `put`.
@@ -85,7 +85,7 @@ pub struct Put {
     #[arg(long = "ttl-ms", visible_alias = "ttl", value_name = "TIME", value_parser = parse_ms)]
     ttl_ms: Option<u64>,
     #[command(flatten)]
-    server: ServerFlags,
+    server: DatabaseFlags,
 }
 
 /// Flags of `del`.
@@ -102,7 +102,7 @@ pub struct Del {
     #[arg(long, value_name = "TOKEN")]
     context: Option<String>,
     #[command(flatten)]
-    server: ServerFlags,
+    server: DatabaseFlags,
 }
 
 impl Get {

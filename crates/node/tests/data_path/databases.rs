@@ -127,6 +127,10 @@ fn pipelines_and_reads_from_memory(cluster: &Cluster) {
     }
     assert_eq!(pipeline(&mut client, "SET w 1; SELECT 2; WAIT 2 0; GET w"), "OK; OK; 2; (nil)");
     assert_eq!(client.text("CLUSTER KEYSLOT foo"), "12182");
+    // `SELECT` does not overtake a command that goes through the keys.
+    let replies =
+        pipeline(&mut client_in(cluster, 1, 3), "KEYS p1; FLUSHDB; SELECT 4; GET p1; SELECT 3; KEYS *");
+    assert_eq!(replies, "p1; OK; OK; 4-1; OK; ");
 }
 
 fn transactions(cluster: &Cluster) {

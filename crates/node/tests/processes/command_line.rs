@@ -17,6 +17,13 @@ fn values_versions_and_contexts_from_the_command_line() {
     assert_eq!((put.code, put.out.trim()), (Some(0), "OK"), "{put:?}");
     let get = run(&cluster, 1, &["get", "key", "--raw"]);
     assert_eq!((get.code, get.out.as_str()), (Some(0), "first"), "{get:?}");
+    assert_eq!(run(&cluster, 0, &["put", "key", "third", "--db", "3"]).code, Some(0));
+    assert_eq!(run(&cluster, 1, &["get", "key", "--raw", "--db", "3"]).out, "third");
+    assert_eq!(run(&cluster, 2, &["del", "key", "--db", "3"]).out.trim(), "OK");
+    assert_eq!(run(&cluster, 1, &["get", "key", "--db", "3"]).code, Some(4));
+    assert!(run(&cluster, 1, &["explain", "key", "--db", "4"]).out.contains("no value"));
+    assert_eq!(run(&cluster, 1, &["get", "key", "--db", "16"]).code, Some(2));
+    assert_eq!(run(&cluster, 1, &["get", "key", "--raw"]).out, "first");
     // Two concurrent writes, then one that replaces both.
     assert_eq!(run(&cluster, 0, &["put", "two", "x", "--causal"]).code, Some(0));
     assert_eq!(run(&cluster, 1, &["put", "two", "y", "--causal"]).code, Some(0));
