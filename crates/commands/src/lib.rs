@@ -52,7 +52,7 @@ pub use command::{
     keyspace::{Cursor, KeyspaceCommand, Scan},
     server::{
         AdminCommand, ClusterCommand, CommandQuery, LayoutCommand, ListFilter, ScaleCommand, ScriptCommand,
-        ServerCommand, SlowLogCommand, UserQuery,
+        ServerCommand, SlowLogCommand, UserCommand,
     },
     spec::{CommandSpec, KeyRead},
 };

@@ -123,7 +123,7 @@ from_subcommands! {
     server::ClusterCommand => Server(ServerCommand::Cluster),
     server::ScriptCommand => Server(ServerCommand::Script),
     server::SlowLogCommand => Server(ServerCommand::SlowLog),
-    server::UserQuery => Server(ServerCommand::Users),
+    server::UserCommand => Server(ServerCommand::Users),
     server::LayoutCommand => Admin(AdminCommand::Layout),
     server::ScaleCommand => Admin(AdminCommand::Scale),
 }

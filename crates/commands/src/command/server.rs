@@ -7,6 +7,7 @@ use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
     slot::Slot,
 };
+use clockwise_wire::resp::Args;
 
 /// A Redis command that one server answers from its own state.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,8 +35,8 @@ pub enum ServerCommand {
     Script(ScriptCommand),
     /// `SLOWLOG …`.
     SlowLog(SlowLogCommand),
-    /// `ACL LIST` and `ACL GETUSER`.
-    Users(UserQuery),
+    /// `ACL …`.
+    Users(UserCommand),
     /// `CONFIG GET pattern …`.
     ConfigGet {
         /// Globs over names of settings; case does not matter.
@@ -123,13 +124,38 @@ pub enum SlowLogCommand {
     Reset,
 }
 
-/// A query about users. The reply depends on the password in the settings.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum UserQuery {
+/// An `ACL` subcommand about users.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum UserCommand {
+    /// `ACL SETUSER name rule …`.
+    Set {
+        /// The user.
+        name: Bytes,
+        /// The rules, with passwords in plain text.
+        rules: Vec<Bytes>,
+    },
+    /// `ACL DELUSER name …`.
+    Delete(Vec<Bytes>),
+    /// `ACL GETUSER name`.
+    Get(Bytes),
     /// `ACL LIST`.
     List,
-    /// `ACL GETUSER default`.
-    Default,
+    /// `ACL USERS`.
+    Names,
+    /// `ACL WHOAMI`.
+    WhoAmI,
+    /// `ACL DRYRUN name command …`.
+    DryRun {
+        /// The user.
+        name: Bytes,
+        /// The command with its arguments.
+        command: Args,
+    },
+    /// `ACL GENPASS [bits]`.
+    NewPassword {
+        /// The number of hex digits.
+        digits: usize,
+    },
 }
 
 /// A `CW.` command with which tools operate a server or the cluster.

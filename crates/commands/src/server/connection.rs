@@ -45,6 +45,8 @@ pub(crate) static ECHO: CommandSpec = command("echo", Group::Connection, &[Loadi
 pub(crate) static AUTH: CommandSpec = command("auth", Group::Connection, BEFORE_AUTH)
     .args(-2, "[user] password")
     .docs("1.0.0", "Authenticates the connection")
+    // A login must see the changes of users that precede it in its pipeline.
+    .barrier()
     .parse(parse_auth);
 
 fn parse_auth(args: &Args) -> Result<Command, WireError> {

@@ -1,12 +1,13 @@
-//! `ACL …`: there is one user, `default`, who may do everything. Users cannot be added or changed.
+//! `ACL …`: users and their rights. A subcommand that reads users is a barrier, so that it sees the earlier changes of its
+//! pipeline.
 
 use crate::{
-    Command, UserQuery, all_specs,
-    args::answer,
+    Command, UserCommand, all_specs,
+    args::{Params, answer, bytes_from, integer_at},
     command::{constant, row::*, wrong_arity},
-    reply::bulk,
+    reply::ok,
 };
-use alloc::{format, vec, vec::Vec};
+use alloc::{format, vec::Vec};
 use bytes::Bytes;
 use clockwise_wire::{
     error::{WireError, echo},
@@ -20,23 +21,71 @@ pub(crate) static ACL: CommandSpec =
             .docs("6.0.0", "Answers the categories, or the commands of one")
             .complexity("O(N) for N commands")
             .parse(acl_categories),
+        subcommand("acl|deluser", Group::Server, ADMIN)
+            .args(-3, "username [username ...]")
+            .docs("6.0.0", "Deletes users on all servers, and closes their connections")
+            .complexity("O(N) for N users")
+            .barrier()
+            .parse(|args| Ok(UserCommand::Delete(bytes_from(args, 2)).into())),
+        subcommand("acl|dryrun", Group::Server, ADMIN)
+            .args(-4, "username command [arg [arg ...]]")
+            .docs("7.0.0", "Answers whether a user may run a command, without running it")
+            .barrier()
+            .parse(|args| Ok(UserCommand::DryRun { name: user_name(args)?, command: args.tail(3) }.into())),
+        subcommand("acl|genpass", Group::Server, &[NoScript, Loading, Stale])
+            .args(-2, "[bits]")
+            .docs("6.0.0", "Answers a random password")
+            .parse(parse_genpass),
         subcommand("acl|getuser", Group::Server, ADMIN)
             .args(3, "username")
             .docs("6.0.0", "Answers what a user may do")
-            .parse(|args| match args.get(2) {
-                Some(b"default") => Ok(UserQuery::Default.into()),
-                _ => constant(Reply::Null),
-            }),
+            .barrier()
+            .parse(|args| Ok(UserCommand::Get(user_name(args)?).into())),
         subcommand("acl|list", Group::Server, ADMIN)
             .docs("6.0.0", "Answers all users with their rules")
-            .parse(|_| Ok(UserQuery::List.into())),
+            .barrier()
+            .parse(|_| Ok(UserCommand::List.into())),
+        subcommand("acl|load", Group::Server, ADMIN)
+            .docs("6.0.0", "Refused, as by a Redis without an ACL file")
+            .parse(|_| Err(WireError::answer(NO_FILE))),
+        subcommand("acl|save", Group::Server, ADMIN)
+            .docs("6.0.0", "Answers OK: every change of a user is stored at once")
+            .parse(|_| constant(ok())),
+        subcommand("acl|setuser", Group::Server, ADMIN)
+            .args(-3, "username [rule [rule ...]]")
+            .docs("6.0.0", "Creates or changes a user on all servers")
+            .complexity("O(N) for N rules")
+            .barrier()
+            .parse(|args| Ok(UserCommand::Set { name: user_name(args)?, rules: bytes_from(args, 3) }.into())),
         subcommand("acl|users", Group::Server, ADMIN)
             .docs("6.0.0", "Answers the names of all users")
-            .parse(|_| constant(Reply::Array(vec![bulk("default")]))),
+            .barrier()
+            .parse(|_| Ok(UserCommand::Names.into())),
         subcommand("acl|whoami", Group::Server, &[NoScript, Loading, Stale])
             .docs("6.0.0", "Answers the user of the connection")
-            .parse(|_| constant(bulk("default"))),
+            .parse(|_| Ok(UserCommand::WhoAmI.into())),
     ]);
+
+const NO_FILE: &str = "ERR This Redis instance is not configured to use an ACL file. The cluster stores its users \
+                       itself: ACL SETUSER changes them on all servers";
+
+fn user_name(args: &Args) -> Result<Bytes, WireError> {
+    Params::from(args, 2).bytes()
+}
+
+fn parse_genpass(args: &Args) -> Result<Command, WireError> {
+    let bits = match args.len() {
+        2 => 256,
+        3 => integer_at(args, 2)?,
+        _ => return Err(wrong_arity("acl|genpass")),
+    };
+    match usize::try_from(bits) {
+        Ok(bits @ 1..=4096) => Ok(UserCommand::NewPassword { digits: bits.div_ceil(4) }.into()),
+        _ => Err(WireError::answer(
+            "ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096",
+        )),
+    }
+}
 
 fn acl_categories(args: &Args) -> Result<Command, WireError> {
     let names: Vec<&str> = match args.get(2) {

@@ -236,7 +236,7 @@ fn constant_answers_fit_both_protocols() {
     assert_eq!(answer(info, Protocol::Resp2), two);
     assert_eq!(answer(info, Protocol::Resp3), two.replace("*6", "%3").replace("*1", "~1"));
     assert_eq!(answer("role", Protocol::Resp2), "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n");
-    assert_eq!(answer("acl getuser nobody", Protocol::Resp3), "_\r\n");
+    assert_eq!(answer("acl save", Protocol::Resp3), "+OK\r\n");
     assert_eq!(answer("acl cat", Protocol::Resp2).split("\r\n").next(), Some("*21"));
     assert!(answer("acl cat bitmap", Protocol::Resp2).contains("getbit"));
     assert_eq!(answer("function flush async", Protocol::Resp2), "+OK\r\n");

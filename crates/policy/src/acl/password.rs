@@ -1,7 +1,10 @@
 //! Passwords are kept as their SHA-256, as in Redis.
 
 use sha2::{Digest, Sha256};
-use std::fmt;
+use std::{
+    fmt,
+    hash::{Hash, Hasher},
+};
 use subtle::ConstantTimeEq;
 
 /// The SHA-256 of a password. Comparisons take constant time, and `Debug` does not show the hash.
@@ -31,6 +34,12 @@ impl PasswordHash {
 impl PartialEq for PasswordHash {
     fn eq(&self, other: &PasswordHash) -> bool {
         self.0.ct_eq(&other.0).into()
+    }
+}
+
+impl Hash for PasswordHash {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.hash(state);
     }
 }
 

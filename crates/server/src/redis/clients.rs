@@ -62,6 +62,8 @@ pub(super) struct Queues {
     pub(super) retries: Vec<(ConnectionId, Seq)>,
     /// Connections whose command waits for the end of a pause.
     pub(super) paused: Vec<ConnectionId>,
+    /// Connections whose login waits for its turn.
+    pub(super) logins: Vec<ConnectionId>,
     /// Connections whose command waits for the first routing map.
     pub(super) map_waits: Vec<ConnectionId>,
     /// Connections that are to be closed once their last reply is sent.
@@ -161,7 +163,7 @@ impl Clients {
                 }
             });
         }
-        let mut resumed = Vec::new();
+        let mut resumed = std::mem::take(&mut self.queues.logins);
         if !driver.shared.admin.pause.holds(true, driver.reading.now.mono_ms) {
             resumed.append(&mut self.queues.paused);
         }
@@ -201,10 +203,10 @@ impl Clients {
 
     /// Whether no connection needs the next tick.
     pub(crate) fn rests(&self, driver: &Driver) -> bool {
-        let Queues { waits, retries, paused, map_waits, leaving, large_gathers, .. } = &self.queues;
+        let Queues { waits, retries, paused, logins, map_waits, leaving, large_gathers, .. } = &self.queues;
         // Clients whose memory is counted are checked with every tick.
         [waits, retries].iter().all(|queue| queue.is_empty())
-            && [paused, map_waits, leaving].iter().all(|queue| queue.is_empty())
+            && [paused, logins, map_waits, leaving].iter().all(|queue| queue.is_empty())
             && large_gathers.is_empty()
             && driver.shared.client_memory.held() == 0
     }

@@ -28,7 +28,7 @@ use crate::{
         FOREIGN_REPLY_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_HARD_BYTES, OUTPUT_SOFT_BYTES, SMALL_REPLY_BYTES,
         UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
     },
-    shared::{Port, Seq, Shared},
+    shared::{Port, Seq, Shared, logins::LoginTurn},
     transport::{Output, Transport},
 };
 use bytes::Bytes;
@@ -209,6 +209,8 @@ pub(crate) struct Connection {
     pub(crate) remote: SocketAddr,
     pub(crate) connected_ms: u64,
     pub(crate) session: Session,
+    /// The turn of the login that is about to run.
+    pub(super) login_turn: Option<Box<LoginTurn>>,
     /// `None` before the first read, and during each.
     pub(super) reader: Option<Box<Reader>>,
     pub(crate) output: Output,
@@ -271,6 +273,7 @@ impl Connection {
             remote,
             connected_ms: crate::shared::clock::wall_ms(),
             session,
+            login_turn: None,
             reader: None,
             output: Output::to_client(transport),
             replies: ReplyQueue::new(),

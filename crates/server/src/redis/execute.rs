@@ -6,6 +6,7 @@
 //! Nothing starts beyond the connection's budgets.
 
 use super::{
+    authentication::waits_for_login,
     connection::{Connection, Pending, PendingWork, Ready, outcome_bytes},
     gather::{GatherKind, KeysLeft},
     handler::Handler,
@@ -141,6 +142,7 @@ impl Handler<'_> {
         if self.waits_in_pipeline(&call)
             || needs_map(&call.command) && self.waits_for_map()
             || self.is_paused(&call.command)
+            || waits_for_login(self, &call.command)
         {
             return Step::Wait(call);
         }

@@ -1,13 +1,13 @@
 //! Commands that name no key: those about the connection, the server and the cluster.
 
 use super::{
-    cluster, config,
+    authentication, cluster, config,
     connection::{PendingWork, Session},
     execute::Step,
     handler::{Counted, Handler},
     render::ReplyKind,
     scripts::ScriptRunner,
-    users::{password_hash, write_users},
+    users,
 };
 use crate::{
     process,
@@ -58,7 +58,9 @@ impl Handler<'_> {
                 self.reply(|writer| writer.ok());
             }
             ConnectionCommand::Hello(hello) => self.hello(hello),
-            ConnectionCommand::Auth { user, password } => self.auth(user, &password),
+            ConnectionCommand::Auth { user, password } => {
+                authentication::auth(self, user.as_deref(), &password)
+            }
             ConnectionCommand::Client(command) => self.client(command),
             ConnectionCommand::Session(change) => self.session(change),
             ConnectionCommand::Wait { replicas, timeout_ms } => self.wait(replicas, timeout_ms),
@@ -89,10 +91,7 @@ impl Handler<'_> {
                 let shared = Arc::clone(&self.driver.shared);
                 self.reply(|writer| shared.admin.slow_log.write(command, writer));
             }
-            ServerCommand::Users(query) => {
-                let hash = password_hash(&self.driver.shared);
-                self.reply(|writer| write_users(query, hash, writer));
-            }
+            ServerCommand::Users(command) => users::execute(self, command),
             ServerCommand::ConfigGet { patterns } => {
                 let found =
                     config::find(&self.driver.shared.settings, &self.driver.shared.admin.slow_log, &patterns);

@@ -6,6 +6,7 @@
 //! peers, and only the shard's flush writes to sockets.
 
 mod accept;
+mod authentication;
 mod client_control;
 mod clients;
 mod cluster;

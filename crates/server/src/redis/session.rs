@@ -1,26 +1,23 @@
-//! Commands about the connection itself: `HELLO`, `AUTH`, `CLIENT …`.
+//! Commands about the connection itself: `HELLO` and `CLIENT …`.
 
 use super::{
+    authentication,
     client_control::{ClientList, describe},
     connection::PendingWork,
     handler::Handler,
     reply_mode::Silence,
 };
 use crate::shared::{ClientListQuery, Port, Purpose, ShardMessage};
-use bytes::Bytes;
 use clockwise_commands::{ClientCommand, Hello, HelloReply, ReplyMode};
-
-const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
 impl Handler<'_> {
     pub(super) fn hello(&mut self, hello: Hello) {
         if let Some((user, password)) = &hello.credentials
-            && !self.is_right(Some(user), password)
+            && let Err(text) = authentication::log_in(self, user, password)
         {
-            return self.reply(|writer| writer.error(WRONG_PASSWORD));
+            return self.reply(|writer| writer.error(text));
         }
         let session = &mut self.client.session;
-        session.authenticated |= hello.credentials.is_some();
         if !session.authenticated {
             return self.reply( |writer| {
                 writer.error(
@@ -36,30 +33,6 @@ impl Handler<'_> {
         }
         let reply = HelloReply { id: self.client.id, cluster: self.client.port == Port::Cluster };
         self.reply(|writer| reply.write(writer));
-    }
-
-    pub(super) fn auth(&mut self, user: Option<Bytes>, password: &[u8]) {
-        if self.driver.shared.settings.password.is_none() && user.is_none() {
-            return self.reply(|writer| {
-                writer.error(
-                    "ERR AUTH <password> called without any password configured for the default user. \
-                              Are you sure your configuration is correct?",
-                );
-            });
-        }
-        if !self.is_right(user.as_deref(), password) {
-            return self.reply(|writer| writer.error(WRONG_PASSWORD));
-        }
-
-        self.client.session.authenticated = true;
-
-        self.reply(|writer| writer.ok());
-    }
-
-    /// There is one user. Without a configured password any password is right, as in Redis.
-    fn is_right(&self, user: Option<&[u8]>, password: &[u8]) -> bool {
-        let known = user.is_none_or(|user| user == b"default");
-        known && self.driver.shared.settings.is_password(password)
     }
 
     pub(super) fn client(&mut self, command: ClientCommand) {

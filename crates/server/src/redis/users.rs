@@ -1,45 +1,78 @@
-//! `ACL LIST` and `ACL GETUSER`: the one user, `default`, with its password as a hash, as in Redis.
+//! The `ACL` commands about users. Reads are answered from this server's copy of the policy; changes edit the policy.
 
-use crate::shared::Shared;
-use clockwise_commands::UserQuery;
-use clockwise_wire::resp::ReplyWriter;
-use sha2::{Digest, Sha256};
+use super::handler::Handler;
+use bytes::Bytes;
+use clockwise_commands::{CommandSpec, UserCommand, find, resolve};
+use clockwise_policy::{PolicyEdit, Rules, Users};
+use clockwise_wire::{
+    error::echo,
+    resp::{Args, ReplyWriter},
+};
 
-fn describe(hash: Option<&str>, writer: &mut ReplyWriter<'_>) {
-    writer.map(6);
-    writer.bulk(b"flags");
-    writer.set(if hash.is_none() { 2 } else { 1 });
-    writer.bulk(b"on");
-    if hash.is_none() {
-        writer.bulk(b"nopass");
-    }
-    writer.bulk(b"passwords");
-    writer.array(usize::from(hash.is_some()));
-    if let Some(hash) = hash {
-        writer.bulk(hash.as_bytes());
-    }
-    for (name, value) in [("commands", "+@all"), ("keys", "~*"), ("channels", "&*")] {
-        writer.bulk(name.as_bytes());
-        writer.bulk(value.as_bytes());
-    }
-    writer.bulk(b"selectors");
-    writer.array(0);
-}
-
-/// The SHA-256 of the password in hex, if there is a password.
-pub(super) fn password_hash(shared: &Shared) -> Option<String> {
-    let digest = Sha256::digest(shared.settings.password.as_ref()?.as_bytes());
-    Some(digest.iter().map(|byte| format!("{byte:02x}")).collect())
-}
-
-/// `ACL LIST` and `ACL GETUSER default`.
-pub(super) fn write_users(query: UserQuery, hash: Option<String>, writer: &mut ReplyWriter<'_>) {
-    match query {
-        UserQuery::List => {
-            let password = hash.map_or("nopass".to_owned(), |hash| format!("#{hash}"));
-            writer.array(1);
-            writer.bulk(format!("user default on {password} ~* &* +@all").as_bytes());
+/// Answers the command, or starts its edit.
+pub(super) fn execute(handler: &mut Handler<'_>, command: UserCommand) {
+    let shared = &handler.driver.shared;
+    let (policy, startup) = (shared.policy.current(), shared.logins.startup().copied());
+    let users = &policy.users;
+    match command {
+        UserCommand::Set { name, rules } => set_user(handler, name, &rules),
+        UserCommand::Delete(names) => handler.edit_policy(PolicyEdit::DeleteUsers(names)),
+        UserCommand::Get(name) => handler.reply(|writer| match users.get(&name) {
+            Some(user) => user.describe(startup.as_ref(), writer),
+            None => writer.null(),
+        }),
+        UserCommand::List => handler.reply(|writer| {
+            writer.array(users.iter().len());
+            users.iter().for_each(|user| writer.bulk(&user.line(startup.as_ref())));
+        }),
+        UserCommand::Names => handler.reply(|writer| {
+            writer.array(users.iter().len());
+            users.iter().for_each(|user| writer.bulk(user.name()));
+        }),
+        UserCommand::WhoAmI => {
+            let name = users.default_user().name().clone();
+            handler.reply(|writer| writer.bulk(&name));
         }
-        UserQuery::Default => describe(hash.as_deref(), writer),
+        UserCommand::DryRun { name, command } => {
+            handler.reply(|writer| dry_run(users, &name, &command, writer))
+        }
+        UserCommand::NewPassword { digits } => handler.reply(|writer| new_password(digits, writer)),
     }
+}
+
+/// Hashes the passwords in the rules, and starts the edit.
+pub(super) fn set_user(handler: &mut Handler<'_>, name: Bytes, rules: &[impl AsRef<[u8]>]) {
+    let startup = handler.driver.shared.logins.startup();
+    match Users::check_name(&name).and_then(|()| Rules::parse(rules, startup)) {
+        // The name shares its memory with the client's input, which holds the passwords.
+        Ok(rules) => handler.edit_policy(PolicyEdit::SetUser { name: Bytes::copy_from_slice(&name), rules }),
+        Err(text) => handler.reply(|writer| writer.error(&text)),
+    }
+}
+
+fn dry_run(users: &Users, name: &[u8], command: &Args, writer: &mut ReplyWriter<'_>) {
+    let Some(user) = users.get(name) else {
+        return writer.error(&format!("ERR User '{}' not found", echo(name)));
+    };
+    let (word, second) = (command.get(0).unwrap_or_default(), command.get(1));
+    let is_subcommand = |spec: &CommandSpec, word: &[u8]| {
+        spec.subcommands.is_empty() || spec.subcommand(word).is_some() || word.eq_ignore_ascii_case(b"help")
+    };
+    if !find(word).is_some_and(|spec| second.is_none_or(|second| is_subcommand(spec, second))) {
+        return writer.error(&format!("ERR Command '{}' not found", echo(word)));
+    }
+    match resolve(command).map(|_| user.check(command)) {
+        Ok(Ok(())) => writer.ok(),
+        Ok(Err(denial)) => writer.bulk(denial.explanation(name).as_bytes()),
+        Err(error) => writer.error(error.text()),
+    }
+}
+
+fn new_password(digits: usize, writer: &mut ReplyWriter<'_>) {
+    let mut random = vec![0; digits];
+    if getrandom::fill(&mut random).is_err() {
+        return writer.error("ERR this machine has no random numbers");
+    }
+    random.iter_mut().for_each(|byte| *byte = b"0123456789abcdef"[usize::from(*byte % 16)]);
+    writer.bulk(&random);
 }

@@ -20,6 +20,7 @@ mod joining;
 mod layouts;
 mod lifecycle;
 mod log_queue;
+pub(crate) mod logins;
 mod mailbox;
 pub(crate) mod map_fetches;
 pub(crate) mod map_history;
@@ -116,6 +117,7 @@ pub(crate) struct Shared {
     pub(crate) clients: ClientCount,
     pub(crate) client_memory: ClientMemory,
     pub(crate) admin: Admin,
+    pub(crate) logins: logins::Logins,
     pub(crate) audit: audit::Audit,
     pub(crate) policy: policy::PolicyCopy,
     topology: Published<Option<Arc<Topology>>>,
@@ -185,6 +187,7 @@ impl Shared {
             clients: ClientCount::default(),
             client_memory: ClientMemory::new(settings.client_memory_bytes),
             admin: Admin::default(),
+            logins: logins::Logins::new(&settings),
             audit: audit::Audit::default(),
             topology: Published::default(),
             maps: AtomicU64::new(0),

@@ -1,0 +1,77 @@
+//! Logins of Redis connections with a password: `AUTH`, and the option `AUTH` of `HELLO`.
+
+use super::{client_control::describe, handler::Handler};
+use crate::shared::{
+    audit::Actor,
+    logins::{self, LoginRefusal, THROTTLED},
+};
+use clockwise_commands::{Command, ConnectionCommand, Hello};
+use clockwise_policy::{DEFAULT_USER, PasswordHash};
+
+const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. \
+                           Are you sure your configuration is correct?";
+
+/// Whether the command is a login that must wait for its turn after failed logins.
+#[inline]
+pub(super) fn waits_for_login(handler: &mut Handler<'_>, command: &Command) -> bool {
+    match command {
+        Command::Connection(ConnectionCommand::Auth { user, password }) => {
+            waits_for_turn(handler, user.as_deref().unwrap_or(DEFAULT_USER), password)
+        }
+        Command::Connection(ConnectionCommand::Hello(Hello {
+            credentials: Some((user, password)), ..
+        })) => waits_for_turn(handler, user, password),
+        _ => false,
+    }
+}
+
+/// Leaves the login's turn in the connection, unless the throttle refuses the login.
+#[cold]
+fn waits_for_turn(handler: &mut Handler<'_>, name: &[u8], password: &[u8]) -> bool {
+    let (client, now_ms) = (&mut *handler.client, handler.driver.reading.now.mono_ms);
+    if client.login_turn.is_none() {
+        let throttle = &handler.driver.shared.logins.throttle;
+        client.login_turn =
+            throttle.begin(client.remote.ip(), name, &PasswordHash::of(password), now_ms).map(Box::new);
+    }
+    let waits = client.login_turn.as_ref().is_some_and(|turn| turn.due_ms > now_ms);
+    if waits {
+        handler.queues.logins.push(handler.connection);
+    }
+    waits
+}
+
+/// `AUTH`.
+pub(super) fn auth(handler: &mut Handler<'_>, name: Option<&[u8]>, password: &[u8]) {
+    let shared = &handler.driver.shared;
+    let is_open =
+        || shared.logins.is_nopass(shared.policy.current().users.default_user(), handler.client.remote.ip());
+    let result = if name.is_none() && is_open() {
+        handler.client.login_turn = None;
+        Err(NO_PASSWORD)
+    } else {
+        log_in(handler, name.unwrap_or(DEFAULT_USER), password)
+    };
+    handler.reply(|writer| match result {
+        Ok(()) => writer.ok(),
+        Err(text) => writer.error(text),
+    });
+}
+
+/// Makes the connection this user. After an error, which is the reply, the connection stays the user that it was.
+pub(super) fn log_in(handler: &mut Handler<'_>, name: &[u8], password: &[u8]) -> Result<(), &'static str> {
+    let (client, shared, now_ms) =
+        (&mut *handler.client, &handler.driver.shared, handler.driver.reading.now.mono_ms);
+    let turn = client.login_turn.take().map(|turn| *turn);
+    let credentials = (name, &PasswordHash::of(password));
+    let actor = || Actor::redis(name, client.remote, describe(client, now_ms));
+    match logins::finish(shared, turn, credentials, client.remote.ip(), now_ms, actor) {
+        Ok(_) => {
+            client.session.authenticated = true;
+            Ok(())
+        }
+        Err(LoginRefusal::Wrong) => Err(WRONG_PASSWORD),
+        Err(LoginRefusal::Throttled) => Err(THROTTLED),
+    }
+}
