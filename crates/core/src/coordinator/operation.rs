@@ -526,7 +526,7 @@ mod tests {
             epoch: Epoch(1),
             began_ms: 0,
             deadline_ms,
-            kind: OperationKind::Count(CountOp { keys: 0, outstanding: Members::new() }),
+            kind: OperationKind::Count(CountOp { keys: Default::default(), outstanding: Members::new() }),
         }
     }
 
