@@ -4,11 +4,11 @@ use crate::cluster::{BLIND, Cluster, layout, level};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    key::Database,
+    key::{self, Database},
     limits::{CELLS, LIST_KEYS, LIST_READS},
     message::Body,
     point::Point,
-    request::{Basis, KeyPage, Level, ListRequest, Op, Outcome, Rejected, Ticket},
+    request::{Basis, Detail, KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request, Ticket},
     slot::Slot,
 };
 use std::collections::BTreeSet;
@@ -220,4 +220,52 @@ fn only_the_wanted_slots_are_listed() {
     let Some(Outcome::Listed(page)) = cluster.replies.remove(&ticket) else { panic!("no page") };
     assert!(page.keys.contains(&Bytes::from("key:7")));
     assert!(page.keys.iter().all(|key| Slot::of(key) == slot));
+}
+
+#[test]
+fn each_database_lists_and_counts_only_its_keys() {
+    let mut cluster = Cluster::new(5, 3, Bug::None);
+    let in_database =
+        |number, name: &'static [u8]| key::stored(Database::new(number).unwrap(), Bytes::from(name));
+    // All in the slot of the policy.
+    let keys = [
+        in_database(0, b"policy"),
+        in_database(2, b"policy"),
+        in_database(2, b"{policy}2"),
+        key::POLICY.into(),
+    ];
+    let slot = Slot::of(key::POLICY);
+    let owner = cluster.record(1).layout().owners(slot)[0];
+    let through = owner.0 % 5 + 1;
+    for (number, key) in (1 << 40..).zip(keys.clone()) {
+        let op = Op::Set { basis: Basis::Plain, value: "v".into(), expires_ms: None };
+        let (ticket, request) =
+            (Ticket(number), Request { key, op, level: level(3, true), timeout_ms: 1_000 });
+        cluster.with(through, |shard, now, store, out| {
+            shard.on_request((ticket, Detail::Full), slot, request, now, store, out)
+        });
+        cluster.settle();
+        assert!(matches!(cluster.replies.remove(&ticket), Some(Outcome::Written(_))));
+    }
+    for (database, expected) in
+        [(Some(0), &keys[..1]), (Some(1), &[]), (Some(2), &keys[1..3]), (None, &keys[..3])]
+    {
+        let listed = page_of(
+            &mut cluster,
+            through,
+            Point::first(slot),
+            10,
+            Level::DEFAULT,
+            database.and_then(Database::new),
+        );
+        let Outcome::Listed(page) = listed else { panic!("{listed:?}") };
+        assert_eq!(set_of(page.keys), set_of(expected.to_vec()), "{database:?}");
+    }
+    let targets = [(owner, vec![ALL])];
+    cluster.with(through, |shard, now, store, out| {
+        shard.on_count(Ticket(0), slot.cell(), &targets, now, store, out)
+    });
+    cluster.settle();
+    let Some(Outcome::Counted(counts)) = cluster.replies.remove(&Ticket(0)) else { panic!("no count") };
+    assert_eq!(counts.numbers(), [1, 0, 2]);
 }

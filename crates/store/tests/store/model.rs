@@ -218,3 +218,27 @@ fn live_keys_are_counted_through_flush_and_restart() {
     assert_eq!(server.engines[0].slot_meta(slot).as_deref(), Some(&b"l"[..]));
     assert_eq!(server.get(slot, &key).expect("no fault"), None);
 }
+
+#[test]
+fn recounted_hidden_keys_survive_in_the_log_and_in_the_manifest() {
+    use clockwise_core::{counts::HiddenCounts, key, storage::Mutation};
+    let disk = SimDisk::new(1);
+    let (slot, _) = crate::harness::key(1);
+    let mut hidden = HiddenCounts::default();
+    hidden.add(key::POLICY, 1, &[]);
+    let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+    server.engines[0].apply(slot, &[Mutation::Tree { live: 3, hidden: &hidden, sums: &[] }]);
+    server.commit().expect("no fault");
+    for _ in 0..2 {
+        disk.kill();
+        server = Server::open(Arc::new(disk.clone()), &small(1)).expect("recovers");
+        assert_eq!((server.engines[0].hidden(slot), server.engines[0].live_keys()), (&hidden, 2));
+        server.engines[0].freeze_all();
+        server.settle();
+    }
+    let manifest = clockwise_store::manifest::load(&disk, slot.cell()).expect("it was flushed");
+    assert!(
+        manifest.encode().ends_with(&[6, 16, 1, 255, 2, 0]),
+        "live keys, flags and hidden keys keep their bytes"
+    );
+}
