@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 /// Fails if a server runs a version that cannot read the next layout.
 pub(super) fn check_versions(facts: &ClusterFacts, next: &LayoutSpec) -> Result<()> {
+    check_new_servers(facts)?;
     let members = facts
         .members
         .iter()
@@ -23,6 +24,25 @@ pub(super) fn check_versions(facts: &ClusterFacts, next: &LayoutSpec) -> Result<
     Err(err!(
         Incompatible,
         "{} cannot keep replicas by data centre, because the version is too old: upgrade first",
+        listed(old)
+    ))
+}
+
+/// Fails if a new server runs a version that would misplace the keys of other databases and ignore the users, unless members run
+/// such a version too.
+fn check_new_servers(facts: &ClusterFacts) -> Result<()> {
+    let mut members = facts.members.values().filter_map(|state| state.identity.as_ref());
+    let old = facts.new.iter().filter(|(_, identified)| identified.folder_format == 0);
+    let old: Vec<String> = old.map(|(server, _)| server.clone()).collect();
+    if old.is_empty()
+        || members.clone().next().is_none()
+        || members.any(|identified| identified.folder_format == 0)
+    {
+        return Ok(());
+    }
+    Err(err!(
+        Incompatible,
+        "{} has no databases and users, because the version is too old: upgrade first",
         listed(old)
     ))
 }
