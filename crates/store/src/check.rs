@@ -4,9 +4,15 @@
 //! engine could ever read.
 
 use crate::{
-    damage::SlotRange, disk::Disk, error::OpenError, log, manifest, manifest::Manifest, meta, table,
+    damage::SlotRange,
+    disk::Disk,
+    error::OpenError,
+    log::{self, batch::Change},
+    manifest,
+    manifest::Manifest,
+    meta, table,
 };
-use clockwise_core::{ids::Lsn, limits::CELLS};
+use clockwise_core::{ids::Lsn, key::is_hidden, limits::CELLS};
 use read_only_disk::ReadOnlyDisk;
 use std::{collections::BTreeSet, fmt, io};
 
@@ -26,6 +32,8 @@ pub struct CheckReport {
     pub tables: u64,
     /// How many entries of tables were read.
     pub entries: u64,
+    /// Whether a table or the log holds a [hidden key](clockwise_core::key).
+    pub has_hidden_keys: bool,
     /// Bytes of the tables that the manifests list.
     pub table_bytes: u64,
     /// The earliest and the latest time of the records in tables, in the unit that records use; `None` if no table knows one.
@@ -92,6 +100,8 @@ pub enum What {
     TornTail(u64),
     /// A file that no manifest lists. A crash leaves such files.
     Orphan,
+    /// A client of an older version wrote a key that begins with the bytes that are reserved for hidden keys.
+    ReservedKey,
 }
 
 impl CheckReport {
@@ -105,7 +115,8 @@ impl CheckReport {
         self.damage.push(Finding { path: path.into(), offset, what, slots });
     }
 
-    fn note(&mut self, path: impl Into<String>, what: What) {
+    /// Adds a finding that is no damage.
+    pub fn note(&mut self, path: impl Into<String>, what: What) {
         self.notes.push(Finding { path: path.into(), offset: None, what, slots: Vec::new() });
     }
 }
@@ -199,10 +210,13 @@ fn orphans(
 struct Counting<'a> {
     manifests: &'a [Option<Manifest>],
     segments: u64,
+    has_hidden_keys: bool,
 }
 
 impl log::recover::Replay for Counting<'_> {
     fn replay(&mut self, applied: log::batch::Applied) -> bool {
+        let is_hidden = |change: &Change| matches!(change, Change::Put { key, .. } if is_hidden(key));
+        self.has_hidden_keys |= applied.changes.iter().any(is_hidden);
         let manifest = self.manifests.get(usize::from(applied.slot.cell())).and_then(Option::as_ref);
         manifest.is_none_or(|manifest| applied.lsn > manifest.flushed)
     }
@@ -221,7 +235,7 @@ fn log_of(
 ) -> io::Result<()> {
     let flushed = manifests.iter().flatten().map(|manifest| manifest.flushed).max().unwrap_or(Lsn(0));
     let everything = || (0..CELLS).map(SlotRange::cell).collect::<Vec<_>>();
-    let mut counting = Counting { manifests, segments: 0 };
+    let mut counting = Counting { manifests, segments: 0, has_hidden_keys: false };
     let found = if there {
         log::recover::recover(&ReadOnlyDisk(disk), &mut counting, false)
     } else {
@@ -237,6 +251,7 @@ fn log_of(
         Err(_) => return Err(io::Error::other("the log cannot be read")),
     };
     report.segments = counting.segments;
+    report.has_hidden_keys |= counting.has_hidden_keys;
     report.batches = found.frames;
     report.clean = found.closed;
     if found.last.0 == 0 && flushed.0 > 0 {
@@ -294,6 +309,10 @@ impl fmt::Display for What {
             What::TornTail(bytes) => {
                 write!(f, "{bytes} bytes at the end were never synced; the next start drops them")
             }
+            What::ReservedKey => f.write_str(
+                "a key begins with the bytes ff ee 90 7a 8d 12 94 be, which this version reserves: rename or delete it \
+                 before the upgrade, or it cannot be read",
+            ),
             What::Orphan => f.write_str("a crash left this file; the next start removes it"),
         }
     }

@@ -30,7 +30,7 @@ pub struct Checked {
 
 /// Reads all of a folder. An error means that it is neither a data folder nor a backup, or that it cannot be read.
 pub fn check(disk: &dyn Disk) -> Result<Checked, String> {
-    let is_backup = format::read(disk)?.is_backup;
+    let format::Format { version, is_backup } = format::read(disk)?;
     let mut found = CheckReport::default();
     records(disk, &mut found)?;
     // Backups of older versions have no list of their files.
@@ -43,6 +43,9 @@ pub fn check(disk: &dyn Disk) -> Result<Checked, String> {
                 report.add(path, None, What::Contradiction(how), Vec::new());
             }
         }
+    }
+    if version == format::FormatVersion::V1 && report.has_hidden_keys {
+        report.note(format::FORMAT, What::ReservedKey);
     }
     if is_backup && report.segments == 0 && report.is_good() {
         report.add("log", None, What::LogMissing, all());

@@ -7,7 +7,7 @@ use crate::{
     error::OpenError,
     table::{self, Broken, Guess, KeyRef, Table, TableInfo, TableValue},
 };
-use clockwise_core::storage::LoadError;
+use clockwise_core::{key::is_hidden, storage::LoadError};
 use std::{io, sync::Arc};
 
 pub(super) fn check(
@@ -69,6 +69,7 @@ fn entries(table: &Arc<Table>, cell: u16, whole: bool, report: &mut CheckReport)
     let mut wrong = None;
     let ended = each(table, |stored, value| {
         entries += 1;
+        report.has_hidden_keys |= KeyRef::parse(stored).is_some_and(|stored| is_hidden(stored.key));
         forgotten += u64::from(*value == TableValue::Forgotten);
         raw_bytes +=
             (stored.len() + if let TableValue::Record(record) = value { record.len() } else { 0 }) as u64;
