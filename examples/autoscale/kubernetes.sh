@@ -2,7 +2,8 @@
 # Provider of servers for automatic scaling on Kubernetes: changes the replicas of a StatefulSet. It serves one data
 # centre. A request that is repeated has the same effect as one.
 #
-#   clockwise start … --autoscale-max 9 --autoscale-command /etc/clockwise/kubernetes.sh
+#   clockwise start … --autoscale-command /etc/clockwise/kubernetes.sh
+#   clockwise config set autoscale-max 9
 #
 # It needs kubectl and jq in the image, and a service account that may get and scale the StatefulSet, and get, list, watch
 # and delete the pods' volume claims. The pods' --seeds must be the headless service, and their --advertise-host their

@@ -51,8 +51,8 @@ pub use command::{
     },
     keyspace::{Cursor, KeyspaceCommand, Scan},
     server::{
-        AdminCommand, ClusterCommand, CommandQuery, LayoutCommand, ListFilter, ScaleCommand, ScriptCommand,
-        ServerCommand, SlowLogCommand, UserCommand,
+        AdminCommand, ClusterCommand, CommandQuery, ConfigCommand, LayoutCommand, ListFilter, ScaleCommand,
+        ScriptCommand, ServerCommand, SlowLogCommand, UserCommand,
     },
     spec::{CommandSpec, KeyRead},
 };

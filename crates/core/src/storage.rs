@@ -189,6 +189,8 @@ pub enum SpaceUse {
     Delete,
     /// The removal of records and slots, and writes of slot metadata.
     Cleanup,
+    /// A change of the cluster's policy. The policy is small, and holds the setting that lowers the reserve.
+    Policy,
 }
 
 impl SpaceUse {
@@ -197,13 +199,19 @@ impl SpaceUse {
         if has_value { SpaceUse::Data } else { SpaceUse::Delete }
     }
 
+    /// This use, unless the key is that of the policy.
+    #[inline]
+    pub fn for_key(self, key: &[u8]) -> SpaceUse {
+        if key == crate::key::POLICY { SpaceUse::Policy } else { self }
+    }
+
     /// How much of the disk's reserve must be free for this use. Merges need the remainder.
     pub fn share_of(self, reserve_bytes: u64) -> u64 {
         match self {
             SpaceUse::Data => reserve_bytes,
             SpaceUse::CatchUp => reserve_bytes / 4 * 3,
             SpaceUse::Delete => reserve_bytes / 4,
-            SpaceUse::Cleanup => 0,
+            SpaceUse::Cleanup | SpaceUse::Policy => 0,
         }
     }
 }

@@ -3,11 +3,11 @@
 //! No thread waits for its log lines to be written (`stderr`).
 
 use crate::{
-    settings::{LogFormat, LogSettings, SettingsError},
+    settings::{LogFormat, LogSettings, SettingsError, parse_filter},
     stderr,
 };
 use serde_json::json;
-use std::{backtrace, io::IsTerminal, panic, thread};
+use std::{backtrace, io::IsTerminal, panic, sync::OnceLock, thread};
 use tracing_subscriber::{
     filter::{LevelFilter, Targets},
     fmt,
@@ -16,8 +16,28 @@ use tracing_subscriber::{
         time::{FormatTime, SystemTime},
     },
     layer::SubscriberExt,
+    reload,
     util::SubscriberInitExt,
 };
+
+/// Replaces the filter of this process. Not set in a process that has not started its logs.
+static REPLACE_FILTER: OnceLock<Box<dyn Fn(Targets) + Send + Sync>> = OnceLock::new();
+
+/// Changes what is logged. `level` is a checked value of `log-level`.
+pub(crate) fn set_level(level: &str) {
+    let filter = parse_filter(level).ok().and_then(|filter| filter.parse().ok());
+    if let Some((replace, filter)) = REPLACE_FILTER.get().zip(filter) {
+        replace(with_released_paths(&filter));
+    }
+}
+
+/// A filter that [`set_level`] can replace. An event that is filtered out takes no lock, because its call site caches that.
+fn replaceable<S: 'static>(filter: Targets) -> reload::Layer<Targets, S> {
+    let (layer, handle) = reload::Layer::new(filter);
+    // Replacing fails only if the subscriber was not installed.
+    REPLACE_FILTER.get_or_init(|| Box::new(move |filter| drop(handle.reload(filter))));
+    layer
+}
 
 /// Sets up logging for this process. Must be called only once.
 pub fn start(log: &LogSettings) -> Result<(), SettingsError> {
@@ -33,9 +53,9 @@ pub fn start(log: &LogSettings) -> Result<(), SettingsError> {
         .with_target(true);
     let started = match log.format {
         LogFormat::Text => {
-            builder.with_ansi(std::io::stderr().is_terminal()).finish().with(filter).try_init()
+            builder.with_ansi(std::io::stderr().is_terminal()).finish().with(replaceable(filter)).try_init()
         }
-        LogFormat::Json => builder.json().flatten_event(true).finish().with(filter).try_init(),
+        LogFormat::Json => builder.json().flatten_event(true).finish().with(replaceable(filter)).try_init(),
     };
     started.map_err(|error| SettingsError(format!("logs cannot be started: {error}")))?;
     stderr::set_notice(match log.format {

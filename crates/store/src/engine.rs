@@ -9,6 +9,7 @@
 
 use crate::{
     cache::Cache,
+    disk::Space,
     engine::job::{Done, Job, JobDone, ScanJob, Work},
     limits::PENDING_LOG_BYTES,
     log::{Flushed, LogBatch},
@@ -138,13 +139,12 @@ impl Settings {
 }
 
 /// What the engine knows about the disk's free space, and when to check it again.
-#[derive(Default)]
 struct SpaceWatch {
     nearly_full: bool,
     /// The disk accepted no flush or manifest, whatever free space it reports. True until a manifest has been written.
     refuses: bool,
     /// As of the last check.
-    free_bytes: u64,
+    last: Space,
     /// How much must stay free.
     reserve_bytes: u64,
     due: bool,
@@ -153,14 +153,30 @@ struct SpaceWatch {
 }
 
 impl SpaceWatch {
+    fn new(last: Space, options: &Options) -> SpaceWatch {
+        let (nearly_full, reserve_bytes) = (options.nearly_full(last), options.reserve(last));
+        SpaceWatch {
+            nearly_full,
+            refuses: false,
+            last,
+            reserve_bytes,
+            due: false,
+            running: false,
+            checked_at_bytes: 0,
+        }
+    }
+
     fn is_full(&self) -> bool {
         self.nearly_full || self.refuses
     }
 
     fn admits(&self, usage: SpaceUse) -> bool {
-        let has_room = || !self.refuses && self.free_bytes >= usage.share_of(self.reserve_bytes).max(1);
+        let has_room =
+            || !self.refuses && self.last.available_bytes >= usage.share_of(self.reserve_bytes).max(1);
         // A drop needs no flush to take effect, and frees whole tables.
-        !self.is_full() || usage == SpaceUse::Cleanup || usage != SpaceUse::Data && has_room()
+        !self.is_full()
+            || matches!(usage, SpaceUse::Cleanup | SpaceUse::Policy)
+            || usage != SpaceUse::Data && has_room()
     }
 }
 
@@ -170,7 +186,7 @@ const REFUSALS_PER_TICK: u64 = 64;
 const SWEEPS_PER_TICK: usize = 32;
 
 impl Engine {
-    pub(crate) fn new(shard: usize, cells: Vec<Cell>, options: &Options, nearly_full: bool) -> Engine {
+    pub(crate) fn new(shard: usize, cells: Vec<Cell>, options: &Options, space: Space) -> Engine {
         let shards = options.shards;
         let builder = BuilderOptions {
             compression: options.compression,
@@ -229,7 +245,7 @@ impl Engine {
             flushed: Vec::new(),
             checkpoint: None,
             checkpointed: None,
-            space: SpaceWatch { nearly_full, ..SpaceWatch::default() },
+            space: SpaceWatch::new(space, options),
             failed: false,
             damages: damage::Damages::default(),
             refusals: std::cell::Cell::new(0),
@@ -265,6 +281,29 @@ impl Engine {
             self.work_due = true;
         }
         Some(std::mem::replace(&mut self.batch, next))
+    }
+
+    /// Takes over the options that may change while the engine runs: the compression of new tables, and the reserve.
+    pub fn reconfigure(&mut self, options: &Options) {
+        let &Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, .. } = options;
+        self.settings.builder.compression = compression;
+        let before = self.settings.options.clone();
+        self.settings.options =
+            Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, ..before };
+        self.judge_space(self.space.last);
+        self.work_due = true;
+    }
+
+    /// Compares the free space with the reserve.
+    fn judge_space(&mut self, space: Space) {
+        self.space.last = space;
+        self.space.reserve_bytes = self.settings.options.reserve(space);
+        let nearly_full = self.settings.options.nearly_full(space);
+        if nearly_full || self.space.nearly_full {
+            // On a full disk the free space decides which tables are rewritten.
+            self.cells.iter_mut().for_each(|cell| cell.work.reclaim_due = true);
+        }
+        self.space.nearly_full = nearly_full;
     }
 
     /// Takes back a batch that is written, so that a later one needs no allocation.

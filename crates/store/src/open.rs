@@ -3,7 +3,7 @@
 
 use crate::{
     damage::{self, SlotRange},
-    disk::Disk,
+    disk::{Disk, Space},
     engine::{Engine, cell::Cell},
     error::OpenError,
     limits,
@@ -74,8 +74,7 @@ pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Opened, OpenError> 
 
     let space = disk.space()?;
     let options = options.fitting(space);
-    let nearly_full = options.nearly_full(space);
-    let engines = create_engines(cells, &options, nearly_full);
+    let engines = create_engines(cells, &options, space);
     let mut replaying = Replaying { disk: &*disk, engines, shards: options.shards, replayed: 0 };
     let accept_torn = options.bug.is(Bug::TornTailAccepted);
     let found = recover::recover(&*disk, &mut replaying, accept_torn)?;
@@ -167,12 +166,12 @@ fn open_cells(
 }
 
 /// Gives each shard its cells.
-fn create_engines(cells: Vec<Cell>, options: &Options, nearly_full: bool) -> Vec<Engine> {
+fn create_engines(cells: Vec<Cell>, options: &Options, space: Space) -> Vec<Engine> {
     let mut hands: Vec<Vec<Cell>> = (0..options.shards).map(|_| Vec::new()).collect();
     for cell in cells {
         hands[usize::from(cell.number) % options.shards].push(cell);
     }
-    let engine = |(shard, cells)| Engine::new(shard, cells, options, nearly_full);
+    let engine = |(shard, cells)| Engine::new(shard, cells, options, space);
     hands.into_iter().enumerate().map(engine).collect()
 }
 

@@ -6,6 +6,7 @@ mod change;
 mod identity;
 mod metrics;
 mod scale;
+mod settings;
 mod status;
 
 pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
@@ -16,6 +17,7 @@ pub use metrics::{
     ShardNumbers, Traffic,
 };
 pub use scale::{ScaleEvent, ScaleLoad, ScaleView};
+pub use settings::{SettingSource, SettingView};
 pub use status::{ClockView, GossipView, HealthView, HintsView, LoadView, MemberView, StatusView, WaitView};
 
 /// The refusal of `CW.BACKUP` while another backup uses the server's snapshot.

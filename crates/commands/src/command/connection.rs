@@ -162,6 +162,14 @@ impl SessionChange {
         *self == SessionChange::default()
     }
 
+    /// Adds a later change.
+    pub fn merge(&mut self, later: &SessionChange) {
+        self.read = later.read.or(self.read);
+        self.write = later.write.or(self.write);
+        self.strict = later.strict.or(self.strict);
+        self.timeout_ms = later.timeout_ms.or(self.timeout_ms);
+    }
+
     /// The new levels for reads and writes, with missing parts from the current ones.
     pub fn levels(&self, read: Level, write: Level) -> (Level, Level) {
         let over = |need: Option<Need>, old: Level| Level {

@@ -37,18 +37,31 @@ pub enum ServerCommand {
     SlowLog(SlowLogCommand),
     /// `ACL …`.
     Users(UserCommand),
-    /// `CONFIG GET pattern …`.
-    ConfigGet {
-        /// Globs over names of settings; case does not matter.
-        patterns: Vec<Bytes>,
-    },
-    /// `CONFIG SET name value …`.
-    ConfigSet {
-        /// Names and values.
-        pairs: Vec<(Bytes, Bytes)>,
-    },
+    /// `CONFIG GET`, `CONFIG SET` and `CW.CONFIG …`.
+    Config(ConfigCommand),
     /// `CONFIG RESETSTAT`.
     ResetStatistics,
+}
+
+/// A command that shows or changes settings.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ConfigCommand {
+    /// `CONFIG GET pattern …`, with globs over names of settings; case does not matter.
+    Get(Vec<Bytes>),
+    /// `CONFIG SET name value …`.
+    Set(Vec<(Bytes, Bytes)>),
+    /// `CW.CONFIG SHOW`.
+    Show,
+    /// `CW.CONFIG SET name value …`.
+    Store(Vec<(Bytes, Bytes)>),
+    /// `CW.CONFIG UNSET name …`.
+    Unset(Vec<Bytes>),
+}
+
+impl From<ConfigCommand> for crate::Command {
+    fn from(command: ConfigCommand) -> crate::Command {
+        crate::Command::Server(ServerCommand::Config(command))
+    }
 }
 
 /// One `CLUSTER` subcommand.

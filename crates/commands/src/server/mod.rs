@@ -1,6 +1,6 @@
 //! Commands about a server and the map of the cluster: `INFO`, `CONFIG`, `CLUSTER` and smaller ones.
 //!
-//! Most settings are only read when the server starts, so `CONFIG SET` refuses them. The subcommands of `CLUSTER` that
+//! `CONFIG SET` changes the run-time settings of the whole cluster. The subcommands of `CLUSTER` that
 //! change a cluster are deliberately missing (`MEET`, `FORGET`, `ADDSLOTS`, `FAILOVER`, …). There are no snapshots, so
 //! `LASTSAVE` answers like a Redis that has saved nothing since its start.
 
@@ -10,12 +10,12 @@ pub(crate) mod diagnostics;
 pub(crate) mod scripts;
 
 use crate::{
-    ClusterCommand, Command, ServerCommand,
+    ClusterCommand, Command, ConfigCommand, ServerCommand,
     args::{LimitedArgs, Params, bytes_from, integer_at, is},
     command::{constant, row::*, wrong_arity},
     reply::{bulk, empty_array, verbatim},
 };
-use alloc::vec;
+use alloc::{vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::slot::Slot;
 use clockwise_wire::{
@@ -44,26 +44,52 @@ pub(crate) static CONFIG: CommandSpec =
             .docs("2.0.0", "Answers names and values of the settings that match a pattern")
             .complexity("O(N) for N patterns")
             .metric(Metric::Info)
-            .parse(|args| Ok(Command::Server(ServerCommand::ConfigGet { patterns: bytes_from(args, 2) }))),
+            .parse(|args| Ok(ConfigCommand::Get(bytes_from(args, 2)).into())),
         subcommand("config|resetstat", Group::Server, ADMIN)
             .docs("2.0.0", "Lets the counters of INFO begin at 0 again")
             .parse(|_| Ok(Command::Server(ServerCommand::ResetStatistics))),
+        subcommand("config|rewrite", Group::Server, ADMIN)
+            .docs("2.8.0", "Does nothing, because the cluster stores what CONFIG SET changes")
+            .tips(&[AllNodes, AllSucceeded])
+            .parse(|_| constant(crate::reply::ok())),
         subcommand("config|set", Group::Server, ADMIN)
             .args(-4, "parameter value [parameter value ...]")
-            .docs("2.0.0", "Changes settings that can change while the server runs, until it stops")
+            .docs("2.0.0", "Changes run-time settings for the whole cluster")
             .complexity("O(N) for N settings")
             .tips(&[AllNodes, AllSucceeded])
-            .parse(parse_config_set),
+            .barrier()
+            .parse(|args| Ok(ConfigCommand::Set(pairs(args, "config|set")?).into())),
     ]);
 
-fn parse_config_set(args: &Args) -> Result<Command, WireError> {
+pub(crate) static CW_CONFIG: CommandSpec = command("cw.config", Group::Server, ADMIN)
+    .args(-2, "")
+    .docs("0.1.0", "Shows and changes the run-time settings of the cluster")
+    .complexity("Depends on subcommand.")
+    .subcommands(&[
+        subcommand("cw.config|set", Group::Server, ADMIN)
+            .args(-4, "name value [name value ...]")
+            .docs("0.1.0", "Stores values for the whole cluster, all or none")
+            .complexity("O(N) for N settings")
+            .barrier()
+            .parse(|args| Ok(ConfigCommand::Store(pairs(args, "cw.config|set")?).into())),
+        subcommand("cw.config|show", Group::Server, ADMIN)
+            .docs("0.1.0", "Answers the values that hold at this server and their sources, as JSON")
+            .parse(|_| Ok(ConfigCommand::Show.into())),
+        subcommand("cw.config|unset", Group::Server, ADMIN)
+            .args(-3, "name [name ...]")
+            .docs("0.1.0", "Removes the cluster's values, so that the defaults hold")
+            .complexity("O(N) for N settings")
+            .barrier()
+            .parse(|args| Ok(ConfigCommand::Unset(bytes_from(args, 2)).into())),
+    ]);
+
+/// The names and values after the subcommand.
+fn pairs(args: &Args, command: &'static str) -> Result<Vec<(Bytes, Bytes)>, WireError> {
     if !args.len().is_multiple_of(2) {
-        return Err(wrong_arity("config|set"));
+        return Err(wrong_arity(command));
     }
     let pair = |at| Some((args.bytes(at)?, args.bytes(at + 1)?));
-    Ok(Command::Server(ServerCommand::ConfigSet {
-        pairs: (2..args.len()).step_by(2).filter_map(pair).collect(),
-    }))
+    Ok((2..args.len()).step_by(2).filter_map(pair).collect())
 }
 
 pub(crate) static CLUSTER: CommandSpec =

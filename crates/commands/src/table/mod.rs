@@ -46,6 +46,7 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &keys::COPY,
     &admin::CW_BACKUP,
     &admin::CW_CHANGE,
+    &server::CW_CONFIG,
     &cw::CW_DEL,
     &cw::CW_EXPLAIN,
     &admin::CW_FORCE_COMPLETE,

@@ -142,7 +142,7 @@ fn plain_commands_are_parsed() {
     );
     assert_eq!(
         parse("config get max* save"),
-        Ok(Command::Server(ServerCommand::ConfigGet { patterns: vec!["max*".into(), "save".into()] }))
+        Ok(crate::ConfigCommand::Get(vec!["max*".into(), "save".into()]).into())
     );
     assert_eq!(
         parse("CLIENT LIST ID 1 2"),
@@ -325,7 +325,7 @@ fn errors_are_those_of_redis() {
         ("wait 1 x", "ERR timeout is not an integer or out of range"),
         ("config get", "ERR wrong number of arguments for 'config|get' command"),
         ("config set a b c", "ERR wrong number of arguments for 'config|set' command"),
-        ("config rewrite", "ERR unknown subcommand 'rewrite'. Try CONFIG HELP."),
+        ("config reload", "ERR unknown subcommand 'reload'. Try CONFIG HELP."),
         ("cluster countkeysinslot 16384", "ERR Invalid slot"),
         ("cluster countkeysinslot x", integer),
         ("reset x", "ERR wrong number of arguments for 'reset' command"),

@@ -219,6 +219,7 @@ impl Context<'_> {
             SpaceUse::Data if proposal.repeats => SpaceUse::CatchUp,
             usage => usage,
         };
+        let usage = usage.for_key(&write.key);
         let has_space = match is_own {
             true => self.admits_for(usage).is_ok(),
             false => {

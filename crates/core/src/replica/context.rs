@@ -89,6 +89,14 @@ impl ShardEnv {
         }
     }
 
+    /// See [`Shard::set_limits`](crate::shard::Shard::set_limits).
+    pub(crate) fn set_limits(&mut self, hints: crate::hints::HintBudget, far_bytes_per_s: Option<u64>) {
+        self.config.hints = hints;
+        if core::mem::replace(&mut self.config.far_bytes_per_s, far_bytes_per_s) != far_bytes_per_s {
+            self.far = RateLimit::new(far_bytes_per_s);
+        }
+    }
+
     /// The context for one input.
     pub(crate) fn context<'a>(
         &'a mut self,
@@ -297,7 +305,9 @@ impl Context<'_> {
 
     /// Whether another server has reported that its disk has no space for this use.
     pub(crate) fn lacks_space(&self, member: MemberNumber, usage: SpaceUse) -> bool {
-        self.is_full(member) && (usage != SpaceUse::Delete || self.liveness.is_exhausted(member))
+        self.is_full(member)
+            && usage != SpaceUse::Policy
+            && (usage != SpaceUse::Delete || self.liveness.is_exhausted(member))
     }
 
     /// Everything at or below this position survives a power cut.

@@ -28,7 +28,7 @@ impl Context<'_> {
         current: Current,
     ) {
         // Space for a decided write was reserved with its proposal.
-        let usage = SpaceUse::of_write(write.has_value());
+        let usage = SpaceUse::of_write(write.has_value()).for_key(&write.key);
         let has_space =
             self.admits_begun(usage) || self.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot);
         match self.take(slot, write, current, has_space) {
@@ -228,7 +228,7 @@ impl Context<'_> {
             return Ok((current.lsn, newer));
         }
         let usage = if current.record.versions.is_empty() { SpaceUse::Delete } else { usage };
-        if self.admits_for(usage).is_err() {
+        if self.admits_for(usage.for_key(key)).is_err() {
             return Err(RepairVerdict::Refused);
         }
         let lsn = self.keep(slot, key, &before, &current.record).map_err(|_| RepairVerdict::Refused)?;

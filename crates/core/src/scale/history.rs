@@ -30,6 +30,13 @@ impl History {
         }
     }
 
+    /// Changes the cool-down. A wait that oscillation has prolonged starts again at one cool-down.
+    pub fn set_cool_down(&mut self, cool_down_ms: u64) {
+        if cool_down_ms != self.cool_down_ms {
+            (self.cool_down_ms, self.shrink_after_ms) = (cool_down_ms, cool_down_ms);
+        }
+    }
+
     /// Observes whether a layout change is under way, and how many members there are.
     pub fn see(&mut self, changing: bool, servers: usize, now_ms: u64) {
         let before = self.servers.replace(servers).unwrap_or(servers);

@@ -54,6 +54,19 @@ impl Meter {
         Meter { part_ms, part: 0, begun_ms: None, last_ms: 0, trends: [Trend::default(); 4] }
     }
 
+    /// Changes how long peaks are kept. The highest peak so far is kept for a whole new cool-down.
+    pub fn set_cool_down(&mut self, cool_down_ms: u64) {
+        let part_ms = Meter::new(cool_down_ms).part_ms;
+        if part_ms == self.part_ms {
+            return;
+        }
+        (self.part_ms, self.part) = (part_ms, self.last_ms / part_ms);
+        for trend in &mut self.trends {
+            let highest = core::mem::take(&mut trend.peaks).into_iter().max().unwrap_or(0);
+            trend.peaks[(self.part % PARTS as u64) as usize] = highest;
+        }
+    }
+
     /// Takes a measurement. `now_ms` is monotonic.
     pub fn take(&mut self, sample: Sample, now_ms: u64) {
         let Sample { cpu_permille, memory_permille, disk_permille, operations } = sample;

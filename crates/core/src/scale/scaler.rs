@@ -123,6 +123,25 @@ impl Scaler {
         }
     }
 
+    /// The policy by which the scaler decides.
+    pub fn policy(&self) -> Policy {
+        self.policy
+    }
+
+    /// Decides by another policy from the next tick on. The task that is under way goes on.
+    pub fn set_policy(&mut self, policy: Policy) {
+        self.policy = policy;
+        self.history.set_cool_down(policy.cool_down_ms());
+    }
+
+    /// Whether nothing is under way, and no server that was ordered here still has to be added or stopped.
+    pub fn is_idle(&self) -> bool {
+        self.task == Task::None
+            && self.held.is_empty()
+            && self.unwanted.is_empty()
+            && !self.late.is_expected()
+    }
+
     /// What was decided last.
     pub fn decision(&self) -> &Decision {
         &self.decision

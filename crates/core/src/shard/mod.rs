@@ -307,6 +307,11 @@ impl Shard {
         self.machines.drain.is_done() && !self.machines.coordinator.has_work()
     }
 
+    /// Replaces [`ShardConfig::hints`] and [`ShardConfig::far_bytes_per_s`]. Hints beyond a lower budget are kept.
+    pub fn set_limits(&mut self, hints: crate::hints::HintBudget, far_bytes_per_s: Option<u64>) {
+        self.env.set_limits(hints, far_bytes_per_s);
+    }
+
     /// Limits how many bytes per second this shard copies for layout changes. 0 pauses the copying. With `None` the shard decides, and
     /// copies slowly while it serves clients.
     pub fn limit_copies(&mut self, bytes_per_s: Option<u64>) {

@@ -107,7 +107,7 @@ fn summary(views: &Views) -> String {
     };
     let (member, view) = views.iter().rev().max_by_key(detail).expect("a member has answered");
     if !view.enabled {
-        return "automatic scaling is off: start the servers with --autoscale-max\n".to_owned();
+        return "automatic scaling is off: start the servers with --autoscale-max, or use `clockwise config set autoscale-max N`\n".to_owned();
     }
     let ScaleView { min, max, decision, reason, task, trouble, next_attempt_ms, .. } = view;
     let mut text = format!("{min} to {max} servers are allowed\n{decision}: {reason}\n");

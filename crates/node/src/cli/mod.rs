@@ -7,6 +7,7 @@ mod autoscale;
 mod backup;
 mod check;
 mod cluster;
+mod config;
 mod explain;
 mod force_complete;
 mod init;
@@ -49,6 +50,8 @@ enum Command {
     DevProvider(dev::DevProvider),
     /// Add, remove and replace servers, and change weights, while the cluster serves
     Cluster(cluster::Cluster),
+    /// Show and change settings of the whole cluster while it runs
+    Config(config::Config),
     /// Show, explain and pause how the cluster grows and shrinks by itself
     Autoscale(autoscale::Autoscale),
     /// Show servers, layout and numbers of a cluster
@@ -85,6 +88,7 @@ pub fn run() -> ExitCode {
         Command::Dev(dev) => dev.run(),
         Command::DevProvider(provider) => provider.run(),
         Command::Cluster(cluster) => cluster.run(),
+        Command::Config(config) => config.run(),
         Command::Autoscale(autoscale) => autoscale.run(),
         Command::Status(status) => status.run(),
         Command::Wait(wait) => wait.run(),

@@ -14,7 +14,8 @@ const CLIENTS: usize = 150;
 fn each_client_gets_its_own_replies(io_uring: bool) {
     let cluster = Cluster::start_with(&[1, 2, 3], |settings| {
         (settings.io_uring, settings.batch_scheduling) = (io_uring, io_uring);
-        (settings.durability, settings.timeout_ms) = (Durability::Periodic, 9_000);
+        settings.durability = Durability::Periodic;
+        settings.own.set("timeout-ms", "9s").unwrap();
     });
     let mut clients: Vec<Client> = (0..CLIENTS).map(|_| cluster.servers[0].plain_client()).collect();
     clients.iter_mut().step_by(2).for_each(|client| assert_eq!(client.text("CW.SESSION R 1"), "OK"));

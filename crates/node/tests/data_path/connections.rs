@@ -190,7 +190,7 @@ fn silent_clients_are_checked_by_keepalive() {
 fn a_full_server_closes_unauthenticated_connections() {
     let cluster = Cluster::start_with(&[1], |settings| {
         settings.password = Some("open".to_owned());
-        settings.max_connections = 3;
+        settings.own.set("max-connections", "3").unwrap();
     });
     let mut first = cluster.servers[0].client();
     assert_eq!(first.text("AUTH open"), "OK");

@@ -14,7 +14,7 @@ fn slow(cluster: &Cluster, layer: &str, reason: &str) -> u64 {
 
 #[test]
 fn the_redis_layer_counts_each_command_once_with_its_reason() {
-    let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.timeout_ms = 9_000);
+    let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.own.set("timeout-ms", "9s").unwrap());
     let mut client = cluster.servers[0].plain_client();
     for _ in 0..20 {
         assert_eq!([client.text("SET k v"), client.text("GET k")], ["OK", "v"]);
@@ -38,7 +38,7 @@ fn the_redis_layer_counts_each_command_once_with_its_reason() {
 
 #[test]
 fn plain_commands_on_an_existing_key_take_the_fast_path_and_others_are_counted() {
-    let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.timeout_ms = 9_000);
+    let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.own.set("timeout-ms", "9s").unwrap());
     let mut client = cluster.servers[0].plain_client();
     let total = || ["redis", "coordinator", "replica"].map(|layer| slow(&cluster, layer, ""));
     assert_eq!(client.text("SET k v"), "OK");

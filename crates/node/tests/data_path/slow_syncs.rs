@@ -108,7 +108,8 @@ impl DiskFile for WatchedFile {
 fn start(sync_every_ms: u64) -> (Cluster, Arc<Syncs>) {
     let mut cluster = Cluster::start_with(&[2, 1, 1], |settings| {
         (settings.durability, settings.sync_every_ms) = (Durability::Periodic, sync_every_ms);
-        (settings.memory_bytes, settings.timeout_ms) = (320 << 20, 5_000);
+        settings.memory_bytes = 320 << 20;
+        settings.own.set("timeout-ms", "5s").unwrap();
     });
     wait_until("the server takes writes", || cluster.servers[0].plain_client().text("SET a a") == "OK");
     let (server, syncs) = (&mut cluster.servers[0], Arc::new(Syncs::default()));

@@ -43,6 +43,7 @@ mod rejoin;
 mod released;
 mod scanning;
 mod scripts;
+mod settings;
 mod slow;
 mod strangers;
 mod surroundings;

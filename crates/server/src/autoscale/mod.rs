@@ -33,11 +33,9 @@ const EVERY: Duration = Duration::from_secs(1);
 /// How often all members are asked for new servers, while no new server is expected.
 const SEARCH_EVERY_MS: u64 = 5_000;
 
-/// Starts the thread, if automatic scaling is on.
+/// Starts the thread. It does nothing while automatic scaling is off.
 pub fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
-    let Some(policy) = settings.autoscale else { return Ok(()) };
     let autoscaler = Autoscaler {
-        policy,
         program: settings.autoscale_command.clone(),
         timeout_ms: settings.autoscale_timeout_ms,
         host: settings
@@ -62,7 +60,6 @@ pub fn start(settings: &Settings, server: ServerHandle) -> io::Result<()> {
 
 /// The state of the thread.
 struct Autoscaler {
-    policy: Policy,
     program: Option<PathBuf>,
     timeout_ms: u64,
     /// The host that this server advertises.
@@ -75,7 +72,7 @@ struct Autoscaler {
     /// The server that the provider was asked about last.
     candidate: String,
     server: ServerHandle,
-    /// Created once this server is a member.
+    /// Created once this server is a member and scaling is on.
     scaler: Option<(MemberNumber, Scaler)>,
     call: Option<Call>,
     /// Details of the last failure.
@@ -90,22 +87,43 @@ impl Autoscaler {
     fn run(mut self) {
         while !self.server.is_stopping() {
             sleep(EVERY);
-            if let Some((me, view)) = self.server.scale_view() {
-                self.step(me, view);
+            let wanted = self.server.scale_policy();
+            let Some(policy) = wanted.or_else(|| self.wind_down()) else { continue };
+            let Some((me, mut view)) = self.server.scale_view() else { continue };
+            if wanted.is_none() {
+                // As in a pause, the scaler begins nothing new.
+                view.servers
+                    .iter_mut()
+                    .filter(|server| server.number == me)
+                    .for_each(|own| own.report.paused = true);
             }
+            self.step(me, policy, view);
         }
         if let Some(call) = self.call.take() {
             call.end();
         }
     }
 
-    fn step(&mut self, me: MemberNumber, mut view: View) {
+    /// Scaling is off. Returns the last policy while the scaler must go on, so that no started server is forgotten.
+    fn wind_down(&mut self) -> Option<Policy> {
+        let (_, scaler) = self.scaler.as_ref()?;
+        if !scaler.is_idle() {
+            return Some(scaler.policy());
+        }
+        (self.scaler, self.logged) = (None, None);
+        self.note("is switched off".to_owned());
+        self.server.publish_scaling(ScaleView::default(), false);
+        None
+    }
+
+    fn step(&mut self, me: MemberNumber, policy: Policy, mut view: View) {
         let now_ms = self.server.now_ms();
         let timeout_ms = self.program.as_ref().map(|_| self.timeout_ms);
         let (_, mut scaler) = match self.scaler.take() {
             Some(known) if known.0 == me => known,
-            _ => (me, Scaler::new(me, self.policy, timeout_ms, now_ms)),
+            _ => (me, Scaler::new(me, policy, timeout_ms, now_ms)),
         };
+        scaler.set_policy(policy);
         self.poll_provider(&mut scaler, now_ms);
         self.find_new_servers(me, &mut scaler, &mut view, now_ms);
         let before = scaler.trouble(now_ms).map(|(trouble, _)| trouble.clone());
@@ -320,8 +338,8 @@ impl Autoscaler {
         let view = ScaleView {
             enabled: true,
             can_act: self.program.is_some(),
-            min: self.policy.least(),
-            max: self.policy.most(),
+            min: scaler.policy().least(),
+            max: scaler.policy().most(),
             servers: cluster.servers.len() as u16,
             loads: scaler.pressures().iter().map(load).collect(),
             decision: word.to_owned(),

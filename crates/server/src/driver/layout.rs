@@ -1,6 +1,6 @@
 //! Starts `core` with the first layout, and passes later changes of the cluster to `core`.
 
-use super::Driver;
+use super::{Driver, settings::shard_limits};
 use clockwise_core::{
     bug::Bug,
     gossip::ProtocolLevel,
@@ -23,6 +23,8 @@ impl Driver {
             None => {
                 let Some(me) = me else { return };
                 let start = self.shared.identity.start_state();
+                let (hints, far_bytes_per_s) =
+                    shard_limits(&self.shared.run_time.current().values, self.shared.shards);
                 let config = ShardConfig {
                     me,
                     incarnation: start.incarnation,
@@ -33,9 +35,8 @@ impl Driver {
                     clock_floor: start.clock_floor,
                     clock_reserved: start.clock_reserved,
                     confirmed: self.shared.identity.is_confirmed(),
-                    hints: self.shared.hint_budget(),
-                    far_bytes_per_s: (self.shared.settings.dc_copy_limit)
-                        .map(|bytes| (bytes / u64::from(self.shared.shards)).max(1)),
+                    hints,
+                    far_bytes_per_s,
                     capacity: Default::default(),
                     anti_entropy: true,
                     gc: true,

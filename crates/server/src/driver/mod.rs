@@ -13,6 +13,7 @@ mod layout;
 mod pace;
 mod peers;
 mod requests;
+mod settings;
 mod store;
 
 pub(crate) use admission::{Admission, WriteIntent};

@@ -27,6 +27,7 @@ pub use listener::HttpListener;
 pub(crate) use metrics::families;
 
 use crate::settings::Settings;
+pub use crate::shared::RequestDefaults;
 use clockwise_core::{
     ids::MemberNumber,
     layout::Layout,
@@ -68,8 +69,10 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// What requests for keys need from the server.
 pub trait KeyService: Send + Sync {
-    /// The password, and the defaults of requests.
+    /// The settings of the start.
     fn settings(&self) -> &Settings;
+    /// The current levels and deadline of requests that name none.
+    fn request_defaults(&self) -> RequestDefaults;
     /// The layout; its key seals contexts.
     fn layout(&self) -> Option<Arc<Layout>>;
     /// The server's time, in milliseconds since 1970.

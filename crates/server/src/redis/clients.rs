@@ -7,7 +7,7 @@
 use super::{connection::Connection, handler::Handler, memory::LargeGathers, reads::ReadBatcher};
 use crate::{
     driver::{Arena, Driver, DriverRef},
-    shared::{ConnectionId, Seq},
+    shared::{ConnectionId, RequestDefaults, Seq},
     transport::{Output, WriteResult},
 };
 use clockwise_commands::Metric;
@@ -114,6 +114,13 @@ impl Clients {
             .keys()
             .into_iter()
             .filter_map(|connection| Some((connection, self.connections.get(connection)?)))
+    }
+
+    /// Gives every connection the levels and the deadline that it has not chosen itself.
+    pub(crate) fn follow_defaults(&mut self, defaults: RequestDefaults) {
+        for connection in self.connections.keys() {
+            self.connections.get_mut(connection).expect("it was just listed").session.follow(defaults);
+        }
     }
 
     /// Swaps the list of connections with something to write for an empty one.

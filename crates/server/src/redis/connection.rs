@@ -28,11 +28,11 @@ use crate::{
         FOREIGN_REPLY_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_HARD_BYTES, OUTPUT_SOFT_BYTES, SMALL_REPLY_BYTES,
         UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
     },
-    shared::{Port, Seq, Shared, logins::LoginTurn},
+    shared::{Port, RequestDefaults, Seq, Shared, logins::LoginTurn},
     transport::{Output, Transport},
 };
 use bytes::Bytes;
-use clockwise_commands::{Metric, Watched, watched_bytes};
+use clockwise_commands::{Metric, SessionChange, Watched, watched_bytes};
 use clockwise_core::{
     copies::detached,
     key::Database,
@@ -58,6 +58,8 @@ pub(crate) struct Session {
     pub(crate) write: Level,
     /// The timeout of the connection's requests, in milliseconds.
     pub(crate) timeout_ms: u64,
+    /// What `CW.SESSION` has set. The rest of the levels and the timeout follows the server's settings.
+    pub(super) chosen: SessionChange,
     /// The commands since `MULTI`. `None` outside of a transaction.
     pub(crate) transaction: Option<Box<Transaction>>,
     /// What `WATCH` has read since the last `EXEC`.
@@ -67,9 +69,16 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// Takes the server's defaults where the connection has not chosen.
+    pub(super) fn follow(&mut self, defaults: RequestDefaults) {
+        (self.read, self.write) = self.chosen.levels(defaults.read, defaults.write);
+        self.timeout_ms = self.chosen.timeout_ms.unwrap_or(defaults.timeout_ms);
+    }
+
     /// The session of a new connection.
     pub(super) fn new(shared: &Shared) -> Session {
         let settings = &shared.settings;
+        let RequestDefaults { read, write, timeout_ms } = shared.run_time.requests();
         Session {
             protocol: Protocol::Resp2,
             authenticated: settings.password.is_none(),
@@ -77,9 +86,10 @@ impl Session {
             name: Vec::new(),
             library: Vec::new(),
             library_version: Vec::new(),
-            read: settings.read_level,
-            write: settings.write_level,
-            timeout_ms: settings.timeout_ms,
+            read,
+            write,
+            timeout_ms,
+            chosen: SessionChange::default(),
             transaction: None,
             watched: Watched::default(),
             silence: Silence::default(),

@@ -318,7 +318,7 @@ impl Handler<'_> {
         if !level.need.is_by_dc() {
             return false;
         }
-        let need = super::config::need_text(level.need);
+        let need = crate::settings::need_text(level.need);
         let lack = format_args!("does not know the level {need}");
         let Err(text) = self.driver.shared.membership().require(ProtocolLevel::V2, lack) else {
             return false;

@@ -129,8 +129,8 @@ impl Handler<'_> {
 
     /// The deadline that the client has set for the command or the connection.
     pub(super) fn named_deadline_ms(&self, command: Option<u64>) -> Option<u64> {
-        let session = self.client.session.timeout_ms;
-        command.or_else(|| (session != self.driver.shared.settings.timeout_ms).then_some(session))
+        let is_other = |chosen: &u64| *chosen != self.driver.shared.run_time.requests().timeout_ms;
+        command.or_else(|| self.client.session.chosen.timeout_ms.filter(is_other))
     }
 
     /// Updates the counted memory of the connection.

@@ -92,19 +92,7 @@ impl Handler<'_> {
                 self.reply(|writer| shared.admin.slow_log.write(command, writer));
             }
             ServerCommand::Users(command) => users::execute(self, command),
-            ServerCommand::ConfigGet { patterns } => {
-                let found =
-                    config::find(&self.driver.shared.settings, &self.driver.shared.admin.slow_log, &patterns);
-                self.reply(|writer| config::write(&found, writer));
-            }
-            ServerCommand::ConfigSet { pairs } => {
-                let done =
-                    config::set(&self.driver.shared.settings, &self.driver.shared.admin.slow_log, &pairs);
-                self.reply(|writer| match done {
-                    Ok(()) => writer.ok(),
-                    Err(text) => writer.error(&text),
-                });
-            }
+            ServerCommand::Config(command) => config::run(self, command),
             ServerCommand::ResetStatistics => {
                 self.driver.shared.admin.count_from(crate::status::snapshot(&self.driver.shared));
                 self.reply(|writer| writer.ok());
@@ -145,7 +133,7 @@ impl Handler<'_> {
         self.reply(|writer| cluster::write(&shared, command, writer));
     }
 
-    fn reply_json(&mut self, value: &impl serde::Serialize) {
+    pub(super) fn reply_json(&mut self, value: &impl serde::Serialize) {
         match serde_json::to_string(value) {
             Ok(text) => self.reply(|writer| writer.bulk(text.as_bytes())),
             Err(error) => self.reply(|writer| writer.error(&format!("ERR internal: {error}"))),
@@ -164,8 +152,8 @@ impl Handler<'_> {
             let why = Rejected::AboveReplicas { required, replicas: replicas as u8 };
             return self.refuse(why);
         }
-        (session.read, session.write) = (read, write);
-        session.timeout_ms = change.timeout_ms.unwrap_or(session.timeout_ms);
+        session.chosen.merge(&change);
+        session.follow(self.driver.shared.run_time.requests());
         if !change.is_query() {
             return self.reply(|writer| writer.ok());
         }
@@ -174,7 +162,7 @@ impl Handler<'_> {
             writer.map(5);
             for (name, level) in [("r", read), ("w", write)] {
                 writer.bulk(name.as_bytes());
-                writer.bulk(config::need_text(level.need).as_bytes());
+                writer.bulk(crate::settings::need_text(level.need).as_bytes());
             }
             for (name, strict) in [("r_level", read.strict), ("w_level", write.strict)] {
                 writer.bulk(name.as_bytes());
@@ -261,11 +249,20 @@ impl Handler<'_> {
 
     /// Edits the policy. The reply comes when the edit is decided and spread, and later commands wait for it.
     pub(super) fn edit_policy(&mut self, edit: PolicyEdit) {
+        self.edit_policy_then(edit, |result| result);
+    }
+
+    /// Like [`Self::edit_policy`]. `then` gets the result first, on any thread, and returns the one for the reply.
+    pub(super) fn edit_policy_then(
+        &mut self,
+        edit: PolicyEdit,
+        then: impl FnOnce(EditResult) -> EditResult + Send + 'static,
+    ) {
         let (connection, seq) = (self.connection, self.begin_barrier(PendingWork::One(ReplyKind::Done)));
         let (mailboxes, shard) = (self.driver.shared.mailboxes.clone(), usize::from(self.driver.id));
         let author = "default".to_owned();
         self.driver.shared.policy.submit(edit, author, move |result| {
-            mailboxes[shard].post(ShardMessage::PolicyEdited { connection, seq, result });
+            mailboxes[shard].post(ShardMessage::PolicyEdited { connection, seq, result: then(result) });
         });
     }
 

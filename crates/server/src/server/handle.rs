@@ -122,6 +122,11 @@ impl ServerHandle {
         scaling::view(&self.shared)
     }
 
+    /// The current policy of automatic scaling. `None`: scaling is off.
+    pub(crate) fn scale_policy(&self) -> Option<clockwise_core::scale::Policy> {
+        self.shared.run_time.current().values.autoscale()
+    }
+
     /// Publishes the state of automatic scaling. `acts`: the other servers must leave the next change to this server.
     pub(crate) fn publish_scaling(&self, view: ScaleView, acts: bool) {
         self.shared.scaling.publish(view, acts);

@@ -62,6 +62,10 @@ impl KeyService for ServerHandle {
         &self.shared.settings
     }
 
+    fn request_defaults(&self) -> http::RequestDefaults {
+        self.shared.run_time.requests()
+    }
+
     fn layout(&self) -> Option<Arc<Layout>> {
         self.shared.layout()
     }

@@ -5,7 +5,10 @@ use crate::{
     control::start_control_thread,
     disk::{start_job_threads, start_log_thread, sync_and_rest},
     folder::Folder,
-    settings::{Listen, Settings},
+    settings::{
+        Listen, Settings,
+        run_time::{Effective, Texts},
+    },
     shard::{Listeners, start_shard},
     shared::{ControlQueue, Exit, ShardMessage, Shared, StartState},
 };
@@ -77,8 +80,9 @@ impl Server {
         settings: Settings,
         mut folder: Folder,
     ) -> Result<ServerHandle, StartError> {
-        crate::shared::raise_limit(settings.max_connections);
-        let opened = open(&settings, &folder)?;
+        let values = Effective::new(&settings.own, &Texts::new(), &Texts::new(), None).values;
+        crate::shared::raise_limit(values.max_connections);
+        let opened = open(settings.store_options(&values), &folder)?;
         let before = folder.identity.incarnation;
         take_new_incarnation_after_loss(&mut folder, &opened.report)?;
         let start = StartState {
@@ -108,6 +112,7 @@ impl Server {
         if shared.record().is_some() {
             shared.identity.confirm_if_enough();
         }
+        crate::shared::run_time::refresh(&shared);
         let threads =
             start_threads(&shared, opened, folder, listeners, steps).map_err(StartError::Machine)?;
         let supervisor = Arc::clone(&shared);
@@ -150,9 +155,8 @@ fn report_recovery(report: &RecoveryReport) {
     }
 }
 
-fn open(settings: &Settings, folder: &Folder) -> Result<Opened, StartError> {
-    let options =
-        Options { hash_seed: random()?, record_time, sync_part: sync_and_rest, ..settings.store_options() };
+fn open(options: Options, folder: &Folder) -> Result<Opened, StartError> {
+    let options = Options { hash_seed: random()?, record_time, sync_part: sync_and_rest, ..options };
     clockwise_store::open(Arc::clone(&folder.disk), options).map_err(StartError::Open)
 }
 

@@ -1,6 +1,6 @@
 //! The settings of automatic scaling, made into a policy.
 
-use super::{Settings, SettingsError, check::within};
+use super::{RunTimeValues, Settings, SettingsError};
 use clockwise_core::{
     limits::SCALE_OPERATIONS,
     scale::{BadPolicy, Policy, Resource, Targets},
@@ -9,14 +9,8 @@ use rustix::fs::{Access, access};
 use std::{env, fs, path::Path};
 
 /// The policy. `None`: the number of servers does not change by itself.
-pub(super) fn policy(s: &Settings) -> Result<Option<Policy>, SettingsError> {
-    let Some(most) = s.autoscale_max else {
-        return match s.autoscale_command {
-            Some(_) => Err(SettingsError("--autoscale-command: give --autoscale-max too".to_owned())),
-            None => Ok(None),
-        };
-    };
-    within("autoscale-timeout-ms", s.autoscale_timeout_ms, 1_000..=86_400_000)?;
+pub(super) fn policy(s: &RunTimeValues) -> Result<Option<Policy>, SettingsError> {
+    let Some(most) = s.autoscale_max else { return Ok(None) };
     let targets = Targets {
         cpu_percent: s.autoscale_cpu,
         memory_percent: s.autoscale_memory,
@@ -73,7 +67,7 @@ const _: () = assert!(SCALE_OPERATIONS > 1_000_000, "no server reaches the highe
 
 #[cfg(test)]
 mod tests {
-    use super::{super::syntax::parse_percent, Settings, policy, provider_warning};
+    use super::{super::syntax::parse_percent, RunTimeValues, Settings, policy, provider_warning};
 
     #[test]
     fn percentages_may_have_their_sign() {
@@ -84,6 +78,7 @@ mod tests {
             assert!(parse_percent(text).unwrap_err().contains("such as 60"), "{text}");
         }
         let file: Settings = toml::from_str("autoscale_cpu = '55%'\nautoscale_disk = 50").unwrap();
+        let file = file.own.over_defaults();
         assert_eq!((file.autoscale_cpu, file.autoscale_disk), (55, 50));
     }
 
@@ -107,18 +102,13 @@ mod tests {
 
     #[test]
     fn the_maximum_switches_scaling_on() {
-        assert_eq!(policy(&Settings::default()), Ok(None));
-        let on = || Settings { autoscale_max: Some(6), ..Settings::default() };
+        assert_eq!(policy(&RunTimeValues::default()), Ok(None));
+        let on = || RunTimeValues { autoscale_max: Some(6), ..RunTimeValues::default() };
         let made = policy(&on()).unwrap().unwrap();
         assert_eq!((made.least(), made.most()), (1, 6));
-        let refused = |settings: Settings| policy(&settings).unwrap_err().0;
-        assert!(refused(Settings { autoscale_min: 7, ..on() }).starts_with("--autoscale-min: "));
-        assert!(refused(Settings { autoscale_cpu: 0, ..on() }).starts_with("--autoscale-cpu: "));
-        assert!(refused(Settings { autoscale_spare: 95, ..on() }).starts_with("--autoscale-spare: "));
-        assert!(
-            refused(Settings { autoscale_timeout_ms: 0, ..on() }).starts_with("--autoscale-timeout-ms 0")
-        );
-        let alone = Settings { autoscale_command: Some("provider".into()), ..Settings::default() };
-        assert!(refused(alone).contains("--autoscale-max"));
+        let refused = |values: RunTimeValues| policy(&values).unwrap_err().0;
+        assert!(refused(RunTimeValues { autoscale_min: 7, ..on() }).starts_with("--autoscale-min: "));
+        assert!(refused(RunTimeValues { autoscale_cpu: 0, ..on() }).starts_with("--autoscale-cpu: "));
+        assert!(refused(RunTimeValues { autoscale_spare: 95, ..on() }).starts_with("--autoscale-spare: "));
     }
 }

@@ -1,13 +1,13 @@
 //! Checks the settings, and derives addresses and secrets from them.
 
 use super::{
-    ByteSize, Listen, LogFormat, Settings,
+    ByteSize, Listen, LogFormat, RunTimeValues, Settings,
     advertise::{advertise, seeds},
     autoscale::policy,
     filter::parse_filter,
     machine, read_text,
 };
-use crate::limits::{CLIENT_MEMORY_LEAST_BYTES, DELAY_MS};
+use crate::limits::{CLIENT_MEMORY_LEAST_BYTES, DELAY_MS, SLOW_COMMANDS};
 use clap::Args;
 use clockwise_admin::names::normalised_name;
 use clockwise_core::limits::{CELLS, MAX_TIMEOUT_MS, NAME_BYTES, SILENT_MS};
@@ -60,8 +60,8 @@ pub struct Checked {
 pub(super) fn check(mut settings: Settings) -> Result<Checked, SettingsError> {
     let s = &mut settings;
     s.listen = listen(s)?;
-    let filter = parse_filter(&s.log_level).map_err(|why| SettingsError(format!("--log-level: {why}")))?;
-    let log = LogSettings { filter, format: s.log_format };
+    let own = s.own.over_defaults();
+    let log = LogSettings { filter: log_filter(&own)?, format: s.log_format };
     let warnings = warnings(s);
     s.advertise = advertise(&s.listen, s.advertise_host.as_deref())?;
     s.seeds = seeds(&s.seeds, s.listen.peer.port())?;
@@ -72,7 +72,10 @@ pub(super) fn check(mut settings: Settings) -> Result<Checked, SettingsError> {
     s.memory_bytes = s.memory.map_or(s.memory_bytes, |size| size.0);
     (s.dc, s.rack) = (normalised_name(&s.dc), normalised_name(&s.rack));
     bounds(s)?;
-    s.autoscale = policy(s)?;
+    run_time_bounds(&own)?;
+    if own.autoscale_max.is_some() || s.autoscale_command.is_some() {
+        within("autoscale-timeout-ms", s.autoscale_timeout_ms, 1_000..=86_400_000)?;
+    }
     safety(s)?;
     Ok(Checked { settings, log, warnings })
 }
@@ -203,13 +206,8 @@ fn bounds(s: &Settings) -> Result<(), SettingsError> {
     within("sync-every-ms", s.sync_every_ms, 1..=60_000)?;
     at_least("memory", ByteSize(s.memory_bytes), ByteSize(MEMORY_BYTES_MIN))?;
     ensure((1..=NAME_BYTES).contains(&s.dc.len()), format!("--dc: 1 to {NAME_BYTES} bytes"))?;
-    ensure(
-        s.dc_copy_limit.is_none_or(|bytes| bytes >= DC_COPY_LIMIT_MIN),
-        format!("--dc-copy-limit: at least {}", ByteSize(DC_COPY_LIMIT_MIN as usize)),
-    )?;
     ensure((1..=NAME_BYTES).contains(&s.rack.len()), format!("--rack: 1 to {NAME_BYTES} bytes"))?;
     at_least("weight", s.weight.unwrap_or(1), 1)?;
-    within("timeout-ms", s.timeout_ms, 1..=MAX_TIMEOUT_MS)?;
     at_least("clock-threshold", s.clock_threshold, 1)?;
     within("gossip-interval-ms", s.gossip_interval_ms, 20..=10_000)?;
     let down = s.down_after_ms;
@@ -218,11 +216,28 @@ fn bounds(s: &Settings) -> Result<(), SettingsError> {
         format!("--down-after-ms {down}: {SILENT_MS} to 600000, and at least five --gossip-interval-ms"),
     )?;
     ensure(s.delay_ms <= DELAY_MS, format!("--delay-ms {}: at most {DELAY_MS}", s.delay_ms))?;
-    at_least("max-connections", s.max_connections, 1)?;
     at_least("client-memory", ByteSize(s.client_memory_bytes), ByteSize(CLIENT_MEMORY_LEAST_BYTES))
 }
 
-pub(super) fn within<T: Ord + fmt::Display>(
+/// The checks of the run-time settings, at the start and for every change.
+pub(super) fn run_time_bounds(values: &RunTimeValues) -> Result<(), SettingsError> {
+    ensure(
+        values.dc_copy_limit.is_none_or(|bytes| bytes >= DC_COPY_LIMIT_MIN),
+        format!("--dc-copy-limit: at least {}", ByteSize(DC_COPY_LIMIT_MIN as usize)),
+    )?;
+    within("timeout-ms", values.timeout_ms, 1..=MAX_TIMEOUT_MS)?;
+    at_least("max-connections", values.max_connections, 1)?;
+    at_least("slowlog-log-slower-than", values.slowlog_log_slower_than, -1)?;
+    within("slowlog-max-len", values.slowlog_max_len, 0..=SLOW_COMMANDS)?;
+    log_filter(values)?;
+    policy(values).map(drop)
+}
+
+fn log_filter(values: &RunTimeValues) -> Result<String, SettingsError> {
+    parse_filter(&values.log_level).map_err(|why| SettingsError(format!("--log-level: {why}")))
+}
+
+fn within<T: Ord + fmt::Display>(
     flag: &str,
     value: T,
     range: RangeInclusive<T>,

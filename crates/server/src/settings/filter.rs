@@ -3,8 +3,10 @@
 //! `tracing-subscriber` takes an unknown word for the name of a module and then hides all other logs, so a misspelt
 //! level must be refused here.
 
+use tracing_subscriber::filter::Targets;
+
 /// The filter for `tracing-subscriber`.
-pub(super) fn parse_filter(text: &str) -> Result<String, String> {
+pub(crate) fn parse_filter(text: &str) -> Result<String, String> {
     if text.trim().is_empty() {
         return Ok("info".to_owned());
     }
@@ -12,6 +14,7 @@ pub(super) fn parse_filter(text: &str) -> Result<String, String> {
     let parts = parts(text).into_iter().filter(|part| !part.contains('['));
     let directives: Result<Vec<String>, String> = parts.map(|part| directive(part.trim())).collect();
     let directives = directives?.join(",");
+    directives.parse::<Targets>().map_err(|error| format!("`{directives}`: {error}"))?;
     Ok(if directives.is_empty() { "error".to_owned() } else { directives })
 }
 

@@ -3,6 +3,9 @@
 //! Flags win over `CLOCKWISE_*` environment variables, these over the TOML file, and the file over the defaults.
 //! [`load()`] puts them together and returns only settings that pass every check. This module starts nothing and opens
 //! no files except the configuration and the secrets that it names.
+//!
+//! The *run-time settings* can also be set for the whole cluster while it runs. They are no fields of [`Settings`], so
+//! that nobody reads an outdated value. [`run_time`] says which value holds.
 
 mod advertise;
 mod autoscale;
@@ -11,6 +14,7 @@ mod duration;
 mod filter;
 mod load;
 mod machine;
+pub(crate) mod run_time;
 mod size;
 mod syntax;
 mod text;
@@ -22,10 +26,13 @@ mod tests;
 pub(crate) use check::read_cluster_secret;
 pub use check::{Checked, LogSettings, SettingsError};
 pub use duration::parse_ms;
+pub(crate) use filter::parse_filter;
 pub use load::{Flags, load};
 pub(crate) use machine::{memory_bytes as machine_memory_bytes, millicores as machine_millicores};
+pub use run_time::standard_name;
 pub use size::ByteSize;
 pub use text::read_text;
+pub(crate) use words::need_text;
 pub use words::{
     DurabilityName, LogFormat, PeerEncryption, compression_text, durability_text, parse_compression,
     parse_level, rmw_text,
@@ -38,10 +45,10 @@ use clockwise_core::{
     layout::Addresses,
     limits::{CELLS, CLOCK_PAIRS, DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, GOSSIP_INTERVAL_MS, SCALE_COOL_DOWN_MS},
     request::Level,
-    scale::Policy,
     shard::{Durability, Rmw},
 };
 use clockwise_store::{Compression, Options};
+use run_time::{Row, Value};
 use serde::Deserialize;
 use std::{
     fmt,
@@ -49,7 +56,7 @@ use std::{
     path::PathBuf,
 };
 use subtle::ConstantTimeEq;
-use syntax::{FromFile, Millis, Name, Percent, Size, Syntax};
+use syntax::{FromFile, Millis, Name, OrAuto, OrNone, Percent, Size, Syntax};
 
 /// The sockets of one server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,12 +73,18 @@ pub struct Listen {
 
 /// Declares [`Settings`], its defaults and its file. The flag is named after the field, and so is the key in the file
 /// unless `as` gives another. The comment of a field is its text in `--help`. A [`Syntax`] says how a value is written.
+/// The rows under `run_time` become [`OwnValues`], [`RunTimeValues`] and [`RUN_TIME_ROWS`].
 macro_rules! settings {
     (
         $(heading($heading:expr) {$(
             $(#[$attribute:meta])*
             $field:ident $(as $key:literal)?: $type:ty = $default:expr => $syntax:ty, $value:literal, $variable:literal;
         )+})+
+        run_time {$(heading($run_heading:expr) {$(
+            $(#[$run_attribute:meta])*
+            $name:literal $run_field:ident $(as $run_key:literal)?: $run_type:ty = $run_default:expr
+                => $run_syntax:ty, $run_value:literal, $run_variable:literal;
+        )+})+}
         not_in_file {$($(#[$other_attribute:meta])* $other:ident: $other_type:ty = $other_default:expr;)+}
     ) => {
         /// Everything that a server is told.
@@ -84,20 +97,58 @@ macro_rules! settings {
                 $(#[$attribute])*
                 pub $field: $type,
             )+)+
+            /// This server's own values of the run-time settings.
+            #[command(flatten)]
+            pub own: OwnValues,
             $($(#[$other_attribute])* pub $other: $other_type,)+
         }
+
+        /// The run-time settings that a server's flags, variables and file give. They win over the cluster's values.
+        #[derive(Args, Clone, Default, PartialEq, Eq, Debug)]
+        pub struct OwnValues {
+            $($(
+                #[arg(long = $name, env = $run_variable, value_name = $run_value, help_heading = $run_heading)]
+                #[arg(value_parser = <$run_syntax as Syntax>::flag_parser())]
+                $(#[$run_attribute])*
+                $run_field: Option<<$run_syntax as Syntax>::Value>,
+            )+)+
+        }
+
+        /// A value for each run-time setting.
+        #[derive(Clone, PartialEq, Eq, Debug)]
+        pub(crate) struct RunTimeValues {
+            $($(pub(crate) $run_field: $run_type,)+)+
+        }
+
+        impl Default for RunTimeValues {
+            fn default() -> RunTimeValues {
+                RunTimeValues { $($($run_field: $run_default,)+)+ }
+            }
+        }
+
+        /// All run-time settings.
+        pub(crate) static RUN_TIME_ROWS: &[Row] = &[$($(Row {
+            name: $name,
+            parse: |values, text| <$run_syntax as Value>::parse(text).map(|value| values.$run_field = value),
+            text: |values| <$run_syntax as Value>::text(&values.$run_field),
+            redis_text: |values| <$run_syntax as Value>::redis_text(&values.$run_field),
+            parse_own: |own, text| <$run_syntax as Value>::parse(text).map(|value| own.$run_field = Some(value)),
+            take_own: |values, own| own.$run_field.as_ref().map(|value| values.$run_field.clone_from(value)).is_some(),
+        },)+)+];
 
         /// What the configuration file sets.
         #[derive(Deserialize, Default)]
         #[serde(deny_unknown_fields)]
         struct File {
             $($($(#[serde(rename = $key)])? $field: Option<FromFile<$syntax>>,)+)+
+            $($($(#[serde(rename = $run_key)])? $run_field: Option<FromFile<$run_syntax>>,)+)+
         }
 
         impl From<File> for Settings {
             fn from(file: File) -> Settings {
                 Settings {
                     $($($field: file.$field.map_or_else(|| $default, |value| value.0.into()),)+)+
+                    own: OwnValues { $($($run_field: file.$run_field.map(|value| value.0),)+)+ },
                     $($other: $other_default,)+
                 }
             }
@@ -157,8 +208,6 @@ settings! {
         insecure: bool = false => bool, "BOOL", "CLOCKWISE_INSECURE";
         /// Refuse to start unless the data folder is that of this node (40 hex digits)
         node_id: Option<NodeId> = None => NodeId, "ID", "CLOCKWISE_NODE_ID";
-        /// Client connections at the same time [default: 10000]
-        max_connections: usize = 10_000 => usize, "N", "CLOCKWISE_MAX_CONNECTIONS";
         /// Memory that all client connections may hold together, such as 1GiB: replies that they have not read, and commands
         /// that wait behind these; beyond it the connections that hold most are closed [default: 256MiB]
         #[arg(long = "client-memory")]
@@ -184,15 +233,6 @@ settings! {
         /// Memory for data, such as 1GiB: three fifths for what is not yet in tables, two for what is read of them, with their
         /// indexes and filters [default: 320MiB]
         memory: Option<ByteSize> = None => ByteSize, "SIZE", "CLOCKWISE_MEMORY";
-        /// Free disk space below which writes are refused; reads go on [default: 5 % of the disk, or 1GiB if that
-        /// is more, but at most a tenth]
-        #[arg(long = "disk-reserve")]
-        disk_reserve_bytes as "disk_reserve": Option<u64> = None => Size<u64>, "SIZE", "CLOCKWISE_DISK_RESERVE";
-        /// Disk space for writes that are held for one server that is down, such as 1GiB; four times as much for all [default: 1GiB]
-        #[arg(long = "hints")]
-        hint_bytes as "hints": u64 = 1 << 30 => Size<u64>, "SIZE", "CLOCKWISE_HINTS";
-        /// Compression of new tables: none, lz4, zstd, or zstd:LEVEL with a level from 1 to 19 [default: lz4]
-        compression: Compression = Compression::Lz4 => Compression, "NAME", "CLOCKWISE_COMPRESSION";
         /// Shard threads, 1 to 16 [default: one per core]
         shards: usize = default_shards(1) => usize, "N", "CLOCKWISE_SHARDS";
     }
@@ -200,9 +240,6 @@ settings! {
     heading("Place in the cluster") {
         /// Data centre [default: dc1]
         dc: String = "dc1".to_owned() => Name, "NAME", "CLOCKWISE_DC";
-        /// Most bytes that the server fetches in a second from other data centres, to repair its data and for changes of the
-        /// cluster, such as 20MiB [default: no limit]
-        dc_copy_limit: Option<u64> = None => Size<u64>, "SIZE", "CLOCKWISE_DC_COPY_LIMIT";
         /// Rack [default: rack1]
         rack: String = "rack1".to_owned() => Name, "NAME", "CLOCKWISE_RACK";
         /// Share of the data, relative to the other servers [default: by the size of the machine]
@@ -210,13 +247,6 @@ settings! {
     }
 
     heading("Requests") {
-        /// Level of reads that name none: one, quorum, all, local_quorum, each_quorum or a number, with :strict behind it
-        /// [default: quorum]
-        read_level: Level = Level::DEFAULT => Level, "LEVEL", "CLOCKWISE_READ_LEVEL";
-        /// Level of writes that name none [default: quorum]
-        write_level: Level = Level::DEFAULT => Level, "LEVEL", "CLOCKWISE_WRITE_LEVEL";
-        /// Deadline of requests that name none, in milliseconds or like 2s [default: 1500]
-        timeout_ms: u64 = DEFAULT_TIMEOUT_MS => Millis, "TIME", "CLOCKWISE_TIMEOUT_MS";
         /// Consistency of read-modify-write commands, such as INCR and SET NX. `linearizable` keeps locks and counters right;
         /// `available` goes on without a majority of a key's owners, and may lose updates [default: linearizable]
         #[arg(ignore_case = true)]
@@ -234,24 +264,8 @@ settings! {
     }
 
     heading("Automatic scaling") {
-        /// Let the cluster grow and shrink by itself, up to this many servers [default: it does not]
-        autoscale_max: Option<u16> = None => u16, "N", "CLOCKWISE_AUTOSCALE_MAX";
-        /// The least number of servers [default: 1]
-        autoscale_min: u16 = 1 => u16, "N", "CLOCKWISE_AUTOSCALE_MIN";
-        /// Highest CPU load that servers should have, in percent [default: 60]
-        autoscale_cpu: u32 = 60 => Percent, "PERCENT", "CLOCKWISE_AUTOSCALE_CPU";
-        /// How much of the memory for caches indexes and filters should take at most, in percent [default: 80]
-        autoscale_memory: u32 = 80 => Percent, "PERCENT", "CLOCKWISE_AUTOSCALE_MEMORY";
-        /// How full disks should be at most, in percent [default: 70]
-        autoscale_disk: u32 = 70 => Percent, "PERCENT", "CLOCKWISE_AUTOSCALE_DISK";
-        /// Most reads and writes of clients that a server should have in a second [default: their number does not matter]
-        autoscale_operations: Option<u32> = None => u32, "N", "CLOCKWISE_AUTOSCALE_OPERATIONS";
-        /// Time for which the load must have been low before a server is removed, in milliseconds or like 5m
-        /// [default: 300000]
-        autoscale_cool_down_ms: u64 = SCALE_COOL_DOWN_MS => Millis, "TIME", "CLOCKWISE_AUTOSCALE_COOL_DOWN_MS";
-        /// Remove a server only if the others then have less than this much of their targets, in percent [default: 70]
-        autoscale_spare: u32 = 70 => Percent, "PERCENT", "CLOCKWISE_AUTOSCALE_SPARE";
-        /// Program that starts and stops servers. Without one, this server only says what it would do
+        /// Program that starts and stops servers, once --autoscale-max is set here or for the cluster. Without one,
+        /// this server only says what it would do
         autoscale_command: Option<PathBuf> = None => PathBuf, "FILE", "CLOCKWISE_AUTOSCALE_COMMAND";
         /// Time in which a server that the program starts must wait to be added, in milliseconds or like 5m
         /// [default: 300000]
@@ -259,14 +273,76 @@ settings! {
     }
 
     heading("Logs") {
-        /// Which logs: error, warn, info, debug, trace, or filters such as `info,clockwise::peer=debug`
-        /// [default: info]
-        log_level: String = "info".to_owned() => Name, "LEVEL", "CLOCKWISE_LOG_LEVEL";
         /// How they are written, to stderr [default: text]
         #[arg(ignore_case = true)]
         log_format: LogFormat = LogFormat::Text => LogFormat, "FORMAT", "CLOCKWISE_LOG_FORMAT";
         /// File that gets a JSON line for each administration command, failed login and refusal
         audit_log: Option<PathBuf> = None => PathBuf, "FILE", "CLOCKWISE_AUDIT_LOG";
+    }
+
+    // Each row: `name`, and then as above. A row may depend on earlier rows, as the minimum does on the maximum.
+    run_time {
+        heading("Safety") {
+            /// Client connections at the same time [default: 10000]
+            "max-connections" max_connections: usize = 10_000 => usize, "N", "CLOCKWISE_MAX_CONNECTIONS";
+        }
+
+        heading("Storage") {
+            /// Free disk space below which writes are refused; reads go on [default: 5 % of the disk, or 1GiB if that
+            /// is more, but at most a tenth]
+            "disk-reserve" disk_reserve_bytes as "disk_reserve": Option<u64> = None => OrAuto<Size<u64>>, "SIZE", "CLOCKWISE_DISK_RESERVE";
+            /// Disk space for writes that are held for one server that is down, such as 1GiB; four times as much for all [default: 1GiB]
+            "hints" hint_bytes as "hints": u64 = 1 << 30 => Size<u64>, "SIZE", "CLOCKWISE_HINTS";
+            /// Compression of new tables: none, lz4, zstd, or zstd:LEVEL with a level from 1 to 19 [default: lz4]
+            "compression" compression: Compression = Compression::Lz4 => Compression, "NAME", "CLOCKWISE_COMPRESSION";
+        }
+
+        heading("Place in the cluster") {
+            /// Most bytes that the server fetches in a second from other data centres, to repair its data and for changes of the
+            /// cluster, such as 20MiB [default: no limit]
+            "dc-copy-limit" dc_copy_limit: Option<u64> = None => OrNone<Size<u64>>, "SIZE", "CLOCKWISE_DC_COPY_LIMIT";
+        }
+
+        heading("Requests") {
+            /// Level of reads that name none: one, quorum, all, local_quorum, each_quorum or a number, with :strict behind it
+            /// [default: quorum]
+            "read-level" read_level: Level = Level::DEFAULT => Level, "LEVEL", "CLOCKWISE_READ_LEVEL";
+            /// Level of writes that name none [default: quorum]
+            "write-level" write_level: Level = Level::DEFAULT => Level, "LEVEL", "CLOCKWISE_WRITE_LEVEL";
+            /// Deadline of requests that name none, in milliseconds or like 2s [default: 1500]
+            "timeout-ms" timeout_ms: u64 = DEFAULT_TIMEOUT_MS => Millis, "TIME", "CLOCKWISE_TIMEOUT_MS";
+        }
+
+        heading("Automatic scaling") {
+            /// Let the cluster grow and shrink by itself, up to this many servers [default: it does not]
+            "autoscale-max" autoscale_max: Option<u16> = None => OrNone<u16>, "N", "CLOCKWISE_AUTOSCALE_MAX";
+            /// The least number of servers [default: 1]
+            "autoscale-min" autoscale_min: u16 = 1 => u16, "N", "CLOCKWISE_AUTOSCALE_MIN";
+            /// Highest CPU load that servers should have, in percent [default: 60]
+            "autoscale-cpu" autoscale_cpu: u32 = 60 => Percent, "PERCENT", "CLOCKWISE_AUTOSCALE_CPU";
+            /// How much of the memory for caches indexes and filters should take at most, in percent [default: 80]
+            "autoscale-memory" autoscale_memory: u32 = 80 => Percent, "PERCENT", "CLOCKWISE_AUTOSCALE_MEMORY";
+            /// How full disks should be at most, in percent [default: 70]
+            "autoscale-disk" autoscale_disk: u32 = 70 => Percent, "PERCENT", "CLOCKWISE_AUTOSCALE_DISK";
+            /// Most reads and writes of clients that a server should have in a second [default: their number does not matter]
+            "autoscale-operations" autoscale_operations: Option<u32> = None => OrNone<u32>, "N", "CLOCKWISE_AUTOSCALE_OPERATIONS";
+            /// Time for which the load must have been low before a server is removed, in milliseconds or like 5m
+            /// [default: 300000]
+            "autoscale-cool-down-ms" autoscale_cool_down_ms: u64 = SCALE_COOL_DOWN_MS => Millis, "TIME", "CLOCKWISE_AUTOSCALE_COOL_DOWN_MS";
+            /// Remove a server only if the others then have less than this much of their targets, in percent [default: 70]
+            "autoscale-spare" autoscale_spare: u32 = 70 => Percent, "PERCENT", "CLOCKWISE_AUTOSCALE_SPARE";
+        }
+
+        heading("Logs") {
+            /// Which logs: error, warn, info, debug, trace, or filters such as `info,clockwise::peer=debug`
+            /// [default: info]
+            "log-level" log_level: String = "info".to_owned() => Name, "LEVEL", "CLOCKWISE_LOG_LEVEL";
+            /// Commands that take at least this many microseconds enter the slow log; -1 for none [default: 10000]
+            #[arg(allow_negative_numbers = true)]
+            "slowlog-log-slower-than" slowlog_log_slower_than: i64 = 10_000 => i64, "MICROSECONDS", "CLOCKWISE_SLOWLOG_LOG_SLOWER_THAN";
+            /// Entries that the slow log keeps [default: 128]
+            "slowlog-max-len" slowlog_max_len: usize = 128 => usize, "N", "CLOCKWISE_SLOWLOG_MAX_LEN";
+        }
     }
 
     not_in_file {
@@ -284,9 +360,6 @@ settings! {
         /// The cluster secret at the start, from its text or its file; may be empty while everything is on loopback.
         #[arg(skip)]
         cluster_secret: Vec<u8> = Vec::new();
-        /// The policy of automatic scaling, from the settings that begin with `autoscale`.
-        #[arg(skip)]
-        autoscale: Option<Policy> = None;
         /// `memory` or its default. [`Options::with_memory`] divides it.
         #[arg(skip)]
         memory_bytes: usize = 320 << 20;
@@ -294,12 +367,17 @@ settings! {
 }
 
 impl Settings {
+    /// How many shards the server runs.
+    pub(crate) fn shard_count(&self) -> usize {
+        self.shards.clamp(1, crate::limits::SHARDS)
+    }
+
     /// The options of the storage engine that follow from the settings.
-    pub(crate) fn store_options(&self) -> Options {
-        let shards = self.shards.clamp(1, crate::limits::SHARDS);
+    pub(crate) fn store_options(&self, values: &RunTimeValues) -> Options {
+        let shards = self.shard_count();
         let options =
-            Options { shards, compression: self.compression, ..Options::with_memory(self.memory_bytes) };
-        match self.disk_reserve_bytes {
+            Options { shards, compression: values.compression, ..Options::with_memory(self.memory_bytes) };
+        match values.disk_reserve_bytes {
             // A reserve that the operator has set does not depend on the size of the disk.
             Some(reserve_bytes) => {
                 Options { reserve_bytes, reserve_percent: 0, reserve_bytes_percent: 100, ..options }

@@ -3,7 +3,7 @@
 
 use super::{
     ByteSize, DurabilityName, LogFormat, PeerEncryption, parse_compression, parse_level, parse_ms,
-    words::RmwName,
+    run_time::Value, words::RmwName,
 };
 use clap::{
     ValueEnum,
@@ -42,6 +42,10 @@ pub(super) struct Percent;
 pub(super) struct Name;
 /// A number of bytes, such as `1GiB`.
 pub(super) struct Size<T>(PhantomData<T>);
+/// A value, or `none`.
+pub(super) struct OrNone<S>(PhantomData<S>);
+/// A value, or `auto`.
+pub(super) struct OrAuto<S>(PhantomData<S>);
 
 /// Each row: `syntax => value: parser of the flag, reader of the file`.
 macro_rules! syntaxes {
@@ -65,6 +69,11 @@ syntaxes! {
     u16 => u16: value_parser!(u16), scalar(parse_number::<u16>);
     u32 => u32: value_parser!(u32), scalar(parse_number::<u32>);
     usize => usize: value_parser!(usize), scalar(parse_number::<usize>);
+    i64 => i64: value_parser!(i64), scalar(parse_number::<i64>);
+    OrNone<u16> => Option<u16>: <Self as Value>::parse, scalar(Self::parse);
+    OrNone<u32> => Option<u32>: <Self as Value>::parse, scalar(Self::parse);
+    OrNone<Size<u64>> => Option<u64>: <Self as Value>::parse, scalar(Self::parse);
+    OrAuto<Size<u64>> => Option<u64>: <Self as Value>::parse, scalar(Self::parse);
     Millis => u64: parse_ms, scalar(parse_ms);
     Percent => u32: parse_percent, scalar(parse_percent);
     ByteSize => ByteSize: value_parser!(ByteSize), ByteSize::deserialize;
@@ -128,7 +137,7 @@ fn size<'de, D: Deserializer<'de>, T: TryFrom<usize>>(value: D) -> Result<T, D::
     T::try_from(ByteSize::deserialize(value)?.0).map_err(|_| de::Error::custom("too large a size"))
 }
 
-fn parse_number<T: FromStr<Err = ParseIntError>>(text: &str) -> Result<T, String> {
+pub(super) fn parse_number<T: FromStr<Err = ParseIntError>>(text: &str) -> Result<T, String> {
     text.parse().map_err(|error| format!("`{text}` is no number for this: {error}"))
 }
 
@@ -137,7 +146,7 @@ pub(super) fn parse_percent(text: &str) -> Result<u32, String> {
     number.parse().map_err(|_| format!("`{text}`: write a whole number of percent, such as 60 or 60%"))
 }
 
-fn parse_size<T: TryFrom<usize>>(text: &str) -> Result<T, String> {
+pub(super) fn parse_size<T: TryFrom<usize>>(text: &str) -> Result<T, String> {
     T::try_from(text.parse::<ByteSize>()?.0).map_err(|_| format!("`{text}` is too large a size"))
 }
 

@@ -39,7 +39,7 @@ fn defaults_are_on_loopback() {
     assert_eq!(settings.listen.peer.port(), 9001);
     assert_eq!(settings.advertise.cluster, "127.0.0.1:7001");
     assert_eq!((settings.durability, settings.rmw), (Durability::Sync, Rmw::Linearizable));
-    assert_eq!(settings.disk_reserve_bytes, None);
+    assert_eq!(settings.own.over_defaults().disk_reserve_bytes, None);
 }
 
 #[test]
@@ -50,9 +50,22 @@ fn flags_win_over_the_file() {
     let settings = load(flags(&["--port", "7200"]), Some(config.path())).unwrap().settings;
     assert_eq!(settings.listen.cluster.port(), 7200);
     assert_eq!(settings.memory_bytes, 64 << 20);
-    assert_eq!(settings.disk_reserve_bytes, Some(2 << 30));
+    assert_eq!(settings.own.over_defaults().disk_reserve_bytes, Some(2 << 30));
     assert_eq!(settings.durability, Durability::Periodic);
-    assert_eq!(settings.read_level, Level { need: Need::Count(2), strict: true });
+    assert_eq!(settings.own.over_defaults().read_level, Level { need: Need::Count(2), strict: true });
+}
+
+#[test]
+fn flags_and_the_file_give_own_values_even_if_these_are_the_defaults() {
+    let config = file("hints = '1GiB'\ndc_copy_limit = 'none'\nautoscale_max = 4\n");
+    let own = load(flags(&["--timeout-ms", "1500", "--autoscale-max", "none"]), Some(config.path()))
+        .unwrap()
+        .settings
+        .own;
+    let has = |row: &&super::Row| (row.take_own)(&mut Default::default(), &own);
+    let names: Vec<&str> = super::RUN_TIME_ROWS.iter().filter(has).map(|row| row.name).collect();
+    assert_eq!(names, ["hints", "dc-copy-limit", "timeout-ms", "autoscale-max"]);
+    assert_eq!(own.over_defaults(), Default::default());
 }
 
 #[test]
@@ -64,8 +77,8 @@ fn words_have_any_case_and_numbers_any_quotes() {
     let checked = load(flags(&[]), Some(config.path())).unwrap();
     let settings = checked.settings;
     assert_eq!(settings.listen.cluster, "127.0.0.1:7100".parse().unwrap());
-    assert_eq!(settings.read_level.need, Need::Count(2));
-    assert_eq!(settings.write_level, Level { need: Need::All, strict: true });
+    assert_eq!(settings.own.over_defaults().read_level.need, Need::Count(2));
+    assert_eq!(settings.own.over_defaults().write_level, Level { need: Need::All, strict: true });
     assert_eq!((settings.durability, settings.sync_every_ms), (Durability::Periodic, 500));
     assert_eq!((settings.insecure, settings.rack.as_str(), settings.memory_bytes), (true, "12", 64 << 20));
     assert_eq!(checked.log.format, LogFormat::Json);
@@ -120,8 +133,10 @@ fn likely_mistakes_give_warnings() {
 
 #[test]
 fn compression_is_given_by_name() {
-    let named = |name: &str| load(flags(&["--compression", name]), None).unwrap().settings.compression;
-    assert_eq!(load(flags(&[]), None).unwrap().settings.compression, Compression::Lz4);
+    let named = |name: &str| {
+        load(flags(&["--compression", name]), None).unwrap().settings.own.over_defaults().compression
+    };
+    assert_eq!(load(flags(&[]), None).unwrap().settings.own.over_defaults().compression, Compression::Lz4);
     assert_eq!(named("none"), Compression::None);
     assert_eq!(named("LZ4"), Compression::Lz4);
     assert_eq!(named("zstd"), Compression::Zstd { level: 3 });
@@ -134,7 +149,7 @@ fn compression_is_given_by_name() {
     }
     let config = file("compression = \"zstd:9\"\n");
     let settings = load(flags(&[]), Some(config.path())).unwrap().settings;
-    assert_eq!(settings.compression, Compression::Zstd { level: 9 });
+    assert_eq!(settings.own.over_defaults().compression, Compression::Zstd { level: 9 });
     let wrong = file("port = 7100\ncompression = \"zip\"\n");
     let message = refusal(&[], Some(wrong.path()));
     assert!(message.contains("line 2") && message.contains("zip"), "{message}");
@@ -203,7 +218,7 @@ fn durations_take_units_in_flags_and_in_the_file() {
     let given = flags(&["--timeout-ms", "1.5s", "--down-after-ms", "1m"]);
     let s = load(given, Some(config.path())).unwrap().settings;
     assert_eq!(
-        [s.sync_every_ms, s.gossip_interval_ms, s.timeout_ms, s.down_after_ms],
+        [s.sync_every_ms, s.gossip_interval_ms, s.own.over_defaults().timeout_ms, s.down_after_ms],
         [2_000, 300, 1_500, 60_000]
     );
 }
@@ -233,6 +248,8 @@ fn what_cannot_work_is_refused() {
         (&["--memory", "1MiB"], "--memory"),
         (&["--weight", "0"], "--weight"),
         (&["--timeout-ms", "0"], "--timeout-ms"),
+        (&["--autoscale-max", "3", "--autoscale-timeout-ms", "0"], "--autoscale-timeout-ms 0"),
+        (&["--slowlog-log-slower-than", "-2"], "at least -1"),
         (&["--delay-ms", "251"], "at most 250"),
         (&["--cluster-secret", "short"], "16"),
         (&["--host", "0.0.0.0", "--insecure"], "--advertise-host"),

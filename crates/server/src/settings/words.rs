@@ -115,6 +115,18 @@ pub fn parse_level(text: &str) -> Result<Level, String> {
     Ok(Level { need, strict })
 }
 
+/// R or W as text.
+pub(crate) fn need_text(need: Need) -> String {
+    match need {
+        Need::Count(count) => count.to_string(),
+        Need::One => "one".to_owned(),
+        Need::Quorum => "quorum".to_owned(),
+        Need::All => "all".to_owned(),
+        Need::LocalQuorum => "local_quorum".to_owned(),
+        Need::EachQuorum => "each_quorum".to_owned(),
+    }
+}
+
 fn not_a_level(text: &str) -> String {
     format!(
         "`{text}` is not a level: write one, quorum, all, local_quorum, each_quorum or a number from 1 to {REPLICAS}, and :strict behind it if only owners may count"

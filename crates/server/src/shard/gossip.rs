@@ -26,8 +26,7 @@ pub(super) struct GossipHost {
 
 impl GossipHost {
     pub(super) fn new(shared: &Shared) -> GossipHost {
-        let own_load =
-            OwnLoad::new(shared.shards, shared.settings.memory_bytes, shared.settings.autoscale_cool_down_ms);
+        let own_load = OwnLoad::new(shared.shards, shared.settings.memory_bytes);
         GossipHost { gossip: None, own_load, map: MapUpdater::default(), knows_versions: false }
     }
 
@@ -187,7 +186,8 @@ impl GossipHost {
         let load = driver.shared.metrics.load();
         gossip.set_load([load.kept_bytes, load.disk_free_bytes, load.live_keys]);
         gossip.set_hints(load.hints);
-        self.own_load.measure(&load, driver.reading.now.mono_ms);
+        let cool_down_ms = driver.shared.run_time.current().values.autoscale_cool_down_ms;
+        self.own_load.measure(&load, cool_down_ms, driver.reading.now.mono_ms);
         gossip.set_report(driver.shared.scaling.report(self.own_load.load()));
         driver.shared.set_membership(MembershipView::of(gossip, driver.reading.now.mono_ms));
     }

@@ -1,7 +1,12 @@
 //! Dispatches the messages of other threads to the parts of a shard, in order.
 
 use super::ShardThread;
-use crate::{driver::Requester, limits::DRAIN_MS, peer, redis, shared::ShardMessage};
+use crate::{
+    driver::Requester,
+    limits::DRAIN_MS,
+    peer, redis,
+    shared::{ShardMessage, run_time},
+};
 use clockwise_core::{
     layout_log::LayoutRecord,
     shard::{LinkState, Shard},
@@ -148,6 +153,7 @@ fn with_core(shard: &ShardThread, step: impl FnOnce(&mut Shard)) {
 }
 
 fn on_policy_changed(shard: &ShardThread) {
+    follow_settings(shard);
     let (mut driver, mut clients) = (shard.driver.borrow_mut(), shard.clients.borrow_mut());
     clients.resume_paused(&mut driver);
 }
@@ -158,4 +164,14 @@ fn on_record(shard: &ShardThread, record: Arc<LayoutRecord>, joins: bool) {
         step.gossip.follow_layout(&step.driver, &record);
     }
     step.driver.on_record(record, joins, &step.links.up());
+    drop(step);
+    // The cluster's levels may not fit the new number of replicas.
+    follow_settings(shard);
+}
+
+fn follow_settings(shard: &ShardThread) {
+    let mut driver = shard.driver.borrow_mut();
+    let effective = run_time::refresh(&driver.shared);
+    driver.follow_settings(&effective.values);
+    shard.clients.borrow_mut().follow_defaults(driver.shared.run_time.requests());
 }

@@ -12,7 +12,7 @@ use std::{
     fs::File,
     io,
     os::fd::{AsRawFd, RawFd},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
 /// The most files that the largest server opens for itself.
@@ -21,8 +21,8 @@ const OWN_FILES: u64 = (OPEN_TABLES + PEER_FILES + SHARDS * 8 + 64) as u64;
 /// The budget of open files.
 #[derive(Debug)]
 pub(crate) struct Files {
-    /// Files that may be open at a time.
-    limit: u64,
+    /// Files that may be open at a time. The number only grows.
+    limit: AtomicU64,
     /// Which refusals were logged, by [`Refused`].
     logged: [AtomicBool; 3],
 }
@@ -47,9 +47,9 @@ pub fn check_files() -> io::Result<()> {
     }
 }
 
-/// Raises the soft limit as far as the hard one allows, and logs a warning if that is not enough.
+/// Raises the soft limit on open files for so many clients, as far as the hard limit allows.
 pub(crate) fn raise_limit(max_connections: usize) {
-    let wanted = max_connections as u64 + OWN_FILES;
+    let wanted = OWN_FILES.saturating_add(max_connections as u64);
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current.is_some_and(|current| current < wanted) {
         let raised = maximum.map_or(wanted, |maximum| maximum.min(wanted));
@@ -57,48 +57,61 @@ pub(crate) fn raise_limit(max_connections: usize) {
             tracing::warn!(%error, raised, "the limit on open files cannot be raised");
         }
     }
-    let files = Files::now();
-    if files.limit < wanted {
-        tracing::warn!(
-            limit = files.limit,
-            wanted,
-            clients = files.limit - files.own(),
-            "too few open files are allowed for --max-connections: clients beyond about so many are refused; raise \
-             `ulimit -n`, or lower --max-connections"
-        );
-    }
+}
+
+fn current_limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
 impl Files {
     /// The budget under the current limit on open files.
     pub(crate) fn now() -> Files {
-        let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        Files { limit, logged: Default::default() }
+        Files { limit: current_limit().into(), logged: Default::default() }
+    }
+
+    /// Extends the budget for so many clients, and logs a warning if the system does not allow that.
+    pub(crate) fn raise_limit(&self, max_connections: usize) {
+        raise_limit(max_connections);
+        let (limit, wanted) = (current_limit(), OWN_FILES.saturating_add(max_connections as u64));
+        self.limit.fetch_max(limit, Relaxed);
+        if limit < wanted {
+            tracing::warn!(
+                limit,
+                wanted,
+                clients = limit - self.own(),
+                "too few open files are allowed for --max-connections: clients beyond about so many are refused; raise \
+                 `ulimit -n`, or lower --max-connections"
+            );
+        }
+    }
+
+    fn limit(&self) -> u64 {
+        self.limit.load(Relaxed)
     }
 
     /// Files that are reserved for the server.
     fn own(&self) -> u64 {
-        OWN_FILES.min(self.limit / 2)
+        OWN_FILES.min(self.limit() / 2)
     }
 
     /// Whether each shard may spend a file descriptor on io_uring, which only makes it faster.
     pub(crate) fn allow_io_uring(&self) -> bool {
-        self.limit >= FILES_MANY
+        self.limit() >= FILES_MANY
     }
 
     /// Whether a client may keep the socket with this number.
     pub(crate) fn allow_client(&self, socket: RawFd) -> bool {
-        u64::try_from(socket).is_ok_and(|number| number < self.limit - self.own())
+        u64::try_from(socket).is_ok_and(|number| number < self.limit() - self.own())
     }
 
     /// How many connections the HTTP listener or the peer handshakes may have at a time: `most`, if there are enough files.
     pub(crate) fn share(&self, most: usize) -> usize {
-        most.min(usize::try_from(self.limit / 8).unwrap_or(most))
+        most.min(usize::try_from(self.limit() / 8).unwrap_or(most))
     }
 
     /// How many files the server needs back from clients, because it has opened so many itself.
     pub(crate) fn lacking(&self) -> u64 {
-        let kept = self.limit - self.own() / 2;
+        let kept = self.limit() - self.own() / 2;
         match File::open("/dev/null") {
             Ok(probe) => u64::try_from(probe.as_raw_fd()).unwrap_or(0).saturating_sub(kept),
             Err(_) => self.own() / 2,
@@ -109,7 +122,7 @@ impl Files {
     /// short.
     pub(crate) fn refused(&self, whose: Refused, error: &io::Error) {
         if !self.logged[whose as usize].swap(true, Relaxed) {
-            tracing::warn!(%error, ?whose, limit = self.limit, "a connection could not be accepted; this is said once");
+            tracing::warn!(%error, ?whose, limit = self.limit(), "a connection could not be accepted; this is said once");
         }
     }
 }
@@ -120,10 +133,10 @@ mod tests {
 
     #[test]
     fn under_a_low_limit_half_of_the_files_are_reserved_for_the_server() {
-        let few = Files { limit: 256, logged: Default::default() };
+        let few = Files { limit: 256.into(), logged: Default::default() };
         assert!(few.allow_client(127) && !few.allow_client(128) && !few.allow_client(-1));
         assert_eq!((few.share(256), few.share(4)), (32, 4));
-        let many = Files { limit: 20_000, logged: Default::default() };
+        let many = Files { limit: 20_000.into(), logged: Default::default() };
         assert!(many.allow_client((20_000 - OWN_FILES) as i32 - 1));
         assert!(!many.allow_client((20_000 - OWN_FILES) as i32));
     }

@@ -30,6 +30,7 @@ pub(crate) mod metrics;
 mod own_load;
 pub(crate) mod policy;
 mod resolve;
+pub(crate) mod run_time;
 pub(crate) mod scaling;
 mod scripts;
 pub(crate) mod secrets;
@@ -57,7 +58,7 @@ pub(crate) use message::{
 };
 pub(crate) use own_load::OwnLoad;
 pub(crate) use resolve::resolve;
-pub(crate) use slow_log::SlowLog;
+pub use run_time::RequestDefaults;
 pub(crate) use topology::{MapUpdater, Topology};
 
 use self::{
@@ -68,7 +69,6 @@ use self::{
 };
 use crate::{folder::KnownAddresses, settings::Settings, sync::Published};
 use clockwise_core::{
-    hints::HintBudget,
     ids::{MemberNumber, NodeId},
     layout::Layout,
     layout_log::LayoutRecord,
@@ -88,6 +88,7 @@ use std::{
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
+    pub(crate) run_time: run_time::RunTime,
     pub(crate) node: NodeId,
     pub(crate) shards: u16,
     pub(crate) clock: Arc<Clock>,
@@ -125,16 +126,7 @@ pub(crate) struct Shared {
     membership: Published<Arc<MembershipView>>,
 }
 
-/// The budget for hints for all servers together, as a multiple of the budget for one.
-const HINT_TARGETS: u64 = 4;
-
 impl Shared {
-    /// The hints that one shard may hold for servers that are down.
-    pub(crate) fn hint_budget(&self) -> HintBudget {
-        let target_bytes = self.settings.hint_bytes / u64::from(self.shards);
-        HintBudget { target_bytes, total_bytes: target_bytes * HINT_TARGETS }
-    }
-
     pub(crate) fn new(
         settings: Settings,
         node: NodeId,
@@ -144,8 +136,8 @@ impl Shared {
         addresses: KnownAddresses,
         control: std::sync::mpsc::SyncSender<Control>,
     ) -> Shared {
-        let Options { shards, cache_bytes, .. } = settings.store_options();
-        let shards = u16::try_from(shards).expect("at most 16");
+        let cache_bytes = Options::with_memory(settings.memory_bytes).cache_bytes;
+        let shards = u16::try_from(settings.shard_count()).expect("at most 16");
         let (clock, control) = (Arc::new(Clock::start()), Arc::new(ControlQueue::new(control)));
         let mailboxes = Mailboxes::new(shards);
         let layouts = Arc::new(Layouts::new(node, mailboxes.clone(), control.clone()));
@@ -183,6 +175,7 @@ impl Shared {
             health: HealthBoard::new(shards),
             refusals: Refusals::default(),
             files: Files::now(),
+            run_time: run_time::RunTime::new(&settings.own),
             copy_limit: CopyLimit::default(),
             clients: ClientCount::default(),
             client_memory: ClientMemory::new(settings.client_memory_bytes),
@@ -241,7 +234,7 @@ impl Shared {
 
     /// Admission of a Redis or HTTP connection: counts it as a client, or as refused if connections or files are short.
     pub(crate) fn admit_client(&self, socket: RawFd) -> bool {
-        if self.clients.open() >= self.settings.max_connections || !self.files.allow_client(socket) {
+        if self.clients.open() >= self.run_time.max_connections() || !self.files.allow_client(socket) {
             self.metrics.refused_clients.fetch_add(1, Relaxed);
             return false;
         }

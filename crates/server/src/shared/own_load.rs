@@ -6,7 +6,10 @@
 
 use super::metrics::ServerLoad;
 use crate::{process::cpu_s, settings::machine_millicores};
-use clockwise_core::scale::{self, Meter, Sample};
+use clockwise_core::{
+    limits::SCALE_COOL_DOWN_MS,
+    scale::{self, Meter, Sample},
+};
 use clockwise_store::Options;
 
 /// Time between two measurements.
@@ -36,18 +39,19 @@ pub(crate) struct OwnLoad {
 
 impl OwnLoad {
     /// For a server with this number of shards and these settings.
-    pub(crate) fn new(shards: u16, memory_bytes: usize, cool_down_ms: u64) -> OwnLoad {
+    pub(crate) fn new(shards: u16, memory_bytes: usize) -> OwnLoad {
         OwnLoad {
             shards,
             millicores: usable_millicores(shards),
             cache_bytes: Options::with_memory(memory_bytes).cache_bytes as u64,
             before: None,
-            meter: Meter::new(cool_down_ms),
+            meter: Meter::new(SCALE_COOL_DOWN_MS),
         }
     }
 
-    /// Measures again if it is time. `now_ms` is monotonic.
-    pub(crate) fn measure(&mut self, load: &ServerLoad, now_ms: u64) {
+    /// Measures again if it is time. Peaks are kept for `cool_down_ms`. `now_ms` is monotonic.
+    pub(crate) fn measure(&mut self, load: &ServerLoad, cool_down_ms: u64, now_ms: u64) {
+        self.meter.set_cool_down(cool_down_ms);
         if self.before.is_some_and(|before| now_ms < before.at_ms + EVERY_MS) {
             return;
         }
@@ -95,7 +99,7 @@ mod tests {
 
     #[test]
     fn shares_are_those_of_what_the_server_can_use() {
-        let own = OwnLoad { millicores: 2_000, ..OwnLoad::new(1, 500, 60_000) };
+        let own = OwnLoad { millicores: 2_000, ..OwnLoad::new(1, 500) };
         let load = ServerLoad {
             kept_bytes: 300,
             disk_free_bytes: 800,
@@ -108,7 +112,7 @@ mod tests {
         assert_eq!((sample.cpu_permille, sample.operations), (250, 500));
         assert_eq!((sample.memory_permille, sample.disk_permille), (250, 300));
         // Half a core, and throttled all the time.
-        let half = OwnLoad { millicores: 500, ..OwnLoad::new(1, 500, 60_000) };
+        let half = OwnLoad { millicores: 500, ..OwnLoad::new(1, 500) };
         assert_eq!(
             half.sample(before, Totals { at_ms: 7_000, cpu_s: 2.0, ..before }, &load).cpu_permille,
             1_000

@@ -4,6 +4,7 @@
 use super::clock::wall_ms;
 use crate::{
     limits::{SLOW_ARGUMENT_BYTES, SLOW_COMMANDS},
+    settings::RunTimeValues,
     sync::Mutex,
 };
 use clockwise_commands::{Metric, SlowLogCommand};
@@ -20,7 +21,7 @@ pub(crate) struct SlowLog {
     /// The threshold in microseconds: commands that take at least this long are logged. Negative: nothing is logged.
     pub(crate) from_us: AtomicI64,
     /// The most entries.
-    pub(crate) most: AtomicUsize,
+    most: AtomicUsize,
     entries: Mutex<Entries>,
 }
 
@@ -42,13 +43,20 @@ struct SlowCommand {
 }
 
 impl Default for SlowLog {
-    /// The defaults of Redis.
     fn default() -> SlowLog {
-        SlowLog { from_us: AtomicI64::new(10_000), most: AtomicUsize::new(128), entries: Mutex::default() }
+        let RunTimeValues { slowlog_log_slower_than: from_us, slowlog_max_len: most, .. } =
+            RunTimeValues::default();
+        SlowLog { from_us: from_us.into(), most: most.into(), entries: Mutex::default() }
     }
 }
 
 impl SlowLog {
+    /// Sets the threshold and the most entries.
+    pub(super) fn configure(&self, from_us: i64, most: usize) {
+        self.from_us.store(from_us, Relaxed);
+        self.most.store(most, Relaxed);
+    }
+
     /// Notes a command that has ended, if it took long.
     #[inline]
     pub(crate) fn note(&self, metric: Metric, key: &[u8], took_us: u64, remote: SocketAddr, client: &[u8]) {

@@ -56,7 +56,7 @@ pub(crate) fn change(shared: &Shared) -> ChangeView {
 fn room_bytes(shared: &Shared) -> Option<u64> {
     let disk = capacity(&shared.settings.data_dir);
     let space = Space { total_bytes: disk.disk_bytes, available_bytes: disk.disk_free_bytes };
-    let reserve_bytes = shared.settings.store_options().reserve(space);
+    let reserve_bytes = shared.settings.store_options(&shared.run_time.current().values).reserve(space);
     (disk.disk_bytes > 0).then(|| disk.disk_free_bytes.saturating_sub(reserve_bytes))
 }
 

@@ -77,11 +77,11 @@ pub(crate) fn safe_to_stop(shared: &Shared) -> Result<(), String> {
     }
     let replicas = record.layout().replicas();
     let owners = Owners::now(shared, record, &topology, QuorumFor::Stop);
-    let settings = &shared.settings;
+    let defaults = shared.run_time.requests();
     let mut needs = vec![(Need::Quorum, "no quorum")];
     for (level, lacks) in [
-        (settings.read_level, "too few owners for --read-level"),
-        (settings.write_level, "too few owners for --write-level"),
+        (defaults.read, "too few owners for --read-level"),
+        (defaults.write, "too few owners for --write-level"),
     ] {
         needs.extend((level.need != Need::Quorum).then_some((level.need, lacks)));
     }

@@ -209,7 +209,7 @@ impl Engine {
     /// When no other merge is due: rewrites or deletes the table with the most dropped data, if there is enough of it.
     fn plan_reclaim(&mut self, jobs: &mut Vec<Job>) {
         let (mut most, mut tables) = (None, 0);
-        let free_bytes_if_full = self.space.is_full().then_some(self.space.free_bytes);
+        let free_bytes_if_full = self.space.is_full().then_some(self.space.last.available_bytes);
         for (at, cell) in self.cells.iter_mut().enumerate() {
             if !std::mem::take(&mut cell.work.reclaim_due) || !cell.has_drops() {
                 continue;
@@ -314,14 +314,7 @@ impl Engine {
             Done::Space(space) => {
                 self.space.running = false;
                 if let Ok(space) = space {
-                    self.space.free_bytes = space.available_bytes;
-                    self.space.reserve_bytes = self.settings.options.reserve(space);
-                    let nearly_full = self.settings.options.nearly_full(space);
-                    if nearly_full || self.space.nearly_full {
-                        // On a full disk the free space decides which tables are rewritten.
-                        self.cells.iter_mut().for_each(|cell| cell.work.reclaim_due = true);
-                    }
-                    self.space.nearly_full = nearly_full;
+                    self.judge_space(space);
                 }
             }
         }

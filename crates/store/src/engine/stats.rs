@@ -95,7 +95,7 @@ impl Engine {
         stats.records = self.cache.records() as u64;
         stats.index_bytes = self.table_memory.held_bytes as u64;
         stats.disk_full = self.space.is_full();
-        stats.disk_free_bytes = self.space.free_bytes;
+        stats.disk_free_bytes = self.space.last.available_bytes;
         stats.disk_reserve_bytes = self.space.reserve_bytes;
         stats.pressure = u64::from(self.pressure());
         stats.damaged_tables = self.damaged_tables();

@@ -54,6 +54,7 @@ impl Proposer<'_> {
     /// Rejects a batch that has no effect so far if disk space for its proposal is lacking. Returns false if it was rejected.
     pub(super) fn may_propose(&mut self, op: OpId, usage: SpaceUse, cx: &mut Context<'_>) -> bool {
         let (operation, rmw) = self.get(op);
+        let usage = usage.for_key(&operation.key);
         // No client waits for a round that only decides a value again, so it does no harm if owners refuse the proposal.
         let settles = operation.origin == Origin::NoClient
             && rmw.followers.as_ref().is_none_or(Vec::is_empty)

@@ -98,8 +98,8 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
     if key::is_hidden(&key) {
         keys.allows_hidden_keys().map_err(Failure::no_hidden_keys)?;
     }
-    let settings = keys.settings();
-    let level = options.level(if verb == Verb::Get { settings.read_level } else { settings.write_level });
+    let defaults = keys.request_defaults();
+    let level = options.level(if verb == Verb::Get { defaults.read } else { defaults.write });
     if let Some(member) = keys.lacks_level(level) {
         return Err(Failure::old_member(member));
     }
@@ -119,7 +119,7 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
             Op::Delete { basis: basis(keys, &key, &head.headers)? }
         }
     };
-    let timeout_ms = options.timeout_ms.unwrap_or(settings.timeout_ms);
+    let timeout_ms = options.timeout_ms.unwrap_or(defaults.timeout_ms);
     let request = KeyRequest { key: key.clone(), op, level, timeout_ms };
     let outcome = keys.request(request, options.timeout_ms, guard).await;
     match outcome {

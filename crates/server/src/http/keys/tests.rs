@@ -78,6 +78,10 @@ impl KeyService for FakeServer {
         &self.settings
     }
 
+    fn request_defaults(&self) -> crate::http::RequestDefaults {
+        crate::http::RequestDefaults::of(&Default::default())
+    }
+
     fn layout(&self) -> Option<Arc<Layout>> {
         Some(Arc::clone(&self.layout))
     }
@@ -237,7 +241,7 @@ fn a_value_is_answered_as_it_is_or_as_json() {
     let (request, deadline_ms) = test.last();
     assert_eq!((&request.key[..], &request.op, deadline_ms), (&b"a/b"[..], &Op::Get, None));
     assert_eq!(request.level, Level { need: Need::Count(2), strict: true });
-    assert_eq!(request.timeout_ms, Settings::default().timeout_ms);
+    assert_eq!(request.timeout_ms, clockwise_core::limits::DEFAULT_TIMEOUT_MS);
     let (json_head, body) = test.send("GET /v1/kv/a/b?timeout_ms=70", "Accept: application/json\r\n", b"");
     let json: Json = serde_json::from_str(&body).unwrap();
     assert_eq!(json["context"], header(&head, "x-clockwise-context"));

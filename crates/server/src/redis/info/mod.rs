@@ -104,7 +104,7 @@ fn server(driver: &Driver, port: Port) -> Lines {
 fn clients(driver: &Driver, metrics: &MetricsSnapshot) -> Lines {
     vec![
         ("connected_clients", metrics.clients.to_string()),
-        ("maxclients", driver.shared.settings.max_connections.to_string()),
+        ("maxclients", driver.shared.run_time.max_connections().to_string()),
         ("blocked_clients", metrics.traffic.blocked.to_string()),
         ("tracking_clients", "0".to_owned()),
     ]

@@ -1,0 +1,105 @@
+//! Combines a server's own values, the cluster's values and the defaults.
+
+use super::Row;
+use crate::settings::{OwnValues, RUN_TIME_ROWS, RunTimeValues, check::run_time_bounds, need_text};
+use clockwise_admin::view::{SettingSource, SettingView};
+use std::collections::BTreeMap;
+
+/// Texts by the names of settings.
+pub(crate) type Texts = BTreeMap<String, String>;
+
+/// The run-time settings of one server: the values that hold, and where they come from.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Effective {
+    pub(crate) values: RunTimeValues,
+    /// The cluster's values, also those that do not hold here.
+    pub(crate) stored: Texts,
+    /// For each stored value that this server cannot use, the reason.
+    pub(crate) skipped: Texts,
+    sources: BTreeMap<&'static str, SettingSource>,
+}
+
+impl Effective {
+    /// `temporary` has values that were set for this server only, which win over `stored`. `replicas` is `None` without a
+    /// layout.
+    pub(crate) fn new(
+        own: &OwnValues,
+        temporary: &Texts,
+        stored: &Texts,
+        replicas: Option<usize>,
+    ) -> Effective {
+        let mut values = own.over_defaults();
+        let is_unknown = |name: &&String| RUN_TIME_ROWS.iter().all(|row| row.name != *name);
+        let unknown = stored.keys().filter(is_unknown);
+        let mut skipped: Texts = unknown
+            .map(|name| (name.clone(), "this version has no such run-time setting".to_owned()))
+            .collect();
+        let mut sources = BTreeMap::new();
+        for row in RUN_TIME_ROWS {
+            if (row.take_own)(&mut values, own) {
+                sources.insert(row.name, SettingSource::Server);
+                continue;
+            }
+            for (texts, source) in [(temporary, SettingSource::Temporary), (stored, SettingSource::Cluster)] {
+                match texts.get(row.name).map(|text| changed(&values, row, text, replicas)) {
+                    None => {}
+                    Some(Err(why)) => drop(skipped.insert(row.name.to_owned(), why)),
+                    Some(Ok(changed)) => {
+                        values = changed;
+                        sources.insert(row.name, source);
+                        break;
+                    }
+                }
+            }
+        }
+        Effective { values, stored: stored.clone(), skipped, sources }
+    }
+
+    /// Where the value of a setting comes from.
+    pub(crate) fn source(&self, row: &Row) -> SettingSource {
+        self.sources.get(row.name).copied().unwrap_or_default()
+    }
+
+    /// All settings, and then the stored values that this version does not know.
+    pub(crate) fn view(&self) -> Vec<SettingView> {
+        let defaults = RunTimeValues::default();
+        let stored = |name: &str| SettingView {
+            name: name.to_owned(),
+            cluster: self.stored.get(name).cloned(),
+            skipped: self.skipped.get(name).cloned(),
+            ..SettingView::default()
+        };
+        let known = RUN_TIME_ROWS.iter().map(|row| SettingView {
+            value: Some((row.text)(&self.values)),
+            default: Some((row.text)(&defaults)),
+            source: self.source(row),
+            ..stored(row.name)
+        });
+        let unknown = self.stored.keys().filter(|name| RUN_TIME_ROWS.iter().all(|row| row.name != *name));
+        known.chain(unknown.map(|name| stored(name))).collect()
+    }
+}
+
+/// `values` with one more value, if all still pass their checks.
+pub(super) fn changed(
+    values: &RunTimeValues,
+    row: &Row,
+    text: &str,
+    replicas: Option<usize>,
+) -> Result<RunTimeValues, String> {
+    let mut changed = values.clone();
+    (row.parse)(&mut changed, text)?;
+    run_time_bounds(&changed).map_err(|why| why.0.trim_start_matches('-').to_owned())?;
+    // Only the level that changes is checked: a server's own level is not refused at its start either.
+    for (level, before) in
+        [(changed.read_level, values.read_level), (changed.write_level, values.write_level)]
+    {
+        if let Some(replicas) =
+            replicas.filter(|&replicas| level != before && level.need.of(replicas) > replicas)
+        {
+            let need = need_text(level.need);
+            return Err(format!("{} {need}: more than the {replicas} replicas that keys have", row.name));
+        }
+    }
+    Ok(changed)
+}
