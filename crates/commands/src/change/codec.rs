@@ -2,10 +2,10 @@
 //! releases exchange it, and results are stored with retry tokens. A new command needs no edit here.
 
 use crate::{
-    Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Overflow, Script, SetReply, args::is,
+    Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Overflow, Script, ScriptDenial, SetReply, args::is,
     limits::CHANGES, reply::ok,
 };
-use alloc::{string::ToString, vec::Vec};
+use alloc::{string::ToString, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     limits::VALUE_BYTES,
@@ -20,6 +20,8 @@ use clockwise_wire::{
 
 /// The code of a command that travels as its arguments.
 const COMMAND_CODE: u8 = 18;
+/// The code of a script that carries the rights of its user.
+const LIMITED_SCRIPT_CODE: u8 = 19;
 /// The code of the reads that have a compact encoding of their own.
 const READ_CODE: u8 = 10;
 /// The reads with `READ_CODE`, each with the bytes after the code. Decoding yields the first matching name and an empty key.
@@ -161,8 +163,12 @@ impl Encoder {
             Change::Persist => self.byte(9),
             Change::Delete => self.byte(11),
             Change::Transaction(changes) => self.byte(12).list(changes.iter(), Self::change),
-            Change::Eval(Script { text, key, keys, args, reads_only }) => {
-                self.byte(13).bytes(text).bytes(key).varint(*keys);
+            Change::Eval(Script { text, key, keys, args, reads_only, rights }) => {
+                match rights {
+                    None => self.byte(13),
+                    Some(rights) => self.byte(LIMITED_SCRIPT_CODE).bytes(rights),
+                };
+                self.bytes(text).bytes(key).varint(*keys);
                 self.list(args.iter(), |out, arg| out.bytes(arg)).byte(*reads_only)
             }
             Change::IfUnchanged { digest } => {
@@ -205,6 +211,10 @@ impl Encoder {
             ChangeResult::Transaction(results) => self.byte(6).list(results.iter(), Self::result),
             ChangeResult::Resp3(bytes) => self.byte(7).bytes(bytes),
             ChangeResult::Conflict => self.byte(8),
+            ChangeResult::Denied(denied) => {
+                let (ScriptDenial { command, key }, result) = &**denied;
+                self.byte(9).bytes(command).option(key.as_deref(), Self::bytes).result(result)
+            }
         }
     }
 }
@@ -215,6 +225,7 @@ enum Within {
     Request,
     Once,
     Transaction,
+    Denied,
 }
 
 /// Every method returns `None` for malformed input, and for input over a limit.
@@ -298,11 +309,12 @@ impl Decoder {
             12 if within != Within::Transaction => {
                 Change::Transaction(self.list(CHANGES, |input| input.change(Within::Transaction))?)
             }
-            13 => Change::Eval(Script {
+            code @ (13 | LIMITED_SCRIPT_CODE) => Change::Eval(Script {
+                rights: if code == 13 { None } else { Some(Arc::new(self.long_bytes()?)) },
                 text: self.long_bytes()?,
                 key: self.value()?,
                 keys: self.0.u32().ok()?,
-                args: self.list(ARGUMENTS, Self::long_bytes)?,
+                args: self.list(ARGUMENTS, Self::long_bytes)?.into(),
                 reads_only: self.bool()?,
             }),
             14 => Change::IfUnchanged { digest: self.option(Self::u128)? },
@@ -361,6 +373,10 @@ impl Decoder {
             }
             7 => ChangeResult::Resp3(self.long_bytes()?),
             8 => ChangeResult::Conflict,
+            9 if within != Within::Denied => {
+                let denial = ScriptDenial { command: self.value()?, key: self.option(Self::value)? };
+                ChangeResult::Denied((denial, self.result(Within::Denied)?).into())
+            }
             _ => return None,
         })
     }
@@ -407,8 +423,9 @@ mod tests {
         };
         let when = Some(ExpireIf::Later);
         let script =
-            Script { text: "x".into(), key: "k".into(), keys: 1, args: vec!["a".into()], reads_only: true };
-        let changes: [(Change, &[u8]); 19] = [
+            Script { text: "x".into(), key: "k".into(), keys: 1, args: ["a".into()].into(), reads_only: true, rights: None };
+        let limited = Script { rights: Some(Arc::new("r".into())), ..script.clone() };
+        let changes: [(Change, &[u8]); 20] = [
             (Change::IncrBy { by: -2 }, b"\x00\xfe\xff\xff\xff\xff\xff\xff\xff"),
             (Change::IncrByFloat { by: "1.5".into() }, b"\x01\x031.5"),
             (Change::Append { bytes: "ab".into() }, b"\x02\x02ab"),
@@ -429,6 +446,7 @@ mod tests {
             (command(&[b"pttl", b""]), b"\x0a\x04\x01\x00"),
             (Change::Delete, b"\x0b"),
             (Change::Transaction(vec![Change::GetDel, command(&[b"type", b""])]), b"\x0c\x02\x06\x0a\x05"),
+            (Change::Eval(limited), b"\x13\x01r\x01x\x01k\x01\x01\x01a\x01"),
             (Change::Eval(script), b"\x0d\x01x\x01k\x01\x01\x01a\x01"),
             (
                 Change::BitField(vec![FieldStep {
@@ -455,7 +473,9 @@ mod tests {
 
     #[test]
     fn the_bytes_of_results_are_golden() {
-        let results: [(ChangeResult, &[u8]); 9] = [
+        let denial = ScriptDenial { command: "get".into(), key: Some("k".into()) };
+        let results: [(ChangeResult, &[u8]); 10] = [
+            (ChangeResult::Denied((denial, Reply::Null.into()).into()), b"\x09\x03get\x01\x01k\x02"),
             (ChangeResult::Reply(Reply::Integer(1)), b"\x00\x01\x00\x00\x00\x00\x00\x00\x00"),
             (ChangeResult::Reply(Reply::Bulk("ab".into())), b"\x01\x02ab"),
             (ChangeResult::Reply(Reply::Null), b"\x02"),

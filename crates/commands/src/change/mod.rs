@@ -5,8 +5,8 @@
 
 mod codec;
 
-use crate::expiry::Expiry;
-use alloc::{boxed::Box, vec::Vec};
+use crate::{expiry::Expiry, limits::ENCODING_BYTES};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{limits::VALUE_BYTES, version::RetryToken};
 use clockwise_wire::resp::{Args, Protocol, Reply, ReplyParser, ReplyWriter};
@@ -109,9 +109,21 @@ pub struct Script {
     /// How often the key appears in `KEYS`; 0 if the script has no key.
     pub keys: u32,
     /// `ARGV`.
-    pub args: Vec<Bytes>,
+    pub args: Box<[Bytes]>,
     /// The script must not write: `EVAL_RO` and `EVALSHA_RO`.
     pub reads_only: bool,
+    /// The rights of a limited user, as rule text without passwords. `None`: the script may run every command. A thin
+    /// pointer, because this type determines the size of every parsed command.
+    pub rights: Option<Arc<Bytes>>,
+}
+
+/// A command of a script that its user may not run.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ScriptDenial {
+    /// The name of the command.
+    pub command: Bytes,
+    /// The key, if the user may run the command but not on this key.
+    pub key: Option<Bytes>,
 }
 
 /// What [`Change::Set`] replies.
@@ -191,7 +203,10 @@ impl Change {
             | Change::Set { value: bytes, .. } => bytes.len(),
             Change::Transaction(changes) => changes.iter().map(Change::value_bytes).sum(),
             Change::Once { change, .. } => change.value_bytes(),
-            Change::Eval(script) => script.text.len() + script.args.iter().map(Bytes::len).sum::<usize>(),
+            Change::Eval(script) => {
+                let rights = script.rights.as_deref();
+                script.text.len() + script.args.iter().chain(rights).map(Bytes::len).sum::<usize>()
+            }
             // With the length before each argument.
             Change::Command(args) if self.needs_command_code() => args.iter().map(|arg| arg.len() + 4).sum(),
             Change::Command(_)
@@ -229,6 +244,9 @@ pub enum ChangeResult {
     Transaction(Vec<ChangeResult>),
     /// Nothing was done, because a watched value has changed.
     Conflict,
+    /// The result of a script with its first refused command, which the client's server logs. A script can catch the error, so
+    /// the reply alone does not show the refusal.
+    Denied(Box<(ScriptDenial, ChangeResult)>),
 }
 
 impl From<Reply> for ChangeResult {
@@ -260,7 +278,36 @@ impl ChangeResult {
     /// Whether the change was refused, so that nothing was changed.
     #[inline]
     pub fn is_error(&self) -> bool {
-        matches!(self, ChangeResult::Reply(Reply::Error(_)))
+        match self {
+            ChangeResult::Denied(denied) => matches!(denied.1, ChangeResult::Reply(Reply::Error(_))),
+            result => matches!(result, ChangeResult::Reply(Reply::Error(_))),
+        }
+    }
+
+    /// About how many bytes of strings the result of one command carries.
+    #[inline]
+    pub(crate) fn value_bytes(&self) -> usize {
+        match self {
+            ChangeResult::Reply(Reply::Bulk(bytes) | Reply::Error(bytes) | Reply::Simple(bytes))
+            | ChangeResult::Resp3(bytes) => bytes.len(),
+            ChangeResult::Denied(denied) => {
+                let (ScriptDenial { command, key }, result) = &**denied;
+                command.len() + key.as_ref().map_or(0, Bytes::len) + ENCODING_BYTES + result.value_bytes()
+            }
+            ChangeResult::Reply(_) | ChangeResult::Transaction(_) | ChangeResult::Conflict => 0,
+        }
+    }
+
+    /// The refusals in the result of a script, or of the scripts of a transaction.
+    pub fn denials(&self) -> impl Iterator<Item = &ScriptDenial> {
+        let results = match self {
+            ChangeResult::Transaction(results) => &results[..],
+            result => core::slice::from_ref(result),
+        };
+        results.iter().filter_map(|result| match result {
+            ChangeResult::Denied(denied) => Some(&denied.0),
+            _ => None,
+        })
     }
 
     /// Writes the reply in the protocol of a connection.
@@ -276,6 +323,7 @@ impl ChangeResult {
                 results.iter().for_each(|result| result.write(writer));
             }
             ChangeResult::Conflict => writer.null_array(),
+            ChangeResult::Denied(denied) => denied.1.write(writer),
         }
     }
 
@@ -288,6 +336,7 @@ impl ChangeResult {
                 Reply::Array(results.into_iter().map(ChangeResult::into_reply).collect())
             }
             ChangeResult::Conflict => Reply::Null,
+            ChangeResult::Denied(denied) => denied.1.into_reply(),
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::{
     Metric, Script, ServerCommand, Steps,
     args::{LimitedArgs, answer},
 };
-use alloc::{boxed::Box, format, vec::Vec};
+use alloc::{boxed::Box, format, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     request::{Level, Need},
@@ -320,8 +320,8 @@ pub enum Source {
 }
 
 impl Eval {
-    /// Combines the call with the script's source. Fails if the call names several keys or is too large.
-    pub fn with_text(self, text: Bytes) -> Result<Script, WireError> {
+    /// Combines the call with the script's source and its user's rights. Fails if the call names several keys or is too large.
+    pub fn with_text(self, text: Bytes, rights: Option<Arc<Bytes>>) -> Result<Script, WireError> {
         let key = self.keys.first().cloned().unwrap_or_default();
         if self.keys.iter().any(|other| *other != key) {
             return Err(WireError::answer(
@@ -330,7 +330,7 @@ impl Eval {
             ));
         }
         let keys = u32::try_from(self.keys.len()).unwrap_or(u32::MAX);
-        let script = Script { text, key, keys, args: self.args, reads_only: self.reads_only };
+        let script = Script { text, key, keys, args: self.args.into(), reads_only: self.reads_only, rights };
         let bytes = script.text.len() + script.args.iter().map(|arg| arg.len() + 8).sum::<usize>();
         if bytes > CHANGE_BYTES / 2 {
             let most = CHANGE_BYTES / 2 / 1024 / 1024;

@@ -150,12 +150,7 @@ fn execute_all(changes: Vec<Change>, draft: &mut Draft, run: RunScript) -> Resul
     let (mut results, mut result_bytes) = (Vec::with_capacity(changes.len()), 0);
     for change in changes.into_iter().filter(|change| !matches!(change, Change::IfUnchanged { .. })) {
         let result = change.execute(draft, run)?;
-        result_bytes += ENCODING_BYTES;
-        if let ChangeResult::Reply(Reply::Bulk(bytes) | Reply::Error(bytes) | Reply::Simple(bytes))
-        | ChangeResult::Resp3(bytes) = &result
-        {
-            result_bytes += bytes.len();
-        }
+        result_bytes += ENCODING_BYTES + result.value_bytes();
         if draft.is_too_large() || result_bytes > CHANGE_BYTES {
             return Err(Abort::TooLarge);
         }

@@ -17,7 +17,7 @@ const ALLOWED: [(&str, &[&str], Outside); 13] = [
     ("wire", &["core"], Outside::Only(&["base64", "bytes", "crc32c", "memchr", "smallvec"])),
     ("commands", &["core", "wire"], Outside::Only(&["base64", "bytes", "memchr", "smallvec"])),
     ("store", &["core"], Outside::Except(NETWORK)),
-    ("script", &["core", "wire", "commands"], Outside::Except(NETWORK)),
+    ("script", &["core", "wire", "commands", "policy"], Outside::Except(NETWORK)),
     ("policy", &["core", "wire", "commands"], Outside::Except(NETWORK)),
     ("sim", &["core", "wire", "commands", "store"], Outside::Except(NETWORK)),
     ("admin", &["core", "wire", "tls"], Outside::Except(&["tokio", "clap"])),

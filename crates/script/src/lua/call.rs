@@ -3,10 +3,12 @@
 use super::{State, budget::Excess, convert::to_lua, native::raised, number};
 use crate::limits::STRING_BYTES;
 use bytes::Bytes;
-use clockwise_commands::{Call, Draft, Flag, ScriptRefusal, find};
-use clockwise_core::key::Database;
+use clockwise_commands::{Call, Draft, Flag, ScriptDenial, ScriptRefusal, find, resolve};
+use clockwise_policy::{Denial, User};
+use clockwise_core::{key::Database, limits::KEY_BYTES};
 use clockwise_wire::resp::{Args, Reply};
 use mlua::{BorrowedBytes, Error, Lua, MultiValue, Result, Value};
+use std::rc::Rc;
 
 /// The significant digits of a number that is passed as an argument, as in Redis.
 const DIGITS: i32 = 17;
@@ -18,6 +20,10 @@ pub(crate) struct Running {
     /// The key as the client names it, with its database; `None` if the script names none.
     pub(crate) key: Option<(Database, Bytes)>,
     pub(crate) reads_only: bool,
+    /// The user, if its rights are limited.
+    pub(crate) user: Option<Rc<User>>,
+    /// The first command that was refused for lack of a right.
+    pub(crate) denial: Option<ScriptDenial>,
     pub(crate) resp3: bool,
     /// The source has only one line.
     pub(crate) is_one_line: bool,
@@ -75,7 +81,31 @@ fn arguments(words: MultiValue) -> std::result::Result<Args, Refusal> {
     Ok(Args::from_slices(&slices))
 }
 
+/// `redis.acl_check_cmd`: whether the user of the script may run a command.
+pub(super) fn may_run(state: &State, words: MultiValue) -> Result<bool> {
+    let args = arguments(words).ok().filter(|args| args.get(0).and_then(find).is_some());
+    let args = args.ok_or_else(|| raised("ERR Invalid command passed to redis.acl_check_cmd()"))?;
+    let running = state.running.borrow();
+    let Some(user) = running.as_ref().and_then(|running| running.user.as_ref()) else { return Ok(true) };
+    // `User::check` passes a wrong number of arguments, which leaves only the name to judge.
+    let allows_name = || args.get(0).and_then(find).is_some_and(|spec| user.check_command(spec).is_ok());
+    Ok(if resolve(&args).is_ok() { user.check(&args).is_ok() } else { allows_name() })
+}
+
 impl Running {
+    fn check_rights(&mut self, name: &'static str, arguments: &Args) -> std::result::Result<(), Refusal> {
+        let Some(user) = &self.user else { return Ok(()) };
+        let Err(denial) = user.check(arguments) else { return Ok(()) };
+        let error = denial.error(user.name()).replacen("NOPERM", "ERR ACL failure in script:", 1);
+        self.denial.get_or_insert_with(|| match denial {
+            Denial::Command(name) => ScriptDenial { command: name.into(), key: None },
+            Denial::Key(key) => {
+                ScriptDenial { command: name.into(), key: Some(key.slice(..key.len().min(KEY_BYTES))) }
+            }
+        });
+        Err(Refusal::Error(error.into()))
+    }
+
     fn command(&mut self, arguments: &Args) -> std::result::Result<Reply, Refusal> {
         let Some(name) = arguments.get(0) else {
             return refuse(b"ERR Please specify at least one argument for this redis lib call");
@@ -89,6 +119,7 @@ impl Running {
         if spec.has_flag(Flag::NoScript) {
             return refuse(NOT_ALLOWED);
         }
+        self.check_rights(spec.name, arguments)?;
         if self.reads_only && spec.has_flag(Flag::Write) {
             return refuse(b"ERR Write commands are not allowed from read-only scripts.");
         }

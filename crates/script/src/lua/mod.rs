@@ -44,6 +44,7 @@ use bytes::Bytes;
 use call::Running;
 use clockwise_commands::{ChangeResult, Draft, Script};
 use clockwise_core::change::{Effect, Entry};
+use clockwise_policy::User;
 use header::Header;
 use mlua::{
     Error, FromLuaMulti, Function, IntoLuaMulti, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value,
@@ -197,6 +198,8 @@ pub(crate) struct Interpreter {
     functions: Table,
     /// The total length of the sources in `compiled`, in bytes.
     compiled_bytes: usize,
+    /// The latest limited user with the text of its rights, so that the text is not parsed for every run.
+    user: Option<(Bytes, Rc<User>)>,
     /// Memory in use after the last collection, in bytes.
     settled_bytes: usize,
     /// Whether the interpreter can be used again.
@@ -219,6 +222,7 @@ impl Interpreter {
             compiled: HashMap::new(),
             functions: lua.create_table()?,
             compiled_bytes: 0,
+            user: None,
             settled_bytes: lua.used_memory(),
             sound: true,
             lua,
@@ -287,7 +291,10 @@ impl Interpreter {
         wall_ms: u64,
     ) -> Answered<(ChangeResult, Effect)> {
         let Compiled { digest, header, place, is_one_line } = self.compiled(&script.text)?;
+        let user = script.rights.as_deref().map(|rights| self.user(rights)).transpose()?;
         self.state.running.replace(Some(Running {
+            user,
+            denial: None,
             draft: Draft::new(old.cloned(), wall_ms),
             key: script.client_key(),
             reads_only: Header::reads_only(header, script.reads_only)?,
@@ -304,7 +311,21 @@ impl Interpreter {
             Ok((false, _)) => Err(self.state.budget.exceed(Excess::Memory)),
             Err(error) => Err(error),
         };
-        Ok((result.map_err(|error| self.broken(&error))?, running.draft.effect()))
+        let mut result = result.map_err(|error| self.broken(&error))?;
+        if let Some(denial) = running.denial {
+            result = ChangeResult::Denied((denial, result).into());
+        }
+        Ok((result, running.draft.effect()))
+    }
+
+    fn user(&mut self, rights: &Bytes) -> Answered<Rc<User>> {
+        if let Some((_, user)) = self.user.as_ref().filter(|(known, _)| known == rights) {
+            return Ok(Rc::clone(user));
+        }
+        let unknown = "ERR the server that changes this key cannot read the rights of the user";
+        let user = Rc::new(User::from_line(rights).ok_or(unknown)?);
+        self.user = Some((Bytes::copy_from_slice(rights), Rc::clone(&user)));
+        Ok(user)
     }
 
     /// Returns whether the script has ended without an error, and its result or the error.

@@ -2,7 +2,7 @@
 
 use super::{NAME, State, bits, budget::Excess, call, first_line, json, log, message, number, strings};
 use crate::{digest, limits::STRING_BYTES};
-use clockwise_commands::{REDIS_VERSION, find};
+use clockwise_commands::REDIS_VERSION;
 use mlua::{Error, Lua, MultiValue, Number, Result, Table, Value};
 use std::rc::Rc;
 
@@ -24,7 +24,7 @@ pub(super) fn functions(lua: &Lua, state: &Rc<State>) -> Result<Table> {
         ("pcall", state.function(lua, |lua, state, words| call::invoke(lua, state, words, false))),
         ("setresp", state.function(lua, set_protocol)),
         ("sha1hex", state.function(lua, sha1hex)),
-        ("acl_check_cmd", state.function(lua, check_command)),
+        ("acl_check_cmd", state.function(lua, |_, state, words| call::may_run(state, words))),
         ("log", state.function(lua, |lua, _, words| log::write(lua, &words))),
         ("random", state.function(lua, |lua, state, args| state.random.within(lua, args))),
         ("randomseed", state.function(lua, seed)),
@@ -61,13 +61,6 @@ fn sha1hex(lua: &Lua, _: &Rc<State>, mut texts: MultiValue) -> Result<String> {
     let [text] = texts.make_contiguous() else { return Err(raised("ERR wrong number of arguments")) };
     let text = lua.coerce_string(text.clone())?;
     Ok(text.map_or_else(|| digest(&[]), |text| digest(&text.as_bytes())))
-}
-
-fn check_command(_: &Lua, _: &Rc<State>, name: Value) -> Result<bool> {
-    match name.as_string() {
-        Some(name) if find(&name.as_bytes()).is_some() => Ok(true),
-        _ => Err(raised("ERR Invalid command passed to redis.acl_check_cmd()")),
-    }
 }
 
 fn seed(_: &Lua, state: &Rc<State>, seed: Number) -> Result<()> {

@@ -7,7 +7,7 @@ use clockwise_wire::resp::{Protocol, ReplyWriter};
 
 fn script(text: &str) -> Script {
     let args = vec!["a1".into(), "a2".into()];
-    Script { text: text.to_owned().into(), key: "k".into(), keys: 1, args, reads_only: false }
+    Script { text: text.to_owned().into(), key: "k".into(), keys: 1, args, reads_only: false, rights: None }
 }
 
 fn entry(text: &str) -> Entry {
