@@ -135,6 +135,8 @@ pub struct ClientKill {
     pub address: Option<Bytes>,
     /// Connections to this local address.
     pub local: Option<Bytes>,
+    /// Connections of this user.
+    pub user: Option<Bytes>,
     /// Matches no connection, because `TYPE` names a type that does not exist here.
     pub nobody: bool,
     /// `SKIPME`: never close the connection that sent the command.

@@ -194,7 +194,7 @@ fn client_type(word: &[u8]) -> Result<ClientFilter, WireError> {
 
 fn parse_kill(args: &Args) -> Result<Command, WireError> {
     let none =
-        ClientKill { id: None, address: None, local: None, nobody: false, spare_me: true, counted: true };
+        ClientKill { id: None, address: None, local: None, user: None, nobody: false, spare_me: true, counted: true };
     if args.len() == 3 {
         let old = ClientKill { address: args.bytes(2), spare_me: false, counted: false, ..none };
         return Ok(ClientCommand::Kill(old).into());
@@ -211,12 +211,7 @@ fn parse_kill(args: &Args) -> Result<Command, WireError> {
             }
             word if is(word, "addr") => kill.address = Some(params.bytes()?),
             word if is(word, "laddr") => kill.local = Some(params.bytes()?),
-            word if is(word, "user") => match params.value()? {
-                b"default" => {}
-                user => {
-                    return Err(answer(format!("ERR No such user '{}'", echo(user))));
-                }
-            },
+            word if is(word, "user") => kill.user = Some(params.bytes()?),
             word if is(word, "skipme") => match params.value()? {
                 word if is(word, "yes") => kill.spare_me = true,
                 word if is(word, "no") => kill.spare_me = false,

@@ -6,7 +6,7 @@ use clockwise_core::change::{Effect, Entry};
 use clockwise_wire::resp::{Protocol, ReplyWriter};
 
 fn script(text: &str) -> Script {
-    let args = vec!["a1".into(), "a2".into()];
+    let args = ["a1".into(), "a2".into()].into();
     Script { text: text.to_owned().into(), key: "k".into(), keys: 1, args, reads_only: false, rights: None }
 }
 

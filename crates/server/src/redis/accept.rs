@@ -62,7 +62,7 @@ impl Clients {
         }
         let now_ms = crate::shared::clock::wall_ms();
         let is_stale = |client: &Connection| {
-            !client.session.authenticated && client.connected_ms + UNAUTHENTICATED_KEEP_MS < now_ms
+            !client.session.login.is_authenticated() && client.connected_ms + UNAUTHENTICATED_KEEP_MS < now_ms
         };
         let stale: Vec<_> =
             self.iter().filter(|(_, client)| is_stale(client)).map(|(connection, _)| connection).collect();

@@ -51,7 +51,7 @@ pub(super) fn describe(client: &Connection, now_ms: u64) -> String {
     write!(
         line,
         " qbuf={} qbuf-free=0 argv-mem=0 multi-mem=0 rbs={} rbp={} obl=0 oll={} omem={waiting} \
-         tot-mem={} events={} cmd={} user=default redir=-1 resp={} lib-name={} lib-ver={}",
+         tot-mem={} events={} cmd={} user={} redir=-1 resp={} lib-name={} lib-ver={}",
         client.input,
         client.output.held(),
         client.output.held(),
@@ -59,6 +59,7 @@ pub(super) fn describe(client: &Connection, now_ms: u64) -> String {
         client.memory_bytes(),
         if client.output.blocked { "rw" } else { "r" },
         client.last_command,
+        text(session.login.name()),
         session.protocol.number(),
         text(&session.library),
         text(&session.library_version),
@@ -108,6 +109,7 @@ impl Clients {
                 && !client.ended
                 && !kill.nobody
                 && kill.id.is_none_or(|id| id == client.id)
+                && kill.user.as_ref().is_none_or(|user| user == client.session.login.name())
                 && kill.address.as_ref().is_none_or(|address| **address == *remote.as_bytes())
                 && kill
                     .local

@@ -164,7 +164,7 @@ impl Clients {
         }
         for connection in std::mem::take(&mut self.queues.leaving) {
             self.with(driver, connection, |handler| {
-                match !handler.client.broken && handler.client.output.waiting() > 0 {
+                match handler.client.owes_last_reply() {
                     true => handler.queues.leaving.push(connection),
                     false => handler.disconnect(),
                 }

@@ -9,8 +9,10 @@
 //! authenticated is never owed more than a few KiB.
 
 use super::{
+    audited::AuditedCommands,
     client_control::ClientList,
     gather::Gather,
+    login::Login,
     reads::Reader,
     render::ReplyKind,
     replies::ReplyQueue,
@@ -46,7 +48,7 @@ use std::{net::SocketAddr, task::Waker};
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
     pub(crate) protocol: Protocol,
-    pub(crate) authenticated: bool,
+    pub(crate) login: Login,
     /// The database that `SELECT` has chosen. It does not change while a barrier is running.
     pub(crate) database: Database,
     pub(crate) name: Vec<u8>,
@@ -76,12 +78,12 @@ impl Session {
     }
 
     /// The session of a new connection.
-    pub(super) fn new(shared: &Shared) -> Session {
+    pub(super) fn new(shared: &Shared, remote: SocketAddr) -> Session {
         let settings = &shared.settings;
         let RequestDefaults { read, write, timeout_ms } = shared.run_time.requests();
         Session {
             protocol: Protocol::Resp2,
-            authenticated: settings.password.is_none(),
+            login: Login::new(shared, remote.ip()),
             database: Database::ZERO,
             name: Vec::new(),
             library: Vec::new(),
@@ -259,6 +261,7 @@ pub(crate) struct Connection {
     pub(crate) active_ms: u64,
     /// The name of the latest command.
     pub(crate) last_command: &'static str,
+    pub(super) audited: AuditedCommands,
     /// The largest recent reply, in bytes: the estimate for replies of unknown size.
     largest_reply: usize,
 }
@@ -304,6 +307,7 @@ impl Connection {
             map: (port == Port::Cluster).then(|| ClientMap::new(map_number)),
             active_ms: 0,
             last_command: "NULL",
+            audited: AuditedCommands::default(),
             largest_reply: 0,
         }
     }
@@ -311,7 +315,7 @@ impl Connection {
     /// Whether the connection's budgets allow another command. `crowded`: clients use more than half of their memory limit.
     pub(crate) fn has_budget(&self, is_write: bool, crowded: bool) -> bool {
         let (places, unsent) = match () {
-            () if !self.session.authenticated => (CONNECTION_READS, UNAUTHENTICATED_REPLY_BYTES),
+            () if !self.session.login.is_authenticated() => (CONNECTION_READS, UNAUTHENTICATED_REPLY_BYTES),
             () if is_write => (CONNECTION_OPERATIONS, CONNECTION_REPLY_BYTES),
             () if crowded => (CONNECTION_READS, OUTPUT_CROWDED_BYTES),
             () => (CONNECTION_READS, OUTPUT_SOFT_BYTES),
@@ -360,7 +364,7 @@ impl Connection {
     /// Whether to read commands ahead because the client does not read its replies: many clients send all their
     /// commands before they read the first reply. Never true for a client that is not authenticated.
     pub(crate) fn may_send_ahead(&self) -> bool {
-        self.output.blocked && self.session.authenticated && !self.ended && !self.broken
+        self.output.blocked && self.session.login.is_authenticated() && !self.ended && !self.broken
     }
 
     /// The memory that the connection uses, in bytes.
@@ -455,6 +459,13 @@ impl Connection {
     /// Whether no command is in flight and no reply is waiting.
     pub(crate) fn is_idle(&self) -> bool {
         self.replies.is_empty() && self.output.waiting() == 0
+    }
+
+    /// Whether a connection that is to be closed stays open for a reply. It does not for `WAIT`, which may never end.
+    pub(super) fn owes_last_reply(&self) -> bool {
+        let barrier = self.barrier.and_then(|seq| self.replies.get(seq));
+        let waits = barrier.is_some_and(|pending| matches!(pending.work, PendingWork::Wait(_)));
+        !self.broken && (self.output.waiting() > 0 || !self.replies.is_empty() && !waits)
     }
 
     /// Wakes the connection's task, so that it checks again whether it may go on.

@@ -26,7 +26,7 @@ impl Session {
     fn check_hidden_keys(&self, shared: &Shared) -> Result<(), WireError> {
         shared.allows_hidden_keys().map_err(|why| {
             // The reason names a member, which is not for strangers.
-            WireError::Refuse(Text::Owned(if self.authenticated {
+            WireError::Refuse(Text::Owned(if self.login.is_authenticated() {
                 why
             } else {
                 NOT_AUTHENTICATED.to_owned()

@@ -113,11 +113,11 @@ impl Handler<'_> {
     pub(super) fn execute(&mut self, mut call: Call) -> Step {
         let session = &self.client.session;
         // Scripts are prepared only after authentication. Inside `MULTI` they are queued unchanged.
-        if session.authenticated
+        if session.login.is_authenticated()
             && session.transaction.is_none()
             && let Command::Eval(eval) = call.command
         {
-            call.command = ScriptRunner::new(self.driver).command(eval);
+            call.command = ScriptRunner::new(self.driver, self.client).command(eval);
         }
         self.metric = call.metric();
         if self.client.is_closed() {
@@ -132,7 +132,7 @@ impl Handler<'_> {
         {
             return Step::Wait(call);
         }
-        if !self.client.session.authenticated && !call.needs_no_authentication() {
+        if !self.client.session.login.is_authenticated() && !call.needs_no_authentication() {
             self.reply(|writer| writer.error(NOT_AUTHENTICATED));
             return Step::Taken;
         }

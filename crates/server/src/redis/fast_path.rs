@@ -1,6 +1,6 @@
 //! The fast path of `GET` and `SET`, which are most commands. It is for connections on which nothing can delay a command or
 //! change its reply. [`Handler::allows_fast_path`] is its only guard; everything else takes the slow path,
-//! [`Handler::execute`].
+//! [`Handler::execute`]. The user's rights are checked before either path.
 
 use super::{
     connection::{Pending, PendingWork, Ready},
@@ -31,7 +31,7 @@ impl Handler<'_> {
         let require = |holds: bool, reason| if holds { Ok(()) } else { Err(reason) };
         let (client, shared) = (&*self.client, &self.driver.shared);
         let (session, replies) = (&client.session, &client.replies);
-        require(session.authenticated, SlowReason::Unauthenticated)?;
+        require(session.login.is_authenticated(), SlowReason::Unauthenticated)?;
         require(
             session.transaction.is_none() && client.due.is_none() && session.watched.is_empty(),
             SlowReason::Transaction,
@@ -133,6 +133,9 @@ impl Handler<'_> {
         }
         let level = self.client.session.read;
         let (key, length) = RequestParser::leading_get(input).filter(|_| self.needs_one(level))?;
+        if !self.client.session.login.may_get(key) {
+            return None;
+        }
         let database = self.client.session.database;
         if database != Database::ZERO {
             return self.answer_get_in(database, key).map(|()| length);

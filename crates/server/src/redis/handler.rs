@@ -38,17 +38,21 @@ impl Handler<'_> {
     /// Answers with a reply that is already known. It is sent when its turn comes.
     pub(super) fn reply(&mut self, write: impl FnOnce(&mut ReplyWriter<'_>)) {
         self.driver.metrics.commands[self.metric].done.one();
-        let protocol = self.client.session.protocol;
+        let (protocol, seq) = (self.client.session.protocol, self.client.replies.next_seq());
+        let audit = &self.driver.shared.audit;
         if self.client.replies.is_empty() {
             let begin = self.client.output.buffer().len();
             write(&mut ReplyWriter::new(self.client.output.buffer(), protocol));
-            self.driver.metrics.traffic.replied(&self.client.output.buffer()[begin..]);
+            let reply = &self.client.output.buffer()[begin..];
+            self.driver.metrics.traffic.replied(reply);
+            self.client.audited.replied(audit, seq, reply);
             if self.client.is_silent() {
                 self.client.output.buffer().truncate(begin);
             }
         } else {
             let mut bytes = Vec::new();
             write(&mut ReplyWriter::new(&mut bytes, protocol));
+            self.client.audited.replied(audit, seq, &bytes);
             let length = bytes.len();
             self.client.replies.push(Ready::Bytes(bytes), length);
         }
@@ -88,6 +92,7 @@ impl Handler<'_> {
     /// Finishes the command at `seq` with a reply that is already rendered.
     pub(super) fn finish(&mut self, seq: Seq, counted: Counted, bytes: Vec<u8>) {
         self.client.barrier.take_if(|barrier| *barrier == seq);
+        self.client.audited.replied(&self.driver.shared.audit, seq, &bytes);
         let next = self.client.finish(seq, bytes.len(), |pending| {
             if counted != Counted::No {
                 self.driver.metrics.commands[pending.metric].done.one();

@@ -50,7 +50,7 @@ impl Handler<'_> {
                 return Step::Close;
             }
             ConnectionCommand::Reset => {
-                self.client.session = Session::new(&self.driver.shared);
+                self.client.session = Session::new(&self.driver.shared, self.client.remote);
                 self.reply(|writer| writer.simple("RESET"));
             }
             ConnectionCommand::Select(database) => {
@@ -84,7 +84,7 @@ impl Handler<'_> {
             }
             ServerCommand::MemoryStats => self.memory_stats(),
             ServerCommand::Script(command) => {
-                let reply = ScriptRunner::new(self.driver).administer(command);
+                let reply = ScriptRunner::new(self.driver, self.client).administer(command);
                 self.reply(|writer| writer.reply(&reply));
             }
             ServerCommand::SlowLog(command) => {
@@ -260,7 +260,7 @@ impl Handler<'_> {
     ) {
         let (connection, seq) = (self.connection, self.begin_barrier(PendingWork::One(ReplyKind::Done)));
         let (mailboxes, shard) = (self.driver.shared.mailboxes.clone(), usize::from(self.driver.id));
-        let author = "default".to_owned();
+        let author = String::from_utf8_lossy(self.client.session.login.name()).into_owned();
         self.driver.shared.policy.submit(edit, author, move |result| {
             mailboxes[shard].post(ShardMessage::PolicyEdited { connection, seq, result: then(result) });
         });

@@ -6,6 +6,8 @@
 //! peers, and only the shard's flush writes to sockets.
 
 mod accept;
+mod access;
+mod audited;
 mod authentication;
 mod client_control;
 mod clients;
@@ -21,6 +23,7 @@ mod handler;
 mod info;
 mod input;
 mod local_commands;
+mod login;
 mod look_ahead;
 mod memory;
 mod multi_request;

@@ -1,6 +1,6 @@
 //! Parses the input of a connection and executes its commands, until one must wait or it is the turn of other connections.
 
-use super::{execute::Step, handler::Handler, transaction::Due};
+use super::{access::{self, Clearance, follow_policy}, execute::Step, handler::Handler, transaction::Due};
 use crate::{
     driver::Driver,
     limits::{
@@ -14,7 +14,7 @@ use clockwise_core::{
     key::{self, Database},
     slot::Slot,
 };
-use clockwise_wire::resp::{RequestParser, peek_keys};
+use clockwise_wire::{error::WireError, resp::{Args, RequestParser, peek_keys}};
 
 /// What the task does next.
 #[allow(clippy::large_enum_variant, reason = "a box would allocate for every command that waits")]
@@ -29,8 +29,27 @@ pub(super) enum NextStep {
     Close,
 }
 
-/// A command that may not start yet, with about how much memory it holds, in bytes.
-pub(super) type WaitingCommand = (Call, usize);
+/// A command that may not start yet.
+pub(super) struct WaitingCommand {
+    /// `None`: the command waits for the check of its rights.
+    call: Option<Call>,
+    args: Args,
+    /// The revision of the login with which `call` was checked.
+    revision: u64,
+}
+
+impl WaitingCommand {
+    fn step(handler: &Handler<'_>, call: Option<Call>, args: Args) -> NextStep {
+        NextStep::Wait(Some(WaitingCommand { call, args, revision: handler.client.session.login.revision() }))
+    }
+
+    /// The call and its arguments. After a change of rights only the arguments, so that they are checked and parsed again. But
+    /// a transaction that `EXEC` has checked runs to its end.
+    fn resume(self, handler: &Handler<'_>) -> (Option<Call>, Option<Args>) {
+        let is_checked = self.revision == handler.client.session.login.revision() || handler.client.due.is_some();
+        (self.call.filter(|_| is_checked), Some(self.args))
+    }
+}
 
 /// One time slice of a connection, after which other connections run.
 pub(super) struct Turn {
@@ -66,6 +85,13 @@ impl Turn {
         self.expected = expected.saturating_sub(1);
     }
 
+    /// Applies the limits for strangers, or lifts them.
+    #[inline]
+    fn follow_login(&mut self, handler: &Handler<'_>, parser: &mut RequestParser) {
+        self.is_known = handler.client.session.login.is_authenticated();
+        parser.set_authenticated(self.is_known);
+    }
+
     /// Whether it is the turn of other connections.
     fn is_over(&self, driver: &Driver) -> bool {
         self.commands > 0
@@ -82,27 +108,30 @@ pub(super) fn run_commands(
     waiting: Option<WaitingCommand>,
     turn: &mut Turn,
 ) -> NextStep {
+    follow_policy(handler);
+    turn.follow_login(handler, parser);
     if handler.client.is_closed() {
         return NextStep::Close;
     }
-    let (mut next, mut frame) = waiting.map_or((None, 0), |(call, frame)| (Some(call), frame));
+    let (mut next, mut next_args) = waiting.map_or((None, None), |waiting| waiting.resume(handler));
     let mut in_transaction = true;
     // Input that cannot be parsed is answered as well, so it must be limited while the client reads nothing.
-    if next.is_none() && !may_reply(handler) {
+    if next_args.is_none() && !may_reply(handler) {
         return NextStep::Wait(None);
     }
     loop {
         if (in_transaction || !input.is_empty()) && turn.is_over(handler.driver) {
             return NextStep::Yield;
         }
-        if next.is_none() && in_transaction {
+        if next_args.is_none() && in_transaction {
             match handler.next_due() {
-                Due::Next(call) => next = Some(call),
+                Due::Next(call, args) => (next, next_args) = (Some(call), Some(args)),
                 Due::Later => return NextStep::Wait(None),
                 Due::Nothing => in_transaction = false,
             }
         }
-        if next.is_none() {
+        let first_try = next_args.is_none();
+        if first_try {
             turn.prefetch_next(handler.driver, handler.client.session.database, input);
             if parser.is_between_commands()
                 && let Some(length) = handler.try_get(input)
@@ -112,51 +141,72 @@ pub(super) fn run_commands(
                 continue;
             }
         }
-        let first_try = next.is_none();
-        let parsed = match next.take() {
-            Some(call) => Ok(call),
-            None => match parser.next(input) {
-                Ok(None) => return NextStep::Read,
-                Ok(Some(args)) => {
-                    frame = args.frame_bytes() + args.len() * size_of::<Bytes>();
-                    let mut parsed = Call::parse(&args);
-                    if let Ok(call) = &mut parsed
-                        && let Err(error) =
-                            handler.client.session.enter_database(&handler.driver.shared, call)
-                    {
-                        parsed = Err(error);
-                    }
-                    parsed
-                }
-                Err(error) => Err(error),
+        let args = match if first_try { parser.next(input) } else { Ok(next_args.take()) } {
+            Ok(Some(args)) => args,
+            Ok(None) => return NextStep::Read,
+            Err(error) => match refuse(handler, &error, turn) {
+                Some(step) => return step,
+                None => continue,
+            },
+        };
+        let call = match next.take().map_or_else(|| check_and_parse(handler, &args), Ok) {
+            Ok(call) => call,
+            Err(None) => return WaitingCommand::step(handler, None, args),
+            Err(Some(error)) => match refuse(handler, &error, turn) {
+                Some(step) => return step,
+                None => continue,
             },
         };
         turn.commands += 1;
-        let call = match parsed {
-            Ok(call) => call,
-            Err(error) => {
-                handler.refuse_unparsable(&error);
-                match () {
-                    () if error.closes() => return NextStep::Close,
-                    () if !may_reply(handler) => return NextStep::Wait(None),
-                    () => continue,
-                }
-            }
-        };
         let Some(call) = handler.try_fast_path(call, first_try) else { continue };
-        let may_authenticate = call.needs_no_authentication();
         in_transaction |= matches!(call.command, Command::Connection(ConnectionCommand::Exec));
         handler.client.note_following(!input.is_empty());
-        match handler.execute(call) {
+        match execute(handler, call, &args) {
             Step::Taken => {}
-            Step::Wait(call) => return NextStep::Wait(Some((call, frame))),
-            Step::Queued(call) => handler.queue(call, frame),
+            Step::Wait(call) => return WaitingCommand::step(handler, Some(call), args),
+            Step::Queued(call) => handler.queue(call, args),
             Step::Close => return NextStep::Close,
         }
-        if may_authenticate {
-            turn.is_known = handler.client.session.authenticated;
-            parser.set_authenticated(turn.is_known);
+        turn.follow_login(handler, parser);
+    }
+}
+
+/// Checks the rights for a command, and parses it. `Err(None)`: the check must wait.
+#[inline(always)]
+fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Option<WireError>> {
+    if !handler.client.session.login.is_unrestricted() {
+        match access::check(handler, args) {
+            Clearance::Allowed => {}
+            Clearance::Wait => return Err(None),
+            Clearance::Refused(error) => return Err(Some(error)),
         }
+    }
+    let (client, shared) = (&*handler.client, &handler.driver.shared);
+    let mut call = Call::parse(args).inspect_err(|error| client.audit_failure(&shared.audit, args, error.text()))?;
+    client.session.enter_database(shared, &mut call)?;
+    Ok(call)
+}
+
+/// Executes a command. The reply of an administration command goes to the audit log too.
+#[inline(always)]
+fn execute(handler: &mut Handler<'_>, call: Call, args: &Args) -> Step {
+    let is_audited = handler.driver.shared.audit.file.is_open() && handler.client.begin_audit(call.spec, args);
+    let step = handler.execute(call);
+    if is_audited && !matches!(step, Step::Taken) {
+        handler.client.audited.cancel();
+    }
+    step
+}
+
+/// Answers a command with an error. Returns the next step if the turn ends with the error.
+#[cold]
+fn refuse(handler: &mut Handler<'_>, error: &WireError, turn: &mut Turn) -> Option<NextStep> {
+    turn.commands += 1;
+    handler.refuse_unparsable(error);
+    match () {
+        () if error.closes() => Some(NextStep::Close),
+        () if !may_reply(handler) => Some(NextStep::Wait(None)),
+        () => None,
     }
 }
 

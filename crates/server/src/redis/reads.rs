@@ -4,7 +4,7 @@
 //! A connection's task that needs input leaves its buffer here and sleeps. Only then is its socket read, so TCP applies backpressure to a
 //! connection that must wait. `GET`s that the shard can answer alone are answered here, without waking the task.
 
-use super::{Clients, handler::Handler, pipeline::prefetch_keys, serve::ConnectionTask};
+use super::{Clients, access::follow_policy, handler::Handler, pipeline::prefetch_keys, serve::ConnectionTask};
 use crate::{
     driver::Driver,
     limits::{CLIENT_READ_BYTES, PREFETCH_INPUT_BYTES},
@@ -184,6 +184,7 @@ impl Reader {
         if !self.request.at_command_start || self.prefetched == 0 || self.request.space > CLIENT_READ_BYTES {
             return false;
         }
+        follow_policy(handler);
         let (buffer, mut at) = (&mut self.input.buffer, 0);
         while at < buffer.len() {
             let Some(length) = handler.try_get(&buffer[at..]) else {

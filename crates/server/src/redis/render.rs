@@ -13,7 +13,7 @@ use crate::{
     version_view::{VersionView, Viewer, bytes_of},
 };
 use bytes::Bytes;
-use clockwise_commands::{ChangeResult, Draft, KeyRead};
+use clockwise_commands::{ChangeResult, Draft, KeyRead, Metric};
 use clockwise_core::{
     key::Database,
     layout::Layout,
@@ -75,6 +75,13 @@ impl Handler<'_> {
         let protocol = self.client.session.protocol;
         let ended = &mut self.queues.ended;
         while let Some(ready) = next {
+            if let Ready::One(Pending { metric: Metric::Eval | Metric::Exec, .. }, outcome) = &ready
+                && self.client.session.login.script_rights().is_some()
+                && let Outcome::Changed(changed) = &**outcome
+                && let Some(result) = ChangeResult::decode(&changed.reply)
+            {
+                self.client.audit_scripts(self.driver, &result);
+            }
             let (out, expected) = (self.client.output.buffer(), ready.bytes());
             if expected > CLIENT_READ_BYTES {
                 // Reserved exactly: a buffer that grows by doubling takes up to twice the memory.

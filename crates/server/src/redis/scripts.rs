@@ -6,6 +6,7 @@
 //! Scripts of `SCRIPT LOAD` are cached apart from those of `EVAL`, so that a client that puts its values into the source cannot
 //! evict them. The message between servers has no field for the kind: a loaded script is sent twice, any other script once.
 
+use super::connection::Connection;
 use crate::{
     driver::Driver,
     limits::SCRIPTS_BYTES,
@@ -19,13 +20,15 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Turns script commands into read-modify-writes or replies, using the scripts that this server knows.
 pub(super) struct ScriptRunner<'a> {
+    driver: &'a Driver,
+    client: &'a Connection,
     shared: &'a Shared,
     wall_ms: u64,
 }
 
-impl ScriptRunner<'_> {
-    pub(super) fn new(driver: &Driver) -> ScriptRunner<'_> {
-        ScriptRunner { shared: &driver.shared, wall_ms: driver.reading.now.wall_ms }
+impl<'a> ScriptRunner<'a> {
+    pub(super) fn new(driver: &'a Driver, client: &'a Connection) -> ScriptRunner<'a> {
+        ScriptRunner { driver, client, shared: &driver.shared, wall_ms: driver.reading.now.wall_ms }
     }
 
     /// The command that runs a script: a read-modify-write of its key, or a ready reply if the script names no key or cannot run.
@@ -37,7 +40,8 @@ impl ScriptRunner<'_> {
     /// Like `command`, but without a new time budget: uses the time that earlier scripts have left.
     pub(super) fn command_in_time(&self, eval: Eval) -> Command {
         let (has_text, once) = (matches!(eval.source, Source::Text(_)), eval.once);
-        let script = match self.source(&eval.source).and_then(|text| eval.with_text(text)) {
+        let rights = self.client.session.login.script_rights().cloned();
+        let script = match self.source(&eval.source).and_then(|text| eval.with_text(text, rights)) {
             Ok(script) => script,
             Err(error) => return Command::Reply(Reply::from(&error)),
         };
@@ -49,6 +53,7 @@ impl ScriptRunner<'_> {
         }
         if script.keys == 0 {
             let (result, _no_key) = clockwise_script::run(&script, None, self.wall_ms);
+            self.client.audit_scripts(self.driver, &result);
             return Command::Reply(result.into_reply());
         }
         let (key, change) = (script.key.clone(), Change::Eval(script));

@@ -49,7 +49,7 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
         port,
         remote,
         transport,
-        Session::new(shared),
+        Session::new(shared, remote),
         shared.map_number(),
     );
     let connection = clients.connections.insert(client);
@@ -95,6 +95,7 @@ impl ConnectionTask {
         let mut client =
             clients.connections.remove(self.connection).expect("only its own task removes a connection");
         client.output.shut_down();
+        client.audited.abandon(&driver.shared.audit);
         client.release(&driver.shared.client_memory);
         driver.shared.clients.release();
         driver.metrics.clients.set(clients.connections.len() as u64);
@@ -102,7 +103,7 @@ impl ConnectionTask {
 
     /// Reads and executes commands until the connection ends.
     async fn execute_all(&self, input: &mut ClientInput) {
-        let mut is_authenticated = self.with(|handler| handler.client.session.authenticated);
+        let mut is_authenticated = self.with(|handler| handler.client.session.login.is_authenticated());
         let mut parser = RequestParser::new(is_authenticated);
         let (mut held, mut owed) = (None, Duration::ZERO);
         let (mut unauthenticated_commands, mut read_bytes, mut prefetched) = (0, 0, 0);

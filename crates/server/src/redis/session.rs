@@ -18,7 +18,7 @@ impl Handler<'_> {
             return self.reply(|writer| writer.error(text));
         }
         let session = &mut self.client.session;
-        if !session.authenticated {
+        if !session.login.is_authenticated() {
             return self.reply( |writer| {
                 writer.error(
                     "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
@@ -56,6 +56,11 @@ impl Handler<'_> {
             }
             ClientCommand::List(filter) => return self.query_all_shards(Purpose::List(filter)),
             ClientCommand::Kill(kill) => {
+                let policy = self.driver.shared.policy.current();
+                if let Some(user) = kill.user.as_ref().filter(|user| policy.users.get(user).is_none()) {
+                    let text = format!("ERR No such user '{}'", clockwise_wire::error::echo(user));
+                    return self.reply(|writer| writer.error(&text));
+                }
                 let by = self.client.id;
                 return self.query_all_shards(Purpose::Kill(kill, by));
             }

@@ -161,7 +161,9 @@ impl Handler<'_> {
             }
             Outcome::Changed(changed) => {
                 pending.wrote = true;
-                StepOutcome::Changed(ChangeResult::decode(&changed.reply).unwrap_or(Reply::Null.into()))
+                let result = ChangeResult::decode(&changed.reply).unwrap_or(Reply::Null.into());
+                self.client.audit_scripts(self.driver, &result);
+                StepOutcome::Changed(result)
             }
             _ => StepOutcome::Changed(Reply::Null.into()),
         };

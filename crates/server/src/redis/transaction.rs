@@ -6,14 +6,14 @@
 //! After `WATCH`, `EXEC` first reads the watched keys again: that finds every write that the client can have seen. If only one
 //! key is watched, the commands on that key also compare its value, in the same step in which they take effect.
 
-use super::{handler::Handler, scripts::ScriptRunner};
+use super::{access::check_again, handler::Handler, scripts::ScriptRunner};
 use crate::limits::TRANSACTION_BYTES;
 use bytes::Bytes;
 use clockwise_commands::{
     Call, Change, ChangeResult, ClientCommand, Command, ConnectionCommand, Guarded, Steps,
 };
 use clockwise_core::{gossip::ProtocolLevel, key::Database};
-use clockwise_wire::error::WireError;
+use clockwise_wire::{error::WireError, resp::Args};
 use std::collections::VecDeque;
 
 /// The estimated memory of a queued command besides its arguments, in bytes.
@@ -26,6 +26,8 @@ const EXEC_ARGUMENTS: &str = "wrong number of arguments for 'exec' command";
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transaction {
     commands: VecDeque<Call>,
+    /// The arguments of each command, for the check of rights at `EXEC` and for the audit log.
+    arguments: VecDeque<Args>,
     /// About how much memory the commands took when they were queued, in bytes.
     bytes: usize,
     /// A command was refused, so none will be executed.
@@ -54,7 +56,7 @@ pub(super) enum Form {
 #[derive(Debug)]
 pub(super) enum Due {
     /// A command of a transaction.
-    Next(Call),
+    Next(Call, Args),
     /// It is not known yet whether the transaction begins.
     Later,
     /// Nothing.
@@ -72,9 +74,9 @@ impl Transaction {
         self.bytes
     }
 
-    /// Adds a command, if it fits the limit. `frame` is about how much memory its arguments hold.
-    fn push(&mut self, call: Call, frame: usize) -> bool {
-        let bytes = frame + size_of::<Call>() + COMMAND_BYTES;
+    /// Adds a command, if it fits the limit.
+    fn push(&mut self, call: Call, args: Args) -> bool {
+        let bytes = held_bytes(&args) + size_of::<Call>() + COMMAND_BYTES;
         let fits = self.bytes + bytes <= TRANSACTION_BYTES;
         if fits && !self.aborted {
             if let Command::Connection(ConnectionCommand::Select(database)) = call.command {
@@ -82,6 +84,7 @@ impl Transaction {
             }
             self.bytes += bytes;
             self.commands.push_back(call);
+            self.arguments.push_back(args);
         }
         fits
     }
@@ -91,9 +94,27 @@ impl Transaction {
         guarded.fill_in(self.commands.make_contiguous(), results);
     }
 
-    fn pop(&mut self) -> Option<Call> {
-        self.commands.pop_front()
+    fn pop(&mut self) -> Option<(Call, Args)> {
+        self.commands.pop_front().zip(self.arguments.pop_front())
     }
+
+    /// Replaces the commands that `check` refuses with their errors. Fails if the transaction cannot go on without one.
+    fn refuse(&mut self, check: impl Fn(&Args) -> Result<(), WireError>) -> Result<(), WireError> {
+        for (call, args) in self.commands.iter_mut().zip(&self.arguments) {
+            match (check(args), &call.command) {
+                (Ok(()), _) => {}
+                // The keys of the later commands are in that database already.
+                (Err(error), Command::Connection(ConnectionCommand::Select(_))) => return Err(error),
+                (Err(error), _) => *call = Call::failed(&error),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// About how much memory the arguments of a command hold, in bytes.
+fn held_bytes(args: &Args) -> usize {
+    args.frame_bytes() + args.len() * size_of::<Bytes>()
 }
 
 impl Handler<'_> {
@@ -118,7 +139,8 @@ impl Handler<'_> {
     pub(super) fn queue_error(&mut self, error: &WireError) -> bool {
         let queues = error.can_wait() && self.client.session.transaction.is_some();
         if queues {
-            self.queue(Call::failed(error), error.text().len());
+            // Stands for the memory of the error, and is no command that rights could refuse.
+            self.queue(Call::failed(error), Args::from_slices(&[error.text().as_bytes()]));
         }
         queues
     }
@@ -132,8 +154,8 @@ impl Handler<'_> {
         self.reply(|writer| writer.ok());
     }
 
-    /// Queues a command of a transaction. `frame` is about how much memory its arguments hold, in bytes.
-    pub(super) fn queue(&mut self, mut call: Call, frame: usize) {
+    /// Queues a command of a transaction.
+    pub(super) fn queue(&mut self, mut call: Call, args: Args) {
         self.metric = call.metric();
         if let Command::Connection(ConnectionCommand::Wait { timeout_ms, .. }) = &mut call.command {
             // In a transaction `WAIT` does not block, as in Redis.
@@ -155,7 +177,7 @@ impl Handler<'_> {
             self.client.session.transaction.as_mut().expect("only a transaction queues commands");
         let refusal = refusal.or_else(|| {
             let most = TRANSACTION_BYTES / 1024 / 1024;
-            (!transaction.push(call, frame)).then(|| format!("ERR a transaction may hold at most {most} MiB"))
+            (!transaction.push(call, args)).then(|| format!("ERR a transaction may hold at most {most} MiB"))
         });
         match refusal {
             None => self.reply(|writer| writer.simple("QUEUED")),
@@ -180,6 +202,12 @@ impl Handler<'_> {
             let text = "EXECABORT Transaction discarded because of previous errors.";
             return self.reply(|writer| writer.error(text));
         }
+        if !self.client.session.login.is_unrestricted()
+            && let Err(error) = transaction.refuse(|args| check_again(self.client, self.driver, args))
+        {
+            let text = format!("EXECABORT Transaction discarded because of: {error}");
+            return self.reply(|writer| writer.error(&text));
+        }
         // The scripts share the time for checking their syntax.
         clockwise_script::begin();
         for Call { command, .. } in &mut transaction.commands {
@@ -187,7 +215,7 @@ impl Handler<'_> {
             if let Command::Eval(eval) = command
                 && !eval.keys.is_empty()
             {
-                *command = ScriptRunner::new(self.driver).command_in_time(eval.clone());
+                *command = ScriptRunner::new(self.driver, self.client).command_in_time(eval.clone());
             }
         }
         let protocol = self.driver.shared.membership().protocol();
@@ -222,7 +250,7 @@ impl Handler<'_> {
             return Due::Later;
         }
         match self.client.due.as_mut().and_then(|transaction| transaction.pop()) {
-            Some(call) => Due::Next(call),
+            Some((call, args)) => Due::Next(call, args),
             None => {
                 self.client.due = None;
                 Due::Nothing

@@ -155,6 +155,7 @@ fn with_core(shard: &ShardThread, step: impl FnOnce(&mut Shard)) {
 fn on_policy_changed(shard: &ShardThread) {
     follow_settings(shard);
     let (mut driver, mut clients) = (shard.driver.borrow_mut(), shard.clients.borrow_mut());
+    clients.follow_policy(&mut driver);
     clients.resume_paused(&mut driver);
 }
 

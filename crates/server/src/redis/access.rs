@@ -1,0 +1,156 @@
+//! Checks commands against the rights of their connection's user.
+//!
+//! A command is checked on its raw arguments, before it is parsed. A command that has waited is checked again if the rights
+//! have changed meanwhile, and so is every command of a transaction at `EXEC`. Errors have the order of Redis: unknown command,
+//! number of arguments, `NOAUTH`, `NOPERM`, wrong arguments.
+
+use super::{Clients, connection::Connection, failure::Failure, handler::Handler};
+use crate::{
+    driver::{Admission, Driver},
+    shared::{
+        Shared,
+        audit::{AuditContext, AuditEvent},
+    },
+};
+use clockwise_commands::{CommandSpec, Flag, resolve};
+use clockwise_core::request::Rejected;
+use clockwise_policy::Denial;
+use clockwise_wire::{
+    error::{NOT_AUTHENTICATED, WireError},
+    resp::Args,
+};
+
+/// How long a command on keys waits for the current policy before it is refused, in milliseconds.
+const KEYS_WAIT_MS: u64 = 5_000;
+/// How long a login or another command waits before the last known policy judges it, in milliseconds. An operator must be
+/// able to mend a server that reaches no other.
+const OTHERS_WAIT_MS: u64 = 1_000;
+/// Commands that never wait for the policy, because health checks and the command line ask with a short timeout.
+const PROBES: [&str; 7] = ["ping", "quit", "info", "cw.status", "cw.identify", "cw.policy", "cw.prove"];
+
+/// The result of the check of a command.
+#[derive(Debug)]
+pub(super) enum Clearance {
+    Allowed,
+    /// It must be checked again when the connection is woken.
+    Wait,
+    Refused(WireError),
+}
+
+/// Applies a new policy to a connection.
+#[inline]
+pub(super) fn follow_policy(handler: &mut Handler<'_>) {
+    let now_ms = handler.driver.reading.now.mono_ms;
+    if !handler.client.session.login.is_up_to_date(&handler.driver.shared.policy, now_ms) {
+        update_login(handler, now_ms);
+    }
+}
+
+#[cold]
+fn update_login(handler: &mut Handler<'_>, now_ms: u64) {
+    let client = &mut *handler.client;
+    client.wake();
+    if client.session.login.update(&handler.driver.shared, now_ms) {
+        return;
+    }
+    if client.is_idle() || client.output.blocked {
+        return handler.disconnect();
+    }
+    // Commands that have started get their replies, such as the `ACL DELUSER` of the user itself.
+    client.ended = true;
+    handler.queues.leaving.push(handler.connection);
+}
+
+impl Clients {
+    /// Applies a new policy to all connections, so that idle ones of a deleted user are closed too.
+    pub(crate) fn follow_policy(&mut self, driver: &mut Driver) {
+        for connection in self.connections.keys() {
+            self.with(driver, connection, follow_policy);
+        }
+    }
+}
+
+/// Checks a command of a connection that lacks some right.
+#[inline(never)]
+pub(super) fn check(handler: &mut Handler<'_>, args: &Args) -> Clearance {
+    let (client, now_ms) = (&mut *handler.client, handler.driver.reading.now.mono_ms);
+    let login = &mut client.session.login;
+    if login.allows_plain(args) {
+        return Clearance::Allowed;
+    }
+    // The parser refuses the command.
+    let Ok(spec) = resolve(args) else { return Clearance::Allowed };
+    let lacks_policy = login.awaits_policy() && uses_keys(spec);
+    if login.awaits_policy() && !PROBES.contains(&spec.name) {
+        let most_ms = if lacks_policy { KEYS_WAIT_MS } else { OTHERS_WAIT_MS };
+        if login.waited_ms(now_ms) < most_ms {
+            handler.queues.paused.push(handler.connection);
+            return Clearance::Wait;
+        }
+    }
+    let refusal = match () {
+        () if lacks_policy => Err(Failure::Rejected(Rejected::NotReady).text().to_string()),
+        () if !login.is_authenticated() && !spec.has_flag(Flag::NoAuth) => Err(NOT_AUTHENTICATED.to_owned()),
+        () => match login.user().check(args) {
+            Ok(()) => return Clearance::Allowed,
+            Err(denial) => Ok(denial),
+        },
+    };
+    // An earlier command may still grant the right. And a write that was queued for admission must get the decision first,
+    // or the next write would take it.
+    if client.barrier.is_some() || client.admission == Admission::Queued {
+        return Clearance::Wait;
+    }
+    client.admission = Admission::None;
+    let mut text = refusal.map_or_else(std::convert::identity, |denial| {
+        let queues = client.session.transaction.is_some();
+        let context = if queues { AuditContext::Multi } else { AuditContext::TopLevel };
+        record(client, &handler.driver.shared, (spec, &denial), context, now_ms);
+        denial.error(client.session.login.name())
+    });
+    if spec.name == "exec" && client.session.transaction.take().is_some() {
+        client.session.watched.clear();
+        text = format!("EXECABORT Transaction discarded because of: {text}");
+    }
+    Clearance::Refused(WireError::Refuse(text.into()))
+}
+
+fn uses_keys(spec: &CommandSpec) -> bool {
+    spec.first > 0
+        || spec.counted_keys.is_some()
+        || spec.has_flag(Flag::ReadOnly)
+        || spec.has_flag(Flag::Write)
+        || spec.name == "exec"
+}
+
+/// Checks a queued command at `EXEC`. The error is its reply.
+pub(super) fn check_again(client: &Connection, driver: &Driver, args: &Args) -> Result<(), WireError> {
+    let (Ok(spec), Err(denial)) = (resolve(args), client.session.login.user().check(args)) else {
+        return Ok(());
+    };
+    record(client, &driver.shared, (spec, &denial), AuditContext::Multi, driver.reading.now.mono_ms);
+    let why = match denial {
+        Denial::Command(_) => "no permission to execute the command or subcommand",
+        Denial::Key(_) => "no permission to touch the specified keys",
+    };
+    let text = format!(
+        "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is \
+         no longer allowed for the following reason: {why}"
+    );
+    Err(WireError::Answer(text.into()))
+}
+
+fn record(
+    client: &Connection,
+    shared: &Shared,
+    (spec, denial): (&CommandSpec, &Denial),
+    context: AuditContext,
+    now_ms: u64,
+) {
+    let (command, key) = match denial {
+        Denial::Command(name) => (*name, None),
+        Denial::Key(key) => (spec.name, Some(key.to_vec())),
+    };
+    let actor = client.actor(client.session.login.name(), now_ms);
+    shared.audit.record(actor, AuditEvent::Refusal { command: command.to_owned(), key, context });
+}

@@ -1,0 +1,162 @@
+//! What Redis connections report to the audit trail: administration commands with their replies, and refusals in scripts.
+
+use super::{client_control::describe, connection::Connection};
+use crate::{
+    driver::Driver,
+    shared::{
+        Seq,
+        audit::{Actor, Audit, AuditContext, AuditEvent, AuditOutcome, text},
+    },
+};
+use clockwise_commands::{ChangeResult, CommandSpec, Flag, resolve};
+use clockwise_policy::Rules;
+use clockwise_wire::resp::Args;
+
+/// Administration commands that change nothing and show no secret. Tools poll them, which would drown the log.
+const QUERIES: [&str; 16] = [
+    "acl|dryrun",
+    "acl|users",
+    "client|list",
+    "client|no-evict",
+    "config|get",
+    "cw.change|status",
+    "cw.config|get",
+    "cw.config|show",
+    "cw.identify",
+    "cw.policy",
+    "cw.scale|status",
+    "cw.status",
+    "module|list",
+    "role",
+    "slowlog|get",
+    "slowlog|len",
+];
+/// The most arguments of a command that are logged.
+const ARGUMENTS: usize = 64;
+
+/// The audited commands of a connection that have no reply yet.
+#[derive(Debug, Default)]
+pub(crate) struct AuditedCommands(Vec<AuditedCommand>);
+
+#[derive(Debug)]
+struct AuditedCommand {
+    /// The place of the reply.
+    seq: Seq,
+    actor: Actor,
+    command: &'static str,
+    arguments: Vec<String>,
+}
+
+impl AuditedCommand {
+    fn end(self, audit: &Audit, outcome: AuditOutcome) {
+        let AuditedCommand { actor, command, arguments, .. } = self;
+        audit.record(actor, AuditEvent::Command { command, arguments, outcome });
+    }
+}
+
+impl AuditedCommands {
+    /// Notes the reply at the place `seq`, as it was rendered.
+    #[inline]
+    pub(super) fn replied(&mut self, audit: &Audit, seq: Seq, reply: &[u8]) {
+        if !self.0.is_empty() {
+            self.end(audit, seq, reply);
+        }
+    }
+
+    #[cold]
+    fn end(&mut self, audit: &Audit, seq: Seq, reply: &[u8]) {
+        let Some(at) = self.0.iter().position(|command| command.seq == seq) else { return };
+        self.0.remove(at).end(audit, reply.strip_prefix(b"-").map_or(AuditOutcome::Done, failure));
+    }
+
+    /// Forgets the latest command, because it has not started.
+    pub(super) fn cancel(&mut self) {
+        self.0.pop();
+    }
+
+    /// The connection is gone.
+    pub(super) fn abandon(&mut self, audit: &Audit) {
+        self.0.drain(..).for_each(|command| command.end(audit, AuditOutcome::Unknown));
+    }
+}
+
+fn failure(error: &[u8]) -> AuditOutcome {
+    let code = error.split(|byte| !byte.is_ascii_uppercase()).next().unwrap_or_default();
+    if code == b"UNKNOWN" { AuditOutcome::Unknown } else { AuditOutcome::Failed(text(code)) }
+}
+
+impl Connection {
+    /// The connection as the cause of an event. `user`: its user, or the name that it has tried.
+    pub(super) fn actor(&self, user: &[u8], now_ms: u64) -> Actor {
+        Actor::redis(user, self.remote, describe(self, now_ms))
+    }
+
+    fn audited_command(&self, spec: &'static CommandSpec, args: &Args) -> Option<AuditedCommand> {
+        is_audited(spec, args).then(|| AuditedCommand {
+            seq: self.replies.next_seq(),
+            actor: Actor::redis(self.session.login.name(), self.remote, String::new()),
+            command: spec.name,
+            arguments: shown_arguments(spec, args),
+        })
+    }
+
+    /// Notes a command that is about to start. Returns whether the command is audited.
+    #[cold]
+    pub(super) fn begin_audit(&mut self, spec: &'static CommandSpec, args: &Args) -> bool {
+        self.audited_command(spec, args).map(|command| self.audited.0.push(command)).is_some()
+    }
+
+    /// Logs an administration command that its parser has refused.
+    #[cold]
+    pub(super) fn audit_failure(&self, audit: &Audit, args: &Args, error: &str) {
+        let spec = resolve(args).ok().filter(|_| audit.file.is_open());
+        if let Some(command) = spec.and_then(|spec| self.audited_command(spec, args)) {
+            command.end(audit, failure(error.as_bytes()));
+        }
+    }
+
+    /// Logs the commands that were refused in the scripts of a read-modify-write.
+    pub(super) fn audit_scripts(&self, driver: &Driver, result: &ChangeResult) {
+        for denial in result.denials() {
+            let (command, key) = (text(&denial.command), denial.key.as_deref().map(<[u8]>::to_vec));
+            let actor = self.actor(self.session.login.name(), driver.reading.now.mono_ms);
+            driver.shared.audit.record(actor, AuditEvent::Refusal { command, key, context: AuditContext::Lua });
+        }
+    }
+}
+
+fn is_audited(spec: &CommandSpec, args: &Args) -> bool {
+    match spec.name {
+        "flushall" | "flushdb" | "script|flush" => true,
+        "acl|log" => args.get(2).is_some_and(|word| word.eq_ignore_ascii_case(b"reset")),
+        // A row with subcommands stands for `HELP`.
+        name => {
+            spec.has_flag(Flag::Admin)
+                && spec.subcommands.is_empty()
+                && !QUERIES.contains(&name)
+                && !name.starts_with("latency|")
+        }
+    }
+}
+
+/// The arguments that are known to hold no value and no password. A command that is not listed shows none.
+fn shown_arguments(spec: &CommandSpec, args: &Args) -> Vec<String> {
+    let words = args.iter().skip(if spec.name.contains('|') { 2 } else { 1 });
+    match spec.name.split_once('|').unwrap_or((spec.name, "")) {
+        ("acl", "setuser") => {
+            // Rules that cannot be parsed are left out: a password without its `>` is among them.
+            let rules = Rules::parse(&args.iter().skip(3).collect::<Vec<_>>(), None);
+            let rules = rules.map(|rules| rules.to_string()).unwrap_or_default();
+            words.take(1).chain(rules.split_whitespace().map(str::as_bytes)).take(ARGUMENTS).map(text).collect()
+        }
+        ("config" | "cw.config", "set") => words.step_by(2).take(ARGUMENTS).map(text).collect(),
+        // Layouts hold the keys of contexts and digests.
+        ("cw.change", "begin") => words.take(1).map(text).collect(),
+        ("acl", "deluser" | "getuser" | "log")
+        | ("cw.config", "unset")
+        | ("client" | "cw.change" | "cw.meet" | "cw.backup" | "cw.force-complete", _) => {
+            words.take(ARGUMENTS).map(text).collect()
+        }
+        _ => Vec::new(),
+    }
+}
