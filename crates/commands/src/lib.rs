@@ -42,7 +42,9 @@ mod strings;
 mod table;
 
 pub use args::Keys;
-pub use change::{Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Script, ScriptDenial, SetReply};
+pub use change::{
+    Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Script, ScriptDenial, SetReply,
+};
 pub use command::{
     Call, Command, Eval, Lcs, PipelineOrder, RequestOptions, Source,
     attributes::{Category, Flag, Group, KeyFlag, Tip},

@@ -2,8 +2,8 @@
 //! releases exchange it, and results are stored with retry tokens. A new command needs no edit here.
 
 use crate::{
-    Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Overflow, Script, ScriptDenial, SetReply, args::is,
-    limits::CHANGES, reply::ok,
+    Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Overflow, Script, ScriptDenial, SetReply,
+    args::is, limits::CHANGES, reply::ok,
 };
 use alloc::{string::ToString, sync::Arc, vec::Vec};
 use bytes::Bytes;
@@ -422,8 +422,14 @@ mod tests {
             reply: SetReply::Old,
         };
         let when = Some(ExpireIf::Later);
-        let script =
-            Script { text: "x".into(), key: "k".into(), keys: 1, args: ["a".into()].into(), reads_only: true, rights: None };
+        let script = Script {
+            text: "x".into(),
+            key: "k".into(),
+            keys: 1,
+            args: ["a".into()].into(),
+            reads_only: true,
+            rights: None,
+        };
         let limited = Script { rights: Some(Arc::new("r".into())), ..script.clone() };
         let changes: [(Change, &[u8]); 20] = [
             (Change::IncrBy { by: -2 }, b"\x00\xfe\xff\xff\xff\xff\xff\xff\xff"),

@@ -164,6 +164,10 @@ pub enum UserCommand {
         /// The command with its arguments.
         command: Args,
     },
+    /// `ACL LOG [count]`: at most this many of the latest entries.
+    Log(usize),
+    /// `ACL LOG RESET`.
+    ResetLog,
     /// `ACL GENPASS [bits]`.
     NewPassword {
         /// The number of hex digits.

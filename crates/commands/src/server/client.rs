@@ -193,8 +193,15 @@ fn client_type(word: &[u8]) -> Result<ClientFilter, WireError> {
 }
 
 fn parse_kill(args: &Args) -> Result<Command, WireError> {
-    let none =
-        ClientKill { id: None, address: None, local: None, user: None, nobody: false, spare_me: true, counted: true };
+    let none = ClientKill {
+        id: None,
+        address: None,
+        local: None,
+        user: None,
+        nobody: false,
+        spare_me: true,
+        counted: true,
+    };
     if args.len() == 3 {
         let old = ClientKill { address: args.bytes(2), spare_me: false, counted: false, ..none };
         return Ok(ClientCommand::Kill(old).into());

@@ -204,6 +204,8 @@ pub(crate) static DELIFEQ: CommandSpec = write("delifeq", Group::String, &[Fast]
     .args(3, "key value")
     .docs("9.0.0", "Deletes a key if it has this value; answers 1 if it did")
     .key_flags(&[Rm, Delete])
+    // The reply confirms a guess of the value.
+    .flags_by_key(|_, _| &[Rw, Access, Delete])
     .modify(del_if_eq);
 
 fn del_if_eq(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {

@@ -3,7 +3,7 @@
 
 use crate::{
     Command, UserCommand, all_specs,
-    args::{Params, answer, bytes_from, integer_at},
+    args::{Params, answer, bytes_from, integer_at, is},
     command::{constant, row::*, wrong_arity},
     reply::ok,
 };
@@ -48,6 +48,11 @@ pub(crate) static ACL: CommandSpec =
         subcommand("acl|load", Group::Server, ADMIN)
             .docs("6.0.0", "Refused, as by a Redis without an ACL file")
             .parse(|_| Err(WireError::answer(NO_FILE))),
+        subcommand("acl|log", Group::Server, ADMIN)
+            .args(-2, "[count|RESET]")
+            .docs("6.0.0", "Answers the latest refusals and failed logins of this server, or forgets them")
+            .complexity("O(N) for N entries")
+            .parse(parse_log),
         subcommand("acl|save", Group::Server, ADMIN)
             .docs("6.0.0", "Answers OK: every change of a user is stored at once")
             .parse(|_| constant(ok())),
@@ -71,6 +76,16 @@ const NO_FILE: &str = "ERR This Redis instance is not configured to use an ACL f
 
 fn user_name(args: &Args) -> Result<Bytes, WireError> {
     Params::from(args, 2).bytes()
+}
+
+fn parse_log(args: &Args) -> Result<Command, WireError> {
+    let count = match args.get(2) {
+        _ if args.len() > 3 => return Err(wrong_arity("acl|log")),
+        None => 10,
+        Some(word) if is(word, "reset") => return Ok(UserCommand::ResetLog.into()),
+        Some(_) => usize::try_from(integer_at(args, 2)?).unwrap_or(0),
+    };
+    Ok(UserCommand::Log(count).into())
 }
 
 fn parse_genpass(args: &Args) -> Result<Command, WireError> {

@@ -163,7 +163,11 @@ impl User {
         }
         self.check_command(spec)?;
         let inner = args.tail(2);
-        resolve(&inner).map_or(Ok(()), |spec| self.check_resolved(spec, &inner))
+        let Ok(spec) = resolve(&inner) else { return Ok(()) };
+        self.check_resolved(spec, &inner)?;
+        // A retry token replays the stored reply, which may be that of another user's `GETSET`.
+        let mut keys = spec.key_indices(&inner, 0).filter_map(|index| inner.get(index));
+        keys.try_for_each(|key| self.check_key(key, KeyAccess::Read))
     }
 
     fn check_resolved(&self, spec: &CommandSpec, args: &Args) -> Result<(), Denial> {
@@ -271,6 +275,18 @@ impl User {
         words.extend(self.channel_rules());
         words.extend(self.commands.words());
         words.join(&b' ')
+    }
+
+    /// The user's line without passwords, which a script takes along to the server that runs the script.
+    pub fn rights_line(&self) -> Vec<u8> {
+        let without_secrets =
+            User { credentials: Credentials::default(), channels: Patterns::default(), ..self.clone() };
+        [vec![b"user".to_vec(), self.name.to_vec()], without_secrets.stored_rules()].concat().join(&b' ')
+    }
+
+    /// Whether both users accept the same passwords.
+    pub fn has_same_credentials(&self, other: &User) -> bool {
+        self.credentials == other.credentials
     }
 
     /// Reads a line of `ACL LIST`.

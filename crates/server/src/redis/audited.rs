@@ -120,7 +120,10 @@ impl Connection {
         for denial in result.denials() {
             let (command, key) = (text(&denial.command), denial.key.as_deref().map(<[u8]>::to_vec));
             let actor = self.actor(self.session.login.name(), driver.reading.now.mono_ms);
-            driver.shared.audit.record(actor, AuditEvent::Refusal { command, key, context: AuditContext::Lua });
+            driver
+                .shared
+                .audit
+                .record(actor, AuditEvent::Refusal { command, key, context: AuditContext::Lua });
         }
     }
 }
@@ -147,7 +150,12 @@ fn shown_arguments(spec: &CommandSpec, args: &Args) -> Vec<String> {
             // Rules that cannot be parsed are left out: a password without its `>` is among them.
             let rules = Rules::parse(&args.iter().skip(3).collect::<Vec<_>>(), None);
             let rules = rules.map(|rules| rules.to_string()).unwrap_or_default();
-            words.take(1).chain(rules.split_whitespace().map(str::as_bytes)).take(ARGUMENTS).map(text).collect()
+            words
+                .take(1)
+                .chain(rules.split_whitespace().map(str::as_bytes))
+                .take(ARGUMENTS)
+                .map(text)
+                .collect()
         }
         ("config" | "cw.config", "set") => words.step_by(2).take(ARGUMENTS).map(text).collect(),
         // Layouts hold the keys of contexts and digests.

@@ -1,10 +1,7 @@
 //! Logins of Redis connections with a password: `AUTH`, and the option `AUTH` of `HELLO`.
 
-use super::{client_control::describe, handler::Handler};
-use crate::shared::{
-    audit::Actor,
-    logins::{self, LoginRefusal, THROTTLED},
-};
+use super::handler::Handler;
+use crate::shared::logins::{self, LoginRefusal, THROTTLED};
 use clockwise_commands::{Command, ConnectionCommand, Hello};
 use clockwise_policy::{DEFAULT_USER, PasswordHash};
 
@@ -65,10 +62,10 @@ pub(super) fn log_in(handler: &mut Handler<'_>, name: &[u8], password: &[u8]) ->
         (&mut *handler.client, &handler.driver.shared, handler.driver.reading.now.mono_ms);
     let turn = client.login_turn.take().map(|turn| *turn);
     let credentials = (name, &PasswordHash::of(password));
-    let actor = || Actor::redis(name, client.remote, describe(client, now_ms));
+    let actor = || client.actor(name, now_ms);
     match logins::finish(shared, turn, credentials, client.remote.ip(), now_ms, actor) {
-        Ok(_) => {
-            client.session.authenticated = true;
+        Ok(user) => {
+            client.session.login.log_in(user);
             Ok(())
         }
         Err(LoginRefusal::Wrong) => Err(WRONG_PASSWORD),

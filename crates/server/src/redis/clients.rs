@@ -163,11 +163,9 @@ impl Clients {
             self.with(driver, connection, |handler| handler.retry(seq));
         }
         for connection in std::mem::take(&mut self.queues.leaving) {
-            self.with(driver, connection, |handler| {
-                match handler.client.owes_last_reply() {
-                    true => handler.queues.leaving.push(connection),
-                    false => handler.disconnect(),
-                }
+            self.with(driver, connection, |handler| match handler.client.owes_last_reply() {
+                true => handler.queues.leaving.push(connection),
+                false => handler.disconnect(),
             });
         }
         let mut resumed = std::mem::take(&mut self.queues.logins);

@@ -88,8 +88,9 @@ impl Handler<'_> {
                 self.reply(|writer| writer.reply(&reply));
             }
             ServerCommand::SlowLog(command) => {
-                let shared = Arc::clone(&self.driver.shared);
-                self.reply(|writer| shared.admin.slow_log.write(command, writer));
+                let (shared, keys) = (Arc::clone(&self.driver.shared), self.client.session.login.keys());
+                let may_see = |key: Option<&[u8]>| key.map_or(keys.reads_all(), |key| keys.may_read(key));
+                self.reply(|writer| shared.admin.slow_log.write(command, may_see, writer));
             }
             ServerCommand::Users(command) => users::execute(self, command),
             ServerCommand::Config(command) => config::run(self, command),
@@ -102,7 +103,11 @@ impl Handler<'_> {
 
     pub(super) fn admin_command(&mut self, command: AdminCommand) {
         match command {
-            AdminCommand::Status => self.reply_json(&crate::status::status(&self.driver.shared)),
+            AdminCommand::Status => {
+                let mut status = crate::status::status(&self.driver.shared);
+                self.client.session.login.keys().filter_errors(&mut status.metrics.traffic);
+                self.reply_json(&status);
+            }
             AdminCommand::Identify => self.reply_json(&crate::status::identify(&self.driver.shared)),
             AdminCommand::Install { layout } => self.install(layout),
             AdminCommand::Layout(command) => self.change_layout(command),

@@ -5,6 +5,7 @@
 
 use crate::shared::{Shared, policy::PolicyCopy};
 use bytes::Bytes;
+use clockwise_admin::view::Traffic;
 use clockwise_commands::find;
 use clockwise_policy::{KeyAccess, User};
 use clockwise_wire::resp::Args;
@@ -12,6 +13,10 @@ use std::{net::IpAddr, sync::Arc};
 
 /// The name that logs and `CLIENT LIST` show for a login by cluster secret.
 const CLUSTER_SECRET: &[u8] = b"(cluster-secret)";
+
+/// The codes of the server's own errors.
+const SERVER_ERRORS: &str = "APPLIED BADCONTEXT BUSYKEY CLUSTERDOWN DAMAGED DISKFULL ERR EXECABORT MOVED NOAUTH NOPERM NOPROTO \
+                             NOSCRIPT NOTBUSY OVERLOADED READTIMEOUT SIBLINGS TOOLARGE TRYAGAIN UNBLOCKED UNKNOWN WRONGPASS";
 
 /// How a connection got its user.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,8 +74,9 @@ impl Login {
     /// The login of a new connection.
     pub(super) fn new(shared: &Shared, address: IpAddr) -> Login {
         let seen = PolicyState::of(&shared.policy, shared.clock.read().now.mono_ms);
-        let user = Arc::clone(shared.policy.current().users.default_user());
-        let is_open = needs_no_login(shared, &user, address);
+        let policy = shared.policy.current();
+        let user = Arc::clone(policy.users.default_user());
+        let is_open = shared.logins.anonymous(&policy.users, address).is_some();
         let mut login = Login {
             user,
             proof: if is_open { Proof::Implicit } else { Proof::None },
@@ -117,7 +123,7 @@ impl Login {
         }
         let policy = shared.policy.current();
         let user = policy.users.get(self.user.name());
-        let is_open = user.is_some_and(|user| needs_no_login(shared, user, self.address));
+        let is_open = shared.logins.anonymous(&policy.users, self.address).is_some();
         let accepts_again = |user: &User| user.is_enabled() && user.has_same_credentials(&self.user);
         self.proof = match (self.proof, user) {
             (_, None) => Proof::Revoked,
@@ -140,7 +146,7 @@ impl Login {
         (self.may_get, self.may_set) = (may(b"get"), may(b"set"));
         self.is_authenticated = is_authenticated;
         self.is_unrestricted = is_ready && user.is_unrestricted();
-        self.script_rights = (!user.is_unrestricted()).then(|| Arc::new(user.rights_text().into()));
+        self.script_rights = (!user.is_unrestricted()).then(|| Arc::new(user.rights_line().into()));
         self.revision += 1;
     }
 
@@ -188,7 +194,11 @@ impl Login {
         let (Some(name), Some(key)) = (args.get(0), args.get(1)) else { return false };
         match args.len() {
             2 => name.eq_ignore_ascii_case(b"get") && self.may_get(key),
-            3 => name.eq_ignore_ascii_case(b"set") && self.may_set && self.user.may_use_key(key, KeyAccess::Write),
+            3 => {
+                name.eq_ignore_ascii_case(b"set")
+                    && self.may_set
+                    && self.user.may_use_key(key, KeyAccess::Write)
+            }
             _ => false,
         }
     }
@@ -215,17 +225,16 @@ impl Login {
     }
 }
 
-/// Whether a connection from this address is the user `default` without a login.
-fn needs_no_login(shared: &Shared, user: &User, _address: IpAddr) -> bool {
-    let startup = shared.settings.password.as_ref().map(|it| clockwise_policy::PasswordHash::of(it.as_bytes()));
-    user.is_enabled() && user.is_nopass(startup.as_ref())
-}
-
 /// A filter of keys, as clients name them.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyRights(Arc<User>);
 
 impl KeyRights {
+    #[cfg(test)]
+    pub(super) fn all() -> KeyRights {
+        KeyRights(Arc::new(User::unrestricted(b"test")))
+    }
+
     pub(crate) fn may_read(&self, key: &[u8]) -> bool {
         self.0.may_use_key(key, KeyAccess::Read)
     }
@@ -238,8 +247,9 @@ impl KeyRights {
         self.0.may_read_all_keys()
     }
 
-    /// Whether the user may read and write every key.
-    pub(crate) fn writes_all(&self) -> bool {
-        self.0.may_use_all_keys()
+    /// Removes the error codes that scripts have chosen, unless the user may read all keys. The code is the first word of an
+    /// error, and a script may begin its error with its key.
+    pub(super) fn filter_errors(&self, traffic: &mut Traffic) {
+        traffic.errors.retain(|code, _| self.reads_all() || SERVER_ERRORS.split(' ').any(|own| own == code));
     }
 }

@@ -176,7 +176,7 @@ impl Handler<'_> {
 
     /// `INFO`. Its last section needs the number of keys.
     pub(super) fn info(&mut self, sections: &[Bytes]) {
-        match Report::new(self.driver, self.client.port, sections) {
+        match Report::new(self.driver, self.client, sections) {
             report if report.needs_keys => self.count_keys(Some(report)),
             report => self.reply(|writer| writer.verbatim(report.text.as_bytes())),
         }
@@ -252,7 +252,11 @@ impl Handler<'_> {
         let database = (!is_all).then_some(self.client.session.database);
         let scan = KeyScan::new(
             goal,
-            KeySelection { database, pattern: pattern.map(Pattern::new) },
+            KeySelection {
+                database,
+                pattern: pattern.map(Pattern::new),
+                rights: self.client.session.login.keys(),
+            },
             ranges,
             Cursor { part, ..from },
         );

@@ -1,6 +1,11 @@
 //! Parses the input of a connection and executes its commands, until one must wait or it is the turn of other connections.
 
-use super::{access::{self, Clearance, follow_policy}, execute::Step, handler::Handler, transaction::Due};
+use super::{
+    access::{self, Clearance, follow_policy},
+    execute::Step,
+    handler::Handler,
+    transaction::Due,
+};
 use crate::{
     driver::Driver,
     limits::{
@@ -14,7 +19,10 @@ use clockwise_core::{
     key::{self, Database},
     slot::Slot,
 };
-use clockwise_wire::{error::WireError, resp::{Args, RequestParser, peek_keys}};
+use clockwise_wire::{
+    error::WireError,
+    resp::{Args, RequestParser, peek_keys},
+};
 
 /// What the task does next.
 #[allow(clippy::large_enum_variant, reason = "a box would allocate for every command that waits")]
@@ -46,7 +54,8 @@ impl WaitingCommand {
     /// The call and its arguments. After a change of rights only the arguments, so that they are checked and parsed again. But
     /// a transaction that `EXEC` has checked runs to its end.
     fn resume(self, handler: &Handler<'_>) -> (Option<Call>, Option<Args>) {
-        let is_checked = self.revision == handler.client.session.login.revision() || handler.client.due.is_some();
+        let is_checked =
+            self.revision == handler.client.session.login.revision() || handler.client.due.is_some();
         (self.call.filter(|_| is_checked), Some(self.args))
     }
 }
@@ -182,7 +191,8 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
         }
     }
     let (client, shared) = (&*handler.client, &handler.driver.shared);
-    let mut call = Call::parse(args).inspect_err(|error| client.audit_failure(&shared.audit, args, error.text()))?;
+    let mut call =
+        Call::parse(args).inspect_err(|error| client.audit_failure(&shared.audit, args, error.text()))?;
     client.session.enter_database(shared, &mut call)?;
     Ok(call)
 }
@@ -190,7 +200,8 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
 /// Executes a command. The reply of an administration command goes to the audit log too.
 #[inline(always)]
 fn execute(handler: &mut Handler<'_>, call: Call, args: &Args) -> Step {
-    let is_audited = handler.driver.shared.audit.file.is_open() && handler.client.begin_audit(call.spec, args);
+    let is_audited =
+        handler.driver.shared.audit.file.is_open() && handler.client.begin_audit(call.spec, args);
     let step = handler.execute(call);
     if is_audited && !matches!(step, Step::Taken) {
         handler.client.audited.cancel();

@@ -4,7 +4,9 @@
 //! A connection's task that needs input leaves its buffer here and sleeps. Only then is its socket read, so TCP applies backpressure to a
 //! connection that must wait. `GET`s that the shard can answer alone are answered here, without waking the task.
 
-use super::{Clients, access::follow_policy, handler::Handler, pipeline::prefetch_keys, serve::ConnectionTask};
+use super::{
+    Clients, access::follow_policy, handler::Handler, pipeline::prefetch_keys, serve::ConnectionTask,
+};
 use crate::{
     driver::Driver,
     limits::{CLIENT_READ_BYTES, PREFETCH_INPUT_BYTES},

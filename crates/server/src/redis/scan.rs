@@ -12,6 +12,7 @@ use super::{
     connection::{Connection, Session},
     failure::Failure,
     gather::{Gather, GatherKind, KeysLeft, Requests},
+    login::KeyRights,
     look_ahead::{FirstPage, LookAhead},
     resend::may_keep_retrying,
     routing::KeylessCommand,
@@ -71,12 +72,15 @@ pub(super) struct KeySelection {
     /// `None`: all databases.
     pub(super) database: Option<Database>,
     pub(super) pattern: Option<Pattern>,
+    /// A listing has only keys that the user may read, and a flush only keys that the user may write.
+    pub(super) rights: KeyRights,
 }
 
 impl KeySelection {
     /// Whether a listed key is selected. Lists have only the keys of the database.
-    fn has(&self, name: &[u8]) -> bool {
-        self.pattern.as_ref().is_none_or(|pattern| pattern.matches(name))
+    fn has(&self, name: &[u8], deletes: bool) -> bool {
+        let is_allowed = if deletes { self.rights.may_write(name) } else { self.rights.may_read(name) };
+        is_allowed && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(name))
     }
 }
 
@@ -163,7 +167,7 @@ impl KeyScan {
     fn take(&mut self, page: KeyPage, cell: u16) -> Option<Point> {
         self.looked += page.keys.len() as u64;
         for key in page.keys {
-            if self.selection.has(key::name(&key)) {
+            if self.selection.has(key::name(&key), self.is_flush()) {
                 self.bytes += key.len();
                 self.keys.push(key);
             }
@@ -402,7 +406,11 @@ mod tests {
         let from = Cursor { point: first_of(cell).expect("a cell"), part: 0 };
         KeyScan::new(
             goal,
-            KeySelection { database: None, pattern: pattern.map(|it| Pattern::new(it.into())) },
+            KeySelection {
+                database: None,
+                pattern: pattern.map(|it| Pattern::new(it.into())),
+                rights: KeyRights::all(),
+            },
             Vec::new(),
             from,
         )

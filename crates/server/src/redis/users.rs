@@ -1,6 +1,7 @@
 //! The `ACL` commands about users. Reads are answered from this server's copy of the policy; changes edit the policy.
 
 use super::handler::Handler;
+use crate::shared::clock::wall_ms;
 use bytes::Bytes;
 use clockwise_commands::{CommandSpec, UserCommand, find, resolve};
 use clockwise_policy::{PolicyEdit, Rules, Users};
@@ -8,6 +9,7 @@ use clockwise_wire::{
     error::echo,
     resp::{Args, ReplyWriter},
 };
+use std::sync::Arc;
 
 /// Answers the command, or starts its edit.
 pub(super) fn execute(handler: &mut Handler<'_>, command: UserCommand) {
@@ -30,11 +32,21 @@ pub(super) fn execute(handler: &mut Handler<'_>, command: UserCommand) {
             users.iter().for_each(|user| writer.bulk(user.name()));
         }),
         UserCommand::WhoAmI => {
-            let name = users.default_user().name().clone();
+            let name = handler.client.session.login.name().clone();
             handler.reply(|writer| writer.bulk(&name));
         }
         UserCommand::DryRun { name, command } => {
             handler.reply(|writer| dry_run(users, &name, &command, writer))
+        }
+        UserCommand::Log(count) => {
+            let (shared, keys) = (Arc::clone(shared), handler.client.session.login.keys());
+            handler.reply(|writer| {
+                shared.audit.acl_log.write(count, wall_ms(), |key| keys.may_read(key), writer)
+            });
+        }
+        UserCommand::ResetLog => {
+            shared.audit.acl_log.reset();
+            handler.reply(|writer| writer.ok());
         }
         UserCommand::NewPassword { digits } => handler.reply(|writer| new_password(digits, writer)),
     }

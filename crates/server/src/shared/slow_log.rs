@@ -80,7 +80,13 @@ impl SlowLog {
         entries.slow.truncate(self.most.load(Relaxed).min(SLOW_COMMANDS));
     }
 
-    pub(crate) fn write(&self, command: SlowLogCommand, writer: &mut ReplyWriter<'_>) {
+    /// Answers `SLOWLOG`. A key for which `may_see` is false is redacted; it gets `None` for a key that was truncated.
+    pub(crate) fn write(
+        &self,
+        command: SlowLogCommand,
+        may_see: impl Fn(Option<&[u8]>) -> bool,
+        writer: &mut ReplyWriter<'_>,
+    ) {
         let mut entries = self.entries.lock();
         match command {
             SlowLogCommand::Length => writer.integer(entries.slow.len() as i64),
@@ -96,7 +102,10 @@ impl SlowLog {
                     writer.integer(slow.ended_s as i64);
                     writer.integer(i64::try_from(slow.took_us).unwrap_or(i64::MAX));
                     writer.array(slow.arguments.len());
-                    slow.arguments.iter().for_each(|argument| writer.bulk(argument));
+                    for (at, argument) in slow.arguments.iter().enumerate() {
+                        let whole = (argument.len() <= SLOW_ARGUMENT_BYTES).then_some(&argument[..]);
+                        writer.bulk(if at == 0 || may_see(whole) { argument } else { b"(redacted)" });
+                    }
                     writer.bulk(slow.remote.to_string().as_bytes());
                     writer.bulk(&slow.client);
                 }
@@ -126,7 +135,7 @@ mod tests {
         let remote = SocketAddr::from(([127, 0, 0, 1], 5));
         let write = |command| {
             let mut out = Vec::new();
-            log.write(command, &mut ReplyWriter::new(&mut out, Protocol::Resp2));
+            log.write(command, |_| true, &mut ReplyWriter::new(&mut out, Protocol::Resp2));
             String::from_utf8(out).unwrap()
         };
         let ended = |key: &str, took_us| log.note(Metric::Get, key.as_bytes(), took_us, remote, b"me");

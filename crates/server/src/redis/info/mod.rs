@@ -199,20 +199,28 @@ pub(crate) fn human(bytes: u64) -> String {
 
 impl Report {
     /// Writes the `requested` sections.
-    pub(super) fn new(driver: &Driver, port: Port, requested: &[Bytes]) -> Report {
+    pub(super) fn new(
+        driver: &Driver,
+        client: &super::connection::Connection,
+        requested: &[Bytes],
+    ) -> Report {
+        let port = client.port;
         let is = |word: &Bytes, names: &[&str]| names.iter().any(|name| word == name);
         let everything = requested.iter().any(|word| is(word, &["all", "everything"]));
         let default = requested.is_empty() || requested.iter().any(|word| is(word, &["default"]));
         let sections = SECTIONS.into_iter().filter(|(name, is_default)| {
             everything || *is_default && default || requested.iter().any(|word| is(word, &[name]))
         });
-        let metrics = snapshot(&driver.shared);
+        let mut metrics = snapshot(&driver.shared);
         let since = driver.shared.admin.since();
 
         let (mut text, mut keys) = (String::new(), false);
         for (section, _) in sections {
             if !text.is_empty() {
                 text.push_str("\r\n");
+            }
+            if section == "errorstats" {
+                client.session.login.keys().filter_errors(&mut metrics.traffic);
             }
             push_section(&mut text, section, driver, port, (&metrics, &since));
             keys |= section == "keyspace";
