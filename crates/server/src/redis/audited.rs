@@ -20,7 +20,7 @@ const QUERIES: [&str; 16] = [
     "client|no-evict",
     "config|get",
     "cw.change|status",
-    "cw.config|get",
+    "lastsave",
     "cw.config|show",
     "cw.identify",
     "cw.policy",
