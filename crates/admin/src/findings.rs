@@ -107,6 +107,7 @@ fn flaws(view: &StatusView, joins: bool, changes: bool) -> Vec<String> {
     flaws.extend((incomplete > 0).then(|| format!("{incomplete} slots are being filled")));
     flaws.extend(view.metrics.disk_full().then(|| "its disk is full".to_owned()));
     flaws.extend((view.clock.state == "apart").then(|| "no majority of the clocks agrees".to_owned()));
+    flaws.extend(view.tls.iter().flat_map(|tls| tls.problems.clone()));
     let hints = view.hints.iter().filter(|hints| hints.bytes > 0);
     flaws.extend(hints.map(|hints| format!("holds {} bytes of writes for {}", hints.bytes, hints.member)));
     flaws

@@ -321,6 +321,19 @@ pub const HTTP_ASIDE_BYTES: usize = 256 * 1024;
 pub const HTTP_MEMORY_PART: usize = 4;
 /// HTTP connections have this long to finish their last request when the server stops, in milliseconds.
 pub const HTTP_DRAIN_MS: u64 = 1_000;
+
+/// TLS handshakes of Redis clients at a time. Further clients wait.
+pub const TLS_HANDSHAKES: usize = 256;
+/// Longest TLS handshake of a client, in milliseconds. If TLS is required, also the longest silence before it.
+pub const TLS_HANDSHAKE_MS: u64 = 5_000;
+/// A handshake that has taken this long gives up its place if others wait, in milliseconds.
+pub const TLS_HANDSHAKE_GRACE_MS: u64 = 1_000;
+/// How long a client that is refused before its first command has to receive the reason, in milliseconds.
+pub const TLS_LINGER_MS: u64 = 1_000;
+/// Connections at a time that a full server with a certificate keeps to say that it is full. Further ones are closed at once.
+pub const TLS_REFUSALS: usize = 32;
+/// Time between two reads of the files with certificates and cluster secrets, in milliseconds.
+pub const RELOAD_FILES_MS: u64 = 10_000;
 /// Log lines that may wait to be written, in bytes. Further lines are dropped and counted.
 pub const STDERR_BYTES: usize = 1024 * 1024;
 

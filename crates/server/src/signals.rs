@@ -1,4 +1,4 @@
-//! Handles signals: SIGTERM and SIGINT stop the process, SIGHUP stops it only if it belongs to a terminal.
+//! Handles signals: SIGTERM and SIGINT stop the process, SIGHUP stops it or has it read files again.
 
 use std::{
     io, thread,
@@ -11,13 +11,12 @@ use tokio::signal::unix::{SignalKind, signal};
 const DEBOUNCE_MS: u64 = 500;
 
 /// What happens when the terminal is closed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Hangup {
     /// The process ends as with SIGTERM.
     Stops,
-    /// The process goes on, so that a server that was started in a shell with `&` survives its terminal. Some tools
-    /// that rotate log files also send SIGHUP, SIGUSR1 or SIGUSR2, which would end a process without a handler.
-    GoesOn,
+    /// The process calls this to read its certificates and secrets again, and goes on, so that a server that was started in a
+    /// shell with `&` survives its terminal.
+    Reloads(Box<dyn Fn() + Send>),
 }
 
 /// Calls `stop` on SIGTERM and SIGINT from now on, and passes it the number of earlier calls.
@@ -41,12 +40,20 @@ pub fn on_stop(hangup: Hangup, mut stop: impl FnMut(usize) + Send + 'static) -> 
                     _ = first.recv() => Some("SIGUSR1"),
                     _ = second.recv() => Some("SIGUSR2"),
                 };
-                match other {
-                    Some(name) if hangup == Hangup::GoesOn || name != "SIGHUP" => {
+                match (other, &hangup) {
+                    (None, _) | (Some("SIGHUP"), Hangup::Stops) => {}
+                    (Some("SIGHUP"), Hangup::Reloads(reload)) => {
+                        tracing::info!(
+                            "SIGHUP reloads certificates and cluster secrets: SIGTERM stops this server"
+                        );
+                        reload();
+                        continue;
+                    }
+                    // Some tools that rotate log files send these signals, which would end a process without a handler.
+                    (Some(name), _) => {
                         tracing::info!("{name} changes nothing: SIGTERM stops this server");
                         continue;
                     }
-                    _ => {}
                 }
                 if last.is_none_or(|last| last.elapsed() > Duration::from_millis(DEBOUNCE_MS)) {
                     stop(before);

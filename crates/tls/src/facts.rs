@@ -66,8 +66,7 @@ impl CertificateFacts {
             return Err(format!("expired at {}", format_time(self.not_after_s)));
         }
         if now_s < self.not_before_s {
-            let (from, now) = (format_time(self.not_before_s), format_time(now_s));
-            return Err(format!("is not valid before {from}, and this machine's clock says {now}"));
+            return Err(format!("is not valid before {}", format_time(self.not_before_s)));
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ mod metrics;
 mod scale;
 mod settings;
 mod status;
+mod tls;
 
 pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
 pub(crate) use identity::Mismatch;
@@ -19,6 +20,7 @@ pub use metrics::{
 pub use scale::{ScaleEvent, ScaleLoad, ScaleView};
 pub use settings::{SettingSource, SettingView};
 pub use status::{ClockView, GossipView, HealthView, HintsView, LoadView, MemberView, StatusView, WaitView};
+pub use tls::TlsView;
 
 /// The refusal of `CW.BACKUP` while another backup uses the server's snapshot.
 pub const BACKUP_UNDER_WAY: &str = "a backup is being made already: wait until it is done";

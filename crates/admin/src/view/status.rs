@@ -43,6 +43,9 @@ pub struct StatusView {
     /// Members for which the garbage collection of deletes waits.
     #[serde(default)]
     pub collection_waits: Vec<WaitView>,
+    /// TLS for clients; `null` without a certificate.
+    #[serde(default)]
+    pub tls: Option<super::TlsView>,
     /// All metrics.
     pub metrics: MetricsSnapshot,
 }

@@ -82,7 +82,11 @@ impl Start {
         let started: Arc<OnceLock<ServerHandle>> = Arc::default();
         let stop_requested = Arc::new(AtomicBool::new(false));
         let (to_stop, request_stop) = (Arc::clone(&started), Arc::clone(&stop_requested));
-        signals::on_stop(Hangup::GoesOn, move |before| {
+        let to_reload = Arc::clone(&started);
+        let hangup = Hangup::Reloads(Box::new(move || {
+            to_reload.get().into_iter().for_each(ServerHandle::reload_files)
+        }));
+        signals::on_stop(hangup, move |before| {
             if before > 0 {
                 tracing::warn!("stopping at once, without order: asked twice");
                 stderr::flush();
@@ -95,7 +99,7 @@ impl Start {
             }
         })?;
         // Loading the data may take long. HTTP answers meanwhile, so that liveness checks succeed.
-        let listener = HttpListener::open(http, Arc::clone(&started) as Arc<dyn Served>)?;
+        let listener = HttpListener::open_with(&settings, http, Arc::clone(&started) as Arc<dyn Served>)?;
         let handle = Server::start_on(listeners, settings.clone(), folder)?;
         let handle = started.get_or_init(|| handle).clone();
         autoscale::start(&settings, handle.clone())?;

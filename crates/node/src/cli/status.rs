@@ -129,7 +129,21 @@ fn collapse_equal_columns(rows: &mut [Vec<String>]) -> String {
 
 /// Lines about a server, each with a line break in front; the first argument is its name.
 type Remark = fn(&str, &StatusView) -> String;
-const REMARKS: [Remark; 6] = [health, disk, clock, anti_entropy, hints, gc];
+const REMARKS: [Remark; 7] = [health, disk, clock, anti_entropy, hints, gc, certificate];
+
+/// The certificate that a server shows to clients.
+fn certificate(name: &str, view: &StatusView) -> String {
+    let Some(tls) = &view.tls else { return String::new() };
+    let mut text = format!("\n{name}: TLS certificate {} expires {}", tls.serial, tls.expires);
+    if !tls.required {
+        text += &format!("; TLS is optional, and {} connected clients do not use it", tls.plain_clients);
+    }
+    if !tls.covers_advertised_host {
+        text += "; it does not cover the advertised host";
+    }
+    text.extend(tls.problems.iter().map(|why| format!("\n{name}: {why}")));
+    text
+}
 
 /// Why requests through a server fail.
 fn health(name: &str, view: &StatusView) -> String {

@@ -47,6 +47,7 @@ mod settings;
 mod slow;
 mod strangers;
 mod surroundings;
+mod tls;
 mod ttl;
 mod tutorial;
 mod typing;

@@ -72,9 +72,10 @@ fn a_closed_terminal_and_a_program_with_more_rights_change_nothing() {
     cluster.start_with(after("export CLOCKWISE_BEGUN_ANEW=$$", Path::new("sh")), 0, &[]);
     cluster.wait_until_it_answers(0);
     assert!(cluster.log(0).contains("AmbientCapabilities"), "{}", cluster.log(0));
-    for signal in ["-HUP", "-USR1", "-USR2"] {
+    for (signal, effect) in [("-HUP", "reloads"), ("-USR1", "changes nothing"), ("-USR2", "changes nothing")]
+    {
         cluster.process(0).signal(signal);
-        let name = format!("SIG{} changes nothing", &signal[1..]);
+        let name = format!("SIG{} {effect}", &signal[1..]);
         eventually(&name, Duration::from_secs(5), || cluster.log(0).contains(&name));
     }
     // Some supervisors signal a process and then its group. That counts as one signal, and the stop is clean.

@@ -6,10 +6,11 @@ use super::{
     idle::HeadTimer,
     readers::{ClientProgress, Responses},
     stall::StallLimit,
+    tls::{Negotiated, Security, negotiate},
 };
 use crate::{
     limits::{HTTP_HEAD_BYTES, HTTP_HEAD_MS, HTTP_IDLE_MS},
-    shared::ResourceGuard,
+    shared::{ClientTls, ResourceGuard},
     sync::Mutex,
 };
 use axum::{Router, extract::Request};
@@ -22,6 +23,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
+    io::{AsyncRead, AsyncWrite},
     net::TcpStream,
     sync::{OwnedSemaphorePermit, watch},
 };
@@ -63,11 +65,13 @@ impl ConnectionState {
 /// connection was closed because its client did not read, or too slowly.
 pub(super) async fn serve(
     stream: TcpStream,
+    tls: Option<Arc<ClientTls>>,
     place: OwnedSemaphorePermit,
     router: Router,
     responses: Arc<Responses>,
     mut stopped: watch::Receiver<bool>,
 ) -> bool {
+    let places = Arc::clone(place.semaphore());
     let counts = Mutex::new(Counts::Place { _place: place });
     let reader = Arc::new(ClientProgress::default());
     let state = Arc::new(ConnectionState {
@@ -76,11 +80,43 @@ pub(super) async fn serve(
         reader: Arc::clone(&reader),
         responses,
     });
-    let idler = Arc::clone(&state);
+    let Some(tls) = tls else {
+        return serve_requests(StallLimit::new(stream, reader), state, None, router, stopped).await;
+    };
+    // On the heap, so that a connection without TLS does not carry the state of a handshake.
+    let negotiated = Box::pin(negotiate(stream, reader, tls, || places.available_permits() == 0));
+    let (stream, security) = tokio::select! {
+        negotiated = negotiated => match negotiated {
+            Ok((stream, security)) => (stream, Some(Arc::new(security))),
+            Err(_) => return false,
+        },
+        _ = stopped.changed() => return false,
+    };
+    match stream {
+        Negotiated::Plain(stream) => serve_requests(stream, state, security, router, stopped).await,
+        Negotiated::Encrypted(stream) => serve_requests(stream, state, security, router, stopped).await,
+    }
+}
+
+/// The rest of [`serve`], after the handshake if there is one.
+async fn serve_requests(
+    stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+    state: Arc<ConnectionState>,
+    security: Option<Arc<Security>>,
+    router: Router,
+    mut stopped: watch::Receiver<bool>,
+) -> bool {
+    let (reader, idler) = (Arc::clone(&state.reader), Arc::clone(&state));
     let idle = move || idler.is_client().then_some(Duration::from_millis(HTTP_IDLE_MS));
     let routes = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&state));
+        if let Some(security) = &security {
+            request.extensions_mut().insert(Arc::clone(security));
+            if let Some(name) = &security.name {
+                request.extensions_mut().insert(name.clone());
+            }
+        }
         hyper::service::Service::call(&routes, request)
     });
     let connection = http1::Builder::new()
@@ -89,7 +125,7 @@ pub(super) async fn serve(
         .half_close(true)
         .header_read_timeout(Duration::from_millis(HTTP_HEAD_MS))
         .max_buf_size(HTTP_HEAD_BYTES)
-        .serve_connection(TokioIo::new(StallLimit::new(stream, Arc::clone(&reader))), service);
+        .serve_connection(TokioIo::new(stream), service);
     let mut connection = pin!(connection);
     let ended = tokio::select! {
         ended = &mut connection => ended,

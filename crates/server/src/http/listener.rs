@@ -3,7 +3,8 @@
 use super::{Served, connection, readers::Responses, routes};
 use crate::{
     limits::{ACCEPT_PAUSE_MS, HTTP_CONNECTIONS, HTTP_DRAIN_MS},
-    shared::{Files, Refused},
+    settings::Settings,
+    shared::{ClientTls, Files, Refused},
     sockets,
 };
 use std::{io, net::TcpListener, sync::Arc, thread, time::Duration};
@@ -22,6 +23,23 @@ pub struct HttpListener {
 impl HttpListener {
     /// Serves on a socket that is bound already.
     pub fn open(listener: TcpListener, served: Arc<dyn Served>) -> io::Result<HttpListener> {
+        HttpListener::start(listener, served, None)
+    }
+
+    /// The same for a server that has yet to read its data. Until then connections get the certificate of the settings.
+    pub fn open_with(
+        settings: &Settings,
+        listener: TcpListener,
+        served: Arc<dyn Served>,
+    ) -> io::Result<HttpListener> {
+        HttpListener::start(listener, served, ClientTls::new(settings))
+    }
+
+    fn start(
+        listener: TcpListener,
+        served: Arc<dyn Served>,
+        first_tls: Option<Arc<ClientTls>>,
+    ) -> io::Result<HttpListener> {
         listener.set_nonblocking(true)?;
         // One blocking thread builds large responses.
         let runtime =
@@ -30,7 +48,7 @@ impl HttpListener {
         let thread = thread::Builder::new().name("http".to_owned()).spawn(move || {
             runtime.block_on(async {
                 match tokio::net::TcpListener::from_std(listener) {
-                    Ok(listener) => accept(listener, served, stopped).await,
+                    Ok(listener) => accept(listener, served, first_tls, stopped).await,
                     Err(error) => tracing::error!(%error, "the HTTP socket cannot be used"),
                 }
             });
@@ -51,6 +69,7 @@ impl HttpListener {
 async fn accept(
     listener: tokio::net::TcpListener,
     served: Arc<dyn Served>,
+    first_tls: Option<Arc<ClientTls>>,
     mut stopped: watch::Receiver<bool>,
 ) {
     let files = Files::now();
@@ -78,7 +97,9 @@ async fn accept(
             }
         };
         let (open, served) = (open.clone(), Arc::clone(&served));
-        let ended = connection::serve(stream, place, router.clone(), Arc::clone(&responses), stopped.clone());
+        let tls = served.client_tls().or_else(|| first_tls.clone());
+        let ended =
+            connection::serve(stream, tls, place, router.clone(), Arc::clone(&responses), stopped.clone());
         tokio::spawn(async move {
             if ended.await {
                 served.count_slow_client();

@@ -12,7 +12,7 @@ use crate::{
 };
 use clockwise_admin::view::{
     AuditCounts, ChangeView, ClockView, GossipView, HintsView, HistogramSnapshot, MetricGroup,
-    MetricsSnapshot, Numbers, ScaleLoad, ScaleView, StatusView, WaitView,
+    MetricsSnapshot, Numbers, ScaleLoad, ScaleView, StatusView, TlsView, WaitView,
 };
 use std::path::Path;
 
@@ -29,6 +29,7 @@ pub(crate) fn families(
     families.extend(health(status, change));
     families.push(Family::one("last_backup_timestamp", backup_help, backup).in_unit("seconds"));
     families.extend(members(status));
+    families.extend(status.tls.iter().flat_map(tls));
     families.extend(autoscale(scaling));
     families.extend(process_families(status.uptime_ms));
     families
@@ -124,6 +125,24 @@ fn audit(counts: &AuditCounts) -> [Family; 2] {
         ),
         Family::new("audit_lost_lines", "Events that the audit log lacks", by("event", lost)),
     ]
+}
+
+fn tls(view: &TlsView) -> Vec<Family> {
+    let expiry = Sample::new([("serial", &view.serial)], Value::Gauge(view.expires_s as f64));
+    let expiry = Family::new(
+        "tls_certificate_expiry_timestamp",
+        "When the certificate in use expires, since 1970",
+        [expiry],
+    );
+    let mut families = Vec::from(singles! {
+        gauge "tls_problems" view.problems.len() as u64, "TLS files that cannot be used, plus 1 if the certificate in use has expired";
+        counter "tls_handshakes" view.handshakes, "TLS handshakes of clients that succeeded";
+        counter "tls_failed_handshakes" view.failed_handshakes, "TLS handshakes of clients that failed or took too long";
+        gauge "tls_plain_clients" view.plain_clients, "Connected clients without TLS";
+        counter "tls_plain_connections" view.plain_connections, "Connections of clients without TLS, served or refused";
+    });
+    families.push(expiry.in_unit("seconds"));
+    families
 }
 
 fn labelled(

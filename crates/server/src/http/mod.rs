@@ -16,15 +16,17 @@ mod plain_text;
 mod readers;
 mod routes;
 mod stall;
+mod tls;
 
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use crate::shared::ResourceGuard;
+pub use crate::shared::{ClientTls, ResourceGuard};
 pub use error::ErrorBody;
 pub use exposition::{Family, Sample, Value};
 pub use listener::HttpListener;
 pub(crate) use metrics::families;
+pub(crate) use tls::CertificateName;
 
 use crate::settings::Settings;
 pub use crate::shared::RequestDefaults;
@@ -60,6 +62,10 @@ pub trait Served: Send + Sync + 'static {
     fn families(&self) -> Vec<Family>;
     /// Counts a client that was disconnected because it did not read its answer, or too slowly.
     fn count_slow_client(&self);
+    /// The certificates in use. `None` without TLS, and before the server has read its data.
+    fn client_tls(&self) -> Option<Arc<ClientTls>> {
+        None
+    }
     /// The service for requests for keys. The error says why it is not available yet.
     fn keys(&self) -> Result<&dyn KeyService, String>;
 }

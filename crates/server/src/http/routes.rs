@@ -1,6 +1,6 @@
 //! The routes of the HTTP listener.
 
-use super::{Check, ErrorBody, Served, exposition, keys, plain_text};
+use super::{Check, ErrorBody, Served, exposition, keys, plain_text, tls};
 use axum::{
     Router,
     extract::{Request, State},
@@ -27,12 +27,15 @@ pub(super) fn router(served: Backend) -> Router {
         .with_state(served)
 }
 
-/// Middleware for all paths: refuses unsupported transfer codings, and sets `nosniff`.
+/// Middleware for all paths: refuses requests that lack TLS and unsupported transfer codings, and sets `nosniff`.
 async fn every_request(request: Request, next: Next) -> Response {
     // Only `chunked` is decoded. A value in another coding would be stored as it came.
     let mut codings = request.headers().get_all(header::TRANSFER_ENCODING).iter();
     let is_chunked = |coding: &HeaderValue| coding.as_bytes().trim_ascii().eq_ignore_ascii_case(b"chunked");
-    let mut response = if codings.next().is_none_or(is_chunked) && codings.next().is_none() {
+    let mut response = if let Some(refusal) = tls::refusal(&request) {
+        keys::discard(request);
+        refusal
+    } else if codings.next().is_none_or(is_chunked) && codings.next().is_none() {
         next.run(request).await
     } else {
         keys::discard(request);

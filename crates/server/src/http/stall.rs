@@ -53,6 +53,10 @@ impl AsyncRead for StallLimit {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         self.reader.sent(buffer.filled().len() - before);
+        if read.is_pending() {
+            // rustls decrypts inside this buffer, and no value that is deleted later may stay there.
+            buffer.initialized_mut()[before..].fill(0);
+        }
         read
     }
 }

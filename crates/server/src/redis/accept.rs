@@ -1,10 +1,11 @@
-//! Accepts clients on shard 0 and spreads them evenly over the shards.
+//! Accepts clients on shard 0 and spreads them evenly over the shards. A server with a certificate has
+//! [`tls_accept`](super::tls_accept) instead.
 
 use super::{Clients, ClientsRef, connection::Connection, welcome};
 use crate::{
     driver::Driver,
     limits::{ACCEPT_PAUSE_MS, UNAUTHENTICATED_KEEP_MS},
-    shared::{Port, Refused, ShardMessage},
+    shared::{Port, Refused, ShardMessage, Shared},
     sockets,
     transport::Transport,
 };
@@ -14,26 +15,13 @@ use std::{
 };
 use tokio::{net::TcpListener, time::sleep};
 
-const TOO_MANY: &str = "ERR max number of clients reached";
+pub(super) const TOO_MANY: &str = "ERR max number of clients reached";
 
 /// Accepts until the thread ends.
 pub(crate) async fn accept(shard: ClientsRef, listener: TcpListener, port: Port) {
     let shared = Arc::clone(&shard.driver.borrow().shared);
     let mut next_shard = usize::from(port == Port::Plain);
-    loop {
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                shared.files.refused(Refused::Client, &error);
-                sleep(Duration::from_millis(ACCEPT_PAUSE_MS)).await;
-                continue;
-            }
-        };
-        if shared.lifecycle.stopping() {
-            return;
-        }
-        // This fails only if the client has already disconnected.
-        let Ok(transport) = sockets::prepare(&stream).map(|()| Transport::new(stream)) else { continue };
+    while let Some(transport) = next_connection(&shared, &listener).await {
         if !shared.admit_client(transport.file_number()) {
             // The text is the one that Redis sends.
             transport.write_and_finish(format!("-{TOO_MANY}\r\n").as_bytes());
@@ -48,6 +36,22 @@ pub(crate) async fn accept(shard: ClientsRef, listener: TcpListener, port: Port)
             welcome(&shard, socket, port);
         } else {
             shared.mailboxes[next_shard].post(ShardMessage::Client(socket, port));
+        }
+    }
+}
+
+/// Waits for a connection. `None` if the server stops.
+pub(super) async fn next_connection(shared: &Shared, listener: &TcpListener) -> Option<Transport> {
+    loop {
+        match listener.accept().await {
+            Ok(_) if shared.lifecycle.stopping() => return None,
+            // This fails only if the client has already disconnected.
+            Ok((stream, _)) if sockets::prepare(&stream).is_err() => {}
+            Ok((stream, _)) => return Some(Transport::new(stream)),
+            Err(error) => {
+                shared.files.refused(Refused::Client, &error);
+                sleep(Duration::from_millis(ACCEPT_PAUSE_MS)).await;
+            }
         }
     }
 }

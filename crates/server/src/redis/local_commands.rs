@@ -51,6 +51,10 @@ impl Handler<'_> {
             }
             ConnectionCommand::Reset => {
                 self.client.session = Session::new(&self.driver.shared, self.client.remote);
+                self.client
+                    .session
+                    .login
+                    .log_in_by_certificate(&self.driver.shared, self.client.output.transport());
                 self.reply(|writer| writer.simple("RESET"));
             }
             ConnectionCommand::Select(database) => {

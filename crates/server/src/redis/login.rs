@@ -3,7 +3,10 @@
 //! A connection compares its login with the policy once before it works on input that it has read. So every command that was
 //! sent after an edit was answered meets the new rights, and a command of a user with all rights costs one branch.
 
-use crate::shared::{Shared, policy::PolicyCopy};
+use crate::{
+    shared::{Shared, policy::PolicyCopy},
+    transport::Transport,
+};
 use bytes::Bytes;
 use clockwise_admin::view::Traffic;
 use clockwise_commands::find;
@@ -53,6 +56,8 @@ pub(crate) struct Login {
     user: Arc<User>,
     proof: Proof,
     address: IpAddr,
+    /// The name in the client's certificate, while an outdated policy lacks such a user.
+    certificate_name: Option<Box<str>>,
     /// The policy from which `user` was taken.
     seen: PolicyState,
     /// The login was judged by a policy that may have been outdated. The current policy must confirm it.
@@ -81,6 +86,7 @@ impl Login {
             user,
             proof: if is_open { Proof::Implicit } else { Proof::None },
             address,
+            certificate_name: None,
             seen,
             is_provisional: !seen.is_current,
             revision: 0,
@@ -102,6 +108,23 @@ impl Login {
         self.derive(true);
     }
 
+    /// Logs a new connection in as the user that its TLS certificate names, if there is such a user.
+    pub(super) fn log_in_by_certificate(&mut self, shared: &Shared, transport: &Transport) {
+        let name = shared.tls.as_ref().and_then(|tls| tls.user_name(|| transport.remote_certificate()));
+        self.certificate_name = name.map(String::into_boxed_str);
+        self.try_certificate(shared);
+    }
+
+    fn try_certificate(&mut self, shared: &Shared) {
+        let name =
+            self.certificate_name.take().filter(|_| matches!(self.proof, Proof::None | Proof::Implicit));
+        let Some(name) = name else { return };
+        match shared.logins.by_certificate(&shared.policy.current().users, name.as_bytes()) {
+            Some(user) => self.log_in(user),
+            None => self.certificate_name = Some(name).filter(|_| !self.seen.is_current),
+        }
+    }
+
     /// Gives all rights to a connection that has proven the cluster secret.
     pub(crate) fn log_in_with_secret(&mut self) {
         (self.user, self.proof) = (Arc::new(User::unrestricted(CLUSTER_SECRET)), Proof::ClusterSecret);
@@ -121,6 +144,7 @@ impl Login {
         if matches!(self.proof, Proof::ClusterSecret | Proof::Revoked) {
             return true;
         }
+        self.try_certificate(shared);
         let policy = shared.policy.current();
         let user = policy.users.get(self.user.name());
         let is_open = shared.logins.anonymous(&policy.users, self.address).is_some();

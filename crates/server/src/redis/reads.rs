@@ -180,7 +180,11 @@ impl Clients {
 impl Reader {
     /// Answers the `GET`s at the front of a short input. True if nothing is left for the connection's task.
     fn answer_gets(&mut self, handler: &mut Handler<'_>) -> bool {
-        let Some(Ok(bytes @ 1..)) = self.input.result else { return false };
+        let Some(Ok(bytes @ 1..)) = self.input.result else {
+            // A part of a TLS record may have arrived.
+            handler.client.account(&handler.driver.shared.client_memory);
+            return false;
+        };
         handler.driver.metrics.client_bytes_in.add(bytes as u64);
         // Long input is left to the task, which adapts the size of reads and yields to other connections.
         if !self.request.at_command_start || self.prefetched == 0 || self.request.space > CLIENT_READ_BYTES {

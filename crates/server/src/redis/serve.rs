@@ -16,8 +16,8 @@ use crate::{
         DRAIN_MS, INPUT_LARGE_BYTES, INPUT_POLL_MS, LINGER_MS, READ_AHEAD_AFTER_MS, SLOW_WRITES_MS,
         SLOWED_MS, UNAUTHENTICATED_COMMANDS, UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
     },
-    shared::{ConnectionId, Port},
-    transport::Detached,
+    shared::{ClientTls, ConnectionId, PlainClient, Port},
+    transport::{Detached, TLS_FIRST_BYTE},
 };
 use clockwise_wire::resp::RequestParser;
 use std::{
@@ -31,6 +31,13 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+const NO_TLS: &str = "ERR this port does not speak TLS: the server has no --tls-cert-file";
+
+/// Whether a client has begun a TLS handshake in place of a command. The parser would wait for the end of the line.
+fn is_tls_handshake(parser: &RequestParser, input: &[u8]) -> bool {
+    parser.is_between_commands() && input.starts_with(&[TLS_FIRST_BYTE, 3])
+}
+
 /// Adds an accepted connection to this shard.
 pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
     let (driver, mut clients) = (shard.driver.borrow(), shard.borrow_mut());
@@ -43,18 +50,16 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
         return;
     };
 
+    let plain_client =
+        shared.tls.as_ref().filter(|_| !transport.is_encrypted()).map(ClientTls::count_plain_client);
     let input = ClientInput::new(transport.clone());
-    let client = Connection::new(
-        shared.clients.next_id(),
-        port,
-        remote,
-        transport,
-        Session::new(shared, remote),
-        shared.map_number(),
-    );
+    let mut session = Session::new(shared, remote);
+    session.login.log_in_by_certificate(shared, &transport);
+    let client =
+        Connection::new(shared.clients.next_id(), port, remote, transport, session, shared.map_number());
     let connection = clients.connections.insert(client);
     driver.metrics.clients.set(clients.connections.len() as u64);
-    spawn_local(ConnectionTask { shard: shard.clone(), connection }.serve(input));
+    spawn_local(ConnectionTask { shard: shard.clone(), connection }.serve(input, plain_client));
 }
 
 /// The task of one connection. The connection exists until the task removes it.
@@ -83,7 +88,7 @@ impl ConnectionTask {
         self.with(|handler| handler.client.note_input(&handler.driver.shared.client_memory, bytes));
     }
 
-    async fn serve(self, mut input: ClientInput) {
+    async fn serve(self, mut input: ClientInput, _plain_client: Option<PlainClient>) {
         self.execute_all(&mut input).await;
         input.forget();
         self.note_input(0);
@@ -139,6 +144,9 @@ impl ConnectionTask {
                         self.wait_for_memory(input.waiting()).await;
                     }
                     let at_command_start = parser.is_between_commands() && input.buffer.is_empty();
+                    if !at_command_start && is_tls_handshake(&parser, &input.buffer) {
+                        return self.with(|handler| handler.close_with_error(NO_TLS));
+                    }
                     let Ok(Some(arrived)) = input.next(self, turn.read_bytes, at_command_start).await else {
                         return;
                     };

@@ -18,7 +18,7 @@ use clockwise_core::{
     request::{Outcome, Rejected, Request},
     scale::View,
 };
-use std::{sync::Arc, time::Duration};
+use std::{sync::Arc, thread::Thread, time::Duration};
 use tokio::sync::oneshot;
 
 /// Longest wait for a layout to become durable.
@@ -29,11 +29,17 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct ServerHandle {
     pub(super) shared: Arc<Shared>,
     pub(super) http_memory: HttpMemory,
+    reload: Thread,
 }
 
 impl ServerHandle {
-    pub(super) fn new(shared: Arc<Shared>) -> ServerHandle {
-        ServerHandle { http_memory: HttpMemory::new(shared.settings.client_memory_bytes), shared }
+    pub(super) fn new(shared: Arc<Shared>, reload: Thread) -> ServerHandle {
+        ServerHandle { http_memory: HttpMemory::new(shared.settings.client_memory_bytes), shared, reload }
+    }
+
+    /// Has the files of certificates and cluster secrets read again at once. Does not wait for that.
+    pub fn reload_files(&self) {
+        self.reload.unpark();
     }
 
     /// How this server sees itself and the cluster.

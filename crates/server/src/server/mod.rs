@@ -9,6 +9,7 @@
 //! | `supervisor` | the order in which all of them end (`start`) |
 
 mod handle;
+mod reload;
 mod served;
 mod start;
 

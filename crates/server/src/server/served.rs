@@ -5,7 +5,7 @@ use crate::{
     http::{self, BoxFuture, Check, Family, KeyService, Served},
     limits::{HTTP_MEMORY_PART, UNCOUNTED_BYTES},
     settings::Settings,
-    shared::{ResourceGuard, Shared, scaling},
+    shared::{ClientTls, ResourceGuard, Shared, scaling},
     status::{change, health, status},
 };
 use clockwise_core::{
@@ -48,6 +48,10 @@ impl Served for OnceLock<ServerHandle> {
         if let Some(server) = self.get() {
             server.shared.metrics.http_slow_clients.fetch_add(1, Relaxed);
         }
+    }
+
+    fn client_tls(&self) -> Option<Arc<ClientTls>> {
+        self.get()?.shared.tls.clone()
     }
 
     fn keys(&self) -> Result<&dyn KeyService, String> {

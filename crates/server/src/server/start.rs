@@ -1,6 +1,6 @@
 //! Starts a server: binds the sockets, recovers the data, starts the threads. Also stops them in order.
 
-use super::ServerHandle;
+use super::{ServerHandle, reload::start_reload_thread};
 use crate::{
     control::start_control_thread,
     disk::{start_job_threads, start_log_thread, sync_and_rest},
@@ -115,12 +115,14 @@ impl Server {
         crate::shared::run_time::refresh(&shared);
         let threads =
             start_threads(&shared, opened, folder, listeners, steps).map_err(StartError::Machine)?;
+        shared.tls.iter().for_each(|tls| tls.log_certificate());
+        let reload = start_reload_thread(&shared).map_err(StartError::Machine)?;
         let supervisor = Arc::clone(&shared);
         thread::Builder::new()
             .name("supervisor".to_owned())
             .spawn(move || supervise(&supervisor, threads))
             .map_err(StartError::Machine)?;
-        Ok(ServerHandle::new(shared))
+        Ok(ServerHandle::new(shared, reload))
     }
 }
 

@@ -76,6 +76,7 @@ pub(super) fn check(mut settings: Settings) -> Result<Checked, SettingsError> {
     if own.autoscale_max.is_some() || s.autoscale_command.is_some() {
         within("autoscale-timeout-ms", s.autoscale_timeout_ms, 1_000..=86_400_000)?;
     }
+    s.client_tls = super::tls::client_tls(s)?;
     safety(s)?;
     Ok(Checked { settings, log, warnings })
 }
@@ -150,6 +151,7 @@ fn warnings(settings: &Settings) -> Vec<String> {
         ("cluster-secret-file", &settings.cluster_secret_file),
         ("cluster-secret-extra-file", &settings.cluster_secret_extra_file),
         ("password-file", &settings.password_file),
+        ("tls-key-file", &settings.tls_key_file),
     ];
     let open = files.into_iter().filter_map(|(name, file)| {
         let mode = std::fs::metadata(file.as_ref()?).ok()?.permissions().mode();

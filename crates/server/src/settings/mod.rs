@@ -18,6 +18,7 @@ pub(crate) mod run_time;
 mod size;
 mod syntax;
 mod text;
+mod tls;
 mod words;
 
 #[cfg(test)]
@@ -32,6 +33,7 @@ pub(crate) use machine::{memory_bytes as machine_memory_bytes, millicores as mac
 pub use run_time::standard_name;
 pub use size::ByteSize;
 pub use text::read_text;
+pub use tls::{AuthClients, CertificateField, TlsMode, TlsSettings};
 pub(crate) use words::need_text;
 pub use words::{
     DurabilityName, LogFormat, PeerEncryption, compression_text, durability_text, parse_compression,
@@ -214,6 +216,25 @@ settings! {
         client_memory_bytes as "client_memory": usize = CLIENT_MEMORY_BYTES => Size<usize>, "SIZE", "CLOCKWISE_CLIENT_MEMORY";
     }
 
+    heading("TLS for clients") {
+        /// PEM file with the server's certificate and its chain. The cluster, plain and HTTP ports then speak TLS. The files
+        /// are read again every 10 seconds and on SIGHUP
+        tls_cert_file: Option<PathBuf> = None => PathBuf, "FILE", "CLOCKWISE_TLS_CERT_FILE";
+        /// PEM file with the private key of the certificate, without a passphrase
+        tls_key_file: Option<PathBuf> = None => PathBuf, "FILE", "CLOCKWISE_TLS_KEY_FILE";
+        /// PEM file with the authorities that issue the certificates of clients
+        tls_ca_cert_file: Option<PathBuf> = None => PathBuf, "FILE", "CLOCKWISE_TLS_CA_CERT_FILE";
+        /// Whether clients must show a certificate [default: yes with --tls-ca-cert-file, else no]
+        #[arg(ignore_case = true)]
+        tls_auth_clients: Option<AuthClients> = None => AuthClients, "WHETHER", "CLOCKWISE_TLS_AUTH_CLIENTS";
+        /// The part of a client's certificate that names the user whom it logs in [default: off]
+        #[arg(ignore_case = true)]
+        tls_auth_clients_user: CertificateField = CertificateField::Off => CertificateField, "FIELD", "CLOCKWISE_TLS_AUTH_CLIENTS_USER";
+        /// Whether clients must use TLS [default: required with a certificate]
+        #[arg(ignore_case = true)]
+        tls: Option<TlsMode> = None => TlsMode, "MODE", "CLOCKWISE_TLS";
+    }
+
     heading("Performance") {
         /// Reads and writes many sockets in one system call, where the system allows io_uring [default: true]
         #[arg(action = ArgAction::Set)]
@@ -349,6 +370,9 @@ settings! {
         /// Delay what arrives from servers in other data centres by this many milliseconds. For `dev` and tests, not in the file
         #[arg(long, value_name = "TIME", value_parser = parse_ms, hide = true)]
         delay_ms: u64 = 0;
+        /// The flag of Redis, which is refused with an explanation
+        #[arg(long, value_name = "PORT", hide = true)]
+        tls_port: Option<String> = None;
 
         // `check` derives the following fields from the settings above.
         /// Where the server listens: from `host`, `port` and the four `listen_` settings.
@@ -360,6 +384,9 @@ settings! {
         /// The cluster secret at the start, from its text or its file; may be empty while everything is on loopback.
         #[arg(skip)]
         cluster_secret: Vec<u8> = Vec::new();
+        /// TLS for clients, from the settings that begin with `tls`.
+        #[arg(skip)]
+        client_tls: Option<TlsSettings> = None;
         /// `memory` or its default. [`Options::with_memory`] divides it.
         #[arg(skip)]
         memory_bytes: usize = 320 << 20;

@@ -2,8 +2,8 @@
 //! have quotes.
 
 use super::{
-    ByteSize, DurabilityName, LogFormat, PeerEncryption, parse_compression, parse_level, parse_ms,
-    run_time::Value, words::RmwName,
+    AuthClients, ByteSize, CertificateField, DurabilityName, LogFormat, PeerEncryption, TlsMode,
+    parse_compression, parse_level, parse_ms, run_time::Value, words::RmwName,
 };
 use clap::{
     ValueEnum,
@@ -91,6 +91,9 @@ syntaxes! {
     Durability => DurabilityName: value_parser!(DurabilityName).map(Durability::from), scalar(parse_word);
     Rmw => RmwName: value_parser!(RmwName).map(Rmw::from), scalar(parse_word);
     PeerEncryption => PeerEncryption: value_parser!(PeerEncryption), scalar(parse_word);
+    TlsMode => TlsMode: value_parser!(TlsMode), scalar(parse_word);
+    AuthClients => AuthClients: value_parser!(AuthClients), scalar(parse_word);
+    CertificateField => CertificateField: value_parser!(CertificateField), scalar(parse_word);
     LogFormat => LogFormat: value_parser!(LogFormat), scalar(parse_word);
 }
 

@@ -32,7 +32,12 @@ impl Listeners {
         if let Some(listener) = asynchronous(self.peer) {
             spawn_local(peer::accept(Arc::clone(&shared), listener));
         }
-        for (listener, port) in [(self.cluster, Port::Cluster), (self.plain, Port::Plain)] {
+        let for_clients = [(self.cluster, Port::Cluster), (self.plain, Port::Plain)];
+        if let Some(tls) = shared.tls.clone() {
+            spawn_local(redis::accept_with_tls(Arc::clone(&shared), tls, for_clients));
+            return;
+        }
+        for (listener, port) in for_clients {
             if let Some(listener) = asynchronous(listener) {
                 spawn_local(redis::accept(shard.clients.clone(), listener, port));
             }

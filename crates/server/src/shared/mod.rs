@@ -6,6 +6,7 @@ pub(crate) mod audit;
 mod book;
 mod cache_parts;
 mod client_memory;
+mod client_tls;
 pub(crate) mod clock;
 pub(crate) mod condition;
 mod control;
@@ -42,6 +43,8 @@ pub(crate) use addresses::look_up_own_name;
 pub(crate) use admin::Permits;
 pub(crate) use book::{DialTarget, Refusals, SECRETS_DIFFER};
 pub(crate) use client_memory::{ClientMemory, SetAside};
+pub use client_tls::ClientTls;
+pub(crate) use client_tls::{PlainClient, unless_displaced};
 pub use control::InstallError;
 pub(crate) use control::{Control, ControlQueue, InstallRequester, Proposal, ReplyTo};
 pub(crate) use crossing::{Crossed, Crossing, wait_for_gates};
@@ -115,6 +118,8 @@ pub(crate) struct Shared {
     pub(crate) joining: Joining,
     pub(crate) scaling: Scaling,
     pub(crate) upgrade: Upgrade,
+    /// `None` without a certificate.
+    pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) clients: ClientCount,
     pub(crate) client_memory: ClientMemory,
     pub(crate) admin: Admin,
@@ -177,6 +182,7 @@ impl Shared {
             files: Files::now(),
             run_time: run_time::RunTime::new(&settings.own),
             copy_limit: CopyLimit::default(),
+            tls: ClientTls::new(&settings),
             clients: ClientCount::default(),
             client_memory: ClientMemory::new(settings.client_memory_bytes),
             admin: Admin::default(),
@@ -232,9 +238,14 @@ impl Shared {
         self.follow_upgrade(&view);
     }
 
+    /// Whether connections and files suffice for one more client.
+    pub(crate) fn has_room_for_client(&self, socket: RawFd) -> bool {
+        self.clients.open() < self.run_time.max_connections() && self.files.allow_client(socket)
+    }
+
     /// Admission of a Redis or HTTP connection: counts it as a client, or as refused if connections or files are short.
     pub(crate) fn admit_client(&self, socket: RawFd) -> bool {
-        if self.clients.open() >= self.run_time.max_connections() || !self.files.allow_client(socket) {
+        if !self.has_room_for_client(socket) {
             self.metrics.refused_clients.fetch_add(1, Relaxed);
             return false;
         }

@@ -87,6 +87,7 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         members: members(shared),
         hints: hints(shared),
         collection_waits: waits(shared),
+        tls: shared.tls.as_ref().map(|tls| tls.view()),
         metrics: snapshot(shared),
     }
 }

@@ -135,6 +135,13 @@ impl Transport {
         self.shut_down(Shutdown::Write);
     }
 
+    /// Drops what arrives, without opening TLS records, until the connection ends.
+    pub(crate) async fn discard_input(&self) {
+        // Unlike a wait for readiness, `async_io` lets other tasks run although the socket is always readable.
+        let read = || self.0.stream.try_read(&mut [0; 4096]);
+        while matches!(self.0.stream.async_io(Interest::READABLE, read).await, Ok(1..)) {}
+    }
+
     /// Writes all bytes, for a connection that has no [`Output`] yet.
     pub(crate) async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
         if let Some(tls) = self.tls() {

@@ -60,7 +60,7 @@ fn push_section(
     write!(text, "# {title}\r\n").expect("writing to a string cannot fail");
 
     let lines = match section {
-        "server" => server(driver, port),
+        "server" => [server(driver, port), tls(driver)].concat(),
         "clients" => clients(driver, metrics),
         "memory" => memory(),
         "persistence" => persistence(driver, metrics),
@@ -98,6 +98,17 @@ fn server(driver: &Driver, port: Port) -> Lines {
         ("server_time_usec", (driver.reading.now.wall_ms * 1000).to_string()),
         ("uptime_in_seconds", uptime_s.to_string()),
         ("uptime_in_days", (uptime_s / 86_400).to_string()),
+    ]
+}
+
+/// The names of the certificate's lines are those of Valkey.
+fn tls(driver: &Driver) -> Lines {
+    let Some(view) = driver.shared.tls.as_ref().map(|tls| tls.view()) else { return Lines::new() };
+    let now_s = (driver.reading.now.wall_ms / 1000).cast_signed();
+    vec![
+        ("tls_server_cert_serial", view.serial),
+        ("tls_server_cert_expires_in_seconds", (view.expires_s - now_s).max(0).to_string()),
+        ("clockwise_tls_plain_clients", view.plain_clients.to_string()),
     ]
 }
 

@@ -1,0 +1,97 @@
+//! TLS at the HTTP port. The first byte shows whether a client speaks TLS.
+//!
+//! Health checks answer every client, because probes have no certificate and often no TLS. So the rules for the other routes
+//! are applied to each request, not to the connection.
+
+use super::{ErrorBody, readers::ClientProgress, stall::StallLimit};
+use crate::{
+    limits::HTTP_HEAD_MS,
+    shared::{ClientTls, PlainClient, unless_displaced},
+    transport::TLS_FIRST_BYTE,
+};
+use axum::{
+    extract::Request,
+    http::{HeaderValue, StatusCode, header},
+    response::Response,
+};
+use clockwise_tls::CertificateFacts;
+use std::{
+    io,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+use tokio::{net::TcpStream, time::timeout};
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
+
+/// The user that the client's certificate names. Requests have this extension only with `--tls-auth-clients-user`.
+#[derive(Clone, Debug)]
+pub(crate) struct CertificateName(pub(crate) Arc<str>);
+
+/// What a connection to a server with a certificate has shown. Each of its requests has this extension.
+#[derive(Debug)]
+pub(super) struct Security {
+    tls: Arc<ClientTls>,
+    is_encrypted: bool,
+    has_certificate: bool,
+    pub(super) name: Option<CertificateName>,
+    /// Set by the first request without TLS that is no health check.
+    plain_client: OnceLock<PlainClient>,
+}
+
+/// A connection to a server with a certificate.
+pub(super) enum Negotiated {
+    Plain(StallLimit),
+    Encrypted(Box<TlsStream<StallLimit>>),
+}
+
+/// Waits for the first byte, and runs the handshake if it begins one. A slow client fails as soon as `others_wait`.
+pub(super) async fn negotiate(
+    stream: TcpStream,
+    progress: Arc<ClientProgress>,
+    tls: Arc<ClientTls>,
+    others_wait: impl Fn() -> bool,
+) -> io::Result<(Negotiated, Security)> {
+    let mut first = [0];
+    timeout(Duration::from_millis(HTTP_HEAD_MS), unless_displaced(stream.peek(&mut first), &others_wait))
+        .await??;
+    let (remote, stream) = (stream.peer_addr().ok(), StallLimit::new(stream, progress));
+    let plain_client = OnceLock::new();
+    let mut security =
+        Security { tls, is_encrypted: false, has_certificate: false, name: None, plain_client };
+    if first != [TLS_FIRST_BYTE] {
+        return Ok((Negotiated::Plain(stream), security));
+    }
+    let tls = &security.tls;
+    let handshake = TlsAcceptor::from(tls.http_config()).accept(stream);
+    let stream = Box::new(tls.handshake(remote, unless_displaced(handshake, &others_wait)).await?);
+    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    security.name =
+        tls.user_name(|| CertificateFacts::of(certificate?)).map(|name| CertificateName(name.into()));
+    (security.is_encrypted, security.has_certificate) = (true, certificate.is_some());
+    Ok((Negotiated::Encrypted(stream), security))
+}
+
+impl Security {
+    fn refusal(&self) -> Option<ErrorBody> {
+        if !self.is_encrypted {
+            self.plain_client.get_or_init(|| self.tls.count_plain_client());
+            let refusal = || ErrorBody::rejected("tls_required", "this port requires TLS: use https://");
+            return self.tls.is_required().then(refusal);
+        }
+        (self.tls.requires_certificate() && !self.has_certificate).then(|| {
+            ErrorBody::rejected("client_certificate_required", "this port requires a TLS client certificate")
+        })
+    }
+}
+
+/// The answer to a request that lacks TLS or a client certificate, unless it is a health check.
+pub(super) fn refusal(request: &Request) -> Option<Response> {
+    let security = request.extensions().get::<Arc<Security>>()?;
+    if request.uri().path().starts_with("/health/") {
+        return None;
+    }
+    let mut response = security.refusal()?.with_status(StatusCode::FORBIDDEN);
+    // The client needs another connection anyway, and this one holds a place of the health checks.
+    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    Some(response)
+}
