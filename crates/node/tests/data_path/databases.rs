@@ -6,8 +6,10 @@ use clockwise_core::{
     key::{self, Database},
     limits::KEY_BYTES,
     shard::Durability,
+    slot::Slot,
 };
 use clockwise_wire::resp::Reply;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A command of every kind that has keys. The first two keys exist before each of them.
 const COMMANDS: &[&str] = &[
@@ -79,6 +81,7 @@ fn cluster() -> Cluster {
 #[test]
 fn keys_stay_in_their_database() {
     let cluster = cluster();
+    each_database_is_counted_listed_and_flushed_alone(&cluster);
     commands_act_as_in_database_0(&cluster);
     pipelines_and_reads_from_memory(&cluster);
     transactions(&cluster);
@@ -86,6 +89,57 @@ fn keys_stay_in_their_database() {
     moves_and_copies(&cluster);
     reserved_and_long_keys(&cluster);
     the_connection_shows_its_database(&cluster);
+}
+
+fn each_database_is_counted_listed_and_flushed_alone(cluster: &Cluster) {
+    // The policy is a key too, which no command may show or delete.
+    assert_eq!(client_in(cluster, 0, 0).text("ACL SETUSER stays"), "OK");
+    let (mut plain, mut parts) =
+        (client_in(cluster, 0, 0), Vec::from_iter(cluster.servers.iter().map(|it| it.client())));
+    assert_eq!(plain.text("CW.SESSION W all"), "OK");
+    for (database, keys, expiry) in [(0, 30, ""), (1, 20, " EX 9000"), (15, 1, "")] {
+        let sets: Vec<String> = (0..keys).map(|key| format!("SET k{key} v{expiry}")).collect();
+        pipeline(&mut plain, &format!("SELECT {database}; {}", sets.join("; ")));
+    }
+    for (database, keys) in [(0, 30), (1, 20), (2, 0), (15, 1)] {
+        let mut client = client_in(cluster, 3, database);
+        assert_eq!(client.text("DBSIZE"), keys.to_string());
+        let expected: BTreeSet<String> = (0..keys).map(|key| format!("k{key}")).collect();
+        assert_eq!(
+            BTreeSet::from_iter(client.text("KEYS *").split_whitespace().map(str::to_owned)),
+            expected
+        );
+        let (mut cursor, mut scanned) = ("0".to_owned(), Vec::new());
+        loop {
+            let page = client.text(&format!("SCAN {cursor} MATCH k* COUNT 7"));
+            let mut words = page.split_whitespace().map(str::to_owned);
+            cursor = words.next().unwrap();
+            scanned.extend(words);
+            if cursor == "0" {
+                break;
+            }
+        }
+        assert_eq!((scanned.len(), &BTreeSet::from_iter(scanned)), (keys, &expected));
+        let random = client.text("RANDOMKEY");
+        assert!(expected.contains(&random) || keys == 0 && random == "(nil)", "{random}");
+        let count =
+            format!("SELECT {database}; CLUSTER COUNTKEYSINSLOT {}; SELECT 0", Slot::of(b"k25").number());
+        assert_eq!(pipeline(&mut parts[0], &count), format!("OK; {}; OK", keys / 26));
+    }
+    // The cluster ports add up to exact numbers, also of the keys that expire.
+    let mut sums = BTreeMap::<String, [u64; 2]>::new();
+    for line in parts.iter_mut().map(|part| part.text("INFO keyspace")).collect::<String>().lines() {
+        let words: Vec<&str> = line.split([':', '=', ',']).collect();
+        if let [database, "keys", keys, "expires", expiring, ..] = words[..] {
+            let sum = sums.entry(database.to_owned()).or_default();
+            *sum = [sum[0] + keys.parse::<u64>().unwrap(), sum[1] + expiring.parse::<u64>().unwrap()];
+        }
+    }
+    assert_eq!(format!("{sums:?}"), r#"{"db0": [30, 0], "db1": [20, 20], "db15": [1, 0]}"#);
+    let sizes = "SELECT 0; DBSIZE; SELECT 1; DBSIZE; SELECT 15; DBSIZE";
+    assert_eq!(pipeline(&mut plain, &format!("SELECT 1; FLUSHDB; {sizes}")), "OK; OK; OK; 30; OK; 0; OK; 1");
+    assert_eq!(pipeline(&mut plain, &format!("SELECT 2; FLUSHALL; {sizes}")), "OK; OK; OK; 0; OK; 0; OK; 0");
+    assert_eq!(plain.text("ACL DELUSER stays"), "1");
 }
 
 /// Each command has the same reply and effect in database 7 as in database 0, and leaves the other database alone.
