@@ -186,6 +186,7 @@ impl Server {
         while let Ok(Some(frame)) = link.frames.next(&mut link.input) {
             let message = match frame {
                 Frame::One(message) => message,
+                Frame::Proofs(_) => continue,
                 Frame::Batch(batch) => {
                     let mut messages = Vec::with_capacity(32);
                     for message in batch.messages().flatten() {

@@ -250,6 +250,9 @@ pub const JOIN_AGAIN_MS: u64 = 3_000;
 pub const HANDSHAKE_MS: u64 = 2_000;
 /// Handshakes that are accepted at the same time.
 pub const HANDSHAKES: usize = 256;
+/// How long a link stays open after its peer has none of this server's secrets any more, in milliseconds. Longer than the time
+/// between two reloads of the secrets.
+pub const SECRET_GRACE_MS: u64 = 15_000;
 /// First pause before a peer is dialled again, in milliseconds.
 pub const REDIAL_FIRST_MS: u64 = 50;
 /// Longest pause before a peer is dialled again, in milliseconds.

@@ -6,6 +6,7 @@
 //! | `facts` | what a certificate says: serial number, validity and names |
 //! | `key_pair` | a chain of certificates with the private key that belongs to it |
 //! | `authority` | a small certificate authority, for development and tests |
+//! | [`peer`] | the configuration of links between servers |
 //! | [`server`] | the configuration of the ports for clients |
 #![forbid(unsafe_code)]
 
@@ -13,6 +14,7 @@ mod authority;
 pub mod client;
 mod facts;
 mod key_pair;
+pub mod peer;
 mod pem;
 pub mod secret_key;
 pub mod server;

@@ -23,8 +23,8 @@ use clockwise_wire::{
     error::WireError,
     limits::{FRAME_BYTES, HANDSHAKE_BYTES},
     peer::{
-        Frame, FrameParser, Handshake, HandshakeParser, Hello, LinkPurpose, PEER_VERSION, Side, TooLarge,
-        cluster_tag, encode_frame, encode_handshake, signed_bytes,
+        Frame, FrameParser, Handshake, HandshakeParser, Hello, LinkPurpose, PEER_VERSION, PlainMark,
+        SecretProofs, Side, TooLarge, Transcript, cluster_tag, encode_frame, encode_handshake, signed_bytes,
     },
 };
 use fastrand::Rng;
@@ -510,7 +510,7 @@ fn the_handshake_is_decoded_whatever_the_split() {
 fn every_handshake_step_is_decoded_as_encoded() {
     let mut rng = Rng::with_seed(10);
     for round in 0..=255 {
-        let step = messages::handshake(&mut rng, round % 7);
+        let step = messages::handshake(&mut rng, round % 9);
         let mut bytes = Vec::new();
         encode_handshake(&step, &mut bytes).unwrap();
         assert_eq!(steps([&bytes[..]]), (vec![step], None), "round {round}");
@@ -567,6 +567,52 @@ fn a_long_reason_is_shortened_and_has_no_line_breaks() {
     let (steps, error) = steps([&bytes[..]]);
     let [Handshake::Refuse(reason)] = &steps[..] else { panic!("{error:?}") };
     assert!(reason.starts_with("a  ää") && reason.len() <= 512 && reason.ends_with('ä'));
+}
+
+#[test]
+fn golden_steps_and_marks_for_tls() {
+    for (step, expected) in [
+        (Handshake::UseTls, vec![6, 0, 0, 0, 1, 0xFA]),
+        (Handshake::ExtraProof([7; 32]), [&[38, 0, 0, 0, 1, 0xF9][..], &[7; 32]].concat()),
+    ] {
+        let mut bytes = Vec::new();
+        encode_handshake(&step, &mut bytes).unwrap();
+        assert_eq!(bytes[..bytes.len() - 4], expected);
+    }
+    assert_eq!(hello().mark(), None);
+    for (mark, end) in [(PlainMark::Optional, b"cw-plain"), (PlainMark::Fallback, b"cw-notls")] {
+        let mut marked = hello();
+        marked.set_mark(mark);
+        assert_eq!((marked.mark(), &marked.nonce[..]), (Some(mark), &[&[0xe3; 24][..], end].concat()[..]));
+    }
+}
+
+#[test]
+fn golden_signed_bytes_inside_tls() {
+    let plain = Transcript { dialer: hello(), acceptor: Hello { nonce: [9; 32], ..hello() }, exporter: None };
+    let tls = Transcript { exporter: Some([5; 32]), ..plain.clone() };
+    for (side, label) in [
+        (Side::Dialer, b"clockwise peer 2 dialer\0\0"),
+        (Side::Awaiting(MemberNumber(3)), b"clockwise peer 2 awaiting"),
+        (Side::HoldingDialer, b"clockwise peer 2 holder d"),
+        (Side::HoldingAcceptor, b"clockwise peer 2 holder a"),
+    ] {
+        let released = signed_bytes(side, &plain.dialer, &plain.acceptor);
+        assert_eq!(plain.signed_bytes(side), released);
+        assert_eq!(tls.signed_bytes(side), [label, &released[25..], &[5; 32]].concat());
+    }
+}
+
+#[test]
+fn golden_proofs_of_secrets() {
+    for (extra, length) in [(None, 46), (Some([2; 32]), 78)] {
+        let (proofs, mut bytes) = (SecretProofs { main: [1; 32], extra }, Vec::new());
+        proofs.encode(7, &mut bytes);
+        let mut expected = [&[length, 0, 0, 0, 1, 0xE0, 7, 0, 0, 0, 0, 0, 0, 0][..], &[1; 32]].concat();
+        expected.extend(extra.iter().flatten());
+        assert_eq!(bytes[..bytes.len() - 4], expected);
+        assert_eq!(FrameParser::new(7).next(&mut bytes[..].into()), Ok(Some(Frame::Proofs(proofs))));
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Fields that an older server does not send have defaults. Unknown fields of a newer server are ignored.
 
 mod change;
+mod encryption;
 mod identity;
 mod metrics;
 mod scale;
@@ -11,6 +12,7 @@ mod status;
 mod tls;
 
 pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
+pub use encryption::{EncryptionView, LinksView};
 pub(crate) use identity::Mismatch;
 pub use identity::{Capacity, Identified, ServerAddresses};
 pub use metrics::{

@@ -1,6 +1,6 @@
 //! The answer to `CW.STATUS`.
 
-use super::{Identified, MetricsSnapshot, ServerAddresses};
+use super::{EncryptionView, Identified, MetricsSnapshot, ServerAddresses};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -35,6 +35,9 @@ pub struct StatusView {
     /// What its health checks answer; `null` for an older server.
     #[serde(default)]
     pub health: Option<HealthView>,
+    /// Encryption between servers, and the cluster secrets; `null` for an older server.
+    #[serde(default)]
+    pub encryption: Option<EncryptionView>,
     /// All members of the layout.
     pub members: Vec<MemberView>,
     /// The hints that it holds for each member that is down.

@@ -15,8 +15,10 @@ mod kv;
 mod meet;
 mod rejoin;
 mod restore;
+mod secret;
 mod start;
 mod status;
+mod status_links;
 mod usage;
 mod wait;
 
@@ -72,6 +74,8 @@ enum Command {
     Rejoin(rejoin::Rejoin),
     /// Tell the servers of a cluster where the others are, after all have moved
     Meet(meet::Meet),
+    /// Make a cluster secret
+    Secret(secret::Secret),
     /// Back up running servers into a folder
     Backup(backup::Backup),
     /// Restore a backup into the data folders of a new cluster
@@ -99,6 +103,7 @@ pub fn run() -> ExitCode {
         Command::ForceComplete(force) => force.run(),
         Command::Rejoin(rejoin) => rejoin.run(),
         Command::Meet(meet) => meet.run(),
+        Command::Secret(secret) => secret.run(),
         Command::Backup(backup) => backup.run(),
         Command::Restore(restore) => restore.run(),
         Command::Check(check) => Ok(check.run()),

@@ -98,6 +98,7 @@ fn page(server: &str, survey: &Survey) -> String {
     for remark in REMARKS {
         text.extend(survey.views().map(|(name, view)| remark(name, view)));
     }
+    text.push_str(&super::status_links::remarks(survey));
     for server in &survey.servers {
         if let Err(why) = &server.answer {
             text.push_str(&format!("\n{}: {why}", server.member.member));

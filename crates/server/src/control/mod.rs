@@ -95,6 +95,7 @@ impl Control {
             Control::Addresses(known) => Some(Control::Addresses(known.clone())),
             Control::CopyLimit => Some(Control::CopyLimit),
             Control::ScalePause => Some(Control::ScalePause),
+            Control::Encrypted => Some(Control::Encrypted),
             Control::RaiseFormat => Some(Control::RaiseFormat),
             Control::ReserveClock(up_to) => Some(Control::ReserveClock(*up_to)),
             // The operator or the peer repeats the request.
@@ -152,6 +153,7 @@ impl ControlThread {
                 self.shared.lifecycle.end_outlived();
                 ("note that the folder is old", result)
             }
+            Control::Encrypted => ("note that links are encrypted", self.folder.mark_encrypted()),
             Control::Witness(bytes) => ("remember a peer", self.folder.save_witness(&bytes)),
             Control::CopyLimit => {
                 let limit = self.shared.copy_limit.encode();

@@ -62,6 +62,8 @@ const COPY_LIMIT: &str = "copy-limit";
 const SCALE_PAUSED: &str = "scale-paused";
 /// The record that marks an outdated folder, on which no server may start again.
 const OUTLIVED: &str = "outlived";
+/// Present if the server refuses links in plain text.
+const ENCRYPTED: &str = "encrypted";
 /// Present if the server has left the cluster.
 const LEFT: &str = "left";
 
@@ -258,6 +260,18 @@ impl Folder {
     /// The stored rate limit for copying slots. A damaged record counts as no limit, because only performance depends on it.
     pub(crate) fn copy_limit(&self) -> Bytes {
         meta::load(&*self.disk, COPY_LIMIT).ok().flatten().unwrap_or_default()
+    }
+
+    /// Stores that the server refuses links in plain text.
+    pub(crate) fn mark_encrypted(&self) -> io::Result<()> {
+        self.save_record(ENCRYPTED, &[1])?;
+        tracing::info!("links between servers must be encrypted from now on");
+        Ok(())
+    }
+
+    /// Whether the server refuses links in plain text. A damaged record counts too.
+    pub(crate) fn is_encrypted(&self) -> bool {
+        !matches!(meta::load(&*self.disk, ENCRYPTED), Ok(None))
     }
 
     /// Stores whether automatic scaling is paused.

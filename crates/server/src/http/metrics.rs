@@ -30,6 +30,7 @@ pub(crate) fn families(
     families.push(Family::one("last_backup_timestamp", backup_help, backup).in_unit("seconds"));
     families.extend(members(status));
     families.extend(status.tls.iter().flat_map(tls));
+    families.extend(super::link_metrics::families(status));
     families.extend(autoscale(scaling));
     families.extend(process_families(status.uptime_ms));
     families

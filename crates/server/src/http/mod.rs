@@ -10,6 +10,7 @@ mod error;
 mod exposition;
 mod idle;
 mod keys;
+mod link_metrics;
 mod listener;
 mod metrics;
 mod plain_text;

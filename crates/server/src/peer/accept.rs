@@ -1,9 +1,6 @@
 //! Accepts connections from peers on shard 0, performs the handshake and passes each connection to its shard.
 
-use super::{
-    handshake::{self, Refusal},
-    socket,
-};
+use super::{channel::Channel, handshake, refusal::Refusal};
 use crate::{
     limits::{ACCEPT_PAUSE_MS, HANDSHAKE_MS, HANDSHAKES},
     shared::{Control, Handover, Refused, ShardMessage, Shared},
@@ -41,10 +38,10 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
 
 async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, from: SocketAddr) {
     let attempt = async {
-        let transport = socket::prepare(stream)?;
-        handshake::accept(&transport, shared).await.map(|proven| (transport, proven))
+        let (channel, hello) = Channel::accept(shared, stream).await?;
+        handshake::accept(channel, shared, hello).await
     };
-    let (transport, proven) = match timeout(Duration::from_millis(HANDSHAKE_MS), attempt).await {
+    let proven = match timeout(Duration::from_millis(HANDSHAKE_MS), attempt).await {
         Ok(Ok(accepted)) => accepted,
         // Until `init` is done, members that already have the layout dial this server in vain.
         Ok(Err(Refusal::Awaited(member, by))) => return shared.awaited_as(member, by),
@@ -54,6 +51,7 @@ async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, from: SocketAddr)
             return;
         }
         Ok(Err(Refusal::New(node, addresses))) => return shared.joining.waits(node, addresses),
+        Ok(Err(Refusal::UseTls)) => return,
         Ok(Err(_)) if shared.layout().is_none() => return,
         Ok(Err(Refusal::Outlived)) => return shared.outlived(),
         Ok(Err(why)) => return shared.refusals.log_once(from, &why.to_string()),
@@ -61,7 +59,7 @@ async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, from: SocketAddr)
     };
     let hello = proven.hello;
     shared.learn(proven.peer, hello.addresses, hello.shards, None);
-    let socket = match transport.detach() {
+    let socket = match proven.transport.detach() {
         Ok(socket) => socket,
         Err(error) => return tracing::warn!(%error, "a peer's connection cannot be handed over"),
     };
@@ -70,6 +68,7 @@ async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, from: SocketAddr)
         shard: hello.shard,
         session: hello.session,
         socket,
+        authentication: proven.authentication,
         input: proven.input,
     };
     if let Some(mailbox) = shared.mailboxes.get(usize::from(hello.to_shard)) {

@@ -12,19 +12,18 @@
 
 use super::{
     LinksRef,
-    handshake::{self, Ends, Refusal},
+    channel::Channel,
+    handshake::{self, Ends, Proven},
     links::LinkPlan,
     receive::{LinkId, adopt},
-    socket,
+    refusal::Refusal,
 };
 use crate::{
     limits::{
         DIAL_AFTER_START_MS, DIAL_BACK_MS, HANDSHAKE_MS, LINK_LEAVES_MS, REDIAL_FIRST_MS, REDIAL_LAST_MS,
     },
     shared::{DialTarget, Shared, resolve},
-    transport::Transport,
 };
-use bytes::BytesMut;
 use clockwise_core::ids::{Epoch, MemberNumber};
 use clockwise_wire::peer::cluster_tag;
 use std::{
@@ -130,12 +129,18 @@ async fn keep_connected(
         }
         attempt += 1;
         match connect(&shared, peer, local_shard, remote_shard, attempt).await {
-            Ok((session, transport, input)) => {
+            Ok((session, Proven { transport, input, authentication, .. })) => {
                 logged.clear();
                 // The peer may send a request immediately, and to answer it this server must know the peer's number of
                 // shards.
                 follow(&shard);
-                adopt(&shard, LinkId { peer, shard: remote_shard, session }, transport, input);
+                adopt(
+                    &shard,
+                    LinkId { peer, shard: remote_shard, session },
+                    transport,
+                    input,
+                    authentication,
+                );
             }
             Err(DialError { found: Some(other), .. }) => shard.borrow_mut().dial_now(other, 0),
             Err(DialError { why, .. }) => {
@@ -184,7 +189,7 @@ async fn connect(
     shard: u16,
     to_shard: u16,
     attempt: usize,
-) -> Result<(u64, Transport, BytesMut), DialError> {
+) -> Result<(u64, Proven), DialError> {
     let record = shared.record().ok_or("there is no layout")?;
     let DialTarget { address, at_home } =
         shared.book.dial_address(peer, attempt).ok_or("it is not a member")?;
@@ -193,16 +198,14 @@ async fn connect(
     let attempt = async {
         let stream = TcpStream::connect(&resolve_rotated(&address, attempt).await?[..]).await?;
         at = stream.peer_addr().ok();
-        let transport = socket::prepare(stream)?;
-        let proven =
-            handshake::dial(&transport, shared, &record, Ends { peer, shard, to_shard, session, at_home })
-                .await?;
-        Ok::<_, Refusal>((transport, proven))
+        let ends = Ends { peer, shard, to_shard, session, at_home };
+        Channel::dial(shared, stream, async |channel| handshake::dial(channel, shared, &record, ends).await)
+            .await
     };
     let refusal = match timeout(Duration::from_millis(HANDSHAKE_MS), attempt).await {
-        Ok(Ok((transport, proven))) => {
-            shared.learn(peer, proven.hello.addresses, proven.hello.shards, Some(address));
-            return Ok((session, transport, proven.input));
+        Ok(Ok(proven)) => {
+            shared.learn(peer, proven.hello.addresses.clone(), proven.hello.shards, Some(address));
+            return Ok((session, proven));
         }
         Ok(Err(refusal)) => refusal,
         Err(_) => {

@@ -11,76 +11,20 @@
 //!
 //! A server without a cluster may also dial: it proves that it knows the secret, and waits to be added.
 
-use super::pairs::Pairing;
+use super::{channel::Channel, pairs::Pairing, refusal::Refusal, signing::Signing};
 use crate::{
-    shared::{Judged, SECRETS_DIFFER, Shared},
+    shared::{Judged, SECRETS_DIFFER, Shared, secrets::Authentication},
     transport::Transport,
 };
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
-    ids::{Epoch, MemberNumber, NodeId},
-    layout::Addresses,
+    ids::{Epoch, MemberNumber},
     layout_log::LayoutRecord,
     limits::RECORDS_BYTES,
 };
-use clockwise_wire::peer::{
-    Handshake, HandshakeParser, Hello, Invitation, LinkPurpose, MAC_BYTES, NO_CLUSTER, NONCE_BYTES, Side,
-    encode_handshake, signed_bytes,
-};
-use hmac::{Hmac, KeyInit, Mac};
+use clockwise_wire::peer::{Handshake, Hello, Invitation, LinkPurpose, NO_CLUSTER, NONCE_BYTES, Side};
 use sha2::{Digest, Sha256};
 use std::{fmt, io};
-use subtle::ConstantTimeEq;
-
-/// Why there is no link.
-#[derive(Debug)]
-pub(super) enum Refusal {
-    /// The connection failed, or there was no answer.
-    Io(io::Error),
-    /// This side refuses.
-    Ours(String),
-    /// The other side refuses.
-    Theirs(String),
-    /// The other side has met a later process of this server, so this data folder is an outdated copy.
-    Outlived,
-    /// A different member than the expected one answers at this address.
-    Another(MemberNumber),
-    /// The other side belongs to no cluster.
-    Vacant,
-    /// This server belongs to no cluster, but a cluster expects a member at its address.
-    Awaited(MemberNumber, Addresses),
-    /// This server belonged to no cluster, and this record has it as a member.
-    Invited(Bytes),
-    /// This server has left the cluster.
-    Left,
-    /// The other side belongs to no cluster, and waits to be added to this one.
-    New(NodeId, Addresses),
-}
-
-impl From<io::Error> for Refusal {
-    fn from(error: io::Error) -> Refusal {
-        Refusal::Io(error)
-    }
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refusal::Io(error) => write!(f, "{error}"),
-            Refusal::Ours(why) => f.write_str(why),
-            Refusal::Theirs(why) => write!(f, "the other side says: {why}"),
-            Refusal::Outlived => f.write_str("the other side has met a later process of this server"),
-            Refusal::Another(member) => write!(f, "{member} is at this address"),
-            Refusal::Vacant => f.write_str("the server there belongs to no cluster"),
-            Refusal::Invited(_) => f.write_str("this server is a new member"),
-            Refusal::Left => f.write_str("this server has left the cluster"),
-            Refusal::New(..) => f.write_str("it belongs to no cluster yet"),
-            Refusal::Awaited(member, _) => {
-                write!(f, "this server belongs to no cluster, but {member} is missed here")
-            }
-        }
-    }
-}
 
 /// A peer that has proven its identity.
 #[derive(Debug)]
@@ -89,6 +33,22 @@ pub(super) struct Proven {
     pub(super) hello: Hello,
     /// Bytes that were read after the handshake.
     pub(super) input: BytesMut,
+    pub(super) transport: Transport,
+    pub(super) authentication: Authentication,
+}
+
+impl Proven {
+    fn new(peer: MemberNumber, hello: Hello, signing: Signing, is_dialer: bool) -> Proven {
+        let secret = signing.proven().expect("the peer's proof was checked").clone();
+        let Signing { channel: Channel { transport, input, .. }, transcript, .. } = signing;
+        Proven {
+            peer,
+            hello,
+            input,
+            transport,
+            authentication: Authentication { transcript, is_dialer, secret },
+        }
+    }
 }
 
 /// The two ends of the link that is dialled.
@@ -104,107 +64,94 @@ pub(super) struct Ends {
 
 /// Runs the handshake on the side that dials.
 pub(super) async fn dial(
-    transport: &Transport,
+    mut channel: Channel,
     shared: &Shared,
     record: &LayoutRecord,
     Ends { peer, shard, to_shard, session, at_home }: Ends,
 ) -> Result<Proven, Refusal> {
-    let mut input = BytesMut::new();
-    let ours = own_hello(shared, Some(record), shard, to_shard, session)?;
-    send(transport, &Handshake::Hello(ours.clone())).await?;
-    let theirs = match next(transport, &mut input).await? {
-        Handshake::Hello(hello) => hello,
-        other => return Err(unexpected(&other)),
-    };
+    let ours = channel.greet(own_hello(shared, Some(record), shard, to_shard, session)?).await?;
+    let theirs = channel.hello().await?;
+    let mut signing = Signing::new(shared, channel, &ours, &theirs);
     if theirs.cluster == NO_CLUSTER {
         let is_new = record.member(peer).is_some_and(|member| member.node == theirs.node);
         // A member that was never met may still be waiting for the end of `init`.
         if is_new && shared.identity.starts_met(peer) == 0 && record.epoch() > Epoch(1) {
-            invite(transport, shared, record, (&ours, &theirs)).await?;
+            invite(&mut signing, record).await?;
         } else if at_home && shared.identity.starts_met(peer) > 0 {
-            let proof = mac(shared, Side::Awaiting(peer), &ours, &theirs);
-            send(transport, &Handshake::Awaited(peer, proof)).await?;
+            signing.send(Side::Awaiting(peer), |mac| Handshake::Awaited(peer, mac)).await?;
         }
         return Err(Refusal::Vacant);
     }
     let member = check(shared, record, &theirs)?;
     if member != peer {
-        // The other side may have closed the connection already.
-        let _ = send(transport, &Handshake::Refuse(format!("expected {peer} at this address"))).await;
+        signing.channel.refuse(format!("expected {peer} at this address")).await;
         return Err(Refusal::Another(member));
     }
     if (theirs.shard, theirs.to_shard) != (to_shard, shard) {
-        return refuse(transport, "the answer is for other shards".to_owned()).await;
+        return Err(signing.channel.refuse("the answer is for other shards".to_owned()).await);
     }
     match shared.identity.judge(peer, theirs.process) {
         Judged::Current => {}
-        Judged::Outlived => return outlived(transport, shared, &ours, &theirs, peer).await,
+        Judged::Outlived => return outlived(&signing, peer).await,
         Judged::Doubted => {
-            send(transport, &Handshake::Doubted(mac(shared, Side::Doubter, &ours, &theirs))).await?;
-            return match next(transport, &mut input).await? {
-                Handshake::Welcome(proof)
-                    if matches(&proof, &mac(shared, Side::Acceptor, &ours, &theirs)) =>
-                {
+            signing.send(Side::Doubter, Handshake::Doubted).await?;
+            return match signing.next().await? {
+                Handshake::Welcome(proof) if signing.proves(Side::Acceptor, proof) => {
                     shared.identity.met(peer, theirs.process);
                     Err(Refusal::Ours(in_doubt(peer)))
                 }
-                other => Err(unexpected(&other)),
+                other => Err(Refusal::unexpected(&other)),
             };
         }
     }
-    send(transport, &Handshake::Proof(mac(shared, Side::Dialer, &ours, &theirs))).await?;
-    match next(transport, &mut input).await? {
-        Handshake::Welcome(proof) if matches(&proof, &mac(shared, Side::Acceptor, &ours, &theirs)) => {
+    signing.send(Side::Dialer, Handshake::Proof).await?;
+    match signing.next().await? {
+        Handshake::Welcome(proof) if signing.proves(Side::Acceptor, proof) => {
             shared.identity.met(peer, theirs.process);
-            Ok(Proven { peer, hello: theirs, input })
+            Ok(Proven::new(peer, theirs, signing, true))
         }
-        Handshake::Outlived(proof) if matches(&proof, &mac(shared, Side::Witness, &ours, &theirs)) => {
-            Err(Refusal::Outlived)
-        }
-        Handshake::Doubted(proof) if matches(&proof, &mac(shared, Side::Doubter, &ours, &theirs)) => {
+        Handshake::Outlived(proof) if signing.proves(Side::Witness, proof) => Err(Refusal::Outlived),
+        Handshake::Doubted(proof) if signing.proves(Side::Doubter, proof) => {
             shared.identity.doubted();
             Err(Refusal::Theirs(in_doubt("this server")))
         }
-        Handshake::Left(proof) if matches(&proof, &mac(shared, Side::Remaining, &ours, &theirs)) => {
-            Err(Refusal::Left)
-        }
+        Handshake::Left(proof) if signing.proves(Side::Remaining, proof) => Err(Refusal::Left),
         Handshake::Welcome(_) => Err(Refusal::Ours("it does not know the cluster secret".to_owned())),
-        other => Err(unexpected(&other)),
+        other => Err(Refusal::unexpected(&other)),
     }
 }
 
 /// Sends the record that makes a server a member.
-async fn invite(
-    transport: &Transport,
-    shared: &Shared,
-    record: &LayoutRecord,
-    (ours, theirs): (&Hello, &Hello),
-) -> Result<(), Refusal> {
+async fn invite(signing: &mut Signing, record: &LayoutRecord) -> Result<(), Refusal> {
     let bytes = record.encode();
     let length =
         u32::try_from(bytes.len()).map_err(|_| Refusal::Ours("the record is too long".to_owned()))?;
     let invitation = Invitation { length, digest: Sha256::digest(&bytes).into() };
-    let proof = mac(shared, Side::Inviting(invitation), ours, theirs);
-    send(transport, &Handshake::Invited(invitation, proof)).await?;
-    transport.write_all(&bytes).await?;
+    signing.send(Side::Inviting(invitation), |mac| Handshake::Invited(invitation, mac)).await?;
+    // The record holds the key of the cluster's tokens. Older releases take it without proving themselves.
+    if signing.transcript.both_rotate() {
+        match signing.next().await? {
+            Handshake::Welcome(proof) if signing.proves(Side::Acceptor, proof) => {}
+            other => return Err(Refusal::unexpected(&other)),
+        }
+    }
+    signing.channel.transport.write_all(&bytes).await?;
     Ok(())
 }
 
 /// Reads the record that makes this server a member.
 async fn read_record(
-    transport: &Transport,
-    mut input: BytesMut,
+    mut channel: Channel,
     Invitation { length, digest }: Invitation,
 ) -> Result<Bytes, Refusal> {
     let length = length as usize;
     if length > RECORDS_BYTES {
         return Err(Refusal::Ours("the record of the layout is too long".to_owned()));
     }
-    while input.len() < length {
-        if transport.read(&mut input).await? == 0 {
-            return Err(Refusal::Io(io::ErrorKind::UnexpectedEof.into()));
-        }
+    while channel.input.len() < length {
+        channel.read().await?;
     }
+    let mut input = channel.input;
     input.truncate(length);
     match Sha256::digest(&input)[..] == digest {
         true => Ok(input.freeze()),
@@ -212,18 +159,13 @@ async fn read_record(
     }
 }
 
-/// Runs the handshake on the side that accepts.
-pub(super) async fn accept(transport: &Transport, shared: &Shared) -> Result<Proven, Refusal> {
-    let mut input = BytesMut::new();
-    let theirs = match next(transport, &mut input).await? {
-        Handshake::Hello(hello) => hello,
-        other => return Err(unexpected(&other)),
-    };
+/// Runs the handshake on the side that accepts, after the dialer's hello.
+pub(super) async fn accept(channel: Channel, shared: &Shared, theirs: Hello) -> Result<Proven, Refusal> {
     let Some(record) = shared.record() else {
-        return accept_without_cluster(transport, shared, input, theirs).await;
+        return accept_without_cluster(channel, shared, theirs).await;
     };
     if theirs.cluster == NO_CLUSTER {
-        return accept_new(transport, shared, &record, input, theirs).await;
+        return accept_new(channel, shared, &record, theirs).await;
     }
     let (peer, former) = match check(shared, &record, &theirs)
         .and_then(|peer| check_shards(shared, &record, &theirs).map(|()| peer))
@@ -232,114 +174,108 @@ pub(super) async fn accept(transport: &Transport, shared: &Shared) -> Result<Pro
         Err(why) => match former(shared, &record, &theirs) {
             // A removed member learns of its removal only after it has authenticated.
             Some((peer, former)) => (peer, Some(former)),
-            None => return refuse(transport, why.to_string()).await,
+            None => return Err(channel.refuse(why.to_string()).await),
         },
     };
-    let ours = own_hello(shared, Some(&record), theirs.to_shard, theirs.shard, theirs.session)?;
-    send(transport, &Handshake::Hello(ours.clone())).await?;
-    match next(transport, &mut input).await? {
-        Handshake::Proof(proof) if matches(&proof, &mac(shared, Side::Dialer, &theirs, &ours)) => {}
-        Handshake::Proof(_) => return refuse(transport, SECRETS_DIFFER.to_owned()).await,
-        Handshake::Outlived(proof) if matches(&proof, &mac(shared, Side::Witness, &theirs, &ours)) => {
+    let ours = channel
+        .greet(own_hello(shared, Some(&record), theirs.to_shard, theirs.shard, theirs.session)?)
+        .await?;
+    let mut signing = Signing::new(shared, channel, &theirs, &ours);
+    match signing.next().await? {
+        Handshake::Proof(proof) if signing.proves(Side::Dialer, proof) => {}
+        Handshake::Proof(_) => return Err(signing.channel.refuse(SECRETS_DIFFER.to_owned()).await),
+        Handshake::Outlived(proof) if signing.proves(Side::Witness, proof) => {
             return Err(Refusal::Outlived);
         }
-        Handshake::Doubted(proof) if matches(&proof, &mac(shared, Side::Doubter, &theirs, &ours)) => {
+        Handshake::Doubted(proof) if signing.proves(Side::Doubter, proof) => {
             shared.identity.doubted();
-            send(transport, &Handshake::Welcome(mac(shared, Side::Acceptor, &theirs, &ours))).await?;
+            signing.send(Side::Acceptor, Handshake::Welcome).await?;
             return Err(Refusal::Theirs(in_doubt("this server")));
         }
-        other => return Err(unexpected(&other)),
+        other => return Err(Refusal::unexpected(&other)),
     }
     match former {
         Some(Former::Left) => {
-            send(transport, &Handshake::Left(mac(shared, Side::Remaining, &theirs, &ours))).await?;
+            signing.send(Side::Remaining, Handshake::Left).await?;
             return Err(Refusal::Ours(format!("{peer} has left the cluster")));
         }
-        Some(Former::Replaced) => return outlived(transport, shared, &theirs, &ours, peer).await,
+        Some(Former::Replaced) => return outlived(&signing, peer).await,
         None => {}
     }
     match shared.identity.met(peer, theirs.process) {
         Judged::Current => {}
-        Judged::Outlived => return outlived(transport, shared, &theirs, &ours, peer).await,
+        Judged::Outlived => return outlived(&signing, peer).await,
         Judged::Doubted => {
-            send(transport, &Handshake::Doubted(mac(shared, Side::Doubter, &theirs, &ours))).await?;
+            signing.send(Side::Doubter, Handshake::Doubted).await?;
             return Err(Refusal::Ours(in_doubt(peer)));
         }
     }
-    send(transport, &Handshake::Welcome(mac(shared, Side::Acceptor, &theirs, &ours))).await?;
-    Ok(Proven { peer, hello: theirs, input })
+    signing.send(Side::Acceptor, Handshake::Welcome).await?;
+    Ok(Proven::new(peer, theirs, signing, false))
 }
 
 /// Runs the accepting side on a server that belongs to no cluster. There will be no link, but the server may learn that
 /// a cluster expects a member at its address, or get an invitation.
-async fn accept_without_cluster(
-    transport: &Transport,
-    shared: &Shared,
-    mut input: BytesMut,
-    theirs: Hello,
-) -> Result<Proven, Refusal> {
-    let ours = own_hello(shared, None, 0, theirs.shard, theirs.session)?;
-    send(transport, &Handshake::Hello(ours.clone())).await?;
-    match next(transport, &mut input).await? {
-        Handshake::Awaited(member, proof)
-            if matches(&proof, &mac(shared, Side::Awaiting(member), &theirs, &ours)) =>
-        {
+async fn accept_without_cluster(channel: Channel, shared: &Shared, theirs: Hello) -> Result<Proven, Refusal> {
+    let ours = channel.greet(own_hello(shared, None, 0, theirs.shard, theirs.session)?).await?;
+    let mut signing = Signing::new(shared, channel, &theirs, &ours);
+    match signing.next().await? {
+        Handshake::Awaited(member, proof) if signing.proves(Side::Awaiting(member), proof) => {
             Err(Refusal::Awaited(member, theirs.addresses))
         }
-        Handshake::Invited(invitation, proof)
-            if matches(&proof, &mac(shared, Side::Inviting(invitation), &theirs, &ours)) =>
-        {
-            Err(Refusal::Invited(read_record(transport, input, invitation).await?))
+        Handshake::Invited(invitation, proof) if signing.proves(Side::Inviting(invitation), proof) => {
+            if signing.transcript.both_rotate() {
+                signing.send(Side::Acceptor, Handshake::Welcome).await?;
+            }
+            Err(Refusal::Invited(read_record(signing.channel, invitation).await?))
         }
-        other => Err(unexpected(&other)),
+        other => Err(Refusal::unexpected(&other)),
     }
 }
 
 /// Tells a member that this server belongs to no cluster and waits to be added. Returns the member's hello.
-pub(super) async fn ask_to_join(transport: &Transport, shared: &Shared) -> Result<Hello, Refusal> {
-    let mut input = BytesMut::new();
-    let ours = own_hello(shared, None, 0, 0, 0)?;
-    send(transport, &Handshake::Hello(ours.clone())).await?;
-    let theirs = match next(transport, &mut input).await? {
-        Handshake::Hello(hello) if hello.cluster == NO_CLUSTER => return Err(Refusal::Vacant),
-        Handshake::Hello(hello) => hello,
-        other => return Err(unexpected(&other)),
-    };
-    send(transport, &Handshake::Proof(mac(shared, Side::Dialer, &ours, &theirs))).await?;
-    match next(transport, &mut input).await? {
-        Handshake::Welcome(proof) if matches(&proof, &mac(shared, Side::Acceptor, &ours, &theirs)) => {
-            Ok(theirs)
-        }
+pub(super) async fn ask_to_join(mut channel: Channel, shared: &Shared) -> Result<Hello, Refusal> {
+    let ours = channel.greet(own_hello(shared, None, 0, 0, 0)?).await?;
+    let theirs = channel.hello().await?;
+    if theirs.cluster == NO_CLUSTER {
+        return Err(Refusal::Vacant);
+    }
+    let mut signing = Signing::new(shared, channel, &ours, &theirs);
+    signing.send(Side::Dialer, Handshake::Proof).await?;
+    match signing.next().await? {
+        Handshake::Welcome(proof) if signing.proves(Side::Acceptor, proof) => Ok(theirs),
         Handshake::Welcome(_) => Err(Refusal::Ours("it does not know the cluster secret".to_owned())),
-        other => Err(unexpected(&other)),
+        other => Err(Refusal::unexpected(&other)),
     }
 }
 
 /// Runs the accepting side when the dialling server waits to be added to this cluster. There will be no link.
 async fn accept_new(
-    transport: &Transport,
+    channel: Channel,
     shared: &Shared,
     record: &LayoutRecord,
-    mut input: BytesMut,
     theirs: Hello,
 ) -> Result<Proven, Refusal> {
-    let ours = own_hello(shared, Some(record), 0, theirs.shard, theirs.session)?;
-    send(transport, &Handshake::Hello(ours.clone())).await?;
-    match next(transport, &mut input).await? {
-        Handshake::Proof(proof) if matches(&proof, &mac(shared, Side::Dialer, &theirs, &ours)) => {}
-        Handshake::Proof(_) => return refuse(transport, SECRETS_DIFFER.to_owned()).await,
-        other => return Err(unexpected(&other)),
+    let ours = channel.greet(own_hello(shared, Some(record), 0, theirs.shard, theirs.session)?).await?;
+    let mut signing = Signing::new(shared, channel, &theirs, &ours);
+    match signing.next().await? {
+        Handshake::Proof(proof) if signing.proves(Side::Dialer, proof) => {}
+        Handshake::Proof(_) => return Err(signing.channel.refuse(SECRETS_DIFFER.to_owned()).await),
+        other => return Err(Refusal::unexpected(&other)),
     }
     if record.by_node(theirs.node).is_some() {
-        return refuse(transport, "this server is a member, and gets the layout soon".to_owned()).await;
+        return Err(signing
+            .channel
+            .refuse("this server is a member, and gets the layout soon".to_owned())
+            .await);
     }
     let place = |member: MemberNumber| shared.book.addresses(member).map(|addresses| addresses.peer);
     let mut members = record.everyone().into_iter().map(|member| member.number);
     if let Some(member) = members.find(|member| place(*member).as_ref() == Some(&theirs.addresses.peer)) {
         let why = format!("{member} was at this address: if its disk is lost, see `clockwise rejoin`");
-        return refuse(transport, why).await;
+        return Err(signing.channel.refuse(why).await);
     }
-    send(transport, &Handshake::Welcome(mac(shared, Side::Acceptor, &theirs, &ours))).await?;
+    signing.send(Side::Acceptor, Handshake::Welcome).await?;
     Err(Refusal::New(theirs.node, theirs.addresses))
 }
 
@@ -426,27 +362,10 @@ fn check_shards(shared: &Shared, record: &LayoutRecord, theirs: &Hello) -> Resul
     )))
 }
 
-fn mac(shared: &Shared, side: Side, dialer: &Hello, acceptor: &Hello) -> [u8; MAC_BYTES] {
-    let mut mac = Hmac::<Sha256>::new_from_slice(&shared.settings.cluster_secret)
-        .expect("HMAC takes keys of any length");
-    mac.update(&signed_bytes(side, dialer, acceptor));
-    mac.finalize().into_bytes().into()
-}
-
-fn matches(proof: &[u8; MAC_BYTES], expected: &[u8; MAC_BYTES]) -> bool {
-    proof.ct_eq(expected).into()
-}
-
 /// Tells the other side that its data folder is outdated and must not be used.
-async fn outlived(
-    transport: &Transport,
-    shared: &Shared,
-    dialer: &Hello,
-    acceptor: &Hello,
-    peer: MemberNumber,
-) -> Result<Proven, Refusal> {
+async fn outlived(signing: &Signing, peer: MemberNumber) -> Result<Proven, Refusal> {
     // The other side may have closed the connection already.
-    let _ = send(transport, &Handshake::Outlived(mac(shared, Side::Witness, dialer, acceptor))).await;
+    let _ = signing.send(Side::Witness, Handshake::Outlived).await;
     Err(Refusal::Ours(format!(
         "a later process of {peer} was met before: its data folder is a copy, or was set back"
     )))
@@ -457,40 +376,4 @@ fn in_doubt(whose: impl fmt::Display) -> String {
         "the data folder of {whose} is older than what its server has done since. If the whole cluster was restored from copies, it goes \
          on once the others run"
     )
-}
-
-fn unexpected(step: &Handshake) -> Refusal {
-    match step {
-        Handshake::Refuse(why) => Refusal::Theirs(why.clone()),
-        _ => Refusal::Ours("the steps of the handshake came in a wrong order".to_owned()),
-    }
-}
-
-async fn refuse(transport: &Transport, why: String) -> Result<Proven, Refusal> {
-    // The other side may have closed the connection already.
-    let _ = send(transport, &Handshake::Refuse(why.clone())).await;
-    Err(Refusal::Ours(why))
-}
-
-async fn send(transport: &Transport, step: &Handshake) -> Result<(), Refusal> {
-    let mut bytes = Vec::new();
-    encode_handshake(step, &mut bytes)
-        .map_err(|_| Refusal::Ours("the advertised addresses are too long".to_owned()))?;
-    transport.write_all(&bytes).await?;
-    Ok(())
-}
-
-async fn next(transport: &Transport, input: &mut BytesMut) -> Result<Handshake, Refusal> {
-    let mut parser = HandshakeParser;
-    loop {
-        match parser.next(input) {
-            Ok(Some(step)) => return Ok(step),
-            Ok(None) => {}
-            Err(error) => return Err(Refusal::Ours(error.to_string())),
-        }
-        input.reserve(1024);
-        if transport.read(input).await? == 0 {
-            return Err(Refusal::Io(io::ErrorKind::UnexpectedEof.into()));
-        }
-    }
 }

@@ -1,9 +1,6 @@
 //! A server that belongs to no cluster tells the members at its seeds that it waits to be added.
 
-use super::{
-    handshake::{self, Refusal},
-    socket,
-};
+use super::{channel::Channel, handshake, refusal::Refusal};
 use crate::{
     limits::{HANDSHAKE_MS, JOIN_AGAIN_MS},
     shared::{Shared, resolve},
@@ -65,6 +62,6 @@ async fn ask_any_seed(shared: &Shared) -> Result<Hello, String> {
 }
 
 async fn announce(place: SocketAddr, shared: &Shared) -> Result<Hello, Refusal> {
-    let transport = socket::prepare(TcpStream::connect(place).await?)?;
-    handshake::ask_to_join(&transport, shared).await
+    let stream = TcpStream::connect(place).await?;
+    Channel::dial(shared, stream, async |channel| handshake::ask_to_join(channel, shared).await).await
 }

@@ -1,5 +1,6 @@
 //! The sending side of one connection to a peer: what waits for its socket, in which order, and how much may wait.
 
+use super::rotation::Trust;
 use crate::{
     limits::{
         BATCHES_AFTER_CHECKS, KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES,
@@ -27,6 +28,8 @@ pub(super) struct Link {
     pub(super) large_bytes: usize,
     /// Writes since the last large frame went into the output.
     writes: u8,
+    /// Set as soon as the connection is adopted.
+    pub(super) trust: Option<Box<Trust>>,
 }
 
 /// Why a message could not be queued on a link.
@@ -83,6 +86,7 @@ impl Link {
             large: VecDeque::new(),
             large_bytes: 0,
             writes: 0,
+            trust: None,
         }
     }
 

@@ -233,6 +233,19 @@ impl Links {
         change
     }
 
+    /// The connection to a remote shard.
+    pub(super) fn link(&mut self, peer: MemberNumber, shard: u16) -> Option<&mut Link> {
+        self.peers.get_mut(&peer)?.remote_shards.get_mut(&shard)?.link.as_mut()
+    }
+
+    /// All connections, each with its peer and remote shard.
+    pub(super) fn connected(&mut self) -> impl Iterator<Item = (MemberNumber, u16, &mut Link)> {
+        self.peers.iter_mut().flat_map(|(&number, peer)| {
+            let remote_shards = peer.remote_shards.iter_mut();
+            remote_shards.filter_map(move |(&shard, remote)| Some((number, shard, remote.link.as_mut()?)))
+        })
+    }
+
     /// The output of a link.
     pub(crate) fn output(&mut self, peer: MemberNumber, shard: u16) -> Option<&mut Output> {
         Some(self.peers.get_mut(&peer)?.remote_shards.get_mut(&shard)?.link.as_mut()?.output())

@@ -6,6 +6,9 @@
 //! shard's flush. A link that is down or full refuses messages immediately; nothing here retries them. Large frames wait
 //! separately and enter the output one by one, so that a small message waits behind at most one of them.
 //!
+//! **Encryption.** A link is inside TLS unless both servers are on loopback or one is too old ([`channel`]). It outlasts a
+//! change of the secret ([`rotation`]).
+//!
 //! **Which links exist** ([`pairs`]). Two servers have a link for each pair of their shards that share a cell: at most
 //! 16, and one per shard if both have the same number. In a large cluster these may be too many. If such links to every
 //! peer would exceed [`LINKS`](crate::limits::LINKS) = 64, a second form is used if it needs fewer links: each shard of
@@ -32,6 +35,7 @@
 //! There are deliberately no separate links for bulk transfers.
 
 mod accept;
+mod channel;
 mod delay;
 mod dial;
 mod handshake;
@@ -40,6 +44,9 @@ mod link;
 mod links;
 mod pairs;
 mod receive;
+mod refusal;
+mod rotation;
+mod signing;
 mod socket;
 
 pub(crate) use accept::accept;
@@ -48,3 +55,4 @@ pub(crate) use join::wait_to_be_added;
 pub(crate) use link::Unsent;
 pub(crate) use links::{Links, LinksRef};
 pub(crate) use receive::take_over;
+pub(crate) use rotation::check_links;

@@ -4,18 +4,19 @@ use super::{
     LinksRef,
     delay::{Incoming, delay_from},
     links::LinkChange,
+    rotation::Trust,
 };
 use crate::{
     driver::Driver,
     limits::{PEER_READ_BYTES, PEER_SPARE_BYTES, PREFETCH_KEYS, SLOW_PEER_MS},
-    shared::{Crossed, Handover, wait_for_gates},
+    shared::{Crossed, Handover, secrets::Authentication, wait_for_gates},
     transport::{Output, Transport},
 };
 use bytes::BytesMut;
 use clockwise_core::{ids::MemberNumber, message::Message};
 use clockwise_wire::{
     error::WireError,
-    peer::{Batch, Frame, FrameParser},
+    peer::{Batch, Frame, FrameParser, SecretProofs},
 };
 use smallvec::SmallVec;
 use std::{io, sync::Arc, time::Duration};
@@ -35,24 +36,33 @@ pub(crate) fn take_over(shard: &LinksRef, handover: Handover) {
     match handover.socket.attach() {
         Ok(transport) => {
             let link = LinkId { peer: handover.peer, shard: handover.shard, session: handover.session };
-            adopt(shard, link, transport, handover.input);
+            adopt(shard, link, transport, handover.input, handover.authentication);
         }
         Err(error) => tracing::warn!(%error, peer = %handover.peer, "a peer's connection cannot be used"),
     }
 }
 
 /// Makes an authenticated connection a link, and starts the task that reads it.
-pub(super) fn adopt(shard: &LinksRef, link: LinkId, transport: Transport, mut input: BytesMut) {
+pub(super) fn adopt(
+    shard: &LinksRef,
+    link: LinkId,
+    transport: Transport,
+    mut input: BytesMut,
+    authentication: Authentication,
+) {
     let mut driver = shard.driver.borrow_mut();
     driver.begin();
     let connected =
         shard.borrow_mut().connect(link.peer, link.shard, link.session, Output::new(transport.clone()));
     match connected {
         Ok(change) => {
+            let encrypted = authentication.transcript.exporter.is_some();
+            shard.borrow_mut().link(link.peer, link.shard).expect("it was just connected").trust =
+                Some(Box::new(Trust::new(authentication)));
             report(&mut driver, link.peer, change);
             let delay = delay_from(&driver.shared, link.peer);
             let delay_ms = delay.map(|delay| delay.as_millis() as u64);
-            tracing::info!(peer = %link.peer, local_shard = driver.id, remote_shard = link.shard, delay_ms, "link up");
+            tracing::info!(peer = %link.peer, local_shard = driver.id, remote_shard = link.shard, delay_ms, encrypted, "link up");
             drop(driver);
             let incoming = Incoming::new(transport, delay, &mut input);
             spawn_local(receive(shard.clone(), link, incoming, input));
@@ -103,7 +113,7 @@ async fn read_messages(
             driver.begin();
             driver.metrics.peer_bytes_in.add(read as u64);
             if let Err(error) =
-                handle_all(&mut driver, link.peer, &mut frames, input, &mut parsed, &mut crossed)
+                handle_all(&mut driver, shard, link, &mut frames, input, &mut parsed, &mut crossed)
             {
                 return error.to_string();
             }
@@ -129,7 +139,8 @@ async fn read_messages(
 /// prefetched together.
 fn handle_all(
     driver: &mut Driver,
-    peer: MemberNumber,
+    links: &LinksRef,
+    LinkId { peer, shard, .. }: LinkId,
     frames: &mut FrameParser,
     input: &mut BytesMut,
     parsed: &mut Vec<Message>,
@@ -145,6 +156,10 @@ fn handle_all(
                     Ok(()) => continue,
                     Err(error) => break Err(error),
                 }
+            }
+            Ok(Some(Frame::Proofs(proofs))) => {
+                on_proofs(links, peer, shard, proofs);
+                continue;
             }
             Ok(None) => break Ok(()),
             Err(error) => break Err(error),
@@ -164,6 +179,13 @@ fn handle_all(
     driver.on_messages(peer, parsed.drain(..));
     driver.note_peer_input();
     ended
+}
+
+#[cold]
+fn on_proofs(links: &LinksRef, peer: MemberNumber, shard: u16, proofs: SecretProofs) {
+    if let Some(trust) = links.borrow_mut().link(peer, shard).and_then(|link| link.trust.as_mut()) {
+        trust.on_proofs(proofs);
+    }
 }
 
 /// Like `handle_all`, for the messages of one batch frame.

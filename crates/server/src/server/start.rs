@@ -103,6 +103,8 @@ impl Server {
         }
         shared.copy_limit.restore(&folder.copy_limit());
         shared.scaling.pause(folder.scaling_is_paused());
+        shared.encryption.start(folder.is_encrypted(), folder.record.is_some());
+        shared.settle_encryption();
         shared.metrics.recovered(&opened.report);
         // An earlier process may have begun to work under a later record, and told others so.
         for record in folder.records() {

@@ -144,6 +144,7 @@ impl EventLoop<'_> {
         self.clients.on_second(driver);
         self.gossip.publish_membership(driver);
         self.links.note_reads_batches(driver.shared.membership().protocol().at_least >= ProtocolLevel::V2);
+        crate::peer::check_links(&mut self.links, driver, &mut self.io.dirty_links);
         driver.follow_protocol();
         driver.repair_damage();
     }

@@ -61,6 +61,8 @@ pub(crate) enum Control {
     ScalePause,
     /// Raise the format of the folder, so that older programs refuse it.
     RaiseFormat,
+    /// Store that links in plain text are refused for good.
+    Encrypted,
     /// Mark the folder as outdated, so that no server starts on it again, and stop.
     Outlived,
     /// Preserve the data as of now for a client to copy, or remove it again if `release` is set.

@@ -151,6 +151,7 @@ pub(crate) struct Handover {
     pub(crate) shard: u16,
     pub(crate) session: u64,
     pub(crate) socket: Detached,
+    pub(crate) authentication: super::secrets::Authentication,
     /// Bytes after the handshake that were already read.
     pub(crate) input: BytesMut,
 }

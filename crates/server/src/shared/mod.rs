@@ -13,6 +13,7 @@ mod control;
 mod copy_limit;
 mod crossing;
 mod crowding;
+pub(crate) mod encryption;
 mod files;
 pub(crate) mod health;
 mod identity;
@@ -103,6 +104,7 @@ pub(crate) struct Shared {
     /// How close each shard is to refusing writes.
     pub(crate) crowding: Crowding,
     pub(crate) book: PeerBook,
+    pub(crate) encryption: encryption::LinkEncryption,
     pub(crate) secrets: secrets::ClusterSecrets,
     pub(crate) log: Arc<LogQueue>,
     pub(crate) jobs: JobQueue,
@@ -167,6 +169,7 @@ impl Shared {
             gates: (0..shards).map(|_| Gate::default()).collect(),
             crowding: Crowding::default(),
             book: PeerBook::new(&settings.advertise, &settings.seeds, addresses),
+            encryption: encryption::LinkEncryption::new(&settings),
             secrets: secrets::ClusterSecrets::new(&settings),
             own_address: OwnAddress::new(&settings.advertise),
             joining: Joining::default(),

@@ -6,6 +6,7 @@ use crate::{
     settings::{Settings, read_cluster_secret},
     sync::{Mutex, Published},
 };
+use clockwise_wire::peer::Transcript;
 use std::{
     fmt, io,
     path::{Path, PathBuf},
@@ -56,6 +57,16 @@ impl SecretSet {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Secret> {
         std::iter::once(&self.main).chain(&self.extra)
     }
+}
+
+/// What a handshake has proven, and over what.
+#[derive(Debug)]
+pub(crate) struct Authentication {
+    pub(crate) transcript: Transcript,
+    /// This server has opened the connection.
+    pub(crate) is_dialer: bool,
+    /// The secret that both sides have proven.
+    pub(crate) secret: Secret,
 }
 
 /// The current secrets, and the files that they come from.

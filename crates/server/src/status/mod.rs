@@ -2,6 +2,7 @@
 
 mod capacity;
 mod change;
+mod encryption;
 pub(crate) mod health;
 mod owners;
 
@@ -84,6 +85,7 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         quorum: health.no_quorum.is_none(),
         waits_for: health::waits_for(shared, &health),
         health: Some(health),
+        encryption: Some(encryption::encryption(shared)),
         members: members(shared),
         hints: hints(shared),
         collection_waits: waits(shared),

@@ -4,6 +4,7 @@ use super::{
     batch::{self, Batch},
     envelope::{self, TooLarge, malformed},
     field::Variants,
+    proofs::{self, SecretProofs},
 };
 use crate::{error::WireError, limits::FRAME_BYTES};
 use alloc::{vec, vec::Vec};
@@ -54,6 +55,8 @@ pub enum Frame {
     One(Message),
     /// Messages of the most frequent kinds.
     Batch(Batch),
+    /// The secrets that the sender has now.
+    Proofs(SecretProofs),
 }
 
 impl Frame {
@@ -62,6 +65,7 @@ impl Frame {
         match self {
             Frame::One(message) => Ok(vec![message]),
             Frame::Batch(batch) => batch.messages().map(|message| Ok(message?.to_message())).collect(),
+            Frame::Proofs(_) => Ok(Vec::new()),
         }
     }
 }
@@ -89,6 +93,7 @@ impl FrameParser {
         let Some((kind, content)) = envelope::take(buf, FRAME_BYTES, screen)? else { return Ok(None) };
         let frame = match kind {
             batch::KIND => Batch::of(content).map(Frame::Batch),
+            proofs::KIND => SecretProofs::decode(&content).map(Frame::Proofs),
             _ => decode(kind, content).ok().map(Frame::One),
         };
         frame.map(Some).ok_or_else(|| malformed(kind))

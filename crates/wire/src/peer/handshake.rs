@@ -18,9 +18,11 @@
 //!
 //! A server without a cluster answers with a hello for the cluster [`NO_CLUSTER`]. If the dialer has met a member at
 //! this address before, it names that member in `Awaited`. If a new layout has the server as a member, the dialer sends
-//! `Invited` and then the record of that layout. Releases that do not know these steps close the connection.
+//! `Invited` and then the record of that layout; between servers that know TLS, only after the acceptor's welcome. Releases that do not know these steps close the connection.
 //!
 //! A server that has left the cluster gets `Left` in place of the acceptor's welcome.
+//!
+//! The steps are the same inside TLS, where the MACs cover more: see [`Transcript`](super::Transcript).
 //!
 //! Each hello contains a new nonce, so that no proof can be replayed. The side is part of the signed bytes, so that a
 //! proof cannot be reflected to its author. The acceptor proves itself last, so that an unknown dialer receives nothing
@@ -59,6 +61,8 @@ const AWAITED: u8 = 0xF5;
 const DOUBTED: u8 = 0xF6;
 const INVITED: u8 = 0xF7;
 const LEFT: u8 = 0xF8;
+const EXTRA_PROOF: u8 = 0xF9;
+const USE_TLS: u8 = 0xFA;
 
 /// The cluster in the hello of a server without a cluster.
 pub const NO_CLUSTER: [u8; 16] = [0; 16];
@@ -89,6 +93,10 @@ pub enum Side {
     Inviting(Invitation),
     /// The server that reports that its peer has left the cluster.
     Remaining,
+    /// The dialer of an open link, which proves the secrets that it has now.
+    HoldingDialer,
+    /// The acceptor of an open link, which does the same.
+    HoldingAcceptor,
 }
 
 /// Describes the layout record that follows an `Invited` step.
@@ -149,6 +157,10 @@ pub enum Handshake {
     Invited(Invitation, [u8; MAC_BYTES]),
     /// No link: the receiver has left the cluster. Proves that the sender knows the secret.
     Left([u8; MAC_BYTES]),
+    /// The MAC of the next step, made with the sender's extra secret. Only for receivers that know TLS.
+    ExtraProof([u8; MAC_BYTES]),
+    /// No link in plain text: the receiver must dial again with TLS. Only for receivers that know TLS.
+    UseTls,
     /// No link, with a human-readable reason: no line breaks, at most [`REASON_BYTES`].
     Refuse(String),
 }
@@ -164,6 +176,8 @@ pub fn encode_handshake(step: &Handshake, out: &mut Vec<u8>) -> Result<(), TooLa
         Handshake::Doubted(_) => DOUBTED,
         Handshake::Invited(..) => INVITED,
         Handshake::Left(_) => LEFT,
+        Handshake::ExtraProof(_) => EXTRA_PROOF,
+        Handshake::UseTls => USE_TLS,
         Handshake::Refuse(_) => REFUSE,
     };
     let start = envelope::open(out, kind);
@@ -173,7 +187,9 @@ pub fn encode_handshake(step: &Handshake, out: &mut Vec<u8>) -> Result<(), TooLa
         | Handshake::Welcome(mac)
         | Handshake::Outlived(mac)
         | Handshake::Doubted(mac)
+        | Handshake::ExtraProof(mac)
         | Handshake::Left(mac) => out.extend_from_slice(mac),
+        Handshake::UseTls => {}
         Handshake::Invited(Invitation { length, digest }, mac) => {
             out.extend_from_slice(mac);
             out.extend_from_slice(&length.to_le_bytes());
@@ -215,6 +231,8 @@ fn decode(kind: u8, content: Bytes) -> Result<Handshake, Malformed> {
         OUTLIVED => Handshake::Outlived(reader.array()?),
         DOUBTED => Handshake::Doubted(reader.array()?),
         LEFT => Handshake::Left(reader.array()?),
+        EXTRA_PROOF => Handshake::ExtraProof(reader.array()?),
+        USE_TLS => Handshake::UseTls,
         INVITED => {
             let mac = reader.array()?;
             let length = u32::from_le_bytes(reader.array()?);
@@ -248,6 +266,8 @@ pub fn signed_bytes(side: Side, dialer: &Hello, acceptor: &Hello) -> Vec<u8> {
         Side::Awaiting(_) => b"clockwise peer 1 awaiting",
         Side::Inviting(_) => b"clockwise peer 1 inviting",
         Side::Remaining => b"clockwise peer 1 member\0\0",
+        Side::HoldingDialer => b"clockwise peer 1 holder d",
+        Side::HoldingAcceptor => b"clockwise peer 1 holder a",
     });
     for hello in [dialer, acceptor] {
         let start = out.len();

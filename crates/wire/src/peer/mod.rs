@@ -20,6 +20,7 @@ mod handshake;
 mod layout_log;
 mod outcome;
 mod parts;
+mod proofs;
 mod request;
 mod rounds;
 
@@ -30,3 +31,4 @@ pub use handshake::{
     Handshake, HandshakeParser, Hello, Invitation, LinkPurpose, MAC_BYTES, NO_CLUSTER, NONCE_BYTES, Side,
     encode_handshake, signed_bytes,
 };
+pub use proofs::{EXPORTER_BYTES, PlainMark, SecretProofs, Transcript};

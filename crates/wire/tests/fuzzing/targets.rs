@@ -199,6 +199,10 @@ fn frame_sample(rng: &mut Rng) -> Vec<u8> {
         batchable(&message).iter().for_each(|message| batch.push(message, TAG, &mut out));
         batch.close(&mut out);
     }
+    if rng.u8(..8) == 0 {
+        clockwise_wire::peer::SecretProofs { main: [1; 32], extra: rng.bool().then_some([2; 32]) }
+            .encode(TAG, &mut out);
+    }
     out
 }
 
@@ -219,7 +223,7 @@ fn handshake(input: &[u8], rng: &mut Rng) {
 fn handshake_sample(rng: &mut Rng) -> Vec<u8> {
     let mut out = Vec::new();
     for _ in 0..rng.usize(1..3) {
-        let kind = rng.u8(..4);
+        let kind = rng.u8(..9);
         encode_handshake(&messages::handshake(rng, kind), &mut out).expect("a small step");
     }
     out

@@ -52,6 +52,8 @@ pub fn handshake(rng: &mut Rng, kind: u8) -> Handshake {
         3 => Handshake::Outlived(array::<MAC_BYTES>(rng)),
         4 => Handshake::Awaited(MemberNumber(rng.u32(..)), array::<MAC_BYTES>(rng)),
         5 => Handshake::Doubted(array::<MAC_BYTES>(rng)),
+        6 => Handshake::ExtraProof(array::<MAC_BYTES>(rng)),
+        7 => Handshake::UseTls,
         _ => Handshake::Refuse("other cluster".into()),
     }
 }

@@ -1,0 +1,55 @@
+//! `secret new`: makes a cluster secret.
+
+use crate::out::{self, CommandResult};
+use clap::{Args, Subcommand};
+use clockwise_admin::hex::hex;
+use std::{
+    fs::{self, OpenOptions},
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+};
+
+/// Random bytes of a cluster secret.
+const SECRET_BYTES: usize = 32;
+
+/// Flags of `secret`.
+#[derive(Args)]
+pub struct Secret {
+    #[command(subcommand)]
+    command: SecretCommand,
+}
+
+#[derive(Subcommand)]
+enum SecretCommand {
+    /// Make a random cluster secret
+    New {
+        /// New file for the secret, which only its owner can read [default: standard output]
+        file: Option<PathBuf>,
+    },
+}
+
+impl Secret {
+    /// Prints the secret, or writes it to a new file.
+    pub fn run(self) -> CommandResult {
+        let SecretCommand::New { file } = self.command;
+        let mut random = [0; SECRET_BYTES];
+        getrandom::fill(&mut random).map_err(|error| format!("the machine has no random bytes: {error}"))?;
+        let Some(file) = file else { return out::done(hex(&random)) };
+        match create(&file, &hex(&random)) {
+            Ok(()) => out::done(format!("{} has a new secret: copy it to every server", file.display())),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                Err(format!("{} exists, and may be the secret of a cluster: name a new file", file.display())
+                    .into())
+            }
+            Err(error) => Err(format!("{}: {error}", file.display()).into()),
+        }
+    }
+}
+
+fn create(path: &Path, secret: &str) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let written = file.write_all(format!("{secret}\n").as_bytes()).and_then(|()| file.sync_all());
+    // A part of the secret could pass for a whole one.
+    written.inspect_err(|_| drop(fs::remove_file(path)))
+}

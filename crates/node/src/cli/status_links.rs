@@ -1,0 +1,61 @@
+//! The lines of `status` on encryption between servers and on the cluster secrets.
+
+use clockwise_admin::{survey::Survey, view::EncryptionView};
+
+/// All lines, each with a line break in front. A cluster on loopback that needs no encryption gets none.
+pub(super) fn remarks(survey: &Survey) -> String {
+    let members: Vec<&str> = survey.servers.iter().map(|server| server.member.member.as_str()).collect();
+    let views: Vec<_> =
+        survey.views().filter_map(|(name, view)| Some((name, view.encryption.as_ref()?))).collect();
+    let problems = views.iter().flat_map(|(name, view)| {
+        view.secret_problems.iter().map(move |why| format!("{name}: SECRET FILE IGNORED, {why}"))
+    });
+    let lines = encryption(&views).into_iter().chain(rotation(&views, &members)).chain(problems);
+    lines.map(|line| format!("\n{line}")).collect()
+}
+
+fn encryption(views: &[(&str, &EncryptionView)]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (name, view) in views.iter().filter(|(_, view)| view.wanted) {
+        let plain = view.links.iter().filter(|links| links.plain > 0);
+        lines.extend(plain.map(|links| {
+            format!(
+                "{name}: PLAIN TEXT on the links to {}, whose version has no TLS: upgrade it",
+                links.member
+            )
+        }));
+    }
+    let totals = views.iter().map(|(_, view)| view.totals());
+    match totals.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1)) {
+        (0, _) => {}
+        (_, 0) if views.iter().all(|(_, view)| view.required) => {
+            lines.push("links between servers are encrypted, and plain text is refused".to_owned());
+        }
+        (_, 0) => lines.push("links between servers are encrypted".to_owned()),
+        _ => lines.push("only some links between servers are encrypted".to_owned()),
+    }
+    lines
+}
+
+fn rotation(views: &[(&str, &EncryptionView)], members: &[&str]) -> Option<String> {
+    let Some((name, view)) = views.iter().find(|(_, view)| view.has_extra_secret) else {
+        return views.iter().find_map(|(name, view)| {
+            let other = view.links.iter().find(|links| links.has_other_secret)?;
+            Some(format!("{} has a cluster secret that {name} lacks", other.member))
+        });
+    };
+    let lacks = |member: &&str| member != name && !view.shares_extra_secret(member);
+    let lacking: Vec<&str> = members.iter().copied().filter(lacks).collect();
+    if !lacking.is_empty() {
+        return Some(format!(
+            "not all servers have the extra secret of {name}: no proof from {}",
+            lacking.join(", ")
+        ));
+    }
+    let with_extra: Vec<&str> =
+        views.iter().filter(|(_, view)| view.has_extra_secret).map(|(name, _)| *name).collect();
+    Some(format!(
+        "all servers have the extra secret: move it over the main file on {}",
+        with_extra.join(", ")
+    ))
+}

@@ -1,0 +1,199 @@
+//! Keeps open links tied to the current cluster secrets.
+//!
+//! Each end proves all its secrets when the link is new, and again whenever they change. The proofs cover the transcript of
+//! the handshake, so they are as good as a new handshake, and no message in flight is lost. A link whose peer has proven none
+//! of the current secrets is closed.
+
+use super::{
+    Links,
+    signing::{fits, prove},
+};
+use crate::{
+    driver::Driver,
+    limits::SECRET_GRACE_MS,
+    shared::{
+        encryption::LinkReport,
+        secrets::{Authentication, Secret, SecretSet},
+    },
+};
+use clockwise_core::ids::MemberNumber;
+use clockwise_wire::peer::{SecretProofs, Side};
+
+/// What the two ends of a link have proven to each other.
+#[derive(Debug)]
+pub(super) struct Trust {
+    handshake: Authentication,
+    /// The peer's latest proofs. They may be for a secret that this server gets later.
+    theirs: Option<SecretProofs>,
+    /// The generation of the secrets that this server has proven last.
+    sent: Option<u64>,
+    /// The comparison with a generation of this server's secrets.
+    compared: Option<(u64, Comparison)>,
+    /// Since when the link should not exist, in monotonic milliseconds.
+    invalid_since_ms: Option<u64>,
+}
+
+/// The secrets of the peer, compared with this server's.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Comparison {
+    has_any: bool,
+    has_extra: bool,
+    has_other: bool,
+}
+
+impl Trust {
+    pub(super) fn new(handshake: Authentication) -> Trust {
+        Trust { handshake, theirs: None, sent: None, compared: None, invalid_since_ms: None }
+    }
+
+    pub(super) fn on_proofs(&mut self, proofs: SecretProofs) {
+        (self.theirs, self.compared) = (Some(proofs), None);
+    }
+
+    /// This server's proofs, if the peer has not got them yet and can read them.
+    fn unsent_proofs(&mut self, secrets: &SecretSet) -> Option<SecretProofs> {
+        let Authentication { transcript, is_dialer, .. } = &self.handshake;
+        let is_news = self.sent.replace(secrets.generation) != Some(secrets.generation);
+        (is_news && transcript.both_rotate()).then(|| prove(secrets, transcript, holder(*is_dialer)))
+    }
+
+    fn compare(&mut self, secrets: &SecretSet) -> Comparison {
+        if let Some((_, known)) = self.compared.filter(|(generation, _)| *generation == secrets.generation) {
+            return known;
+        }
+        let Authentication { transcript, is_dialer, secret: first } = &self.handshake;
+        let has = |secret: &Secret, proofs: Option<SecretProofs>| match proofs {
+            Some(proofs) => fits(secret, transcript, holder(!is_dialer), &proofs),
+            None => secret == first,
+        };
+        let common = secrets.iter().filter(|secret| has(secret, self.theirs)).count();
+        // Only the secret that the peer keeps when its extra file is moved counts as having the extra secret.
+        let kept = self.theirs.map(|it| SecretProofs { main: it.extra.unwrap_or(it.main), extra: None });
+        let comparison = Comparison {
+            has_any: common > 0,
+            has_extra: secrets.extra.as_ref().is_some_and(|extra| kept.is_some() && has(extra, kept)),
+            has_other: self.theirs.map_or(1, |proofs| proofs.iter().count()) > common,
+        };
+        self.compared = Some((secrets.generation, comparison));
+        comparison
+    }
+
+    /// Whether the link has been invalid for too long. Servers read a changed file at different times, so a link gets a
+    /// grace period.
+    fn has_expired(&mut self, is_valid: bool, now_ms: u64) -> bool {
+        self.invalid_since_ms = (!is_valid).then(|| self.invalid_since_ms.unwrap_or(now_ms));
+        self.invalid_since_ms.is_some_and(|since_ms| now_ms >= since_ms + SECRET_GRACE_MS)
+    }
+}
+
+fn holder(is_dialer: bool) -> Side {
+    if is_dialer { Side::HoldingDialer } else { Side::HoldingAcceptor }
+}
+
+/// Sends the proofs that are due, closes expired links, and reports the others. To be called once a second. Adds links
+/// with new output to `dirty`.
+pub(crate) fn check_links(links: &mut Links, driver: &mut Driver, dirty: &mut Vec<(MemberNumber, u16)>) {
+    let (secrets, cluster_tag) = (driver.shared.secrets.current(), links.cluster_tag());
+    let mut reports = Vec::new();
+    for (peer, shard, link) in links.connected() {
+        let Some(trust) = &mut link.trust else { continue };
+        let Comparison { has_any, has_extra, has_other } = trust.compare(&secrets);
+        let is_encrypted = trust.handshake.transcript.exporter.is_some();
+        let is_valid = has_any && (is_encrypted || !driver.shared.encryption.is_required());
+        if trust.has_expired(is_valid, driver.reading.now.mono_ms) {
+            let why =
+                if has_any { "it is not encrypted" } else { "the peer has none of the cluster secrets" };
+            tracing::warn!(%peer, why, "a link is closed");
+            link.output().shut_down();
+            continue;
+        }
+        reports.push(LinkReport {
+            peer,
+            is_encrypted,
+            has_extra_secret: has_extra,
+            has_other_secret: has_other,
+        });
+        if let Some(proofs) = trust.unsent_proofs(&secrets) {
+            proofs.encode(cluster_tag, link.output().buffer());
+            dirty.extend(link.mark().then_some((peer, shard)));
+            driver.flush_later();
+        }
+    }
+    driver.shared.encryption.report(driver.id, reports);
+    if driver.id == 0 {
+        driver.shared.settle_encryption();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clockwise_core::{ids::NodeId, layout::Addresses, witness::Process};
+    use clockwise_wire::peer::{Hello, LinkPurpose, Transcript};
+
+    fn secrets(generation: u64, main: &str, extra: Option<&str>) -> SecretSet {
+        let secret = |text: &str| Secret::new(text.as_bytes());
+        SecretSet { main: secret(main), extra: extra.map(secret), generation }
+    }
+
+    /// One end of a link that was opened with the secret `old`.
+    fn end(is_dialer: bool, exporter: Option<[u8; 32]>) -> Trust {
+        let hello = |nonce| Hello {
+            cluster: [1; 16],
+            node: NodeId([nonce; 20]),
+            member: None,
+            shards: 1,
+            shard: 0,
+            to_shard: 0,
+            purpose: LinkPurpose::Foreground,
+            process: Process { starts: 1, run: 1 },
+            session: 1,
+            nonce: [nonce; 32],
+            addresses: Addresses::default(),
+        };
+        let transcript = Transcript { dialer: hello(1), acceptor: hello(2), exporter };
+        Trust::new(Authentication { transcript, is_dialer, secret: Secret::new(b"old") })
+    }
+
+    fn compared(trust: &mut Trust, secrets: &SecretSet) -> [bool; 3] {
+        let Comparison { has_any, has_extra, has_other } = trust.compare(secrets);
+        [has_any, has_extra, has_other]
+    }
+
+    #[test]
+    fn a_link_outlasts_the_secret_of_its_handshake() {
+        let (mut ours, mut theirs) = (end(true, Some([7; 32])), end(false, Some([7; 32])));
+        let (old, both, new) =
+            (secrets(0, "old", None), secrets(1, "old", Some("new")), secrets(2, "new", None));
+        assert_eq!(compared(&mut ours, &both), [true, false, false]);
+        ours.on_proofs(theirs.unsent_proofs(&both).unwrap());
+        assert_eq!(theirs.unsent_proofs(&both), None);
+        assert_eq!(compared(&mut ours, &old), [true, false, true]);
+        assert_eq!(compared(&mut ours, &both), [true, true, false]);
+        assert_eq!(compared(&mut ours, &new), [true, false, true]);
+        assert_eq!(compared(&mut ours, &secrets(3, "new", Some("old"))), [true, false, false]);
+        ours.on_proofs(theirs.unsent_proofs(&new).unwrap());
+        assert_eq!(compared(&mut ours, &new), [true, false, false]);
+    }
+
+    #[test]
+    fn proofs_that_are_reflected_or_of_another_connection_count_for_nothing() {
+        let new = secrets(1, "new", None);
+        for mut author in [end(true, Some([7; 32])), end(false, Some([8; 32]))] {
+            let mut ours = end(true, Some([7; 32]));
+            ours.on_proofs(author.unsent_proofs(&new).unwrap());
+            assert!(!ours.compare(&new).has_any);
+        }
+    }
+
+    #[test]
+    fn an_older_release_gets_no_proofs_and_loses_its_link_with_the_secret() {
+        let (mut ours, new) = (end(true, None), secrets(1, "new", None));
+        assert_eq!(ours.unsent_proofs(&new), None);
+        assert!(!ours.compare(&new).has_any);
+        assert!(!ours.has_expired(false, 5) && !ours.has_expired(true, 5 + SECRET_GRACE_MS));
+        assert!(
+            !ours.has_expired(false, 2 * SECRET_GRACE_MS) && ours.has_expired(false, 3 * SECRET_GRACE_MS)
+        );
+    }
+}
