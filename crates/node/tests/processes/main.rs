@@ -30,6 +30,7 @@ mod kill_all;
 mod kill_one;
 mod levels;
 mod link_cap;
+mod links;
 mod manual;
 mod membership;
 mod migrating;

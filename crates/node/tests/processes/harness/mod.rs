@@ -6,7 +6,7 @@ mod ports;
 mod process;
 mod writers;
 
-pub use cluster::{TestCluster, ok};
+pub use cluster::{SECRET, TestCluster, ok};
 pub use pipe::Pipe;
 pub use ports::Ports;
 pub use process::{Finished, Process, clockwise, clockwise_in, finish, send_signal};

@@ -1,0 +1,105 @@
+//! The fallback to plain text, with a mock that does the handshake of a release without TLS.
+
+use super::{
+    ALWAYS, RESERVE, encryption, page,
+    relay::{read_step, write_step},
+    start_new, wait_for_links, wait_for_log, wait_for_record,
+};
+use crate::harness::{SECRET, TestCluster, beside};
+use clockwise_core::ids::NodeId;
+use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, NO_CLUSTER, PlainMark, Side, signed_bytes};
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::Sha256;
+use std::{
+    fs, io,
+    net::{SocketAddr, TcpListener, TcpStream},
+};
+
+fn mac(side: Side, dialer: &Hello, acceptor: &Hello) -> [u8; 32] {
+    let mac = Hmac::<Sha256>::new_from_slice(SECRET.as_bytes()).unwrap();
+    mac.chain_update(signed_bytes(side, dialer, acceptor)).finalize().into_bytes().into()
+}
+
+/// The hello of a running server, without a mark.
+fn hello_of(server: SocketAddr) -> Hello {
+    let ours = Hello {
+        cluster: NO_CLUSTER,
+        node: NodeId([1; 20]),
+        member: None,
+        shards: 1,
+        shard: 0,
+        to_shard: 0,
+        purpose: LinkPurpose::Foreground,
+        process: clockwise_core::witness::Process { starts: 1, run: 1 },
+        session: 0,
+        nonce: [1; 32],
+        addresses: Default::default(),
+    };
+    let mut stream = TcpStream::connect(server).unwrap();
+    write_step(&mut stream, &Handshake::Hello(ours)).unwrap();
+    let Handshake::Hello(theirs) = read_step(&mut stream).unwrap() else { panic!("no hello") };
+    Hello { nonce: [2; 32], ..theirs }
+}
+
+/// Accepts one connection. TLS is no step of the handshake, so it is an error.
+fn accept(listener: &TcpListener, ours: &Hello) -> io::Result<TcpStream> {
+    let mut stream = listener.accept()?.0;
+    let Handshake::Hello(theirs) = read_step(&mut stream)? else { panic!("no hello") };
+    assert_eq!(theirs.mark(), Some(PlainMark::Fallback));
+    write_step(&mut stream, &Handshake::Hello(ours.clone()))?;
+    assert_eq!(read_step(&mut stream)?, Handshake::Proof(mac(Side::Dialer, &theirs, ours)));
+    write_step(&mut stream, &Handshake::Welcome(mac(Side::Acceptor, &theirs, ours)))?;
+    Ok(stream)
+}
+
+/// Dials a server. The error is its refusal.
+fn dial(server: SocketAddr, ours: &Hello) -> Result<TcpStream, String> {
+    let mut stream = TcpStream::connect(server).unwrap();
+    write_step(&mut stream, &Handshake::Hello(ours.clone())).unwrap();
+    let theirs = match read_step(&mut stream).unwrap() {
+        Handshake::Hello(theirs) => theirs,
+        refusal => return Err(format!("{refusal:?}")),
+    };
+    write_step(&mut stream, &Handshake::Proof(mac(Side::Dialer, ours, &theirs))).unwrap();
+    assert_eq!(read_step(&mut stream).unwrap(), Handshake::Welcome(mac(Side::Acceptor, ours, &theirs)));
+    Ok(stream)
+}
+
+#[test]
+fn an_older_server_gets_plain_links_until_all_are_upgraded() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(2, &RESERVE);
+    let old = hello_of(cluster.peer(1));
+    (0..2).for_each(|server| cluster.stop(server));
+    let listener = TcpListener::bind(cluster.peer(1)).unwrap();
+    // The older server must get no proof of an extra secret, which it could not read.
+    let extra = cluster.folder.path().join("extra");
+    fs::write(&extra, "an extra secret of the cluster").unwrap();
+    cluster.start(0, &[&ALWAYS[..], &["--cluster-secret-extra-file", extra.to_str().unwrap()]].concat());
+    assert!(accept(&listener, &old).is_err(), "TLS comes first");
+    let dialled = (0..10).find_map(|_| accept(&listener, &old).ok()).expect("plain text follows");
+    wait_for_links(&cluster, 0, (0, 1));
+    drop((dialled, listener));
+    wait_for_links(&cluster, 0, (0, 0));
+    let accepted = dial(cluster.peer(0), &old).unwrap();
+    wait_for_links(&cluster, 0, (0, 1));
+    let page = page(&cluster, 0);
+    assert!(
+        page.contains("s1: PLAIN TEXT on the links to s2") && page.contains("no proof from s2"),
+        "{page}"
+    );
+    assert!(!encryption(&cluster, 0).required);
+    drop(accepted);
+
+    let listener = TcpListener::bind(cluster.ports.of(5)[3]).unwrap();
+    let seed = listener.local_addr().unwrap().to_string();
+    start_new(&mut cluster, &[&ALWAYS[..], &["--seeds", &seed]].concat());
+    let first = read_step(&mut listener.accept().unwrap().0);
+    assert!(first.is_err(), "{first:?}");
+    // A fallback would end with another reason.
+    wait_for_log(&cluster, 2, "if it runs an older version, upgrade it");
+
+    cluster.start(1, &ALWAYS);
+    wait_for_record(&cluster, 0);
+    assert!(dial(cluster.peer(0), &old).unwrap_err().contains("takes encrypted links only"));
+}

@@ -1,0 +1,54 @@
+//! A rolling upgrade from a released program without TLS.
+
+use super::{ALWAYS, LIMIT, RESERVE, encryption, page, wait_for_links, wait_for_record};
+use crate::harness::{TestCluster, Writers, alone, eventually};
+use std::{process::Command, time::Duration};
+
+#[test]
+#[ignore = "needs a released program without TLS, whose path is in RELEASED_CLOCKWISE"]
+fn by_hand_a_rolling_upgrade_under_load_ends_with_encrypted_links() {
+    let _turn = alone();
+    let released = std::env::var_os("RELEASED_CLOCKWISE").expect("RELEASED_CLOCKWISE names the program");
+    let mut cluster = TestCluster::planned(4, 2, &[&RESERVE[..], &["--timeout-ms", "10000"]].concat());
+    (0..4).for_each(|server| cluster.start_with(Command::new(&released), server, &[]));
+    (0..4).for_each(|server| cluster.wait_until_it_answers(server));
+    let init = Command::new(&released).arg("init").args(&cluster.init_command()[2..]).output().unwrap();
+    assert!(init.status.success(), "{init:?}");
+    cluster.wait_until_all_meet();
+
+    let mut acknowledged = Vec::new();
+    // The first server goes back to the released program once.
+    for (step, (server, is_new)) in
+        [(0, true), (0, false), (0, true), (1, true), (2, true), (3, true)].into_iter().enumerate()
+    {
+        let others: Vec<_> = (0..4).filter(|it| *it != server).map(|it| cluster.cluster(it)).collect();
+        let writers = Writers::resting(&format!("step{step}"), 3, &others, Duration::from_millis(10));
+        writers.wait_for(500);
+        cluster.stop(server);
+        match is_new {
+            true => cluster.start(server, &ALWAYS),
+            false => cluster.start_with(Command::new(&released), server, &[]),
+        }
+        cluster.wait_until_it_answers(server);
+        cluster.wait_until_all_meet();
+        if is_new {
+            let upgraded = 2 * server as u64;
+            wait_for_links(&cluster, server, (upgraded, 6 - upgraded));
+        }
+        if is_new && server < 3 {
+            assert!(page(&cluster, 0).contains("s1: PLAIN TEXT on the links to s4"));
+            assert!(!encryption(&cluster, 0).required);
+        }
+        writers.wait_for(500);
+        acknowledged.extend(writers.finish());
+    }
+    (0..4).for_each(|server| wait_for_record(&cluster, server));
+    eventually("no plain link", LIMIT, || page(&cluster, 0).contains("encrypted, and plain text is refused"));
+    for told in acknowledged {
+        assert!(told.errors.is_empty(), "{}: {:?}", told.counter.0, told.errors);
+        told.check(&mut cluster.pipe(0)).unwrap();
+    }
+    cluster.stop(0);
+    cluster.start_with(Command::new(&released), 0, &[]);
+    assert!(!cluster.wait(0, LIMIT).success(), "the released program refuses the folder");
+}
