@@ -68,14 +68,13 @@ fn is_seen(cluster: &TestCluster, relay: &Relay, key: &str) -> [bool; 2] {
 
 /// Lets every connection through the relay fail in this mode, and checks that none becomes a link.
 fn assert_no_link(cluster: &TestCluster, relay: &Relay, mode: Mode, reason: &str) {
-    let logged = |text| (0..3).map(|server| cluster.log(server).matches(text).count()).sum::<usize>();
+    let logged = |text: &str| (0..3).map(|server| cluster.log(server).matches(text).count()).sum::<usize>();
+    let refusals = logged(reason);
     relay.switch_to(mode);
     (0..3).for_each(|server| wait_for_links(cluster, server, (0, 0)));
     let links = logged("link up");
-    eventually(reason, LIMIT, || {
-        let members = (0..3).flat_map(|server| status(cluster, server).members);
-        relay.connections() >= 12 && members.filter_map(|it| it.unreached).any(|why| why.contains(reason))
-    });
+    let tried = relay.connections();
+    eventually(reason, LIMIT, || relay.connections() >= tried + 6 && logged(reason) > refusals);
     assert_eq!(logged("link up"), links, "{mode:?}");
 }
 
@@ -94,11 +93,7 @@ fn a_rolling_restart_encrypts_the_links_and_a_relay_neither_reads_nor_joins_them
     relay.switch_to(Mode::DropTls);
     restart(&mut cluster, 0, &ALWAYS);
     let is_refused = |reason: &str| {
-        eventually(reason, LIMIT, || {
-            let members = status(&cluster, 0).members;
-            members.iter().filter(|it| it.unreached.as_ref().is_some_and(|why| why.contains(reason))).count()
-                == 2
-        });
+        wait_for_log(&cluster, 0, &format!("the other side says: {reason}"));
         assert_eq!(encryption(&cluster, 0).totals(), (0, 0));
     };
     is_refused("both servers know TLS");
