@@ -42,6 +42,7 @@ mod providers;
 mod redis_clients;
 mod rejoin;
 mod released;
+mod rights;
 mod scanning;
 mod scripts;
 mod settings;

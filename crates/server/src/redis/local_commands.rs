@@ -246,16 +246,6 @@ impl Handler<'_> {
         });
     }
 
-    /// Whether a command must wait because the server's policy may be outdated. The connection is woken later.
-    #[inline]
-    pub(super) fn awaits_policy(&mut self) -> bool {
-        let waits = !self.driver.shared.policy.is_current(self.driver.reading.now.mono_ms);
-        if waits {
-            self.queues.paused.push(self.connection);
-        }
-        waits
-    }
-
     /// Edits the policy. The reply comes when the edit is decided and spread, and later commands wait for it.
     pub(super) fn edit_policy(&mut self, edit: PolicyEdit) {
         self.edit_policy_then(edit, |result| result);
