@@ -74,7 +74,8 @@ fn pipeline(client: &mut Client, commands: &str) -> String {
 /// Four servers, so that each one forwards some keys.
 fn cluster() -> Cluster {
     Cluster::start_with(&[2, 1, 1, 1], |settings| {
-        (settings.durability, settings.timeout_ms) = (Durability::Periodic, 9_000);
+        settings.durability = Durability::Periodic;
+        settings.own.set("timeout-ms", "9s").unwrap();
     })
 }
 

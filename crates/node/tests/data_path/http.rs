@@ -26,7 +26,7 @@ impl Answer {
     }
 }
 
-fn listen(server: &RunningServer) -> (HttpListener, SocketAddr) {
+pub fn listen(server: &RunningServer) -> (HttpListener, SocketAddr) {
     let socket = TcpListener::bind(server.settings.listen.http).unwrap();
     let address = socket.local_addr().unwrap();
     let started = std::sync::OnceLock::from(server.handle().clone());

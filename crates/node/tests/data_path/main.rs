@@ -13,6 +13,7 @@ mod fast_path;
 mod growing;
 mod harness;
 mod http;
+mod http_users;
 mod keys;
 mod layouts;
 mod leaving;

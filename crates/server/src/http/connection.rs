@@ -17,6 +17,7 @@ use axum::{Router, extract::Request};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use std::{
+    net::SocketAddr,
     os::fd::{AsRawFd, RawFd},
     pin::pin,
     sync::Arc,
@@ -32,6 +33,7 @@ use tokio::{
 #[derive(Debug)]
 pub(super) struct ConnectionState {
     socket: RawFd,
+    pub(super) remote: SocketAddr,
     counts: Mutex<Counts>,
     pub(super) reader: Arc<ClientProgress>,
     /// The responses of all connections.
@@ -71,11 +73,14 @@ pub(super) async fn serve(
     responses: Arc<Responses>,
     mut stopped: watch::Receiver<bool>,
 ) -> bool {
+    // A socket without an address is closed already.
+    let Ok(remote) = stream.peer_addr() else { return false };
     let places = Arc::clone(place.semaphore());
     let counts = Mutex::new(Counts::Place { _place: place });
     let reader = Arc::new(ClientProgress::default());
     let state = Arc::new(ConnectionState {
         socket: stream.as_raw_fd(),
+        remote,
         counts,
         reader: Arc::clone(&reader),
         responses,

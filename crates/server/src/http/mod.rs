@@ -22,12 +22,11 @@ mod tls;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use crate::shared::{ClientTls, ResourceGuard};
+pub use crate::shared::{ClientTls, ResourceGuard, logins::LoginRefusal};
 pub use error::ErrorBody;
 pub use exposition::{Family, Sample, Value};
 pub use listener::HttpListener;
 pub(crate) use metrics::families;
-pub(crate) use tls::CertificateName;
 
 use crate::settings::Settings;
 pub use crate::shared::RequestDefaults;
@@ -36,7 +35,8 @@ use clockwise_core::{
     layout::Layout,
     request::{Level, Outcome, Request},
 };
-use std::{os::fd::RawFd, pin::Pin, sync::Arc};
+use clockwise_policy::{ClusterPolicy, Denial, User, Users};
+use std::{net::SocketAddr, os::fd::RawFd, pin::Pin, sync::Arc};
 
 /// A kind of health check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -80,6 +80,24 @@ pub trait KeyService: Send + Sync {
     fn settings(&self) -> &Settings;
     /// The current levels and deadline of requests that name none.
     fn request_defaults(&self) -> RequestDefaults;
+    /// The policy with the users. `None`: this server's copy may be outdated.
+    fn policy(&self) -> Option<Arc<ClusterPolicy>>;
+    /// Checks a password, and audits a failure. Waits while the address has sent too many wrong ones.
+    fn log_in<'a>(
+        &'a self,
+        name: &'a [u8],
+        password: &'a [u8],
+        address: SocketAddr,
+    ) -> BoxFuture<'a, Result<Arc<User>, LoginRefusal>>;
+    /// The user that the name in a client certificate logs in, or else `default` if that user needs no password.
+    fn log_in_without_password(
+        &self,
+        users: &Users,
+        certificate: Option<&str>,
+        address: SocketAddr,
+    ) -> Option<Arc<User>>;
+    /// Audits that a user lacks a right for a request that does the same as `command`.
+    fn audit_refusal(&self, user: &User, address: SocketAddr, command: &str, denial: &Denial);
     /// The layout; its key seals contexts.
     fn layout(&self) -> Option<Arc<Layout>>;
     /// The server's time, in milliseconds since 1970.

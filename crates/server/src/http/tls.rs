@@ -25,7 +25,7 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 /// The user that the client's certificate names. Requests have this extension only with `--tls-auth-clients-user`.
 #[derive(Clone, Debug)]
-pub(crate) struct CertificateName(pub(crate) Arc<str>);
+pub(super) struct CertificateName(pub(super) Arc<str>);
 
 /// What a connection to a server with a certificate has shown. Each of its requests has this extension.
 #[derive(Debug)]

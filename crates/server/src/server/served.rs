@@ -2,10 +2,14 @@
 
 use super::ServerHandle;
 use crate::{
-    http::{self, BoxFuture, Check, Family, KeyService, Served},
+    http::{self, BoxFuture, Check, Family, KeyService, LoginRefusal, Served},
     limits::{HTTP_MEMORY_PART, UNCOUNTED_BYTES},
     settings::Settings,
-    shared::{ClientTls, ResourceGuard, Shared, scaling},
+    shared::{
+        ClientTls, ResourceGuard, Shared,
+        audit::{Actor, AuditContext, AuditEvent},
+        logins, scaling,
+    },
     status::{change, health, status},
 };
 use clockwise_core::{
@@ -14,7 +18,9 @@ use clockwise_core::{
     layout::Layout,
     request::{Level, Outcome, Request},
 };
+use clockwise_policy::{ClusterPolicy, Denial, User, Users};
 use std::{
+    net::SocketAddr,
     os::fd::RawFd,
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
 };
@@ -68,6 +74,40 @@ impl KeyService for ServerHandle {
 
     fn request_defaults(&self) -> http::RequestDefaults {
         self.shared.run_time.requests()
+    }
+
+    fn policy(&self) -> Option<Arc<ClusterPolicy>> {
+        let policy = &self.shared.policy;
+        policy.is_current(self.shared.clock.read().now.mono_ms).then(|| policy.current())
+    }
+
+    fn log_in<'a>(
+        &'a self,
+        name: &'a [u8],
+        password: &'a [u8],
+        address: SocketAddr,
+    ) -> BoxFuture<'a, Result<Arc<User>, LoginRefusal>> {
+        Box::pin(logins::log_in(&self.shared, name, password, address))
+    }
+
+    fn log_in_without_password(
+        &self,
+        users: &Users,
+        certificate: Option<&str>,
+        address: SocketAddr,
+    ) -> Option<Arc<User>> {
+        let logins = &self.shared.logins;
+        let named = certificate.and_then(|name| logins.by_certificate(users, name.as_bytes()));
+        named.or_else(|| logins.anonymous(users, address.ip()))
+    }
+
+    fn audit_refusal(&self, user: &User, address: SocketAddr, command: &str, denial: &Denial) {
+        let (command, key) = match denial {
+            Denial::Command(denied) => (*denied, None),
+            Denial::Key(key) => (command, Some(key.to_vec())),
+        };
+        let event = AuditEvent::Refusal { command: command.to_owned(), key, context: AuditContext::TopLevel };
+        self.shared.audit.record(Actor::http(user.name(), address), event);
     }
 
     fn layout(&self) -> Option<Arc<Layout>> {

@@ -57,7 +57,6 @@ use std::{
     net::{IpAddr, SocketAddr},
     path::PathBuf,
 };
-use subtle::ConstantTimeEq;
 use syntax::{FromFile, Millis, Name, OrAuto, OrNone, Percent, Size, Syntax};
 
 /// The sockets of one server.
@@ -411,12 +410,6 @@ impl Settings {
             }
             None => options,
         }
-    }
-
-    /// Whether a client may use this password. Without a configured one any is right, as in Redis. The comparison takes
-    /// constant time.
-    pub(crate) fn is_password(&self, given: &[u8]) -> bool {
-        self.password.as_ref().is_none_or(|expected| expected.as_bytes().ct_eq(given).into())
     }
 }
 

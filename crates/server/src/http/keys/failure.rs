@@ -73,6 +73,16 @@ impl Failure {
         Failure::rejected(StatusCode::UNAUTHORIZED, "unauthorized", message)
     }
 
+    pub(super) fn forbidden(message: String) -> Failure {
+        Failure::rejected(StatusCode::FORBIDDEN, "forbidden", message)
+    }
+
+    pub(super) fn too_many_logins() -> Failure {
+        let message = "too many failed logins from this address: the password was not checked";
+        let failure = Failure::rejected(StatusCode::TOO_MANY_REQUESTS, "too_many_logins", message);
+        Failure { retry_after_s: Some(5), ..failure }
+    }
+
     pub(super) fn too_long(message: impl Into<String>) -> Failure {
         Failure::rejected(StatusCode::PAYLOAD_TOO_LARGE, "too_long", message)
     }

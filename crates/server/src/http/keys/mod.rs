@@ -4,7 +4,7 @@ mod answer;
 mod contents;
 mod failure;
 mod input;
-mod password;
+mod login;
 mod target;
 
 /// Reserves client memory until the result is dropped. Waits while too little is free, and meanwhile closes connections
@@ -46,6 +46,7 @@ use clockwise_core::{
 use clockwise_wire::context;
 use failure::Failure;
 use input::RequestBody;
+use login::Login;
 use std::{sync::Arc, time::Duration};
 use target::{Target, Verb};
 use tokio::time::timeout;
@@ -83,8 +84,8 @@ pub(super) fn discard(request: Request) {
 /// Validates the request, cheapest checks first, and carries it out.
 async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> Result<Response, Failure> {
     let keys = served.keys().map_err(Failure::not_ready)?;
-    password::check(keys.settings(), &head.headers)?;
     let state = head.extensions.get::<Arc<ConnectionState>>().expect("every connection adds its own");
+    let login = Login::of(keys, head, state).await?;
     if !state.become_client(keys) {
         return Err(Failure::too_many_clients());
     }
@@ -93,8 +94,10 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
         Method::DELETE => Verb::Delete,
         _ => Verb::Get,
     };
-    let Target { key, database, options, expiry } = target::read(&head.uri, verb)?;
-    let key = key::stored(database, key);
+    let target = target::read(&head.uri, verb)?;
+    login.check(keys, verb, &target, &head.headers)?;
+    let Target { options, expiry, .. } = target;
+    let key = key::stored(target.database, target.key.clone());
     if key::is_hidden(&key) {
         keys.allows_hidden_keys().map_err(Failure::no_hidden_keys)?;
     }
@@ -112,6 +115,10 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
             let basis = basis(keys, &key, &head.headers)?;
             let (value, memory) = input.value(keys, state).await?;
             guard = Some(memory);
+            // The client decides when the value arrives, and may have lost its rights by then.
+            if login.is_outdated(keys) {
+                Login::of(keys, head, state).await?.check(keys, verb, &target, &head.headers)?;
+            }
             Op::Set { basis, value, expires_ms: expiry.map(|expiry| expiry.at_ms(keys.wall_ms())) }
         }
         Verb::Delete => {

@@ -1,7 +1,7 @@
 //! Requests for keys over real sockets, answered by a server that says what it is told to.
 
 use crate::{
-    http::{BoxFuture, Check, ErrorBody, Family, HttpListener, KeyService, Served, tests::ask},
+    http::{BoxFuture, Check, ErrorBody, Family, HttpListener, KeyService, LoginRefusal, Served, tests::ask},
     settings::Settings,
     shared::ResourceGuard,
 };
@@ -15,6 +15,7 @@ use clockwise_core::{
     request::{Ack, Basis, Level, Need, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, WriteAnswer},
     version::{DigestKey, DotSet, Kind, Record, TokenKey, Value, Version},
 };
+use clockwise_policy::{ClusterPolicy, Denial, User, Users};
 use serde_json::Value as Json;
 use std::{
     io::{Read, Write},
@@ -38,6 +39,7 @@ static HUGE: [u8; 32 << 20] = [0; 32 << 20];
 /// Answers every request with the next outcome, and keeps what was asked.
 struct FakeServer {
     settings: Settings,
+    policy: Mutex<Option<Arc<ClusterPolicy>>>,
     layout: Arc<Layout>,
     outcomes: Mutex<Vec<Outcome>>,
     asked: Mutex<Vec<(Request, Option<u64>)>>,
@@ -80,6 +82,29 @@ impl KeyService for FakeServer {
 
     fn request_defaults(&self) -> crate::http::RequestDefaults {
         crate::http::RequestDefaults::of(&Default::default())
+    }
+
+    fn policy(&self) -> Option<Arc<ClusterPolicy>> {
+        self.policy.lock().unwrap().clone()
+    }
+
+    fn log_in<'a>(
+        &'a self,
+        name: &'a [u8],
+        password: &'a [u8],
+        _address: SocketAddr,
+    ) -> BoxFuture<'a, Result<Arc<User>, LoginRefusal>> {
+        let is_right = self.settings.password.as_ref().is_none_or(|right| right.as_bytes() == password);
+        let user = is_right.then(|| Arc::new(User::unrestricted(name)));
+        Box::pin(async { user.ok_or(LoginRefusal::Wrong) })
+    }
+
+    fn log_in_without_password(&self, users: &Users, _: Option<&str>, _: SocketAddr) -> Option<Arc<User>> {
+        self.settings.password.is_none().then(|| Arc::clone(users.default_user()))
+    }
+
+    fn audit_refusal(&self, _: &User, _: SocketAddr, _: &str, denial: &Denial) {
+        unreachable!("all users have all rights: {denial:?}");
     }
 
     fn layout(&self) -> Option<Arc<Layout>> {
@@ -132,6 +157,7 @@ impl Test {
     fn new(password: Option<&str>, outcomes: Vec<Outcome>) -> Test {
         let server = Arc::new(FakeServer {
             settings: Settings { password: password.map(str::to_owned), ..Settings::default() },
+            policy: Mutex::new(Some(Arc::default())),
             layout: layout(),
             outcomes: Mutex::new(outcomes),
             asked: Mutex::default(),
@@ -345,6 +371,17 @@ fn keys_need_the_password_and_health_does_not() {
         assert!(head.starts_with("HTTP/1.1 204"), "{head}{body}");
     }
     assert!(ask(test.address, "GET /health/ready").0.starts_with("http/1.1 200"));
+    test.listener.close();
+}
+
+#[test]
+fn keys_are_not_served_with_an_outdated_policy() {
+    let test = Test::new(None, vec![written()]);
+    let policy = test.server.policy.lock().unwrap().take();
+    let (head, body) = test.send("PUT /v1/kv/k", "", b"v");
+    assert!(head.starts_with("HTTP/1.1 503") && body.contains("current users"), "{head}{body}");
+    *test.server.policy.lock().unwrap() = policy;
+    assert!(test.send("PUT /v1/kv/k", "", b"v").0.starts_with("HTTP/1.1 204"));
     test.listener.close();
 }
 

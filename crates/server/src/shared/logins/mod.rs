@@ -34,7 +34,7 @@ pub(crate) struct Logins {
 
 /// Why a login with a password has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LoginRefusal {
+pub enum LoginRefusal {
     /// The user does not exist or is off, or the password is wrong. The client must not learn which.
     Wrong,
     /// The address has sent too many wrong passwords.

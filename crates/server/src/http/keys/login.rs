@@ -1,0 +1,147 @@
+//! The user of a request for a key, and the user's rights.
+//!
+//! Every request logs in anew, so a changed or removed user counts at once, also on a connection that is kept alive.
+
+use super::{CONTEXT, Failure, Form, KeyService, Target, Verb};
+use crate::http::{LoginRefusal, connection::ConnectionState, tls::CertificateName};
+use axum::http::{HeaderMap, header, request::Parts};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use clockwise_policy::{ClusterPolicy, DEFAULT_USER, User};
+use clockwise_wire::resp::Args;
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+use tokio::time::sleep;
+
+/// How long a request waits for a current policy. Meanwhile its connection may hold a permit that is meant for health checks.
+const POLICY_WAIT_MS: u64 = 1_000;
+/// How often a waiting request looks for a current policy.
+const POLICY_POLL_MS: u64 = 10;
+
+/// The user of one request.
+pub(super) struct Login {
+    user: Arc<User>,
+    address: SocketAddr,
+    /// The policy under which the user has logged in.
+    policy: Arc<ClusterPolicy>,
+}
+
+/// The contents of `Authorization`.
+struct Authorization {
+    /// `None` for `Bearer` and for an empty name.
+    name: Option<Vec<u8>>,
+    password: Vec<u8>,
+}
+
+impl Login {
+    /// Logs in by `Authorization`, else by the client certificate, else as `default` if that user needs no password.
+    pub(super) async fn of(
+        keys: &dyn KeyService,
+        head: &Parts,
+        state: &ConnectionState,
+    ) -> Result<Login, Failure> {
+        let (policy, address) = (current_policy(keys).await?, state.remote);
+        let header = head.headers.get(header::AUTHORIZATION);
+        let user = match header.and_then(|header| Authorization::parse(header.as_bytes())) {
+            Some(Authorization { name, password }) => {
+                // Clients that know only a password send any name with it.
+                let name =
+                    name.as_deref().filter(|name| policy.users.get(name).is_some()).unwrap_or(DEFAULT_USER);
+                keys.log_in(name, &password, address).await.map_err(|refusal| match refusal {
+                    LoginRefusal::Wrong => Failure::unauthorized("the password is wrong"),
+                    LoginRefusal::Throttled => Failure::too_many_logins(),
+                })?
+            }
+            None => {
+                let certificate = head.extensions.get::<CertificateName>().map(|name| &*name.0);
+                keys.log_in_without_password(&policy.users, certificate, address).ok_or_else(|| {
+                    Failure::unauthorized(match header {
+                        Some(_) => {
+                            "`Authorization` is neither `Basic USER:PASSWORD` in base64 nor `Bearer PASSWORD`"
+                        }
+                        None => "this server wants a password: send `Authorization: Basic` or `Bearer`",
+                    })
+                })?
+            }
+        };
+        Ok(Login { user, address, policy })
+    }
+
+    /// Whether the policy may have changed since the login.
+    pub(super) fn is_outdated(&self, keys: &dyn KeyService) -> bool {
+        keys.policy().is_none_or(|policy| !Arc::ptr_eq(&policy, &self.policy))
+    }
+
+    /// Refuses and audits a request unless the user may select its database and send the command that does the same.
+    pub(super) fn check(
+        &self,
+        keys: &dyn KeyService,
+        verb: Verb,
+        target: &Target,
+        headers: &HeaderMap,
+    ) -> Result<(), Failure> {
+        if self.user.is_unrestricted() {
+            return Ok(());
+        }
+        let command = command_of(verb, headers);
+        let words = [command.as_bytes(), &target.key, b"value"];
+        let args = Args::from_slices(&words[..if verb == Verb::Put { 3 } else { 2 }]);
+        let database = self.user.check_database(target.database.to_string().as_bytes());
+        database.and_then(|()| self.user.check(&args)).map_err(|denial| {
+            keys.audit_refusal(&self.user, self.address, command, &denial);
+            Failure::forbidden(denial.explanation(self.user.name()))
+        })
+    }
+}
+
+/// The Redis command that does the same as a request. Only reads are answered with values.
+fn command_of(verb: Verb, headers: &HeaderMap) -> &'static str {
+    match verb {
+        Verb::Get if Form::requested(headers) == Form::Json => "cw.get",
+        Verb::Get => "get",
+        Verb::Put if headers.contains_key(CONTEXT) => "cw.set",
+        Verb::Put => "set",
+        Verb::Delete if headers.contains_key(CONTEXT) => "cw.del",
+        Verb::Delete => "del",
+    }
+}
+
+/// Waits briefly while this server's copy of the policy may be outdated.
+async fn current_policy(keys: &dyn KeyService) -> Result<Arc<ClusterPolicy>, Failure> {
+    for _ in 0..POLICY_WAIT_MS / POLICY_POLL_MS {
+        if let Some(policy) = keys.policy() {
+            return Ok(policy);
+        }
+        sleep(Duration::from_millis(POLICY_POLL_MS)).await;
+    }
+    Err(Failure::not_ready("this server does not have the current users of the cluster yet"))
+}
+
+impl Authorization {
+    fn parse(header: &[u8]) -> Option<Authorization> {
+        let (scheme, rest) = header.split_at(header.iter().position(|byte| *byte == b' ')?);
+        let rest = rest.trim_ascii();
+        if scheme.eq_ignore_ascii_case(b"bearer") {
+            return Some(Authorization { name: None, password: rest.to_vec() });
+        }
+        let pair = STANDARD.decode(rest).ok().filter(|_| scheme.eq_ignore_ascii_case(b"basic"))?;
+        let name_ends = pair.iter().position(|byte| *byte == b':')?;
+        let name = (name_ends > 0).then(|| pair[..name_ends].to_vec());
+        Some(Authorization { name, password: pair[name_ends + 1..].to_vec() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Authorization;
+
+    #[test]
+    fn name_and_password_are_found_in_both_schemes() {
+        let parse = |header: &[u8]| Authorization::parse(header).map(|it| (it.name, it.password));
+        assert_eq!(parse(b"Bearer a b"), Some((None, b"a b".to_vec())));
+        // `me:p:w` and `:pw`
+        assert_eq!(parse(b"basic bWU6cDp3"), Some((Some(b"me".to_vec()), b"p:w".to_vec())));
+        assert_eq!(parse(b"Basic OnB3"), Some((None, b"pw".to_vec())));
+        for other in [&b"pw"[..], b"Basic pw", b"Basic cHc=", b"Digest cHc6cHc=", b""] {
+            assert_eq!(parse(other), None, "{}", String::from_utf8_lossy(other));
+        }
+    }
+}
