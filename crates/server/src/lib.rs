@@ -17,6 +17,7 @@
 //! | `status` | health checks and status reports, read from `shared` |
 //! | `disk` | the threads of the commit log and of the engine's jobs |
 //! | `control` | the thread that writes the folder's records: layouts, incarnations, clock reservations |
+//! | `policy_thread` | the thread that decides and spreads the users and settings of the cluster |
 //! | `driver` | `core` and the storage engine of one shard, and admission of requests |
 //! | `peer`, `redis`, [`http`] | links between servers, and the two client protocols |
 //! | `shard` | one thread that owns cells, client connections and links |
@@ -34,6 +35,7 @@ pub mod http;
 mod limits;
 pub mod logging;
 mod peer;
+mod policy_thread;
 mod process;
 mod redis;
 mod sched_policy;

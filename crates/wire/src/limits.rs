@@ -57,6 +57,8 @@ pub const REPAIR_RECORDS: usize = REPLICAS;
 pub const RECEIPT_ACKS: usize = 4 * REPLICAS;
 /// Longest encoded read-modify-write, and longest reply to one, in bytes.
 pub const CHANGE_BYTES: usize = core_limits::CHANGE_BYTES;
+/// The longest message about the policy: a document, which is a value, and a header.
+pub const POLICY_MESSAGE_BYTES: usize = core_limits::VALUE_BYTES + 1024;
 /// Most slot ranges in a `Count` message.
 pub const COUNT_RANGES: usize = 16_384;
 /// Most keys in one server's reply to a `List` message.

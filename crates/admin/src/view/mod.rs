@@ -6,6 +6,7 @@ mod change;
 mod encryption;
 mod identity;
 mod metrics;
+mod policy;
 mod scale;
 mod settings;
 mod status;
@@ -19,6 +20,7 @@ pub use metrics::{
     AuditCounts, CommandCounts, HistogramSnapshot, MetricGroup, MetricsSnapshot, Numbers, Rates,
     ShardNumbers, Traffic,
 };
+pub use policy::{PolicyChangeView, PolicyCounts, PolicyMemberView, PolicyView};
 pub use scale::{ScaleEvent, ScaleLoad, ScaleView};
 pub use settings::{SettingSource, SettingView};
 pub use status::{ClockView, GossipView, HealthView, HintsView, LoadView, MemberView, StatusView, WaitView};

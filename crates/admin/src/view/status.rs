@@ -49,6 +49,12 @@ pub struct StatusView {
     /// TLS for clients; `null` without a certificate.
     #[serde(default)]
     pub tls: Option<super::TlsView>,
+    /// The version of its copy of the users and settings; 0 if they were never edited.
+    #[serde(default)]
+    pub policy_version: u64,
+    /// Numbers about that copy.
+    #[serde(default)]
+    pub policy: super::PolicyCounts,
     /// All metrics.
     pub metrics: MetricsSnapshot,
 }

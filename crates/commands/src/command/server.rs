@@ -182,6 +182,8 @@ pub enum AdminCommand {
     Status,
     /// `CW.IDENTIFY`.
     Identify,
+    /// `CW.POLICY`.
+    Policy,
     /// `CW.INSTALL layout`.
     Install {
         /// The encoded layout, decoded from its hex digits.

@@ -26,6 +26,12 @@ pub(crate) static CW_IDENTIFY: CommandSpec =
         .metric(Metric::CwIdentify)
         .parse(|_| Ok(Command::Admin(AdminCommand::Identify)));
 
+pub(crate) static CW_POLICY: CommandSpec = command("cw.policy", Group::Cluster, ADMIN)
+    .docs("0.1.0", "Answers each member's version of the users and settings, and the last changes")
+    .tips(&[Nondeterministic])
+    .metric(Metric::CwStatus)
+    .parse(|_| Ok(Command::Admin(AdminCommand::Policy)));
+
 pub(crate) static CW_INSTALL: CommandSpec = command("cw.install", Group::Cluster, ADMIN)
     .args(2, "layout-as-hex")
     .docs("0.1.0", "Gives a server that has no layout its first one")

@@ -55,6 +55,7 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &admin::CW_INSTALL,
     &admin::CW_MEET,
     &once::CW_ONCE,
+    &admin::CW_POLICY,
     &admin::CW_SCALE,
     &cw::CW_SESSION,
     &cw::CW_SET,

@@ -482,4 +482,6 @@ pub enum Body {
     LayoutLog(LayoutMessage),
     /// A script that a client has sent, so that it can be named by its digest everywhere. Valid under any layout.
     Script(Bytes),
+    /// A message about the users and settings of the cluster, which the crate `policy` encodes. Valid under any layout.
+    Policy(Bytes),
 }

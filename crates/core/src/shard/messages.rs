@@ -357,6 +357,7 @@ impl Machines {
                 cx.out.actions.push(Action::LayoutLog(from, body))
             }
             Body::Script(text) if message.slot.is_none() => cx.out.actions.push(Action::Script(text)),
+            Body::Policy(bytes) if message.slot.is_none() => cx.out.actions.push(Action::Policy(from, bytes)),
             _ => {}
         }
     }

@@ -444,6 +444,23 @@ impl Shard {
         });
     }
 
+    /// Sends messages about the policy, to those of their receivers that have a link.
+    pub fn send_policy_messages(
+        &mut self,
+        sends: Vec<(MemberNumber, Bytes)>,
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) {
+        self.input(now, store, out, |_, cx| {
+            for (to, bytes) in sends {
+                if cx.liveness.is_up(to) {
+                    cx.send(to, None, 0, Body::Policy(bytes));
+                }
+            }
+        });
+    }
+
     /// Whether a member seems to be up, for the routing map and for status. Always true for this server itself.
     pub fn is_live(&self, peer: MemberNumber) -> bool {
         peer == self.env.config.me || self.env.liveness.is_live(peer)

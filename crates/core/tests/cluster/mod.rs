@@ -207,7 +207,7 @@ impl Cluster {
                 Action::Ready(epoch) => {
                     self.ready.insert((number, epoch.0));
                 }
-                Action::LayoutLog(..) | Action::Script(_) => {}
+                Action::LayoutLog(..) | Action::Script(_) | Action::Policy(..) => {}
             }
         }
         self.asked_for_layouts += newer.len();

@@ -65,6 +65,7 @@ impl Restore {
             ));
         }
         let good = copies.iter().map(|copy| self.verify(copy)).collect::<Result<Vec<_>, _>>()?;
+        Copied::share_newest_policy(&mut copies);
         let create = |copy: &Copied| NewFolder::create(&self.data.join(copy.member().number.to_string()));
         let mut folders = copies.iter().map(create).collect::<Result<Vec<_>, _>>()?;
         let mut sizes = Vec::new();

@@ -108,8 +108,8 @@ fn page(server: &str, survey: &Survey) -> String {
 }
 
 /// Columns that matter only where servers differ.
-const MOSTLY_SAME: [&str; 8] =
-    ["dc", "rack", "weight", "epoch", "shards", "durability", "version", "owned slots"];
+const MOSTLY_SAME: [&str; 9] =
+    ["dc", "rack", "weight", "epoch", "shards", "durability", "version", "owned slots", "policy"];
 
 /// Removes each `MOSTLY_SAME` column on which all answering servers agree, so that the table fits a terminal. Returns them as one line.
 fn collapse_equal_columns(rows: &mut [Vec<String>]) -> String {
@@ -259,7 +259,8 @@ fn row(server: &Surveyed, survey: &Survey) -> Vec<(&'static str, String)> {
     });
     let own =
         |part: fn(&StatusView) -> String| answer.as_ref().map_or("?".to_owned(), |reply| part(&reply.view));
-    vec![
+    let has_policy = survey.views().any(|(_, view)| view.policy_version > 0);
+    let mut cells = vec![
         ("server", member.member.clone()),
         ("state", if *joins { "joining" } else { member.state() }.to_owned()),
         ("seen by", if *joins { "-".to_owned() } else { witnesses(&member.member, survey) }),
@@ -280,7 +281,9 @@ fn row(server: &Surveyed, survey: &Survey) -> Vec<(&'static str, String)> {
         ("up", own(|view| span(view.uptime_ms))),
         ("version", own(|view| view.identity.version.clone())),
         ("owned slots", owned.map_or("?".to_owned(), |slots| slots.to_string())),
-    ]
+    ];
+    cells.extend(has_policy.then(|| ("policy", own(|view| view.policy_version.to_string()))));
+    cells
 }
 
 /// The other servers that see a member alive.

@@ -258,9 +258,6 @@ impl Copies {
     fn end_check(&mut self, situation: &Situation, effects: &mut Vec<Effect>) {
         let Some(check) = &self.check else { return };
         let has_document = self.record.document().is_some();
-        // The first edit needs every member to be upgraded.
-        let cannot_exist =
-            !has_document && situation.peers.iter().any(|peer| peer.is_upgraded == Some(false));
         let answered = situation.peers.iter().filter(|peer| check.answers.contains_key(&peer.member)).count();
         let all_answered = answered == situation.peers.len();
         let is_vouched = check.answers.values().any(|is_current| *is_current);
@@ -275,7 +272,7 @@ impl Copies {
             PolicyRecord::Awaited if all_answered && self.key_was_empty => true,
             PolicyRecord::Awaited | PolicyRecord::Damaged => is_vouched && (is_enough || is_late),
         };
-        if cannot_exist || ends && self.sources(situation).next().is_none() {
+        if self.cannot_exist(situation) || ends && self.sources(situation).next().is_none() {
             if self.record.is_missing() {
                 self.replace(PolicyRecord::Unedited, effects);
             }
@@ -316,6 +313,11 @@ impl Copies {
         copy.is_relinked || copy.version != Some(self.record.version())
     }
 
+    /// Whether the cluster certainly has no policy, because the first edit needs every member to be upgraded.
+    fn cannot_exist(&self, situation: &Situation) -> bool {
+        self.record.document().is_none() && situation.peers.iter().any(|peer| peer.is_upgraded == Some(false))
+    }
+
     /// The peers that may be sent a message. If a document exists, all members are upgraded.
     fn upgraded<'a>(
         &'a self,
@@ -323,7 +325,11 @@ impl Copies {
     ) -> impl Iterator<Item = (&'a PolicyPeer, &'a PeerCopy)> {
         let has_document = self.record.document().is_some();
         let peers = situation.peers.iter().filter_map(|peer| Some((peer, self.peers.get(&peer.member)?)));
-        peers.filter(move |(peer, copy)| copy.has_spoken || peer.is_upgraded.unwrap_or(has_document))
+        // During an upgrade any member may be set back to a program that closes the link on such a message.
+        let may_ask = !self.cannot_exist(situation);
+        peers.filter(move |(peer, copy)| {
+            may_ask && (copy.has_spoken || peer.is_upgraded.unwrap_or(has_document))
+        })
     }
 
     fn reachable<'a>(

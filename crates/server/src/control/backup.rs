@@ -95,7 +95,7 @@ impl Backups {
     pub(super) fn on_made(&mut self, shared: &Shared, folder: &Folder, result: io::Result<u64>, to: ReplyTo) {
         *self = Backups::Kept;
         let result = result.and_then(|bytes| {
-            kept::complete(folder)?;
+            kept::complete(folder, &shared.policy.record())?;
             let path = shared.settings.data_dir.canonicalize()?.join(BACKUP);
             let member = folder.record.as_ref().and_then(|record| record.by_node(shared.node));
             tracing::info!(bytes, "the data is kept as of now, for a backup");

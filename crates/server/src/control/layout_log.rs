@@ -4,7 +4,7 @@
 use crate::{
     folder::Folder,
     limits::LINK_LEAVES_MS,
-    shared::{ShardMessage, Shared},
+    shared::{ShardMessage, Shared, policy::PolicyEvent},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -12,6 +12,7 @@ use clockwise_core::{
     ids::{Epoch, MemberNumber},
     layout_log::{LayoutChange, LayoutLog, LayoutLogOut, LayoutMessage, LayoutRecord, Vote},
 };
+use clockwise_policy::PolicyRecord;
 use std::{
     io,
     sync::Arc,
@@ -88,12 +89,17 @@ impl LayoutLogHost {
         if folder.record.is_some() || self.entering.is_some() {
             return Ok(());
         }
+        // First, so that no process of a member ever takes the lack of a record for the lack of a policy.
+        folder.save_policy(&PolicyRecord::Awaited)?;
         folder.save_layout_record(&record)?;
+        self.shared.policy.suspend();
+        self.shared.policy.publish(PolicyRecord::Awaited);
         tracing::info!(epoch = record.epoch().0, "this server becomes a member of a cluster");
         self.entering = Some(record.epoch());
         self.shared.set_record(Arc::clone(&record));
         self.shared.identity.confirm_if_enough();
         self.shared.mailboxes.broadcast(|| ShardMessage::Joined(Arc::clone(&record)));
+        self.shared.policy.send(PolicyEvent::Wake);
         Ok(())
     }
 

@@ -9,7 +9,7 @@ mod proposal;
 
 use crate::{
     folder::Folder,
-    shared::{Control, InstallError, InstallRequester, ShardMessage, Shared},
+    shared::{Control, InstallError, InstallRequester, ShardMessage, Shared, policy::PolicyEvent},
 };
 use backup::Backups;
 use bytes::Bytes;
@@ -96,6 +96,7 @@ impl Control {
             Control::CopyLimit => Some(Control::CopyLimit),
             Control::ScalePause => Some(Control::ScalePause),
             Control::Encrypted => Some(Control::Encrypted),
+            Control::Policy => Some(Control::Policy),
             Control::RaiseFormat => Some(Control::RaiseFormat),
             Control::ReserveClock(up_to) => Some(Control::ReserveClock(*up_to)),
             // The operator or the peer repeats the request.
@@ -163,6 +164,7 @@ impl ControlThread {
                 let paused = self.shared.scaling.is_paused();
                 ("keep the pause of scaling", self.folder.save_scaling_paused(paused))
             }
+            Control::Policy => ("store the users and settings", self.store_policy()),
             Control::Backup { release, to } => {
                 return self.backups.on_request(&self.shared, &self.folder, release, to);
             }
@@ -305,6 +307,13 @@ impl ControlThread {
         self.folder.raise_format()?;
         tracing::info!("all servers are upgraded: the data folder has format 2, which older versions refuse");
         self.shared.upgrade.note_raised();
+        Ok(())
+    }
+
+    fn store_policy(&self) -> io::Result<()> {
+        let record = self.shared.policy.record();
+        self.folder.save_policy(&record)?;
+        self.shared.policy.send(PolicyEvent::Stored(record.version()));
         Ok(())
     }
 

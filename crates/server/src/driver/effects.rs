@@ -87,6 +87,10 @@ impl Driver {
                     self.shared.admin.scripts.on_shared(&text);
                     continue;
                 }
+                Action::Policy(from, message) => {
+                    self.shared.policy.on_peer(from, Some(message));
+                    continue;
+                }
                 Action::Ready(epoch) => {
                     self.shared.layouts.shard_is_ready(self.id, epoch);
                     continue;

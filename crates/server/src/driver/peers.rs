@@ -89,6 +89,9 @@ impl Driver {
     pub(crate) fn on_link(&mut self, peer: MemberNumber, state: LinkState) {
         if let Some(core) = &mut self.core {
             core.on_link(peer, state, self.reading.now, &mut self.store, &mut self.outbox);
+            if self.id == 0 && state == LinkState::Up {
+                self.shared.policy.on_peer(peer, None);
+            }
             self.flush_later();
         }
     }
@@ -98,6 +101,14 @@ impl Driver {
         self.shared.admin.scripts.shared(&text);
         if let Some(core) = &mut self.core {
             core.share_script(text, self.reading.now, &mut self.store, &mut self.outbox);
+            self.flush_later();
+        }
+    }
+
+    /// Sends messages of the policy thread.
+    pub(crate) fn send_policy_messages(&mut self, sends: Vec<(MemberNumber, Bytes)>) {
+        if let Some(core) = &mut self.core {
+            core.send_policy_messages(sends, self.reading.now, &mut self.store, &mut self.outbox);
             self.flush_later();
         }
     }

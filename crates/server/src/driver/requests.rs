@@ -3,7 +3,7 @@
 use super::{Driver, ReplySize, external::ExternalReply};
 use crate::{
     limits::LARGE_BYTES,
-    shared::{ConnectionId, CountTargets, Seq, ShardMessage},
+    shared::{ConnectionId, CountTargets, Seq, ShardMessage, policy::PolicyEvent},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -32,6 +32,8 @@ pub(crate) enum Requester {
     Shard(u16, Ticket),
     /// A thread that is not a shard.
     External(ExternalReply),
+    /// The policy thread. Its requests do not count as commands of clients.
+    Policy,
 }
 
 /// A request without an outcome.
@@ -53,7 +55,7 @@ impl Driver {
             _ => 0,
         };
         // A client's command that has begun may finish during a shutdown: `Handler::submit` decides that.
-        let is_too_late = self.stopping && matches!(requester, Requester::External(_));
+        let is_too_late = self.stopping && matches!(requester, Requester::External(_) | Requester::Policy);
         let ticket = self.open_ticket(requester, large_bytes);
         let refusal = match () {
             () if is_overloaded => Rejected::Overloaded,
@@ -170,6 +172,7 @@ impl Driver {
                     self.outgoing[usize::from(from)].answers.push(ShardMessage::Reply { ticket, outcome })
                 }
                 Some(Requester::External(reply_to)) => self.answer_external(reply_to, outcome),
+                Some(Requester::Policy) => self.shared.policy.send(PolicyEvent::Outcome(Box::new(outcome))),
                 None => {}
             }
         }
@@ -191,7 +194,9 @@ impl Driver {
                 Some(Requester::Shard(from, ticket)) => {
                     self.outgoing[usize::from(from)].answers.push(ShardMessage::FastReply { ticket, outcome })
                 }
-                Some(Requester::External(_)) => unreachable!("threads ask for whole outcomes"),
+                Some(Requester::External(_) | Requester::Policy) => {
+                    unreachable!("threads ask for whole outcomes")
+                }
                 None => {}
             }
         }

@@ -1,6 +1,6 @@
 //! Reads a copy of a server's data: a backup, or the data folder of a server that is not running. Changes nothing.
 
-use super::{BootError, IDENTITY, LAYOUT, Problem, check, format, layout_record};
+use super::{BootError, IDENTITY, LAYOUT, Problem, check, format, layout_record, policy};
 use bytes::Bytes;
 use clockwise_core::{
     identity::Identity,
@@ -11,6 +11,7 @@ use clockwise_core::{
     slot::Slot,
     version::{SlotMeta, SlotState},
 };
+use clockwise_policy::PolicyRecord;
 use clockwise_store::{RealDisk, check::CheckReport, manifest, meta};
 use std::{
     collections::BTreeSet,
@@ -32,6 +33,8 @@ pub struct Copied {
     /// The slots that the server was rebuilding or repairing. Empty for a data folder, where only a replay of the
     /// commit log shows them: see [`NewFolder::incomplete`](super::NewFolder::incomplete).
     pub incomplete: BTreeSet<Slot>,
+    /// The server's copy of the users and settings.
+    pub(super) policy: PolicyRecord,
     /// Whether it is a backup and not a data folder.
     pub is_backup: bool,
 }
@@ -72,6 +75,7 @@ impl Copied {
         let incomplete = if is_backup { incomplete_in_manifests(&disk) } else { BTreeSet::new() };
         Ok(Copied {
             path: path.to_path_buf(),
+            policy: policy::read(&disk),
             disk,
             format,
             identity,
@@ -80,6 +84,17 @@ impl Copied {
             incomplete,
             is_backup,
         })
+    }
+
+    /// Gives each copy the newest policy among them. A server that was copied before an edit would otherwise be restored
+    /// with older users, or with none, and would serve by those if it started alone.
+    pub fn share_newest_policy(copies: &mut [Copied]) {
+        let policies = copies.iter().map(|copy| &copy.policy);
+        let newest =
+            policies.filter(|policy| policy.document().is_some()).max_by_key(|policy| policy.version());
+        if let Some(newest) = newest.cloned() {
+            copies.iter_mut().for_each(|copy| copy.policy = newest.clone());
+        }
     }
 
     /// The newest layout that the server had installed.

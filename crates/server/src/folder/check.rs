@@ -4,7 +4,7 @@
 use super::{
     IDENTITY, LAYOUT, LAYOUT_RECORDS, VOTE, WITNESS,
     contents::{CONTENTS, DataSummary},
-    format, layout_record,
+    format, layout_record, policy,
 };
 use clockwise_core::{
     identity::Identity,
@@ -13,6 +13,7 @@ use clockwise_core::{
     layout_log::{LayoutRecord, Vote},
     witness::Witness,
 };
+use clockwise_policy::PolicyRecord;
 use clockwise_store::{
     Disk, MetaError, SlotRange,
     check::{CheckReport, What},
@@ -69,6 +70,9 @@ fn records(disk: &dyn Disk, report: &mut CheckReport) -> Result<(), String> {
     let layout = record(disk, LAYOUT, report, Layout::decode)?;
     record(disk, WITNESS, report, Witness::decode)?;
     record(disk, VOTE, report, Vote::decode)?;
+    if matches!(policy::read(disk), PolicyRecord::Damaged) {
+        report.add(policy::POLICY, None, What::Record, all());
+    }
     let names = disk.list("").map_err(|error| error.to_string())?;
     let is_record =
         |name: &&String| name.strip_prefix(LAYOUT_RECORDS).is_some_and(|epoch| epoch.parse::<u64>().is_ok());

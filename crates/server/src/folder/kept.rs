@@ -4,6 +4,7 @@
 //! exclusive lock. The system frees the lock of a reader that dies, so no timeout is needed.
 
 use super::{Folder, format, save_membership};
+use clockwise_policy::PolicyRecord;
 use clockwise_store::{Disk, SubDisk, checkpoint};
 use std::{
     fs::{self, File, TryLockError},
@@ -17,11 +18,12 @@ const LOCK: &str = "LOCK";
 /// An empty file by which a reader declares that it needs the folder only while it holds the lock.
 const CLAIMED: &str = "claimed";
 
-/// Completes the folder: adds the server's layout and identity to the data that the engine has put there.
-pub(crate) fn complete(folder: &Folder) -> io::Result<()> {
+/// Completes the folder: adds the server's layout, identity and policy to the data that the engine has put there.
+pub(crate) fn complete(folder: &Folder, policy: &PolicyRecord) -> io::Result<()> {
     let record = folder.record.as_ref().ok_or(io::ErrorKind::NotFound)?;
     let disk = SubDisk::new(&*folder.disk, BACKUP);
     disk.create(LOCK)?;
+    super::policy::save(&disk, policy)?;
     save_membership(&disk, record, &folder.identity)?;
     format::mark_backup(&disk, folder.format)
 }

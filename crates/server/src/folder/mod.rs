@@ -13,6 +13,7 @@ mod format;
 pub mod kept;
 pub mod last_backup;
 mod new_folder;
+mod policy;
 mod rejoin;
 
 #[cfg(test)]
@@ -37,6 +38,7 @@ use clockwise_core::{
     layout_log::LayoutRecord,
     witness::Witness,
 };
+use clockwise_policy::PolicyRecord;
 use clockwise_store::{Disk, MetaError, RealDisk, is_full_or_read_only, meta, spare};
 use std::{
     fmt, io,
@@ -282,6 +284,16 @@ impl Folder {
     /// Whether automatic scaling is paused. A damaged record counts as paused, because an operator may have paused scaling.
     pub(crate) fn scaling_is_paused(&self) -> bool {
         meta::load(&*self.disk, SCALE_PAUSED).map_or(true, |record| record.is_some_and(|it| it[..] != [0]))
+    }
+
+    /// The stored copy of the policy.
+    pub(crate) fn policy(&self) -> PolicyRecord {
+        policy::read(&*self.disk)
+    }
+
+    /// Stores the copy of the policy.
+    pub(crate) fn save_policy(&self, record: &PolicyRecord) -> io::Result<()> {
+        spare::with_room(&*self.disk, || policy::save(&*self.disk, record))
     }
 
     /// Makes a new incarnation durable. An incarnation that is not above the current one changes nothing.

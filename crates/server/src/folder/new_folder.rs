@@ -7,7 +7,9 @@ use super::{
     BootError, Copied, IDENTITY, LAYOUT, LAYOUT_RECORDS, Problem,
     backup::is_complete,
     contents::{CONTENTS, DataSummary, ENGINE_FOLDERS},
-    format, layout_record, now, save_membership,
+    format, layout_record, now,
+    policy::{self, POLICY},
+    save_membership,
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -69,9 +71,10 @@ impl NewFolder {
     /// Finishes the folder as a backup. The report names the damage that the server's data had already.
     pub fn into_backup(mut self, from: &Copied) -> Result<CheckReport, BootError> {
         let report = clockwise_store::check::check(&*self.disk).map_err(self.failed("check it"))?;
-        self.save(&from.record, &from.identity)?;
+        self.save(from, &from.record, &from.identity)?;
         let mut contents = std::mem::take(&mut self.contents);
-        for name in [&layout_record(from.record.epoch()), LAYOUT, IDENTITY] {
+        let policy = from.policy.encode().map(|_| POLICY);
+        for name in [&layout_record(from.record.epoch()), LAYOUT, IDENTITY].into_iter().chain(policy) {
             contents.add(&*self.disk, name).map_err(self.failed("read its records again"))?;
         }
         meta::save(&*self.disk, CONTENTS, &contents.encode()).map_err(self.failed("list its files"))?;
@@ -106,7 +109,7 @@ impl NewFolder {
                 .map_err(|error| self.failed("mark the slots that it lacks")(other(error)))?;
         }
         let member = record.member(from.member().number).expect("the caller made the layout for this copy");
-        self.save(record, &from.identity.restore(member.node, record.epoch(), now()))?;
+        self.save(from, record, &from.identity.restore(member.node, record.epoch(), now()))?;
         format::mark(&*self.disk, from.format).map_err(self.failed("mark it"))?;
         self.finished = true;
         Ok(())
@@ -122,7 +125,8 @@ impl NewFolder {
         Ok(lines)
     }
 
-    fn save(&self, record: &LayoutRecord, identity: &Identity) -> Result<(), BootError> {
+    fn save(&self, from: &Copied, record: &LayoutRecord, identity: &Identity) -> Result<(), BootError> {
+        policy::save(&*self.disk, &from.policy).map_err(self.failed("write its users and settings"))?;
         save_membership(&*self.disk, record, identity).map_err(self.failed("write its records"))
     }
 
@@ -144,7 +148,8 @@ impl Drop for NewFolder {
         }
         let written = |name: &&String| {
             let name = name.trim_end_matches(".tmp");
-            [format::FORMAT, IDENTITY, LAYOUT, CONTENTS].contains(&name) || name.starts_with(LAYOUT_RECORDS)
+            [format::FORMAT, IDENTITY, LAYOUT, POLICY, CONTENTS].contains(&name)
+                || name.starts_with(LAYOUT_RECORDS)
         };
         for name in self.disk.list("").unwrap_or_default().iter().filter(written) {
             let _ = self.disk.remove(name);

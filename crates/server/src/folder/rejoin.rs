@@ -5,9 +5,10 @@
 
 use super::{
     ADDRESSES, BootError, IDENTITY, KnownAddresses, LAYOUT, OUTLIVED, Problem, format, layout_record, load,
-    lock, now,
+    lock, now, policy,
 };
 use clockwise_core::{identity::Identity, ids::MemberNumber, layout_log::LayoutRecord, rebuild};
+use clockwise_policy::PolicyRecord;
 use clockwise_store::{Disk, OpenError, Options, meta, vacant};
 use std::{io, path::Path, sync::Arc};
 
@@ -54,6 +55,7 @@ pub fn rejoin(
         io("write the states of its slots")(error)
     })?;
     meta::save(&*disk, ADDRESSES, &addresses.encode()).map_err(io("write where the others are"))?;
+    policy::save(&*disk, &PolicyRecord::Awaited).map_err(io("note that it lacks the users"))?;
     let name = layout_record(record.epoch());
     meta::save(&*disk, &name, &record.encode()).map_err(io("write the layout"))?;
     meta::save(&*disk, LAYOUT, &record.layout().encode()).map_err(io("write the layout"))?;

@@ -31,6 +31,7 @@ pub(crate) fn families(
     families.extend(members(status));
     families.extend(status.tls.iter().flat_map(tls));
     families.extend(super::link_metrics::families(status));
+    families.extend(policy(status));
     families.extend(autoscale(scaling));
     families.extend(process_families(status.uptime_ms));
     families
@@ -59,6 +60,31 @@ fn seconds(ms: u64) -> Value {
 
 fn sample<const LABELS: usize>(labels: [(&'static str, &str); LABELS], value: u64) -> Sample {
     Sample::new(labels, Value::Gauge(value as f64))
+}
+
+fn policy(status: &StatusView) -> [Family; 4] {
+    let counts = status.policy;
+    let edits =
+        [("done", counts.edits_done), ("rejected", counts.edits_rejected), ("unknown", counts.edits_unknown)];
+    let edits = edits.map(|(outcome, count)| Sample::new([("outcome", outcome)], Value::Counter(count)));
+    [
+        gauge(
+            "policy_version",
+            "Version of this server's copy of the users and settings",
+            status.policy_version,
+        ),
+        gauge(
+            "policy_current",
+            "0 while requests wait for the newest users and settings",
+            counts.is_current.into(),
+        ),
+        counter(
+            "policy_stalls",
+            "Comparisons of users and settings after this server did not run",
+            counts.stalls,
+        ),
+        Family::new("policy_edits", "Changes of users and settings through this server, by outcome", edits),
+    ]
 }
 
 fn server(numbers: &MetricsSnapshot) -> Vec<Family> {

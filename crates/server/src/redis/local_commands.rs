@@ -113,6 +113,7 @@ impl Handler<'_> {
                 self.reply_json(&status);
             }
             AdminCommand::Identify => self.reply_json(&crate::status::identify(&self.driver.shared)),
+            AdminCommand::Policy => self.reply_json(&crate::status::policy(&self.driver.shared)),
             AdminCommand::Install { layout } => self.install(layout),
             AdminCommand::Layout(command) => self.change_layout(command),
             AdminCommand::Scale(command) => self.scale(command),

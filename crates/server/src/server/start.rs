@@ -4,15 +4,17 @@ use super::{ServerHandle, reload::start_reload_thread};
 use crate::{
     control::start_control_thread,
     disk::{start_job_threads, start_log_thread, sync_and_rest},
-    folder::Folder,
     settings::{
         Listen, Settings,
         run_time::{Effective, Texts},
     },
+    folder::{Folder, FormatVersion},
+    policy_thread::start_policy_thread,
     shard::{Listeners, start_shard},
-    shared::{ControlQueue, Exit, ShardMessage, Shared, StartState},
+    shared::{ControlQueue, Exit, ShardMessage, Shared, StartState, policy::PolicyEvent},
 };
 use clockwise_core::{slot::Slot, version::Record, witness::Process};
+use clockwise_policy::PolicyRecord;
 use clockwise_store::{OpenError, Opened, Options, RecoveryReport};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::{
@@ -63,6 +65,7 @@ struct Threads {
     shards: Vec<JoinHandle<()>>,
     jobs: Vec<JoinHandle<()>>,
     log: JoinHandle<()>,
+    policy: JoinHandle<()>,
     control: JoinHandle<Folder>,
 }
 
@@ -106,6 +109,7 @@ impl Server {
         shared.encryption.start(folder.is_encrypted(), folder.record.is_some());
         shared.settle_encryption();
         shared.metrics.recovered(&opened.report);
+        load_policy(&shared, &folder);
         // An earlier process may have begun to work under a later record, and told others so.
         for record in folder.records() {
             shared.set_record(Arc::clone(&record));
@@ -126,6 +130,26 @@ impl Server {
             .map_err(StartError::Machine)?;
         Ok(ServerHandle::new(shared, reload))
     }
+}
+
+/// Enforces the stored policy. Requests wait if the copy is missing, or if an edit may have happened without this server.
+fn load_policy(shared: &Shared, folder: &Folder) {
+    let record = folder.policy();
+    let members = folder.records().iter().map(|record| record.everyone().len()).max().unwrap_or(0);
+    if record.is_missing() && members == 0 {
+        // The last process ended before it had joined a cluster.
+        return shared.policy.publish(PolicyRecord::Unedited);
+    }
+    if matches!(record, PolicyRecord::Damaged) {
+        tracing::error!(
+            "the record `policy` is damaged: nothing is served until another copy of it is found"
+        );
+    }
+    // The first edit needs format 2 in all folders.
+    if record.is_missing() || members > 1 && folder.format >= FormatVersion::V2 {
+        shared.policy.suspend();
+    }
+    shared.policy.publish(record);
 }
 
 fn random() -> Result<u64, StartError> {
@@ -185,7 +209,8 @@ fn start_threads(
     for (id, engine) in (0..shared.shards).zip(opened.engines) {
         shards.push(start_shard(id, shared, engine, listeners.take())?);
     }
-    Ok(Threads { shards, jobs, log, control })
+    let policy = start_policy_thread(shared)?;
+    Ok(Threads { shards, jobs, log, policy, control })
 }
 
 /// Waits for the stop and ends the threads in order: first the shards, which create writes, then the log, and last the
@@ -205,6 +230,8 @@ fn supervise(shared: &Arc<Shared>, threads: Threads) {
         joined(threads.log);
     }
     shared.audit.file.close();
+    shared.policy.send(PolicyEvent::End);
+    joined(threads.policy);
     shared.control.end();
     let exit = match (shared.lifecycle.failure(), threads.control.join()) {
         (Some(why), _) => Exit::Failed(why),

@@ -9,6 +9,7 @@ use crate::{
 };
 use clockwise_core::{
     layout_log::LayoutRecord,
+    request::Detail,
     shard::{LinkState, Shard},
 };
 use std::{
@@ -123,6 +124,11 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         }
         ShardMessage::Answer { connection, seq, result } => {
             clients().with(&mut driver(), connection, |client| client.on_answer(seq, result))
+        }
+        ShardMessage::PolicyMessages(sends) => driver().send_policy_messages(sends),
+        // Without admission: an overloaded server must still be able to revoke a user.
+        ShardMessage::PolicyRequest(request) => {
+            _ = driver().submit(Detail::Full, Requester::Policy, *request)
         }
         ShardMessage::PolicyChanged => on_policy_changed(shard),
         ShardMessage::PolicyEdited { connection, seq, result } => {

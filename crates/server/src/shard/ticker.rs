@@ -106,6 +106,7 @@ impl EventLoop<'_> {
     fn tick(&mut self) {
         let driver = &mut *self.driver;
         driver.shared.health.note_tick(driver.id, driver.reading.now.mono_ms);
+        driver.shared.policy.on_tick(driver.reading.now.mono_ms);
         self.clients.on_tick(driver);
         driver.report_entered();
         if driver.id == 0 {

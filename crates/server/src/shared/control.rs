@@ -59,6 +59,8 @@ pub(crate) enum Control {
     CopyLimit,
     /// Store whether automatic scaling is paused.
     ScalePause,
+    /// Store the copy of the policy.
+    Policy,
     /// Raise the format of the folder, so that older programs refuse it.
     RaiseFormat,
     /// Store that links in plain text are refused for good.

@@ -55,6 +55,11 @@ impl MembershipView {
         self.levels.iter().filter_map(|(_, level)| *level).max().unwrap_or(ProtocolLevel::V1)
     }
 
+    /// The protocol level of a member. `None`: gossip has not heard from it since the start.
+    pub(crate) fn level(&self, number: MemberNumber) -> Option<ProtocolLevel> {
+        self.levels.iter().find(|(member, _)| *member == number).and_then(|(_, level)| *level)
+    }
+
     /// The first member that is known to be below `level`.
     pub(crate) fn first_below(&self, level: ProtocolLevel) -> Option<MemberNumber> {
         if self.protocol.at_most >= level {

@@ -81,6 +81,10 @@ pub(crate) enum ShardMessage {
     PolicyChanged,
     /// A client's edit of the policy has ended.
     PolicyEdited { connection: ConnectionId, seq: Seq, result: clockwise_policy::EditResult },
+    /// Messages of the policy thread, to be sent to other servers.
+    PolicyMessages(Vec<(MemberNumber, Bytes)>),
+    /// The policy thread reads or writes the policy's key.
+    PolicyRequest(Box<Request>),
     /// The rate limit for copying slots has changed.
     CopyLimit,
     /// A client asks for a list of all connections.

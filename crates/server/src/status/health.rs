@@ -22,6 +22,15 @@ pub(crate) fn live(shared: &Shared) -> Result<(), String> {
 /// Whether this server can take requests. Other servers that are down do not matter: a load balancer would otherwise
 /// remove the remaining servers too. A server that has just started waits for the others for a while.
 pub(crate) fn ready(shared: &Shared) -> Result<(), String> {
+    ready_but_for_policy(shared)?;
+    awaited_policy(shared).map_or(Ok(()), Err)
+}
+
+fn awaited_policy(shared: &Shared) -> Option<String> {
+    shared.policy.waits_for(shared.clock.read().now.mono_ms).map(str::to_owned)
+}
+
+fn ready_but_for_policy(shared: &Shared) -> Result<(), String> {
     if shared.lifecycle.stopping() {
         return Err("this server is stopping".to_owned());
     }
@@ -44,9 +53,9 @@ pub(crate) fn ready(shared: &Shared) -> Result<(), String> {
 }
 
 /// Whether clients of Redis should wait before they send commands. A server with a wrong clock is not ready, but passes
-/// their commands on.
+/// their commands on. Commands wait by themselves for a comparison of the policy.
 pub(crate) fn is_loading(shared: &Shared) -> bool {
-    clock_ready(shared).is_ok() && ready(shared).is_err()
+    clock_ready(shared).is_ok() && ready_but_for_policy(shared).is_err()
 }
 
 /// Whether every slot has a quorum of owners that can serve.
@@ -62,7 +71,12 @@ pub(crate) fn write_quorum(shared: &Shared) -> Result<(), String> {
 /// Why requests at quorum are not served yet.
 pub(crate) fn waits_for(shared: &Shared, health: &HealthView) -> Option<String> {
     let unconfirmed = || (!shared.identity.is_confirmed()).then(|| UNCONFIRMED.to_owned());
-    health.no_quorum.clone().or_else(unconfirmed).or_else(|| unknown_version(shared))
+    health
+        .no_quorum
+        .clone()
+        .or_else(unconfirmed)
+        .or_else(|| unknown_version(shared))
+        .or_else(|| awaited_policy(shared))
 }
 
 /// Whether requests at quorum, and at this server's default levels, would succeed without this server.

@@ -5,8 +5,10 @@ mod change;
 mod encryption;
 pub(crate) mod health;
 mod owners;
+mod policy;
 
 pub(crate) use change::change;
+pub(crate) use policy::policy;
 
 use crate::{settings::durability_text, shared::Shared};
 use capacity::capacity;
@@ -90,6 +92,8 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         hints: hints(shared),
         collection_waits: waits(shared),
         tls: shared.tls.as_ref().map(|tls| tls.view()),
+        policy_version: shared.policy.current().version.number,
+        policy: shared.policy.counts(shared.clock.read().now.mono_ms),
         metrics: snapshot(shared),
     }
 }

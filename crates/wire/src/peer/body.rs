@@ -8,7 +8,9 @@ use super::{
     gossip::Gossip,
     parts::{Boxed, EncodedRecord, Fixed, Key, LastRecord, List, Rest, Shared, Stamped},
 };
-use crate::limits::{CHANGE_BYTES, COUNT_RANGES, LIST_KEYS, LIST_SLOTS, REPAIR_RECORDS, ROUND_STEPS};
+use crate::limits::{
+    CHANGE_BYTES, COUNT_RANGES, LIST_KEYS, LIST_SLOTS, POLICY_MESSAGE_BYTES, REPAIR_RECORDS, ROUND_STEPS,
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
@@ -81,6 +83,7 @@ variants! {
         37 => Stopping,
         38 => Drained,
         39 => DiskExhausted,
+        40 => Policy(message: Rest<POLICY_MESSAGE_BYTES>),
         60 => DatabasesAck { op: OpId, keys: DatabaseCounts },
         61 => ListDatabase {
             op: OpId,

@@ -58,7 +58,9 @@ impl Coordinator {
         request: Request,
         cx: &mut Context<'_>,
     ) {
-        if cx.config.rmw == Rmw::Available && !matches!(origin, Origin::NoClient) {
+        // Two versions of the policy under one number would give servers different users.
+        let needs_majority = matches!(origin, Origin::NoClient) || request.key == crate::key::POLICY;
+        if cx.config.rmw == Rmw::Available && !needs_majority {
             return self.begin_without_paxos(origin, slot, request, cx);
         }
         let level = roles::level(request.level, slot, cx);
