@@ -114,7 +114,8 @@ impl fmt::Debug for Document {
 
 impl Document {
     /// Encodes a policy. Drops the oldest changes if there are too many, or if the document would be too long.
-    pub(crate) fn new(mut policy: ClusterPolicy) -> Option<Document> {
+    /// `None`: it is too long even with one change.
+    pub fn new(mut policy: ClusterPolicy) -> Option<Document> {
         policy.changes.drain(..policy.changes.len().saturating_sub(CHANGES));
         loop {
             let bytes = policy.encode();

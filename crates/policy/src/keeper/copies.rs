@@ -10,7 +10,7 @@ use crate::{
     record::PolicyRecord,
 };
 use bytes::Bytes;
-use clockwise_core::{ids::MemberNumber, limits::SILENT_MS};
+use clockwise_core::ids::MemberNumber;
 use std::collections::BTreeMap;
 
 /// How long a check waits for peers that do not answer, in milliseconds. Covers a redial and its handshake.
@@ -21,6 +21,8 @@ const CHECK_UNEDITED_MS: u64 = 1_000;
 const ASK_AGAIN_MS: u64 = 200;
 /// The pause before the document is fetched again.
 const FETCH_AGAIN_MS: u64 = 400;
+/// How long a link or a message proves a peer reachable. Covers the age of the liveness in the situation.
+const HEARD_MS: u64 = 400;
 /// The pause between two routine comparisons, each with the next peer.
 const COMPARE_MS: u64 = 1_000;
 
@@ -119,7 +121,7 @@ impl Copies {
     pub(super) fn on_link(&mut self, peer: MemberNumber, situation: &Situation) {
         if let Some(copy) = self.peers.get_mut(&peer) {
             (copy.is_relinked, copy.has_spoken, copy.ask_from_ms) = (true, false, 0);
-            copy.heard_until_ms = situation.now_ms + SILENT_MS;
+            copy.heard_until_ms = situation.now_ms + HEARD_MS;
         }
     }
 
@@ -135,7 +137,7 @@ impl Copies {
         if let Some(copy) = self.peers.get_mut(&from) {
             (copy.version, copy.is_stored) = (Some(message.version), message.is_stored);
             (copy.is_relinked, copy.has_spoken) = (false, true);
-            copy.heard_until_ms = situation.now_ms + SILENT_MS;
+            copy.heard_until_ms = situation.now_ms + HEARD_MS;
             copy.awaits_store |= is_news || !self.is_stored && message.asks != 0;
             if let Some(check) = self.check.as_mut().filter(|_| message.answers == self.question) {
                 *check.answers.entry(from).or_default() |= message.is_current;
