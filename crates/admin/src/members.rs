@@ -39,6 +39,8 @@ pub struct Members {
     /// The server that was asked first. Behind a load balancer it may be another member each time.
     pub(crate) entry: String,
     pub(crate) credentials: Credentials,
+    /// The start-up password of servers that are no members yet, if it differs from the password of `credentials`.
+    pub startup_password: Option<String>,
     /// The newest known record.
     pub record: LayoutRecord,
     /// The members' current addresses, which may have changed since the layout was written.
@@ -75,7 +77,13 @@ impl Members {
         let moved = status.members.iter().filter_map(|view| {
             Some((find_member(record.everyone(), &view.member)?, view.addresses.cluster.clone()))
         });
-        Ok(Members { entry: server.to_owned(), credentials, moved: moved.collect(), record })
+        Ok(Members {
+            entry: server.to_owned(),
+            credentials,
+            startup_password: None,
+            moved: moved.collect(),
+            record,
+        })
     }
 
     /// The cluster port of a member of the record.
@@ -93,7 +101,45 @@ impl Members {
 
     /// Connects to `address`, and checks that the server belongs to the cluster and has the id `node`, if given.
     pub(crate) fn connect_at(&self, address: &str, node: Option<NodeId>) -> Result<(Client, Identified)> {
-        let (client, found) = identify(address, &self.credentials)?;
+        self.expected(address, node, identify(address, &self.credentials)?)
+    }
+
+    /// Like [`connect_at`](Members::connect_at), for a server that is no member yet.
+    pub(crate) fn connect_new(&self, address: &str, node: NodeId) -> Result<(Client, Identified)> {
+        self.expected(address, Some(node), self.as_new(|credentials| identify(address, credentials))?)
+    }
+
+    /// Runs `open` for a server that may belong to no cluster. Such a server has only the user `default`, with its start-up
+    /// password, so that login is tried first.
+    pub(crate) fn as_new<T>(&self, open: impl Fn(&Credentials) -> Result<T>) -> Result<T> {
+        if self.startup_password.is_some() || self.credentials.user.is_some() {
+            match open(&Credentials {
+                user: None,
+                password: self.startup_password.clone(),
+                ..self.credentials.clone()
+            }) {
+                Err(error) if error.reply().is_some() => {}
+                result => return result,
+            }
+        }
+        open(&self.credentials).map_err(|error| match error.reply() {
+            Some(reply) if reply.starts_with("WRONGPASS") || reply.starts_with("NOAUTH") => Error {
+                message: format!(
+                    "{}: a server that is no member yet knows only its own --password: give that with --startup-password-file FILE",
+                    reply.split(' ').next().unwrap_or_default()
+                ),
+                ..error
+            },
+            _ => error,
+        })
+    }
+
+    fn expected(
+        &self,
+        address: &str,
+        node: Option<NodeId>,
+        (client, found): (Client, Identified),
+    ) -> Result<(Client, Identified)> {
         match stranger(&self.record, node, &found) {
             Some(who) => bail!(WrongServer, "another server answers at {address}: {who}"),
             None => Ok((client, found)),
@@ -135,7 +181,7 @@ impl Members {
     /// waiting, because the operator may want it to rejoin.
     pub(crate) fn vacated(&self, name: &str) -> Option<String> {
         let address = self.address(find_member(self.record.everyone(), name)?);
-        let (_, found) = identify(address, &self.credentials).ok()?;
+        let (_, found) = self.as_new(|credentials| identify(address, credentials)).ok()?;
         found.cluster.is_none().then(|| address.to_owned())
     }
 
@@ -147,7 +193,7 @@ impl Members {
             let announced = views.values().flatten().flat_map(|view| &view.new_nodes);
             let nodes: Vec<&String> =
                 announced.filter(|(_, at)| *at == address).map(|(node, _)| node).collect();
-            let found = || identify(address, &self.credentials).ok();
+            let found = || self.as_new(|credentials| identify(address, credentials)).ok();
             // Older members do not report the node id.
             nodes.is_empty() || found().is_none_or(|(_, found)| nodes.contains(&&found.node))
         });

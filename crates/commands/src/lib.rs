@@ -49,7 +49,8 @@ pub use command::{
     Call, Command, Eval, Lcs, PipelineOrder, RequestOptions, Source,
     attributes::{Category, Flag, Group, KeyFlag, Tip},
     connection::{
-        ClientCommand, ClientFilter, ClientKill, ConnectionCommand, Hello, ReplyMode, SessionChange,
+        ClientCommand, ClientFilter, ClientKill, ConnectionCommand, Hello, ReplyMode, SecretProof,
+        SessionChange,
     },
     keyspace::{Cursor, KeyspaceCommand, Scan},
     server::{

@@ -18,7 +18,7 @@ use clockwise_tls::client::Connector;
 use serde_json::Value;
 use std::{
     io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -41,10 +41,15 @@ impl Password {
     /// The password, if there is one.
     pub fn read(&self) -> io::Result<Option<String>> {
         let Some(path) = &self.password_file else { return Ok(self.password.clone()) };
-        let text = read_text(path, PASSWORD_FILE_BYTES)
-            .map_err(|why| io::Error::other(format!("--password-file {}: {why}", path.display())))?;
-        Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()))
+        read_secret_file("--password-file", path).map(Some)
     }
+}
+
+/// Reads a password or a secret, without the line end that editors add. `flag` names the file in errors.
+pub fn read_secret_file(flag: &str, path: &Path) -> io::Result<String> {
+    let text = read_text(path, PASSWORD_FILE_BYTES)
+        .map_err(|why| io::Error::other(format!("{flag} {}: {why}", path.display())))?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// User, password and TLS. The variables differ from those of `start`, so that one environment serves both.
@@ -169,6 +174,11 @@ impl ServerFlags {
         self.login.read()
     }
 
+    /// Only the TLS of [`credentials`](ServerFlags::credentials), for a login without a user.
+    pub fn connector(&self) -> CommandResult<Option<Connector>> {
+        self.login.connector()
+    }
+
     /// The address, for a command that targets one specific server. Fails for a list, where any server might answer.
     pub fn one(&self) -> Result<&str, String> {
         match self.server.contains(',') {
@@ -256,7 +266,7 @@ impl AllServers {
     }
 }
 
-/// Flags of the subcommands of `cluster` and `autoscale`.
+/// Flags of the subcommands of `cluster`, `autoscale` and `user`.
 #[derive(Args)]
 pub struct ReportFlags {
     /// Print JSON

@@ -5,6 +5,7 @@ mod cli;
 mod dev;
 mod flags;
 mod out;
+mod rejoining;
 
 use std::process::ExitCode;
 

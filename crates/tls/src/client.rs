@@ -1,6 +1,6 @@
 //! TLS for the blocking client of the command line and of automatic scaling.
 
-use crate::secret_key;
+use crate::{CertifiedPair, PemFile, provider, secret_key};
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, Error,
     RootCertStore, SignatureScheme, StreamOwned,
@@ -9,10 +9,10 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_name,
     },
-    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
+    crypto::{verify_tls12_signature, verify_tls13_signature},
+    pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
-    sign::{CertifiedKey, SingleCertAndKey},
+    sign::SingleCertAndKey,
 };
 use std::{fmt, io, net::TcpStream, path::Path, sync::Arc};
 
@@ -23,7 +23,7 @@ pub type Stream = StreamOwned<ClientConnection, TcpStream>;
 #[derive(Clone)]
 pub struct Connector {
     verifier: Arc<Verifier>,
-    identity: Option<Arc<CertifiedKey>>,
+    identity: Option<Arc<SingleCertAndKey>>,
     only_tls13: bool,
 }
 
@@ -34,50 +34,33 @@ impl fmt::Debug for Connector {
     }
 }
 
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
-
-fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    all.map_err(|error| error.to_string())
-}
-
-fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    PrivateKeyDer::from_pem_file(path).map_err(|error| error.to_string())
-}
-
 impl Connector {
     /// Trusts the certificates in the file `ca`, or else those of the system. `identity`: the files with the client's
     /// certificate and key.
     pub fn new(ca: Option<&Path>, identity: Option<(&Path, &Path)>) -> Result<Connector, String> {
-        let named = |flag: &str, path: &Path, why: String| format!("{flag} {}: {why}", path.display());
-        let trusted = match ca {
-            Some(path) => read_certificates(path).map_err(|why| named("--cacert", path, why))?,
-            None => rustls_native_certs::load_native_certs().certs,
-        };
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
-        let chains = chains.map_err(|_| match ca {
-            Some(path) => named("--cacert", path, "it has no valid certificate".to_owned()),
-            None => {
-                "this system has no root certificates: name the server's CA with --cacert FILE".to_owned()
+        let (roots, trusted) = match ca {
+            Some(path) => {
+                let read =
+                    PemFile::read(path).and_then(|file| Ok((file.authorities()?, file.certificates()?)));
+                read.map_err(|why| format!("--cacert {why}"))?
             }
-        })?;
-        let identity = identity.map(|(certificate, key)| {
-            let chain = read_certificates(certificate).map_err(|why| named("--cert", certificate, why))?;
-            let der = read_key(key).map_err(|why| named("--key", key, why))?;
-            CertifiedKey::from_der(chain, der, &provider()).map(Arc::new).map_err(|error| match error {
-                Error::InconsistentKeys(_) => {
-                    named("--key", key, format!("it is not the key of {}", certificate.display()))
-                }
-                Error::InvalidCertificate(why) => named("--cert", certificate, why.to_string()),
-                other => named("--key", key, other.to_string()),
-            })
-        });
-        let verifier = Arc::new(Verifier::Trusting { chains, trusted });
-        Ok(Connector { verifier, identity: identity.transpose()?, only_tls13: false })
+            None => {
+                let (mut roots, trusted) =
+                    (RootCertStore::empty(), rustls_native_certs::load_native_certs().certs);
+                roots.add_parsable_certificates(trusted.iter().cloned());
+                (roots, trusted)
+            }
+        };
+        let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
+        let chains = chains
+            .map_err(|_| "this system has no root certificates: name the server's CA with --cacert FILE")?;
+        let pair = identity.map(|(certificate, key)| CertifiedPair::read(certificate, key)).transpose();
+        let identity = pair.map_err(|why| format!("--cert and --key: {why}"))?.map(|pair| pair.resolver());
+        Ok(Connector {
+            verifier: Arc::new(Verifier::Trusting { chains, trusted }),
+            identity,
+            only_tls13: false,
+        })
     }
 
     /// Accepts any certificate. Only for a caller that checks the server in another way: by a proof of the cluster secret
@@ -90,13 +73,8 @@ impl Connector {
     /// the secret. It uses only TLS 1.3: in TLS 1.2, someone in the middle can give two connections the same exporter.
     pub fn for_secret(&self, secret: &[u8]) -> Connector {
         let identity =
-            self.identity.clone().unwrap_or_else(|| Arc::new(secret_key::certified(secret, &provider())));
+            self.identity.clone().unwrap_or_else(|| Arc::new(secret_key::certified(secret).into()));
         Connector { verifier: self.verifier.clone(), identity: Some(identity), only_tls13: true }
-    }
-
-    /// Whether the client shows a certificate.
-    pub fn has_certificate(&self) -> bool {
-        self.identity.is_some()
     }
 
     /// Does the handshake with `host`, a name or an IP address. Each read takes up to the timeout of the socket.
@@ -111,7 +89,7 @@ impl Connector {
             .dangerous()
             .with_custom_certificate_verifier(self.verifier.clone());
         let mut config = match self.identity.clone() {
-            Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),
+            Some(identity) => builder.with_client_cert_resolver(identity),
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();

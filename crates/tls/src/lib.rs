@@ -8,6 +8,8 @@
 //! | `authority` | a small certificate authority, for development and tests |
 //! | [`peer`] | the configuration of links between servers |
 //! | [`server`] | the configuration of the ports for clients |
+//! | [`client`] | TLS for the command line, and its errors in words |
+//! | [`secret_key`] | the client certificate that follows from the cluster secret |
 #![forbid(unsafe_code)]
 
 mod authority;

@@ -9,7 +9,6 @@ use ring::hmac;
 use rustls::{
     DigitallySignedStruct, Error, SignatureScheme,
     client::danger::HandshakeSignatureValid,
-    crypto::CryptoProvider,
     pki_types::{CertificateDer, PrivatePkcs8KeyDer, UnixTime},
     server::{
         ParsedCertificate,
@@ -31,13 +30,13 @@ fn derive(secret: &[u8]) -> KeyPair {
 }
 
 /// The key of a secret, with a self-signed certificate.
-pub(crate) fn certified(secret: &[u8], provider: &CryptoProvider) -> CertifiedKey {
+pub(crate) fn certified(secret: &[u8]) -> CertifiedKey {
     let (key, mut params) = (derive(secret), CertificateParams::default());
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "Clockwise cluster secret");
     let certificate = params.self_signed(&key).expect("the parameters are valid");
     let der = PrivatePkcs8KeyDer::from(key.serialize_der());
-    CertifiedKey::from_der(vec![certificate.der().clone()], der.into(), provider)
+    CertifiedKey::from_der(vec![certificate.der().clone()], der.into(), &crate::provider())
         .expect("the key is the certificate's")
 }
 

@@ -1,6 +1,9 @@
 //! The configuration of the ports for clients: TLS 1.2 and 1.3, with or without client certificates.
 
-use crate::{CertifiedPair, PemFile, provider};
+use crate::{
+    CertifiedPair, PemFile, provider,
+    secret_key::{Secrets, also_accepted},
+};
 use rustls::{
     ServerConfig,
     server::{NoServerSessionStorage, WebPkiClientVerifier},
@@ -21,6 +24,15 @@ pub enum ClientCertificates<'a> {
 
 /// The configuration of a server that shows `pair`.
 pub fn config(pair: &CertifiedPair, clients: ClientCertificates<'_>) -> Result<Arc<ServerConfig>, String> {
+    config_with_secrets(pair, clients, Arc::new(Vec::new))
+}
+
+/// Like [`config`], and also accepts the [client certificates of cluster secrets](crate::secret_key).
+pub fn config_with_secrets(
+    pair: &CertifiedPair,
+    clients: ClientCertificates<'_>,
+    secrets: Secrets,
+) -> Result<Arc<ServerConfig>, String> {
     let verifier = match clients {
         ClientCertificates::Ignored => WebPkiClientVerifier::no_client_auth(),
         ClientCertificates::Optional(file) | ClientCertificates::Required(file) => {
@@ -35,7 +47,7 @@ pub fn config(pair: &CertifiedPair, clients: ClientCertificates<'_>) -> Result<A
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13, &TLS12])
         .expect("ring has cipher suites for both versions")
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(also_accepted(verifier, secrets))
         .with_cert_resolver(pair.resolver());
     // A resumed session would not check that the client's certificate is still valid.
     config.session_storage = Arc::new(NoServerSessionStorage {});

@@ -51,7 +51,7 @@ impl ClusterFacts {
         let changes = members.each(Client::change_status);
         let (mut new, mut new_free_bytes) = (Vec::new(), BTreeMap::new());
         for server in new_servers {
-            let connected = connect(&server, &members.credentials).and_then(Client::identified);
+            let connected = members.as_new(|credentials| connect(&server, credentials)?.identified());
             let (mut client, identified) = connected
                 .map_err(|error| err!(Unavailable, "the new server {server} does not answer: {error}"))?;
             let free_bytes = client.change_status().ok().and_then(|view| view.room_bytes);

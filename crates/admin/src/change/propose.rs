@@ -89,7 +89,7 @@ fn prepare_new(members: &Members, target: &TargetLayout, pace: Option<u64>) -> R
     let is_new = |member: &&Member| members.record.member(member.number).is_none();
     for member in target.spec.members.iter().filter(is_new) {
         let (number, connected) =
-            (member.number, members.connect_at(&member.addresses.cluster, Some(member.node)));
+            (member.number, members.connect_new(&member.addresses.cluster, member.node));
         if let Some(why) = connected.as_ref().err().filter(|error| error.kind == ErrorKind::WrongServer) {
             bail!(WrongServer, "the new server {number} is not the one of the plan: {why}; plan again");
         }

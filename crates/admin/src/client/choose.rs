@@ -4,8 +4,8 @@ use super::{Client, unreachable};
 use crate::{
     Credentials,
     error::{ErrorKind, Result, bail, err},
-    view::Identified,
 };
+use clockwise_wire::resp::Reply;
 use std::{
     cmp::Reverse,
     sync::mpsc,
@@ -23,16 +23,38 @@ const GRACE: Duration = Duration::from_millis(300);
 /// Connects to a server, or to one of several that are separated by commas.
 pub fn connect(server: &str, credentials: &Credentials) -> Result<Client> {
     let client = match server.contains(',') {
-        true => choose(server, identify_all(server, credentials))?,
+        true => choose(server, greet_all(server, credentials))?,
         false => Client::open(server, credentials, Duration::from_millis(CONNECT_MS))?,
     };
     client.wait_up_to(Duration::from_millis(ANSWER_MS))
 }
 
-type Greeting = Result<(Client, Identified)>;
+/// A server's cluster, if it has one, and the epoch of its layout.
+struct Membership {
+    cluster: Option<String>,
+    epoch: u64,
+}
 
-/// Sends `CW.IDENTIFY` to all servers of a list concurrently. Returns the answers in the order of the list.
-fn identify_all(list: &str, credentials: &Credentials) -> Vec<Greeting> {
+type Greeting = Result<(Client, Membership)>;
+
+/// Asks with `INFO`, which the roles for keys may use too. Older servers tell their cluster only in `CW.IDENTIFY`.
+fn greet(mut client: Client) -> Greeting {
+    let info = match client.call(&[b"INFO", b"clockwise"]) {
+        Ok(Reply::Bulk(text) | Reply::Verbatim { text, .. }) => String::from_utf8_lossy(&text).into_owned(),
+        Err(error) if error.reply().is_none() => return Err(error),
+        _ => String::new(),
+    };
+    let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
+    let (cluster, epoch) = match (field("cluster_id:"), field("epoch:").and_then(|epoch| epoch.parse().ok()))
+    {
+        (Some(cluster), Some(epoch)) => ((!cluster.is_empty()).then(|| cluster.to_owned()), epoch),
+        _ => client.identify().map(|identified| (identified.cluster, identified.epoch))?,
+    };
+    Ok((client, Membership { cluster, epoch }))
+}
+
+/// Greets all servers of a list concurrently. Returns the answers in the order of the list.
+fn greet_all(list: &str, credentials: &Credentials) -> Vec<Greeting> {
     let (send, arrived) = mpsc::channel();
     let mut answers: Vec<(usize, Greeting)> = Vec::new();
     for (at, address) in list.split(',').enumerate() {
@@ -40,7 +62,7 @@ fn identify_all(list: &str, credentials: &Credentials) -> Vec<Greeting> {
         let ask = move || {
             let client = Client::open(&server, &credentials, Duration::from_millis(CONNECT_MS));
             // The receiver is gone if the caller has already chosen another server.
-            let _ = send.send((at, client.and_then(Client::identified)));
+            let _ = send.send((at, client.and_then(greet)));
         };
         if let Err(error) = thread::Builder::new().spawn(ask) {
             answers.push((at, Err(unreachable(address, &error))));
@@ -54,7 +76,7 @@ fn identify_all(list: &str, credentials: &Credentials) -> Vec<Greeting> {
             None => arrived.recv().ok(),
         };
         let Some((at, answer)) = next else { break };
-        if answer.as_ref().is_ok_and(|(_, identified)| identified.cluster.is_some()) {
+        if answer.as_ref().is_ok_and(|(_, server)| server.cluster.is_some()) {
             end.get_or_insert_with(|| Instant::now() + GRACE);
         }
         answers.push((at, answer));
@@ -66,10 +88,8 @@ fn identify_all(list: &str, credentials: &Credentials) -> Vec<Greeting> {
 /// The first server with the newest layout. Fails if the servers belong to several clusters: which cluster a command
 /// changes must not depend on which servers are up.
 fn choose(list: &str, answers: Vec<Greeting>) -> Result<Client> {
-    let mut members = answers
-        .iter()
-        .flatten()
-        .filter_map(|(client, identified)| Some((client, identified.cluster.as_ref()?)));
+    let mut members =
+        answers.iter().flatten().filter_map(|(client, server)| Some((client, server.cluster.as_ref()?)));
     if let Some((first, one)) = members.next()
         && let Some((second, other)) = members.find(|(_, cluster)| *cluster != one)
     {
@@ -90,7 +110,7 @@ fn choose(list: &str, answers: Vec<Greeting>) -> Result<Client> {
             Err(error) => reasons.push(error.to_string()),
         }
     }
-    let best = up.into_iter().min_by_key(|(_, identified)| Reverse(identified.epoch));
+    let best = up.into_iter().min_by_key(|(_, server)| Reverse(server.epoch));
     let none = || err!(Unavailable, "{list}: none of these servers answers: {}", reasons.join("; "));
     best.map(|(client, _)| client).ok_or_else(|| refusal.unwrap_or_else(none))
 }

@@ -71,10 +71,10 @@ fn hello(client: &mut Client, Credentials { user, password, .. }: &Credentials) 
 }
 
 fn prove(client: &mut Client, secrets: &[Vec<u8>]) -> Result<()> {
-    let challenge = client.call(&[b"CW.PROVE", b"CHALLENGE"])?;
+    let challenge = client.call(&[b"CW.PROVE"])?;
     let challenge = block(&challenge).ok_or_else(|| client.strange("a challenge was expected"))?;
     let transcript = Transcript { challenge, nonce: draw(&mut os_random)?, binding: client.socket.binding() };
-    let mut command = vec!["CW.PROVE".to_owned(), "RESPONSE".to_owned(), hex(&transcript.nonce)];
+    let mut command = vec!["CW.PROVE".to_owned(), hex(&transcript.nonce)];
     command.extend(secrets.iter().map(|secret| hex(&transcript.sign(Prover::Client, secret))));
     let proof = block(&client.call_words(&command)?);
     let holds = |proof: Block| secrets.iter().any(|secret| transcript.verify(Prover::Server, secret, &proof));

@@ -162,12 +162,21 @@ fn unreachable(address: &str, error: &io::Error) -> Error {
 
 /// An error reply, with advice for the user.
 fn refused(reply: String) -> Error {
-    const GIVE_PASSWORD: &str = "This server has a password: give it with --password-file FILE";
+    const GIVE_PASSWORD: &str =
+        "This server has a password: give it with --password-file FILE, and the user with --user";
     let message = match reply.split(' ').next().unwrap_or_default() {
         // The rest of this reply is about `HELLO`, which the user has not typed.
         "NOAUTH" if reply.starts_with("NOAUTH HELLO") => format!("NOAUTH {GIVE_PASSWORD}"),
         "NOAUTH" => format!("{reply}. {GIVE_PASSWORD}"),
-        "WRONGPASS" => format!("{reply}. See --password-file: the server has another password"),
+        "WRONGPASS" if reply.contains("cluster secret") => format!("{reply}. See --cluster-secret-file"),
+        "WRONGPASS" => format!("{reply} See --user and --password-file: the server has another password"),
+        "NOPERM" => format!(
+            "{reply}. Log in with --user as a user who has this right: the role `monitor` may look at the cluster, `backup` may \
+             back it up, and `admin` may do everything"
+        ),
+        _ if reply.starts_with("ERR this port requires TLS") => {
+            "this port requires TLS: write --server rediss://HOST:PORT, and name a private CA with --cacert FILE".to_owned()
+        }
         "TRYAGAIN" => format!("{reply}. `clockwise status` shows which servers are down"),
         "UNKNOWN" => format!("{reply}. Read the key to see whether the write was applied"),
         "DISKFULL" => format!("{reply}. Make room on the disks, or see --disk-reserve of `clockwise start`"),

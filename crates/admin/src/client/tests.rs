@@ -1,7 +1,7 @@
 //! The client against a server of a few lines.
 
 use super::{Client, refused, to_json};
-use crate::error::ErrorKind;
+use crate::{Credentials, Fallbacks, error::ErrorKind};
 use serde_json::json;
 use std::{
     io::{Read, Write},
@@ -43,6 +43,24 @@ fn answers_errors_and_json_are_told_apart() {
     assert_eq!(to_json(&client.call(&[b"Z"]).unwrap()), json!([1, "\u{7f}"]));
     let gone = client.call(&[b"Z"]).unwrap_err();
     assert_eq!(gone.kind, ErrorKind::Unavailable, "{gone}");
+}
+
+#[test]
+fn only_a_member_falls_back_from_the_secret_to_the_password() {
+    const OLDER: &[&str] = &["-ERR unknown command 'CW.PROVE'\r\n", "%1\r\n+proto\r\n:3\r\n"];
+    let strict = Credentials { secrets: vec![b"secret".to_vec()], ..Credentials::with_password(Some("pw")) };
+    assert!(Client::open(&server(OLDER), &strict, SECOND).unwrap_err().message.contains("older"));
+    let member = Credentials { fallbacks: Fallbacks { plain_text: false, password: true }, ..strict };
+    Client::open(&server(OLDER), &member, SECOND).unwrap();
+}
+
+#[test]
+fn a_server_that_cannot_prove_the_secret_is_not_used() {
+    const BLOCK: &str = "+0101010101010101010101010101010101010101010101010101010101010101\r\n";
+    let fallbacks = Fallbacks { plain_text: true, password: true };
+    let member = Credentials { secrets: vec![b"secret".to_vec()], fallbacks, ..Credentials::default() };
+    let refusal = Client::open(&server(&[BLOCK, BLOCK, "+OK\r\n"]), &member, SECOND).unwrap_err();
+    assert_eq!(refusal.kind, ErrorKind::WrongServer, "{refusal}");
 }
 
 #[test]

@@ -23,7 +23,9 @@ pub use metrics::{
 pub use policy::{PolicyChangeView, PolicyCounts, PolicyMemberView, PolicyView};
 pub use scale::{ScaleEvent, ScaleLoad, ScaleView};
 pub use settings::{SettingSource, SettingView};
-pub use status::{ClockView, GossipView, HealthView, HintsView, LoadView, MemberView, StatusView, WaitView};
+pub use status::{
+    ClockView, DefaultUserView, GossipView, HealthView, HintsView, LoadView, MemberView, StatusView, WaitView,
+};
 pub use tls::TlsView;
 
 /// The refusal of `CW.BACKUP` while another backup uses the server's snapshot.

@@ -55,8 +55,20 @@ pub struct StatusView {
     /// Numbers about that copy.
     #[serde(default)]
     pub policy: super::PolicyCounts,
+    /// The rights of the user `default`; `null` for an older server.
+    #[serde(default)]
+    pub default_user: Option<DefaultUserView>,
     /// All metrics.
     pub metrics: MetricsSnapshot,
+}
+
+/// What the user `default` may do, as one server sees it.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug)]
+pub struct DefaultUserView {
+    /// The user is on, and may administer the cluster. `clockwise user secure` ends that.
+    pub is_admin: bool,
+    /// The user needs no password, and the server listens for clients only on loopback, as in development.
+    pub is_local_and_open: bool,
 }
 
 /// The clock of a server's machine, compared with the other members' clocks.

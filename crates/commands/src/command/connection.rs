@@ -1,6 +1,6 @@
 //! The parsed forms of the commands about connections. Their parsers are in `server` and `cw`.
 
-use alloc::vec::Vec;
+use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     key::Database,
@@ -35,6 +35,8 @@ pub enum ConnectionCommand {
         /// The password.
         password: Bytes,
     },
+    /// `CW.PROVE`: the proof of the cluster secret, or `None` to ask for a challenge.
+    Prove(Option<Box<SecretProof>>),
     /// `CLIENT …`.
     Client(ClientCommand),
     /// `CW.SESSION …`: defaults for the connection's plain commands.
@@ -48,6 +50,15 @@ pub enum ConnectionCommand {
     },
     /// `READONLY` and `READWRITE`. Neither changes anything: every connection may read from any replica, and write.
     ReadOnly,
+}
+
+/// The arguments of `CW.PROVE`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SecretProof {
+    /// The client's random number.
+    pub nonce: [u8; 32],
+    /// A MAC for each secret of the client.
+    pub macs: Vec<[u8; 32]>,
 }
 
 /// The arguments of `HELLO`.

@@ -18,7 +18,7 @@ use clockwise_wire::{
 };
 
 /// The flags of commands that need no authentication.
-const BEFORE_AUTH: &[Flag] = &[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy];
+pub(crate) const BEFORE_AUTH: &[Flag] = &[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy];
 /// The flags of commands that prepare or discard a transaction.
 const TRANSACTION: &[Flag] = &[NoScript, Loading, Stale, Fast, AllowBusy];
 

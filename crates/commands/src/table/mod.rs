@@ -56,6 +56,7 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &admin::CW_MEET,
     &once::CW_ONCE,
     &admin::CW_POLICY,
+    &cw::prove::CW_PROVE,
     &admin::CW_SCALE,
     &cw::CW_SESSION,
     &cw::CW_SET,

@@ -20,6 +20,7 @@ mod start;
 mod status;
 mod status_links;
 mod usage;
+mod user;
 mod wait;
 
 use crate::{dev, out};
@@ -56,6 +57,8 @@ enum Command {
     Config(config::Config),
     /// Show, explain and pause how the cluster grows and shrinks by itself
     Autoscale(autoscale::Autoscale),
+    /// Add, remove and show the users of the cluster, and change their passwords
+    User(user::UserCommands),
     /// Show servers, layout and numbers of a cluster
     Status(status::Status),
     /// Wait until the cluster is healthy, or a server is ready or safe to stop
@@ -94,6 +97,7 @@ pub fn run() -> ExitCode {
         Command::Cluster(cluster) => cluster.run(),
         Command::Config(config) => config.run(),
         Command::Autoscale(autoscale) => autoscale.run(),
+        Command::User(user) => user.run(),
         Command::Status(status) => status.run(),
         Command::Wait(wait) => wait.run(),
         Command::Get(get) => get.run(),

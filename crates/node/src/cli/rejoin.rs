@@ -3,11 +3,11 @@
 use crate::{
     flags::ServerFlags,
     out::{self, CommandResult},
+    rejoining::prepare_folder,
 };
 use clap::Args;
-use clockwise::folder::{self, BootError, KnownAddresses, Problem};
+use clockwise::folder::{self, BootError, Problem};
 use clockwise_admin::{error::ErrorKind, rejoin::LostMember};
-use clockwise_core::slot::Slot;
 use std::path::PathBuf;
 
 /// Flags of `rejoin`.
@@ -38,30 +38,18 @@ pub struct Rejoin {
 impl Rejoin {
     /// Asks the other members, and makes the folder.
     pub fn run(self) -> CommandResult {
-        let explained = |error: BootError| match error.problem {
-            Problem::InUse => format!("{error}: stop that one first"),
-            _ => error.to_string(),
-        };
         let has_data = |error: BootError| matches!(error.problem, Problem::NotEmpty);
         if self.if_lost && folder::may_rejoin(&self.data).is_err_and(has_data) {
             return out::done(format!("nothing to do: {} has data", self.data.display()));
         }
-        let mut lost = match LostMember::find(&self.server.server, self.server.credentials()?, &self.member) {
+        let lost = match LostMember::find(&self.server.server, self.server.credentials()?, &self.member) {
             Err(why) if self.if_lost && why.kind == ErrorKind::NotFound => {
                 return out::done(format!("nothing to do: {why}"));
             }
             lost => lost?,
         };
-        let LostMember { number, starts, sole_slots, .. } = lost;
-        if sole_slots > 0 && !self.accept_loss {
-            let advice = "what they held is gone. To go on without it, say --accept-loss";
-            return Err(format!("{sole_slots} slots have no owner but {number}: {advice}").into());
-        }
-        folder::may_rejoin(&self.data).map_err(explained)?;
-        let record = lost.renew()?;
-        let addresses = KnownAddresses { announced: lost.addresses, given: Vec::new() };
-        folder::rejoin(&self.data, &record, number, starts, &addresses).map_err(explained)?;
-        let filled = Slot::all().filter(|slot| record.holders(*slot).contains(&number)).count() - sole_slots;
+        let number = lost.number;
+        let filled = prepare_folder(lost, &self.data, self.accept_loss)?;
         out::done(format!(
             "{} takes the place of {number}'s: start the server on it as before. {filled} slots will be filled from the other \
              owners; `clockwise status` shows how far that is",

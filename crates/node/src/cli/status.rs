@@ -104,7 +104,18 @@ fn page(server: &str, survey: &Survey) -> String {
             text.push_str(&format!("\n{}: {why}", server.member.member));
         }
     }
+    text.push_str(default_user(survey));
     text.trim_end().to_owned() + "\n"
+}
+
+/// The reminder of `user secure`. A cluster with older servers cannot have users yet, and one for development needs none.
+fn default_user(survey: &Survey) -> &'static str {
+    let users = || survey.views().map(|(_, view)| view.default_user);
+    let all_admin = users().all(|user| user.is_some_and(|user| user.is_admin));
+    if !all_admin || users().flatten().all(|user| user.is_local_and_open) {
+        return "";
+    }
+    "\nthe user `default` may administer the cluster and delete all keys: run `clockwise user secure`"
 }
 
 /// Columns that matter only where servers differ.

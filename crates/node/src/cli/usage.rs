@@ -23,7 +23,8 @@ pub(super) fn explained(error: Error, words: &[String]) -> Error {
     let unknown = error.kind() == ErrorKind::UnknownArgument;
     let text = if unknown && TLS.iter().any(|flag| typed.starts_with(flag)) {
         format!(
-            "there is no {typed}: Clockwise has no TLS. Use a private network, or a VPN between the machines\n"
+            "there is no {typed} here. For TLS, `start` takes --tls-cert-file and --tls-key-file, `dev` takes --tls, and the other \
+             commands take rediss://, --cacert, --cert and --key\n"
         )
     } else if let Some(flag) = secret_with(typed, words).filter(|_| unknown) {
         format!("unexpected argument after {flag}: write {flag}='TEXT' with the quotes, or use {flag}-file\n")

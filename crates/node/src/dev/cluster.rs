@@ -8,7 +8,6 @@ use super::{
 use crate::out::CommandResult;
 use clockwise::{folder, stderr};
 use clockwise_admin::{
-    Credentials,
     client::{Client, has_quorum, is_ready},
     contacts::Contact,
     init::initialise,
@@ -60,7 +59,7 @@ impl<'a> DevCluster<'a> {
 
     /// Starts a server, or takes it over if it runs already.
     pub(super) fn run(&mut self, member: &ServerSpec) -> io::Result<()> {
-        self.servers.push(match find(member, self.plan.password()) {
+        self.servers.push(match find(member, &self.plan.credentials()) {
             Some(pid) => ServerProcess::found(member, pid),
             None => ServerProcess::start(&self.plan.program, member, self.verbose)?,
         });
@@ -77,8 +76,7 @@ impl<'a> DevCluster<'a> {
         let lost = self.lost(&identified)?;
         // If all running servers already belong to a cluster, skip `init`: the cluster works without the servers that fail to start.
         if lost.is_empty() && identified[..first].iter().flatten().any(|server| server.cluster.is_none()) {
-            let contact =
-                |server| Contact::open(&address(server), &Credentials::with_password(self.plan.password()));
+            let contact = |server| Contact::open(&address(server), &self.plan.credentials());
             let mut contacts: Vec<Contact> =
                 self.servers[..first].iter().map(contact).collect::<Result<_, _>>()?;
             initialise(&mut contacts, &Replicas::InAll(self.plan.shape.replicas))?;
@@ -183,6 +181,12 @@ impl<'a> DevCluster<'a> {
         Ok(())
     }
 
+    /// Whether the user `default` may administer the cluster, as the printed commands assume.
+    pub(super) fn default_is_admin(&self) -> bool {
+        let status = self.servers.iter().find_map(|server| connect(self.plan, server).ok()?.status().ok());
+        status.and_then(|status| status.default_user).is_none_or(|user| user.is_admin)
+    }
+
     /// The process id of each server; `None` for a server that has ended.
     pub(super) fn pids(&mut self) -> Vec<Option<u32>> {
         self.servers.iter_mut().map(|server| (!server.has_ended()).then(|| server.pid())).collect()
@@ -212,7 +216,7 @@ pub(super) fn address(server: &ServerProcess) -> String {
 }
 
 pub(super) fn connect(plan: &DevPlan, server: &ServerProcess) -> CommandResult<Client> {
-    Ok(Client::connect(&address(server), plan.password(), REQUEST_TIMEOUT)?)
+    Ok(Client::open(&address(server), &plan.credentials(), REQUEST_TIMEOUT)?)
 }
 
 /// How a server ended, with the last error of its log.

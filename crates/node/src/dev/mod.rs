@@ -5,6 +5,7 @@
 //! `dev` prints the command that starts it again, or starts it itself with `--restart`. Servers that `dev` started
 //! never outlive it: they stop when the pipe to their standard input closes.
 
+mod certificates;
 mod cluster;
 mod orders;
 mod place;
@@ -75,6 +76,9 @@ pub struct Dev {
     /// Show the servers' logs here instead of writing them to files
     #[arg(long)]
     verbose: bool,
+    /// Serve clients only with TLS, with a certificate from a CA that is made in the folder
+    #[arg(long)]
+    tls: bool,
     #[command(flatten)]
     password: Password,
     /// Further flags for every server, as of `clockwise start`. They win over --shards and --durability
@@ -103,6 +107,9 @@ impl Dev {
         });
         let (shape, plan) = planned.inspect_err(|_| place.undo())?;
         place.keep(shape, plan.password())?;
+        if let Some(certificates) = &plan.certificates {
+            certificates.keep(&place)?;
+        }
         if self.autoscale {
             place.make_provider(&plan.program)?;
         }
@@ -117,7 +124,12 @@ impl Dev {
             return Ok(ExitCode::SUCCESS);
         }
         // The servers run even if this text cannot be printed.
-        let _ = out::line(plan.welcome(&cluster.pids(), began.elapsed(), self.verbose));
+        let _ = out::line(plan.welcome(
+            &cluster.pids(),
+            began.elapsed(),
+            self.verbose,
+            cluster.default_is_admin(),
+        ));
         Ok(if cluster.watch(self.restart) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }

@@ -114,7 +114,7 @@ impl DevFolder {
     }
 
     /// Writes a file atomically. Only its owner may read it.
-    fn replace(&self, path: &Path, text: &str) -> io::Result<()> {
+    pub(super) fn replace(&self, path: &Path, text: &str) -> io::Result<()> {
         let temporary = path.with_extension("tmp");
         let mut file =
             OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&temporary)?;

@@ -2,6 +2,7 @@
 
 use super::{
     Dev,
+    certificates::Certificates,
     place::DevFolder,
     process::find,
     shape::{SERVERS, Shape},
@@ -9,12 +10,15 @@ use super::{
 use clap::{Args, ValueEnum};
 use clockwise::{
     folder,
-    settings::{Listen, Settings, default_shards},
+    settings::{Listen, Settings, default_shards, read_cluster_secret},
 };
+use clockwise_admin::{Credentials, Fallbacks};
+use clockwise_tls::client::Connector;
 use std::{
-    ffi::OsString,
+    ffi::{OsStr, OsString},
     io,
     net::{Ipv4Addr, SocketAddr, TcpListener},
+    os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
 };
 
@@ -44,6 +48,8 @@ pub(super) struct DevPlan {
     pub(super) program: PathBuf,
     /// The password of the servers, and the file that holds it.
     pub(super) password: Option<(String, PathBuf)>,
+    /// The files of `--tls`.
+    pub(super) certificates: Option<Certificates>,
     pub(super) folder: PathBuf,
     /// Whether the cluster grows and shrinks by itself.
     pub(super) autoscale: bool,
@@ -76,7 +82,31 @@ impl DevPlan {
             if number > shape.servers { spares.push(member) } else { members.push(member) }
         }
         let (program, folder) = (std::env::current_exe()?, place.path.clone());
-        Ok(DevPlan { shape, members, spares, program, password, folder, autoscale: dev.autoscale })
+        let certificates = dev.tls.then(|| Certificates::of(place));
+        Ok(DevPlan {
+            shape,
+            members,
+            spares,
+            program,
+            password,
+            certificates,
+            folder,
+            autoscale: dev.autoscale,
+        })
+    }
+
+    /// How `dev` reaches its servers. It logs in by the cluster secret, which works whatever users there are. The files are
+    /// read each time, because the secret may be changed. A server that was started elsewhere may lack TLS, or be older.
+    pub(super) fn credentials(&self) -> Credentials {
+        let flags = &self.members[0].flags;
+        let files =
+            ["--cluster-secret-file", "--cluster-secret-extra-file"].map(|flag| value_of(flags, flag));
+        Credentials {
+            secrets: files.iter().flatten().filter_map(|file| read_cluster_secret(file).ok()).collect(),
+            tls: has_flag(flags, "--tls-cert-file").then(Connector::unverified),
+            fallbacks: Fallbacks { plain_text: true, password: true },
+            ..Credentials::with_password(self.password())
+        }
     }
 
     /// The password for `AUTH`.
@@ -95,7 +125,7 @@ impl DevPlan {
         for member in self.members.iter().chain(&self.spares) {
             for (name, address) in member.listen.named() {
                 if let Err(error) = TcpListener::bind(address) {
-                    if find(member, self.password()).is_some() {
+                    if find(member, &self.credentials()).is_some() {
                         break;
                     }
                     let why = format!(
@@ -161,6 +191,11 @@ fn flags(
     if has_password {
         flag("--password-file", place.password_file().into());
     }
+    if dev.tls {
+        let Certificates { certificate, key, .. } = Certificates::of(place);
+        flag("--tls-cert-file", certificate.into());
+        flag("--tls-key-file", key.into());
+    }
     if dev.autoscale {
         flag("--autoscale-min", dev.min.unwrap_or(shape.servers).to_string().into());
         flag("--autoscale-max", dev.max.unwrap_or(2 * shape.servers).min(SERVERS).to_string().into());
@@ -181,12 +216,14 @@ fn flags(
 }
 
 /// Server flags that the user must not override if `dev` sets them, each with the advice for the error.
-const RESERVED_FLAGS: [(&str, &str); 10] = [
+const RESERVED_FLAGS: [(&str, &str); 12] = [
     ("--data", "each server needs its own folder. Put it before `--`"),
     ("--port", "each server needs its own ports. Put it before `--`"),
     ("--password", "`dev` needs it too. Put it before `--`"),
     ("--password-file", "`dev` needs it too. Put it before `--`"),
     ("--cluster-secret", "`dev` makes a secret itself, and --cluster-secret-file names another"),
+    ("--tls-cert-file", "with --tls, `dev` makes the certificate itself"),
+    ("--tls-key-file", "with --tls, `dev` makes the key itself"),
     ("--dc", "--data-centres names the data centres"),
     ("--delay-ms", "put it before `--`"),
     ("--autoscale-min", "put --min before `--`"),
@@ -199,6 +236,15 @@ const ALWAYS_RESERVED: [&str; 3] = ["--password", "--password-file", "--cluster-
 /// Whether `words` contains this flag, as `--flag=value` or `--flag value`.
 fn has_flag(words: &[OsString], flag: &str) -> bool {
     words.iter().any(|word| word.to_string_lossy().split('=').next() == Some(flag))
+}
+
+/// The value of a flag in `words`, as a path.
+fn value_of(words: &[OsString], flag: &str) -> Option<PathBuf> {
+    words.iter().enumerate().find_map(|(at, word)| match word.as_bytes().strip_prefix(flag.as_bytes())? {
+        [] => words.get(at + 1).map(PathBuf::from),
+        [b'=', value @ ..] => Some(OsStr::from_bytes(value).into()),
+        _ => None,
+    })
 }
 
 /// How to call this binary from any folder: by its name if `PATH` leads to it, otherwise by its path.

@@ -2,7 +2,7 @@
 
 use super::plan::ServerSpec;
 use clockwise::stderr;
-use clockwise_admin::client::Client;
+use clockwise_admin::{Credentials, client::Client};
 use clockwise_wire::resp::Reply;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::{
@@ -182,9 +182,9 @@ fn tail(path: &Path) -> io::Result<String> {
 }
 
 /// The process that serves a member's folder on its port, if there is one. It may have been started in a shell.
-pub(super) fn find(member: &ServerSpec, password: Option<&str>) -> Option<Pid> {
+pub(super) fn find(member: &ServerSpec, credentials: &Credentials) -> Option<Pid> {
     let address = member.listen.cluster.to_string();
-    let mut client = Client::connect(&address, password, FIND_TIMEOUT).ok()?;
+    let mut client = Client::open(&address, credentials, FIND_TIMEOUT).ok()?;
     let folder = client.call(&[b"CONFIG", b"GET", b"dir"]).ok()?;
     let folder = folder.field(b"dir")?.as_bytes()?.to_vec();
     // The same folder may have several paths.

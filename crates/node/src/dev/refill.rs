@@ -5,18 +5,16 @@ use super::{
     plan::ServerSpec,
     process::ServerProcess,
 };
-use crate::out::CommandResult;
+use crate::{out::CommandResult, rejoining::prepare_folder};
 use clockwise::{folder, stderr};
-use clockwise_admin::view::Identified;
+use clockwise_admin::{rejoin::LostMember, view::Identified};
 use clockwise_core::ids::NodeId;
 use std::{
-    fs, io,
-    process::{Command, Stdio},
-    thread,
+    fs, io, thread,
     time::{Duration, Instant},
 };
 
-/// Longest wait until `clockwise rejoin` succeeds. It needs the other servers to be connected.
+/// Longest wait until a server can rejoin. The other servers must be connected for that.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Pause between two attempts.
 const RETRY: Duration = Duration::from_millis(200);
@@ -51,7 +49,7 @@ impl DevCluster<'_> {
         Ok(lost)
     }
 
-    /// Stops a server whose data is lost or outdated, runs `clockwise rejoin` for it, and starts it again.
+    /// Stops a server whose data is lost or outdated, lets it rejoin, and starts it again.
     pub(super) fn refill(&mut self, at: usize) -> CommandResult<()> {
         let server = &mut self.servers[at];
         server.end();
@@ -72,7 +70,7 @@ impl DevCluster<'_> {
         Ok(())
     }
 
-    /// Runs `clockwise rejoin` for a member, through one of the other servers.
+    /// Makes a new folder for a member, as `clockwise rejoin` does, through one of the other servers.
     fn rejoin(&mut self, at: usize, member: &ServerSpec) -> CommandResult<()> {
         let other =
             self.servers.iter_mut().position(|other| !other.has_ended()).ok_or("no other server runs")?;
@@ -85,16 +83,8 @@ impl DevCluster<'_> {
             return Ok(());
         }
         let named = named.ok_or("the others know no server at its address")?;
-        let mut command = Command::new(&self.plan.program);
-        command.args(["rejoin", &named.member, "--server", &other, "--data"]).arg(&member.folder);
-        if let Some((_, file)) = &self.plan.password {
-            command.arg("--password-file").arg(file).env_remove("CLOCKWISE_PASSWORD");
-        }
-        let done = command.stdin(Stdio::null()).output()?;
-        if done.status.success() {
-            return Ok(());
-        }
-        Err(String::from_utf8_lossy(&done.stderr).trim().trim_start_matches("clockwise: ").into())
+        let lost = LostMember::find(&other, self.plan.credentials(), &named.member)?;
+        prepare_folder(lost, &member.folder, false).map(drop)
     }
 }
 

@@ -79,7 +79,7 @@ impl DevCluster<'_> {
             backoff.next = Instant::now() + LONGEST_PAUSE;
             return;
         }
-        if let Some(pid) = find(&member, self.plan.password()) {
+        if let Some(pid) = find(&member, &self.plan.credentials()) {
             *server = ServerProcess::found(&member, pid);
             stderr::write_line(&format!(
                 "server {} runs again (pid {}); Ctrl-C stops it too",

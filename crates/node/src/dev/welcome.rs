@@ -1,12 +1,21 @@
 //! The text that `dev` prints when the cluster is ready: the servers, and commands to try.
 
-use super::plan::{DevPlan, command_name, quoted};
+use super::{
+    certificates::Certificates,
+    plan::{DevPlan, command_name, quoted},
+};
 use clockwise::settings::Listen;
 use std::time::Duration;
 
 impl DevPlan {
     /// The whole text. `pids` has `None` for a server that has ended.
-    pub(super) fn welcome(&self, pids: &[Option<u32>], took: Duration, verbose: bool) -> String {
+    pub(super) fn welcome(
+        &self,
+        pids: &[Option<u32>],
+        took: Duration,
+        verbose: bool,
+        default_is_admin: bool,
+    ) -> String {
         let mut text = format!(
             "ready in {:.1} s: {}, {} replicas, data in {}\n\n",
             took.as_secs_f64(),
@@ -28,10 +37,17 @@ impl DevPlan {
             text.push_str(&format!("  logs: {}/server*.log\n", self.folder.display()));
         }
         text.push_str(&self.commands());
+        if !default_is_admin {
+            text.push_str(
+                "\nThis cluster has users: add --user NAME and that user's password to these commands.\n",
+            );
+        }
         text.push_str(&self.levels());
         if self.autoscale {
-            let (command, server) = (command_name(&self.program), self.members[0].listen.cluster);
-            text.push_str(&format!("\nThe cluster grows and shrinks with the load:\n  {command} autoscale explain --server {server}\n"));
+            let (command, server) = (command_name(&self.program), self.server_flags());
+            text.push_str(&format!(
+                "\nThe cluster grows and shrinks with the load:\n  {command} autoscale explain {server}\n"
+            ));
         }
         text.push_str("\nCtrl-C stops all of them; the data stays.");
         text
@@ -41,24 +57,46 @@ impl DevPlan {
         let first = &self.members[0].listen;
         let last = &self.members[self.members.len() - 1].listen;
         let command = command_name(&self.program);
-        let (export, flag) = match &self.password {
-            Some((_, file)) => {
-                let file = quoted(&file.to_string_lossy());
-                (format!("\n  export REDISCLI_AUTH=$(cat {file})"), format!(" --password-file {file}"))
-            }
-            None => Default::default(),
-        };
+        let export = self
+            .password
+            .as_ref()
+            .map(|(_, file)| format!("\n  export REDISCLI_AUTH=$(cat {})", quoted(&file.to_string_lossy())));
+        let (tls, scheme) =
+            (self.cacert(" --tls"), if self.certificates.is_some() { "https" } else { "http" });
         format!(
-            "\nTry, in another terminal:\n{export}\
-             \n  redis-cli -p {} set a 1\
-             \n  redis-cli -p {} get a\
-             \n  {command} status --server {}{flag}\
-             \n  curl http://{}/metrics\n",
+            "\nTry, in another terminal:\n{}\
+             \n  redis-cli{tls} -p {} set a 1\
+             \n  redis-cli{tls} -p {} get a\
+             \n  {command} status {}\
+             \n  curl{} {scheme}://{}/metrics\n",
+            export.unwrap_or_default(),
             first.cluster.port(),
             last.cluster.port(),
-            first.cluster,
+            self.server_flags(),
+            self.cacert(""),
             first.http
         )
+    }
+
+    /// The flags with which a `clockwise` command reaches the first server.
+    fn server_flags(&self) -> String {
+        let password = self
+            .password
+            .as_ref()
+            .map(|(_, file)| format!(" --password-file {}", quoted(&file.to_string_lossy())));
+        format!(
+            "--server {}{}{}",
+            self.members[0].listen.cluster,
+            self.cacert(""),
+            password.unwrap_or_default()
+        )
+    }
+
+    /// `before` and the flag that names the CA. Empty without `--tls`.
+    fn cacert(&self, before: &str) -> String {
+        let flag =
+            |files: &Certificates| format!("{before} --cacert {}", quoted(&files.ca.to_string_lossy()));
+        self.certificates.as_ref().map(flag).unwrap_or_default()
     }
 
     /// Example commands for the levels that depend on data centres. Empty if there is only one data centre.
@@ -69,9 +107,10 @@ impl DevPlan {
             delay_ms => format!(", {} ms there and back", 2 * delay_ms),
         };
         format!(
-            "\nWhom SET and GET wait for, to be typed into one `redis-cli -p {}`:\n\
+            "\nWhom SET and GET wait for, to be typed into one `redis-cli{} -p {}`:\n\
              \n  CW.SESSION R local_quorum W local_quorum    only for {dc}\
              \n  CW.SESSION R quorum W quorum                for other data centres too{far}\n",
+            self.cacert(" --tls"),
             self.members[0].listen.cluster.port()
         )
     }

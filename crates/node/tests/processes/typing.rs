@@ -69,7 +69,7 @@ fn mistakes_on_the_command_line_do_not_repeat_secrets() {
         ("start --host redis://:sesame@db1", "no IP address"),
         ("start --password open sesame", "with the quotes"),
         ("start --cluster-secret --sesame", "with the quotes"),
-        ("start --tls-port 6380", "no TLS"),
+        ("start --ssl", "--tls-cert-file"),
         ("start --password sesame --bogus", "'--bogus'"),
         ("put key value --ttl-ms soon", "2s"),
     ] {

@@ -3,9 +3,12 @@
 //! A name alone does not identify a server: the provider may spell it differently, and an address may have passed to
 //! another server.
 
-use crate::{server::ServerHandle, settings::Settings};
+use crate::{
+    server::ServerHandle,
+    settings::{Settings, TlsMode},
+};
 use clockwise_admin::{
-    Credentials,
+    Credentials, Fallbacks,
     change::{ChangeRequest, plan, propose},
     error::{Error, ErrorKind, Result},
     hex::hex,
@@ -13,6 +16,7 @@ use clockwise_admin::{
     view::Identified,
 };
 use clockwise_core::ids::{MemberNumber, NodeId};
+use clockwise_tls::client::Connector;
 
 /// What a server is to this cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,16 +35,26 @@ pub(super) struct ClusterAccess {
     server: ServerHandle,
     /// The cluster port that this server advertises.
     address: String,
+    /// Without the secrets, which may change while the server runs.
     credentials: Credentials,
 }
 
 impl ClusterAccess {
     pub(super) fn new(settings: &Settings, server: ServerHandle) -> ClusterAccess {
-        ClusterAccess {
-            server,
-            address: settings.advertise.cluster.clone(),
-            credentials: Credentials::with_password(settings.password.as_deref()),
-        }
+        let mode = settings.client_tls.as_ref().map(|tls| tls.mode);
+        let credentials = Credentials {
+            tls: mode.map(|_| Connector::unverified()),
+            fallbacks: Fallbacks { plain_text: mode == Some(TlsMode::Optional), password: true },
+            ..Credentials::with_password(settings.password.as_deref())
+        };
+        ClusterAccess { server, address: settings.advertise.cluster.clone(), credentials }
+    }
+
+    /// The login by cluster secret. Only its proof checks a server over TLS, so without a secret TLS is not used.
+    fn credentials(&self) -> Credentials {
+        let secrets = self.server.secrets();
+        let tls = self.credentials.tls.clone().filter(|_| !secrets.is_empty());
+        Credentials { secrets, tls, ..self.credentials.clone() }
     }
 
     /// Connects to the members through this server's own cluster port, if the advertised address leads there.
@@ -52,7 +66,7 @@ impl ClusterAccess {
             );
             return Err(Error { kind: ErrorKind::WrongServer, message });
         }
-        Members::of(address, self.credentials.clone())
+        Members::of(address, self.credentials())
     }
 
     /// Begins to add new servers and to remove members.
@@ -85,6 +99,10 @@ impl ClusterAccess {
             match relation {
                 Ok(Relation::Member(member)) => reasons.push(format!("{name} is the member {member}")),
                 Ok(Relation::Foreign) => reasons.push(format!("{name} belongs to another cluster")),
+                // A server of another cluster refuses the secret, and so cannot be identified.
+                Err(error) if error.kind != ErrorKind::Unavailable => {
+                    reasons.push(format!("{name} answers, and may belong to another cluster: {error}"));
+                }
                 Ok(Relation::New(_) | Relation::Former) | Err(_) => stoppable.push(name),
             }
         }
@@ -105,6 +123,6 @@ impl ClusterAccess {
                 Some(_) => member.map_or(Relation::Former, |member| Relation::Member(member.number)),
             }
         };
-        identify_each(addresses, &self.credentials).into_iter().map(|server| server.map(relation)).collect()
+        identify_each(addresses, &self.credentials()).into_iter().map(|server| server.map(relation)).collect()
     }
 }

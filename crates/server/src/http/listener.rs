@@ -32,7 +32,7 @@ impl HttpListener {
         listener: TcpListener,
         served: Arc<dyn Served>,
     ) -> io::Result<HttpListener> {
-        HttpListener::start(listener, served, ClientTls::new(settings))
+        HttpListener::start(listener, served, ClientTls::new(settings, None))
     }
 
     fn start(

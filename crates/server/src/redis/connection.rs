@@ -49,6 +49,8 @@ use std::{net::SocketAddr, task::Waker};
 pub(crate) struct Session {
     pub(crate) protocol: Protocol,
     pub(crate) login: Login,
+    /// The challenge of `CW.PROVE` that the client has yet to answer.
+    pub(super) challenge: Option<Box<[u8; 32]>>,
     /// The database that `SELECT` has chosen. It does not change while a barrier is running.
     pub(crate) database: Database,
     pub(crate) name: Vec<u8>,
@@ -84,6 +86,7 @@ impl Session {
         Session {
             protocol: Protocol::Resp2,
             login: Login::new(shared, remote.ip()),
+            challenge: None,
             database: Database::ZERO,
             name: Vec::new(),
             library: Vec::new(),

@@ -65,6 +65,7 @@ impl Handler<'_> {
             ConnectionCommand::Auth { user, password } => {
                 authentication::auth(self, user.as_deref(), &password)
             }
+            ConnectionCommand::Prove(proof) => super::prove::run(self, proof.as_deref()),
             ConnectionCommand::Client(command) => self.client(command),
             ConnectionCommand::Session(change) => self.session(change),
             ConnectionCommand::Wait { replicas, timeout_ms } => self.wait(replicas, timeout_ms),

@@ -15,7 +15,7 @@ use clockwise_wire::resp::Args;
 use std::{net::IpAddr, sync::Arc};
 
 /// The name that logs and `CLIENT LIST` show for a login by cluster secret.
-const CLUSTER_SECRET: &[u8] = b"(cluster-secret)";
+pub(super) const CLUSTER_SECRET: &[u8] = b"(cluster-secret)";
 
 /// The codes of the server's own errors.
 const SERVER_ERRORS: &str = "APPLIED BADCONTEXT BUSYKEY CLUSTERDOWN DAMAGED DISKFULL ERR EXECABORT MOVED NOAUTH NOPERM NOPROTO \

@@ -29,6 +29,7 @@ mod look_ahead;
 mod memory;
 mod multi_request;
 mod pipeline;
+mod prove;
 mod reads;
 mod render;
 mod replies;

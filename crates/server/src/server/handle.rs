@@ -143,6 +143,11 @@ impl ServerHandle {
         self.shared.scaling.note(text, self.now_ms());
     }
 
+    /// The current cluster secrets; none if the server has no secret.
+    pub(crate) fn secrets(&self) -> Vec<Vec<u8>> {
+        self.shared.secrets.current().non_empty()
+    }
+
     /// The name of a data centre of the present layout.
     pub(crate) fn dc_name(&self, dc: u16) -> String {
         let layout = self.shared.layout();

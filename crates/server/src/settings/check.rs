@@ -73,10 +73,12 @@ pub(super) fn check(mut settings: Settings) -> Result<Checked, SettingsError> {
     (s.dc, s.rack) = (normalised_name(&s.dc), normalised_name(&s.rack));
     bounds(s)?;
     run_time_bounds(&own)?;
-    if own.autoscale_max.is_some() || s.autoscale_command.is_some() {
+    let scales = own.autoscale_max.is_some() || s.autoscale_command.is_some();
+    if scales {
         within("autoscale-timeout-ms", s.autoscale_timeout_ms, 1_000..=86_400_000)?;
     }
     s.client_tls = super::tls::client_tls(s)?;
+    super::tls::check_scaling(s, scales)?;
     safety(s)?;
     Ok(Checked { settings, log, warnings })
 }
@@ -132,7 +134,7 @@ fn secret(
 }
 
 /// Reads a cluster secret while the server runs. The error does not name the file.
-pub(crate) fn read_cluster_secret(file: &Path) -> Result<Vec<u8>, String> {
+pub fn read_cluster_secret(file: &Path) -> Result<Vec<u8>, String> {
     // Reading a pipe may never end.
     if !file.metadata().map_err(|error| error.to_string())?.is_file() {
         return Err("it is no regular file".to_owned());

@@ -24,7 +24,7 @@ mod words;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use check::read_cluster_secret;
+pub use check::read_cluster_secret;
 pub use check::{Checked, LogSettings, SettingsError};
 pub use duration::parse_ms;
 pub(crate) use filter::parse_filter;

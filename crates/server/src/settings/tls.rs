@@ -100,6 +100,17 @@ pub(super) fn client_tls(s: &Settings) -> Result<Option<TlsSettings>, SettingsEr
     }))
 }
 
+/// Automatic scaling checks other servers over TLS only by the cluster secret.
+pub(super) fn check_scaling(s: &Settings, scales: bool) -> Result<(), SettingsError> {
+    let requires_tls = s.client_tls.as_ref().is_some_and(|tls| tls.mode == TlsMode::Required);
+    if scales && requires_tls && s.cluster_secret.is_empty() {
+        return refuse(
+            "automatic scaling with --tls required needs a cluster secret: give --cluster-secret-file",
+        );
+    }
+    Ok(())
+}
+
 fn read(kind: &str, path: &Path) -> Result<PemFile, SettingsError> {
     PemFile::read(path).map_err(|why| SettingsError(format!("--tls-{kind}-file {why}")))
 }

@@ -3,6 +3,7 @@
 //! A file that cannot be used never replaces what is in use. The server's pair and the authorities of clients are replaced
 //! independently, so that a broken renewal does not keep a removed authority trusted.
 
+use super::secrets::ClusterSecrets;
 use crate::{
     limits::{TLS_HANDSHAKE_GRACE_MS, TLS_HANDSHAKE_MS},
     settings::{AuthClients, CertificateField, Settings, TlsMode, TlsSettings},
@@ -11,7 +12,7 @@ use crate::{
 use clockwise_admin::view::TlsView;
 use clockwise_tls::{
     CertificateFacts, CertifiedPair, PemFile, format_time, now_s,
-    server::{ClientCertificates, config},
+    server::{ClientCertificates, config, config_with_secrets},
 };
 use rustls::ServerConfig;
 use std::{
@@ -38,6 +39,8 @@ pub struct ClientTls {
     user_field: CertificateField,
     /// The host that the routing map sends clients to.
     host: String,
+    /// The secrets whose client certificates the Redis ports accept. `None` where only HTTP is served.
+    secrets: Option<Arc<ClusterSecrets>>,
     loaded: Published<Arc<Loaded>>,
     /// Why files were ignored in the last reload, and whether the certificate in use has expired.
     problems: Mutex<Vec<String>>,
@@ -68,12 +71,18 @@ struct Loaded {
 }
 
 impl Loaded {
-    fn new(contents: Contents, auth_clients: AuthClients) -> Result<Loaded, String> {
+    fn new(
+        contents: Contents,
+        auth_clients: AuthClients,
+        secrets: Option<Arc<ClusterSecrets>>,
+    ) -> Result<Loaded, String> {
         let authorities = contents.authorities.as_ref();
         let optional = authorities.map_or(ClientCertificates::Ignored, ClientCertificates::Optional);
         let required =
             authorities.filter(|_| auth_clients == AuthClients::Yes).map(ClientCertificates::Required);
-        let redis = config(&contents.pair, required.unwrap_or(optional))?;
+        let secrets =
+            Arc::new(move || secrets.iter().flat_map(|secrets| secrets.current().non_empty()).collect());
+        let redis = config_with_secrets(&contents.pair, required.unwrap_or(optional), secrets)?;
         Ok(Loaded { redis, http: config(&contents.pair, optional)?, contents })
     }
 }
@@ -111,11 +120,13 @@ fn read_again(file: &PemFile) -> Result<PemFile, String> {
 
 impl ClientTls {
     /// The state at the start. `None` without a certificate.
-    pub(crate) fn new(settings: &Settings) -> Option<Arc<ClientTls>> {
+    pub(crate) fn new(settings: &Settings, secrets: Option<Arc<ClusterSecrets>>) -> Option<Arc<ClientTls>> {
         let TlsSettings { mode, auth_clients, user_field, certificate, key, authorities, checked_s } =
             settings.client_tls.clone()?;
         let loaded = CertifiedPair::new(&certificate, &key, checked_s)
-            .and_then(|pair| Loaded::new(Contents { certificate, key, pair, authorities }, auth_clients))
+            .and_then(|pair| {
+                Loaded::new(Contents { certificate, key, pair, authorities }, auth_clients, secrets.clone())
+            })
             .expect("the check of the settings has accepted these contents");
         let advertised = &settings.advertise.cluster;
         Some(Arc::new(ClientTls {
@@ -123,6 +134,7 @@ impl ClientTls {
             auth_clients,
             user_field,
             host: advertised.rsplit_once(':').map_or(&advertised[..], |(host, _)| host).to_owned(),
+            secrets,
             loaded: Published::new(Arc::new(loaded)),
             problems: Mutex::default(),
             handshakes: AtomicU64::new(0),
@@ -185,7 +197,7 @@ impl ClientTls {
         let (has_new_pair, has_new_authorities) = (pair == Ok(true), authorities == Ok(true));
         let mut errors: Vec<String> = [pair, authorities].into_iter().filter_map(Result::err).collect();
         if has_new_pair || has_new_authorities {
-            match Loaded::new(contents, self.auth_clients) {
+            match Loaded::new(contents, self.auth_clients, self.secrets.clone()) {
                 Ok(loaded) => {
                     self.loaded.set(Arc::new(loaded));
                     if has_new_pair {

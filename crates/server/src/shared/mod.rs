@@ -105,7 +105,7 @@ pub(crate) struct Shared {
     pub(crate) crowding: Crowding,
     pub(crate) book: PeerBook,
     pub(crate) encryption: encryption::LinkEncryption,
-    pub(crate) secrets: secrets::ClusterSecrets,
+    pub(crate) secrets: Arc<secrets::ClusterSecrets>,
     pub(crate) log: Arc<LogQueue>,
     pub(crate) jobs: JobQueue,
     pub(crate) cache_parts: CacheParts,
@@ -157,6 +157,7 @@ impl Shared {
             mailboxes.clone(),
             control.clone(),
         );
+        let secrets = Arc::new(secrets::ClusterSecrets::new(&settings));
         Shared {
             node,
             identity,
@@ -170,7 +171,7 @@ impl Shared {
             crowding: Crowding::default(),
             book: PeerBook::new(&settings.advertise, &settings.seeds, addresses),
             encryption: encryption::LinkEncryption::new(&settings),
-            secrets: secrets::ClusterSecrets::new(&settings),
+            secrets: Arc::clone(&secrets),
             own_address: OwnAddress::new(&settings.advertise),
             joining: Joining::default(),
             scaling: Scaling::default(),
@@ -185,7 +186,7 @@ impl Shared {
             files: Files::now(),
             run_time: run_time::RunTime::new(&settings.own),
             copy_limit: CopyLimit::default(),
-            tls: ClientTls::new(&settings),
+            tls: ClientTls::new(&settings, Some(secrets)),
             clients: ClientCount::default(),
             client_memory: ClientMemory::new(settings.client_memory_bytes),
             admin: Admin::default(),

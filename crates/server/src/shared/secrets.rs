@@ -57,6 +57,11 @@ impl SecretSet {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Secret> {
         std::iter::once(&self.main).chain(&self.extra)
     }
+
+    /// The secrets with which a client can log in.
+    pub(crate) fn non_empty(&self) -> Vec<Vec<u8>> {
+        self.iter().map(|secret| secret.bytes().to_vec()).filter(|bytes| !bytes.is_empty()).collect()
+    }
 }
 
 /// What a handshake has proven, and over what.

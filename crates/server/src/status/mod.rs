@@ -14,7 +14,9 @@ use crate::{settings::durability_text, shared::Shared};
 use capacity::capacity;
 use clockwise_admin::{
     hex::hex,
-    view::{HintsView, Identified, LoadView, MemberView, MetricsSnapshot, StatusView, WaitView},
+    view::{
+        DefaultUserView, HintsView, Identified, LoadView, MemberView, MetricsSnapshot, StatusView, WaitView,
+    },
 };
 use clockwise_core::{
     layout::Layout,
@@ -94,7 +96,18 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         tls: shared.tls.as_ref().map(|tls| tls.view()),
         policy_version: shared.policy.current().version.number,
         policy: shared.policy.counts(shared.clock.read().now.mono_ms),
+        default_user: Some(default_user(shared)),
         metrics: snapshot(shared),
+    }
+}
+
+fn default_user(shared: &Shared) -> DefaultUserView {
+    let (policy, listen) = (shared.policy.current(), &shared.settings.listen);
+    let is_local =
+        [listen.cluster, listen.plain, listen.http].iter().all(|address| address.ip().is_loopback());
+    DefaultUserView {
+        is_admin: policy.users.default_user().is_administrator(),
+        is_local_and_open: is_local && shared.logins.anonymous(&policy.users, listen.cluster.ip()).is_some(),
     }
 }
 

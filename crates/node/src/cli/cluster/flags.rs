@@ -1,13 +1,19 @@
 //! The flags of `cluster plan` and `cluster pace`.
 
+use crate::{
+    flags::{ServerFlags, read_secret_file},
+    out::CommandResult,
+};
 use clap::Args;
 use clockwise::settings::ByteSize;
 use clockwise_admin::{
     address::ServerList,
     change::{ChangeRequest, WAITING, propose::PaceChange},
+    members::Members,
     replicas::Replicas,
 };
 use clockwise_core::limits::NAME_BYTES;
+use std::path::PathBuf;
 
 /// The requested changes. They are made together.
 #[derive(Args, Clone, Debug, Default)]
@@ -40,6 +46,24 @@ impl From<ChangeFlags> for ChangeRequest {
     }
 }
 
+/// How to log in at servers that are no members yet, and so do not know the cluster's users.
+#[derive(Args)]
+pub(super) struct NewServerFlags {
+    /// File with the --password of the new servers, which get the cluster's users only as members
+    #[arg(long, value_name = "FILE", env = "CLOCKWISE_STARTUP_PASSWORD_FILE")]
+    startup_password_file: Option<PathBuf>,
+}
+
+impl NewServerFlags {
+    /// Asks `server` who the members of its cluster are.
+    pub(super) fn members(&self, server: &ServerFlags) -> CommandResult<Members> {
+        let mut members = server.members()?;
+        let read = |path: &PathBuf| read_secret_file("--startup-password-file", path);
+        members.startup_password = self.startup_password_file.as_ref().map(read).transpose()?;
+        Ok(members)
+    }
+}
+
 /// Splits `NAME=VALUE`.
 fn pair<'a>(text: &'a str, example: &str) -> Result<(&'a str, &'a str), String> {
     let pair = text.rsplit_once('=').map(|(name, value)| (name.trim(), value.trim()));
@@ -47,7 +71,7 @@ fn pair<'a>(text: &'a str, example: &str) -> Result<(&'a str, &'a str), String> 
         .ok_or_else(|| format!("write it like {example}"))
 }
 
-/// Parses comma-separated new servers. Passwords in URLs are dropped: new servers must have the cluster's password.
+/// Parses comma-separated new servers. Only the addresses of URLs count: the flags say how to log in.
 fn added(text: &str) -> Result<String, String> {
     if text.trim().eq_ignore_ascii_case(WAITING) {
         return Ok(WAITING.to_owned());

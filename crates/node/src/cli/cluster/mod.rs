@@ -24,7 +24,7 @@ use clockwise_admin::{
     },
     members::{Members, failures},
 };
-use flags::{ChangeFlags, parse_pace};
+use flags::{ChangeFlags, NewServerFlags, parse_pace};
 use pages::{Style, plan_page, progress_line, watch};
 use recover::Recover;
 use serde_json::{Value, json};
@@ -74,6 +74,8 @@ struct PlanFlags {
     #[arg(long, requires = "commit")]
     wait: bool,
     #[command(flatten)]
+    new_servers: NewServerFlags,
+    #[command(flatten)]
     report: ReportFlags,
 }
 
@@ -83,6 +85,8 @@ struct CommitFlags {
     /// Return when the change is complete: exit code 0 if it is, 1 if it failed
     #[arg(long)]
     wait: bool,
+    #[command(flatten)]
+    new_servers: NewServerFlags,
     #[command(flatten)]
     report: ReportFlags,
 }
@@ -133,8 +137,8 @@ impl Cluster {
 
 impl PlanFlags {
     fn run(self) -> CommandResult<()> {
-        let PlanFlags { change, commit, wait, report } = self;
-        let (mut request, mut members) = (ChangeRequest::from(change), report.server.members()?);
+        let PlanFlags { change, commit, wait, new_servers, report } = self;
+        let (mut request, mut members) = (ChangeRequest::from(change), new_servers.members(&report.server)?);
         request.resolve(&mut members)?;
         let plan = plan(&members, &request)?;
         if commit {
@@ -156,7 +160,7 @@ impl PlanFlags {
 
 impl CommitFlags {
     fn run(self) -> CommandResult<()> {
-        let mut members = self.report.server.members()?;
+        let mut members = self.new_servers.members(&self.report.server)?;
         let target = stored::load(members.record.layout().spec())?;
         carry_out(&mut members, &target, self.wait, &self.report, json!({}))?;
         stored::forget(&target.spec.cluster);

@@ -13,7 +13,7 @@ use crate::{
     status::{health, snapshot},
 };
 use bytes::Bytes;
-use clockwise_admin::view::MetricsSnapshot;
+use clockwise_admin::{hex::hex, view::MetricsSnapshot};
 use clockwise_commands::REDIS_VERSION;
 use clockwise_core::{counts::DatabaseCounts, key::Database, limits::SLOTS, shard::Durability, slot::Slot};
 use std::fmt::Write;
@@ -188,6 +188,7 @@ fn clockwise(driver: &Driver) -> Lines {
     };
     vec![
         ("node_id", driver.shared.node.to_string()),
+        ("cluster_id", layout.as_ref().map(|layout| hex(&layout.spec().cluster)).unwrap_or_default()),
         ("epoch", epoch.to_string()),
         ("members", members.to_string()),
         ("live_members", driver.shared.topology().map_or(0, |topology| topology.live.len()).to_string()),

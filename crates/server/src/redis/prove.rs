@@ -1,0 +1,58 @@
+//! `CW.PROVE`: a client that proves the cluster secret gets all rights, whatever users there are.
+
+use super::{handler::Handler, login::CLUSTER_SECRET};
+use crate::shared::{audit::AuditEvent, logins::THROTTLED};
+use clockwise_admin::{
+    hex::hex,
+    proof::{Block, Prover, Transcript},
+};
+use clockwise_commands::SecretProof;
+
+/// Answers a challenge, or checks the proof for the last one.
+pub(super) fn run(handler: &mut Handler<'_>, proof: Option<&SecretProof>) {
+    // A challenge is good for one attempt.
+    let challenge = handler.client.session.challenge.take();
+    let answer = match (proof, challenge) {
+        _ if handler.driver.shared.secrets.current().iter().all(|secret| secret.bytes().is_empty()) => {
+            Err("ERR this server has no cluster secret: start it with --cluster-secret-file")
+        }
+        (None, _) => new_challenge(handler),
+        (Some(proof), Some(challenge)) => check(handler, *challenge, proof),
+        (Some(_), None) => Err("ERR there is no challenge: send CW.PROVE without arguments first"),
+    };
+    handler.reply(|writer| match answer {
+        Ok(block) => writer.bulk(hex(&block).as_bytes()),
+        Err(why) => writer.error(why),
+    });
+}
+
+fn new_challenge(handler: &mut Handler<'_>) -> Result<Block, &'static str> {
+    let mut challenge = Block::default();
+    getrandom::fill(&mut challenge).map_err(|_| "ERR this machine has no random numbers")?;
+    handler.client.session.challenge = Some(Box::new(challenge));
+    Ok(challenge)
+}
+
+/// Logs the client in if a proof holds. Returns the server's proof of the same secret.
+fn check(handler: &mut Handler<'_>, challenge: Block, proof: &SecretProof) -> Result<Block, &'static str> {
+    let (client, shared, now_ms) =
+        (&mut *handler.client, &handler.driver.shared, handler.driver.reading.now.mono_ms);
+    let (throttle, address) = (&shared.logins.throttle, client.remote.ip());
+    if throttle.is_slowed(address, CLUSTER_SECRET, now_ms) {
+        return Err(THROTTLED);
+    }
+    let transcript =
+        Transcript { challenge, nonce: proof.nonce, binding: client.output.transport().channel_binding() };
+    let secrets = shared.secrets.current();
+    let is_proven =
+        |secret: &&[u8]| proof.macs.iter().any(|mac| transcript.verify(Prover::Client, secret, mac));
+    let Some(secret) = secrets.iter().map(|secret| secret.bytes()).find(is_proven) else {
+        throttle.note_failure(address, CLUSTER_SECRET, now_ms);
+        shared
+            .audit
+            .record(client.actor(CLUSTER_SECRET, now_ms), AuditEvent::FailedLogin { user_exists: true });
+        return Err("WRONGPASS this server has another cluster secret, or a proxy in between ends TLS");
+    };
+    client.session.login.log_in_with_secret();
+    Ok(transcript.sign(Prover::Server, secret))
+}
