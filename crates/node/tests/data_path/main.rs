@@ -23,4 +23,5 @@ mod ordering;
 mod protocol;
 mod random;
 mod slow_syncs;
+mod users;
 mod watching;

@@ -36,6 +36,7 @@ mod membership;
 mod migrating;
 mod moving;
 mod outside;
+mod passwords;
 mod paused;
 mod peers;
 mod providers;

@@ -18,8 +18,8 @@ pub enum Role {
 }
 
 /// What stock clients send when they connect, also as cluster clients.
-const CLIENT: &str = "+@connection +info +cluster -@admin";
-const STATUS: &str = "+cw.status +cw.identify +cw.change|status +cw.scale|status";
+const CLIENT: &str = "+@connection +info +cluster +acl|whoami -@admin";
+const STATUS: &str = "+cw.status +cw.identify +cw.change|status +cw.scale|status +cw.policy";
 
 impl Role {
     /// All roles.

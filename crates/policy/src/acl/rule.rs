@@ -176,9 +176,11 @@ fn check_target(rule: &CommandRule) -> Result<(), &'static str> {
 pub(super) fn rule_error(word: &[u8], why: &str) -> String {
     let shown = match word {
         [sign @ (b'>' | b'<' | b'#' | b'!'), ..] => format!("{}(redacted)", char::from(*sign)),
-        // A selector may be followed by anything in the same argument.
-        [b'(', ..] => "(...)".to_owned(),
-        _ => echo(word.split(|byte| *byte == b' ').next().unwrap_or_default()),
+        // Several rules may have been quoted as one argument, with a password among them.
+        _ if has_space(word) => {
+            format!("{} ...", echo(word.split(|byte| has_space(&[*byte])).next().unwrap_or_default()))
+        }
+        _ => echo(word),
     };
     format!("ERR Error in ACL SETUSER modifier '{shown}': {why}")
 }

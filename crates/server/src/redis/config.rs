@@ -3,7 +3,7 @@
 //! `CONFIG` has the names that clients and benchmarks of Redis ask for, and Clockwise's own with the prefix `cw-`.
 //! Setting a name to the value that it has succeeds and writes nothing, because tools do that.
 
-use super::handler::Handler;
+use super::{handler::Handler, users};
 use crate::{
     settings::{
         RUN_TIME_ROWS, Settings, durability_text, rmw_text,
@@ -45,6 +45,11 @@ pub(super) fn run(handler: &mut Handler<'_>, command: ConfigCommand) {
             });
         }
         ConfigCommand::Show => return handler.reply_json(&effective.view()),
+        ConfigCommand::Set(pairs)
+            if pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(b"requirepass")) =>
+        {
+            return users::require_password(handler, &pairs);
+        }
         ConfigCommand::Set(pairs) => redis_edit(&shared.settings, &effective, &pairs, replicas),
         ConfigCommand::Store(pairs) => checked(store_edit(&pairs), &effective, replicas),
         ConfigCommand::Unset(names) => checked(unset_edit(&effective, &names), &effective, replicas),

@@ -4,7 +4,7 @@ use super::handler::Handler;
 use crate::shared::clock::wall_ms;
 use bytes::Bytes;
 use clockwise_commands::{CommandSpec, UserCommand, find, resolve};
-use clockwise_policy::{PolicyEdit, Rules, Users};
+use clockwise_policy::{DEFAULT_USER, PolicyEdit, Rules, Users};
 use clockwise_wire::{
     error::echo,
     resp::{Args, ReplyWriter},
@@ -17,7 +17,7 @@ pub(super) fn execute(handler: &mut Handler<'_>, command: UserCommand) {
     let (policy, startup) = (shared.policy.current(), shared.logins.startup().copied());
     let users = &policy.users;
     match command {
-        UserCommand::Set { name, rules } => set_user(handler, name, &rules),
+        UserCommand::Set { name, rules } => set_user(handler, &name, &rules),
         UserCommand::Delete(names) => handler.edit_policy(PolicyEdit::DeleteUsers(names)),
         UserCommand::Get(name) => handler.reply(|writer| match users.get(&name) {
             Some(user) => user.describe(startup.as_ref(), writer),
@@ -52,12 +52,30 @@ pub(super) fn execute(handler: &mut Handler<'_>, command: UserCommand) {
     }
 }
 
+/// `CONFIG SET requirepass password`: replaces all passwords of `default`. An empty password makes the user `nopass`.
+pub(super) fn require_password(handler: &mut Handler<'_>, pairs: &[(Bytes, Bytes)]) {
+    let user = handler.client.session.login.user();
+    // Otherwise the right to change settings would be enough to become `default`.
+    let allowed = user.check(&Args::from_slices(&[b"acl", b"setuser", DEFAULT_USER]));
+    let refusal = match (allowed, pairs) {
+        (Err(denial), _) => denial.error(user.name()),
+        (Ok(()), [(_, password)]) => {
+            let rule = if password.is_empty() { b"nopass".to_vec() } else { [b">", &password[..]].concat() };
+            return set_user(handler, DEFAULT_USER, &[&b"resetpass"[..], &rule]);
+        }
+        (Ok(()), _) => {
+            "ERR CONFIG SET failed (possibly related to argument 'requirepass') - must be set alone"
+                .to_owned()
+        }
+    };
+    handler.reply(|writer| writer.error(&refusal));
+}
+
 /// Hashes the passwords in the rules, and starts the edit.
-pub(super) fn set_user(handler: &mut Handler<'_>, name: Bytes, rules: &[impl AsRef<[u8]>]) {
+fn set_user(handler: &mut Handler<'_>, name: &[u8], rules: &[impl AsRef<[u8]>]) {
     let startup = handler.driver.shared.logins.startup();
-    match Users::check_name(&name).and_then(|()| Rules::parse(rules, startup)) {
-        // The name shares its memory with the client's input, which holds the passwords.
-        Ok(rules) => handler.edit_policy(PolicyEdit::SetUser { name: Bytes::copy_from_slice(&name), rules }),
+    match Users::check_name(name).and_then(|()| Rules::parse(rules, startup)) {
+        Ok(rules) => handler.edit_policy(PolicyEdit::SetUser { name: Bytes::copy_from_slice(name), rules }),
         Err(text) => handler.reply(|writer| writer.error(&text)),
     }
 }
