@@ -173,22 +173,27 @@ fn check_target(rule: &CommandRule) -> Result<(), &'static str> {
 }
 
 /// The error of Redis for a rule that cannot be applied.
-pub(super) fn rule_error(word: &[u8], why: &str) -> String {
-    let shown = match word {
+pub(super) fn rule_error(quoted: &str, why: &str) -> String {
+    format!("ERR Error in ACL SETUSER modifier '{quoted}': {why}")
+}
+
+/// A client's rule as an error may quote it.
+fn quote(word: &[u8]) -> String {
+    match word {
         [sign @ (b'>' | b'<' | b'#' | b'!'), ..] => format!("{}(redacted)", char::from(*sign)),
         // Several rules may have been quoted as one argument, with a password among them.
         _ if has_space(word) => {
             format!("{} ...", echo(word.split(|byte| has_space(&[*byte])).next().unwrap_or_default()))
         }
         _ => echo(word),
-    };
-    format!("ERR Error in ACL SETUSER modifier '{shown}': {why}")
+    }
 }
 
 /// The rules of one `ACL SETUSER`. They hold no password, and neither `Display` nor `Debug` shows a hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rules {
-    pub(super) list: Vec<Rule>,
+    /// Each rule with its quotation.
+    pub(super) list: Vec<(Rule, String)>,
     /// The server that got the rules has a start-up password.
     pub(super) has_startup_password: bool,
 }
@@ -205,9 +210,10 @@ impl Rules {
         }
         let parse = |word: &[u8]| match Rule::parse_new(word) {
             Ok(Rule::RemovePassword { hash, .. }) => {
-                Ok(Rule::RemovePassword { hash, is_startup: startup == Some(&hash) })
+                Ok((Rule::RemovePassword { hash, is_startup: startup == Some(&hash) }, quote(word)))
             }
-            other => other.map_err(|why| rule_error(word, &why)),
+            Ok(rule) => Ok((rule, quote(word))),
+            Err(why) => Err(rule_error(&quote(word), &why)),
         };
         let list = words.iter().map(|word| parse(word.as_ref())).collect::<Result<_, _>>()?;
         Ok(Rules { list, has_startup_password: startup.is_some() })
@@ -217,7 +223,7 @@ impl Rules {
 impl fmt::Display for Rules {
     /// The rules in one line, for logs and the list of changes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let words: Vec<String> = self.list.iter().map(|rule| echo(&rule.shown())).collect();
+        let words: Vec<String> = self.list.iter().map(|(rule, _)| echo(&rule.shown())).collect();
         f.write_str(&words.join(" "))
     }
 }

@@ -73,11 +73,11 @@ impl Users {
             None if self.0.len() >= USERS => return Err(format!("ERR There may be at most {USERS} users")),
             None => User::new(name),
         };
-        for rule in &rules.list {
+        for (rule, quoted) in &rules.list {
             if *rule == Rule::Startup(StartupPassword::Accepted) && !rules.has_startup_password {
-                return Err(rule_error(&rule.shown(), "This server was started without a password"));
+                return Err(rule_error(quoted, "This server was started without a password"));
             }
-            user.apply(rule).map_err(|why| rule_error(&rule.shown(), why))?;
+            user.apply(rule).map_err(|why| rule_error(quoted, why))?;
         }
         user.check_limits()?;
         changed.insert(user);

@@ -72,11 +72,9 @@ fn dry_runs(random: &mut Rng, specs: &[&CommandSpec]) -> Vec<String> {
     };
     let regular = specs.iter().filter(is_regular).map(|spec| {
         let arguments = spec.arity.unsigned_abs() as usize - spec.name.split('|').count();
-        format!(
-            "{}{}",
-            spec.name.replace('|', " "),
-            " KEY".repeat(arguments + usize::from(spec.last < 0) * 2)
-        )
+        // Redis 7.0 wants one more argument for `COMMAND GETKEYS` than later versions.
+        let more = if spec.last < 0 || spec.name == "command|getkeys" { 2 } else { 0 };
+        format!("{}{}", spec.name.replace('|', " "), " KEY".repeat(arguments + more))
     });
     let lines = regular.chain(SPECIAL.iter().map(|line| (*line).to_owned()));
     let with_keys = |line: String| {
