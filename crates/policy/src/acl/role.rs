@@ -19,7 +19,7 @@ pub enum Role {
 
 /// What stock clients send when they connect, also as cluster clients.
 const CLIENT: &str = "+@connection +info +cluster +acl|whoami -@admin";
-const STATUS: &str = "+cw.status +cw.identify +cw.change|status +cw.scale|status +cw.policy";
+const STATUS: &str = "+cw.status +cw.identify +cw.change|status +cw.scale|status";
 
 impl Role {
     /// All roles.
@@ -47,7 +47,7 @@ impl Role {
             Role::Read => format!("-@all +@read +@transaction {CLIENT}"),
             Role::Write => "+@all -@admin -flushall -flushdb".to_owned(),
             Role::Monitor => format!("-@all {CLIENT} {STATUS}"),
-            Role::Backup => format!("-@all +@read {CLIENT} {STATUS} +cw.backup"),
+            Role::Backup => format!("-@all +@read {CLIENT} {STATUS} +cw.backup +cw.policy"),
             Role::Admin => "+@all".to_owned(),
         }
     }

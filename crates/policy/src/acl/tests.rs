@@ -228,7 +228,7 @@ fn roles_serve_stock_clients_and_only_admin_administers() {
     let status = ["cw.status", "cw.identify", "cw.change status", "cw.scale status"];
     assert_rights(&of(Role::Read), &["get cart:1", "scan 0", "multi", "exec"], &["get a", "del cart:1"]);
     assert_rights(&of(Role::Write), &["incr cart:1", "eval s 1 cart:1", "keys *"], &["set a 1", "cw.status"]);
-    assert_rights(&of(Role::Monitor), &status, &["get cart:1", "scan 0", "cw.backup"]);
+    assert_rights(&of(Role::Monitor), &status, &["get cart:1", "scan 0", "cw.backup", "cw.policy"]);
     assert_rights(&of(Role::Backup), &["get a", "cw.backup", "cw.status"], &["set a 1"]);
     assert!(of(Role::Admin).is_unrestricted() && !of(Role::Write).is_unrestricted());
 }

@@ -4,12 +4,12 @@ use super::{ServerHandle, reload::start_reload_thread};
 use crate::{
     control::start_control_thread,
     disk::{start_job_threads, start_log_thread, sync_and_rest},
+    folder::{Folder, FormatVersion},
+    policy_thread::start_policy_thread,
     settings::{
         Listen, Settings,
         run_time::{Effective, Texts},
     },
-    folder::{Folder, FormatVersion},
-    policy_thread::start_policy_thread,
     shard::{Listeners, start_shard},
     shared::{ControlQueue, Exit, ShardMessage, Shared, StartState, policy::PolicyEvent},
 };
