@@ -135,7 +135,7 @@ impl PolicyEdit {
                 format!("set user {} {rules}", text(name)).trim_end().to_owned()
             }
             PolicyEdit::DeleteUsers(names) => {
-                format!("delete user {}", names.iter().map(text).collect::<Vec<_>>().join(" "))
+                format!("{DELETE_USER}{}", names.iter().map(text).collect::<Vec<_>>().join(" "))
             }
             PolicyEdit::SetSettings(changes) => {
                 let changes = changes.iter().map(|(name, text)| match text {
@@ -145,6 +145,18 @@ impl PolicyEdit {
                 changes.collect::<Vec<_>>().join(", ")
             }
         }
+    }
+}
+
+/// The beginning of the summary of [`PolicyEdit::DeleteUsers`]. The names follow.
+const DELETE_USER: &str = "delete user ";
+
+impl ClusterPolicy {
+    /// Whether one of the listed changes after the version with this number has deleted the user.
+    pub fn has_deleted(&self, name: &[u8], after: u64) -> bool {
+        let later = self.changes.iter().rev().take_while(|change| change.number > after);
+        let deletes = later.filter_map(|change| change.summary.strip_prefix(DELETE_USER));
+        deletes.flat_map(|names| names.split(' ')).any(|deleted| deleted == String::from_utf8_lossy(name))
     }
 }
 
@@ -160,4 +172,22 @@ fn shortened(text: &str) -> String {
     let mut short: String = chars.by_ref().take(TEXT_CHARS).collect();
     short.extend(chars.next().map(|_| '…'));
     short
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deletion_is_found_although_the_name_is_in_use_again() {
+        let set = PolicyEdit::SetUser { name: "shop".into(), rules: Rules::parse(&["on"], None).unwrap() };
+        let mut policy = ClusterPolicy::default();
+        for (id, edit) in
+            (1..).zip([&set, &PolicyEdit::DeleteUsers(vec!["other".into(), "shop".into()]), &set])
+        {
+            edit.apply(&mut policy, EditStamp { author: "admin", time_ms: 0, epoch: 1, id }).unwrap();
+        }
+        assert!(policy.has_deleted(b"shop", 1));
+        assert!(!policy.has_deleted(b"shop", 2) && !policy.has_deleted(b"sho", 1));
+    }
 }

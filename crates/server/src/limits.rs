@@ -113,6 +113,8 @@ pub const SCAN_BYTES: usize = 1024 * 1024;
 pub const PREFETCHING_SCANS: usize = 8;
 /// Most commands in the slow log.
 pub const SLOW_COMMANDS: usize = 1_024;
+/// The most entries of `ACL LOG`. Each may hold a key.
+pub(crate) const ACL_LOG_ENTRIES: usize = 4_096;
 /// Longest part of a key that the slow log keeps, in bytes, as in Redis.
 pub const SLOW_ARGUMENT_BYTES: usize = 128;
 /// Reply bytes of one command with many keys.

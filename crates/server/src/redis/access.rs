@@ -4,7 +4,7 @@
 //! have changed meanwhile, and so is every command of a transaction at `EXEC`. Errors have the order of Redis: unknown command,
 //! number of arguments, `NOAUTH`, `NOPERM`, wrong arguments.
 
-use super::{Clients, connection::Connection, failure::Failure, handler::Handler};
+use super::{Clients, connection::Connection, handler::Handler};
 use crate::{
     driver::{Admission, Driver},
     shared::{
@@ -13,19 +13,17 @@ use crate::{
     },
 };
 use clockwise_commands::{CommandSpec, Flag, resolve};
-use clockwise_core::request::Rejected;
 use clockwise_policy::Denial;
 use clockwise_wire::{
     error::{NOT_AUTHENTICATED, WireError},
     resp::Args,
 };
 
-/// How long a command on keys waits for the current policy before it is refused, in milliseconds.
-const KEYS_WAIT_MS: u64 = 5_000;
-/// How long a login or another command waits before the last known policy judges it, in milliseconds. An operator must be
-/// able to mend a server that reaches no other.
-const OTHERS_WAIT_MS: u64 = 1_000;
-/// Commands that never wait for the policy, because health checks and the command line ask with a short timeout.
+/// How long commands wait for the current policy before they are refused, in milliseconds. Longer than a server compares its
+/// copy with those of the others, so only a server whose copy is missing, damaged or known to be outdated refuses.
+const POLICY_WAIT_MS: u64 = 3_000;
+/// Commands that the last known policy judges without a wait, because health checks ask with a short timeout. They change
+/// nothing and show no key. `CW.PROVE` is the way to mend a server that lacks the policy.
 const PROBES: [&str; 7] = ["ping", "quit", "info", "cw.status", "cw.identify", "cw.policy", "cw.prove"];
 
 /// The result of the check of a command.
@@ -80,16 +78,15 @@ pub(super) fn check(handler: &mut Handler<'_>, args: &Args) -> Clearance {
     }
     // The parser refuses the command.
     let Ok(spec) = resolve(args) else { return Clearance::Allowed };
-    let lacks_policy = login.awaits_policy() && uses_keys(spec);
-    if login.awaits_policy() && !PROBES.contains(&spec.name) {
-        let most_ms = if lacks_policy { KEYS_WAIT_MS } else { OTHERS_WAIT_MS };
-        if login.waited_ms(now_ms) < most_ms {
-            handler.queues.paused.push(handler.connection);
-            return Clearance::Wait;
-        }
+    let lacks_policy = login.awaits_policy() && !PROBES.contains(&spec.name);
+    if lacks_policy && login.waited_ms(now_ms) < POLICY_WAIT_MS {
+        handler.queues.paused.push(handler.connection);
+        return Clearance::Wait;
     }
     let refusal = match () {
-        () if lacks_policy => Err(Failure::Rejected(Rejected::NotReady).text().to_string()),
+        () if lacks_policy => {
+            Err(format!("LOADING {}", handler.driver.shared.policy.waits_for(now_ms).unwrap_or("try again")))
+        }
         () if !login.is_authenticated() && !spec.has_flag(Flag::NoAuth) => Err(NOT_AUTHENTICATED.to_owned()),
         () => match login.user().check(args) {
             Ok(()) => return Clearance::Allowed,
@@ -113,14 +110,6 @@ pub(super) fn check(handler: &mut Handler<'_>, args: &Args) -> Clearance {
         text = format!("EXECABORT Transaction discarded because of: {text}");
     }
     Clearance::Refused(WireError::Refuse(text.into()))
-}
-
-fn uses_keys(spec: &CommandSpec) -> bool {
-    spec.first > 0
-        || spec.counted_keys.is_some()
-        || spec.has_flag(Flag::ReadOnly)
-        || spec.has_flag(Flag::Write)
-        || spec.name == "exec"
 }
 
 /// Checks a queued command at `EXEC`. The error is its reply.

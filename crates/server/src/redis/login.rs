@@ -18,7 +18,7 @@ use std::{net::IpAddr, sync::Arc};
 pub(super) const CLUSTER_SECRET: &[u8] = b"(cluster-secret)";
 
 /// The codes of the server's own errors.
-const SERVER_ERRORS: &str = "APPLIED BADCONTEXT BUSYKEY CLUSTERDOWN DAMAGED DISKFULL ERR EXECABORT MOVED NOAUTH NOPERM NOPROTO \
+const SERVER_ERRORS: &str = "APPLIED BADCONTEXT BUSYKEY CLUSTERDOWN DAMAGED DISKFULL ERR EXECABORT LOADING MOVED NOAUTH NOPERM NOPROTO \
                              NOSCRIPT NOTBUSY OVERLOADED READTIMEOUT SIBLINGS TOOLARGE TRYAGAIN UNBLOCKED UNKNOWN WRONGPASS";
 
 /// How a connection got its user.
@@ -60,6 +60,8 @@ pub(crate) struct Login {
     certificate_name: Option<Box<str>>,
     /// The policy from which `user` was taken.
     seen: PolicyState,
+    /// The number of that policy's version.
+    version: u64,
     /// The login was judged by a policy that may have been outdated. The current policy must confirm it.
     is_provisional: bool,
     /// Counts the changes of this login.
@@ -88,6 +90,7 @@ impl Login {
             address,
             certificate_name: None,
             seen,
+            version: policy.version.number,
             is_provisional: !seen.is_current,
             revision: 0,
             waits_since_ms: None,
@@ -141,12 +144,14 @@ impl Login {
     pub(super) fn update(&mut self, shared: &Shared, now_ms: u64) -> bool {
         self.seen = PolicyState::of(&shared.policy, now_ms);
         self.waits_since_ms.take_if(|_| self.seen.is_current);
+        let policy = shared.policy.current();
+        let since = std::mem::replace(&mut self.version, policy.version.number);
         if matches!(self.proof, Proof::ClusterSecret | Proof::Revoked) {
             return true;
         }
         self.try_certificate(shared);
-        let policy = shared.policy.current();
-        let user = policy.users.get(self.user.name());
+        // A server that has missed some versions may find a new user with the name of the deleted one.
+        let user = policy.users.get(self.user.name()).filter(|user| !policy.has_deleted(user.name(), since));
         let is_open = shared.logins.anonymous(&policy.users, self.address).is_some();
         let accepts_again = |user: &User| user.is_enabled() && user.has_same_credentials(&self.user);
         self.proof = match (self.proof, user) {

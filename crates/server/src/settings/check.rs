@@ -233,6 +233,7 @@ pub(super) fn run_time_bounds(values: &RunTimeValues) -> Result<(), SettingsErro
     at_least("max-connections", values.max_connections, 1)?;
     at_least("slowlog-log-slower-than", values.slowlog_log_slower_than, -1)?;
     within("slowlog-max-len", values.slowlog_max_len, 0..=SLOW_COMMANDS)?;
+    within("acllog-max-len", values.acllog_max_len, 0..=crate::limits::ACL_LOG_ENTRIES)?;
     log_filter(values)?;
     policy(values).map(drop)
 }

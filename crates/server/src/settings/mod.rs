@@ -362,6 +362,8 @@ settings! {
             "slowlog-log-slower-than" slowlog_log_slower_than: i64 = 10_000 => i64, "MICROSECONDS", "CLOCKWISE_SLOWLOG_LOG_SLOWER_THAN";
             /// Entries that the slow log keeps [default: 128]
             "slowlog-max-len" slowlog_max_len: usize = 128 => usize, "N", "CLOCKWISE_SLOWLOG_MAX_LEN";
+            /// Entries that ACL LOG keeps [default: 128]
+            "acllog-max-len" acllog_max_len: usize = 128 => usize, "N", "CLOCKWISE_ACLLOG_MAX_LEN";
         }
     }
 

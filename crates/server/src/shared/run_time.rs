@@ -139,6 +139,7 @@ pub(crate) fn refresh(shared: &Shared) -> Arc<Effective> {
         run_time.max_connections.store(values.max_connections, Relaxed);
     }
     shared.admin.slow_log.configure(values.slowlog_log_slower_than, values.slowlog_max_len);
+    shared.audit.acl_log.keep(values.acllog_max_len);
     if values.log_level != before.values.log_level {
         logging::set_level(&values.log_level);
     }

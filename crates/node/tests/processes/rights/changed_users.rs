@@ -103,6 +103,9 @@ fn refusals_are_logged(address: SocketAddr, admin: &mut Caller) {
     for counter in ["auth:1", "cmd:3", "key:3"] {
         assert!(info.contains(&format!("acl_access_denied_{counter}\r")), "{info}");
     }
+    admin.expect("CONFIG SET acllog-max-len 2", "OK");
+    shop.expect("GET other", "NOPERM");
+    assert_eq!(admin.call("ACL LOG").matches("entry-id").count(), 2);
     shop.expect("NOSUCH price", "ERR unknown command");
     shop.expect("GET price more", "ERR wrong number");
     shop.expect("SET price v NOSUCH", "NOPERM");

@@ -9,7 +9,8 @@ pub(crate) const START_ONLY: &str = "it is only read when the server starts: cha
                                      configuration file, and restart the server";
 
 /// The settings that Redis has too: the name here, and the name in Redis.
-const REDIS_NAMES: [(&str, &str); 4] = [
+const REDIS_NAMES: [(&str, &str); 5] = [
+    ("acllog-max-len", "acllog-max-len"),
     ("log-level", "loglevel"),
     ("max-connections", "maxclients"),
     ("slowlog-log-slower-than", "slowlog-log-slower-than"),

@@ -10,8 +10,6 @@ pub(super) const AUTH: &str = "auth";
 pub(super) const COMMAND: &str = "command";
 pub(super) const KEY: &str = "key";
 
-/// The most entries: the default of Redis.
-const ENTRIES: usize = 128;
 /// An event joins an equal entry that was updated within this time, in milliseconds.
 const GROUP_MS: u64 = 60_000;
 /// How many of the latest entries are compared with a new event.
@@ -24,6 +22,8 @@ pub(crate) struct AclLog(Mutex<Denials>);
 #[derive(Debug, Default)]
 struct Denials {
     next_id: u64,
+    /// The setting `acllog-max-len`.
+    most: usize,
     /// The latest first.
     entries: VecDeque<DenialEntry>,
 }
@@ -66,7 +66,13 @@ impl AclLog {
         };
         let entry = DenialEntry { id, count, reason, context, object, actor, created_ms, updated_ms: now_ms };
         log.entries.push_front(entry);
-        log.entries.truncate(ENTRIES);
+        let most = log.most;
+        log.entries.truncate(most);
+    }
+
+    /// Sets the most entries. As in Redis, older ones go with the next event.
+    pub(crate) fn keep(&self, most: usize) {
+        self.0.lock().most = most;
     }
 
     /// `ACL LOG RESET`.
@@ -119,7 +125,9 @@ mod tests {
 
     #[test]
     fn equal_events_within_a_minute_share_an_entry() {
+        const ENTRIES: usize = 5;
         let log = AclLog::default();
+        log.keep(ENTRIES);
         let add = |key: &str, now_ms| {
             let actor = Actor::http(b"shop", ([127, 0, 0, 1], 5).into());
             log.add(actor, KEY, AuditContext::TopLevel, key.into(), now_ms);
