@@ -329,7 +329,7 @@ pub const HTTP_DRAIN_MS: u64 = 1_000;
 
 /// TLS handshakes of Redis clients at a time. Further clients wait.
 pub const TLS_HANDSHAKES: usize = 256;
-/// Longest TLS handshake of a client, in milliseconds. If TLS is required, also the longest silence before it.
+/// Longest TLS handshake of a client, in milliseconds. At a full server also the longest silence before it.
 pub const TLS_HANDSHAKE_MS: u64 = 5_000;
 /// A handshake that has taken this long gives up its place if others wait, in milliseconds.
 pub const TLS_HANDSHAKE_GRACE_MS: u64 = 1_000;

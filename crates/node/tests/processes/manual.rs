@@ -1,6 +1,9 @@
 //! The tables in `docs/settings.md` and `docs/metrics.md` list all settings and metrics, and no others.
 
-use super::harness::{TestCluster, beside, finish, ok};
+use super::{
+    harness::{TestCluster, beside, finish, ok},
+    tls::Pki,
+};
 use std::{
     collections::BTreeSet,
     io::{Read, Write},
@@ -80,7 +83,10 @@ fn the_manual_has_every_setting() {
 fn the_manual_has_every_metric() {
     let _turn = beside();
     let manual = table(METRICS, "\n| name | type |", 2);
-    let mut cluster = TestCluster::ready(4, &FLAGS);
+    // Some metrics exist only with a certificate.
+    let pki = Pki::new();
+    let mut cluster = pki.cluster(4, &[&FLAGS[..], &["--tls", "optional"]].concat());
+    cluster.wait_until_all_meet();
     let mut seen = Names::new();
     watch(&cluster, 4, &manual, &WITH_ONE_DOWN, &mut seen);
     cluster.kill(3);

@@ -140,18 +140,27 @@ impl Acceptor {
 
     /// Waits until the connection is ready for commands. False if it must be closed.
     async fn prepare(&self, transport: &Transport) -> bool {
-        // A pool without TLS may open a connection long before it needs one. A client with TLS begins at once.
-        let limit =
-            if self.tls.is_required() { Duration::from_millis(TLS_HANDSHAKE_MS) } else { Duration::MAX };
-        match timeout(limit, transport.peek_first_byte()).await {
-            Ok(Ok(Some(TLS_FIRST_BYTE))) => self.handshake(transport).await,
-            Ok(Ok(Some(_))) if !self.tls.is_required() => true,
-            Ok(Ok(Some(_))) => {
+        match self.first_byte(transport).await {
+            None => false,
+            Some(TLS_FIRST_BYTE) => self.handshake(transport).await,
+            Some(_) if !self.tls.is_required() => true,
+            Some(_) => {
                 let _plain_client = self.tls.count_plain_client();
                 end_with(transport, format!("-{NEEDS_TLS}\r\n").as_bytes()).await;
                 false
             }
-            Ok(Ok(None) | Err(_)) | Err(_) => false,
+        }
+    }
+
+    /// A pool may open a connection long before its first command, and some libraries begin the handshake only then. So a silent
+    /// connection stays, unless the server is full: HTTP clients need room too.
+    async fn first_byte(&self, transport: &Transport) -> Option<u8> {
+        loop {
+            match timeout(Duration::from_millis(TLS_HANDSHAKE_MS), transport.peek_first_byte()).await {
+                Ok(first) => return first.ok().flatten(),
+                Err(_) if self.shared.has_room_for_client(transport.file_number()) => {}
+                Err(_) => return None,
+            }
         }
     }
 

@@ -82,12 +82,14 @@ fn clients_without_tls_are_told_and_stalled_handshakes_lock_nobody_out() {
     assert!(damaged.receive().unwrap_err().to_string().contains("BadRecordMac"));
 
     // More than there are places, at each kind of port.
-    let silent = socket(cluster.plain(0));
+    let mut pooled = pki.client(cluster.plain(0));
     let all: Vec<_> =
         [cluster.plain(0), cluster.http(0)].iter().flat_map(|port| [*port; 270]).map(stalled).collect();
     assert_eq!(pki.client(cluster.plain(0)).text(&["PING"]), "PONG");
     assert!(pki.client(cluster.http(0)).http("GET /metrics", b"").unwrap().starts_with("HTTP/1.1 200"));
-    all.into_iter().chain([silent]).for_each(wait_for_close);
+    all.into_iter().for_each(wait_for_close);
+    assert_eq!(pooled.text(&["PING"]), "PONG", "a handshake may begin late");
+    drop(pooled);
     eventually("all other clients are released", LIMIT, || good.info("connected_clients") == "1");
     let metrics = pki.client(cluster.http(0)).http("GET /metrics", b"").unwrap();
     for line in ["failed_handshakes_total 540", "plain_connections_total 6", "plain_clients 0"] {

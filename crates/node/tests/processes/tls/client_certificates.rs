@@ -48,6 +48,7 @@ fn only_valid_certificates_of_the_authority_get_in_and_log_in_their_user() {
     assert_eq!(user.text(&["ACL", "WHOAMI"]), "shop");
     assert_eq!(user.call(&["SET", "cart:1", "full"]), ok());
     assert!(user.text(&["GET", "other"]).starts_with("NOPERM"));
+    assert_eq!((user.text(&["RESET"]), user.text(&["ACL", "WHOAMI"])), ("RESET".into(), "shop".into()));
     assert!(https(Some(&shop), "GET /v1/kv/cart:1").unwrap().ends_with("full"));
     assert!(https(Some(&shop), "GET /v1/kv/other").unwrap().starts_with("HTTP/1.1 403"));
     assert_eq!(admin.call(&["ACL", "SETUSER", "shop", ">a password"]), ok());

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// An authority, and a folder with `ca.pem`, `server.pem` and `server.key`.
-struct Pki {
+pub struct Pki {
     authority: Authority,
     folder: TempDir,
 }
@@ -30,7 +30,7 @@ fn expired(request: CertificateRequest) -> CertificateRequest {
 }
 
 impl Pki {
-    fn new() -> Pki {
+    pub fn new() -> Pki {
         let pki = Pki { authority: Authority::new("test").unwrap(), folder: tempfile::tempdir().unwrap() };
         pki.write("ca.pem", &pki.authority.certificate_pem());
         pki.issue("server", &server_request());
@@ -69,7 +69,7 @@ impl Pki {
     }
 
     /// Starts servers and initialises their cluster over TLS. The server's certificate serves as that of the client too.
-    fn cluster(&self, count: usize, more: &[&str]) -> TestCluster {
+    pub fn cluster(&self, count: usize, more: &[&str]) -> TestCluster {
         let cluster = self.servers(count, more);
         let mut init = vec!["init".to_owned(), "--accept-fewer-servers".to_owned()];
         init.extend(
