@@ -22,7 +22,7 @@ pub(crate) async fn accept(shard: ClientsRef, listener: TcpListener, port: Port)
     let shared = Arc::clone(&shard.driver.borrow().shared);
     let mut next_shard = usize::from(port == Port::Plain);
     while let Some(transport) = next_connection(&shared, &listener).await {
-        if !shared.admit_client(transport.file_number()) {
+        if !shared.admit_client(transport.file_number(), true) {
             // The text is the one that Redis sends.
             transport.write_and_finish(format!("-{TOO_MANY}\r\n").as_bytes());
             continue;

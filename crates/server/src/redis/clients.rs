@@ -204,6 +204,7 @@ impl Clients {
         self.queues.large_reply /= 2;
         self.shed_connections(driver);
         self.evict_unauthenticated(driver);
+        super::spare::expire(self, driver);
     }
 
     /// Whether no connection needs the next tick.

@@ -232,6 +232,8 @@ pub(crate) struct Connection {
     pub(crate) replies: ReplyQueue<Pending, Ready>,
     /// A command over several keys that is not finished. Until then no other command starts.
     pub(crate) barrier: Option<Seq>,
+    /// Set while the connection is beyond `max-connections`.
+    pub(super) spare: Option<crate::shared::spare::Spare>,
     /// Wakes the connection's task while the task waits to continue.
     pub(crate) resume: Option<Waker>,
     /// A write has started since the last read from the socket.
@@ -294,6 +296,7 @@ impl Connection {
             output: Output::to_client(transport),
             replies: ReplyQueue::new(),
             barrier: None,
+            spare: None,
             resume: None,
             wrote: false,
             admission: Admission::None,

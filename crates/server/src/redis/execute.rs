@@ -120,7 +120,7 @@ impl Handler<'_> {
             call.command = ScriptRunner::new(self.driver, self.client).command(eval);
         }
         self.metric = call.metric();
-        if self.client.is_closed() {
+        if self.client.is_closed() || self.client.spare.is_some() && super::spare::refuses(self, &call) {
             return Step::Close;
         }
         let written_key = call.command.key().filter(|_| self.metric.is_write());

@@ -38,7 +38,7 @@ impl Handler<'_> {
         )?;
         require(session.silence == Silence::Nothing, SlowReason::ReplyMode)?;
         require(!session.read.need.is_by_dc() && !session.write.need.is_by_dc(), SlowReason::DcLevel)?;
-        require(!client.broken && !client.ended, SlowReason::Closing)?;
+        require(!client.broken && !client.ended && client.spare.is_none(), SlowReason::Closing)?;
         require(client.barrier.is_none(), SlowReason::Ordering)?;
         require(client.admission == Admission::None && client.waited_ms == 0, SlowReason::Admission)?;
         require(

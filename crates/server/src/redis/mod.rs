@@ -40,6 +40,7 @@ mod scan;
 mod scripts;
 mod serve;
 mod session;
+mod spare;
 mod steps;
 mod tls_accept;
 mod transaction;

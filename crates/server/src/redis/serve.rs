@@ -50,13 +50,20 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
         return;
     };
 
+    let Ok(spare) = crate::shared::spare::take(shared) else {
+        transport.write_and_finish(format!("-{}\r\n", super::accept::TOO_MANY).as_bytes());
+        shared.metrics.refused_clients.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        shared.clients.release();
+        return;
+    };
     let plain_client =
         shared.tls.as_ref().filter(|_| !transport.is_encrypted()).map(ClientTls::count_plain_client);
     let input = ClientInput::new(transport.clone());
     let mut session = Session::new(shared, remote);
     session.login.log_in_by_certificate(shared, &transport);
-    let client =
+    let mut client =
         Connection::new(shared.clients.next_id(), port, remote, transport, session, shared.map_number());
+    client.spare = spare;
     let connection = clients.connections.insert(client);
     driver.metrics.clients.set(clients.connections.len() as u64);
     spawn_local(ConnectionTask { shard: shard.clone(), connection }.serve(input, plain_client));

@@ -118,10 +118,10 @@ impl Acceptor {
 
     async fn accept(self: Rc<Self>, listener: TcpListener, port: Port) {
         while let Some(transport) = next_connection(&self.shared, &listener).await {
-            if !self.shared.has_room_for_client(transport.file_number()) {
+            if !self.shared.has_room_for_client(transport.file_number(), false) {
                 self.close_oldest_arrival().await;
             }
-            if !self.shared.admit_client(transport.file_number()) {
+            if !self.shared.admit_client(transport.file_number(), true) {
                 spawn_local(Rc::clone(&self).refuse(transport));
                 continue;
             }

@@ -128,7 +128,7 @@ impl KeyService for ServerHandle {
 
     fn count_client(&self, socket: RawFd) -> Option<ResourceGuard> {
         self.shared
-            .admit_client(socket)
+            .admit_client(socket, false)
             .then(|| Box::new(AdmittedClient(Arc::clone(&self.shared))) as ResourceGuard)
     }
 

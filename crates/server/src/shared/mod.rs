@@ -37,6 +37,7 @@ pub(crate) mod scaling;
 mod scripts;
 pub(crate) mod secrets;
 mod slow_log;
+pub(crate) mod spare;
 mod topology;
 mod upgrade;
 
@@ -123,6 +124,7 @@ pub(crate) struct Shared {
     /// `None` without a certificate.
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) clients: ClientCount,
+    spares: spare::Spares,
     pub(crate) client_memory: ClientMemory,
     pub(crate) admin: Admin,
     pub(crate) logins: logins::Logins,
@@ -188,6 +190,7 @@ impl Shared {
             copy_limit: CopyLimit::default(),
             tls: ClientTls::new(&settings, Some(secrets)),
             clients: ClientCount::default(),
+            spares: spare::Spares::default(),
             client_memory: ClientMemory::new(settings.client_memory_bytes),
             admin: Admin::default(),
             logins: logins::Logins::new(&settings),
@@ -242,14 +245,14 @@ impl Shared {
         self.follow_upgrade(&view);
     }
 
-    /// Whether connections and files suffice for one more client.
-    pub(crate) fn has_room_for_client(&self, socket: RawFd) -> bool {
-        self.clients.open() < self.run_time.max_connections() && self.files.allow_client(socket)
+    /// Whether connections and files suffice for one more client. `may_be_spare`: it may become a [spare] connection.
+    pub(crate) fn has_room_for_client(&self, socket: RawFd, may_be_spare: bool) -> bool {
+        (spare::has_room(self) || may_be_spare && spare::is_free(self)) && self.files.allow_client(socket)
     }
 
     /// Admission of a Redis or HTTP connection: counts it as a client, or as refused if connections or files are short.
-    pub(crate) fn admit_client(&self, socket: RawFd) -> bool {
-        if !self.has_room_for_client(socket) {
+    pub(crate) fn admit_client(&self, socket: RawFd, may_be_spare: bool) -> bool {
+        if !self.has_room_for_client(socket, may_be_spare) {
             self.metrics.refused_clients.fetch_add(1, Relaxed);
             return false;
         }

@@ -67,6 +67,8 @@ impl RequestDefaults {
 pub(crate) struct RunTime {
     requests: AtomicU64,
     max_connections: AtomicUsize,
+    /// Whether the server's own flag, variable or file sets `max-connections`.
+    pub(super) has_own_max_connections: bool,
     state: Mutex<State>,
 }
 
@@ -84,6 +86,7 @@ impl RunTime {
     pub(super) fn new(own: &OwnValues) -> RunTime {
         let effective = Arc::new(Effective::new(own, &Texts::new(), &Texts::new(), None));
         RunTime {
+            has_own_max_connections: own.has_max_connections(),
             requests: AtomicU64::new(RequestDefaults::of(&effective.values).pack()),
             max_connections: AtomicUsize::new(effective.values.max_connections),
             state: Mutex::new(State { effective, temporary: Texts::new(), is_applied: false }),

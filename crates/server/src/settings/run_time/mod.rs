@@ -54,6 +54,10 @@ impl OwnValues {
         (find_row(name).ok_or_else(|| unknown_name(name))?.parse_own)(self, text)
     }
 
+    pub(crate) fn has_max_connections(&self) -> bool {
+        self.max_connections.is_some()
+    }
+
     /// The values that hold if the cluster has none.
     pub(super) fn over_defaults(&self) -> RunTimeValues {
         let mut values = RunTimeValues::default();
