@@ -167,6 +167,7 @@ impl PolicyThread {
                         );
                     }
                     self.shared.policy.publish(record);
+                    crate::shared::run_time::refresh(&self.shared);
                     self.must_store = true;
                 }
                 Effect::Current => self.shared.policy.resume(now_ms),

@@ -83,7 +83,9 @@ impl Server {
         settings: Settings,
         mut folder: Folder,
     ) -> Result<ServerHandle, StartError> {
-        let values = Effective::new(&settings.own, &Texts::new(), &Texts::new(), None).values;
+        // The size of log segments follows from the disk's reserve, and is fixed when the data is opened.
+        let stored = folder.policy().document().map(|document| document.policy().settings.clone());
+        let values = Effective::new(&settings.own, &Texts::new(), &stored.unwrap_or_default(), None).values;
         crate::shared::raise_limit(values.max_connections);
         let opened = open(settings.store_options(&values), &folder)?;
         let before = folder.identity.incarnation;
