@@ -39,6 +39,7 @@ mod outside;
 mod passwords;
 mod paused;
 mod peers;
+mod policy;
 mod providers;
 mod redis_clients;
 mod rejoin;

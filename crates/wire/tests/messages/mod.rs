@@ -30,7 +30,7 @@ use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, MAC_BYTES};
 use fastrand::Rng;
 
 /// How many kinds of bodies there are.
-pub const KINDS: u8 = 37;
+pub const KINDS: u8 = 38;
 
 /// A message of this kind, below [`KINDS`].
 pub fn message(rng: &mut Rng, kind: u8) -> Message {
@@ -180,6 +180,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             change: rng.u128(..),
             record: encoded_record(rng),
         },
+        37 => Body::Policy(bytes(rng, 200)),
         _ => Body::Behind,
     }
 }
