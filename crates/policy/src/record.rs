@@ -1,7 +1,8 @@
 //! What a server has of the policy, and how the meta record `policy` stores that.
 
-use crate::document::{Document, PolicyVersion};
+use crate::document::{ClusterPolicy, Document, PolicyVersion};
 use bytes::Bytes;
+use std::sync::Arc;
 
 /// The record of a member that has not got the policy yet. Any other record is a document.
 const AWAITED: &[u8] = &[0];
@@ -48,6 +49,18 @@ impl PolicyRecord {
     /// The version of the document, or [`PolicyVersion::NONE`].
     pub fn version(&self) -> PolicyVersion {
         self.document().map_or(PolicyVersion::NONE, Document::version)
+    }
+
+    /// The policy to enforce. A damaged record lets nobody in.
+    pub fn policy(&self) -> Arc<ClusterPolicy> {
+        match self {
+            PolicyRecord::Document(document) => Arc::clone(document.policy()),
+            PolicyRecord::Unedited | PolicyRecord::Awaited => Arc::default(),
+            PolicyRecord::Damaged => {
+                let closed = r#"{"users":{"default":"off"},"settings":{},"changes":[]}"#;
+                Arc::new(serde_json::from_str(closed).expect("the text is a policy"))
+            }
+        }
     }
 
     /// Whether the server has nothing to judge logins by.

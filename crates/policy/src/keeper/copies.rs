@@ -316,7 +316,7 @@ impl Copies {
     }
 
     /// Whether the cluster certainly has no policy, because the first edit needs every member to be upgraded.
-    fn cannot_exist(&self, situation: &Situation) -> bool {
+    pub(super) fn cannot_exist(&self, situation: &Situation) -> bool {
         self.record.document().is_none() && situation.peers.iter().any(|peer| peer.is_upgraded == Some(false))
     }
 

@@ -112,7 +112,7 @@ impl Editor {
         }
         // A document proves that all members are upgraded.
         let refusal = situation.key_refusal.as_ref().filter(|_| copies.record().document().is_none());
-        self.give_up(refusal, copies, now_ms, effects);
+        self.give_up(refusal, copies, situation, effects);
         // An edit of an outdated copy could replace a newer version, if the key has lost that version.
         let edits = if copies.is_current() { ROUND_EDITS } else { 0 };
         let tickets: Vec<u64> = self.open.iter().take(edits).map(|open| open.ticket).collect();
@@ -126,11 +126,19 @@ impl Editor {
         }
     }
 
-    /// Answers the edits that have waited for too long.
-    fn give_up(&mut self, refusal: Option<&String>, copies: &Copies, now_ms: u64, effects: &mut Vec<Effect>) {
-        let progress_ms = self.progress_ms;
+    /// Answers the edits that have waited for too long, or that wait for the upgrade of a member.
+    fn give_up(
+        &mut self,
+        refusal: Option<&String>,
+        copies: &Copies,
+        situation: &Situation,
+        effects: &mut Vec<Effect>,
+    ) {
+        let (now_ms, progress_ms) = (situation.now_ms, self.progress_ms);
+        let is_hopeless = refusal.is_some() && copies.cannot_exist(situation);
         let is_late = |open: &mut OpenEdit| {
-            now_ms >= (open.since_ms.max(progress_ms) + UNAVAILABLE_MS).min(open.since_ms + EDIT_MS)
+            is_hopeless
+                || now_ms >= (open.since_ms.max(progress_ms) + UNAVAILABLE_MS).min(open.since_ms + EDIT_MS)
         };
         for open in self.open.extract_if(.., is_late) {
             let error = match refusal {

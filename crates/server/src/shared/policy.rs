@@ -143,7 +143,7 @@ impl PolicyCopy {
 
     /// Enforces another copy.
     pub(crate) fn publish(&self, record: PolicyRecord) {
-        self.policy.set(record.document().map(|document| Arc::clone(document.policy())).unwrap_or_default());
+        self.policy.set(record.policy());
         self.record.set(record);
         self.generation.fetch_add(1, Release);
         self.mailboxes.broadcast(|| ShardMessage::PolicyChanged);
