@@ -41,6 +41,7 @@ fn whatever_cannot_be_read_is_a_damaged_record() {
         "no users is not the default"
     );
     assert!(is_damaged(&PolicyRecord::Damaged.encode().unwrap()));
+    assert!(!PolicyRecord::Damaged.policy().users.default_user().is_enabled());
     assert_eq!(PolicyRecord::Awaited.encode().unwrap(), [0][..]);
     assert!(matches!(PolicyRecord::decode(&[0]), PolicyRecord::Awaited));
 }

@@ -200,7 +200,7 @@ fn the_policy_outlives_all_owners_of_its_key() {
     let identity: Identified = json(&cluster, 0, "CW.IDENTIFY");
     let layout = Layout::decode(unhex(&identity.layout.unwrap()).unwrap().into()).unwrap();
     let owners: Vec<usize> =
-        layout.owners(Slot::of(key::POLICY)).iter().map(|it| usize::from(it.0) - 1).collect();
+        layout.owners(Slot::of(key::POLICY)).iter().map(|it| it.0 as usize - 1).collect();
 
     // One owner is no majority, whatever the settings allow for other keys.
     owners[1..].iter().for_each(|owner| cluster.kill(*owner));

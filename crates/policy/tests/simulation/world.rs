@@ -75,7 +75,7 @@ pub struct World {
 }
 
 fn member(server: usize) -> MemberNumber {
-    MemberNumber(server as u16 + 1)
+    MemberNumber(server as u32 + 1)
 }
 
 impl World {
@@ -254,7 +254,7 @@ impl World {
     fn carry_out(&mut self, server: usize, effect: Effect) {
         match effect {
             Effect::Send(to, message) => {
-                let to = usize::from(to.0) - 1;
+                let to = to.0 as usize - 1;
                 self.sent = (self.sent.0 + 1, self.sent.1 + usize::from(!message.document.is_empty()));
                 if self.servers[server].side == self.servers[to].side && self.rng.u8(..100) >= self.loss {
                     let message = PolicyMessage::decode(message.encode()).expect("its own encoding");

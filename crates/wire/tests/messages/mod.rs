@@ -30,7 +30,7 @@ use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, MAC_BYTES};
 use fastrand::Rng;
 
 /// How many kinds of bodies there are.
-pub const KINDS: u8 = 38;
+pub const KINDS: u8 = 40;
 
 /// A message of this kind, below [`KINDS`].
 pub fn message(rng: &mut Rng, kind: u8) -> Message {
@@ -101,9 +101,6 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
         11 => Body::NeedLayout { op: rng.bool().then_some(op) },
         12 => Body::LayoutLog(chain(rng)),
         13 => Body::Count { op, ranges: ranges(rng) },
-        14 if rng.bool() => {
-            Body::DatabasesAck { op, keys: DatabaseCounts::new(&[number(rng), 0, number(rng)]) }
-        }
         14 => Body::CountAck { op, keys: number(rng) },
         15 => Body::Ping { sent_ms: number(rng) },
         16 => Body::Hint {
@@ -126,7 +123,7 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
             Body::SharedWrite { op, pass_to, write: write(rng).into() }
         }
         25 => Body::PassedWrite { op, coordinator: member(rng), write: write(rng).into() },
-        26..=36 => later_body(rng, op, kind),
+        26..=39 => later_body(rng, op, kind),
         _ => Body::Gossip(gossip::gossip(rng)),
     }
 }
@@ -134,7 +131,8 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
 /// Kinds that came later.
 fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
     match kind {
-        26 if rng.bool() => Body::ListDatabase {
+        38 => Body::DatabasesAck { op, keys: DatabaseCounts::new(&[number(rng), 0, number(rng)]) },
+        39 => Body::ListDatabase {
             op,
             from: point(rng),
             wanted: number(rng) as u32,
