@@ -214,7 +214,9 @@ fn the_policy_outlives_all_owners_of_its_key() {
     assert_enforces(&cluster, first, "early", "admin");
 
     eventually("the others are missed", LIMIT, || {
-        run(&cluster, first, &["recover", "--accept-loss"]).code == Some(0)
+        let recovered = run(&cluster, first, &["recover", "--accept-loss"]);
+        assert!(recovered.code == Some(0) || recovered.err.contains("it is not lost"), "{recovered:?}");
+        recovered.code == Some(0)
     });
     add_user(&cluster, second, "after-recover");
     wait_for_spread(&cluster, second);
