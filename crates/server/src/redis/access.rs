@@ -98,7 +98,7 @@ pub(super) fn check(handler: &mut Handler<'_>, args: &Args) -> Clearance {
     if client.barrier.is_some() || client.admission == Admission::Queued {
         return Clearance::Wait;
     }
-    client.admission = Admission::None;
+    (client.admission, client.last_command) = (Admission::None, spec.name);
     let mut text = refusal.map_or_else(std::convert::identity, |denial| {
         let queues = client.session.transaction.is_some();
         let context = if queues { AuditContext::Multi } else { AuditContext::TopLevel };

@@ -117,6 +117,8 @@ impl Handler<'_> {
             && session.transaction.is_none()
             && let Command::Eval(eval) = call.command
         {
+            // A script without a key runs here, and `ACL LOG` names the command of a refusal.
+            self.client.last_command = call.spec.name;
             call.command = ScriptRunner::new(self.driver, self.client).command(eval);
         }
         self.metric = call.metric();

@@ -51,7 +51,8 @@ fn random_rules(random: &mut Rng, specs: &[&CommandSpec]) -> String {
     let words = |text: &'static str| text.split(' ').collect::<Vec<_>>();
     let mut rules = Vec::new();
     if random.u8(..8) == 0 {
-        rules.push(pick(random, &words(WRONG_RULES)).to_owned());
+        // After `allkeys`, Redis has another error for a wrong pattern.
+        rules.push(format!("resetkeys {}", pick(random, &words(WRONG_RULES))));
     }
     for _ in 0..random.usize(1..8) {
         let sign = pick(random, &["+", "+", "-"]);

@@ -58,6 +58,8 @@ fn users_are_made_used_and_deleted_in_one_pipeline() {
             ("ACL GENPASS 0", "ERR ACL GENPASS argument must be"),
         ],
     );
+    let log = client.text("ACL LOG");
+    assert!(log.contains("cmd=get user=shop"), "{log}");
     let passwords = ["ACL GENPASS", "ACL GENPASS", "ACL GENPASS 5"].map(|command| client.text(command));
     assert_eq!(passwords.each_ref().map(String::len), [64, 64, 2]);
     assert_ne!(passwords[0], passwords[1]);
