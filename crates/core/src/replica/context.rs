@@ -90,7 +90,7 @@ impl ShardEnv {
     }
 
     /// See [`Shard::set_limits`](crate::shard::Shard::set_limits).
-    pub(crate) fn set_limits(&mut self, hints: crate::hints::HintBudget, far_bytes_per_s: Option<u64>) {
+    pub(crate) fn set_limits(&mut self, hints: crate::config::HintBudget, far_bytes_per_s: Option<u64>) {
         self.config.hints = hints;
         if core::mem::replace(&mut self.config.far_bytes_per_s, far_bytes_per_s) != far_bytes_per_s {
             self.far = RateLimit::new(far_bytes_per_s);
