@@ -84,7 +84,9 @@ fn a_rolling_restart_encrypts_the_links_and_a_relay_neither_reads_nor_joins_them
     let mut cluster = TestCluster::planned(3, 2, &[&RESERVE[..], &["--advertise-host", FRONT]].concat());
     let relay = Relay::start(&cluster);
     (0..3).for_each(|server| cluster.start(server, &[]));
-    cluster.init();
+    // The servers also dial the hosts that `init` was given.
+    let init = finish(cluster.init_command().iter().map(|word| word.replace("127.0.0.1", FRONT)));
+    assert_eq!(init.code, Some(0), "{init:?}");
     wait_for_links(&cluster, 0, (0, 4));
     assert_eq!(is_seen(&cluster, &relay, "in-plain-text"), [true, true]);
     assert!(!page(&cluster, 0).contains("encrypted") && !cluster.data(0).join("encrypted").exists());
@@ -129,7 +131,11 @@ fn a_rolling_restart_encrypts_the_links_and_a_relay_neither_reads_nor_joins_them
 fn servers_join_leave_and_learn_of_lost_and_old_folders_inside_tls() {
     let _turn = beside();
     let mut cluster = TestCluster::planned(3, 1, &RESERVE);
-    (0..3).for_each(|server| cluster.start(server, &ALWAYS));
+    // The new server knows only the extra secret of the members.
+    let extra = cluster.folder.path().join("extra").to_str().unwrap().to_owned();
+    fs::write(&extra, "the new secret of the cluster").unwrap();
+    let flags = [&ALWAYS[..], &["--cluster-secret-extra-file", &extra]].concat();
+    (0..3).for_each(|server| cluster.start(server, &flags));
     (0..3).for_each(|server| wait_for_record(&cluster, server));
     cluster.init();
 
@@ -145,7 +151,7 @@ fn servers_join_leave_and_learn_of_lost_and_old_folders_inside_tls() {
     assert_eq!(cluster.call_when_able(0, &["SET", "key", "kept"]), ok());
     // The new server is on loopback with `auto`, so it dials in plain text first.
     let seed = cluster.peer(0).to_string();
-    let new = start_new(&mut cluster, &["--seeds", &seed]);
+    let new = start_new(&mut cluster, &["--seeds", &seed, "--cluster-secret-file", &extra]);
     eventually("the new server waits", LIMIT, || told(&cluster, 0, &["status"])["new_servers"][0] == new);
     wait_for_log(&cluster, 0, "the handshake took too long");
     drop(stalled);
@@ -157,7 +163,7 @@ fn servers_join_leave_and_learn_of_lost_and_old_folders_inside_tls() {
     eventually("s4 is removed while it is down", LIMIT, || {
         super::cluster::run(&cluster, 0, &["plan", "--remove", "s4", "--commit", "--wait"]).code == Some(0)
     });
-    cluster.start(3, &[]);
+    cluster.start(3, &["--cluster-secret-file", &extra]);
     cluster.wait(3, LIMIT);
     assert!(cluster.data(3).join("left").exists(), "{}", cluster.log(3));
 

@@ -2,7 +2,7 @@
 
 use super::{ALWAYS, LIMIT, RESERVE, encryption, page, status, wait_for_links, wait_for_log};
 use crate::{
-    cluster::{done, start_new},
+    cluster::start_new,
     harness::{SECRET, TestCluster, Writers, beside, eventually, finish},
 };
 use std::{
@@ -94,20 +94,13 @@ fn a_rotation_under_load_fails_no_request_and_closes_no_link() {
 }
 
 #[test]
-fn the_extra_secret_admits_a_server_and_its_removal_closes_the_links() {
+fn links_are_closed_when_the_last_common_secret_is_removed() {
     let _turn = beside();
-    let mut cluster = cluster_of(1, &[]);
-    let [_, extra] = files(&cluster, 0);
-    let new = cluster.folder.path().join("new");
-    [&extra, &new].into_iter().for_each(|file| fs::write(file, "the new secret of the cluster").unwrap());
-    cluster.process(0).signal("-HUP");
-    eventually("the extra secret is read", LIMIT, || encryption(&cluster, 0).has_extra_secret);
-    let address = start_new(&mut cluster, &["--cluster-secret-file", new.to_str().unwrap()]);
-    done(&cluster, 0, &["plan", "--add", &address, "--commit", "--wait"]);
+    let cluster = cluster_of(2, &[]);
     wait_for_links(&cluster, 0, (0, 2));
 
     // Without a signal, the timer finds the change.
-    fs::remove_file(extra).unwrap();
+    fs::write(&files(&cluster, 0)[0], "the new secret of one server").unwrap();
     wait_for_line(&cluster, "s2 has a cluster secret that s1 lacks");
     wait_for_links(&cluster, 0, (0, 0));
     eventually("s2 is refused", LIMIT, || {

@@ -22,9 +22,17 @@ fn by_hand_a_rolling_upgrade_under_load_ends_with_encrypted_links() {
         [(0, true), (0, false), (0, true), (1, true), (2, true), (3, true)].into_iter().enumerate()
     {
         let others: Vec<_> = (0..4).filter(|it| *it != server).map(|it| cluster.cluster(it)).collect();
-        let writers = Writers::resting(&format!("step{step}"), 3, &others, Duration::from_millis(10));
-        writers.wait_for(500);
+        let write =
+            |phase| Writers::resting(&format!("{phase}{step}"), 3, &others, Duration::from_millis(10));
+        let writers = write("stop");
+        writers.wait_for(200);
         cluster.stop(server);
+        writers.wait_for(200);
+        // Beside a release without drain notices, a write that was forwarded to the stopping server may lose its answer.
+        let mut at_the_stop = writers.finish();
+        at_the_stop.iter_mut().for_each(|told| told.errors.retain(|code, _| code != "UNKNOWN"));
+        acknowledged.extend(at_the_stop);
+        let writers = write("start");
         match is_new {
             true => cluster.start(server, &ALWAYS),
             false => cluster.start_with(Command::new(&released), server, &[]),
@@ -40,7 +48,12 @@ fn by_hand_a_rolling_upgrade_under_load_ends_with_encrypted_links() {
             assert!(!encryption(&cluster, 0).required);
         }
         writers.wait_for(500);
-        acknowledged.extend(writers.finish());
+        let at_the_start = writers.finish();
+        for told in &at_the_start {
+            let logs = || (0..4).map(|server| cluster.log(server)).collect::<Vec<_>>().join("\n\n");
+            assert!(told.errors.is_empty(), "step {step}: {:?}\n{}", told.errors, logs());
+        }
+        acknowledged.extend(at_the_start);
     }
     (0..4).for_each(|server| wait_for_record(&cluster, server));
     eventually("no plain link", LIMIT, || page(&cluster, 0).contains("encrypted, and plain text is refused"));
