@@ -81,7 +81,6 @@ impl Session {
 
     /// The session of a new connection.
     pub(super) fn new(shared: &Shared, remote: SocketAddr) -> Session {
-        let settings = &shared.settings;
         let RequestDefaults { read, write, timeout_ms } = shared.run_time.requests();
         Session {
             protocol: Protocol::Resp2,

@@ -158,7 +158,7 @@ impl Acceptor {
         loop {
             match timeout(Duration::from_millis(TLS_HANDSHAKE_MS), transport.peek_first_byte()).await {
                 Ok(first) => return first.ok().flatten(),
-                Err(_) if self.shared.has_room_for_client(transport.file_number()) => {}
+                Err(_) if self.shared.has_room_for_client(transport.file_number(), false) => {}
                 Err(_) => return None,
             }
         }
