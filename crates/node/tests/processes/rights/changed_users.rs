@@ -1,8 +1,8 @@
 //! Open connections follow the changes of their users. Also the order of errors, and `ACL LOG`.
 
-use super::{Caller, PATIENCE, one_server};
+use super::{Caller, FLAGS, PATIENCE, one_server};
 use crate::harness::{TestCluster, beside, eventually};
-use std::net::SocketAddr;
+use std::{fs, net::SocketAddr};
 
 #[test]
 fn open_connections_follow_their_user() {
@@ -15,6 +15,29 @@ fn open_connections_follow_their_user() {
     refusals_are_logged(address, &mut admin);
     deleted_users_are_disconnected(address, &mut admin);
     a_password_for_default_keeps_its_connections(address, &mut admin);
+}
+
+#[test]
+fn a_server_without_the_policy_refuses_instead_of_using_the_open_default() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(2, &FLAGS);
+    Caller::open(cluster.plain(0)).expect("ACL SETUSER default >default-password", "OK");
+    (0..2).for_each(|server| cluster.stop(server));
+    let record = cluster.data(0).join("policy");
+    let mut bytes = fs::read(&record).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(record, bytes).unwrap();
+    cluster.start(0, &[]);
+    cluster.wait_until_it_answers(0);
+
+    let mut stranger = Caller::open(cluster.plain(0));
+    for line in ["GET a", "ACL SETUSER intruder on", "AUTH default any", "CLIENT PAUSE 1"] {
+        stranger.expect(line, "LOADING");
+    }
+    cluster.start(1, &[]);
+    eventually("the policy arrives", PATIENCE, || !stranger.call("GET a").starts_with("LOADING"));
+    stranger.expect("GET a", "NOAUTH");
+    stranger.expect("AUTH default-password", "OK");
 }
 
 fn limited_users_take_the_fast_path(cluster: &TestCluster, admin: &mut Caller) {
