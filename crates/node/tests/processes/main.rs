@@ -47,6 +47,7 @@ mod released;
 mod rights;
 mod scanning;
 mod scripts;
+mod secured;
 mod settings;
 mod slow;
 mod strangers;
