@@ -2,7 +2,8 @@
 //!
 //! The other server dials too, but only when a connection has been missing for a while: it may itself have moved to an address
 //! that nobody else knows. A restarted server dials soon after its start, because the others dial it rarely by then, and its
-//! clients wait for a quorum. If both dial concurrently, both keep the connection with the higher session number.
+//! clients wait for a quorum. If both dial concurrently, a server gives up its attempt when the other one has succeeded. If both
+//! succeed, both keep the connection with the higher session number.
 //!
 //! The `PeerBook` says where to dial. If another member answers there, that member is dialled next at the
 //! address where it was found.
@@ -128,7 +129,8 @@ async fn keep_connected(
             continue;
         }
         attempt += 1;
-        match connect(&shared, peer, local_shard, remote_shard, attempt).await {
+        let is_linked = || shard.borrow_mut().is_connected(peer, remote_shard);
+        match connect(&shared, peer, local_shard, remote_shard, attempt, &is_linked).await {
             Ok((session, Proven { transport, input, authentication, .. })) => {
                 logged.clear();
                 // The peer may send a request immediately, and to answer it this server must know the peer's number of
@@ -143,6 +145,7 @@ async fn keep_connected(
                 );
             }
             Err(DialError { found: Some(other), .. }) => shard.borrow_mut().dial_now(other, 0),
+            Err(_) if is_linked() => {}
             Err(DialError { why, .. }) => {
                 if logged.len() < REASONS && !logged.contains(&why) {
                     tracing::info!(%peer, local_shard, remote_shard, %why, "no link yet; dialling goes on");
@@ -189,6 +192,7 @@ async fn connect(
     shard: u16,
     to_shard: u16,
     attempt: usize,
+    is_linked: &dyn Fn() -> bool,
 ) -> Result<(u64, Proven), DialError> {
     let record = shared.record().ok_or("there is no layout")?;
     let DialTarget { address, at_home } =
@@ -199,8 +203,10 @@ async fn connect(
         let stream = TcpStream::connect(&resolve_rotated(&address, attempt).await?[..]).await?;
         at = stream.peer_addr().ok();
         let ends = Ends { peer, shard, to_shard, session, at_home };
-        Channel::dial(shared, stream, async |channel| handshake::dial(channel, shared, &record, ends).await)
-            .await
+        Channel::dial(shared, stream, async |channel| {
+            handshake::dial(channel, shared, &record, ends, is_linked).await
+        })
+        .await
     };
     let refusal = match timeout(Duration::from_millis(HANDSHAKE_MS), attempt).await {
         Ok(Ok(proven)) => {
@@ -224,7 +230,7 @@ async fn connect(
         _ => {}
     }
     let why = format!("{address}: {refusal}");
-    if at_home {
+    if at_home && !is_linked() {
         shared.book.note_trouble(peer, &why);
     }
     Err(DialError { why, found })

@@ -62,12 +62,13 @@ pub(super) struct Ends {
     pub(super) at_home: bool,
 }
 
-/// Runs the handshake on the side that dials.
+/// Runs the handshake on the side that dials. `is_linked`: whether the peer has dialled the same link meanwhile.
 pub(super) async fn dial(
     mut channel: Channel,
     shared: &Shared,
     record: &LayoutRecord,
     Ends { peer, shard, to_shard, session, at_home }: Ends,
+    is_linked: &dyn Fn() -> bool,
 ) -> Result<Proven, Refusal> {
     let ours = channel.greet(own_hello(shared, Some(record), shard, to_shard, session)?).await?;
     let theirs = channel.hello().await?;
@@ -91,6 +92,8 @@ pub(super) async fn dial(
         return Err(signing.channel.refuse("the answer is for other shards".to_owned()).await);
     }
     match shared.identity.judge(peer, theirs.process) {
+        // A second connection would replace the first, and the requests in flight on it would lose their answers.
+        Judged::Current if is_linked() => return Err(Refusal::Linked),
         Judged::Current => {}
         Judged::Outlived => return outlived(&signing, peer).await,
         Judged::Doubted => {

@@ -33,6 +33,8 @@ pub(super) enum Refusal {
     New(NodeId, Addresses),
     /// The dialer has begun in plain text, and is asked to dial again with TLS.
     UseTls,
+    /// The other side has dialled the same link meanwhile.
+    Linked,
 }
 
 impl Refusal {
@@ -64,6 +66,7 @@ impl fmt::Display for Refusal {
             Refusal::Invited(_) => f.write_str("this server is a new member"),
             Refusal::Left => f.write_str("this server has left the cluster"),
             Refusal::New(..) => f.write_str("it belongs to no cluster yet"),
+            Refusal::Linked => f.write_str("the link is there already"),
             Refusal::UseTls => f.write_str("the link must be encrypted"),
             Refusal::Awaited(member, _) => {
                 write!(f, "this server belongs to no cluster, but {member} is missed here")
