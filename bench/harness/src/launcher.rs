@@ -77,13 +77,19 @@ impl Servers {
     }
 
     /// Starts Redis or Valkey. It writes an append-only file and syncs it every second, and takes no snapshots.
-    pub fn start_redis(&mut self, program: &Path, port: u16, replica_of: Option<u16>) -> Result<()> {
+    pub fn start_redis(
+        &mut self,
+        program: &Path,
+        port: u16,
+        replica_of: Option<u16>,
+        more: &[&str],
+    ) -> Result<()> {
         let folder = self.folder.join(port.to_string());
         fs::create_dir(&folder)?;
         let mut command = Command::new(program);
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir"]).arg(folder);
         command.args(["--save", "", "--appendonly", "yes", "--appendfsync", "everysec"]);
-        command.args(["--daemonize", "no", "--repl-diskless-sync-delay", "0"]);
+        command.args(["--daemonize", "no", "--repl-diskless-sync-delay", "0"]).args(more);
         if let Some(primary) = replica_of {
             command.args(["--replicaof", &format!("127.0.0.1 {primary}")]);
         }

@@ -3,12 +3,14 @@
 //! A connection sends a new batch only after the last reply to the previous one. It does not measure: the caller knows
 //! when a batch was due and when it was done.
 
-use super::request::{Batch, Source};
+use super::{
+    request::{Batch, Source},
+    socket::Socket,
+};
 use anyhow::{Result, bail};
 use harness::replies::{Found, first_reply};
 use std::{
     io::{ErrorKind, Read, Write},
-    net::TcpStream,
     time::Instant,
 };
 
@@ -33,7 +35,7 @@ pub struct Faults {
 /// A connection of the load generator.
 pub struct Connection {
     /// The socket, in non-blocking mode.
-    pub stream: TcpStream,
+    pub stream: Socket,
     /// When the current batch was due.
     pub due: Instant,
     batch: Batch,
@@ -45,7 +47,7 @@ pub struct Connection {
 
 impl Connection {
     /// Wraps a connected, non-blocking stream.
-    pub fn new(stream: TcpStream, batch: Batch) -> Self {
+    pub fn new(stream: Socket, batch: Batch) -> Self {
         let received = vec![0; SMALL_BUFFER_BYTES];
         Self { stream, due: Instant::now(), batch, sent: 0, awaited: 0, received, filled: 0 }
     }
@@ -57,7 +59,7 @@ impl Connection {
 
     /// Whether a part of the batch is not sent yet.
     pub fn is_unsent(&self) -> bool {
-        self.is_busy() && self.sent < self.batch.bytes.len()
+        self.is_busy() && (self.sent < self.batch.bytes.len() || self.stream.has_unsent())
     }
 
     /// Operations in a batch.
@@ -91,11 +93,19 @@ impl Connection {
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(())
+        Ok(self.stream.flush()?)
     }
 
-    /// Reads once. True if the last reply to the batch has arrived.
+    /// Reads what has arrived. True if the last reply to the batch is among it.
     pub fn receive(&mut self, faults: &mut Faults) -> Result<bool> {
+        let mut is_answered = self.read(faults)?;
+        while self.stream.has_unread() {
+            is_answered |= self.read(faults)?;
+        }
+        Ok(is_answered)
+    }
+
+    fn read(&mut self, faults: &mut Faults) -> Result<bool> {
         if self.filled == self.received.len() {
             if self.filled == BUFFER_BYTES {
                 bail!("a reply is longer than {BUFFER_BYTES} bytes");

@@ -7,9 +7,11 @@
 
 mod connection;
 mod request;
+mod socket;
 
 pub use connection::Faults;
 pub use request::Kind;
+pub use socket::Socket;
 
 use anyhow::{Context, Result, bail};
 use connection::Connection;
@@ -22,7 +24,6 @@ use rustix::{
 };
 use std::{
     collections::VecDeque,
-    net::TcpStream,
     time::{Duration, Instant},
 };
 
@@ -65,16 +66,16 @@ pub struct Load {
 
 impl Load {
     /// Takes over connected streams. No replies may be outstanding.
-    pub fn new(streams: Vec<TcpStream>, seed: u64, keys: u64, value_bytes: usize) -> Result<Self> {
+    pub fn new(streams: Vec<Socket>, seed: u64, keys: u64, value_bytes: usize) -> Result<Self> {
         // By default, timers may fire 50 us late, which would add to every latency in an open loop.
         rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1)).context("timer slack")?;
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         let batch = Batch::new(Kind::Get, 1, value_bytes);
         let mut connections = Vec::with_capacity(streams.len());
         for (index, stream) in streams.into_iter().enumerate() {
-            stream.set_nodelay(true)?;
-            stream.set_nonblocking(true)?;
-            epoll::add(&epoll, &stream, EventData::new_u64(index as u64), EventFlags::IN)?;
+            stream.tcp().set_nodelay(true)?;
+            stream.tcp().set_nonblocking(true)?;
+            epoll::add(&epoll, stream.tcp(), EventData::new_u64(index as u64), EventFlags::IN)?;
             connections.push(Connection::new(stream, batch.clone()));
         }
         Ok(Self {
@@ -211,7 +212,7 @@ impl Load {
         connection.start(&mut self.source, due)?;
         if connection.is_unsent() {
             let flags = EventFlags::IN | EventFlags::OUT;
-            epoll::modify(&self.epoll, &connection.stream, EventData::new_u64(index as u64), flags)?;
+            epoll::modify(&self.epoll, connection.stream.tcp(), EventData::new_u64(index as u64), flags)?;
         }
         Ok(())
     }
@@ -231,7 +232,7 @@ impl Load {
             if flags.contains(EventFlags::OUT) {
                 connection.send()?;
                 if !connection.is_unsent() {
-                    epoll::modify(&self.epoll, &connection.stream, data, EventFlags::IN)?;
+                    epoll::modify(&self.epoll, connection.stream.tcp(), data, EventFlags::IN)?;
                 }
             }
             if connection.receive(&mut self.faults)? {

@@ -111,14 +111,7 @@ impl Bench {
 
     /// Connects clients, spread over the servers that take load. Each client first sends the command `session`.
     pub fn load(&self, system: &System, connections: usize, session: &[&str]) -> Result<Load> {
-        let mut streams = Vec::with_capacity(connections);
-        for index in 0..connections {
-            let mut client = system.connect(index)?;
-            if !session.is_empty() {
-                client.must(session)?;
-            }
-            streams.push(client.into_stream());
-        }
+        let streams = (0..connections).map(|index| system.socket(index, session)).collect::<Result<_>>()?;
         Load::new(streams, fastrand::u64(..), self.options.key_count(), self.options.value)
     }
 

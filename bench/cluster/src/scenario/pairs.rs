@@ -79,6 +79,16 @@ fn comparisons() -> Vec<Comparison> {
     add("GET at R=1 / Valkey GET", [one, alone(Setup::ValkeyAlone)], &[None; 2]);
     add("cost of a quorum GET / GET at R=1", [quorum, one], &[2.2, 3.0].map(Some));
     add("durability sync / periodic", [synced, set], &[Some(0.7)]);
+    let (tls_set, tls_one) =
+        (Side { setup: Setup::ClockwiseTls, ..set }, Side { setup: Setup::ClockwiseTls, ..one });
+    add(
+        "cost of a quorum SET with TLS between servers / without",
+        [Side { setup: Setup::Encrypted, ..set }, set],
+        &[Some(1.1); 2],
+    );
+    add("TLS: quorum SET / Redis SET + WAIT 1", [tls_set, replicated(Setup::RedisReplicatedTls)], &[None; 2]);
+    add("TLS: GET at R=1 / Redis GET", [tls_one, alone(Setup::RedisAloneTls)], &[None; 2]);
+    add("cost of a GET at R=1 with TLS / without", [tls_one, one], &[None; 2]);
     add("quorum SET / baseline", baseline(set, Durability::Periodic), &[Some(0.97); 2]);
     add("GET at R=1 / baseline", baseline(one, Durability::Periodic), &[Some(0.97); 2]);
     add("quorum GET / baseline", baseline(quorum, Durability::Periodic), &[Some(0.97); 2]);
@@ -120,7 +130,7 @@ pub fn pairs(bench: &mut Bench) -> Result<()> {
         let value = median(ratios);
         let at_least = matches!(figure, Figure::PerCpu(_));
         let us = figures.map(median).map(|figure| if at_least { 1e6 / figure } else { figure });
-        eprintln!("  {name:<52} {value:>5.2} ({low:.2} to {high:.2}), {:.2} and {:.2} us", us[0], us[1]);
+        eprintln!("  {name:<68} {value:>5.2} ({low:.2} to {high:.2}), {:.2} and {:.2} us", us[0], us[1]);
         all.push(json!({ "name": name, "median": value, "quartiles": [low, high], "sides_us": us }));
         if let Some(bound) = target {
             bench.report.goals.push(Goal { name, value, bound, at_least });
