@@ -9,6 +9,7 @@ use crate::{
     },
 };
 use clockwise_commands::{ChangeResult, CommandSpec, Flag, resolve};
+use clockwise_core::request::Outcome;
 use clockwise_policy::Rules;
 use clockwise_wire::resp::Args;
 
@@ -112,6 +113,16 @@ impl Connection {
         let spec = resolve(args).ok().filter(|_| audit.file.is_open());
         if let Some(command) = spec.and_then(|spec| self.audited_command(spec, args)) {
             command.end(audit, failure(error.as_bytes()));
+        }
+    }
+
+    /// Like [`Self::audit_scripts`], for an encoded result. Only that of a limited user is decoded.
+    pub(super) fn audit_outcome(&self, driver: &Driver, outcome: &Outcome) {
+        if self.session.login.script_rights().is_some()
+            && let Outcome::Changed(changed) = outcome
+            && let Some(result) = ChangeResult::decode(&changed.reply)
+        {
+            self.audit_scripts(driver, &result);
         }
     }
 

@@ -75,12 +75,8 @@ impl Handler<'_> {
         let protocol = self.client.session.protocol;
         let ended = &mut self.queues.ended;
         while let Some(ready) = next {
-            if let Ready::One(Pending { metric: Metric::Eval | Metric::Exec, .. }, outcome) = &ready
-                && self.client.session.login.script_rights().is_some()
-                && let Outcome::Changed(changed) = &**outcome
-                && let Some(result) = ChangeResult::decode(&changed.reply)
-            {
-                self.client.audit_scripts(self.driver, &result);
+            if let Ready::One(Pending { metric: Metric::Eval | Metric::Exec, .. }, outcome) = &ready {
+                self.client.audit_outcome(self.driver, outcome);
             }
             let (out, expected) = (self.client.output.buffer(), ready.bytes());
             if expected > CLIENT_READ_BYTES {

@@ -54,6 +54,7 @@ pub(super) enum Form {
 
 /// What a connection has to execute before its further input.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "a box would allocate for every command of a transaction")]
 pub(super) enum Due {
     /// A command of a transaction.
     Next(Call, Args),
