@@ -1,4 +1,5 @@
 //! The bytes of documents, records and messages, and what edits do to a document.
+#![allow(clippy::unwrap_used, reason = "all of this is test code")]
 
 use bytes::Bytes;
 use clockwise_policy::{

@@ -340,15 +340,7 @@ impl Machines {
                     .for_each(|cell| self.drain.peer_stops(from, cell, &mut self.coordinator));
             }
             Body::Drained => message.slot.into_iter().for_each(|cell| self.drain.peer_drained(from, cell)),
-            Body::Ping { sent_ms } => {
-                if cx.reports_full() {
-                    let is_exhausted = cx.admits_for(SpaceUse::Delete) == Err(Refusal::DiskFull);
-                    let body = if is_exhausted { Body::DiskExhausted } else { Body::DiskFull };
-                    cx.send(from, message.slot, 0, body);
-                }
-                let wall_ms = cx.now.machine_ms;
-                cx.send(from, message.slot, 0, Body::Pong { sent_ms, wall_ms });
-            }
+            Body::Ping { sent_ms } => answer_ping(from, message.slot, sent_ms, cx),
             Body::Pong { sent_ms, wall_ms } if cx.config.shard == 0 => {
                 cx.out.pongs.push(Pong { from, sent_ms, heard_ms: cx.now.mono_ms, wall_ms });
             }
@@ -389,6 +381,17 @@ impl Machines {
             _ => {}
         }
     }
+}
+
+/// Answers a ping, after a notice if the disk is full.
+fn answer_ping(from: MemberNumber, slot: Option<Slot>, sent_ms: u64, cx: &mut Context<'_>) {
+    if cx.reports_full() {
+        let is_exhausted = cx.admits_for(SpaceUse::Delete) == Err(Refusal::DiskFull);
+        let body = if is_exhausted { Body::DiskExhausted } else { Body::DiskFull };
+        cx.send(from, slot, 0, body);
+    }
+    let wall_ms = cx.now.machine_ms;
+    cx.send(from, slot, 0, Body::Pong { sent_ms, wall_ms });
 }
 
 /// For requests that are valid only under one layout: their operation, if they name one. `None` for other messages.

@@ -1,4 +1,5 @@
 //! Seeded simulations of five servers that edit and spread the policy under faults.
+#![allow(clippy::unwrap_used, reason = "all of this is test code")]
 
 mod checker;
 mod world;

@@ -9,7 +9,7 @@ use crate::{
 };
 use clockwise_core::{
     layout_log::LayoutRecord,
-    request::Detail,
+    request::{Detail, Request},
     shard::{LinkState, Shard},
 };
 use std::{
@@ -71,14 +71,7 @@ pub(super) async fn receive(shard: &ShardThread) {
 fn handle(shard: &ShardThread, message: ShardMessage) {
     let driver = || shard.driver.borrow_mut();
     let (clients, gossip) = (|| shard.clients.borrow_mut(), || shard.gossip.borrow_mut());
-    let changes_links = matches!(
-        message,
-        ShardMessage::Record(_)
-            | ShardMessage::Joined(_)
-            | ShardMessage::Entered(_)
-            | ShardMessage::Reported(..)
-            | ShardMessage::Ready(_)
-    );
+    let changes_links = changes_links(&message);
     match message {
         ShardMessage::Request { from, ticket, detail, request } => {
             driver().submit(detail, Requester::Shard(from, ticket), request);
@@ -126,10 +119,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
             clients().with(&mut driver(), connection, |client| client.on_answer(seq, result))
         }
         ShardMessage::PolicyMessages(sends) => driver().send_policy_messages(sends),
-        // Without admission: an overloaded server must still be able to revoke a user.
-        ShardMessage::PolicyRequest(request) => {
-            _ = driver().submit(Detail::Full, Requester::Policy, *request)
-        }
+        ShardMessage::PolicyRequest(request) => on_policy_request(shard, *request),
         ShardMessage::PolicyChanged => on_policy_changed(shard),
         ShardMessage::PolicyEdited { connection, seq, result } => {
             clients().with(&mut driver(), connection, |client| client.on_policy_edited(seq, result))
@@ -149,6 +139,24 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
     if changes_links {
         peer::follow(&shard.links);
     }
+}
+
+/// Whether the shard may need other links after this message.
+#[inline]
+fn changes_links(message: &ShardMessage) -> bool {
+    matches!(
+        message,
+        ShardMessage::Record(_)
+            | ShardMessage::Joined(_)
+            | ShardMessage::Entered(_)
+            | ShardMessage::Reported(..)
+            | ShardMessage::Ready(_)
+    )
+}
+
+/// Skips admission: an overloaded server must still be able to revoke a user.
+fn on_policy_request(shard: &ShardThread, request: Request) {
+    shard.driver.borrow_mut().submit(Detail::Full, Requester::Policy, request);
 }
 
 /// Runs `step` on `core`. A shard without a layout skips it: when `core` is created, it reads the current state.
