@@ -51,7 +51,7 @@ async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, from: SocketAddr)
             return;
         }
         Ok(Err(Refusal::New(node, addresses))) => return shared.joining.waits(node, addresses),
-        Ok(Err(Refusal::UseTls)) => return,
+        Ok(Err(Refusal::UseTls | Refusal::Linked)) => return,
         Ok(Err(_)) if shared.layout().is_none() => return,
         Ok(Err(Refusal::Outlived)) => return shared.outlived(),
         Ok(Err(why)) => return shared.refusals.log_once(from, &why.to_string()),

@@ -2,8 +2,8 @@
 //!
 //! The other server dials too, but only when a connection has been missing for a while: it may itself have moved to an address
 //! that nobody else knows. A restarted server dials soon after its start, because the others dial it rarely by then, and its
-//! clients wait for a quorum. If both dial concurrently, a server gives up its attempt when the other one has succeeded. If both
-//! succeed, both keep the connection with the higher session number.
+//! clients wait for a quorum. If both dial concurrently, [only one attempt succeeds](crate::shared::link_claims). A later
+//! connection replaces an earlier one if its session number is higher.
 //!
 //! The `PeerBook` says where to dial. If another member answers there, that member is dialled next at the
 //! address where it was found.
@@ -218,6 +218,7 @@ async fn connect(
             Refusal::Io(io::Error::new(io::ErrorKind::TimedOut, format!("no answer in {HANDSHAKE_MS} ms")))
         }
     };
+    shared.link_claims.release((peer, shard, to_shard), session);
     let mut found = None;
     match refusal {
         Refusal::Outlived => shared.outlived(),

@@ -13,7 +13,7 @@
 
 use super::{channel::Channel, pairs::Pairing, refusal::Refusal, signing::Signing};
 use crate::{
-    shared::{Judged, SECRETS_DIFFER, Shared, secrets::Authentication},
+    shared::{Judged, SECRETS_DIFFER, Shared, link_claims::LinkClaim, secrets::Authentication},
     transport::Transport,
 };
 use bytes::{Bytes, BytesMut};
@@ -92,8 +92,7 @@ pub(super) async fn dial(
         return Err(signing.channel.refuse("the answer is for other shards".to_owned()).await);
     }
     match shared.identity.judge(peer, theirs.process) {
-        // A second connection would replace the first, and the requests in flight on it would lose their answers.
-        Judged::Current if is_linked() => return Err(Refusal::Linked),
+        Judged::Current if is_linked() || !claim(shared, peer, &theirs, true) => return Err(Refusal::Linked),
         Judged::Current => {}
         Judged::Outlived => return outlived(&signing, peer).await,
         Judged::Doubted => {
@@ -122,6 +121,12 @@ pub(super) async fn dial(
         Handshake::Welcome(_) => Err(Refusal::Ours("it does not know the cluster secret".to_owned())),
         other => Err(Refusal::unexpected(&other)),
     }
+}
+
+/// Whether no handshake in the other direction has come further. See [`link_claims`](crate::shared::link_claims).
+fn claim(shared: &Shared, peer: MemberNumber, theirs: &Hello, is_dialled: bool) -> bool {
+    let claim = LinkClaim { is_dialled, process: theirs.process, session: theirs.session };
+    shared.link_claims.claim((peer, theirs.to_shard, theirs.shard), claim, shared.clock.read().now.mono_ms)
 }
 
 /// Sends the record that makes a server a member.
@@ -206,7 +211,11 @@ pub(super) async fn accept(channel: Channel, shared: &Shared, theirs: Hello) -> 
         None => {}
     }
     match shared.identity.met(peer, theirs.process) {
-        Judged::Current => {}
+        Judged::Current if claim(shared, peer, &theirs, false) => {}
+        Judged::Current => {
+            signing.channel.refuse("this server has dialled the same link".to_owned()).await;
+            return Err(Refusal::Linked);
+        }
         Judged::Outlived => return outlived(&signing, peer).await,
         Judged::Doubted => {
             signing.send(Side::Doubter, Handshake::Doubted).await?;

@@ -67,7 +67,10 @@ pub(super) fn adopt(
             let incoming = Incoming::new(transport, delay, &mut input);
             spawn_local(receive(shard.clone(), link, incoming, input));
         }
-        Err(why) => tracing::debug!(peer = %link.peer, why, "a peer's connection is not needed"),
+        Err(why) => {
+            driver.shared.link_claims.release((link.peer, driver.id, link.shard), link.session);
+            tracing::debug!(peer = %link.peer, why, "a peer's connection is not needed");
+        }
     }
 }
 
@@ -78,6 +81,7 @@ async fn receive(shard: LinksRef, link: LinkId, mut incoming: Incoming, mut inpu
     if shard.borrow_mut().is_current(link.peer, link.shard, link.session) {
         tracing::info!(peer = %link.peer, local_shard = driver.id, remote_shard = link.shard, %why, "link down");
     }
+    driver.shared.link_claims.release((link.peer, driver.id, link.shard), link.session);
     let change = shard.borrow_mut().disconnect(link.peer, link.shard, link.session);
     report(&mut driver, link.peer, change);
 }

@@ -21,6 +21,7 @@ mod job_queue;
 mod joining;
 mod layouts;
 mod lifecycle;
+pub(crate) mod link_claims;
 mod log_queue;
 pub(crate) mod logins;
 mod mailbox;
@@ -105,6 +106,7 @@ pub(crate) struct Shared {
     /// How close each shard is to refusing writes.
     pub(crate) crowding: Crowding,
     pub(crate) book: PeerBook,
+    pub(crate) link_claims: link_claims::LinkClaims,
     pub(crate) encryption: encryption::LinkEncryption,
     pub(crate) secrets: Arc<secrets::ClusterSecrets>,
     pub(crate) log: Arc<LogQueue>,
@@ -175,6 +177,7 @@ impl Shared {
             encryption: encryption::LinkEncryption::new(&settings),
             secrets: Arc::clone(&secrets),
             own_address: OwnAddress::new(&settings.advertise),
+            link_claims: Default::default(),
             joining: Joining::default(),
             scaling: Scaling::default(),
             upgrade: Upgrade::default(),
