@@ -104,8 +104,7 @@ impl Channel {
     }
 
     fn encrypted(transport: Transport) -> io::Result<Channel> {
-        let exporter =
-            transport.channel_binding().ok_or_else(|| io::Error::other("TLS exports no keying material"))?;
+        let exporter = transport.channel_binding()?.expect("the TLS handshake is done");
         Ok(Channel { transport, input: BytesMut::new(), protection: Protection::Tls(exporter) })
     }
 

@@ -41,8 +41,8 @@ fn check(handler: &mut Handler<'_>, challenge: Block, proof: &SecretProof) -> Re
     if throttle.is_slowed(address, CLUSTER_SECRET, now_ms) {
         return Err(THROTTLED);
     }
-    let transcript =
-        Transcript { challenge, nonce: proof.nonce, binding: client.output.transport().channel_binding() };
+    let binding = client.output.transport().channel_binding().map_err(|_| "ERR TLS has failed")?;
+    let transcript = Transcript { challenge, nonce: proof.nonce, binding };
     let secrets = shared.secrets.current();
     let is_proven =
         |secret: &&[u8]| proof.macs.iter().any(|mac| transcript.verify(Prover::Client, secret, mac));

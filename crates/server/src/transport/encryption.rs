@@ -79,12 +79,13 @@ impl Transport {
     }
 
     /// 32 bytes that only the two ends of this TLS connection know (RFC 9266). `None` without TLS.
-    pub(crate) fn channel_binding(&self) -> Option<[u8; 32]> {
-        self.tls()?
-            .borrow()
-            .connection
-            .export_keying_material([0; 32], b"EXPORTER-Channel-Binding", Some(&[]))
-            .ok()
+    ///
+    /// Fails after an error of TLS, while text that arrived before the error is still read. That must not look like plain text.
+    pub(crate) fn channel_binding(&self) -> io::Result<Option<[u8; 32]>> {
+        let export = |tls: &RefCell<RecordLayer>| {
+            tls.borrow().connection.export_keying_material([0; 32], b"EXPORTER-Channel-Binding", Some(&[]))
+        };
+        self.tls().map(export).transpose().map_err(io::Error::other)
     }
 
     /// The certificate that the other side has shown, and that the handshake has accepted.

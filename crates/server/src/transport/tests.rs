@@ -88,7 +88,7 @@ fn text_that_came_with_the_handshake_is_read_after_a_move_to_another_thread() {
         let binding = remote.connection.export_keying_material([0; 32], b"EXPORTER-Channel-Binding", None);
         let (transport, mut input) = (transport.detach().unwrap().attach().unwrap(), BytesMut::new());
         assert_eq!((transport.read(&mut input).await.unwrap(), &input[..]), (5, &b"early"[..]));
-        assert_eq!(transport.channel_binding(), binding.ok());
+        assert_eq!(transport.channel_binding().unwrap(), binding.ok());
     });
 }
 

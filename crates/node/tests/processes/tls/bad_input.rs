@@ -2,8 +2,13 @@
 
 use super::{LIMIT, Pki, client::http, expired, server_request, socket};
 use crate::harness::{Pipe, TestCluster, beside, eventually, finish};
+use clockwise_admin::{
+    hex::{hex, unhex},
+    proof::{Prover, Transcript},
+};
 use clockwise_wire::resp::Reply;
 use std::{
+    fs,
     io::{self, Read, Write},
     net::{SocketAddr, TcpStream},
 };
@@ -126,4 +131,29 @@ fn a_client_with_tls_at_a_server_without_fails_at_once() {
     assert_eq!(&answer, b"-ERR this port does not speak TLS");
     let error = Pki::new().client(cluster.plain(0)).try_call(&["PING"]).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
+}
+
+#[test]
+fn a_damaged_record_does_not_make_a_proof_of_plain_text_count() {
+    let _turn = beside();
+    let pki = Pki::new();
+    let cluster = pki.cluster(1, &[]);
+    let mut reader = pki.client(cluster.plain(0));
+    eventually("`default` may not write", LIMIT, || {
+        reader.text(&["ACL", "SETUSER", "default", "-set"]) == "OK"
+    });
+    let secret = fs::read(cluster.folder.path().join("secret")).unwrap();
+    let mut client = pki.client(cluster.plain(0));
+    let challenge = unhex(&client.text(&["CW.PROVE"])).unwrap().try_into().unwrap();
+    let unbound = Transcript { challenge, nonce: [7; 32], binding: None };
+    let proof = hex(&unbound.sign(Prover::Client, &secret));
+    let commands = format!("CW.PROVE {} {proof}\r\nSET key value\r\n", hex(&unbound.nonce));
+    let mut sealed = Vec::new();
+    client.stream.conn.writer().write_all(commands.as_bytes()).unwrap();
+    client.stream.conn.write_tls(&mut sealed).unwrap();
+    // In the same segment, so that TLS has failed when the commands run.
+    sealed.extend([&[0x17, 3, 3, 0, 32][..], &[0; 32]].concat());
+    client.stream.sock.write_all(&sealed).unwrap();
+    client.stream.sock.read_to_end(&mut Vec::new()).unwrap();
+    assert_eq!(reader.call(&["EXISTS", "key"]), Reply::Integer(0));
 }
