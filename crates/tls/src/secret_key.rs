@@ -2,8 +2,9 @@
 //!
 //! A server that requires client certificates must also let in the other servers, for automatic scaling. Their own certificates
 //! may be from another CA, or not meant for clients. So whoever has the secret derives an Ed25519 key from it, and servers accept
-//! a certificate with that key. It has no name, so it logs in nobody.
+//! a certificate with that key. It must have no name, so it logs in nobody.
 
+use crate::CertificateFacts;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ED25519, PublicKeyData};
 use ring::hmac;
 use rustls::{
@@ -72,7 +73,12 @@ impl ClientCertVerifier for WithSecrets {
             let shown = parsed.subject_public_key_info();
             let fits =
                 |secret: &Vec<u8>| !secret.is_empty() && derive(secret).subject_public_key_info() == *shown;
-            if (self.secrets)().iter().any(fits) { Ok(ClientCertVerified::assertion()) } else { Err(refusal) }
+            // A name would log in a user, and the audit log would blame that user.
+            let is_nameless = |facts: CertificateFacts| facts.common_name.is_none() && facts.uris.is_empty();
+            match (self.secrets)().iter().any(fits) && CertificateFacts::of(leaf).is_some_and(is_nameless) {
+                true => Ok(ClientCertVerified::assertion()),
+                false => Err(refusal),
+            }
         })
     }
 
@@ -108,5 +114,32 @@ impl ClientCertVerifier for WithSecrets {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.verifier.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rcgen::SanType;
+    use rustls::server::WebPkiClientVerifier;
+
+    #[test]
+    fn the_key_of_a_secret_counts_only_in_a_certificate_that_names_no_user() {
+        let ca = crate::PemFile::new("", crate::Authority::new("test").unwrap().certificate_pem());
+        let chains =
+            WebPkiClientVerifier::builder_with_provider(ca.authorities().unwrap().into(), crate::provider());
+        let verifier =
+            also_accepted(chains.build().unwrap(), Arc::new(|| vec![b"secret".into(), Vec::new()]));
+        let accepts =
+            |leaf: &CertificateDer<'_>| verifier.verify_client_cert(leaf, &[], UnixTime::now()).is_ok();
+        let secrets: [&[u8]; 3] = [b"secret", b"another", b""];
+        assert_eq!(secrets.map(|secret| accepts(&certified(secret).cert[0])), [true, false, false]);
+        let (mut by_name, mut by_uri) = (CertificateParams::default(), CertificateParams::default());
+        by_name.distinguished_name.push(DnType::CommonName, "admin");
+        by_uri.distinguished_name.remove(DnType::CommonName);
+        by_uri.subject_alt_names.push(SanType::URI("spiffe://example.org/admin".try_into().unwrap()));
+        for named in [by_name, by_uri] {
+            assert!(!accepts(named.self_signed(&derive(b"secret")).unwrap().der()));
+        }
     }
 }
