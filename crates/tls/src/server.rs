@@ -5,7 +5,8 @@ use crate::{
     secret_key::{Secrets, also_accepted},
 };
 use rustls::{
-    ServerConfig,
+    ServerConfig, SupportedCipherSuite,
+    crypto::CryptoProvider,
     server::{NoServerSessionStorage, WebPkiClientVerifier},
     version::{TLS12, TLS13},
 };
@@ -44,13 +45,24 @@ pub fn config_with_secrets(
             builder.build().map_err(|error| file.error(format_args!("cannot be used: {error}")))?
         }
     };
-    let mut config = ServerConfig::builder_with_provider(provider())
+    let mut config = ServerConfig::builder_with_provider(lasting_suites_first().into())
         .with_protocol_versions(&[&TLS13, &TLS12])
         .expect("ring has cipher suites for both versions")
         .with_client_cert_verifier(also_accepted(verifier, secrets))
         .with_cert_resolver(pair.resolver());
+    config.ignore_client_order = true;
     // A resumed session would not check that the client's certificate is still valid.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
+}
+
+/// TLS 1.2 cannot change its keys, so rustls closes a connection with AES-GCM after 2^24 records: within an hour, for a busy
+/// client. ChaCha20 has no such limit.
+fn lasting_suites_first() -> CryptoProvider {
+    let mut provider = CryptoProvider::clone(&provider());
+    provider.cipher_suites.sort_by_key(
+        |suite| matches!(suite, SupportedCipherSuite::Tls12(it) if it.common.confidentiality_limit < u64::MAX),
+    );
+    provider
 }

@@ -2,8 +2,10 @@
 
 use crate::{
     Authority, CertificateFacts, CertificateRequest, CertifiedPair, IssuedCertificate, PemFile, format_time,
-    now_s,
+    now_s, provider,
+    server::{ClientCertificates, config},
 };
+use rustls::{CipherSuite, ClientConfig, ClientConnection, RootCertStore, ServerConnection, version::TLS12};
 
 fn issued() -> (Authority, IssuedCertificate) {
     let authority = Authority::new("test").unwrap();
@@ -109,4 +111,19 @@ fn a_changed_or_cut_certificate_never_panics() {
             CertificateFacts::of(&changed.into()).inspect(|facts| drop(format_time(facts.not_after_s)));
         }
     }
+}
+
+#[test]
+fn a_client_with_tls_12_gets_the_cipher_whose_keys_never_run_out() {
+    let (_, issued) = issued();
+    let pair = pair(issued.certificate_pem, issued.key_pem).unwrap();
+    let mut server = ServerConnection::new(config(&pair, ClientCertificates::Ignored).unwrap()).unwrap();
+    let client = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS12]).unwrap();
+    let client = client.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+    let (name, mut hello) = ("a.example.org".try_into().unwrap(), Vec::new());
+    ClientConnection::new(client.into(), name).unwrap().write_tls(&mut hello).unwrap();
+    server.read_tls(&mut &hello[..]).unwrap();
+    server.process_new_packets().unwrap();
+    let chosen = server.negotiated_cipher_suite().unwrap().suite();
+    assert_eq!(chosen, CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256);
 }
