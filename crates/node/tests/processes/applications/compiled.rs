@@ -10,7 +10,7 @@ use std::{env, ffi::OsString, process::Command, thread::sleep, time::Duration};
 const TEST: &str = "java_and_go_pause_briefly_and_list_all_keys_after_a_failure";
 
 /// The longest time in which an application may wait or get errors only.
-const PAUSE_MAX: Duration = Duration::from_secs(3);
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// Longer than that, so that an application fails if it waits for the server.
 const OUTAGE: Duration = Duration::from_secs(4);
 const LIMIT: Duration = Duration::from_secs(60);
@@ -23,18 +23,31 @@ fn built(variable: &str) -> Option<OsString> {
     value
 }
 
+/// The words that start a Java application, if it is built.
+pub(super) fn java(class: &str) -> Option<Vec<OsString>> {
+    let words = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"].map(OsString::from);
+    Some([&words[..], &[built("CLOCKWISE_TEST_CLASS_PATH")?, class.into()]].concat())
+}
+
+/// The word that starts the Go application, if it is built.
+pub(super) fn go() -> Option<Vec<OsString>> {
+    built("CLOCKWISE_TEST_GO_REDIS").map(|program| vec![program])
+}
+
 /// The applications that are built, with their names.
 fn commands() -> Vec<(&'static str, Command)> {
-    let mut commands = Vec::new();
-    if let Some(class_path) = built("CLOCKWISE_TEST_CLASS_PATH") {
-        for (name, class) in [("Jedis", "JedisApplication"), ("Lettuce", "LettuceApplication")] {
-            let mut java = Command::new("java");
-            java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"]).arg(&class_path).arg(class);
-            commands.push((name, java));
-        }
-    }
-    commands.extend(built("CLOCKWISE_TEST_GO_REDIS").map(|program| ("go-redis", Command::new(program))));
-    commands
+    let programs = [
+        ("Jedis", java("JedisApplication"), Some("cluster")),
+        ("Lettuce", java("LettuceApplication"), None),
+        ("go-redis", go(), Some("cluster")),
+    ];
+    let command = |(name, words, mode): (_, Option<Vec<OsString>>, Option<&str>)| {
+        let words = words?;
+        let mut command = Command::new(&words[0]);
+        command.args(&words[1..]).args(mode);
+        Some((name, command))
+    };
+    programs.into_iter().filter_map(command).collect()
 }
 
 /// Waits until the map of every server names all three, and then until every application has listed its keys `times` times.
@@ -103,9 +116,16 @@ fn the_manual_has_the_settings_of_the_applications() {
         include_str!("java/JedisApplication.java"),
         include_str!("java/LettuceApplication.java"),
         include_str!("go/main.go"),
+        include_str!("redis_py.py"),
+        include_str!("ioredis.js"),
     ] {
-        let (_, rest) = source.split_once("// As in docs/clients.md:").unwrap();
-        let (settings, _) = rest.split_once("\n\n").unwrap();
-        assert!(manual.contains(&words(settings)), "{settings}");
+        let marked: Vec<&str> = source.split("As in docs/clients.md:\n").skip(1).collect();
+        assert!(!marked.is_empty());
+        for rest in marked {
+            // The lines end with their paragraph or their block.
+            let lines = rest.lines().take_while(|line| !["", "}"].contains(&line.trim()));
+            let settings = lines.collect::<Vec<_>>().join("\n");
+            assert!(manual.contains(&words(&settings)), "{settings}");
+        }
     }
 }

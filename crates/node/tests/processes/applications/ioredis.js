@@ -1,11 +1,19 @@
 "use strict";
-// ioredis, with one server or as a cluster client.
+// ioredis, with one server or as a cluster client. With the variable `CA_FILE`, with TLS and as a user.
 
+const fs = require("node:fs");
 const { Redis, Cluster } = require("ioredis");
 const { addresses, assert, mode, name, run, writeAndCount } = require("./scenario");
 
+const { CA_FILE: caFile, SHOP_PASSWORD: password } = process.env;
+// As in docs/clients.md:
+const secured = () => ({ tls: { ca: fs.readFileSync(caFile) }, username: "shop", password });
+
+const redisOptions = caFile ? secured() : {};
+
 run(async () => {
-  const client = mode === "plain" ? new Redis(addresses[0]) : new Cluster(addresses);
+  const client =
+    mode === "plain" ? new Redis({ ...addresses[0], ...redisOptions }) : new Cluster(addresses, { redisOptions });
   client.on("error", (error) => console.error(String(error)));
 
   // Keys with the same tag can be in one pipeline of a cluster client.

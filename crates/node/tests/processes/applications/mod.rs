@@ -3,6 +3,7 @@
 mod compiled;
 mod names;
 mod redis_rs;
+mod secured;
 
 use super::{
     harness::{Process, TestCluster, alone, beside, eventually, skipped},

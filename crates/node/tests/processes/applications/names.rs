@@ -5,7 +5,7 @@ use std::{ffi::OsString, fs, path::Path, process::Command};
 
 use super::{TEST, skipped};
 
-const NAME: &str = "clockwise.test";
+pub const NAME: &str = "clockwise.test";
 
 /// Puts the file in `$0` in the place of the hosts file, and runs the other arguments.
 const SCRIPT: &str = r#"mount --bind "$0" /etc/hosts && exec "$@""#;

@@ -3,14 +3,19 @@
 import redis
 from redis.cluster import ClusterNode, RedisCluster
 
-from scenario import ADDRESSES, CLUSTER_OPTIONS, MODE, NAME, write_and_count
+from scenario import ADDRESSES, CA_FILE, CLUSTER_OPTIONS, MODE, NAME, PASSWORD, write_and_count
+
+options = {}
+if CA_FILE:
+    # As in docs/clients.md:
+    options = dict(ssl=True, ssl_ca_certs=CA_FILE, username="shop", password=PASSWORD)
 
 if MODE == "plain":
     [(host, port)] = ADDRESSES
-    client = redis.Redis(host=host, port=port)
+    client = redis.Redis(host=host, port=port, **options)
 else:
     nodes = [ClusterNode(host, port) for host, port in ADDRESSES]
-    client = RedisCluster(startup_nodes=nodes, **CLUSTER_OPTIONS)
+    client = RedisCluster(startup_nodes=nodes, **CLUSTER_OPTIONS, **options)
 
 # Keys with the same tag can be in one transaction of a cluster client.
 tag = f"{{{NAME}}}"

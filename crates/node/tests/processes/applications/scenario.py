@@ -1,8 +1,10 @@
 """Repeats what an application does until standard input ends, while the test kills a server.
 
-Arguments: `plain` or `cluster`, and the addresses that the application knows.
+Arguments: `plain` or `cluster`, and the addresses that the application knows. With the variable `CA_FILE`, an application
+connects with TLS, as the user `shop` with the password in `SHOP_PASSWORD`.
 """
 
+import os
 import pathlib
 import select
 import sys
@@ -13,6 +15,8 @@ ADDRESSES = [(host, int(port)) for host, port in (address.rsplit(":", 1) for add
 # A cluster client may ask for the map before the servers have noticed that one of them is gone. By default it asks again after
 # a second.
 CLUSTER_OPTIONS = {"topology_refresh_min_interval": 0.1}
+CA_FILE = os.environ.get("CA_FILE")
+PASSWORD = os.environ.get("SHOP_PASSWORD")
 # For the keys of this process.
 NAME = f"{pathlib.Path(sys.argv[0]).stem}-{MODE}"
 # How often a library may have sent an INCR again whose connection was lost, so that it counted twice.

@@ -37,7 +37,7 @@ impl Pki {
         pki
     }
 
-    fn path(&self, name: &str) -> String {
+    pub fn path(&self, name: &str) -> String {
         self.folder.path().join(name).to_str().unwrap().to_owned()
     }
 
@@ -48,7 +48,7 @@ impl Pki {
     }
 
     /// Writes `NAME.pem` and `NAME.key`.
-    fn issue(&self, name: &str, request: &CertificateRequest) -> IssuedCertificate {
+    pub fn issue(&self, name: &str, request: &CertificateRequest) -> IssuedCertificate {
         let issued = self.authority.issue(request).unwrap();
         self.write(&format!("{name}.pem"), &issued.certificate_pem);
         self.write(&format!("{name}.key"), &issued.key_pem);

@@ -1,4 +1,5 @@
-// go-redis as a cluster client. The arguments are the addresses that it knows.
+// go-redis. The arguments are "plain" or "cluster", and the addresses that it knows. With the variable CA_FILE it connects with
+// TLS, as the user "shop" with the password in SHOP_PASSWORD.
 //
 // It repeats what an application does while the test kills and freezes servers. After the input line "list" it checks that all
 // keys are listed, and after any other line it ends.
@@ -7,6 +8,8 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"log"
 	"os"
@@ -16,28 +19,55 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-const (
-	pattern      = "go-redis:*"
-	listAttempts = 10
-)
+const listAttempts = 10
 
 type application struct {
-	client  *redis.ClusterClient
+	client redis.UniversalClient
+	// The beginning of the keys of this process.
+	prefix  string
 	written []string
 	counted int64
 }
 
-func main() {
-	seeds := os.Args[1:]
+func connect(mode string, seeds []string) redis.UniversalClient {
 	// As in docs/clients.md:
-	client := redis.NewClusterClient(&redis.ClusterOptions{
-		Addrs:                      seeds,
-		DialTimeout:                500 * time.Millisecond,
-		ReadTimeout:                500 * time.Millisecond,
-		MaxRedirects:               2,
-		ClusterStateReloadInterval: 500 * time.Millisecond,
-	})
+	options := &redis.UniversalOptions{
+		Addrs:       seeds,
+		DialTimeout: 500 * time.Millisecond,
+		ReadTimeout: 500 * time.Millisecond,
+	}
 
+	if caFile := os.Getenv("CA_FILE"); caFile != "" {
+		secure(options, caFile, os.Getenv("SHOP_PASSWORD"))
+	}
+	if mode == "plain" {
+		return redis.NewClient(options.Simple())
+	}
+	// As in docs/clients.md:
+	cluster := options.Cluster()
+	cluster.MaxRedirects = 2
+	cluster.ClusterStateReloadInterval = 500 * time.Millisecond
+	client := redis.NewClusterClient(cluster)
+
+	return client
+}
+
+func secure(options *redis.UniversalOptions, caFile, password string) {
+	ca, err := os.ReadFile(caFile)
+	if err != nil {
+		log.Fatal(err)
+	}
+	// As in docs/clients.md:
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(ca)
+	options.TLSConfig = &tls.Config{RootCAs: roots}
+	options.Username, options.Password = "shop", password
+	options.DialTimeout = 2 * time.Second // includes the handshake
+}
+
+func main() {
+	mode := os.Args[1]
+	client := connect(mode, os.Args[2:])
 	defer client.Close()
 	lines := make(chan string)
 	go func() {
@@ -46,13 +76,12 @@ func main() {
 			lines <- input.Text()
 		}
 	}()
-	(&application{client: client}).run(context.Background(), lines)
+	(&application{client: client, prefix: "go-redis-" + mode + ":"}).run(context.Background(), lines)
 }
 
 // run expects errors, but no wrong answers. It prints the longest time without a success, in ms, then the number of steps and of
 // errors.
 func (a *application) run(ctx context.Context, lines <-chan string) {
-	fmt.Println("ready")
 	last, longest, steps, failed := time.Now(), time.Duration(0), 0, 0
 	for {
 		select {
@@ -79,7 +108,12 @@ func (a *application) run(ctx context.Context, lines <-chan string) {
 				log.Println(err)
 				continue
 			}
-			longest = max(longest, time.Since(last))
+			if steps-failed == 1 {
+				// The first step connects.
+				fmt.Println("ready")
+			} else {
+				longest = max(longest, time.Since(last))
+			}
 		}
 		last = time.Now()
 	}
@@ -87,7 +121,7 @@ func (a *application) run(ctx context.Context, lines <-chan string) {
 
 // step writes a numbered value, reads it, and counts.
 func (a *application) step(ctx context.Context, number int) error {
-	key := fmt.Sprint("go-redis:", number)
+	key := fmt.Sprint(a.prefix, number)
 	if err := a.client.Set(ctx, key, key, 0).Err(); err != nil {
 		return err
 	}
@@ -99,7 +133,7 @@ func (a *application) step(ctx context.Context, number int) error {
 	if value != key {
 		log.Fatalf("%s has the value %q", key, value)
 	}
-	count, err := a.client.Incr(ctx, "go-redis:count").Result()
+	count, err := a.client.Incr(ctx, a.prefix+"count").Result()
 	if err != nil {
 		return err
 	}
@@ -110,10 +144,11 @@ func (a *application) step(ctx context.Context, number int) error {
 	return nil
 }
 
-// list may fail, but must not leave out a key.
+// list may fail, but must not leave out a key. It is for the cluster client.
 func (a *application) list(ctx context.Context) error {
 	var listed, scanned sync.Map
-	err := a.client.ForEachMaster(ctx, func(ctx context.Context, server *redis.Client) error {
+	pattern := a.prefix + "*"
+	err := a.client.(*redis.ClusterClient).ForEachMaster(ctx, func(ctx context.Context, server *redis.Client) error {
 		keys, err := server.Keys(ctx, pattern).Result()
 		if err != nil {
 			return err

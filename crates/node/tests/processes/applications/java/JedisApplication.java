@@ -1,3 +1,4 @@
+import java.io.File;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -7,30 +8,54 @@ import java.util.Set;
 import java.util.stream.Collectors;
 import redis.clients.jedis.DefaultJedisClientConfig;
 import redis.clients.jedis.HostAndPort;
+import redis.clients.jedis.RedisClient;
 import redis.clients.jedis.RedisClusterClient;
+import redis.clients.jedis.SslOptions;
+import redis.clients.jedis.UnifiedJedis;
 
-/** Jedis as a cluster client. The arguments are the addresses that it knows. */
+/**
+ * Jedis. The arguments are {@code plain} or {@code cluster}, and the addresses that it knows. With the variable {@code TRUST_STORE} it
+ * connects with TLS, as the user {@code shop} with the password in {@code SHOP_PASSWORD}.
+ */
 final class JedisApplication extends Scenario {
-  private final RedisClusterClient client;
+  private final UnifiedJedis client;
 
-  private JedisApplication(RedisClusterClient client) {
-    super("jedis");
+  private JedisApplication(String mode, UnifiedJedis client) {
+    super("jedis-" + mode);
     this.client = client;
   }
 
-  public static void main(String[] addresses) throws IOException, InterruptedException {
-    Set<HostAndPort> seeds = Arrays.stream(addresses).map(HostAndPort::from).collect(Collectors.toSet());
+  public static void main(String[] arguments) throws IOException, InterruptedException {
+    Set<HostAndPort> seeds = Arrays.stream(arguments).skip(1).map(HostAndPort::from).collect(Collectors.toSet());
+    try (UnifiedJedis client = connect(arguments[0], seeds)) {
+      new JedisApplication(arguments[0], client).run();
+    }
+  }
+
+  private static UnifiedJedis connect(String mode, Set<HostAndPort> seeds) {
+    // As in docs/clients.md:
+    DefaultJedisClientConfig.Builder config = DefaultJedisClientConfig.builder().timeoutMillis(500);
+
+    String trustStore = System.getenv("TRUST_STORE");
+    if (trustStore != null) {
+      String password = System.getenv("SHOP_PASSWORD");
+      // As in docs/clients.md:
+      SslOptions tls = SslOptions.builder().truststore(new File(trustStore), "changeit".toCharArray()).build();
+      config.sslOptions(tls).user("shop").password(password);
+    }
+
+    if (mode.equals("plain")) {
+      return RedisClient.builder().hostAndPort(seeds.iterator().next()).clientConfig(config.build()).build();
+    }
     // As in docs/clients.md:
     RedisClusterClient client = RedisClusterClient.builder()
         .nodes(seeds)
-        .clientConfig(DefaultJedisClientConfig.builder().timeoutMillis(500).build())
+        .clientConfig(config.build())
         .maxTotalRetriesDuration(Duration.ofSeconds(1))
         .topologyRefreshPeriod(Duration.ofMillis(500))
         .build();
 
-    try (client) {
-      new JedisApplication(client).run();
-    }
+    return client;
   }
 
   @Override
