@@ -84,8 +84,10 @@ struct PolicyThread {
 impl PolicyThread {
     /// Handles an event. Returns how long the thread may sleep, in milliseconds.
     fn on_event(&mut self, event: PolicyEvent) -> u64 {
+        // First, so that `input` knows of a join whenever the situation does.
+        let situation = situation(&self.shared);
         let input = self.input(event);
-        let Some(situation) = situation(&self.shared) else {
+        let Some(situation) = situation else {
             if let Input::Edit { ticket, .. } = input {
                 let why = "this server belongs to no cluster yet".to_owned();
                 self.answer(ticket, Err(EditError::TryAgain(why)));
@@ -127,10 +129,15 @@ impl PolicyThread {
                     Some(None) => Input::Tick,
                 }
             }
+            PolicyEvent::Edit(_, author, reply) if self.shared.policy.precedes_join(author.generation) => {
+                self.shared.policy.count(|counts| counts.edits_rejected += 1);
+                reply(Err(EditError::TryAgain("this server has just joined a cluster".to_owned())));
+                Input::Tick
+            }
             PolicyEvent::Edit(edit, author, reply) => {
                 self.tickets += 1;
                 self.replies.insert(self.tickets, reply);
-                Input::Edit { ticket: self.tickets, edit, author }
+                Input::Edit { ticket: self.tickets, edit, author: author.name }
             }
             PolicyEvent::Outcome(outcome) => Input::Key(self.key_outcome(*outcome)),
             PolicyEvent::Stored(version) => Input::Stored(version),

@@ -305,3 +305,21 @@ fn random_rules_are_read_back_as_the_same_user() {
         assert_eq!(serde_json::from_str::<Users>(&text).expect("parses"), users, "{text}");
     }
 }
+
+#[test]
+fn a_later_user_accepts_earlier_logins_only_if_it_has_all_their_passwords() {
+    let hash = PasswordHash::of(b"startup");
+    let accepts = |words: &[&str], startup: Option<&PasswordHash>| {
+        let mut users = Users::default();
+        users.set(b"admin", &Rules::parse(&["on", ">admin", "+@all"], startup).unwrap()).unwrap();
+        users.set(DEFAULT_USER, &Rules::parse(words, startup).unwrap()).unwrap();
+        users.default_user().accepts_logins_of(Users::default().default_user(), startup)
+    };
+    for words in [&["-@admin"][..], &[">second"], &["resetpass", ">startup"], &["nopass"]] {
+        assert!(accepts(words, Some(&hash)), "{words:?}");
+    }
+    for words in [&["off"][..], &["resetpass"], &["resetpass", ">other"]] {
+        assert!(!accepts(words, Some(&hash)), "{words:?}");
+    }
+    assert!(accepts(&["-@admin"], None) && !accepts(&[">first"], None));
+}

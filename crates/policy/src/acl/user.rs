@@ -284,9 +284,13 @@ impl User {
         [vec![b"user".to_vec(), self.name.to_vec()], without_secrets.stored_rules()].concat().join(&b' ')
     }
 
-    /// Whether both users accept the same passwords.
-    pub fn has_same_credentials(&self, other: &User) -> bool {
-        self.credentials == other.credentials
+    /// Whether this user accepts every password or certificate that logs in `earlier`.
+    pub fn accepts_logins_of(&self, earlier: &User, startup: Option<&PasswordHash>) -> bool {
+        if earlier.accepts_certificate() {
+            return self.accepts_certificate();
+        }
+        let has_all = || earlier.credentials.hashes(startup).all(|hash| self.has_password(&hash, startup));
+        self.enabled && (self.is_nopass(startup) || !earlier.is_nopass(startup) && has_all())
     }
 
     /// Reads a line of `ACL LIST`.

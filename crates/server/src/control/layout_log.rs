@@ -92,8 +92,7 @@ impl LayoutLogHost {
         // First, so that no process of a member ever takes the lack of a record for the lack of a policy.
         folder.save_policy(&PolicyRecord::Awaited)?;
         folder.save_layout_record(&record)?;
-        self.shared.policy.suspend();
-        self.shared.policy.publish(PolicyRecord::Awaited);
+        self.shared.policy.join();
         tracing::info!(epoch = record.epoch().0, "this server becomes a member of a cluster");
         self.entering = Some(record.epoch());
         self.shared.set_record(Arc::clone(&record));

@@ -261,7 +261,7 @@ impl Handler<'_> {
     ) {
         let (connection, seq) = (self.connection, self.begin_barrier(PendingWork::One(ReplyKind::Done)));
         let (mailboxes, shard) = (self.driver.shared.mailboxes.clone(), usize::from(self.driver.id));
-        let author = String::from_utf8_lossy(self.client.session.login.name()).into_owned();
+        let author = self.client.session.login.author();
         self.driver.shared.policy.submit(edit, author, move |result| {
             mailboxes[shard].post(ShardMessage::PolicyEdited { connection, seq, result: then(result) });
         });

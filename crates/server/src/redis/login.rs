@@ -4,7 +4,10 @@
 //! sent after an edit was answered meets the new rights, and a command of a user with all rights costs one branch.
 
 use crate::{
-    shared::{Shared, policy::PolicyCopy},
+    shared::{
+        Shared,
+        policy::{EditAuthor, PolicyCopy},
+    },
     transport::Transport,
 };
 use bytes::Bytes;
@@ -62,7 +65,8 @@ pub(crate) struct Login {
     seen: PolicyState,
     /// The number of that policy's version.
     version: u64,
-    /// The login was judged by a policy that may have been outdated. The current policy must confirm it.
+    /// The login was judged by a policy that may have been outdated, or before the server joined its cluster. The current
+    /// policy must confirm it.
     is_provisional: bool,
     /// Counts the changes of this login.
     revision: u64,
@@ -142,7 +146,8 @@ impl Login {
 
     /// Takes the user from the server's policy again. False: the login is revoked, and the connection must be closed.
     pub(super) fn update(&mut self, shared: &Shared, now_ms: u64) -> bool {
-        self.seen = PolicyState::of(&shared.policy, now_ms);
+        let before = std::mem::replace(&mut self.seen, PolicyState::of(&shared.policy, now_ms));
+        self.is_provisional |= shared.policy.precedes_join(before.generation);
         self.waits_since_ms.take_if(|_| self.seen.is_current);
         let policy = shared.policy.current();
         let since = std::mem::replace(&mut self.version, policy.version.number);
@@ -153,7 +158,7 @@ impl Login {
         // A server that has missed some versions may find a new user with the name of the deleted one.
         let user = policy.users.get(self.user.name()).filter(|user| !policy.has_deleted(user.name(), since));
         let is_open = shared.logins.anonymous(&policy.users, self.address).is_some();
-        let accepts_again = |user: &User| user.is_enabled() && user.has_same_credentials(&self.user);
+        let accepts_again = |user: &User| user.accepts_logins_of(&self.user, shared.logins.startup());
         self.proof = match (self.proof, user) {
             (_, None) => Proof::Revoked,
             (Proof::Implicit, _) if self.is_provisional && !is_open => Proof::None,
@@ -240,6 +245,14 @@ impl Login {
     /// The name of [`Self::user`].
     pub(crate) fn name(&self) -> &Bytes {
         self.user.name()
+    }
+
+    /// The login as the author of an edit.
+    pub(super) fn author(&self) -> EditAuthor {
+        EditAuthor {
+            name: String::from_utf8_lossy(self.name()).into_owned(),
+            generation: self.seen.generation,
+        }
     }
 
     /// The rights that a script takes along. `None`: all.

@@ -33,6 +33,14 @@ const MESSAGE_BYTES: usize = 4 * 1024;
 /// Takes the result of an edit.
 pub(crate) type EditReply = Box<dyn FnOnce(EditResult) + Send>;
 
+/// Who asks for an edit.
+#[derive(Debug, Default)]
+pub(crate) struct EditAuthor {
+    pub(crate) name: String,
+    /// The generation of the policy that has allowed the edit.
+    pub(crate) generation: u64,
+}
+
 /// An input of the policy thread. Edits and peers' events are limited here. The others answer what the thread has asked for.
 pub(crate) enum PolicyEvent {
     /// The lease has ended, or the server has become a member.
@@ -40,7 +48,7 @@ pub(crate) enum PolicyEvent {
     /// A peer's message, or `None` for a new link to the peer.
     Peer(MemberNumber, Option<Bytes>),
     /// An edit, its author, and who gets the result.
-    Edit(PolicyEdit, String, EditReply),
+    Edit(PolicyEdit, EditAuthor, EditReply),
     /// The outcome of the thread's request for the key.
     Outcome(Box<Outcome>),
     /// The record with this version is on the disk.
@@ -55,6 +63,8 @@ pub(crate) struct PolicyCopy {
     record: Published<PolicyRecord>,
     policy: Published<Arc<ClusterPolicy>>,
     generation: AtomicU64,
+    /// The first generation after this process has joined a cluster. 0 if it has not.
+    joined_generation: AtomicU64,
     /// The end of the lease, in monotonic milliseconds. 0 during a check. The maximum on a server without peers.
     current_until_ms: AtomicU64,
     peer_versions: Published<BTreeMap<MemberNumber, PolicyVersion>>,
@@ -74,6 +84,7 @@ impl PolicyCopy {
             record: Published::default(),
             policy: Published::default(),
             generation: AtomicU64::new(0),
+            joined_generation: AtomicU64::new(0),
             current_until_ms: AtomicU64::new(u64::MAX),
             peer_versions: Published::default(),
             counts: Mutex::default(),
@@ -117,7 +128,7 @@ impl PolicyCopy {
     pub(crate) fn submit(
         &self,
         edit: PolicyEdit,
-        author: String,
+        author: EditAuthor,
         reply: impl FnOnce(EditResult) + Send + 'static,
     ) {
         let permit = Arc::clone(&self.open_edits);
@@ -147,6 +158,19 @@ impl PolicyCopy {
         self.record.set(record);
         self.generation.fetch_add(1, Release);
         self.mailboxes.broadcast(|| ShardMessage::PolicyChanged);
+    }
+
+    /// The server becomes a member of an existing cluster, and waits for the policy of that cluster.
+    pub(crate) fn join(&self) {
+        self.suspend();
+        self.joined_generation.store(self.generation() + 1, Release);
+        self.publish(PolicyRecord::Awaited);
+    }
+
+    /// Whether this generation is from before [`Self::join`]. Its verdicts mean nothing in the cluster: a server outside a
+    /// cluster gives all rights for its start-up password.
+    pub(crate) fn precedes_join(&self, generation: u64) -> bool {
+        generation < self.joined_generation.load(Acquire)
     }
 
     /// Makes logins and requests wait until [`Self::resume`].
@@ -258,7 +282,7 @@ mod tests {
         let (queue, (sender, results)) = (copy.take_queue(), mpsc::channel());
         let submit = || {
             let sender = sender.clone();
-            copy.submit(PolicyEdit::DeleteUsers(Vec::new()), String::new(), move |it| {
+            copy.submit(PolicyEdit::DeleteUsers(Vec::new()), EditAuthor::default(), move |it| {
                 sender.send(it).unwrap()
             });
         };
