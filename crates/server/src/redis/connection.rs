@@ -395,6 +395,12 @@ impl Connection {
         )
     }
 
+    /// Whether an edit of the policy has no reply yet. No other barrier is a single request.
+    pub(super) fn edits_policy(&self) -> bool {
+        let pending = self.barrier.and_then(|seq| self.replies.get(seq));
+        pending.is_some_and(|pending| matches!(pending.work, PendingWork::One(_)))
+    }
+
     /// Whether a transaction has begun and has commands that have not started.
     fn is_executing(&self) -> bool {
         self.due.is_some() || self.compares()

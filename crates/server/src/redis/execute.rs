@@ -52,11 +52,12 @@ pub(super) fn short_hash(key: &[u8]) -> u32 {
 }
 
 /// Whether `MULTI`, `EXEC`, `DISCARD`, `UNWATCH` or `SELECT` must wait. A `WATCH` or a scan of the database may still be
-/// running, and `EXEC` compares the watched keys only after all earlier commands have finished.
+/// running, and `EXEC` compares the watched keys only after all earlier commands have finished. Other
+/// commands wait only for an edit of the policy, which may change their rights or their reply.
 fn waits_for_barrier(command: &Command, client: &Connection) -> bool {
     use ConnectionCommand::{Discard, Exec, Multi, Select, Unwatch};
     let Command::Connection(command @ (Multi | Exec | Discard | Unwatch | Select(_))) = command else {
-        return false;
+        return client.edits_policy();
     };
     let compares = *command == Exec && !client.session.watched.is_empty();
     client.barrier.is_some() || compares && !client.replies.is_empty()
