@@ -14,7 +14,7 @@ use crate::{
     },
 };
 use bytes::{Buf, Bytes, BytesMut};
-use clockwise_commands::{Call, Command, ConnectionCommand};
+use clockwise_commands::{Call, Command, ConnectionCommand, Flag};
 use clockwise_core::{
     key::{self, Database},
     slot::Slot,
@@ -158,7 +158,9 @@ pub(super) fn run_commands(
                 None => continue,
             },
         };
-        let call = match next.take().map_or_else(|| check_and_parse(handler, &args), Ok) {
+        // A client can delay its transaction for any time, so `EXEC` does not vouch for the right to administer.
+        let checked = next.take().filter(|call| !call.spec.has_flag(Flag::Admin));
+        let call = match checked.map_or_else(|| check_and_parse(handler, &args), Ok) {
             Ok(call) => call,
             Err(None) => return WaitingCommand::step(handler, None, args),
             Err(Some(error)) => match refuse(handler, &error, turn) {
