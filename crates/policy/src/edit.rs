@@ -1,7 +1,7 @@
 //! Edits of the policy: what each one does to the document, and how it can fail.
 
 use crate::{
-    Rules,
+    Rules, Users,
     document::{ClusterPolicy, POLICY_BYTES, PolicyChange, PolicyVersion},
 };
 use bytes::Bytes;
@@ -111,6 +111,7 @@ impl PolicyEdit {
             return Err(too_large());
         }
         if after != before {
+            let summary = shortened(&self.summary(&policy.users));
             (policy.users, policy.settings) = (users, settings);
             let PolicyVersion { epoch, number, .. } = policy.version;
             let number = number.saturating_add(1);
@@ -120,22 +121,24 @@ impl PolicyEdit {
                 id: stamp.id,
                 time_ms: stamp.time_ms,
                 author: shortened(stamp.author),
-                summary: shortened(&self.summary()),
+                summary,
                 later: Default::default(),
             });
         }
         Ok(Edited { version: policy.version, count })
     }
 
-    /// Describes an edit that was applied, without passwords and hashes.
-    fn summary(&self) -> String {
+    /// Describes an edit that was applied to `users`, without passwords and hashes.
+    fn summary(&self, users: &Users) -> String {
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
         match self {
             PolicyEdit::SetUser { name, rules } => {
                 format!("set user {} {rules}", text(name)).trim_end().to_owned()
             }
             PolicyEdit::DeleteUsers(names) => {
-                format!("{DELETE_USER}{}", names.iter().map(text).collect::<Vec<_>>().join(" "))
+                // Any other argument could read as the names of users that stay.
+                let deleted = names.iter().filter(|name| users.get(name).is_some());
+                format!("{DELETE_USER}{}", deleted.map(text).collect::<Vec<_>>().join(" "))
             }
             PolicyEdit::SetSettings(changes) => {
                 let changes = changes.iter().map(|(name, text)| match text {
@@ -183,11 +186,12 @@ mod tests {
         let set = PolicyEdit::SetUser { name: "shop".into(), rules: Rules::parse(&["on"], None).unwrap() };
         let mut policy = ClusterPolicy::default();
         for (id, edit) in
-            (1..).zip([&set, &PolicyEdit::DeleteUsers(vec!["other".into(), "shop".into()]), &set])
+            (1..).zip([&set, &PolicyEdit::DeleteUsers(vec!["default other".into(), "shop".into()]), &set])
         {
             edit.apply(&mut policy, EditStamp { author: "admin", time_ms: 0, epoch: 1, id }).unwrap();
         }
         assert!(policy.has_deleted(b"shop", 1));
         assert!(!policy.has_deleted(b"shop", 2) && !policy.has_deleted(b"sho", 1));
+        assert!(!policy.has_deleted(b"default", 1));
     }
 }
