@@ -1,7 +1,10 @@
 //! Open connections follow the changes of their users. Also the order of errors, and `ACL LOG`.
 
 use super::{Caller, FLAGS, PATIENCE, one_server};
-use crate::harness::{TestCluster, beside, eventually};
+use crate::{
+    cluster::done,
+    harness::{TestCluster, beside, eventually},
+};
 use std::{fs, net::SocketAddr};
 
 #[test]
@@ -38,6 +41,64 @@ fn a_server_without_the_policy_refuses_instead_of_using_the_open_default() {
     eventually("the policy arrives", PATIENCE, || !stranger.call("GET a").starts_with("LOADING"));
     stranger.expect("GET a", "NOAUTH");
     stranger.expect("AUTH default-password", "OK");
+}
+
+#[test]
+fn logins_from_before_a_join_count_only_if_the_cluster_accepts_them() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(1, &FLAGS);
+    Caller::open(cluster.plain(0)).expect("ACL SETUSER default >default-password", "OK");
+    let seed = cluster.peer(0).to_string();
+    cluster.servers.push(None);
+    cluster.start(1, &["--seeds", &seed]);
+    cluster.wait_until_it_answers(1);
+    let [mut anonymous, mut guesser] = [(); 2].map(|()| Caller::open(cluster.plain(1)));
+    anonymous.expect("ACL WHOAMI", "default");
+    guesser.expect("AUTH default any", "OK");
+
+    let new = cluster.cluster(1).to_string();
+    done(&cluster, 0, &["plan", "--add", &new, "--commit", "--password", "default-password"]);
+    eventually("the policy arrives", PATIENCE, || {
+        Caller::open(cluster.plain(1)).call("GET a").starts_with("NOAUTH")
+    });
+    anonymous.expect("ACL WHOAMI", "NOAUTH");
+    guesser.expect_closed();
+}
+
+#[test]
+fn local_commands_wait_for_an_edit_of_their_pipeline() {
+    let _turn = beside();
+    let cluster = one_server(&[]);
+    let mut admin = Caller::open(cluster.plain(0));
+    admin.add_user("shop", "+@all");
+    admin.send(&["CONFIG SET slowlog-max-len 7", "CONFIG GET slowlog-max-len"]);
+    assert_eq!([admin.receive(), admin.receive()], ["OK", "[slowlog-max-len, 7]"]);
+    let mut shop = Caller::log_in(cluster.plain(0), "shop");
+    shop.send(&["ACL SETUSER shop -time", "TIME"]);
+    let replies = [shop.receive(), shop.receive()];
+    assert!(replies[0] == "OK" && replies[1].starts_with("NOPERM"), "{replies:?}");
+}
+
+#[test]
+fn a_delayed_transaction_keeps_no_right_to_administer() {
+    let _turn = beside();
+    let cluster = one_server(&[]);
+    let mut admin = Caller::open(cluster.plain(0));
+    admin.add_user("former", "~* +@all");
+    let mut former = Caller::log_in(cluster.plain(0), "former");
+    former.expect("MULTI", "OK");
+    for line in ["CLIENT SETNAME begun", "SET a v", "ACL SETUSER former +@all"] {
+        former.expect(line, "QUEUED");
+    }
+    // A client can delay its transaction by itself too: it reads no replies.
+    admin.expect("CLIENT PAUSE 60000 WRITE", "OK");
+    former.send(&["EXEC"]);
+    eventually("the transaction has begun", PATIENCE, || admin.call("CLIENT LIST").contains("name=begun"));
+    admin.expect("ACL SETUSER former -@admin", "OK");
+    admin.expect("CLIENT UNPAUSE", "OK");
+    let reply = former.receive();
+    assert!(reply.starts_with("[OK, OK, NOPERM"), "{reply}");
+    former.expect("ACL LIST", "NOPERM");
 }
 
 fn limited_users_take_the_fast_path(cluster: &TestCluster, admin: &mut Caller) {
