@@ -169,7 +169,10 @@ fn refused(reply: String) -> Error {
         "NOAUTH" if reply.starts_with("NOAUTH HELLO") => format!("NOAUTH {GIVE_PASSWORD}"),
         "NOAUTH" => format!("{reply}. {GIVE_PASSWORD}"),
         "WRONGPASS" if reply.contains("cluster secret") => format!("{reply}. See --cluster-secret-file"),
-        "WRONGPASS" => format!("{reply} See --user and --password-file: the server has another password"),
+        "WRONGPASS" => format!("{reply} Check --user and --password-file; without --user, the user is `default`"),
+        "NOPERM" if reply.ends_with("access a key") => {
+            format!("{reply}. `clockwise user list` shows the keys of each user")
+        }
         "NOPERM" => format!(
             "{reply}. Log in with --user as a user who has this right: the role `monitor` may look at the cluster, `backup` may \
              back it up, and `admin` may do everything"

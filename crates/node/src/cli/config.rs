@@ -27,6 +27,7 @@ pub struct Config {
 #[derive(Subcommand)]
 enum ConfigCommand {
     /// Show the cluster's values, and the servers that have other ones
+    #[command(alias = "get")]
     Show {
         /// Only these settings
         #[arg(value_name = "NAME")]

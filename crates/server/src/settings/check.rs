@@ -189,13 +189,30 @@ fn misspelt(names: impl Iterator<Item = String>) -> impl Iterator<Item = String>
 }
 
 /// Variables that other commands read, and variables that one process sets for the next.
-const OTHER_VARIABLES: [&str; 4] =
-    ["CLOCKWISE_CONFIG", "CLOCKWISE_SERVER", "CLOCKWISE_BEGUN_ANEW", "CLOCKWISE_CANARY"];
+const OTHER_VARIABLES: [&str; 10] = [
+    "CLOCKWISE_CONFIG",
+    "CLOCKWISE_SERVER",
+    "CLOCKWISE_USER",
+    "CLOCKWISE_CLIENT_TLS",
+    "CLOCKWISE_CACERT",
+    "CLOCKWISE_CLIENT_CERT",
+    "CLOCKWISE_CLIENT_KEY",
+    "CLOCKWISE_STARTUP_PASSWORD_FILE",
+    "CLOCKWISE_BEGUN_ANEW",
+    "CLOCKWISE_CANARY",
+];
 
 #[test]
 fn only_misspelt_names_are_reported() {
-    let names =
-        ["CLOCKWISE_MEMROY", "CLOCKWISE_MEMORY", "CLOCKWISE_PORT_7001_TCP", "CLOCKWISE_SERVICE_HOST", "HOME"];
+    let names = [
+        "CLOCKWISE_MEMROY",
+        "CLOCKWISE_MEMORY",
+        "CLOCKWISE_PORT_7001_TCP",
+        "CLOCKWISE_SERVICE_HOST",
+        "CLOCKWISE_USER",
+        "CLOCKWISE_CACERT",
+        "HOME",
+    ];
     let told: Vec<String> = misspelt(names.into_iter().map(str::to_owned)).collect();
     assert!(matches!(told.as_slice(), [one] if one.contains("CLOCKWISE_MEMROY")), "{told:?}");
 }

@@ -76,8 +76,8 @@ impl Secure {
         }
         if !accounts.has_cluster_secret() {
             out::complain(
-                "warning: the servers have no cluster secret, which `user reset-admin` and automatic scaling need: start them \
-                 with --cluster-secret-file",
+                "warning: the servers have no cluster secret, which `user reset-admin` and automatic scaling need. To add one \
+                 without an outage, restart them with --cluster-secret-extra-file, and then again with --cluster-secret-file",
             );
         }
         Ok(())

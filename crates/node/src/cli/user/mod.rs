@@ -59,7 +59,7 @@ struct Named {
 #[derive(Args)]
 struct Add {
     /// read, write: keys. monitor: the state of the cluster. backup: that, and reading all keys. admin: everything
-    #[arg(long, value_parser = role_parser())]
+    #[arg(long, value_parser = role_parser(), ignore_case = true)]
     role: Role,
     /// Limit the role `read` or `write` to keys that match, such as 'cart:*'. Repeat the flag for more [default: all keys]
     #[arg(long, value_name = "PATTERN", value_parser = parse_pattern)]
@@ -95,7 +95,8 @@ struct Rotate {
 }
 
 fn role_parser() -> impl TypedValueParser<Value = Role> {
-    PossibleValuesParser::new(Role::ALL.map(Role::name)).map(|name| Role::find(&name).expect("it is listed"))
+    PossibleValuesParser::new(Role::ALL.map(Role::name))
+        .map(|name| Role::find(&name.to_lowercase()).expect("it is listed"))
 }
 
 fn parse_name(text: &str) -> Result<String, &'static str> {
@@ -114,6 +115,11 @@ fn parse_pattern(text: &str) -> Result<String, &'static str> {
     if text.starts_with('~') || text.starts_with("%R~") || text.starts_with("%W~") {
         return Err(
             "write the pattern alone, such as 'cart:*'. To match a first `~` or `%`, put `\\` before it",
+        );
+    }
+    if text.contains("*,") {
+        return Err(
+            "repeat --keys for several patterns. To match a comma after `*`, put `\\` before the comma",
         );
     }
     Ok(text.to_owned())

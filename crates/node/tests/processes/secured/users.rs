@@ -104,7 +104,7 @@ fn roles(scene: &Scene, admin: &str) {
     succeeds(&format!("put cart:1 apples {shop}"));
     assert!(succeeds(&format!("get cart:1 {reader}")).out.contains("apples"));
     succeeds(&format!("explain cart:1 {reader}"));
-    fails(&format!("put other 1 {shop}"), &["NOPERM"]);
+    fails(&format!("put other 1 {shop}"), &["NOPERM", "keys of each user"]);
     fails(&format!("del cart:1 {reader}"), &["NOPERM"]);
     succeeds(&format!("del cart:1 {shop}"));
     for command in ["wait", "status", "cluster status", "autoscale status", "autoscale explain"] {
