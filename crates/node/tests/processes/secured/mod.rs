@@ -2,6 +2,7 @@
 
 mod certificates;
 mod dev;
+mod guide;
 mod scaling;
 mod users;
 
