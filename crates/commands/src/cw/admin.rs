@@ -16,6 +16,7 @@ use clockwise_wire::{decimal, error::WireError, resp::Args};
 
 pub(crate) static CW_STATUS: CommandSpec = command("cw.status", Group::Cluster, &[Admin, Loading, Stale])
     .docs("0.1.0", "Answers the members and their state as this server sees them")
+    .categories(&[Category::Connection])
     .tips(&[Nondeterministic])
     .metric(Metric::CwStatus)
     .parse(|_| Ok(Command::Admin(AdminCommand::Status)));
@@ -23,6 +24,7 @@ pub(crate) static CW_STATUS: CommandSpec = command("cw.status", Group::Cluster, 
 pub(crate) static CW_IDENTIFY: CommandSpec =
     command("cw.identify", Group::Cluster, &[Admin, Loading, Stale, Fast])
         .docs("0.1.0", "Answers node id, addresses, weight, data centre, rack and epoch of this server")
+        .categories(&[Category::Connection])
         .metric(Metric::CwIdentify)
         .parse(|_| Ok(Command::Admin(AdminCommand::Identify)));
 
