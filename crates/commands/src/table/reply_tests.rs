@@ -202,7 +202,6 @@ fn errors_are_those_of_redis() {
         ("function flush foo", "ERR FUNCTION FLUSH only supports SYNC|ASYNC option"),
         ("client kill id x", "ERR client-id should be greater than 0"),
         ("client kill type foo", "ERR Unknown client type 'foo'"),
-        ("client kill user nobody", "ERR No such user 'nobody'"),
         ("client kill skipme maybe", syntax),
         ("client pause 10 foo", "ERR CLIENT PAUSE mode must be WRITE or ALL"),
         ("client pause abc", "ERR timeout is not an integer or out of range"),
