@@ -40,9 +40,7 @@ pub fn serve() -> Result<()> {
     let server = Server::start(settings, folder)?;
     server.install_layout(layout.encode().into()).map_err(|error| anyhow!("install: {error:?}"))?;
     sleep(STARTING);
-    let mut client = Client::connect(listen.plain.port(), REPLY_TIMEOUT)?;
-    // Under callgrind some commands are slow enough for the slow log, by chance.
-    client.must(&["CONFIG", "SET", "slowlog-log-slower-than", "1000000000"])?;
+    let client = Client::connect(listen.plain.port(), REPLY_TIMEOUT)?;
     let (mut socket, mut workload) = (client.into_stream(), Workload::new(Case::Node));
     for first in (0..KEYS).step_by(DEPTH as usize) {
         exchange(&mut socket, &workload.preparing(first))?;
@@ -60,7 +58,7 @@ fn settings(data: &Path) -> Result<Settings> {
     let listeners = (0..4).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
     let free = listeners.iter().map(TcpListener::local_addr).collect::<Result<Vec<SocketAddr>, _>>()?;
     let listen = Listen { peer: free[0], cluster: free[1], plain: free[2], http: free[3] };
-    Ok(Settings {
+    let mut settings = Settings {
         data_dir: data.to_path_buf(),
         listen,
         advertise: listen.addresses(),
@@ -73,7 +71,11 @@ fn settings(data: &Path) -> Result<Settings> {
         // Valgrind cannot see what the kernel writes through the ring.
         io_uring: false,
         ..Settings::default()
-    })
+    };
+    // Under callgrind some commands are slow enough for the slow log, by chance. `CONFIG SET` would write the policy, and the
+    // removal of its proposal would flush the memtables at some moment of the run.
+    settings.own.set("slowlog-log-slower-than", "1000000000").map_err(|error| anyhow!("{error}"))?;
+    Ok(settings)
 }
 
 fn exchange(socket: &mut TcpStream, pipeline: &Pipeline) -> Result<()> {
