@@ -177,7 +177,9 @@ fn a_first_argument_rule_limits_the_databases() {
 fn every_cw_command_is_for_keys_connections_or_administrators() {
     for spec in all_specs().filter(|spec| spec.name.starts_with("cw.")) {
         let kinds = [Category::Read, Category::Write, Category::Connection, Category::Admin];
-        assert_eq!(kinds.iter().filter(|kind| spec.is_in(**kind)).count(), 1, "{}", spec.name);
+        // The releases have these two in `@connection`. The roles take them out with `-@admin`.
+        let expected = if ["cw.status", "cw.identify"].contains(&spec.name) { 2 } else { 1 };
+        assert_eq!(kinds.iter().filter(|kind| spec.is_in(**kind)).count(), expected, "{}", spec.name);
     }
 }
 
