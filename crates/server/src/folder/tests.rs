@@ -10,13 +10,20 @@ use clockwise_core::{
     layout_log::LayoutRecord,
     version::{DigestKey, TokenKey},
 };
-use std::{fs, path::Path, sync::Arc};
+use std::{fs, path::Path, sync::Arc, thread::sleep, time::Duration};
 
 fn settings(path: &Path) -> Settings {
     Settings { data_dir: path.to_path_buf(), ..Settings::default() }
 }
 
+/// Other tests start programs. Until such a child has called `exec`, it shares the lock of a folder that was just closed.
 fn open(path: &Path) -> Result<Folder, BootError> {
+    for _ in 0..100 {
+        match Folder::open(&settings(path)) {
+            Err(BootError { problem: Problem::InUse, .. }) => sleep(Duration::from_millis(10)),
+            result => return result,
+        }
+    }
     Folder::open(&settings(path))
 }
 
