@@ -18,6 +18,10 @@ use rustls::{
 };
 use std::{net::Ipv4Addr, sync::Arc};
 
+/// The size of a record on a link, with its header and without its tag. With the tag it is 4 KiB, the size of the input buffer
+/// of rustls, which grows and shrinks again for each larger record.
+pub const FRAGMENT_BYTES: usize = 4096 - 17;
+
 /// Both ends of TLS for the links of one process.
 #[derive(Clone, Debug)]
 pub struct PeerTls {
@@ -51,6 +55,7 @@ impl PeerTls {
             .with_custom_certificate_verifier(any_key)
             .with_no_client_auth();
         dialer.resumption = Resumption::disabled();
+        (acceptor.max_fragment_size, dialer.max_fragment_size) = (Some(FRAGMENT_BYTES), Some(FRAGMENT_BYTES));
         Ok(PeerTls { acceptor: Arc::new(acceptor), dialer: Arc::new(dialer) })
     }
 

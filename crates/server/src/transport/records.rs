@@ -3,6 +3,7 @@
 //! Between two calls rustls holds no plain text, only a record that has arrived in part.
 
 use bytes::BytesMut;
+use clockwise_tls::peer::FRAGMENT_BYTES;
 use rustls::Connection;
 use std::{
     fmt,
@@ -65,8 +66,10 @@ impl RecordLayer {
         }
         let before = plain.len();
         while !sealed.is_empty() && self.end.is_none() {
-            let state = match self.connection.read_tls(&mut sealed) {
+            let mut chunk = &sealed[..self.next_chunk(sealed)];
+            let state = match self.connection.read_tls(&mut chunk) {
                 Ok(taken) => {
+                    sealed = &sealed[taken..];
                     self.unopened = UNOPENED_BYTES.min(self.unopened + taken);
                     self.connection.process_new_packets()
                 }
@@ -84,6 +87,17 @@ impl RecordLayer {
         if plain.len() > before {
             // rustls decrypts inside its input buffer, and no value that is deleted later may stay there.
             let _would_block = self.connection.read_tls(&mut Eraser);
+        }
+    }
+
+    /// How many bytes rustls gets next: up to the end of a record, so that it need not move the beginning of the next one
+    /// and enlarge its buffer. Any other length is only slower.
+    fn next_chunk(&self, sealed: &[u8]) -> usize {
+        match sealed {
+            [_, _, _, high, low, ..] if self.unopened == 0 => {
+                sealed.len().min(5 + usize::from(u16::from_be_bytes([*high, *low])))
+            }
+            _ => sealed.len(),
         }
     }
 
@@ -107,7 +121,7 @@ impl RecordLayer {
     pub(super) fn seal(&mut self, plain: &[u8], sealed: &mut Vec<u8>) -> io::Result<()> {
         self.output_is_ahead = false;
         self.queue(plain)?;
-        sealed.reserve(plain.len() + plain.len().div_ceil(RECORD_BYTES) * RECORD_OVERHEAD_BYTES);
+        sealed.reserve(plain.len() + plain.len().div_ceil(FRAGMENT_BYTES) * RECORD_OVERHEAD_BYTES);
         while self.connection.wants_write() {
             self.connection.write_tls(sealed)?;
             self.output_is_ahead = true;
