@@ -35,7 +35,7 @@ impl Upgrade {
 
     /// The level that this server announces.
     pub(crate) fn own_level(&self) -> ProtocolLevel {
-        if self.is_raised.load(Relaxed) { ProtocolLevel::V6 } else { ProtocolLevel::V5 }
+        if self.is_raised.load(Relaxed) { ProtocolLevel::CURRENT } else { ProtocolLevel::V5 }
     }
 
     /// Follows the levels of the members. `highest` is the highest one. Returns whether the format is to be raised.
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(step(ClusterProtocol::exactly(V5), V5), (true, false));
         assert_eq!(upgrade.own_level(), V5);
         upgrade.note_raised();
-        assert_eq!(upgrade.own_level(), V6);
+        assert_eq!(upgrade.own_level(), ProtocolLevel::CURRENT);
         assert_eq!(step(ClusterProtocol::exactly(V5), V6), (false, false));
         assert_eq!(step(ClusterProtocol::exactly(V6), V6), (false, true));
     }
