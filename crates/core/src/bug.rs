@@ -182,6 +182,14 @@ pub enum Bug {
     OverwriteNotCompared,
     /// On the fast path, a replica answers a read with "same digest" without comparing the digests.
     DigestNotCompared,
+    /// An owner commits the proposal that it holds, although the proposer has named another one.
+    AnyProposalCommitted,
+    /// An owner stores a decided write in place of a record that has changed since its vote.
+    CommitOverChangedRecord,
+    /// An owner that lacks a decided proposal does not ask for the write.
+    MissingProposalIgnored,
+    /// A list of keys leaves out keys that have only a proposal.
+    ProposalsNotListed,
 }
 
 impl Bug {
@@ -273,6 +281,14 @@ impl Bug {
         Bug::RetryFloorStays,
         Bug::AnswersStay,
         Bug::DecisionsNotAwaited,
+    ];
+
+    /// Bugs in the commit without a value, which `core/tests/coordinator/commits.rs` catches step by step.
+    pub const OF_COMMITS: [Bug; 4] = [
+        Bug::AnyProposalCommitted,
+        Bug::CommitOverChangedRecord,
+        Bug::MissingProposalIgnored,
+        Bug::ProposalsNotListed,
     ];
 
     /// Bugs that break the guarantees of the default level. `core/tests/coordinator/defaults` catches each step by step.

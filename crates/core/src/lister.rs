@@ -4,13 +4,17 @@
 //! slot must be read to its end before any of its keys is known to come next. Only as many keys are
 //! kept as fit into one answer. No state is kept between two requests.
 //!
+//! A key with an open proposal is listed without a digest, so that it is read: the proposal may create or delete the key, and its client
+//! may have the answer (rule R36).
+//!
 //! The lister does not decide whether a key exists. The coordinator does, by comparing the lists of several owners.
 
 use crate::{
+    bug::Bug,
     key::{Database, StoredKey},
     limits::{
-        CELLS, LIST_BYTES, LIST_KEYS, LIST_PAGES, LIST_SLOTS, LISTS_SERVED, LISTS_WAITING, SCRUB_BYTES,
-        SCRUB_RECORDS,
+        CELLS, EARLY_OWNERS, LIST_BYTES, LIST_KEYS, LIST_PAGES, LIST_SLOTS, LISTS_SERVED, LISTS_WAITING,
+        SCRUB_BYTES, SCRUB_RECORDS,
     },
     message::{Body, KeyList},
     point::Point,
@@ -106,7 +110,9 @@ impl Lister {
         let list = self.lists.get_mut(&number).expect("only a running list advances");
         while list.reading == 0 || self.pages.len() < LIST_PAGES {
             let Some(slot) = list.next_slot() else { break };
-            match source(slot, list.question.database, cx) {
+            // The proposals come first: one that is committed while the pages are read is in none of them.
+            let is_known = list.take_proposals(slot, cx);
+            match if is_known { source(slot, list.question.database, cx) } else { KeySource::Unknown } {
                 KeySource::Nothing => {}
                 KeySource::Unknown => list.lacking.push(slot),
                 KeySource::Stored(stored) => {
@@ -179,16 +185,33 @@ impl Listing {
         }
     }
 
+    /// Lists the keys of a slot that have an open proposal. False: these keys are not known yet.
+    fn take_proposals(&mut self, slot: Slot, cx: &Context<'_>) -> bool {
+        if !cx.holds(slot) || cx.config.bug.is(Bug::ProposalsNotListed) {
+            return true;
+        }
+        let Some(keys) = cx.undecided_keys(slot) else { return cx.layout.owners(slot).len() != EARLY_OWNERS };
+        for key in keys {
+            if let Some(point) = self.point_of(key, cx) {
+                self.add(point, key, 0);
+            }
+        }
+        true
+    }
+
+    /// The point of a key that belongs into this list.
+    fn point_of(&self, key: &[u8], cx: &Context<'_>) -> Option<Point> {
+        let is_asked = |database| self.question.database.is_none_or(|asked| asked == database);
+        if !matches!(StoredKey::parse(key), StoredKey::Client(database, _) if is_asked(database)) {
+            return None;
+        }
+        let point = Point::of(&cx.layout.spec().digest_key, key);
+        (point >= self.question.from && self.upto.is_none_or(|upto| point < upto)).then_some(point)
+    }
+
     fn take(&mut self, page: &Page, cx: &Context<'_>) {
         for (key, record) in &page.records {
-            let is_asked = |database| self.question.database.is_none_or(|asked| asked == database);
-            if !matches!(StoredKey::parse(key), StoredKey::Client(database, _) if is_asked(database)) {
-                continue;
-            }
-            let point = Point::of(&cx.layout.spec().digest_key, key);
-            if point < self.question.from || self.upto.is_some_and(|upto| point >= upto) {
-                continue;
-            }
+            let Some(point) = self.point_of(key, cx) else { continue };
             let digest = match page.slot.keeps_hints() {
                 // Only a read can tell what the hints of a key amount to.
                 true => 0,
@@ -200,11 +223,18 @@ impl Listing {
                     (cx.item(page.slot, key, &record).digest >> 64) as u64
                 }
             };
+            self.add(point, key, digest);
+        }
+    }
+
+    /// Adds a key, unless it is listed already.
+    fn add(&mut self, point: Point, key: &[u8], digest: u64) {
+        self.keys.entry((point, Bytes::copy_from_slice(key))).or_insert_with(|| {
             self.bytes += key.len();
-            self.keys.insert((point, Bytes::copy_from_slice(key)), digest);
-            while self.keys.len() > LIST_KEYS || self.bytes > LIST_BYTES {
-                self.leave_last();
-            }
+            digest
+        });
+        while self.keys.len() > LIST_KEYS || self.bytes > LIST_BYTES {
+            self.leave_last();
         }
     }
 

@@ -44,6 +44,8 @@ pub(crate) enum Step {
     Listed(OpId, Option<KeyList>),
     /// This server's acceptor has voted on its own proposer's prepare or accept with this number.
     Voted(OpId, u64, Vote),
+    /// A majority has accepted the proposal of an operation.
+    Commit(OpId),
     /// The first read-modify-write of a key has ended, so the next one may begin.
     NextRmw(Bytes),
     /// A proposal for a key was accepted long ago, and its proposer seems to be gone.
@@ -103,6 +105,10 @@ pub(crate) enum Task {
     Promise(Requester, u64),
     /// An accept request from a proposer.
     Propose(Requester, Box<Proposal>),
+    /// A proposer has named the decided proposal.
+    TakeDecided(MemberNumber, Dot),
+    /// This owner lacks a decided proposal.
+    GiveDecided(MemberNumber),
     /// The coordinator reads.
     Read(OpId),
     /// The coordinator repairs this server's replica.

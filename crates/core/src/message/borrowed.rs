@@ -1,4 +1,4 @@
-//! The four messages of the fast path of `GET` and `SET`, in a form that borrows its bytes. A receiver handles them in
+//! The messages of the fast paths, in a form that borrows its bytes. A receiver handles them in
 //! its input buffer, without reference counts. They mean the same as the [`Message`] that they convert to.
 
 use super::{Body, Message, OpId, ReadVerdict, Stamp, WriteVerdict};
@@ -50,6 +50,13 @@ pub enum BodyRef<'a> {
     },
     /// [`ReadVerdict::Same`].
     Same(Stamp),
+    /// [`Body::Decided`]. It has no operation, and [`MessageRef::op`] holds the number of the proposal.
+    Decided {
+        /// The key.
+        key: &'a [u8],
+        /// The digest of a record that holds nothing but the proposal.
+        digest: u128,
+    },
 }
 
 impl Message {
@@ -67,6 +74,9 @@ impl Message {
                 (op, BodyRef::Read { key, digest: *digest })
             }
             Body::ReadAck { op, verdict: ReadVerdict::Same { stamp } } => (op, BodyRef::Same(*stamp)),
+            Body::Decided { key, number, digest } => {
+                (&OpId(*number), BodyRef::Decided { key, digest: *digest })
+            }
             _ => return None,
         };
         Some(MessageRef {
@@ -95,6 +105,7 @@ impl MessageRef<'_> {
                 Body::Read { op, key: copy(key), digest: Some(digest), durable: false }
             }
             BodyRef::Same(stamp) => Body::ReadAck { op, verdict: ReadVerdict::Same { stamp } },
+            BodyRef::Decided { key, digest } => Body::Decided { key: copy(key), number: op.0, digest },
         };
         Message {
             epoch: self.epoch,
@@ -105,13 +116,13 @@ impl MessageRef<'_> {
         }
     }
 
-    /// The key that the receiver looks up, and whether its record changes. `None` for answers.
+    /// The key that the receiver looks up, and whether its record changes. `None` for answers and commits.
     #[inline]
     pub fn looks_up(&self) -> Option<(&[u8], bool)> {
         match self.body {
             BodyRef::Overwrite { key, .. } => Some((key, true)),
             BodyRef::Read { key, .. } => Some((key, false)),
-            BodyRef::Taken { .. } | BodyRef::Same(_) => None,
+            BodyRef::Taken { .. } | BodyRef::Same(_) | BodyRef::Decided { .. } => None,
         }
     }
 
@@ -120,7 +131,7 @@ impl MessageRef<'_> {
     pub fn bytes(&self) -> usize {
         match self.body {
             BodyRef::Overwrite { key, over, record, .. } => key.len() + over.len() + record.len(),
-            BodyRef::Read { key, .. } => key.len(),
+            BodyRef::Read { key, .. } | BodyRef::Decided { key, .. } => key.len(),
             BodyRef::Taken { .. } | BodyRef::Same(_) => 0,
         }
     }

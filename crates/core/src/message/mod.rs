@@ -117,6 +117,8 @@ impl Message {
                 | Body::ListAck { .. }
                 | Body::DeliverAck { .. }
                 | Body::Vote { .. }
+                | Body::Decided { .. }
+                | Body::NotHeld { .. }
                 | Body::Pong { .. }
                 | Body::Drained
         ) || matches!(&self.body, Body::Exchange(exchange) if exchange.is_answer())
@@ -450,6 +452,20 @@ pub enum Body {
         number: u64,
         /// The promise, acceptance or refusal.
         vote: Vote,
+    },
+    /// Paxos commit: the proposal that the receiver has accepted is decided. It is not acknowledged, and valid under any layout.
+    Decided {
+        /// The key.
+        key: Bytes,
+        /// The number of the proposal, under the layout of the message's epoch.
+        number: u64,
+        /// The digest of a record that holds nothing but the proposal, if that has no retry tokens.
+        digest: u128,
+    },
+    /// The answer to [`Body::Decided`] of an owner that lacks the proposal. Valid under any layout.
+    NotHeld {
+        /// The key.
+        key: Bytes,
     },
     /// Anti-entropy, and fetching records for GC rounds and rebuilds.
     Exchange(Exchange),

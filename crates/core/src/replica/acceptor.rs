@@ -4,7 +4,12 @@
 //! majority has accepted it. Until then it is stored beside the hints of the slot, because like a hint it is a write that this server may
 //! still spread.
 
-use super::{Context, Current, Fate, Replica, promises::Promises};
+use super::{
+    Context, Current, Fate, Replaced, Replica,
+    promises::Promises,
+    proposals::{Accepted, Proposals, StoredName},
+    recent,
+};
 use crate::{
     bug::Bug,
     hlc::Hlc,
@@ -16,12 +21,7 @@ use crate::{
     task::{Proposal, Requester, Step, Task, Waiter},
     version::{Kind, Record, Write},
 };
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    vec::Vec,
-};
+use alloc::{boxed::Box, collections::BTreeSet, sync::Arc, vec::Vec};
 use bytes::Bytes;
 
 /// First byte of a stored proposal. Hints begin with another one.
@@ -32,37 +32,11 @@ pub(crate) const PROPOSALS_PER_PROMISE: u64 = 256;
 
 const _: () = assert!((RMW_TRIES as u64) < PROPOSALS_PER_PROMISE);
 
-/// An accepted proposal.
-#[derive(Debug)]
-struct Accepted {
-    write: Arc<Write>,
-    lsn: Lsn,
-    accepted_ms: u64,
-    /// When the proposal was accepted, or when this server last started its recovery.
-    since_ms: u64,
-    /// The record includes the decision, and lacks only the proposal's retry tokens.
-    known: bool,
-    /// The key may have been decided under an earlier layout, with only the acceptors knowing the decision.
-    unsettled: bool,
-    /// The proposal was computed from a proposal that the record does not have, and whose requests may have been answered.
-    adopts: bool,
-    /// `Some` for a proposal of this server that no promise has reported, so that it can be withdrawn: the proposal that it replaced.
-    replaced: Option<Option<Box<Accepted>>>,
-}
-
-impl Accepted {
-    /// A proposal of which nothing else is known, as after a restart.
-    fn new(write: Arc<Write>, lsn: Lsn, now_ms: u64) -> Accepted {
-        let (accepted_ms, since_ms, replaced) = (now_ms, now_ms, None);
-        Accepted { write, lsn, accepted_ms, since_ms, known: false, unsettled: true, adopts: true, replaced }
-    }
-}
-
 /// The acceptor's state in one shard.
 #[derive(Debug, Default)]
 pub(super) struct Acceptor {
     promises: Promises,
-    accepted: BTreeMap<(Slot, Bytes), Accepted>,
+    pub(super) proposals: Proposals,
     /// Slots whose stored proposals were not read since the start. `None`: it is not known yet which slots have some.
     unread: Option<BTreeSet<Slot>>,
     /// When `unread` was first set, in monotonic milliseconds.
@@ -75,16 +49,12 @@ impl Acceptor {
     pub(super) fn new(clock_floor: Hlc) -> Acceptor {
         Acceptor { promises: Promises::above(clock_floor.0), ..Acceptor::default() }
     }
-
-    fn of_slot(&self, slot: Slot) -> impl Iterator<Item = (&(Slot, Bytes), &Accepted)> {
-        self.accepted.range((slot, Bytes::new())..).take_while(move |((of, _), _)| *of == slot)
-    }
 }
 
 impl Replica {
     /// The number of accepted proposals whose decision is not in the records yet.
     pub(crate) fn proposals(&self) -> usize {
-        self.acceptor.accepted.values().filter(|accepted| !accepted.known).count()
+        self.acceptor.proposals.iter().filter(|(_, accepted)| !accepted.known).count()
     }
 }
 
@@ -99,9 +69,14 @@ impl Context<'_> {
             && !acceptor.barred.contains(&slot)
     }
 
+    /// The highest number that may have been promised for a key, and to whom if that is known.
+    pub(super) fn promised_to(&self, key: &[u8]) -> (u64, Option<MemberNumber>) {
+        self.replica.acceptor.promises.of(recent::hash(&self.layout.spec().digest_key, key))
+    }
+
     /// Whether this server still holds its own promise for this proposal number: it has given no higher promise since.
-    pub(crate) fn holds_promise(&self, key: &Bytes, number: u64) -> bool {
-        let (promised, to) = self.replica.acceptor.promises.of(key);
+    pub(crate) fn holds_promise(&self, key: &[u8], number: u64) -> bool {
+        let (promised, to) = self.promised_to(key);
         to == Some(self.config.me) && promised / PROPOSALS_PER_PROMISE == number / PROPOSALS_PER_PROMISE
     }
 
@@ -114,9 +89,25 @@ impl Context<'_> {
         number: u64,
         watermarks: Watermarks,
     ) {
+        match self.give_promise(requester.from, slot, &key, number, watermarks) {
+            Err(vote) => self.vote((requester, slot, number), Lsn(0), vote),
+            // A record that is read after the promise reflects every proposal that this owner accepted before.
+            Ok(()) => self.look_up(slot, key, Task::Promise(requester, number)),
+        }
+    }
+
+    /// Promises to accept no proposal with a lower number, or returns the vote that refuses the promise. Sends nothing.
+    pub(crate) fn give_promise(
+        &mut self,
+        to: MemberNumber,
+        slot: Slot,
+        key: &[u8],
+        number: u64,
+        watermarks: Watermarks,
+    ) -> Result<(), Vote> {
         if !self.may_vote(slot) || !self.clock.covers(Hlc(number)) {
             self.clock.need(Hlc(number), self.now);
-            return self.vote((requester, slot, number), Lsn(0), Vote::Refused);
+            return Err(Vote::Refused);
         }
         // Rule R5: raise the watermarks first, then read.
         self.raise_watermarks(slot, watermarks);
@@ -125,11 +116,8 @@ impl Context<'_> {
             promises.forget_older();
             promises.forget_older();
         }
-        match promises.give(&key, number, requester.from, most) {
-            Err(highest) => self.vote((requester, slot, number), Lsn(0), Vote::Preempted { number: highest }),
-            // A record that is read after the promise reflects every proposal that this owner accepted before.
-            Ok(()) => self.look_up(slot, key, Task::Promise(requester, number)),
-        }
+        let hash = recent::hash(&self.layout.spec().digest_key, key);
+        promises.give(hash, number, to, most).map_err(|number| Vote::Preempted { number })
     }
 
     /// The record for a prepare has been read: answers with the promise, unless a higher ballot has preempted it.
@@ -141,7 +129,7 @@ impl Context<'_> {
         number: u64,
         current: Current,
     ) {
-        let (highest, _) = self.replica.acceptor.promises.of(key);
+        let (highest, _) = self.promised_to(key);
         let decided = current.record.seen.top(Actor::decider(self.layout.epoch()));
         if highest > number || decided >= number {
             return self.vote(
@@ -150,14 +138,12 @@ impl Context<'_> {
                 Vote::Preempted { number: highest.max(decided) },
             );
         }
-        if !self.has_no_proposals() {
-            // The record may have learned the decision while the stored proposal was not read yet.
-            self.settle_vote(slot, key, &current.record);
-        }
-        let accepted = self.replica.acceptor.accepted.get_mut(&(slot, key.clone()));
+        // The record may have learned the decision while the stored proposal was not read yet.
+        self.settle_vote(slot, key, &current.record);
+        let accepted = self.replica.acceptor.proposals.get_mut(slot, key);
         let lsn = accepted.as_ref().map_or(current.lsn, |accepted| accepted.lsn.max(current.lsn));
         let accepted = accepted.map(|accepted| {
-            accepted.replaced = None;
+            accepted.previous = None;
             Arc::clone(&accepted.write)
         });
         if let Some(write) = &accepted {
@@ -186,9 +172,9 @@ impl Context<'_> {
     /// The vote on a proposal, and the log position that the vote relies on.
     fn judge(&mut self, from: MemberNumber, slot: Slot, proposal: Proposal, current: Current) -> (Lsn, Vote) {
         let write = &proposal.write;
-        let (at, number) = ((slot, write.key.clone()), write.dot.counter);
-        let (promised, _) = self.replica.acceptor.promises.of(&write.key);
-        let before = self.replica.acceptor.accepted.get(&at).map(|it| (it.write.dot, it.lsn));
+        let number = write.dot.counter;
+        let (promised, _) = self.promised_to(&write.key);
+        let before = self.replica.acceptor.proposals.get(slot, &write.key).map(|it| (it.write.dot, it.lsn));
         let known = before.map_or(0, |(dot, _)| if dot.actor == write.dot.actor { dot.counter } else { 0 });
         let decided = current.record.seen.top(write.dot.actor);
         if let Some((_, lsn)) = before.filter(|(dot, _)| *dot == write.dot) {
@@ -209,45 +195,90 @@ impl Context<'_> {
             let record = StampedRecord { stamp: self.stamp(slot), record: current.encoded };
             return (Lsn(0), Vote::Uncovered(record));
         }
+        if !self.has_space_for(write, is_own, proposal.repeats, before.is_some()) {
+            return (Lsn(0), Vote::Refused);
+        }
+        let previous = self.replica.acceptor.proposals.remove(slot, &write.key);
+        let name = previous.as_ref().map_or_else(|| self.name_of_proposal(slot, &write.key), |it| it.name);
+        let lsn = self.store_proposal(slot, &name, (write, None), i8::from(previous.is_none()));
+        self.observe(&write.key, write.cmark.filter(|_| !is_own), &write.ctx, Fate::Proposed);
+        let unsettled = previous.as_ref().is_some_and(|it| it.unsettled);
+        let adopts = write.ctx.last_decided() > current.record.last_decided();
+        let over = self.replaced_by(slot, &current.record, write);
+        let previous =
+            is_own.then(|| previous.map(|it| Box::new(Accepted { previous: None, over: None, ..it })));
+        let new = Accepted::new(proposal.write, name, lsn, self.now.mono_ms);
+        self.replica.acceptor.proposals.insert(slot, Accepted { unsettled, adopts, previous, over, ..new });
+        (lsn, Vote::Accepted)
+    }
+
+    /// The fast path of a vote: accepts a proposal that replaces the whole record, which `replaced` describes as it is now. Returns the log
+    /// position that the vote relies on. `None`: nothing has changed. `encoded`: the encoded write, if the caller has it.
+    pub(crate) fn accept_over(
+        &mut self,
+        from: MemberNumber,
+        slot: Slot,
+        write: &Arc<Write>,
+        watermark: Hlc,
+        replaced: Replaced,
+        encoded: Option<&[u8]>,
+    ) -> Option<Lsn> {
+        let (key, is_own) = (&write.key, from == self.config.me);
+        let broken =
+            write.dot.counter / PROPOSALS_PER_PROMISE < self.promised_to(key).0 / PROPOSALS_PER_PROMISE;
+        let may_accept = (!broken || self.config.bug.is(Bug::PromiseNotKept))
+            && !self.holds_proposal(slot, key)
+            && self.may_vote(slot)
+            && self.is_above_watermarks(slot, write, watermark, write.ctx.is_empty())
+            && self.has_space_for(write, is_own, false, false);
+        if !may_accept {
+            return None;
+        }
+        let name = self.name_of_proposal(slot, key);
+        let lsn = self.store_proposal(slot, &name, (write, encoded), 1);
+        self.observe(key, write.cmark.filter(|_| !is_own), &write.ctx, Fate::Proposed);
+        let (previous, over) = (is_own.then_some(None), Some(replaced));
+        let new = Accepted::new(Arc::clone(write), name, lsn, self.now.mono_ms);
+        let accepted = Accepted { unsettled: false, adopts: false, previous, over, ..new };
+        self.replica.acceptor.proposals.insert(slot, accepted);
+        Some(lsn)
+    }
+
+    /// Whether the table and the disk have space for a proposal. `is_listed`: its key has an entry in the table.
+    fn has_space_for(&mut self, write: &Write, is_own: bool, repeats: bool, is_listed: bool) -> bool {
         // The limit on operations bounds this server's own proposals. A proposal that repeats a value may free an entry in another owner's
         // table, so it has a higher limit.
         let capacity = self.config.capacity;
-        let most = capacity.proposals
-            + if proposal.repeats { capacity.proposals + 4 * capacity.operations } else { 0 };
+        let most =
+            capacity.proposals + if repeats { capacity.proposals + 4 * capacity.operations } else { 0 };
         // GC waits until an open proposal is decided again.
         let usage = match SpaceUse::of_write(write.has_value()) {
-            SpaceUse::Data if proposal.repeats => SpaceUse::CatchUp,
+            SpaceUse::Data if repeats => SpaceUse::CatchUp,
             usage => usage,
         };
         let usage = usage.for_key(&write.key);
-        let has_space = match is_own {
+        match is_own {
             true => self.admits_for(usage).is_ok(),
-            false => {
-                (before.is_some() || self.replica.acceptor.accepted.len() < most) && self.admits_begun(usage)
-            }
-        };
-        if !has_space {
-            return (Lsn(0), Vote::Refused);
+            false => (is_listed || self.replica.acceptor.proposals.len() < most) && self.admits_begun(usage),
         }
-        let lsn = self.store_proposal(slot, &write.key, Some(write), i8::from(before.is_none()));
-        let replaced =
-            self.replica.acceptor.accepted.remove(&at).map(|it| Box::new(Accepted { replaced: None, ..it }));
-        self.observe(&write.key, write.cmark.filter(|_| !is_own), &write.ctx, Fate::Proposed);
-        let (unsettled, now_ms) = (replaced.as_ref().is_some_and(|it| it.unsettled), self.now.mono_ms);
-        let adopts = write.ctx.last_decided() > current.record.last_decided();
-        let (write, replaced) = (proposal.write, is_own.then_some(replaced));
-        let accepted = Accepted { unsettled, adopts, replaced, ..Accepted::new(write, lsn, now_ms) };
-        self.replica.acceptor.accepted.insert(at, accepted);
-        (lsn, Vote::Accepted)
+    }
+
+    /// Whether the watermarks of the slot allow a proposal that was computed under the GC watermark `watermark` (rule R31).
+    fn is_above_watermarks(&self, slot: Slot, write: &Write, watermark: Hlc, lacks_record: bool) -> bool {
+        let meta = self.stored_meta(slot);
+        // A proposal computed under an older GC watermark may contain deleted data. Without a record, that cannot be checked.
+        let collected = lacks_record && watermark < meta.watermark;
+        !collected && write.time > meta.fence.max(meta.watermark)
     }
 
     /// Whether a proposal knows enough of this server's record (rules R31 and R37).
     fn is_covered(&self, slot: Slot, proposal: &Proposal, is_own: bool, record: &Record) -> bool {
-        let (write, meta) = (&proposal.write, self.slot_meta(slot));
-        // A proposal computed under an older GC watermark may contain deleted data. Without a record, that cannot be checked.
-        let collected = record.is_empty() && proposal.watermark < meta.watermark;
-        if collected || write.time <= meta.fence.max(meta.watermark) {
+        let write = &proposal.write;
+        if !self.is_above_watermarks(slot, write, proposal.watermark, record.is_empty()) {
             return false;
+        }
+        if record.seen.is_subset(&write.ctx) {
+            return true;
         }
         let knows = write.delta().seen;
         // The proposer may have counted a plain delete of its own, so its proposal must cover its whole record.
@@ -267,34 +298,47 @@ impl Context<'_> {
     /// Withdraws a proposal of this server that no other owner has received or accepted. Returns the log position of the removal. `None`:
     /// another proposer may know the proposal.
     pub(crate) fn withdraw_proposal(&mut self, slot: Slot, write: &Write) -> Option<Lsn> {
-        let at = (slot, write.key.clone());
+        let proposals = &mut self.replica.acceptor.proposals;
         let accepted =
-            self.replica.acceptor.accepted.get_mut(&at).filter(|accepted| accepted.write.dot == write.dot)?;
-        let Some(replaced) = accepted.replaced.take()? else {
-            self.replica.acceptor.accepted.remove(&at);
-            return Some(self.store_proposal(slot, &write.key, None, -1));
-        };
+            proposals.get_mut(slot, &write.key).filter(|accepted| accepted.write.dot == write.dot)?;
+        let Some(previous) = accepted.previous.take()? else { return self.drop_proposal(slot, &write.key) };
         let unsettled = accepted.unsettled;
-        let lsn = self.store_proposal(slot, &write.key, Some(&replaced.write), 0);
-        self.replica.acceptor.accepted.insert(at, Accepted { lsn, unsettled, ..*replaced });
+        let lsn = self.store_proposal(slot, &previous.name, (&previous.write, None), 0);
+        self.replica.acceptor.proposals.insert(slot, Accepted { lsn, unsettled, ..*previous });
         Some(lsn)
     }
 
     /// The accepted proposal for a key, unless its decision is in the record.
     pub(crate) fn open_proposal(&self, key: &Bytes) -> Option<&Write> {
-        let accepted = Some(&self.replica.acceptor.accepted).filter(|accepted| !accepted.is_empty())?;
-        accepted.get(&(Slot::of(key), key.clone())).filter(|it| !it.known).map(|it| &*it.write)
+        let proposals = Some(&self.replica.acceptor.proposals).filter(|proposals| proposals.len() > 0)?;
+        proposals.get(Slot::of(key), key).filter(|it| !it.known).map(|it| &*it.write)
+    }
+
+    /// The keys of a slot whose decision may be missing from the records. `None`: the stored proposals of the slot were not read yet.
+    pub(crate) fn undecided_keys(&self, slot: Slot) -> Option<impl Iterator<Item = &Bytes>> {
+        let acceptor = &self.replica.acceptor;
+        let is_read = match &acceptor.unread {
+            Some(unread) => !unread.contains(&slot),
+            None => self.live(slot.hints()) == 0,
+        };
+        is_read
+            .then(|| acceptor.proposals.of_slot(slot).iter().filter(|it| !it.known).map(|it| &it.write.key))
+    }
+
+    /// Whether this server has accepted a proposal for a key, and keeps it. Then the record must change only through [`Context::keep`].
+    #[inline]
+    pub(crate) fn holds_proposal(&self, slot: Slot, key: &[u8]) -> bool {
+        self.replica.acceptor.proposals.get(slot, key).is_some()
     }
 
     /// Whether a proposal for a key may be stored here.
     pub(crate) fn may_hold_proposal(&self, slot: Slot, key: &Bytes) -> bool {
-        let acceptor = &self.replica.acceptor;
-        acceptor.unread.as_ref().is_none_or(|unread| unread.contains(&slot))
-            || acceptor.accepted.contains_key(&(slot, key.clone()))
+        self.replica.acceptor.unread.as_ref().is_none_or(|unread| unread.contains(&slot))
+            || self.holds_proposal(slot, key)
     }
 
     /// Gives a vote to the server that has asked for it, once answers may rely on `lsn`.
-    fn vote(&mut self, (requester, slot, number): (Requester, Slot, u64), lsn: Lsn, vote: Vote) {
+    pub(crate) fn vote(&mut self, (requester, slot, number): (Requester, Slot, u64), lsn: Lsn, vote: Vote) {
         match lsn <= self.answerable() {
             true => self.cast(requester, slot, number, vote),
             false => self.wait(lsn, Waiter::Vote(requester, slot, number, vote)),
@@ -315,30 +359,62 @@ impl Context<'_> {
         }
     }
 
-    /// Stores an accepted proposal, or with `None` removes the stored one.
-    fn store_proposal(&mut self, slot: Slot, key: &[u8], write: Option<&Write>, live: i8) -> Lsn {
-        let name = self.name_of_proposal(slot, key);
-        let Some(write) = write else {
-            return self.store.apply(slot.hints(), &[Mutation::Forget { key: &name, live, sums: &[] }]);
-        };
-        let mut record = Vec::with_capacity(key.len() + write.value_bytes() + 64);
+    /// Stores an accepted proposal, from its encoded form if there is one.
+    fn store_proposal(
+        &mut self,
+        slot: Slot,
+        name: &StoredName,
+        (write, encoded): (&Write, Option<&[u8]>),
+        live: i8,
+    ) -> Lsn {
+        let mut record = core::mem::take(&mut self.replica.scratch);
+        record.clear();
         record.push(FORMAT);
-        write.encode(&mut record);
-        self.store.apply(slot.hints(), &[Mutation::Put { key: &name, record: &record, live, sums: &[] }])
+        match encoded {
+            Some(encoded) => record.extend_from_slice(encoded),
+            None => write.encode(&mut record),
+        }
+        let lsn =
+            self.store.apply(slot.hints(), &[Mutation::Put { key: name, record: &record, live, sums: &[] }]);
+        self.replica.scratch = record;
+        lsn
+    }
+
+    /// Removes the proposal of a key from memory and storage, if there is one. Returns the log position of the removal.
+    pub(super) fn drop_proposal(&mut self, slot: Slot, key: &[u8]) -> Option<Lsn> {
+        let name = self.replica.acceptor.proposals.remove(slot, key)?.name;
+        Some(self.store.apply(slot.hints(), &[Mutation::Forget { key: &name, live: -1, sums: &[] }]))
     }
 
     /// The storage key of a proposal. It hashes to another slot, so it cannot collide with the key of a hint.
-    fn name_of_proposal(&self, slot: Slot, key: &[u8]) -> Vec<u8> {
-        let digest = self.layout.spec().digest_key.name(key).to_le_bytes();
-        let name = |tag: u8| core::iter::once(tag).chain(digest).collect::<Vec<u8>>();
-        (0..=u8::MAX).map(name).find(|name| Slot::of(name) != slot).unwrap_or_default()
+    fn name_of_proposal(&self, slot: Slot, key: &[u8]) -> StoredName {
+        let mut name: StoredName = Default::default();
+        name[1..].copy_from_slice(&self.layout.spec().digest_key.name(key).to_le_bytes());
+        while Slot::of(&name) == slot && name[0] < u8::MAX {
+            name[0] += 1;
+        }
+        name
     }
 
-    /// A record has changed. An accepted proposal is removed once the record includes it or a later decision. If the record knows the
-    /// proposal only from another write's context, it lacks the proposal's retry tokens, so the proposal stays.
-    pub(super) fn settle_vote(&mut self, slot: Slot, key: &[u8], record: &Record) {
-        let at = (slot, Bytes::copy_from_slice(key));
-        let Some(accepted) = self.replica.acceptor.accepted.get_mut(&at) else { return };
+    /// The record of a key has changed, so its proposal must be joined with it.
+    #[inline]
+    pub(super) fn record_changed(&mut self, slot: Slot, key: &[u8], record: &Record) {
+        let Some(accepted) = self.replica.acceptor.proposals.get_mut(slot, key) else { return };
+        if !self.config.bug.is(Bug::CommitOverChangedRecord) {
+            accepted.over = None;
+        }
+        self.settle_vote(slot, key, record);
+    }
+
+    /// Any record of a slot may have been dropped or damaged.
+    pub(super) fn records_lost(&mut self, slot: Slot) {
+        self.replica.acceptor.proposals.of_slot_mut(slot).iter_mut().for_each(|it| it.over = None);
+    }
+
+    /// An accepted proposal is removed once the record includes it or a later decision. If the record knows the proposal only from another
+    /// write's context, it lacks the proposal's retry tokens, so the proposal stays.
+    fn settle_vote(&mut self, slot: Slot, key: &[u8], record: &Record) {
+        let Some(accepted) = self.replica.acceptor.proposals.get_mut(slot, key) else { return };
         let epoch = Actor::decider(self.layout.epoch());
         accepted.unsettled &= record.seen.top(epoch) == 0;
         let (dot, last) = (accepted.write.dot, record.last_decided());
@@ -350,10 +426,18 @@ impl Context<'_> {
             return;
         }
         if later || has_tokens {
-            self.replica.acceptor.accepted.remove(&at);
-            self.store_proposal(slot, key, None, -1);
+            self.drop_proposal(slot, key);
         }
-        self.decision_known(&at);
+        self.resume_reads(slot, key);
+    }
+
+    /// The decision has reached the key's record: resumes the reads that wait for it.
+    #[inline]
+    pub(super) fn resume_reads(&mut self, slot: Slot, key: &[u8]) {
+        if self.replica.awaits_decisions() {
+            let key = self.replica.copies.of(key);
+            self.decision_known(&(slot, key));
+        }
     }
 
     /// Whether a read-modify-write of this key may have been acknowledged although this server's record lacks it (rule R36). A proposer
@@ -364,49 +448,28 @@ impl Context<'_> {
         let acceptor = &self.replica.acceptor;
         let recent = |since_ms: u64| strict || self.now.mono_ms < since_ms + SETTLE_MS;
         let Some(unread) = &acceptor.unread else { return self.live(slot.hints()) > 0 };
-        if unread.is_empty() && acceptor.accepted.is_empty() {
-            return false;
-        }
-        // Few slots have proposals, so the key is rarely copied.
-        let first = acceptor.accepted.range((slot, Bytes::new())..).next();
-        let key = &if first.is_some_and(|((of, _), _)| *of == slot) {
-            Bytes::copy_from_slice(key)
-        } else {
-            Bytes::new()
-        };
-        let accepted = acceptor.accepted.get(&(slot, key.clone()));
-        let is_open = accepted.is_some_and(|it| {
+        let is_open = acceptor.proposals.get(slot, key).is_some_and(|it| {
             let is_unanswered = !it.adopts && self.holds_promise(key, it.write.dot.counter);
             !it.known && recent(it.accepted_ms) && !is_unanswered
         });
-        is_open || unread.contains(&slot) && recent(acceptor.began_ms)
+        is_open || !unread.is_empty() && unread.contains(&slot) && recent(acceptor.began_ms)
     }
 
     /// The time that a plain write must exceed, if it loses to a proposal that this server has accepted.
     pub(super) fn proposal_above(&self, slot: Slot, write: &Write) -> Option<Hlc> {
-        if self.has_no_proposals() {
-            return None;
-        }
-        let accepted = self.replica.acceptor.accepted.get(&(slot, write.key.clone()))?;
-        let rank = accepted.write.rank();
+        let rank = self.replica.acceptor.proposals.get(slot, &write.key)?.write.rank();
         (rank > write.rank()).then_some(rank.0)
-    }
-
-    /// Whether this shard has no accepted proposals.
-    pub(crate) fn has_no_proposals(&self) -> bool {
-        self.replica.acceptor.accepted.is_empty()
     }
 
     /// The time of the oldest accepted proposal in a slot. A GC round must stay below that time.
     pub(crate) fn oldest_proposal(&self, slot: Slot) -> Option<Hlc> {
-        self.replica.acceptor.of_slot(slot).map(|(_, accepted)| accepted.write.time).min()
+        self.replica.acceptor.proposals.of_slot(slot).iter().map(|accepted| accepted.write.time).min()
     }
 
     /// Whether a key of the slot may have been decided under an earlier layout without being in this server's record. Until that is
     /// settled, no new owner can rely on this server's copy.
     pub(crate) fn has_unsettled(&self, slot: Slot) -> bool {
-        !self.has_no_proposals()
-            && self.replica.acceptor.of_slot(slot).any(|(_, accepted)| accepted.unsettled)
+        self.replica.acceptor.proposals.of_slot(slot).iter().any(|accepted| accepted.unsettled)
     }
 
     /// Notes the slots that may have stored proposals from before this process started.
@@ -424,9 +487,11 @@ impl Context<'_> {
                 self.replica.acceptor.barred.insert(slot);
                 continue;
             };
-            let at = (slot, write.key.clone());
-            let accepted = Accepted::new(write, Lsn(0), self.now.mono_ms);
-            self.replica.acceptor.accepted.entry(at).or_insert(accepted);
+            if !self.holds_proposal(slot, &write.key) {
+                let name = self.name_of_proposal(slot, &write.key);
+                let accepted = Accepted::new(write, name, Lsn(0), self.now.mono_ms);
+                self.replica.acceptor.proposals.insert(slot, accepted);
+            }
         }
         if page.result.is_err() {
             self.replica.acceptor.barred.insert(slot);
@@ -443,31 +508,29 @@ impl Context<'_> {
     /// A new layout has taken effect: drops the accepted proposals of slots that this server no longer keeps.
     pub(crate) fn drop_lost_proposals(&mut self) {
         self.replica.acceptor.barred.clear();
-        let lost = self.replica.acceptor.accepted.keys().filter(|(slot, _)| !self.holds(*slot));
-        for (slot, key) in lost.cloned().collect::<Vec<_>>() {
-            self.store_proposal(slot, &key, None, -1);
-            self.replica.acceptor.accepted.remove(&(slot, key));
+        let lost = self.replica.acceptor.proposals.iter().filter(|(slot, _)| !self.holds(*slot));
+        for (slot, key) in lost.map(|(slot, it)| (slot, it.write.key.clone())).collect::<Vec<_>>() {
+            self.drop_proposal(slot, &key);
         }
-        self.replica.acceptor.accepted.values_mut().for_each(|accepted| accepted.unsettled = true);
+        self.replica.acceptor.proposals.iter_mut().for_each(|(_, accepted)| accepted.unsettled = true);
     }
 
     /// Time passed: starts the recovery of proposals whose proposer seems to be gone.
     pub(crate) fn votes_tick(&mut self) {
-        if self.has_no_proposals() {
-            return;
-        }
         let now_ms = self.now.mono_ms;
         let mut due = Vec::new();
-        for (at, accepted) in &mut self.replica.acceptor.accepted {
+        let proposals = self.replica.acceptor.proposals.iter_mut();
+        for (slot, accepted) in proposals.filter(|(_, it)| it.since_ms + SETTLE_AWAITED_MS <= now_ms) {
             // The owners try one after another, so that they do not compete.
-            let owners = self.layout.owners(at.0);
+            let (owners, at) = (self.layout.owners(slot), (slot, accepted.write.key.clone()));
             let turn = owners.iter().position(|owner| *owner == self.config.me).unwrap_or(owners.len());
-            let patience_ms = if self.replica.awaited.has(at) { SETTLE_AWAITED_MS } else { SETTLE_MS };
+            let patience_ms = if self.replica.awaited.has(&at) { SETTLE_AWAITED_MS } else { SETTLE_MS };
             if accepted.since_ms + patience_ms * (turn as u64 + 1) <= now_ms {
                 accepted.since_ms = now_ms;
-                due.push(at.clone());
+                due.push(at);
             }
         }
+        due.sort_unstable();
         due.into_iter().for_each(|(slot, key)| self.queue_step(Step::Recover(slot, key)));
     }
 }

@@ -59,17 +59,22 @@ impl Context<'_> {
                 SlowReason::Proposal.unless(!self.awaits_decision(slot, key, false))?;
             }
             RecordUse::Write(time) => {
-                SlowReason::Proposal.unless(self.has_no_proposals())?;
+                SlowReason::Proposal.unless(!self.holds_proposal(slot, key))?;
                 SlowReason::Backpressure.unless(self.admits().is_ok())?;
                 let meta = self.stored_meta(slot);
                 SlowReason::Record.unless(time > meta.fence.max(meta.watermark))?;
             }
         }
         // Queued steps and parked tasks came first, and may change the record.
-        let parked = &self.replica.parked.keys;
-        let is_parked = !parked.is_empty() && parked.contains_key(&(slot, self.replica.copies.of(key)));
-        SlowReason::Queued.unless(self.steps.is_empty() && !is_parked)?;
+        SlowReason::Queued.unless(self.steps.is_empty() && !self.is_parked(slot, key))?;
         self.store.get_from_memory(slot, key).ok_or(SlowReason::NotInMemory)
+    }
+
+    /// Whether tasks wait for the disk to return the record of a key.
+    #[inline(always)]
+    pub(super) fn is_parked(&mut self, slot: Slot, key: &[u8]) -> bool {
+        let parked = &self.replica.parked.keys;
+        !parked.is_empty() && parked.contains_key(&(slot, self.replica.copies.of(key)))
     }
 
     /// Counts a request of another server that takes the slow path.

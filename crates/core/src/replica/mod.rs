@@ -11,7 +11,9 @@
 //! | `slot_meta` | slot metadata, and which slots are not complete |
 //! | `join` | writes and records of other servers, under the rules R4 and R5 |
 //! | `fast`, `slow_reason` | the fast path, its guard, and why requests leave it |
-//! | `acceptor`, `promises` | the Paxos acceptor: promises, and accepted proposals that are not in the records yet |
+//! | `acceptor`, `promises`, `proposals` | the Paxos acceptor: promises, and accepted proposals that are not in the records yet |
+//! | `decision` | how a decided write enters the record |
+//! | `observed`, `recent` | what has become of recent plain writes; the hash table for those and for promises |
 //! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
@@ -23,12 +25,15 @@
 mod context;
 mod quorum;
 
+mod decision;
 mod fast;
 mod join;
 mod observed;
 mod places;
 mod promises;
+mod proposals;
 mod reader;
+mod recent;
 mod record;
 mod slot_meta;
 mod slow_reason;
@@ -40,6 +45,7 @@ mod waiting;
 pub(crate) use context::{Context, Load, ShardEnv};
 
 pub(crate) use acceptor::PROPOSALS_PER_PROMISE;
+pub(crate) use decision::Replaced;
 pub(crate) use fast::{RecordUse, Replacement};
 pub(crate) use observed::Fate;
 pub(crate) use reader::{Cursor, Progress};

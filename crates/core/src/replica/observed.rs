@@ -5,14 +5,17 @@
 //!
 //! The table is in memory and drops its oldest entries. An entry is needed only while its write is in flight.
 
-use super::Context;
+use super::{
+    Context,
+    recent::{self, Recent},
+};
 use crate::{
     hlc::Hlc,
     ids::Dot,
     limits::{MAX_TIMEOUT_MS, OBSERVED_WRITES},
     version::{DotSet, Mark, Write},
 };
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::boxed::Box;
 
 /// What has become of a plain write. A higher fate replaces a lower one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -27,52 +30,53 @@ pub(crate) enum Fate {
     Decided,
 }
 
-/// The hash of a key, and the time and dot of a plain write. A decided write carries the dot of the write before it. After further
+/// The hash of a key with the time of a plain write, and the write's dot. A decided write carries the dot of the write before it. After further
 /// decisions only the time is left, and writes of two servers may have the same time.
-type Name = (u64, Hlc, Option<Dot>);
+type Name = (u64, Option<Dot>);
 
 #[derive(Debug)]
 struct Observation {
+    dot: Option<Dot>,
     fate: Fate,
     /// For a name without a dot: the context of the first write noted under the name. It includes the plain write's dot.
-    seen: Option<DotSet>,
+    seen: Option<Box<DotSet>>,
 }
 
 /// The fates of recent plain writes.
 #[derive(Debug, Default)]
 pub(super) struct Observed {
-    fates: BTreeMap<Name, Observation>,
-    order: VecDeque<Name>,
+    fates: Recent<Observation>,
 }
 
 impl Observed {
-    fn note(&mut self, name: Name, fate: Fate, seen: Option<&DotSet>) {
-        let order = &mut self.order;
-        let known = self.fates.entry(name).or_insert_with(|| {
-            order.push_back(name);
-            Observation { fate, seen: None }
-        });
-        known.fate = fate.max(known.fate);
-        if known.seen.is_none() && name.2.is_none() {
-            known.seen = seen.cloned();
+    fn get(&self, (hash, dot): Name) -> Option<&Observation> {
+        self.fates.find(hash, |it| it.dot == dot)
+    }
+
+    fn note(&mut self, (hash, dot): Name, fate: Fate, seen: Option<&DotSet>) {
+        let seen = || seen.filter(|_| dot.is_none()).cloned().map(Box::new);
+        if let Some(known) = self.fates.find_mut(hash, |it| it.dot == dot) {
+            known.fate = fate.max(known.fate);
+            known.seen = known.seen.take().or_else(seen);
+            return;
         }
-        if self.order.len() > OBSERVED_WRITES
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.fates.remove(&oldest);
+        if self.fates.newer_len() >= OBSERVED_WRITES {
+            self.fates.forget_older();
         }
+        self.fates.push(hash, Observation { dot, fate, seen: seen() });
     }
 
     /// Whether read-modify-writes of another plain write with the same time were decided.
     fn has_rival(&self, hash: u64, write: &Write) -> bool {
-        let names = self.fates.range((hash, write.time, None)..);
-        let mut names = names.take_while(|((of, time, _), _)| (*of, *time) == (hash, write.time));
-        names.any(|((.., dot), entry)| entry.fate == Fate::Decided && dot.is_some_and(|dot| dot != write.dot))
+        let is_rival =
+            |it: &Observation| it.fate == Fate::Decided && it.dot.is_some_and(|dot| dot != write.dot);
+        self.fates.find(hash, is_rival).is_some()
     }
 }
 
 impl Context<'_> {
     /// Notes the fate of the plain write behind a mark. `seen`: the dots that the write or record with the mark knows.
+    #[inline]
     pub(crate) fn observe(&mut self, key: &[u8], mark: Mark, seen: &DotSet, fate: Fate) {
         if let Some(mark) = mark.filter(|(time, _)| time.wall_ms() + MAX_TIMEOUT_MS > self.now.wall_ms) {
             let name = self.name_of(key, mark);
@@ -82,21 +86,18 @@ impl Context<'_> {
 
     /// Notes that a plain write is beaten here.
     pub(crate) fn observe_beaten(&mut self, write: &Write) {
-        let hash = self.hash_of(&write.key);
+        let hash = self.hash_of(&write.key, write.time);
         for dot in [Some(write.dot), None] {
-            self.replica.observed.note((hash, write.time, dot), Fate::Beaten, None);
+            self.replica.observed.note((hash, dot), Fate::Beaten, None);
         }
     }
 
     /// The fate of a plain write. A proposal of this server counts only while it is stored.
     pub(crate) fn fate_of(&self, write: &Write) -> Option<Fate> {
-        let (hash, observed) = (self.hash_of(&write.key), &self.replica.observed);
+        let (hash, observed) = (self.hash_of(&write.key, write.time), &self.replica.observed);
         let may_descend = |seen: &DotSet| seen.contains(write.dot) && !observed.has_rival(hash, write);
-        let by_dot = observed.fates.get(&(hash, write.time, Some(write.dot)));
-        let by_time = observed
-            .fates
-            .get(&(hash, write.time, None))
-            .filter(|it| it.seen.as_ref().is_none_or(may_descend));
+        let by_dot = observed.get((hash, Some(write.dot)));
+        let by_time = observed.get((hash, None)).filter(|it| it.seen.as_deref().is_none_or(may_descend));
         let is_proposed = self.open_proposal(&write.key).is_some_and(|proposal| {
             proposal.cmark.is_some_and(|(time, dot)| {
                 dot == write.dot || dot.actor.decides() && time == write.time && may_descend(&proposal.ctx)
@@ -107,17 +108,16 @@ impl Context<'_> {
 
     /// Whether a proposal was computed from a plain write whose coordinator may write it a second time.
     pub(super) fn builds_on_beaten(&self, proposal: &Write) -> bool {
-        let entry = proposal
-            .cmark
-            .and_then(|mark| self.replica.observed.fates.get(&self.name_of(&proposal.key, mark)));
+        let entry =
+            proposal.cmark.and_then(|mark| self.replica.observed.get(self.name_of(&proposal.key, mark)));
         entry.is_some_and(|entry| entry.fate == Fate::Beaten)
     }
 
     fn name_of(&self, key: &[u8], (time, dot): (Hlc, Dot)) -> Name {
-        (self.hash_of(key), time, Some(dot).filter(|dot| !dot.actor.decides()))
+        (self.hash_of(key, time), Some(dot).filter(|dot| !dot.actor.decides()))
     }
 
-    fn hash_of(&self, key: &[u8]) -> u64 {
-        self.layout.spec().digest_key.name(key) as u64
+    fn hash_of(&self, key: &[u8], time: Hlc) -> u64 {
+        recent::mix(recent::hash(&self.layout.spec().digest_key, key), time.0)
     }
 }

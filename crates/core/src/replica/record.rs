@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 /// After a delete, the memory for encoding records is kept only up to this size, in bytes.
-const SCRATCH_BYTES: usize = 256;
+pub(super) const SCRATCH_BYTES: usize = 256;
 
 /// A record with the log position of its last write.
 pub(crate) struct Current {
@@ -112,8 +112,8 @@ impl Context<'_> {
             }
             _ => Err(NotKept::TooLarge),
         };
-        if lsn.is_ok() && !self.has_no_proposals() {
-            self.settle_vote(slot, key, new);
+        if lsn.is_ok() {
+            self.record_changed(slot, key, new);
         }
         // The buffer is reused for the next record. After a delete a large buffer is freed, because it may still contain the deleted value.
         if !new.versions.is_empty() || encoded.capacity() <= SCRATCH_BYTES {

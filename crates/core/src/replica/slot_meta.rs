@@ -79,10 +79,11 @@ impl Context<'_> {
         let mut encoded = Vec::new();
         meta.encode(&mut encoded);
         let meta = Mutation::SlotMeta(&encoded);
-        match drop {
-            true => self.store.apply(slot, &[Mutation::DropSlot, meta]),
-            false => self.store.apply(slot, &[meta]),
+        if !drop {
+            return self.store.apply(slot, &[meta]);
         }
+        self.records_lost(slot);
+        self.store.apply(slot, &[Mutation::DropSlot, meta])
     }
 
     /// Raises the watermarks here to those of another owner in the same epoch (R5).
@@ -139,6 +140,7 @@ impl Context<'_> {
 
     /// Sets what is known of a slot that is not complete; `None`: the slot is complete.
     pub(crate) fn set_partial(&mut self, slot: Slot, partial: Option<Partial>) {
+        self.records_lost(slot);
         match partial {
             Some(partial) => self.replica.partials.slots.insert(slot, partial),
             None => self.replica.partials.slots.remove(&slot),

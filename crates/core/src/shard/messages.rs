@@ -6,7 +6,7 @@ use crate::{
     coordinator::{Again, Origin, count_live},
     counts::DatabaseCounts,
     hlc::{Hlc, Now},
-    ids::MemberNumber,
+    ids::{Actor, Dot, MemberNumber},
     key::Database,
     message::{Body, BodyRef, Exchange, Message, MessageRef, OpId, ReadVerdict, Vote, WriteVerdict},
     outbox::{Action, Outbox},
@@ -102,6 +102,10 @@ impl Machines {
             BodyRef::Taken { durable } => {
                 let verdict = WriteVerdict::Taken { durable, beaten_by: None };
                 self.coordinator.write_answered(op, from, verdict, cx);
+            }
+            BodyRef::Decided { key, digest } => {
+                let dot = Dot { actor: Actor::decider(message.epoch), counter: op.0 };
+                return cx.try_fast_decided(slot, key, dot, digest);
             }
             BodyRef::Same(stamp) => self.coordinator.read_answered(op, from, ReadVerdict::Same { stamp }, cx),
         }
@@ -293,6 +297,11 @@ impl Machines {
             Body::RepairAck { op, verdict } => self.coordinator.repair_answered(op, from, verdict, cx),
             Body::ForwardAck { op, outcome } => self.coordinator.forward_answered(op, from, *outcome, cx),
             Body::Vote { op, number, vote } => self.coordinator.voted(op, from, number, vote, cx),
+            Body::Decided { key, number, digest } => {
+                let dot = Dot { actor: Actor::decider(message.epoch), counter: number };
+                cx.decided(from, (message.slot, key), dot, digest);
+            }
+            Body::NotHeld { key } => cx.not_held(from, (message.slot, key)),
             Body::ProbeAck { op, record, probe } => {
                 let record = record.and_then(|bytes| Record::decode(bytes).ok());
                 self.coordinator.explained(op, from, record, probe, cx);

@@ -54,6 +54,7 @@ impl Machines {
                 Step::List(question) => self.lister.asked(question, cx),
                 Step::Listed(op, list) => self.coordinator.listed(op, cx.config.me, list, cx),
                 Step::Voted(op, number, vote) => self.coordinator.voted(op, cx.config.me, number, vote, cx),
+                Step::Commit(op) => self.coordinator.commit(op, cx),
                 Step::NextRmw(key) => self.coordinator.proposer().begin_next(&key, cx),
                 Step::Recover(slot, key) => self.coordinator.recover(slot, key, cx),
                 Step::CaughtUp(slot, from, well) => self.catch_up.fetched(slot, from, well, cx),
@@ -124,6 +125,8 @@ impl Machines {
                 let body = Body::ProbeAck { op, record: Some(current.encoded), probe: current.probe };
                 cx.send(from, Some(slot), 0, body);
             }
+            Task::TakeDecided(from, dot) => cx.take_decided(from, (slot, key), dot, current),
+            Task::GiveDecided(to) => cx.give_decided(to, slot, key, current),
             Task::Promise(requester, number) => cx.promised(requester, slot, &key, number, current),
             Task::Propose(requester, proposal) if requester.from != cx.config.me => {
                 cx.judge_proposal(requester, slot, *proposal, current);
@@ -187,6 +190,7 @@ impl Machines {
             Task::Hint(task) => self.refuse_hint(slot.of_keys(), *task, error, cx),
             // No operation waits for these.
             Task::ReadRepair(None, _) | Task::TakeRepair(_, None, _) => {}
+            Task::TakeDecided(..) | Task::GiveDecided(_) => {}
         }
     }
 

@@ -119,11 +119,17 @@ impl Item {
         if seen.is_empty() {
             return Item::default();
         }
+        Item::of_parts(digest_key.digest_of(slot, key, seen, *mark, None), *has_version, *expires_ms, *hi)
+    }
+
+    /// The item of a record with this digest and at most one version, without retry tokens.
+    #[inline]
+    pub(crate) fn of_parts(digest: u128, has_version: bool, expires_ms: Option<u64>, hi: Hlc) -> Item {
         let die_ms = match (has_version, expires_ms) {
             (true, None) => None,
             (_, expires_ms) => Some(hi.wall_ms().max(expires_ms.unwrap_or(0))),
         };
-        Item::of(digest_key.digest_of(slot, key, seen, *mark, None), die_ms, *hi)
+        Item::of(digest, die_ms, hi)
     }
 
     /// What the change of a record without expiry adds to its leaf.

@@ -25,6 +25,7 @@ const TAKEN_DURABLY: u8 = 1;
 const OVERWRITE: u8 = 2;
 const READ: u8 = 3;
 const SAME: u8 = 4;
+const DECIDED: u8 = 16;
 
 /// Appends fixed-size integers, with one check of the buffer's capacity for all of them.
 macro_rules! put {
@@ -69,6 +70,7 @@ impl BatchWriter {
             BodyRef::Overwrite { .. } => OVERWRITE,
             BodyRef::Read { .. } => READ,
             BodyRef::Same(_) => SAME,
+            BodyRef::Decided { .. } => DECIDED,
         };
         put!(out, code, message.slot.number(), message.deadline_ms, message.time.0, message.op.0);
         match message.body {
@@ -77,7 +79,7 @@ impl BatchWriter {
                 put!(out, change, key.len() as u16, over.len() as u16, record.len() as u16);
                 [key, over, record].into_iter().for_each(|bytes| out.extend_from_slice(bytes));
             }
-            BodyRef::Read { key, digest } => {
+            BodyRef::Read { key, digest } | BodyRef::Decided { key, digest } => {
                 put!(out, digest, key.len() as u16);
                 out.extend_from_slice(key);
             }
@@ -146,6 +148,10 @@ fn take_message<'a>(epoch: Epoch, rest: &mut &'a [u8]) -> Option<MessageRef<'a>>
         READ => {
             let (digest, length) = (take!(rest, u128), take!(rest, u16));
             BodyRef::Read { digest, key: rest.split_off(..usize::from(length))? }
+        }
+        DECIDED => {
+            let (digest, length) = (take!(rest, u128), take!(rest, u16));
+            BodyRef::Decided { digest, key: rest.split_off(..usize::from(length))? }
         }
         SAME => BodyRef::Same(Stamp {
             epoch: Epoch(take!(rest, u64)),

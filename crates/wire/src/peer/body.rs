@@ -84,6 +84,8 @@ variants! {
         38 => Drained,
         39 => DiskExhausted,
         40 => Policy(message: Rest<POLICY_MESSAGE_BYTES>),
+        46 => Decided { number: u64, digest: u128, key: Key },
+        47 => NotHeld { key: Key },
         60 => DatabasesAck { op: OpId, keys: DatabaseCounts },
         61 => ListDatabase {
             op: OpId,

@@ -23,7 +23,7 @@ use crate::{
     message::{Body, OpId, Vote, Watermarks},
     replica::Context,
     storage::SpaceUse,
-    task::{Members, Proposal, Task},
+    task::{Members, Proposal, Step, Task},
     version::{Kind, Payload, Record, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
@@ -274,7 +274,7 @@ impl Proposer<'_> {
     /// A majority has accepted the proposal: starts the commit phase.
     fn decided(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
-        let (slot, key, epoch) = (operation.slot, operation.key.clone(), operation.epoch);
+        let epoch = operation.epoch;
         let rmw = operation.kind.rmw();
         let Phase::Accept(accept) = core::mem::replace(&mut rmw.phase, Phase::Queued) else {
             unreachable!("the caller has checked the phase")
@@ -289,6 +289,6 @@ impl Proposer<'_> {
             ..final_write(payload, epoch, accept.results)
         };
         operation.kind = OperationKind::Write(Box::new(write));
-        cx.look_up(slot, key, Task::Commit(op));
+        cx.queue_step(Step::Commit(op));
     }
 }

@@ -1,5 +1,6 @@
 //! The commit phase: a majority has accepted the proposal, so it is decided. The owners join it into their records like any other write.
-//! The client is answered when the write meets its level, or usually earlier (rule R36).
+//! The client is answered when the write meets its level, or usually earlier (rule R36). Then the other owners get only
+//! the name of the proposal, and the operation ends at once (rule R44).
 
 use super::{Results, RmwResult};
 use crate::{
@@ -7,14 +8,15 @@ use crate::{
         Coordinator,
         operation::{Minted, OperationKind, Origin, WriteOp},
     },
+    gossip::ProtocolLevel,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
-    limits::EARLY_OWNERS,
     message::OpId,
     replica::{Context, Current, Fate},
     request::{Ack, Acks, Basis, Outcome, Reply, Request, RmwAnswer, WriteAnswer},
     slot::Slot,
     storage::{LoadError, Refusal},
+    task::Task,
     version::{Payload, Token, Write},
 };
 use alloc::sync::Arc;
@@ -30,6 +32,23 @@ pub(crate) struct BatchReply {
 }
 
 impl Coordinator {
+    /// Commits the decided write of an operation: on the fast path, or after a lookup of the record.
+    pub(crate) fn commit(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get_mut(op) else { return };
+        let (slot, level) = (operation.slot, operation.level);
+        let OperationKind::Write(done) = &operation.kind else { return };
+        let Some(write) = &done.decided else { return };
+        if done.results.is_empty() || !cx.commit_early(slot, write, level, None) {
+            return cx.look_up(slot, operation.key.clone(), Task::Commit(op));
+        }
+        let write = self.take_decided(op).expect("the write was just found");
+        self.paxos.hot.insert(&write.key, write.dot, cx);
+        let reply = self.early_reply(op, &write, cx).expect("`commit_early` has checked the same");
+        self.operations.remove(op);
+        self.answer_batch(reply, cx);
+        self.proposer().begin_next(&write.key, cx);
+    }
+
     /// Joins a decided write into this server's record, which has just been looked up.
     pub(crate) fn commit_decided(
         &mut self,
@@ -56,10 +75,17 @@ impl Coordinator {
             self.paxos.hot.insert(&key, write.dot, cx);
         }
         let existed = matches!(self.operations.get(op).map(|it| &it.kind), Some(OperationKind::Write(it)) if it.existed);
-        // Key listing does not wait for proposals. So an early reply requires that the key has a value before and after the write.
-        let early =
-            (is_stored && existed && write.has_value()).then(|| self.early_reply(op, &write, cx)).flatten();
-        self.offer(op, Minted { write, lsn, is_hint: !is_stored }, existed, None, cx);
+        // Before V7, lists of keys leave out proposals. Then an early reply requires that the key has a value before and after the write.
+        let is_listed = existed && write.has_value() || cx.all_speak(ProtocolLevel::V7);
+        let early = (is_stored && is_listed).then(|| self.early_reply(op, &write, cx)).flatten();
+        let level = self.operations.in_flight(op).level;
+        match early.as_ref().and_then(|_| cx.owners_to_notify(slot, &write, level)) {
+            Some(owners) => {
+                cx.notify_decided(owners, slot, &write);
+                self.operations.remove(op);
+            }
+            None => self.offer(op, Minted { write, lsn, is_hint: !is_stored }, existed, None, cx),
+        }
         if let Some(reply) = early {
             self.answer_batch(reply, cx);
         }
@@ -67,23 +93,19 @@ impl Coordinator {
     }
 
     /// The answer to the requests in a decided write, if they need not wait until the other owners have the write (rule R36). The operation
-    /// stays in flight, without a client, until the owners acknowledge.
+    /// stays in flight, without a client.
     fn early_reply(&mut self, op: OpId, write: &Arc<Write>, cx: &Context<'_>) -> Option<BatchReply> {
         let operation = self.operations.expand_mut(op)?;
         let OperationKind::Write(done) = &mut operation.kind else { return None };
-        // After a write at level `all`, a read from any one owner must see the write. So such a write is not answered early.
-        let may_answer_early = cx.layout.owners(operation.slot).len() == EARLY_OWNERS
-            && operation.required < EARLY_OWNERS
-            && !operation.level.need.is_by_dc()
-            && cx.layout_record.next().is_none()
-            && !done.first_acks.is_empty();
+        let may_answer_early =
+            cx.may_answer_early(operation.slot, operation.level) && !done.first_acks.is_empty();
         if !may_answer_early || done.results.is_empty() {
             return None;
         }
         let (results, acks) = (core::mem::take(&mut done.results), core::mem::take(&mut done.first_acks));
+        let existed = done.existed;
         let receipt = operation.receipt(acks);
-        let answer =
-            WriteAnswer { reply: Reply::To(Arc::clone(write)), time: write.time, existed: true, receipt };
+        let answer = WriteAnswer { reply: Reply::To(Arc::clone(write)), time: write.time, existed, receipt };
         let read = operation.read_request(operation.level, cx);
         let origin = core::mem::replace(&mut operation.origin, Origin::NoClient);
         Some(BatchReply { origin, results, answer, read })
@@ -123,8 +145,8 @@ impl Coordinator {
     /// Takes the decided write of an operation, and removes its requests from the key's queue.
     fn take_decided(&mut self, op: OpId) -> Option<Arc<Write>> {
         let OperationKind::Write(write) = &mut self.operations.expand_mut(op)?.kind else { return None };
-        let (decided, results) = (write.decided.take()?, write.results.clone());
-        results.iter().for_each(|(op, _)| self.paxos.dequeue(&decided.key, *op));
+        let decided = write.decided.take()?;
+        write.results.iter().for_each(|(op, _)| self.paxos.dequeue(&decided.key, *op));
         Some(decided)
     }
 

@@ -141,6 +141,30 @@ impl Write {
         }
         put_bytes(out, bytes);
     }
+
+    /// Appends the stored form of a record that holds only this decided write without retry tokens, and has seen `seen`: the context of the
+    /// write, and the counters from `lo` on, which the context lacks.
+    pub(crate) fn encode_decided(&self, seen: &DotSet, out: &mut Vec<u8>) {
+        out.reserve(3 * VERSION_BYTES + self.value_bytes());
+        out.push(FORMAT);
+        put_time(out, self.time);
+        seen.encode(out);
+        put_mark(out, Some(self.rank()), self.time);
+        let Payload::Value { bytes, expires_ms } = &self.payload else { return out.push(0) };
+        let is_rest_of_seen = self.lo == self.dot.counter;
+        let flags = REGISTER | MARKED | if is_rest_of_seen { REST_OF_SEEN } else { 0 };
+        out.extend_from_slice(&[1, flags | if expires_ms.is_some() { EXPIRES } else { 0 }]);
+        put_dot(out, self.dot);
+        put_time_below(out, self.time, self.time);
+        if let Some(expires_ms) = expires_ms {
+            put_u64(out, *expires_ms);
+        }
+        if !is_rest_of_seen {
+            self.ctx.encode(out);
+        }
+        put_mark(out, self.cmark, self.time);
+        put_bytes(out, bytes);
+    }
 }
 
 fn value_bytes(version: &Version) -> usize {

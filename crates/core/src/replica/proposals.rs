@@ -1,0 +1,185 @@
+//! The accepted proposals of a shard in memory (rule R33).
+//!
+//! Every write and most reads ask whether their key has a proposal. Few slots have one at any time, so one number for each slot mostly
+//! answers that.
+
+use super::Replaced;
+use crate::{ids::Lsn, limits::SLOTS, slot::Slot, version::Write};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use smallvec::SmallVec;
+
+/// The storage key of a proposal.
+pub(super) type StoredName = [u8; 17];
+
+/// An accepted proposal.
+#[derive(Debug)]
+pub(super) struct Accepted {
+    pub(super) write: Arc<Write>,
+    pub(super) name: StoredName,
+    pub(super) lsn: Lsn,
+    pub(super) accepted_ms: u64,
+    /// When the proposal was accepted, or when this server last started its recovery.
+    pub(super) since_ms: u64,
+    /// The record includes the decision, and lacks only the proposal's retry tokens.
+    pub(super) known: bool,
+    /// The key may have been decided under an earlier layout, with only the acceptors knowing the decision.
+    pub(super) unsettled: bool,
+    /// The proposal was computed from a proposal that the record does not have, and whose requests may have been answered.
+    pub(super) adopts: bool,
+    /// `Some` for a proposal of this server that no promise has reported, so that it can be withdrawn: the proposal that it replaced.
+    pub(super) previous: Option<Option<Box<Accepted>>>,
+    /// `Some` if the write replaces the whole record, and the record has not changed since the vote.
+    pub(super) over: Option<Replaced>,
+}
+
+impl Accepted {
+    /// A proposal of which nothing else is known, as after a restart.
+    #[inline]
+    pub(super) fn new(write: Arc<Write>, name: StoredName, lsn: Lsn, now_ms: u64) -> Accepted {
+        let (accepted_ms, since_ms, previous, over) = (now_ms, now_ms, None, None);
+        let (known, unsettled, adopts) = (false, true, true);
+        Accepted { write, name, lsn, accepted_ms, since_ms, known, unsettled, adopts, previous, over }
+    }
+}
+
+/// The proposals of one slot, sorted by key. Never empty.
+type List = SmallVec<[Accepted; 1]>;
+
+/// At most one proposal for each key.
+#[derive(Debug, Default)]
+pub(super) struct Proposals {
+    /// For each slot, its position in `lists` plus one, or 0. Empty before the first proposal.
+    places: Vec<u16>,
+    lists: Vec<(Slot, List)>,
+    len: usize,
+}
+
+impl Proposals {
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    #[inline]
+    fn place(&self, slot: Slot) -> Option<usize> {
+        usize::from(*self.places.get(usize::from(slot.number()))?).checked_sub(1)
+    }
+
+    /// The proposals of a slot, sorted by key.
+    #[inline]
+    pub(super) fn of_slot(&self, slot: Slot) -> &[Accepted] {
+        self.place(slot).map_or(&[], |place| &self.lists[place].1)
+    }
+
+    /// The proposals of a slot, to change anything but their keys.
+    pub(super) fn of_slot_mut(&mut self, slot: Slot) -> &mut [Accepted] {
+        self.place(slot).map_or(&mut [], |place| &mut self.lists[place].1)
+    }
+
+    #[inline]
+    pub(super) fn get(&self, slot: Slot, key: &[u8]) -> Option<&Accepted> {
+        let list = &self.lists[self.place(slot)?].1;
+        search(list, key).ok().map(|at| &list[at])
+    }
+
+    #[inline]
+    pub(super) fn get_mut(&mut self, slot: Slot, key: &[u8]) -> Option<&mut Accepted> {
+        let place = self.place(slot)?;
+        let list = &mut self.lists[place].1;
+        search(list, key).ok().map(|at| &mut list[at])
+    }
+
+    /// Adds the proposal of a key, or replaces it.
+    #[inline]
+    pub(super) fn insert(&mut self, slot: Slot, accepted: Accepted) {
+        let Some(place) = self.place(slot) else {
+            self.places.resize(usize::from(SLOTS), 0);
+            self.lists.push((slot, List::from_buf([accepted])));
+            self.places[usize::from(slot.number())] = self.lists.len() as u16;
+            self.len += 1;
+            return;
+        };
+        let list = &mut self.lists[place].1;
+        match search(list, &accepted.write.key) {
+            Ok(at) => list[at] = accepted,
+            Err(at) => {
+                list.insert(at, accepted);
+                self.len += 1;
+            }
+        }
+    }
+
+    #[inline]
+    pub(super) fn remove(&mut self, slot: Slot, key: &[u8]) -> Option<Accepted> {
+        let place = self.place(slot)?;
+        let list = &mut self.lists[place].1;
+        let accepted = list.remove(search(list, key).ok()?);
+        self.len -= 1;
+        if list.is_empty() {
+            self.lists.swap_remove(place);
+            self.places[usize::from(slot.number())] = 0;
+            if let Some((moved, _)) = self.lists.get(place) {
+                self.places[usize::from(moved.number())] = place as u16 + 1;
+            }
+        }
+        Some(accepted)
+    }
+
+    /// All proposals, in an order that depends only on the calls so far.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, &Accepted)> {
+        self.lists.iter().flat_map(|(slot, list)| list.iter().map(|accepted| (*slot, accepted)))
+    }
+
+    /// Like [`Proposals::iter`], to change anything but their keys.
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (Slot, &mut Accepted)> {
+        self.lists.iter_mut().flat_map(|(slot, list)| list.iter_mut().map(|accepted| (*slot, accepted)))
+    }
+}
+
+fn search(list: &[Accepted], key: &[u8]) -> Result<usize, usize> {
+    list.binary_search_by(|accepted| accepted.write.key[..].cmp(key))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        hlc::Hlc,
+        ids::{Actor, Dot, Epoch},
+        version::{DotSet, Kind, Payload},
+    };
+    use alloc::collections::BTreeMap;
+
+    fn accepted(key: u8, lsn: u64) -> Accepted {
+        let write = Write {
+            key: alloc::vec![key].into(),
+            dot: Dot { actor: Actor::decider(Epoch(1)), counter: 1 },
+            lo: 1,
+            ctx: DotSet::EMPTY,
+            cmark: None,
+            time: Hlc(1),
+            kind: Kind::Register,
+            payload: Payload::Delete,
+            epoch: Epoch(1),
+            retries: None,
+        };
+        Accepted::new(Arc::new(write), [0; 17], Lsn(lsn), 0)
+    }
+
+    #[test]
+    fn the_table_agrees_with_a_map() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let (mut table, mut map) = (Proposals::default(), BTreeMap::new());
+        for step in 0..5_000 {
+            let (slot, key) = (Slot::new(rng.u16(..4) * 5_461).expect("a slot"), rng.u8(..3));
+            assert_eq!(table.get(slot, &[key]).map(|it| it.lsn.0), map.get(&(slot, key)).copied());
+            if rng.bool() {
+                table.insert(slot, accepted(key, step));
+                map.insert((slot, key), step);
+            } else {
+                assert_eq!(table.remove(slot, &[key]).map(|it| it.lsn.0), map.remove(&(slot, key)));
+            }
+            assert_eq!((table.len(), table.iter().count()), (map.len(), map.len()));
+            assert_eq!(table.of_slot(slot).len(), map.range((slot, 0)..=(slot, 9)).count());
+        }
+    }
+}
