@@ -22,7 +22,7 @@ pub struct Probe {
     pub bloom_skips: u16,
     /// Tables in which a block was searched.
     pub tables_read: u16,
-    /// Blocks that were read from the disk.
+    /// Blocks that were read from files, whether the page cache or the disk had them.
     pub disk_reads: u16,
 }
 
@@ -222,7 +222,7 @@ pub trait Storage {
     fn get(&mut self, slot: Slot, key: &[u8]) -> Lookup;
 
     /// The fast path of a lookup: the key's record, or empty bytes if there is none. `None`: the
-    /// disk must be read, or the engine has no fast path. Then no job was started.
+    /// lookup would wait for the disk, or the engine has no fast path. Then no job was started.
     fn get_from_memory(&mut self, _slot: Slot, _key: &[u8]) -> Option<Bytes> {
         None
     }

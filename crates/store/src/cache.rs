@@ -2,7 +2,10 @@
 //! there is no lock. Memory is taken as entries come in, and the cache's own lists count towards the budget.
 //!
 //! Records serve hot keys, and blocks serve their neighbours. While the budget lasts, both stay. Once it is used up, a block is admitted
-//! only if it was read a second time soon after the first (`Cache::admits_block`). Eviction removes blocks that were unused for some
+//! only if it was read a second time soon after the first (`Cache::admits_block`). Records from the page cache have a similar rule
+//! (`Cache::admits_key`).
+//!
+//! Eviction removes blocks that were unused for some
 //! rounds, as long as blocks take more than their share of the budget, and otherwise records. Each call does a bounded amount of work,
 //! however large the cache is; [`Cache::tend`] does the rest. The cache does not read files and does not know what blocks mean.
 
@@ -27,18 +30,29 @@ const SEGMENT_BATCH: usize = 8;
 /// Like [`SEGMENT_BATCH`], after a change of the budget, which is rare.
 const SEGMENTS_OF_A_NEW_BUDGET: usize = 64;
 
+/// A full cache admits one in this many keys that it has not seen recently. So it also follows keys that return slowly.
+const ADMIT_ONE_IN: u32 = 32;
+
 /// A shard's cache of records and blocks.
 pub struct Cache {
     budget_bytes: usize,
     blocks: Blocks,
     records: Records,
     touched: Touched,
+    /// Counts the keys that were not seen recently.
+    unseen: u32,
 }
 
 impl Cache {
     /// An empty cache of at most this many bytes.
     pub fn new(budget_bytes: usize) -> Cache {
-        Cache { budget_bytes, blocks: Blocks::new(), records: Records::new(), touched: Touched::new() }
+        Cache {
+            budget_bytes,
+            blocks: Blocks::new(),
+            records: Records::new(),
+            touched: Touched::new(),
+            unseen: 0,
+        }
     }
 
     /// Bytes that the cache takes: blocks, records and its own lists.
@@ -78,7 +92,28 @@ impl Cache {
     /// space or the block was read recently.
     pub fn admits_block(&mut self, table: u64, block: u32) -> bool {
         let again = self.touched.touch(blocks::hash(table, block), self.budget_bytes);
-        again || self.used_bytes() < self.budget_bytes - self.budget_bytes / 16
+        again || self.has_room()
+    }
+
+    /// Admission: whether it is worth caching what the page cache has supplied for a key. A second read from there costs little
+    /// more than an insertion, so keys that seldom return should not pass through the cache. `hash` is the key's memtable hash.
+    #[inline]
+    pub(crate) fn admits_key(&mut self, hash: u64) -> bool {
+        if self.is_read_again(hash) || self.has_room() {
+            return true;
+        }
+        self.unseen = self.unseen.wrapping_add(1);
+        self.unseen.is_multiple_of(ADMIT_ONE_IN)
+    }
+
+    /// Notes that a key was read from the page cache. Returns whether that has happened recently too.
+    #[inline]
+    pub(crate) fn is_read_again(&mut self, hash: u64) -> bool {
+        self.touched.touch(hash, self.budget_bytes)
+    }
+
+    fn has_room(&self) -> bool {
+        self.used_bytes() < self.budget_bytes - self.budget_bytes / 16
     }
 
     /// Adds a block, unless it is larger than an eighth of the budget or already cached.

@@ -52,6 +52,11 @@ pub trait Disk: Send + Sync {
 pub trait DiskFile: Send + Sync {
     /// Reads at an offset; fewer bytes than asked for only at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
+    /// Fills the buffer from the system's page cache, without waiting for the disk. False if that fails for any reason. Then
+    /// [`DiskFile::read_at`] has the bytes, or the error.
+    fn read_cached(&self, _buffer: &mut [u8], _offset: u64) -> bool {
+        false
+    }
     /// Asks the disk to prefetch these bytes. Never waits and never fails.
     fn will_read(&self, _length: usize, _offset: u64) {}
     /// Writes all bytes at an offset, growing the file if need be.

@@ -1,7 +1,7 @@
-//! One shard's storage: the cells that the shard owns. An engine does no I/O itself and works only when it is called.
+//! One shard's storage: the cells that the shard owns. An engine never waits for the disk, and works only when it is called.
 //!
 //! A change is in memory when `apply` returns, and in the next batch that [`Engine::take_batch`] returns for the log.
-//! All disk work leaves the engine as a [`Job`] and returns as a [`JobDone`]. Jobs may run on any
+//! Lookups read blocks from the system's page cache. All other disk work leaves the engine as a [`Job`] and returns as a [`JobDone`]. Jobs may run on any
 //! thread and finish in any order. A lookup never returns a state that is older than its start.
 //!
 //! Shard `i` of `n` uses the positions (LSNs) `floor + i + k * n`. The floor rises with every opening of the folder. So
@@ -14,7 +14,7 @@ use crate::{
     limits::PENDING_LOG_BYTES,
     log::{Flushed, LogBatch},
     options::Options,
-    table::{BuilderOptions, KeyRef, Table},
+    table::{BuilderOptions, KeyRef, PageCacheReader, Table},
 };
 use bytes::Bytes;
 use cell::Cell;
@@ -44,6 +44,7 @@ mod reclaim;
 mod remembered;
 mod retained;
 mod scan;
+mod search;
 mod stats;
 pub(crate) mod trees;
 
@@ -70,10 +71,12 @@ pub struct Engine {
     active_bytes: usize,
     frozen_bytes: usize,
     retained_bytes: usize,
-    /// Allocates the copies of records that lookups find in memtables.
+    /// Allocates the copies of records that lookups find in memtables and in the page cache.
     copies: Copies,
     /// Lookups to prefetch: the index of the cell, the hash of the key, and its slot if the record changes.
     expected: Vec<(usize, u64, Option<Slot>)>,
+    page_cache: PageCacheReader,
+    last_search: search::LastSearch,
     next_job: u64,
     /// Lookups that [`Engine::take_jobs`] will return as jobs.
     reads: Vec<Job>,
@@ -227,6 +230,8 @@ impl Engine {
             retained_bytes: 0,
             copies: Copies::default(),
             expected: Vec::new(),
+            page_cache: PageCacheReader::default(),
+            last_search: search::LastSearch::default(),
             next_job: 1,
             reads: Vec::new(),
             reads_begun: 0,
@@ -359,6 +364,8 @@ impl Engine {
             }
         }
         self.copies.release();
+        self.page_cache.release();
+        self.last_search = search::LastSearch::default();
         self.savings.earn();
         self.space.due = true;
         self.work_due = true;
@@ -367,6 +374,7 @@ impl Engine {
 
     /// Appends the jobs that are to be run: cold reads first, then background work. Must be called after every step.
     pub fn take_jobs(&mut self, jobs: &mut Vec<Job>) {
+        self.end_step();
         jobs.append(&mut self.reads);
         jobs.append(&mut self.slices);
         self.cache.tend();
@@ -465,12 +473,7 @@ impl Storage for Engine {
     }
 
     fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
-        let (skips, false_blocks) = (self.stats.bloom_skips, self.stats.bloom_false);
         let looked = self.look(self.place(slot), KeyRef { slot, key });
-        if looked.is_err() {
-            // The `get` that follows counts these statistics.
-            (self.stats.bloom_skips, self.stats.bloom_false) = (skips, false_blocks);
-        }
         looked.ok().map(|(record, ..)| record.unwrap_or_default())
     }
 
@@ -493,6 +496,7 @@ impl Storage for Engine {
             self.freeze_if_slot_is_large(place, slot);
             self.retain_nothing(place);
         }
+        self.last_search.forget();
         let lsn = Lsn(self.next_lsn);
         self.next_lsn += self.settings.shards as u64;
         self.stats.applies += 1;

@@ -1,5 +1,11 @@
 //! Asks the processor to load memory into its cache, without waiting for it. That never changes a result.
 
+/// Begins to load all cache lines of some bytes.
+#[inline]
+pub(crate) fn prefetch_all(bytes: &[u8]) {
+    bytes.iter().step_by(64).for_each(|byte| prefetch(Some(byte)));
+}
+
 /// Begins to load the cache line of a value, if there is a value.
 #[inline]
 pub(crate) fn prefetch<T: Copy>(value: Option<&T>) {

@@ -28,12 +28,14 @@ mod index;
 mod info;
 mod key;
 mod merge;
+mod page_cache;
 mod properties;
 mod reader;
 mod stream;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use block::{BlockValue, find_value};
 pub use block::{TableValue, find_in_block};
 pub use bloom::hash;
 pub use builder::{Builder, BuilderOptions};
@@ -41,6 +43,7 @@ pub use damage::Damage;
 pub use info::TableInfo;
 pub use key::KeyRef;
 pub use merge::{Entries, Merge, MergeError, Merged};
+pub(crate) use page_cache::PageCacheReader;
 pub(crate) use properties::join_times;
 pub use properties::{LsnSpan, Properties, SlotCount};
 pub use reader::open;
@@ -166,13 +169,12 @@ impl Table {
 
     /// Whether the Bloom filter can be used. Without it no key is excluded.
     pub fn has_filter(&self) -> bool {
-        self.body.as_ref().is_ok_and(|body| body.filter.is_some())
+        self.filter().is_some()
     }
 
     /// The memory of the filter, in bytes.
     pub(crate) fn filter_bytes(&self) -> usize {
-        let filter = self.body.as_ref().ok().and_then(|body| body.filter.as_ref());
-        filter.map_or(0, |filter| filter.bytes().len())
+        self.filter().map_or(0, |filter| filter.bytes().len())
     }
 
     /// Frees the memory of the filter. From now on no key is excluded.
@@ -209,10 +211,20 @@ impl Table {
     /// Whether the key is outside of the key range, or excluded by the Bloom filter. `hash` must be its [`hash`].
     #[inline]
     pub(crate) fn excludes(&self, key: KeyRef<'_>, hash: u64) -> bool {
-        let filter = self.body.as_ref().ok().and_then(|body| body.filter.as_ref());
-        key.cmp_stored(&self.info.first).is_lt()
+        self.filter().is_some_and(|filter| !filter.may_hold(hash))
+            || key.cmp_stored(&self.info.first).is_lt()
             || key.cmp_stored(&self.info.last).is_gt()
-            || filter.is_some_and(|filter| !filter.may_hold(hash))
+    }
+
+    /// Prefetches what [`Table::excludes`] reads from main memory.
+    #[inline]
+    pub(crate) fn prefetch_filter(&self, hash: u64) {
+        self.filter().into_iter().for_each(|filter| filter.prefetch(hash));
+    }
+
+    #[inline]
+    fn filter(&self) -> Option<&Bloom> {
+        self.body.as_ref().ok()?.filter.as_ref()
     }
 
     /// Where the key could be, if [`Table::excludes`] does not exclude it.
@@ -229,7 +241,7 @@ impl Table {
     /// The block that could contain a key, according to a partition of the index. `raw` is what [`Table::read_block`]
     /// has returned for the partition.
     #[inline]
-    pub fn locate(&self, partition: Place, raw: &Bytes, key: KeyRef<'_>) -> Result<Place, LoadError> {
+    pub fn locate(&self, partition: Place, raw: &[u8], key: KeyRef<'_>) -> Result<Place, LoadError> {
         match &self.body()?.index {
             Index::Partitioned(list) => Ok(list.locate(partition.number & !Place::PARTITION, raw, key)?),
             Index::Flat(_) => Err(LoadError::Damaged),

@@ -36,6 +36,7 @@ impl Driver {
     /// Passes log bytes, jobs and finished flushes to their threads.
     pub(crate) fn serve_engine(&mut self) {
         if !self.store.take_touched() {
+            self.store.engine.end_step();
             return;
         }
         if self.shared.settings.durability == Durability::Sync

@@ -32,7 +32,10 @@ pub struct Files {
 impl Files {
     /// An empty folder.
     pub fn new(seed: u64) -> Files {
-        Files { disk: SimDisk::new(seed), log: None, ticks: 0, erase_in: None, rotten: false }
+        let disk = SimDisk::new(seed);
+        // Lookups read on the shard's thread, in jobs, or both.
+        disk.set_page_cache([0, 50, 100][(seed % 3) as usize]);
+        Files { disk, log: None, ticks: 0, erase_in: None, rotten: false }
     }
 
     /// Runs recovery, which gives one engine for each shard. Damage is an error unless bits were flipped on purpose.

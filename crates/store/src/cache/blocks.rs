@@ -177,7 +177,7 @@ const BYTES_PER_TAG: usize = 4_096;
 /// The minimum number of tags.
 const LEAST: usize = 64;
 
-/// Remembers which blocks were read recently, in a table of tags without chains, where a newer block replaces an older one. It
+/// Remembers which blocks and keys were read recently, in a table of tags without chains, where a newer block replaces an older one. It
 /// may forget a block and, very rarely, mistake one for another. Such an error only costs a little memory for a while.
 pub(super) struct Touched {
     /// Empty before the first block, then a power of two.

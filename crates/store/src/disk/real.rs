@@ -2,11 +2,13 @@
 //! never share one. Only the user of the process can read what it creates. It never retries a failed sync.
 
 use super::{Disk, DiskFile, Space};
+use rustix::io::{Errno, ReadWriteFlags};
 use std::{
     fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError},
     io,
     os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 /// The file that is locked.
@@ -193,14 +195,20 @@ impl Disk for RealDisk {
     }
 }
 
-struct RealFile(File);
+struct RealFile {
+    file: File,
+    /// The kernel or the file system has refused a read that must not wait.
+    lacks_nowait: AtomicBool,
+}
 
 impl RealFile {
     fn new(file: File) -> RealFile {
         // The engine knows what it reads next: large pieces for merges and scans, single blocks anywhere for lookups.
         // If the system read ahead by guessing, each cold lookup would cost several blocks. Failure does no harm.
         let _only_advice = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::Random);
-        RealFile(file)
+        // A read that updates the access time may wait for the file system's journal. Only the file's owner may turn that off.
+        let _only_for_owners = rustix::fs::fcntl_setfl(&file, rustix::fs::OFlags::NOATIME);
+        RealFile { file, lacks_nowait: AtomicBool::new(false) }
     }
 }
 
@@ -208,7 +216,7 @@ impl DiskFile for RealFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut done = 0;
         while done < buffer.len() {
-            match self.0.read_at(&mut buffer[done..], offset + done as u64) {
+            match self.file.read_at(&mut buffer[done..], offset + done as u64) {
                 Ok(0) => break,
                 Ok(count) => done += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -218,28 +226,48 @@ impl DiskFile for RealFile {
         Ok(done)
     }
 
+    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> bool {
+        if self.lacks_nowait.load(Relaxed) {
+            return false;
+        }
+        let length = buffer.len();
+        match rustix::io::preadv2(
+            &self.file,
+            &mut [io::IoSliceMut::new(buffer)],
+            offset,
+            ReadWriteFlags::NOWAIT,
+        ) {
+            Ok(read) => read == length,
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => {
+                self.lacks_nowait.store(true, Relaxed);
+                false
+            }
+            Err(_) => false,
+        }
+    }
+
     fn will_read(&self, length: usize, offset: u64) {
         let length = std::num::NonZeroU64::new(length as u64);
-        let _only_advice = rustix::fs::fadvise(&self.0, offset, length, rustix::fs::Advice::WillNeed);
+        let _only_advice = rustix::fs::fadvise(&self.file, offset, length, rustix::fs::Advice::WillNeed);
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+        self.file.write_all_at(bytes, offset)
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.0.set_len(length)
+        self.file.set_len(length)
     }
 
     #[cfg(target_os = "linux")]
     fn reserve(&self, length: u64) -> io::Result<()> {
         use rustix::fs::{FallocateFlags, fallocate};
         loop {
-            match fallocate(&self.0, FallocateFlags::empty(), 0, length).map_err(io::Error::from) {
+            match fallocate(&self.file, FallocateFlags::empty(), 0, length).map_err(io::Error::from) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 other => return other,
             }
@@ -247,6 +275,6 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 }

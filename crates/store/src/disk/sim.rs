@@ -62,6 +62,8 @@ struct DiskState {
     halt_at: Option<u64>,
     full: bool,
     total_bytes: u64,
+    /// The share of reads that the page cache serves, and the random numbers that choose these reads.
+    page_cache: (u8, SplitMix64),
 }
 
 /// One name operation that no folder sync has covered yet.
@@ -99,6 +101,7 @@ impl SimDisk {
             halt_at: None,
             full: false,
             total_bytes: 1 << 40,
+            page_cache: (0, SplitMix64(!seed)),
         };
         SimDisk { state: Arc::new(Mutex::new(state)) }
     }
@@ -153,6 +156,11 @@ impl SimDisk {
     /// Whether the disk pretends to have no space for another byte.
     pub fn full(&self, full: bool) {
         self.state().full = full;
+    }
+
+    /// How many of 100 calls of [`DiskFile::read_cached`] find their bytes in the page cache. On a new disk none does.
+    pub fn set_page_cache(&self, percent: u8) {
+        self.state().page_cache.0 = percent;
     }
 
     /// The size of the disk, in bytes.
@@ -276,6 +284,12 @@ impl DiskState {
             return Err(io::Error::other("a simulated I/O error"));
         }
         Ok(())
+    }
+
+    /// Whether the page cache has the bytes of this read.
+    fn is_cached(&mut self) -> bool {
+        let (percent, random) = &mut self.page_cache;
+        random.below(100) < u64::from(*percent)
     }
 
     /// Whether this sync is the one that fails.

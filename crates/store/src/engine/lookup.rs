@@ -1,7 +1,5 @@
-//! Lookups in the tables, when no memtable has the key. The search goes from the newest table to the oldest, and in
-//! each table through key range, Bloom filter, cached record, index and cached block. The index of a large table is in
-//! partitions, which are cached like blocks. At the first block or partition that is not cached, the rest of the lookup
-//! becomes a job.
+//! Lookups: in the memtables, then in the tables as far as [`super::search`] gets without waiting. The rest of a lookup becomes a
+//! job.
 //!
 //! **When a cached record may be returned.** The list of tables of a cell changes in stages ([`Cell::show`]). The stage
 //! of a table is the one at which its contents, or those of an older table, last changed: by a flush, or by a merge
@@ -23,11 +21,14 @@
 
 #[cfg(doc)]
 use super::cell::Cell;
-use super::{Engine, memtable};
+use super::{
+    Engine, memtable,
+    search::{Search, Searcher, Unread},
+};
 use crate::{
     engine::job::{Job, ReadDone, ReadJob, Work},
     limits::READS_BEGUN,
-    table::{self, Guess, KeyRef, Place, TableValue},
+    table::{self, Guess, KeyRef, Place},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -35,26 +36,8 @@ use clockwise_core::{
     storage::{Found, JobId, LoadError, Loaded, LoadedRecord, Probe},
 };
 
-/// The result of a search in the tables, without the disk.
-pub(super) enum Search {
-    /// The record was cached by itself.
-    Record(Bytes, Probe),
-    Answer(Option<Bytes>, Probe),
-    /// The search must continue on the disk.
-    Disk(Unread, Probe),
-}
-
-/// Where a search must continue on the disk.
-#[derive(Clone, Copy)]
-pub(super) struct Unread {
-    /// The first table that must still be searched.
-    from: usize,
-    /// The block of that table that could contain the key, if it is known.
-    block: Option<Place>,
-}
-
 impl Engine {
-    /// Looks up a key without the disk: the record, if there is one, with its position. The error says where the search
+    /// Looks up a key without waiting for the disk: the record, if there is one, with its position. The error says where the search
     /// must continue on the disk.
     #[inline]
     pub(super) fn look(
@@ -71,74 +54,69 @@ impl Engine {
                 Probe { memtable: true, ..Probe::default() },
             ));
         }
-        match self.search(place, key) {
-            Search::Record(record, probe) => {
-                self.stats.record_hits += 1;
-                Ok((Some(record), Lsn(0), probe))
-            }
-            Search::Answer(record, probe) => {
-                let in_blocks = probe.tables_read > 0;
-                *(if in_blocks { &mut self.stats.cache_hits } else { &mut self.stats.filtered }) += 1;
-                Ok((record, Lsn(0), probe))
-            }
-            Search::Disk(unread, probe) => Err((unread, probe)),
+        let (record, probe) = self.look_in_tables(place, key)?;
+        Ok((record, Lsn(0), probe))
+    }
+
+    /// Looks up a key that no memtable has, and counts what has answered.
+    fn look_in_tables(
+        &mut self,
+        place: usize,
+        key: KeyRef<'_>,
+    ) -> Result<(Option<Bytes>, Probe), (Unread, Probe)> {
+        if self.cells[place].tables.is_empty() {
+            self.stats.filtered += 1;
+            return Ok((None, Probe::default()));
         }
+        let stage = self.cells[place].stage;
+        let (search, has_read) = match self.last_search.of(key, stage) {
+            Some(search) => (search, false),
+            None => {
+                let search = self.search(place, key);
+                let (Search::Record(_, probe) | Search::Answer(_, probe) | Search::Disk(_, probe)) = search;
+                if probe.disk_reads > 0 || matches!(search, Search::Disk(..)) {
+                    self.last_search.keep(key, stage, search.clone());
+                }
+                (search, probe.disk_reads > 0)
+            }
+        };
+        let stats = &mut self.stats;
+        let (record, probe, hits) = match search {
+            Search::Record(record, probe) => (Some(record), probe, &mut stats.record_hits),
+            Search::Answer(record, probe) if probe.tables_read > 0 => (record, probe, &mut stats.cache_hits),
+            Search::Answer(record, probe) => (record, probe, &mut stats.filtered),
+            Search::Disk(unread, probe) => return Err((unread, probe)),
+        };
+        if has_read {
+            stats.cold_reads += 1;
+            stats.page_cache_reads += 1;
+        } else {
+            *hits += 1;
+        }
+        Ok((record, probe))
     }
 
     /// Searches the tables for a key that no memtable has.
-    pub(super) fn search(&mut self, place: usize, key: KeyRef<'_>) -> Search {
-        let mut probe = Probe::default();
-        let cell = &self.cells[place];
-        if cell.tables.is_empty() {
-            return Search::Answer(None, probe);
-        }
-        let hash = table::hash(key);
-        let record_hash = memtable::hash(self.settings.hash_seed, key);
-        for (from, table) in cell.tables.iter().enumerate() {
-            if cell.hides(key.slot, table.info().newest) {
-                // The drop hides the older tables too.
-                break;
-            }
-            let unread = |block| Unread { from, block };
-            if table.excludes(key, hash) {
-                probe.bloom_skips = probe.bloom_skips.saturating_add(1);
-                self.stats.bloom_skips += 1;
-                continue;
-            }
-            if let Some(record) = self.cache.record(record_hash, key, cell.stages[from], cell.stage) {
-                return Search::Record(record, probe);
-            }
-            let block = match table.guess_place(key) {
-                Guess::Absent | Guess::Broken => return Search::Disk(unread(None), probe),
-                Guess::Block(block) => block,
-                Guess::Partition(partition) => {
-                    let raw = self.cache.block(table.owner(), partition.number);
-                    // If the cached partition is malformed, the job finds that too, and reports it.
-                    let Some(Ok(block)) = raw.map(|raw| table.locate(partition, raw, key)) else {
-                        return Search::Disk(unread(None), probe);
-                    };
-                    block
-                }
-            };
-            let Some(bytes) = self.cache.block(table.owner(), block.number) else {
-                return Search::Disk(unread(Some(block)), probe);
-            };
-            probe.tables_read = probe.tables_read.saturating_add(1);
-            let block_bytes = bytes.len();
-            match table::find_in_block(bytes, key, hash) {
-                Ok(Some(TableValue::Record(record))) => {
-                    if self.cache.takes_record(key, &record, block_bytes) {
-                        self.cache.insert_record(record_hash, key, &record, cell.stage);
-                    }
-                    return Search::Answer(Some(record), probe);
-                }
-                Ok(Some(TableValue::Forgotten)) => return Search::Answer(None, probe),
-                Ok(None) => self.stats.bloom_false += 1,
-                // The job finds the same damage and reports it.
-                Err(_) => return Search::Disk(unread(Some(block)), probe),
-            }
-        }
-        Search::Answer(None, probe)
+    fn search(&mut self, place: usize, key: KeyRef<'_>) -> Search {
+        let searcher = Searcher {
+            cell: &self.cells[place],
+            cache: &mut self.cache,
+            // A read that misses the page cache may start the disk, like a prefetch. So it has the same limit.
+            reader: (self.reads_begun < READS_BEGUN).then_some(&mut self.page_cache),
+            copies: &mut self.copies,
+            stats: &mut self.stats,
+            key,
+            record_hash: memtable::hash(self.settings.hash_seed, key),
+            probe: Probe::default(),
+        };
+        searcher.run()
+    }
+
+    /// Ends a step of the shard: renews the budget for reads from the page cache. [`Engine::take_jobs`] does so too.
+    #[inline]
+    pub fn end_step(&mut self) {
+        self.page_cache.end_step();
+        self.last_search.forget();
     }
 
     /// Makes the rest of a lookup a job.
@@ -203,6 +181,13 @@ impl Engine {
         } else {
             (result, Lsn(0), probe)
         };
+        if let (Ok(record), false) = (&result, probe.memtable) {
+            // The caller looks the key up again, and must not start another job.
+            let probe = Probe { disk_reads: 0, ..probe };
+            let search =
+                record.clone().map_or(Search::Answer(None, probe), |record| Search::Record(record, probe));
+            self.last_search.keep(key, self.cells[place].stage, search);
+        }
         let result = result.map(|record| record.map(|record| Found { record, lsn, probe }));
         match result {
             Err(LoadError::Damaged) => self.stats.damaged_reads += 1,

@@ -40,9 +40,11 @@ pub struct EngineStats {
     pub cache_hits: u64,
     /// Lookups of keys that no table could contain.
     pub filtered: u64,
-    /// Lookups that became jobs.
+    /// Lookups that read from the files of tables: from the page cache, or in a job.
     pub cold_reads: u64,
-    /// Blocks read from the disk for lookups.
+    /// The cold reads that the page cache answered, without a job.
+    pub page_cache_reads: u64,
+    /// Blocks that lookups read from files.
     pub blocks_read: u64,
     /// How often a lookup skipped a table because of its key range or Bloom filter.
     pub bloom_skips: u64,

@@ -11,7 +11,7 @@
 use super::KeyRef;
 use bytes::Bytes;
 use clockwise_core::{limits::CELLS, slot::Slot, storage::LoadError};
-use std::cmp::Ordering;
+use std::{cmp::Ordering, ops::Range};
 
 mod builder;
 mod shared;
@@ -25,6 +25,22 @@ pub enum TableValue {
     Record(Bytes),
     /// A deletion marker: the key has no record, whatever older tables contain.
     Forgotten,
+}
+
+/// Like [`TableValue`], for a block that is only borrowed.
+pub(crate) enum BlockValue {
+    /// Where the record is in the block.
+    Record(Range<usize>),
+    Forgotten,
+}
+
+impl BlockValue {
+    fn shared_with(self, block: &Bytes) -> TableValue {
+        match self {
+            BlockValue::Record(range) => TableValue::Record(block.slice(range)),
+            BlockValue::Forgotten => TableValue::Forgotten,
+        }
+    }
 }
 
 /// The block does not follow the format, although its checksum is right.
@@ -179,23 +195,26 @@ impl EntryKey<'_> {
         out.extend_from_slice(self.rest);
     }
 
-    fn value(&self, block: &Bytes) -> TableValue {
-        if self.forgotten {
-            TableValue::Forgotten
-        } else {
-            TableValue::Record(block.slice(self.record.0..self.record.1))
-        }
+    #[inline]
+    fn value(&self) -> BlockValue {
+        if self.forgotten { BlockValue::Forgotten } else { BlockValue::Record(self.record.0..self.record.1) }
     }
 }
 
 /// Searches a block for a key. `Ok(None)` if it is not there. `hash` must be the key's [`super::hash`].
 #[inline]
 pub fn find_in_block(block: &Bytes, key: KeyRef<'_>, hash: u64) -> Result<Option<TableValue>, LoadError> {
+    Ok(find_value(block, key, hash)?.map(|value| value.shared_with(block)))
+}
+
+/// Like [`find_in_block`], for a block that is only borrowed.
+#[inline]
+pub(crate) fn find_value(block: &[u8], key: KeyRef<'_>, hash: u64) -> Result<Option<BlockValue>, LoadError> {
     let shape = Shape::of(block)?;
     let wanted = tag(hash);
-    let look = |entry: usize| -> Result<Option<TableValue>, Malformed> {
+    let look = |entry: usize| -> Result<Option<BlockValue>, Malformed> {
         let found = shape.key(entry)?;
-        Ok(found.is(key).then(|| found.value(block)))
+        Ok(found.is(key).then(|| found.value()))
     };
     // Compares two places at a time. A half is zero if its tag matches. If the lower half is zero, the upper one may count as
     // zero by mistake, so the tags themselves are compared afterwards.
@@ -233,7 +252,7 @@ pub(super) fn entry(
     let found = shape.key(number)?;
     Slot::stored(found.slot).ok_or(Malformed)?;
     found.store(key);
-    Ok(Some(found.value(block)))
+    Ok(Some(found.value().shared_with(block)))
 }
 
 /// The number of the first entry whose key is not before this one; the number of entries if all are before it.

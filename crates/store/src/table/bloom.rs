@@ -3,6 +3,7 @@
 //! each key, about 1.2 % of absent keys are not excluded. A key that was added is never excluded.
 
 use super::KeyRef;
+use crate::prefetch::prefetch;
 use bytes::Bytes;
 
 const BLOCK_BYTES: usize = 64;
@@ -17,7 +18,7 @@ pub fn hash(key: KeyRef<'_>) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(key.key, u64::from(key.slot.number()))
 }
 
-/// A finished filter, in its stored form.
+/// A finished filter, in its stored form. Each of its blocks is one cache line.
 pub(super) struct Bloom {
     bytes: Bytes,
     bits: u32,
@@ -26,7 +27,9 @@ pub(super) struct Bloom {
 
 /// A filter that is being built.
 pub(super) struct BloomBuilder {
+    /// The stored form begins at `from`.
     bytes: Vec<u8>,
+    from: usize,
     bits: u32,
     blocks: u32,
 }
@@ -38,7 +41,11 @@ impl Bloom {
         let body = bytes.len() - HEADER_BYTES;
         let blocks = u32::try_from(body / BLOCK_BYTES).ok()?;
         let fits = body.is_multiple_of(BLOCK_BYTES) && blocks > 0 && (1..=MAX_BITS).contains(&bits);
-        fits.then_some(Bloom { bytes, bits, blocks })
+        fits.then(|| {
+            let mut aligned = BloomBuilder::empty(bits, blocks);
+            aligned.bytes[aligned.from..].copy_from_slice(&bytes);
+            aligned.finish()
+        })
     }
 
     pub(super) fn bytes(&self) -> &Bytes {
@@ -46,10 +53,16 @@ impl Bloom {
     }
 
     #[inline]
+    pub(super) fn prefetch(&self, hash: u64) {
+        prefetch(self.bytes.get(start(hash, self.blocks)));
+    }
+
+    #[inline]
     pub(super) fn may_hold(&self, hash: u64) -> bool {
         let start = start(hash, self.blocks);
         let block = &self.bytes[start..start + BLOCK_BYTES];
-        positions(hash, self.bits).all(|bit| block[bit / 8] & (1 << (bit % 8)) != 0)
+        // All bits are tested: a processor cannot predict at which bit the test would end.
+        positions(hash, self.bits).fold(1, |all, bit| all & (block[bit / 8] >> (bit % 8))) != 0
     }
 }
 
@@ -60,13 +73,20 @@ impl BloomBuilder {
         let blocks = wanted.clamp(1, 8 << 20) as u32;
         // The optimum is ln 2 times the bits for each key. A few less cost little, and suit blocks of 512 bits better.
         let bits = (bits_per_key * 7 / 10).clamp(1, MAX_BITS);
-        let mut bytes = vec![0; HEADER_BYTES + blocks as usize * BLOCK_BYTES];
-        bytes[0] = bits as u8;
-        BloomBuilder { bytes, bits, blocks }
+        BloomBuilder::empty(bits, blocks)
+    }
+
+    fn empty(bits: u32, blocks: u32) -> BloomBuilder {
+        let length = HEADER_BYTES + blocks as usize * BLOCK_BYTES;
+        let mut bytes = vec![0; length + BLOCK_BYTES];
+        let from = (bytes.as_ptr().addr() + HEADER_BYTES).wrapping_neg() % BLOCK_BYTES;
+        bytes.truncate(from + length);
+        bytes[from] = bits as u8;
+        BloomBuilder { bytes, from, bits, blocks }
     }
 
     pub(super) fn add(&mut self, hash: u64) {
-        let start = start(hash, self.blocks);
+        let start = self.from + start(hash, self.blocks);
         let block = &mut self.bytes[start..start + BLOCK_BYTES];
         for bit in positions(hash, self.bits) {
             block[bit / 8] |= 1 << (bit % 8);
@@ -74,7 +94,7 @@ impl BloomBuilder {
     }
 
     pub(super) fn finish(self) -> Bloom {
-        Bloom { bytes: self.bytes.into(), bits: self.bits, blocks: self.blocks }
+        Bloom { bytes: Bytes::from(self.bytes).slice(self.from..), bits: self.bits, blocks: self.blocks }
     }
 }
 

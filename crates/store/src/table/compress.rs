@@ -91,29 +91,37 @@ fn zstd_context(compression: Compression) -> Option<zstd_safe::CCtx<'static>> {
 
 /// The raw bytes; `None` if they are not as many as `length`, or if the kind is unknown.
 pub(super) fn decompress(kind: u8, bytes: &[u8], length: usize) -> Option<Vec<u8>> {
-    let raw = match kind {
-        // This allocates `length` bytes and writes nothing beyond them.
-        LZ4 => lz4_flex::block::decompress(bytes, length).ok()?,
-        ZSTD => decompress_zstd(bytes, length)?,
-        _ => return None,
+    let mut raw = vec![0; length];
+    decompress_into(kind, bytes, &mut raw).then_some(raw)
+}
+
+/// Fills `raw` with the raw bytes. False if they are not exactly as many, or if the kind is unknown.
+pub(super) fn decompress_into(kind: u8, bytes: &[u8], raw: &mut [u8]) -> bool {
+    let length = match kind {
+        LZ4 => lz4_flex::block::decompress_into(bytes, raw).ok(),
+        ZSTD => decompress_zstd(bytes, raw),
+        _ => None,
     };
-    (raw.len() == length).then_some(raw)
+    length == Some(raw.len())
+}
+
+/// How many times as long as with LZ4 it takes to read a block of this kind.
+pub(super) fn slowness(kind: u8) -> usize {
+    if kind == ZSTD { 4 } else { 1 }
 }
 
 #[cfg(feature = "zstd")]
-fn decompress_zstd(bytes: &[u8], length: usize) -> Option<Vec<u8>> {
+fn decompress_zstd(bytes: &[u8], raw: &mut [u8]) -> Option<usize> {
     use std::cell::RefCell;
     thread_local! {
         /// Creating a context takes longer than decompressing a block with it, and it needs 160 KB. So each thread that
         /// reads keeps one.
         static CONTEXT: RefCell<Option<zstd_safe::DCtx<'static>>> = RefCell::new(zstd_safe::DCtx::try_create());
     }
-    let mut raw = vec![0; length];
-    let found = CONTEXT.with_borrow_mut(|context| context.as_mut()?.decompress(&mut raw[..], bytes).ok())?;
-    (found == length).then_some(raw)
+    CONTEXT.with_borrow_mut(|context| context.as_mut()?.decompress(raw, bytes).ok())
 }
 
 #[cfg(not(feature = "zstd"))]
-fn decompress_zstd(_: &[u8], _: usize) -> Option<Vec<u8>> {
+fn decompress_zstd(_: &[u8], _: &mut [u8]) -> Option<usize> {
     None
 }

@@ -36,17 +36,31 @@ pub(super) fn seal(
     envelope[12..16].copy_from_slice(&sum.to_le_bytes());
 }
 
+/// The contents of an envelope whose checksum is right.
+pub(super) struct Contents<'a> {
+    pub(super) kind: u8,
+    pub(super) payload: &'a [u8],
+    /// The length of the payload after decompression.
+    pub(super) raw_bytes: usize,
+}
+
+/// Verifies the envelope at `offset`; `None` if it is damaged or its raw bytes are more than `cap`.
+#[inline]
+pub(super) fn verify(owner: u64, offset: u64, envelope: &[u8], cap: usize) -> Option<Contents<'_>> {
+    let (header, payload) = envelope.split_first_chunk::<HEADER_BYTES>()?;
+    let field = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
+    let (kind, raw_bytes) = (header[0], field(8) as usize);
+    let fits = field(4) as usize == payload.len()
+        && raw_bytes <= cap
+        && (kind != PLAIN || raw_bytes == payload.len());
+    (fits && field(12) == sum(owner, offset, envelope)).then_some(Contents { kind, payload, raw_bytes })
+}
+
 /// The raw bytes of the envelope at `offset`; `None` if it is damaged or they are more than `cap`.
 pub(super) fn open(owner: u64, offset: u64, envelope: &[u8], cap: usize) -> Option<Bytes> {
-    let header: &[u8; HEADER_BYTES] = envelope.first_chunk()?;
-    let field = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
-    let (payload, raw_bytes, found) = (field(4) as usize, field(8) as usize, field(12));
-    if payload != envelope.len() - HEADER_BYTES || raw_bytes > cap || found != sum(owner, offset, envelope) {
-        return None;
-    }
-    let payload = &envelope[HEADER_BYTES..];
-    match header[0] {
-        PLAIN => (raw_bytes == payload.len()).then(|| Bytes::copy_from_slice(payload)),
+    let Contents { kind, payload, raw_bytes } = verify(owner, offset, envelope, cap)?;
+    match kind {
+        PLAIN => Some(Bytes::copy_from_slice(payload)),
         kind => decompress(kind, payload, raw_bytes).map(Bytes::from),
     }
 }

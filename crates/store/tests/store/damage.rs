@@ -84,6 +84,7 @@ fn no_flipped_bit_shows_wrong_data() {
         let bytes = disk.bytes(&path).expect("listed");
         for at in 0..bytes.len() {
             let fork = disk.fork(0);
+            fork.set_page_cache([0, 100, 100][at % 3]);
             let bit = (at % 8) as u8;
             assert!(fork.bit_flip(&path, at as u64, bit));
             let outcome = look(&fork, &values, &format!("{path}, byte {at}, bit {bit}"));

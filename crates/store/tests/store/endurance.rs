@@ -59,6 +59,7 @@ impl Run {
     fn new(seed: u64) -> Run {
         let mut rng = Rng::with_seed(seed);
         let disk = SimDisk::new(seed);
+        disk.set_page_cache([0, 50][(seed % 2) as usize]);
         let options = Options {
             memtable_bytes: 192 << 10,
             cache_bytes: 64 << 10,

@@ -16,6 +16,7 @@ mod harness;
 mod healing;
 mod memory;
 mod model;
+mod page_cache;
 mod pauses;
 mod pressure;
 mod real;

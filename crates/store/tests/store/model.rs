@@ -11,6 +11,7 @@ use std::{collections::BTreeMap, sync::Arc};
 fn run(seed: u64, operations: u64) {
     let mut rng = Rng::with_seed(seed);
     let disk = SimDisk::new(seed);
+    disk.set_page_cache([0, 50, 100][(seed % 3) as usize]);
     let mut options = small(1 + rng.usize(..4));
     let mut server = Server::open(Arc::new(disk.clone()), &options).expect("an empty disk opens");
     let mut history = History::default();

@@ -270,3 +270,25 @@ fn open_files_are_bounded_whatever_scans_hold() {
     assert!(stats.compactions > merges && stats.most_tables < 10, "merges go on: {stats:?}");
     assert_eq!((open_tables() as u64, server.engines[0].admits()), (stats.tables, Ok(())));
 }
+
+/// Whether a read from the page cache succeeds depends on the file system. `/dev/shm` may refuse all of them.
+#[test]
+fn a_read_from_the_page_cache_is_whole_or_fails() {
+    let in_memory = PathBuf::from(format!("/dev/shm/clockwise-store-{}", std::process::id()));
+    let bytes: Vec<u8> = (0..20_000u32).map(|at| (at % 251) as u8).collect();
+    for folder in [Folder::new(), Folder(in_memory)] {
+        let disk = RealDisk::open(&folder.0).expect("a new folder");
+        let file = disk.create("table").expect("a new file");
+        file.write_at(&bytes, 0).expect("there is space");
+        let plain = fs::File::open(folder.0.join("table")).expect("it was created");
+        let (mut buffer, flags) = ([0; 5_000], rustix::io::ReadWriteFlags::NOWAIT);
+        let is_supported =
+            rustix::io::preadv2(&plain, &mut [std::io::IoSliceMut::new(&mut [0])], 0, flags).is_ok();
+        assert!(!file.read_cached(&mut buffer, 16_000), "the file ends earlier");
+        assert_eq!(file.read_cached(&mut buffer, 3_000), is_supported);
+        if !is_supported {
+            assert_eq!(file.read_at(&mut buffer, 3_000).expect("the disk works"), buffer.len());
+        }
+        assert_eq!(buffer, bytes[3_000..8_000]);
+    }
+}

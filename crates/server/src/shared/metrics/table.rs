@@ -133,6 +133,8 @@ numbers! {
         "filtered" engine.filtered
             => counter("engine_filtered", "Lookups of missing keys answered by filters alone");
         "cold_reads" engine.cold_reads => counter("engine_cold_reads", "Lookups that read from the disk");
+        "page_cache_reads" engine.page_cache_reads
+            => counter("engine_page_cache_reads", "Cold reads that the page cache answered without waiting");
         "blocks_read" engine.blocks_read => counter("engine_blocks_read", "Blocks read from the disk");
         "bloom_skips" engine.bloom_skips;
         "bloom_false" engine.bloom_false;

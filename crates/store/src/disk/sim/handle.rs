@@ -35,6 +35,11 @@ impl DiskFile for Handle {
         Ok(state.files.get(&self.id).ok_or_else(gone)?.read(buffer, offset))
     }
 
+    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> bool {
+        let is_cached = self.disk.state().is_cached();
+        is_cached && self.read_at(buffer, offset).is_ok_and(|read| read == buffer.len())
+    }
+
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.step(Op::Change)?;
         let growth = state.files.get(&self.id).ok_or_else(gone)?.growth(offset + bytes.len() as u64);

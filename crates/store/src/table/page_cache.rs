@@ -1,0 +1,67 @@
+//! Reads blocks that the operating system has in its page cache, on the caller's thread and without an allocation. Such a read
+//! never waits for the disk, and never reports an error: the caller starts a job instead, which finds the same error or damage.
+
+use super::{
+    Place, Table,
+    compress::{self, PLAIN},
+    envelope::{self, Contents},
+};
+
+/// The longest block that is read here, stored or decompressed, in bytes.
+const MOST_BYTES: usize = 128 * 1024;
+/// How many bytes of blocks one step of a shard may read: about 2,000 blocks of the default size.
+const STEP_BYTES: usize = 8 * 1024 * 1024;
+/// What a read counts for at least, in bytes, because the system call takes time too.
+const LEAST_BYTES: usize = 4 * 1024;
+
+/// The buffers and the budget for one shard's reads from the page cache.
+#[derive(Default)]
+pub(crate) struct PageCacheReader {
+    /// Each buffer is as long as the longest block so far.
+    sealed: Vec<u8>,
+    raw: Vec<u8>,
+    /// How much of [`STEP_BYTES`] this step has used.
+    spent_bytes: usize,
+}
+
+impl PageCacheReader {
+    /// Reads, verifies and decompresses a data block or a partition. `None`: a job must read the block.
+    pub(crate) fn read(&mut self, table: &Table, place: Place) -> Option<&[u8]> {
+        let length = place.length as usize;
+        if length > MOST_BYTES || self.spent_bytes >= STEP_BYTES {
+            return None;
+        }
+        self.spent_bytes += length.max(LEAST_BYTES);
+        let sealed = front(&mut self.sealed, length);
+        if !table.body.as_ref().ok()?.file.read_cached(sealed, place.offset) {
+            return None;
+        }
+        let Contents { kind, payload, raw_bytes } =
+            envelope::verify(table.owner, place.offset, sealed, MOST_BYTES)?;
+        if kind == PLAIN {
+            return Some(payload);
+        }
+        self.spent_bytes += (raw_bytes * compress::slowness(kind)).saturating_sub(length.max(LEAST_BYTES));
+        let raw = front(&mut self.raw, raw_bytes);
+        compress::decompress_into(kind, payload, raw).then_some(raw)
+    }
+
+    /// Renews the budget.
+    #[inline]
+    pub(crate) fn end_step(&mut self) {
+        self.spent_bytes = 0;
+    }
+
+    /// Frees the buffers, so that values that are deleted later do not stay in them.
+    pub(crate) fn release(&mut self) {
+        (self.sealed, self.raw) = (Vec::new(), Vec::new());
+    }
+}
+
+/// The first bytes of a buffer, which grows if it is shorter.
+fn front(buffer: &mut Vec<u8>, length: usize) -> &mut [u8] {
+    if buffer.len() < length {
+        *buffer = vec![0; length.next_power_of_two()];
+    }
+    &mut buffer[..length]
+}
