@@ -251,7 +251,7 @@ pub enum Body {
         op: OpId,
         /// The key.
         key: Bytes,
-        /// The old record up to its value. Equal prefixes imply equal records.
+        /// The old record up to its value: equal prefixes imply equal records. See `replica::fast` for what may precede it.
         over: Bytes,
         /// What the change adds to the sum of the key's leaf.
         change: u128,

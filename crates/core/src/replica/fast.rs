@@ -9,16 +9,21 @@
 use super::{Context, SlowReason};
 use crate::{
     bug::Bug,
+    gossip::ProtocolLevel,
     hlc::Hlc,
     ids::{Lsn, MemberNumber},
-    limits::RECORD_BYTES,
+    limits::{RECORD_BYTES, TREE_DEPTH},
     message::{Body, OpId, ReadVerdict, WriteVerdict},
     slot::Slot,
     storage::Mutation,
-    tree::Item,
+    tree::{self, Item},
     version::{Record, RecordHeader, Write},
 };
 use bytes::Bytes;
+
+/// The first byte of an `over` that has the old record's digest before its prefix. No record begins with this byte. An owner needs
+/// the digest unless both records count in the key's leaf, that is unless both have a value that does not expire.
+const WITH_DIGEST: u8 = 0;
 
 /// What the fast path needs a record for.
 #[derive(Clone, Copy)]
@@ -136,23 +141,27 @@ impl Context<'_> {
     ) -> Result<(), SlowReason> {
         let time = Record::time_of(record).ok_or(SlowReason::Record)?;
         let stored = self.fast_record(slot, key, RecordUse::Write(time))?;
+        let new = Record::glance(record).filter(|new| new.value.is_some()).ok_or(SlowReason::Record)?;
         let is_blind = self.config.bug.is(Bug::OverwriteNotCompared) && !stored.is_empty();
-        let is_same = !over.is_empty() && stored.starts_with(over) || is_blind;
-        let is_lasting =
-            Record::glance(record).is_some_and(|it| it.value.is_some() && it.expires_ms.is_none());
-        SlowReason::Record.unless(is_same && is_lasting)?;
-        let write = || {
-            Write::from_record(
-                Bytes::copy_from_slice(key),
-                Bytes::copy_from_slice(record),
-                self.layout.epoch(),
-            )
+        let is_same =
+            |head: &[u8]| stored.starts_with(head) && head.is_empty() == stored.is_empty() || is_blind;
+        let (live, old, new) = match over.split_first() {
+            Some((&WITH_DIGEST, rest)) => {
+                let (digest, head) = rest.split_first_chunk().ok_or(SlowReason::Record)?;
+                let old = Record::glance(&stored).filter(|_| is_same(head)).ok_or(SlowReason::Record)?;
+                let (digest, had_version) = (u128::from_le_bytes(*digest), old.value.is_some());
+                let item = |hi| Item::of_parts(digest, had_version, old.expires_ms, hi);
+                let new = Item::of_parts(digest.wrapping_add(change), true, new.expires_ms, time);
+                (i8::from(!had_version), Record::time_of(&stored).map_or(Item::default(), item), new)
+            }
+            Some(_) if is_same(over) && new.expires_ms.is_none() => {
+                (0, Item::default(), Item::of_leaf(change))
+            }
+            _ => return Err(SlowReason::Record),
         };
-        debug_assert!(is_blind || write().is_some_and(|write| is_joined(&stored, &write, record)));
-        let is_summed = || self.change_of_sum(slot, key, &stored, record) == Some(change);
-        debug_assert!(is_blind || self.config.bug.is(Bug::SumsNotKept) || is_summed());
-        let sums = self.tree_changed(slot, key, 0, Item::default(), Item::of_leaf(change));
-        let lsn = self.store.apply(slot, &[Mutation::Put { key, record, live: 0, sums: &sums }]);
+        debug_assert!(is_blind || self.is_overwritten((slot, key), &stored, record, (old, new)));
+        let sums = self.tree_changed(slot, key, live, old, new);
+        let lsn = self.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]);
         self.acknowledge(from, op, slot, lsn);
         Ok(())
     }
@@ -162,11 +171,20 @@ impl Context<'_> {
         self.answer(from, slot, lsn, Body::WriteAck { op, verdict });
     }
 
-    /// What a change adds to the sum of the key's leaf.
-    fn change_of_sum(&self, slot: Slot, key: &[u8], old: &[u8], new: &[u8]) -> Option<u128> {
-        let item =
-            |stored| Some(self.item(slot, key, &Record::decode(Bytes::copy_from_slice(stored)).ok()?).digest);
-        Some(item(new)?.wrapping_sub(item(old)?))
+    /// Whether the slow path would store the same record, and change the sums as these items do.
+    fn is_overwritten(
+        &self,
+        (slot, key): (Slot, &[u8]),
+        old: &Bytes,
+        new: &[u8],
+        items: (Item, Item),
+    ) -> bool {
+        let new = Bytes::copy_from_slice(new);
+        let write = Write::from_record(Bytes::copy_from_slice(key), new.clone(), self.layout.epoch());
+        let item = |stored: &Bytes| self.item(slot, key, &Record::decode(stored.clone()).unwrap_or_default());
+        let sums = |(old, new)| tree::delta(old, new, 0, TREE_DEPTH);
+        write.is_some_and(|write| is_joined(old, &write, &new))
+            && (self.config.bug.is(Bug::SumsNotKept) || sums(items) == sums((item(old), item(&new))))
     }
 
     /// Stores a write in place of a record, if it replaces everything that the record holds. Otherwise nothing has changed.
@@ -192,10 +210,22 @@ impl Context<'_> {
             let sums = self.tree_changed(slot, &write.key, live, old, new);
             let put = Mutation::Put { key: &write.key, record: &encoded, live, sums: &sums };
             let lsn = self.store.apply(slot, &[put]);
-            let parts = (shares && before.head > 0 && after.expires_ms.is_none()).then(|| {
-                let over = stored.slice(..before.head);
-                (over, new.digest.wrapping_sub(old.digest), self.replica.copies.of(&encoded))
-            });
+            let change = new.digest.wrapping_sub(old.digest);
+            let parts = if !shares {
+                None
+            } else if before.is_lasting() && after.is_lasting() && write.lo == write.dot.counter {
+                Some((stored.slice(..before.head), change, self.replica.copies.of(&encoded)))
+            } else if self.all_speak(ProtocolLevel::V7) {
+                let length = encoded.len();
+                encoded.push(WITH_DIGEST);
+                encoded.extend_from_slice(&old.digest.to_le_bytes());
+                encoded.extend_from_slice(&stored[..before.head]);
+                let mut over = self.replica.copies.of(&encoded);
+                let record = over.split_to(length);
+                Some((over, change, record))
+            } else {
+                None
+            };
             Replacement { lsn, parts }
         });
         self.replica.scratch = encoded;

@@ -32,7 +32,7 @@ pub enum SlowReason {
     Proposal,
     /// The record must be read from disk.
     NotInMemory,
-    /// The record needs a join: it is new, has siblings or an expiry, or differs from the coordinator's.
+    /// The record needs a join: it has siblings, retry tokens or a freed value, or differs from the coordinator's.
     Record,
 }
 

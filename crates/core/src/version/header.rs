@@ -18,8 +18,8 @@ pub(crate) struct RecordHeader {
     pub(crate) has_version: bool,
     /// The instant from which the version is hidden, in wall-clock milliseconds.
     pub(crate) expires_ms: Option<u64>,
-    /// The length of the stored form before the version's dot, if the version is plain, does not expire and has seen
-    /// all other dots; otherwise 0. This prefix determines the whole record except its value.
+    /// The length of the stored form before the version's dot, or of all of it if there is no version. Records with the same
+    /// prefix have the same digest and the same version.
     pub(crate) head: usize,
 }
 
@@ -31,15 +31,20 @@ impl RecordHeader {
         let is_plain = write.kind == Kind::Register
             && !dot.actor.decides()
             && write.retries.is_none()
-            && write.lo == dot.counter
+            && (ctx.top(dot.actor) + 1..=dot.counter).contains(&write.lo)
             && *time > self.hi;
-        if !is_plain || write.cmark != self.mark || *ctx != self.seen || ctx.contains(*dot) {
+        if !is_plain || write.cmark != self.mark || *ctx != self.seen {
             return None;
         }
         let mut seen = ctx.clone();
-        seen.add(*dot);
+        seen.add_range(dot.actor, write.lo, dot.counter);
         let mark = Some((*time, *dot));
         Some(RecordHeader { seen, mark, hi: *time, has_version: true, expires_ms: *expires_ms, head: 0 })
+    }
+
+    /// Whether there is a value that does not expire.
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.has_version && self.expires_ms.is_none()
     }
 
     /// Whether there is a value at this instant.
@@ -47,20 +52,20 @@ impl RecordHeader {
         self.has_version && self.expires_ms.is_none_or(|at| at > wall_ms)
     }
 
-    /// Creates the plain write that [`super::mint()`] would create over the record, without `learned`. `None`: the slow
-    /// path is needed, because the write would claim unused counters or have none left.
+    /// Creates the plain write that [`super::mint()`] would create over the record, without `learned`. `None`: no counter
+    /// is left.
     pub(crate) fn mint(&self, input: MintInput<'_>) -> Option<Write> {
         let MintInput { key, me, meta, clock, intent: _, payload, epoch } = input;
         let top = self.seen.top(me);
         let counter = top.max(meta.used(me)) + 1;
-        if counter != top.max(meta.gone(me)) + 1 || counter > COUNTER_MAX {
+        if counter > COUNTER_MAX {
             return None;
         }
         let marked = self.mark.map_or(Hlc::ZERO, |(time, _)| time);
         Some(Write {
             key: key.clone(),
             dot: Dot { actor: me, counter },
-            lo: counter,
+            lo: (top.max(meta.gone(me)) + 1).min(counter),
             ctx: self.seen.clone(),
             cmark: self.mark,
             time: time_above(clock, meta, [self.hi, marked]),

@@ -167,8 +167,14 @@ impl Write {
     pub(crate) fn from_record(key: Bytes, stored: Bytes, epoch: Epoch) -> Option<Write> {
         let record = Record::decode(stored).ok().filter(|record| record.check().is_ok())?;
         let [version] = &record.versions[..] else { return None };
-        let is_all = version.kind == Kind::Register && version.ctx == record.seen.without(version.dot);
-        Write::again(&key, version, epoch).filter(|_| is_all && record.retries.is_none())
+        let Dot { actor, counter } = version.dot;
+        // The write has claimed the counters directly below its own that its context lacks.
+        let range = record.seen.ranges().iter().rfind(|range| range.actor == actor && range.lo <= counter)?;
+        let lo = range.lo.max(version.ctx.top(actor) + 1).min(counter);
+        let mut seen = version.ctx.clone();
+        seen.add_range(actor, lo, counter);
+        let is_all = version.kind == Kind::Register && seen == record.seen && record.retries.is_none();
+        Some(Write { lo, ..Write::again(&key, version, epoch).filter(|_| is_all)? })
     }
 
     /// The write that created this version of a key. Unlike the original, it has the given epoch, which no replica checks, and claims no

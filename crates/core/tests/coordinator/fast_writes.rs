@@ -5,12 +5,13 @@ use super::cluster::{BLIND, Cluster, level};
 use clockwise_core::{
     bug::Bug,
     gossip::{ClusterProtocol, ProtocolLevel},
-    ids::MemberNumber,
+    ids::{Actor, MemberNumber},
     message::Body,
     request::{Basis, Detail, Level, Op},
     shard::SlowReason,
     slot::Slot,
-    storage::Storage,
+    storage::{Mutation, Storage},
+    version::{Record, SlotMeta, Value},
 };
 
 const TWO: Level = level(2, false);
@@ -21,11 +22,15 @@ fn cluster() -> Cluster {
 }
 
 fn cluster_with(bug: Bug) -> Cluster {
+    cluster_at(ProtocolLevel::V2, bug)
+}
+
+fn cluster_at(protocol: ProtocolLevel, bug: Bug) -> Cluster {
     let mut cluster = Cluster::new(3, 3, bug);
     cluster
         .servers
         .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V2)));
+        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(protocol)));
     cluster.pass(10_000);
     cluster
 }
@@ -56,7 +61,8 @@ fn assert_equal(cluster: &mut Cluster, value: Option<&str>) {
         })
         .collect();
     assert!(held.iter().all(|it| *it == held[0]), "{held:?}");
-    assert_eq!(cluster.value(1, "k", TWO).as_deref(), value);
+    let found = cluster.get(1, "k", TWO).record.plain(0).map(|version| version.value.clone());
+    assert_eq!(found, value.map(|value| Value::Bytes(value.to_owned().into())));
 }
 
 #[test]
@@ -69,8 +75,70 @@ fn owners_in_step_get_the_whole_record() {
     }
 }
 
+fn expiring(value: &'static str, in_s: u64) -> Op {
+    Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: Some(2_000_000 + in_s * 1_000) }
+}
+
+fn slow_replicas(cluster: &Cluster) -> u64 {
+    cluster.servers.iter().map(|server| server.shard.stats().slow_path.replica.of(SlowReason::Record)).sum()
+}
+
 #[test]
-fn everything_else_is_sent_as_a_write() {
+fn new_deleted_and_expiring_keys_get_the_whole_record() {
+    let mut cluster = cluster_at(ProtocolLevel::V7, Bug::None);
+    let write = |cluster: &mut Cluster, at, op, value| {
+        let slow = slow_replicas(cluster);
+        assert_eq!((overwrites_sent(cluster, at, op), slow_replicas(cluster)), (2, slow), "{value}");
+        assert_equal(cluster, Some(value));
+    };
+    write(&mut cluster, 1, plain("new"), "new");
+    write(&mut cluster, 2, expiring("leaf to bucket", 0), "leaf to bucket");
+    write(&mut cluster, 3, expiring("same bucket", 0), "same bucket");
+    write(&mut cluster, 1, expiring("other bucket", 9_000), "other bucket");
+    write(&mut cluster, 2, plain("bucket to leaf"), "bucket to leaf");
+    for (op, value) in [(plain("deleted"), "deleted"), (expiring("deleted again", 0), "deleted again")] {
+        cluster.run(1, "k", Op::Delete { basis: Basis::Plain }, TWO);
+        assert_equal(&mut cluster, None);
+        write(&mut cluster, 3, op, value);
+    }
+}
+
+#[test]
+fn a_write_of_a_new_key_does_not_replace_a_record_that_its_coordinator_lacks() {
+    let mut cluster = cluster_at(ProtocolLevel::V7, Bug::None);
+    cluster.begin(1, "k", expiring("late", 0), TWO);
+    let late = cluster.hold(|body| matches!(body, Body::Overwrite { .. }));
+    cluster.pass(10);
+    overwrites_sent(&mut cluster, 2, plain("later"));
+    cluster.lost = Some(|_, body| matches!(body, Body::WriteAck { .. }));
+    cluster.queue.extend(late);
+    cluster.settle();
+    cluster.lost = None;
+    assert_equal(&mut cluster, Some("later"));
+}
+
+#[test]
+fn a_write_that_claims_unused_counters_is_stored_whole_or_joined() {
+    for gone in [0, 3, 7] {
+        let mut cluster = cluster_at(ProtocolLevel::V7, Bug::None);
+        let actor = Some(Actor { member: MemberNumber(1), incarnation: 1 });
+        let mut meta = Vec::new();
+        SlotMeta { actor, used: 7, gone, ..SlotMeta::default() }.encode(&mut meta);
+        cluster.servers[0].store.apply(Slot::of(b"k"), &[Mutation::SlotMeta(&meta)]);
+        cluster.lost = Some(|to, body| to == MemberNumber(3) && matches!(body, Body::Overwrite { .. }));
+        overwrites_sent(&mut cluster, 2, plain("missed"));
+        cluster.lost = None;
+        assert_eq!(overwrites_sent(&mut cluster, 1, plain("a")), 2);
+        assert_eq!(slow_replicas(&cluster), 1, "only the owner that has missed a write");
+        assert_equal(&mut cluster, Some("a"));
+        let stored = cluster.servers[2].store.get_from_memory(Slot::of(b"k"), b"k").unwrap();
+        let claimed = Record::decode(stored).unwrap().seen.ranges()[0];
+        assert_eq!((claimed.lo, claimed.hi), (gone + 1, 8));
+    }
+}
+
+#[test]
+fn with_older_servers_everything_else_is_sent_as_a_write() {
     let mut cluster = cluster();
     overwrites_sent(&mut cluster, 1, plain("a"));
     let expiring = Op::Set { basis: Basis::Plain, value: "b".into(), expires_ms: Some(2_000_000) };

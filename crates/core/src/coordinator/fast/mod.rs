@@ -181,10 +181,10 @@ impl Coordinator {
         SlowReason::Owners.unless(others.is_ok() || cx.live_owners(slot) >= required)?;
         let stored = cx.fast_record(slot, key, RecordUse::Local)?;
         let mut minted = mint_overwrite(client, &stored, cx);
-        if let (Ok((_, _, Replacement { lsn, parts })), Ok(others)) = (&mut minted, others)
+        if let (Ok((_, existed, Replacement { lsn, parts })), Ok(others)) = (&mut minted, others)
             && let Some((over, change, record)) = parts.take()
         {
-            let state = FastState::Write { lsn: *lsn, first: None };
+            let state = FastState::Write { lsn: *lsn, existed: *existed, first: None };
             let (op, left_ms) = self.operations.insert_fast(client, record.clone(), others, state, cx);
             let body = Body::Overwrite { op, key: key.clone(), over, change, record };
             cx.send_all(Members::from_slice(&others), Some(slot), left_ms, body);

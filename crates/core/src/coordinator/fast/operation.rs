@@ -38,8 +38,8 @@ pub(crate) struct FastOp {
 /// The progress of a [`FastOp`].
 #[derive(Clone, Copy, Debug)]
 pub(super) enum FastState {
-    /// The log position of this server's copy, and the first acknowledgement.
-    Write { lsn: Lsn, first: Option<Ack> },
+    /// The log position of this server's copy, whether the key had a value, and the first acknowledgement.
+    Write { lsn: Lsn, existed: bool, first: Option<Ack> },
     /// The stamp of this server's record.
     Read { stamp: Stamp },
 }
@@ -56,7 +56,7 @@ impl Operation {
     pub(crate) fn expand(&mut self) {
         let OperationKind::Fast(FastOp { ref record, me, others, state }) = self.kind else { return };
         self.kind = match state {
-            FastState::Write { lsn, first } => {
+            FastState::Write { lsn, existed, first } => {
                 let write = Write::from_record(self.key.clone(), record.clone(), self.epoch);
                 let write = Arc::new(write.expect("this server has made the record of the write"));
                 let owes = |owner: &MemberNumber| first.is_none_or(|ack| ack.member != *owner);
@@ -64,8 +64,7 @@ impl Operation {
                 general.minted = Some(Minted { write, lsn, is_hint: false });
                 general.acks.extend(first);
                 general.outstanding.extend(others.into_iter().chain([me]).filter(owes));
-                // A fast write only overwrites a value that does not expire, so the key existed.
-                (general.existed, general.sent_ms) = (true, self.began_ms);
+                (general.existed, general.sent_ms) = (existed, self.began_ms);
                 OperationKind::Write(general)
             }
             FastState::Read { stamp } => {

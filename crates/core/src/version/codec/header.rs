@@ -2,7 +2,7 @@
 
 use super::{
     FIRST_INCARNATION,
-    record::{EXPIRES, FORMAT, FREED, MARKED, REGISTER, REST_OF_SEEN},
+    record::{EXPIRES, FORMAT, FREED, MARKED, REST_OF_SEEN},
 };
 use crate::{
     hlc::Hlc,
@@ -111,14 +111,12 @@ impl RecordHeader {
         }
         let (hi, rest) = stored.strip_prefix(&[FORMAT])?.split_first_chunk()?;
         let (hi, mut rest) = (Hlc(u64::from_le_bytes(*hi)), Rest(rest));
-        let (seen, mark, mut head) = (rest.dots()?, rest.mark(hi)?, 0);
+        let (seen, mark, mut head) = (rest.dots()?, rest.mark(hi)?, stored.len());
         let (has_version, expires_ms) = match rest.u64()? {
             0 => (false, None),
             1 => {
                 let flags = rest.u8()?;
-                if flags == REGISTER | REST_OF_SEEN {
-                    head = stored.len() - rest.0.len();
-                }
+                head -= rest.0.len();
                 rest.skip_dot()?;
                 rest.u64()?;
                 let expires_ms = if flags & EXPIRES != 0 { Some(rest.u64()?) } else { None };

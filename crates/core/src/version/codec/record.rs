@@ -122,7 +122,7 @@ impl Record {
 
 impl Write {
     /// Appends the stored form of a record that holds only this plain write of a value, and has seen `seen`: the context of
-    /// the write and its own dot.
+    /// the write and the counters that it claims, none of which is in the context.
     pub(crate) fn encode_alone(&self, seen: &DotSet, out: &mut Vec<u8>) {
         let Payload::Value { bytes, expires_ms } = &self.payload else {
             unreachable!("a delete takes the slow path")
@@ -133,11 +133,15 @@ impl Write {
         seen.encode(out);
         put_mark(out, Some((self.time, self.dot)), self.time);
         out.push(1);
-        out.push(REGISTER | REST_OF_SEEN | if expires_ms.is_some() { EXPIRES } else { 0 });
+        let rest_of_seen = if self.lo == self.dot.counter { REST_OF_SEEN } else { 0 };
+        out.push(REGISTER | rest_of_seen | if expires_ms.is_some() { EXPIRES } else { 0 });
         put_dot(out, self.dot);
         put_time_below(out, self.time, self.time);
         if let Some(expires_ms) = expires_ms {
             put_u64(out, *expires_ms);
+        }
+        if rest_of_seen == 0 {
+            self.ctx.encode(out);
         }
         put_bytes(out, bytes);
     }
