@@ -222,6 +222,21 @@ impl Change {
         }
     }
 
+    /// Whether the reply certainly contains no value.
+    #[inline]
+    pub fn has_small_reply(&self) -> bool {
+        match self {
+            Change::Set { reply, .. } => *reply != SetReply::Old,
+            Change::IncrBy { .. }
+            | Change::Append { .. }
+            | Change::SetRange { .. }
+            | Change::SetBit { .. }
+            | Change::Expire { .. }
+            | Change::Persist => true,
+            _ => false,
+        }
+    }
+
     /// A `SET` without options, or with an expiry only.
     pub(crate) fn set(value: Bytes, expiry: Option<Expiry>) -> Change {
         Change::Set { value, expiry, keeps_expiry: false, only_if: None, reply: SetReply::Status }

@@ -37,19 +37,23 @@ fn the_redis_layer_counts_each_command_once_with_its_reason() {
 }
 
 #[test]
-fn plain_commands_on_an_existing_key_take_the_fast_path_and_others_are_counted() {
+fn plain_commands_take_the_fast_path_and_others_are_counted() {
     let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.own.set("timeout-ms", "9s").unwrap());
     let mut client = cluster.servers[0].plain_client();
     let total = || ["redis", "coordinator", "replica"].map(|layer| slow(&cluster, layer, ""));
-    assert_eq!(client.text("SET k v"), "OK");
-    wait_until("the new key is counted", || total()[1] > 0);
+    assert_eq!(client.text("SET k v NX"), "OK");
+    wait_until("the change is counted", || total()[1] > 0);
 
-    // The first reads of an idle shard, reads beside a slow server and samples for read repair always count. If either command
+    // The first reads of an idle shard, reads beside a slow server and samples for read repair always count. If any command
     // had no fast path, a round would count 100.
+    let mut round = 0;
     wait_for(Duration::from_secs(90), "most commands of a round take the fast path", || {
         let before = total();
-        for _ in 0..100 {
-            assert_eq!([client.text("SET k v"), client.text("GET k")], ["OK", "v"]);
+        round += 1;
+        for number in 0..100 {
+            let new = format!("SET new:{round}:{number} v");
+            let replies = ["SET k v", "GET k", "SET expiring v EX 1000", &new].map(|line| client.text(line));
+            assert_eq!(replies, ["OK", "v", "OK", "OK"]);
         }
         // Shards publish these counts once a second.
         sleep(Duration::from_millis(2_500));
@@ -61,8 +65,9 @@ fn plain_commands_on_an_existing_key_take_the_fast_path_and_others_are_counted()
             .map(|(layer, reason)| slow(&cluster, layer, reason))
     };
     let (before, mut number) = (counts(), 0);
-    wait_for(Duration::from_secs(30), "new keys, read-modify-writes and deletes are counted", || {
+    wait_for(Duration::from_secs(30), "siblings, read-modify-writes and deletes are counted", || {
         number += 1;
+        (0..2).for_each(|_| drop(client.say(&format!("CW.SET new:{number} sibling"))));
         let replies = ["SET", "APPEND"].map(|command| client.text(&format!("{command} new:{number} v")));
         assert_eq!(replies, ["OK", "2"]);
         assert_eq!(client.text(&format!("DEL new:{number}")), "1");

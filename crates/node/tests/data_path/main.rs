@@ -12,6 +12,7 @@ mod failures;
 mod fast_path;
 mod growing;
 mod harness;
+mod held;
 mod http;
 mod http_users;
 mod keys;

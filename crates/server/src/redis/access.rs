@@ -112,6 +112,18 @@ pub(super) fn check(handler: &mut Handler<'_>, args: &Args) -> Clearance {
     Clearance::Refused(WireError::Refuse(text.into()))
 }
 
+/// Checks a held command again, because the login has changed. The error is its reply.
+#[cold]
+pub(super) fn check_held(client: &Connection, driver: &Driver, args: &Args) -> Result<(), String> {
+    let login = &client.session.login;
+    if !login.is_authenticated() {
+        return Err(NOT_AUTHENTICATED.to_owned());
+    }
+    let (Ok(spec), Err(denial)) = (resolve(args), login.user().check(args)) else { return Ok(()) };
+    record(client, &driver.shared, (spec, &denial), AuditContext::TopLevel, driver.reading.now.mono_ms);
+    Err(denial.error(login.name()))
+}
+
 /// Checks a queued command at `EXEC`. The error is its reply.
 pub(super) fn check_again(client: &Connection, driver: &Driver, args: &Args) -> Result<(), WireError> {
     let (Ok(spec), Err(denial)) = (resolve(args), client.session.login.user().check(args)) else {

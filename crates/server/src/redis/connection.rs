@@ -12,6 +12,7 @@ use super::{
     audited::AuditedCommands,
     client_control::ClientList,
     gather::Gather,
+    held::HeldCommands,
     login::Login,
     reads::Reader,
     render::ReplyKind,
@@ -159,6 +160,8 @@ pub(crate) enum Ready {
     Value(Pending, Option<Bytes>),
     /// A `SET` is done.
     Done(Pending),
+    /// An `EXPIRE` is done, as a part of the `SET` before it.
+    ExpirySet(Pending),
     /// To be rendered; the result is in the pending command.
     Many(Pending),
     /// Rendered already.
@@ -188,7 +191,7 @@ impl Ready {
             Ready::One(_, outcome) => outcome_bytes(outcome),
             Ready::Many(Pending { work: PendingWork::Many(gather), .. }) => gather.value_bytes(),
             Ready::Value(_, value) => value.as_ref().map_or(0, Bytes::len),
-            Ready::Many(_) | Ready::Done(_) => 0,
+            Ready::Many(_) | Ready::Done(_) | Ready::ExpirySet(_) => 0,
             Ready::Bytes(bytes) => bytes.len(),
         }
     }
@@ -241,8 +244,8 @@ pub(crate) struct Connection {
     pub(crate) admission: Admission,
     /// How long the next write has waited for admission, in milliseconds.
     pub(crate) waited_ms: u64,
-    /// The place of the latest write other than a plain `SET`. Later `SET`s of the same key must wait for such a write.
-    pub(crate) last_ordered_write: Option<Seq>,
+    /// Commands that have a place in `replies`, and wait for an earlier command on their key.
+    pub(super) held: HeldCommands,
     /// The last place in the reply queue that may still start requests after the server began to stop: see [`Connection::last_begun`].
     pub(crate) begun_before_stop: Option<Seq>,
     /// The transaction that is being executed.
@@ -271,11 +274,6 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Whether a write other than a plain `SET` may be unfinished. Replies leave in order, so checking the latest one is enough.
-    pub(crate) fn changes(&self) -> bool {
-        self.last_ordered_write.is_some_and(|seq| self.replies.has(seq))
-    }
-
     pub(crate) fn new(
         id: u64,
         port: Port,
@@ -300,7 +298,7 @@ impl Connection {
             wrote: false,
             admission: Admission::None,
             waited_ms: 0,
-            last_ordered_write: None,
+            held: HeldCommands::default(),
             begun_before_stop: None,
             due: None,
             broken: false,
@@ -384,7 +382,13 @@ impl Connection {
         let queued = [&self.session.transaction, &self.due].into_iter().flatten();
         let queued: usize = queued.map(|transaction| transaction.bytes()).sum();
         let watched = watched_bytes(&self.session.watched);
-        self.output.held() + self.replies.memory_bytes() + gathered + queued + watched + self.input
+        self.output.held()
+            + self.replies.memory_bytes()
+            + self.held.memory_bytes()
+            + gathered
+            + queued
+            + watched
+            + self.input
     }
 
     /// Whether `EXEC` is reading the watched keys again. No other command may start meanwhile.
@@ -412,7 +416,8 @@ impl Connection {
     }
 
     /// Whether a command is under way that may write in several steps. The connection is kept until the command is finished, also
-    /// without its client: nobody else would complete a half-done `MSET`, `RENAME` or `FLUSHALL`.
+    /// without its client: nobody else would complete a half-done `MSET`, `RENAME` or `FLUSHALL`. Held commands count too,
+    /// because later commands have overtaken them.
     pub(crate) fn is_writing(&self) -> bool {
         let writes = |pending: &Pending| match &pending.work {
             PendingWork::Many(_) => pending.metric.is_write(),
@@ -420,10 +425,12 @@ impl Connection {
             PendingWork::Steps(_) => true,
             PendingWork::One(_) | PendingWork::ClientList(_) | PendingWork::Wait(_) => false,
         };
-        self.due.is_some() || self.barrier.and_then(|seq| self.replies.get(seq)).is_some_and(writes)
+        self.due.is_some()
+            || !self.held.is_empty()
+            || self.barrier.and_then(|seq| self.replies.get(seq)).is_some_and(writes)
     }
 
-    /// The last place in the reply queue that the running multi-key command or transaction can take.
+    /// The last place in the reply queue that the running multi-key command or transaction can take, or that a held command has.
     pub(crate) fn last_begun(&self) -> Option<Seq> {
         let compared = || match &self.replies.get(self.barrier?)?.work {
             PendingWork::Steps(steps) => steps.transaction_commands(),
@@ -431,7 +438,10 @@ impl Connection {
         };
         let commands = self.due.as_ref().map(|transaction| transaction.len()).or_else(compared);
         // One more command of the transaction may be waiting.
-        commands.map(|commands| self.replies.next_seq() + commands as Seq).or(self.barrier)
+        commands
+            .map(|commands| self.replies.next_seq() + commands as Seq)
+            .or(self.barrier)
+            .or(self.held.last())
     }
 
     /// Estimates the size of the reply to a request. `large` is the largest recent reply of the shard.
@@ -455,6 +465,7 @@ impl Connection {
     pub(super) fn end(&mut self) {
         self.ended = true;
         self.replies = ReplyQueue::new();
+        self.held = HeldCommands::default();
         self.barrier = None;
         self.due = None;
         self.session.transaction = None;

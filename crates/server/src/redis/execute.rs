@@ -3,7 +3,8 @@
 //! Commands start in order. A plain `SET` does not wait for earlier plain `SET`s, because `core` keeps their order.
 //! Every other command waits for unfinished writes of its key, and every write waits for unfinished reads of its key.
 //! A command without a single key waits for everything before it and holds back everything after it until it is done.
-//! Nothing starts beyond the connection's budgets.
+//! Nothing starts beyond the connection's budgets. A command that waits here holds up all later ones; the fast path
+//! [holds](super::held) such a command and goes on.
 
 use super::{
     authentication::waits_for_login,
@@ -11,6 +12,7 @@ use super::{
     gather::{GatherKind, KeysLeft},
     handler::Handler,
     render::ReplyKind,
+    replies::Access,
     scan::{ScanGoal, random_cursor},
     scripts::ScriptRunner,
     watch::watch_level,
@@ -41,14 +43,6 @@ pub(crate) enum Step {
     Queued(Call),
     /// The connection is to be closed after its last reply.
     Close,
-}
-
-/// A short hash of a key. A collision only causes an unnecessary wait.
-pub(super) fn short_hash(key: &[u8]) -> u32 {
-    let mix = |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);
-    let (words, rest) = key.as_chunks::<8>();
-    let hash = words.iter().fold(key.len() as u64, |hash, word| mix(hash, u64::from_le_bytes(*word)));
-    (rest.iter().fold(hash, |hash, &byte| mix(hash, u64::from(byte))) >> 32) as u32
 }
 
 /// Whether `MULTI`, `EXEC`, `DISCARD`, `UNWATCH` or `SELECT` must wait. A `WATCH` or a scan of the database may still be
@@ -97,6 +91,11 @@ fn returns_value(command: &Command) -> bool {
             | Command::CausalSet { checked: true, .. }
             | Command::CausalDelete { checked: true, .. }
     )
+}
+
+/// The protocol level that all members need for a change.
+pub(super) fn protocol_level(change: &Change) -> ProtocolLevel {
+    if change.needs_command_code() { ProtocolLevel::V4 } else { ProtocolLevel::V2 }
 }
 
 /// Whether the answer depends on the routing map.
@@ -180,15 +179,17 @@ impl Handler<'_> {
     fn waits_in_pipeline(&mut self, call: &Call) -> bool {
         let (client, replies) = (&*self.client, &self.client.replies);
         let conflicts = match call.order() {
+            // Held commands are checked again under the connection's login, so the login must stay.
+            PipelineOrder::Free if !client.held.is_empty() && call.needs_no_authentication() => return true,
             PipelineOrder::Free => return waits_for_barrier(&call.command, client),
             PipelineOrder::Barrier => !replies.is_empty(),
             PipelineOrder::Key(key) => {
-                let hash = short_hash(key);
-                // `core` keeps plain `SET`s in order (`Op::may_overlap`). But a read-modify-write computes from the
-                // value that it finds, which must not be the value of a later command.
-                let may_overlap = matches!(call.command, Command::Set { .. }) && !client.changes();
-                // A write also waits for earlier reads: a read that waits for a slow server could return the later value.
-                !may_overlap && replies.writes(hash) || self.metric.is_write() && replies.reads(hash)
+                let access = match call.command {
+                    Command::Set { .. } => Access::Set,
+                    _ if self.metric.is_write() => Access::Change,
+                    _ => Access::Read,
+                };
+                replies.blocker(access, key).is_some()
             }
         };
         conflicts || client.barrier.is_some() || !self.driver.allows_request(replies.open())
@@ -264,11 +265,7 @@ impl Handler<'_> {
 
     /// Starts a read-modify-write, if all members can decode it and take part in its Paxos round.
     fn modify(&mut self, key: Bytes, change: &Change) {
-        if self.refuses_command(if change.needs_command_code() {
-            ProtocolLevel::V4
-        } else {
-            ProtocolLevel::V2
-        }) {
+        if self.refuses_command(protocol_level(change)) {
             return;
         }
         if let Some(op) = self.op_of(change) {
@@ -313,7 +310,7 @@ impl Handler<'_> {
         {
             return self.answer_read(kind, answer);
         }
-        self.begin_request(Request { key, op, level, timeout_ms }, kind);
+        self.begin_request(Request { key, op, level, timeout_ms }, kind, 0);
     }
 
     /// Refuses a command whose level some members do not know, because they run an older version.
@@ -430,15 +427,5 @@ impl Handler<'_> {
         };
         self.reply(|writer| writer.error(refusal));
         None
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn similar_keys_have_different_hashes() {
-        assert_ne!(short_hash(b"key:000000000001"), short_hash(b"key:000000000002"));
     }
 }

@@ -7,10 +7,12 @@ use super::{
     connection::{Pending, PendingWork, Ready, outcome_bytes},
     gather::{EXPIRING_PARTS, Gather, GatherKind, KeysLeft, Requests},
     handler::{Counted, Handler},
+    held,
     info::Report,
     render::ReplyKind,
     routing::KeylessCommand,
     scan::{KeyScan, KeySelection, ScanContext, ScanGoal, ScanStep, is_page, slots_of},
+    set_expire,
     wait::{PendingWait, WaitStep},
     watch::watch_level,
 };
@@ -51,9 +53,13 @@ impl Handler<'_> {
             Some(work) => work.gather(),
         };
         let Some(gather) = gather else {
+            if part == set_expire::PART {
+                set_expire::on_outcome(self, seq, &outcome);
+            }
             let bytes = outcome_bytes(&outcome);
             let next = self.client.finish(seq, bytes, |pending| Ready::One(pending, Box::new(outcome)));
-            return self.render(next);
+            self.render(next);
+            return held::release(self, seq);
         };
         gather.answer(part, outcome, wall_ms);
         if gather.is_finished() {

@@ -169,7 +169,14 @@ pub(super) fn run_commands(
             },
         };
         turn.commands += 1;
-        let Some(call) = handler.try_fast_path(call, first_try) else { continue };
+        let unparsed = input.len();
+        let Some(call) = handler.try_fast_path(call, &args, first_try, input) else {
+            if input.len() < unparsed {
+                // The next command has started too.
+                turn.expected = turn.expected.saturating_sub(1);
+            }
+            continue;
+        };
         in_transaction |= matches!(call.command, Command::Connection(ConnectionCommand::Exec));
         handler.client.note_following(!input.is_empty());
         match execute(handler, call, &args) {

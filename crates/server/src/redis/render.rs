@@ -17,7 +17,7 @@ use clockwise_commands::{ChangeResult, Draft, KeyRead, Metric};
 use clockwise_core::{
     key::Database,
     layout::Layout,
-    request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, WriteAnswer},
+    request::{Detail, Explanation, Holding, Outcome, ReadAnswer, Receipt, WriteAnswer},
     slot::Slot,
     version::{Record, Version},
 };
@@ -46,6 +46,14 @@ pub(crate) enum ReplyKind {
     Checked(Bytes),
     /// `CW.EXPLAIN`.
     Explanation(Bytes),
+}
+
+impl ReplyKind {
+    /// How much of the outcome the reply needs.
+    #[inline]
+    pub(super) fn detail(&self) -> Detail {
+        if matches!(self, ReplyKind::Value | ReplyKind::Done) { Detail::ValueOnly } else { Detail::Full }
+    }
 }
 
 /// What is needed to render replies, besides the outcomes.
@@ -93,6 +101,10 @@ impl Handler<'_> {
                 }
                 Ready::Done(pending) => {
                     writer.ok();
+                    Some((pending, Verdict::Done))
+                }
+                Ready::ExpirySet(pending) => {
+                    writer.integer(1);
                     Some((pending, Verdict::Done))
                 }
                 Ready::One(pending @ Pending { work: PendingWork::One(kind), .. }, outcome) => {

@@ -6,16 +6,55 @@
 //! bytes that its places hold or are expected to need. It does not render replies and does not use the socket.
 
 use crate::shared::Seq;
+use clockwise_core::request::Op;
 use std::collections::VecDeque;
 
 /// Places for which an empty queue keeps memory.
 const KEPT_PLACES: usize = 16;
 
-/// The hash of the key that a command uses.
+/// What a command does with its key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum KeyUse {
-    Reads(u32),
-    Writes(u32),
+pub(crate) enum Access {
+    Read,
+    /// A plain `SET`.
+    Set,
+    /// Any other write.
+    Change,
+}
+
+impl Access {
+    pub(crate) fn of(op: &Op) -> Access {
+        match () {
+            () if op.may_overlap() => Access::Set,
+            () if op.is_write() => Access::Change,
+            () => Access::Read,
+        }
+    }
+
+    /// Whether two commands on one key must not run at the same time. `core` keeps plain `SET`s in order. But a change or a read that
+    /// waits for a slow server could find the value of a later write.
+    fn excludes(self, other: Access) -> bool {
+        self != other || self == Access::Change
+    }
+}
+
+/// How a command uses its key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct KeyUse {
+    access: Access,
+    /// A collision only causes an unnecessary wait.
+    pub(super) hash: u32,
+}
+
+impl KeyUse {
+    #[inline]
+    pub(crate) fn new(access: Access, key: &[u8]) -> KeyUse {
+        let mix = |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);
+        let (words, rest) = key.as_chunks::<8>();
+        let hash = words.iter().fold(key.len() as u64, |hash, word| mix(hash, u64::from_le_bytes(*word)));
+        let hash = rest.iter().fold(hash, |hash, &byte| mix(hash, u64::from(byte)));
+        KeyUse { access, hash: (hash >> 32) as u32 }
+    }
 }
 
 /// The place of a command. `O` is the state of an open command, `D` a reply that waits for its turn.
@@ -43,8 +82,8 @@ pub(crate) struct ReplyQueue<O, D> {
     places: VecDeque<ReplyPlace<O, D>>,
     /// Commands without a result yet.
     open: usize,
-    unfinished_reads: usize,
-    unfinished_writes: usize,
+    /// How many of these have each kind of [`Access`].
+    unfinished: [usize; 3],
     bytes: usize,
     /// Bytes of the replies that wait for their turn.
     finished_bytes: usize,
@@ -56,8 +95,7 @@ impl<O, D> ReplyQueue<O, D> {
             first: 0,
             places: VecDeque::new(),
             open: 0,
-            unfinished_reads: 0,
-            unfinished_writes: 0,
+            unfinished: [0; 3],
             bytes: 0,
             finished_bytes: 0,
         }
@@ -100,19 +138,11 @@ impl<O, D> ReplyQueue<O, D> {
     /// Takes a place for a command that is about to start.
     pub(crate) fn start(&mut self, open: O, uses: Option<KeyUse>) -> Seq {
         self.open += 1;
-        if let Some(unfinished) = self.unfinished(uses) {
-            *unfinished += 1;
+        if let Some(uses) = uses {
+            self.unfinished[uses.access as usize] += 1;
         }
         self.places.push_back(ReplyPlace { state: ReplyState::Open(open), uses, bytes: 0 });
         self.first + self.places.len() as u64 - 1
-    }
-
-    /// The counter of unfinished reads or of unfinished writes, depending on `uses`.
-    fn unfinished(&mut self, uses: Option<KeyUse>) -> Option<&mut usize> {
-        match uses? {
-            KeyUse::Reads(_) => Some(&mut self.unfinished_reads),
-            KeyUse::Writes(_) => Some(&mut self.unfinished_writes),
-        }
     }
 
     /// Notes how many bytes a place holds or is expected to need.
@@ -130,18 +160,18 @@ impl<O, D> ReplyQueue<O, D> {
         self.places.push_back(ReplyPlace { state: ReplyState::Done(done), uses: None, bytes });
     }
 
-    /// Whether an unfinished write has this key hash.
-    pub(crate) fn writes(&self, hash: u32) -> bool {
-        self.unfinished_writes > 0 && self.uses(KeyUse::Writes(hash))
+    /// The latest unfinished command that a new command must wait for.
+    #[inline]
+    pub(crate) fn blocker(&self, access: Access, key: &[u8]) -> Option<Seq> {
+        let alike = if access.excludes(access) { 0 } else { self.unfinished[access as usize] };
+        if self.open == alike { None } else { self.blocker_before(self.next_seq(), KeyUse::new(access, key)) }
     }
 
-    /// Whether an unfinished read has this key hash.
-    pub(crate) fn reads(&self, hash: u32) -> bool {
-        self.unfinished_reads > 0 && self.uses(KeyUse::Reads(hash))
-    }
-
-    fn uses(&self, uses: KeyUse) -> bool {
-        self.places.iter().any(|place| place.uses == Some(uses))
+    /// The latest unfinished command that the command at `seq` must wait for.
+    pub(crate) fn blocker_before(&self, seq: Seq, uses: KeyUse) -> Option<Seq> {
+        let blocks = |other: KeyUse| other.hash == uses.hash && other.access.excludes(uses.access);
+        let mut earlier = self.places.range(..(seq - self.first) as usize);
+        Some(self.first + earlier.rposition(|place| place.uses.is_some_and(blocks))? as Seq)
     }
 
     /// The number of the next place.
@@ -152,11 +182,6 @@ impl<O, D> ReplyQueue<O, D> {
     /// Whether all replies before this place have left.
     pub(crate) fn is_first(&self, seq: Seq) -> bool {
         seq == self.first
-    }
-
-    /// Whether the reply of this place has not left yet.
-    pub(crate) fn has(&self, seq: Seq) -> bool {
-        seq.checked_sub(self.first).is_some_and(|index| index < self.places.len() as u64)
     }
 
     /// The state of an open command.
@@ -194,8 +219,8 @@ impl<O, D> ReplyQueue<O, D> {
         let used = place.uses.take();
         let done = reply(open);
         self.open -= 1;
-        if let Some(unfinished) = self.unfinished(used) {
-            *unfinished -= 1;
+        if let Some(used) = used {
+            self.unfinished[used.access as usize] -= 1;
         }
         if first {
             self.pop();
@@ -238,7 +263,7 @@ impl<O, D> ReplyQueue<O, D> {
 
 #[cfg(test)]
 mod tests {
-    use super::{KeyUse, ReplyQueue};
+    use super::{Access, KeyUse, ReplyQueue};
 
     /// Finishes a place and returns the replies that are sent because of it.
     fn finish(queue: &mut ReplyQueue<&'static str, &'static str>, seq: u64) -> Vec<&'static str> {
@@ -261,10 +286,10 @@ mod tests {
         let c = queue.start("c", None);
         assert_eq!(queue.len(), 4);
         assert!(finish(&mut queue, b).is_empty());
-        assert!(queue.has(b) && queue.get(b).is_none());
+        assert!(queue.len() == 4 && queue.get(b).is_none());
         assert_eq!(finish(&mut queue, a), ["a", "b", "ping"]);
         assert!(queue.finish(b, true, 1, |open| open).is_none());
-        assert!(!queue.has(b) && queue.has(c));
+        assert!(queue.len() == 1 && queue.is_first(c));
         assert_eq!(finish(&mut queue, c), ["c"]);
         assert!(queue.is_empty());
     }
@@ -299,16 +324,26 @@ mod tests {
     #[test]
     fn a_key_is_in_use_until_its_last_command_is_finished() {
         let mut queue = ReplyQueue::new();
-        let first = queue.start("w", Some(KeyUse::Writes(7)));
-        let second = queue.start("w", Some(KeyUse::Writes(7)));
-        let read = queue.start("r", Some(KeyUse::Reads(8)));
-        assert!(queue.writes(7) && !queue.writes(8));
-        assert!(queue.reads(8) && !queue.reads(7));
+        let mut start = |access, key: &[u8]| queue.start("", Some(KeyUse::new(access, key)));
+        let (first, second) = (start(Access::Set, b"set"), start(Access::Set, b"set"));
+        let (read, change) = (start(Access::Read, b"read"), start(Access::Change, b"change"));
+        let blockers = |queue: &ReplyQueue<_, _>, key: &[u8]| {
+            [Access::Read, Access::Set, Access::Change].map(|access| queue.blocker(access, key))
+        };
+        assert_eq!(blockers(&queue, b"set"), [Some(second), None, Some(second)]);
+        assert_eq!(blockers(&queue, b"read"), [None, Some(read), Some(read)]);
+        assert_eq!(blockers(&queue, b"change"), [Some(change); 3]);
+        assert_eq!(blockers(&queue, b"other"), [None; 3]);
+        assert_eq!(queue.blocker_before(change, KeyUse::new(Access::Change, b"change")), None);
         finish(&mut queue, second);
-        assert!(queue.writes(7));
+        assert_eq!(queue.blocker(Access::Read, b"set"), Some(first));
         finish(&mut queue, first);
-        assert!(!queue.writes(7) && queue.reads(8));
-        finish(&mut queue, read);
-        assert!(!queue.reads(8));
+        assert_eq!(blockers(&queue, b"set"), [None; 3]);
+    }
+
+    #[test]
+    fn similar_keys_have_different_hashes() {
+        let hash = |key| KeyUse::new(Access::Read, key).hash;
+        assert_ne!(hash(b"key:000000000001"), hash(b"key:000000000002"));
     }
 }

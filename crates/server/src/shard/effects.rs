@@ -126,8 +126,8 @@ impl EventLoop<'_> {
         driver.drain_outcomes(|driver, RequestPart { connection, seq, part }, outcome| {
             clients.with(driver, connection, |client| client.on_outcome(seq, part, outcome))
         });
-        driver.drain_fast_outcomes(|driver, RequestPart { connection, seq, .. }, outcome| {
-            clients.with(driver, connection, |client| client.on_fast_outcome(seq, outcome))
+        driver.drain_fast_outcomes(|driver, RequestPart { connection, seq, part }, outcome| {
+            clients.with(driver, connection, |client| client.on_fast_outcome(seq, part, outcome))
         });
         driver.drain_actions();
         for (peer, message, why) in failed {

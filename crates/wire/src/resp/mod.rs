@@ -15,7 +15,7 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-pub use peek::peek_keys;
+pub use peek::{peek_expire, peek_keys};
 pub use reply::Reply;
 pub use reply_parser::ReplyParser;
 pub use request::{Args, RequestParser};

@@ -22,6 +22,15 @@ pub fn peek_keys(buf: &[u8]) -> impl Iterator<Item = (&[u8], bool)> {
     })
 }
 
+/// The length of the complete command at the front of `buf`, if it may be `EXPIRE` or a relative without options.
+#[inline]
+pub fn peek_expire(buf: &[u8]) -> Option<usize> {
+    let [b'*', b'3', _, _, _, b'6'..=b'9', _, _, b'E' | b'e' | b'P' | b'p', ..] = buf else { return None };
+    let mut at = 4;
+    (0..3).try_for_each(|_| argument(buf, &mut at).filter(|it| it.len() <= KEY_BYTES).map(drop))?;
+    (at <= buf.len()).then_some(at)
+}
+
 #[inline]
 fn number(buf: &[u8], at: &mut usize, kind: u8) -> Option<usize> {
     buf.get(*at).filter(|first| **first == kind)?;
@@ -42,6 +51,15 @@ fn argument<'a>(buf: &'a [u8], at: &mut usize) -> Option<&'a [u8]> {
 mod tests {
     use super::*;
     use alloc::vec::Vec;
+
+    #[test]
+    fn only_a_complete_expire_is_found() {
+        let input = b"*3\r\n$9\r\npexpireat\r\n$1\r\nk\r\n$2\r\n10\r\n*";
+        for cut in 0..=input.len() {
+            assert_eq!(peek_expire(&input[..cut]), Some(input.len() - 1).filter(|length| cut >= *length));
+        }
+        assert_eq!(peek_expire(b"*3\r\n$6\r\nAPPEND\r\n$1\r\nk\r\n$2\r\n10\r\n"), None);
+    }
 
     #[test]
     fn keys_are_found_up_to_what_is_incomplete_or_wrong() {
