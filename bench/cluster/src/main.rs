@@ -1,8 +1,10 @@
-//! `cluster-bench`: compares a Clockwise cluster and Redis, in turn and under the same load.
+//! `cluster-bench`: compares a Clockwise cluster with Redis and Cassandra, in turn and under the same load.
 //!
 //! The main figure is operations per second of *server* CPU. The load generator runs in this process, whose CPU is not
 //! counted. So the figure hardly depends on how many cores the servers and the generator share.
 
+mod cassandra;
+mod cql;
 mod disk;
 mod load;
 mod options;
@@ -10,11 +12,10 @@ mod report;
 mod scenario;
 mod system;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 use harness::{machine, output};
 use options::{Options, Programs};
-use report::Report;
 use scenario::Bench;
 use serde_json::json;
 use std::process::ExitCode;
@@ -24,12 +25,26 @@ fn main() -> ExitCode {
 }
 
 fn run(options: Options) -> Result<()> {
+    let rows = scenario::chosen_rows(&options);
+    ensure!(
+        options.only.is_empty() || !rows.is_empty(),
+        "--only: no comparison has {:?} in its name",
+        options.only
+    );
+    if options.list {
+        rows.iter().for_each(|name| println!("{name}"));
+        return Ok(());
+    }
+    if options.prepare {
+        let java = cassandra::find_java().context("java is absent")?;
+        return cassandra::prepare(&java, &options, options.in_page_cache()).map(drop);
+    }
     let programs = Programs::find(&options);
     for absent in &programs.absent {
         eprintln!("SKIPPED: {absent}");
     }
     let data = output::fresh_folder(options.data.as_deref(), "cluster-bench-data")?;
-    let mut bench = Bench { options, programs, data, report: Report::default() };
+    let mut bench = Bench::new(options, programs, data);
     bench.note("machine", machine::description());
     bench.note("versions", bench.programs.versions());
     bench.note("skipped", json!(bench.programs.absent));
@@ -44,18 +59,17 @@ fn run(options: Options) -> Result<()> {
     let disk = disk::sync_latency(&bench.data)?;
     eprintln!("machine: {}\nfdatasync of 4 KiB: {disk}", bench.report.more["machine"]);
     bench.note("fdatasync", disk);
-    let outcome = bench.run_scenarios();
+    bench.run_scenarios();
     let after = disk::sync_latency(&bench.data)?;
     bench.note("fdatasync_at_end", after);
     bench.note("load_average_at_end", json!(machine::load_average()));
     // Report what was measured, even if something failed.
     println!("{}", bench.report.to_text());
-    output::write_json(bench.options.json.as_deref(), &bench.report.to_json())?;
+    bench.save()?;
     output::print_gaps(&bench.programs.absent, &bench.report.failures);
-    if outcome.is_ok() && bench.report.failures.is_empty() {
+    if bench.report.failures.is_empty() {
         return output::remove_folder(&bench.data);
     }
     eprintln!("logs and data of the last systems are in {}", bench.data.display());
-    outcome?;
-    bail!("{} stretches had failed operations", bench.report.failures.len())
+    bail!("{} measurements have failed", bench.report.failures.len())
 }

@@ -1,9 +1,15 @@
 //! The command line, and the programs that a run needs: found, built or installed.
 
-use clap::{Parser, ValueEnum};
+use crate::{
+    cassandra,
+    load::Kind,
+    system::{Data, Size},
+};
+use clap::{Parser, ValueEnum, value_parser};
 use harness::{
     launcher::clockwise_binary,
     machine::{self, find_program},
+    output,
 };
 use std::{path::PathBuf, time::Duration};
 
@@ -12,6 +18,8 @@ use std::{path::PathBuf, time::Duration};
 pub enum Scenario {
     /// The main ratios, measured second by second in turn, also against Valkey if it is installed
     Pairs,
+    /// INCR, EXPIRE, locks, and durability=sync, against Redis with two replicas and WAIT 1
+    Changes,
     /// Quorum SET against Redis' SET closed by WAIT 1
     Set,
     /// GET at R=1 and at a quorum against GET on one Redis
@@ -26,21 +34,27 @@ pub enum Scenario {
     Tools,
     /// Outcome and latency of all (R, W) pairs with 0, 1 and 2 servers stopped
     Levels,
+    /// Keys in tables and in the page cache against keys in memory
+    Tables,
+    /// Keys in tables against Cassandra, with the workloads of YCSB; needs JDK 17, Maven and 10 GB of memory
+    Cassandra,
+    /// Very many keys: loading, memory, disk, latency during merges, and a start after kill -9
+    Large,
 }
 
-/// Runs a Clockwise cluster and Redis in turn under the same load, and prints operations per
+/// Runs a Clockwise cluster and Redis or Cassandra in turn under the same load, and prints operations per
 /// second of server CPU and their ratios.
 #[derive(Parser, Clone)]
 #[command(name = "cluster-bench", version)]
 pub struct Options {
-    /// Short runs, fewer keys, no pairs, tools and levels: under two minutes
+    /// Short runs, fewer keys, no pairs, changes, tools and levels: under two minutes
     #[arg(long)]
     pub quick: bool,
     /// Write all figures to this file
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
-    /// Seconds of a measured stretch [default: 8, quick 1]
-    #[arg(long, value_name = "S")]
+    /// Seconds of a measured stretch [default: 8, quick 1, large 30]
+    #[arg(long, value_name = "S", value_parser = seconds)]
     pub duration: Option<f64>,
     /// Rounds; medians are taken over them
     #[arg(long, default_value_t = 3)]
@@ -54,10 +68,19 @@ pub struct Options {
     /// Distinct keys [default: 200000, quick 50000]
     #[arg(long)]
     pub keys: Option<u64>,
+    /// Keys of `tables` and `cassandra`
+    #[arg(long, default_value_t = 4_000_000, value_parser = value_parser!(u64).range(1..=1_000_000_000))]
+    pub table_keys: u64,
+    /// Keys of `large`
+    #[arg(long, default_value_t = 40_000_000, value_parser = value_parser!(u64).range(1..=1_000_000_000_000))]
+    pub large_keys: u64,
+    /// Bytes of a value in `tables`, `cassandra` and `large`
+    #[arg(long, default_value_t = 200)]
+    pub table_value: usize,
     /// Commands in one batch of a connection
     #[arg(long, value_delimiter = ',', default_value = "1,16")]
     pub depths: Vec<u32>,
-    /// Only these parts [default: all; quick: all but pairs, tools and levels]
+    /// Only these parts [default: all but tables, cassandra and large]
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     pub scenario: Vec<Scenario>,
     /// The clockwise binary [default: ../../target/dist/clockwise, built first]
@@ -66,26 +89,52 @@ pub struct Options {
     /// Another clockwise binary, with which `pairs` compares that one too
     #[arg(long, value_name = "PATH")]
     pub baseline: Option<PathBuf>,
-    /// Pairs of seconds for each comparison of `pairs`
-    #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
-    pub pairs: u32,
-    /// Only the comparisons of `pairs` whose name contains this text; may be repeated
+    /// Pairs of turns in each comparison [default: 5 to 15, by comparison]
+    #[arg(long, value_parser = value_parser!(u32).range(1..))]
+    pub pairs: Option<u32>,
+    /// Seconds of a turn [default: 1 to 5, by comparison]
+    #[arg(long, value_name = "S", value_parser = seconds)]
+    pub turn: Option<f64>,
+    /// Print the names of the chosen comparisons, and run nothing
+    #[arg(long)]
+    pub list: bool,
+    /// Only the comparisons whose name contains this text; may be repeated
     #[arg(long, value_name = "TEXT")]
     pub only: Vec<String>,
     /// One more argument for `clockwise dev`; may be repeated
     #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
     pub clockwise_arg: Vec<String>,
+    /// One more argument for the JVMs of Cassandra; may be repeated
+    #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
+    pub java_arg: Vec<String>,
+    /// Most seconds for warming up Cassandra, for all comparisons together
+    #[arg(long, value_name = "S", default_value_t = 900, value_parser = value_parser!(u64).range(..=86_400))]
+    pub warm_up: u64,
+    /// Only fetch the jars of Cassandra and write its table of --table-keys, for later runs
+    #[arg(long)]
+    pub prepare: bool,
+    /// Keep the Clockwise folder with the keys of --table-keys, and use it again instead of loading
+    #[arg(long)]
+    pub keep: bool,
+    /// The first port to try. Clockwise also takes ports 1000 below, and 1000 and 2000 above
+    #[arg(long, default_value_t = 17_001, value_parser = value_parser!(u16).range(2_025..=60_000))]
+    pub port: u16,
     /// Folder for the servers' data; its disk is what is measured [default: target]
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
 }
 
+fn seconds(text: &str) -> Result<f64, &'static str> {
+    text.parse()
+        .ok()
+        .filter(|seconds| (0.1..=3600.0).contains(seconds))
+        .ok_or("not a number from 0.1 to 3600")
+}
+
 impl Options {
     /// Length of a measured stretch.
     pub fn stretch(&self) -> Duration {
-        Duration::from_secs_f64(
-            self.duration.unwrap_or(if self.quick { 1.0 } else { 8.0 }).clamp(0.1, 3600.0),
-        )
+        Duration::from_secs_f64(self.duration.unwrap_or(if self.quick { 1.0 } else { 8.0 }))
     }
 
     /// Load before a measured stretch that is not counted.
@@ -98,10 +147,44 @@ impl Options {
         self.keys.unwrap_or(if self.quick { 50_000 } else { 200_000 }).max(1)
     }
 
+    /// Plain keys that the memory of the servers holds.
+    pub fn in_memory(&self) -> Data {
+        Data { size: Size::Memory, keys: self.key_count(), value_bytes: self.value, kinds: &[Kind::Set] }
+    }
+
+    /// The keys of `tables` and `cassandra`.
+    pub fn in_page_cache(&self) -> Data {
+        Data {
+            size: Size::PageCache,
+            keys: self.table_keys,
+            value_bytes: self.table_value,
+            ..self.in_memory()
+        }
+    }
+
+    /// The keys of `large`.
+    pub fn on_disk(&self) -> Data {
+        Data { size: Size::Disk, keys: self.large_keys, ..self.in_page_cache() }
+    }
+
+    /// The folder for what later runs use again. It is on the disk of the data, so that files can be linked.
+    pub fn cache(&self) -> anyhow::Result<PathBuf> {
+        output::path_below(self.data.as_deref(), "cluster-bench-cache")
+    }
+
     /// Whether the run includes this part.
     pub fn includes(&self, scenario: Scenario) -> bool {
-        let long = matches!(scenario, Scenario::Pairs | Scenario::Tools | Scenario::Levels);
-        if self.scenario.is_empty() { !(self.quick && long) } else { self.scenario.contains(&scenario) }
+        match scenario {
+            _ if !self.scenario.is_empty() => self.scenario.contains(&scenario),
+            Scenario::Tables | Scenario::Cassandra | Scenario::Large => false,
+            Scenario::Pairs | Scenario::Changes | Scenario::Tools | Scenario::Levels => !self.quick,
+            _ => true,
+        }
+    }
+
+    /// Whether the run includes the comparison with this name.
+    pub fn chooses(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|text| name.contains(text))
     }
 }
 
@@ -120,6 +203,8 @@ pub struct Programs {
     pub valkey_server: Option<PathBuf>,
     /// `redis-benchmark`.
     pub redis_benchmark: Option<PathBuf>,
+    /// The JVM for Cassandra, if the run includes it.
+    pub java: Option<PathBuf>,
     /// Why programs are missing.
     pub absent: Vec<String>,
 }
@@ -150,6 +235,10 @@ impl Programs {
         if programs.redis_benchmark.is_none() {
             programs.absent.push("tools: redis-benchmark is absent and could not be installed".into());
         }
+        if options.includes(Scenario::Cassandra) {
+            programs.java = cassandra::find_java();
+            programs.absent.extend(programs.java.is_none().then(|| "cassandra: java is absent".to_owned()));
+        }
         programs
     }
 
@@ -160,7 +249,51 @@ impl Programs {
         };
         serde_json::json!({
             "clockwise": version(&self.clockwise), "redis": version(&self.redis_server),
-            "valkey": version(&self.valkey_server),
+            "valkey": version(&self.valkey_server), "java": version(&self.java),
+            "cassandra": self.java.as_ref().map(|_| cassandra::VERSION),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Options, Parser, Scenario};
+    use crate::scenario::chosen_rows;
+
+    fn parse(line: &str) -> Result<Options, clap::Error> {
+        Options::try_parse_from(["cluster-bench"].into_iter().chain(line.split_whitespace()))
+    }
+
+    #[test]
+    fn scenarios_with_much_data_run_only_by_name() {
+        let [all, quick, named] = ["", "--quick", "--scenario tables,large"].map(|line| parse(line).unwrap());
+        for scenario in [Scenario::Tables, Scenario::Cassandra, Scenario::Large] {
+            assert!(!all.includes(scenario) && !quick.includes(scenario));
+            assert_eq!(named.includes(scenario), scenario != Scenario::Cassandra);
+        }
+        assert!(all.includes(Scenario::Changes) && !quick.includes(Scenario::Changes));
+        assert!(quick.includes(Scenario::Set) && !named.includes(Scenario::Set));
+    }
+
+    #[test]
+    fn only_chooses_among_the_rows_of_the_scenarios() {
+        let rows = |line| chosen_rows(&parse(line).unwrap());
+        assert_eq!(
+            rows("--scenario changes,cassandra --only EXPIRE --only writes"),
+            ["SET then EXPIRE / Redis, depth 16", "uniform writes / Cassandra"]
+        );
+        assert!(rows("--scenario changes --only writes").is_empty());
+    }
+
+    #[test]
+    fn sizes_have_their_flags_and_bad_numbers_are_refused() {
+        let options = parse("--keys 5 --table-keys 6 --large-keys 7 --table-value 8").unwrap();
+        let sizes = [options.in_memory(), options.in_page_cache(), options.on_disk()];
+        assert_eq!(sizes.map(|data| (data.keys, data.value_bytes)), [(5, 100), (6, 8), (7, 8)]);
+        for line in
+            ["--turn 0", "--turn NaN", "--duration inf", "--pairs 0", "--table-keys 0", "--port 65000"]
+        {
+            assert!(parse(line).is_err(), "{line}");
+        }
     }
 }

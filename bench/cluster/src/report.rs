@@ -59,6 +59,8 @@ impl Goal {
 pub struct Report {
     /// Measured stretches.
     pub runs: Vec<Run>,
+    /// The results of comparisons.
+    pub pairs: Vec<Value>,
     /// Goals.
     pub goals: Vec<Goal>,
     /// Descriptions of the operations that failed.
@@ -90,10 +92,13 @@ impl Report {
 
     /// The results as tables.
     pub fn to_text(&self) -> String {
-        let mut text = String::from(
-            "| case | system | op/s | op per server-CPU-s | kernel | server cores | generator cores | p50 us | p99 us | p99.9 us |\n\
-             |---|---|--:|--:|--:|--:|--:|--:|--:|--:|\n",
-        );
+        let mut text = String::new();
+        if !self.runs.is_empty() {
+            text.push_str(
+                "| case | system | op/s | op per server-CPU-s | kernel | server cores | generator cores | p50 us | p99 us | p99.9 us |\n\
+                 |---|---|--:|--:|--:|--:|--:|--:|--:|--:|\n",
+            );
+        }
         for (case, system) in self.cases() {
             let Some(medians) = self.medians(&case, system) else { continue };
             let [p50, p99, p999] = medians.latency_us;
@@ -138,6 +143,7 @@ impl Report {
         }).collect();
         let mut all = self.more.clone();
         all.insert("medians".into(), Value::Array(medians));
+        all.insert("pairs".into(), json!(self.pairs));
         all.insert("goals".into(), Value::Array(goals));
         all.insert("failures".into(), json!(self.failures));
         all.insert("runs".into(), Value::Array(runs));

@@ -1,6 +1,6 @@
 //! Builds Clockwise, starts servers of Clockwise or Redis, waits until they serve, and stops them.
 
-use crate::{client::Client, process};
+use crate::{client::Client, machine::find_program, process};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
 use std::{
@@ -15,11 +15,13 @@ use std::{
 };
 
 /// How far the plain, HTTP and peer ports of `clockwise dev` are from its cluster ports.
-pub const PORT_OFFSETS: [i16; 3] = [PLAIN_PORT_OFFSET, 1_000, 2_000];
+pub const PORT_OFFSETS: [i16; 3] = [PLAIN_PORT_OFFSET, HTTP_PORT_OFFSET, 2_000];
+/// How far an HTTP port of `clockwise dev` is from its cluster port.
+pub const HTTP_PORT_OFFSET: i16 = 1_000;
 /// How far a plain port of `clockwise dev` is from its cluster port.
 pub const PLAIN_PORT_OFFSET: i16 = -1_000;
-/// Servers must be ready within this time after their start.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Servers must be ready within this time after their start. Three JVMs on a busy machine take minutes.
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 /// A server is killed if it has not ended this long after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -47,6 +49,15 @@ pub fn free_ports(first: u16, count: u16, offsets: &[i16]) -> Result<u16> {
         .with_context(|| format!("no free ports above {first}"))
 }
 
+/// A command for a server that gets `signal` when the thread that started it ends, even by `kill -9`. That needs
+/// `setpriv` of util-linux. Without it, only Ctrl-C reaches the server too.
+pub fn server_command(program: &Path, signal: &str) -> Command {
+    let Some(setpriv) = find_program("setpriv") else { return Command::new(program) };
+    let mut command = Command::new(setpriv);
+    command.args(["--pdeathsig", signal, "--"]).arg(program);
+    command
+}
+
 /// Server processes with one folder for their data and logs. They stop when this is dropped; the folder stays.
 pub struct Servers {
     folder: PathBuf,
@@ -71,12 +82,13 @@ impl Servers {
 
     /// Starts `clockwise dev` with this first cluster port.
     pub fn start_dev(&mut self, program: &Path, port: u16, arguments: &[&str]) -> Result<()> {
-        let mut command = Command::new(program);
+        let mut command = server_command(program, "TERM");
         command.args(["dev", "--port", &port.to_string(), "--data"]).arg(self.folder.join("data"));
         self.spawn(command.args(arguments), "dev.log")
     }
 
     /// Starts Redis or Valkey. It writes an append-only file and syncs it every second, and takes no snapshots.
+    /// Flags in `more` take precedence.
     pub fn start_redis(
         &mut self,
         program: &Path,
@@ -86,7 +98,7 @@ impl Servers {
     ) -> Result<()> {
         let folder = self.folder.join(port.to_string());
         fs::create_dir(&folder)?;
-        let mut command = Command::new(program);
+        let mut command = server_command(program, "TERM");
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir"]).arg(folder);
         command.args(["--save", "", "--appendonly", "yes", "--appendfsync", "everysec"]);
         command.args(["--daemonize", "no", "--repl-diskless-sync-delay", "0"]).args(more);
@@ -96,7 +108,8 @@ impl Servers {
         self.spawn(&mut command, &format!("redis-{port}.log"))
     }
 
-    fn spawn(&mut self, command: &mut Command, log: &str) -> Result<()> {
+    /// Starts a server in the folder. Its output goes to the file `log` there.
+    pub fn spawn(&mut self, command: &mut Command, log: &str) -> Result<()> {
         let log = fs::File::create(self.folder.join(log))?;
         command.current_dir(&self.folder).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.children
@@ -106,20 +119,42 @@ impl Servers {
 
     /// Waits until the server on this port passes `check` and takes a `SET`. An error has the last lines of the logs.
     pub fn wait_until_ready(&mut self, port: u16, check: impl Fn(&mut Client) -> Result<()>) -> Result<()> {
-        let deadline = Instant::now() + START_TIMEOUT;
         let probe = || {
             let mut client = Client::connect(port, Duration::from_secs(10))?;
             check(&mut client)?;
             client.must(&["SET", "bench:ready", "1"])
         };
-        while let Err(error) = probe() {
+        self.retry(Duration::from_millis(20), probe).map(drop).with_context(|| format!("port {port}"))
+    }
+
+    /// Repeats `probe`, with pauses, until it succeeds or a server ends. An error has the last lines of the logs.
+    pub fn retry<T>(&mut self, pause: Duration, mut probe: impl FnMut() -> Result<T>) -> Result<T> {
+        let deadline = Instant::now() + START_TIMEOUT;
+        loop {
+            let error = match probe() {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
             if let Some(status) = self.children.iter_mut().find_map(|child| child.try_wait().ok()?) {
                 bail!("a server has ended with {status}\n{}", self.log_tails());
             }
-            ensure!(Instant::now() < deadline, "port {port} is not ready: {error:#}\n{}", self.log_tails());
-            thread::sleep(Duration::from_millis(20));
+            ensure!(Instant::now() < deadline, "not ready: {error:#}\n{}", self.log_tails());
+            thread::sleep(pause);
         }
-        Ok(())
+    }
+
+    /// Ends all servers and their descendants with SIGKILL, and waits until they have ended.
+    pub fn kill(&mut self) -> Result<()> {
+        let all: Vec<i32> = self.pids().into_iter().flat_map(process::tree).collect();
+        // Descendants first: they must not notice that their parent is gone, and stop in good order.
+        all.iter().rev().for_each(|&pid| process::signal(pid, Signal::KILL));
+        for mut child in self.children.drain(..) {
+            child.wait()?;
+        }
+        self.retry(Duration::from_millis(10), || {
+            ensure!(!all.iter().any(|&pid| process::is_running(pid)), "a killed server still runs");
+            Ok(())
+        })
     }
 
     /// The processes that were started here, without their children.
@@ -133,7 +168,8 @@ impl Servers {
             paths.filter(|path| path.extension().is_some_and(|extension| extension == "log")).map(|path| {
                 let text = fs::read_to_string(path).unwrap_or_default();
                 let lines: Vec<&str> = text.lines().collect();
-                lines[lines.len().saturating_sub(15)..].join("\n")
+                let last = lines[lines.len().saturating_sub(15)..].iter();
+                Vec::from_iter(last.map(|line| String::from_iter(line.chars().take(200)))).join("\n")
             });
         tails.collect::<Vec<_>>().join("\n")
     }

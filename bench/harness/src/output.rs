@@ -9,11 +9,16 @@ use std::{
     process::ExitCode,
 };
 
+/// The absolute path of a name below `parent`, by default below `bench/target`.
+pub fn path_below(parent: Option<&Path>, name: &str) -> Result<PathBuf> {
+    let default = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("target");
+    Ok(path::absolute(parent.unwrap_or(&default).join(name))?)
+}
+
 /// Creates an empty folder below `parent`, by default below `bench/target`, and returns its absolute path. The name is
 /// fixed, so that a run removes what an interrupted run has left, which may be many gigabytes.
 pub fn fresh_folder(parent: Option<&Path>, name: &str) -> Result<PathBuf> {
-    let default = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("target");
-    let folder = path::absolute(parent.unwrap_or(&default).join(name))?;
+    let folder = path_below(parent, name)?;
     remove_folder(&folder)?;
     fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
     Ok(folder)

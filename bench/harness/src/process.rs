@@ -26,18 +26,29 @@ pub struct Usage {
     pub system_s: f64,
     /// Seconds by thread name, for threads that still run.
     pub threads: BTreeMap<String, f64>,
+    /// Seconds for which the same threads waited for a core.
+    pub waited: BTreeMap<String, f64>,
+}
+
+/// The seconds of the threads whose names begin with one of the prefixes.
+pub fn sum_by_prefix(threads: &BTreeMap<String, f64>, prefixes: &[&str]) -> f64 {
+    let chosen = threads.iter().filter(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+    chosen.fold(0.0, |sum, (_, seconds)| sum + seconds)
 }
 
 impl Usage {
     /// The CPU time that was used since `before`.
     pub fn since(&self, before: &Usage) -> Usage {
-        let threads = self.threads.iter().map(|(name, seconds)| {
-            (name.clone(), seconds - before.threads.get(name).copied().unwrap_or_default())
-        });
+        let since = |now: &BTreeMap<String, f64>, before: &BTreeMap<String, f64>| {
+            let each =
+                now.iter().map(|(name, seconds)| (name.clone(), seconds - before.get(name).unwrap_or(&0.0)));
+            each.filter(|(_, seconds)| *seconds > 0.0).collect()
+        };
         Usage {
             user_s: self.user_s - before.user_s,
             system_s: self.system_s - before.system_s,
-            threads: threads.filter(|(_, seconds)| *seconds > 0.0).collect(),
+            threads: since(&self.threads, &before.threads),
+            waited: since(&self.waited, &before.waited),
         }
     }
 
@@ -102,12 +113,11 @@ pub fn usage(roots: &[i32]) -> Usage {
         usage.system_s += process.system_ticks as f64 * tick_s;
         for task in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten() {
             let path = task.path();
-            let nanoseconds = fs::read_to_string(path.join("schedstat"))
-                .ok()
-                .and_then(|text| text.split_whitespace().next()?.parse::<f64>().ok());
-            let name = fs::read_to_string(path.join("comm"));
-            if let (Some(nanoseconds), Ok(name)) = (nanoseconds, name) {
-                *usage.threads.entry(name.trim().to_owned()).or_default() += nanoseconds / 1e9;
+            let text = fs::read_to_string(path.join("schedstat")).unwrap_or_default();
+            let Ok(name) = fs::read_to_string(path.join("comm")) else { continue };
+            let nanoseconds = text.split_whitespace().filter_map(|field| field.parse::<f64>().ok());
+            for (sums, nanoseconds) in [&mut usage.threads, &mut usage.waited].into_iter().zip(nanoseconds) {
+                *sums.entry(name.trim().to_owned()).or_default() += nanoseconds / 1e9;
             }
         }
     }
@@ -141,6 +151,13 @@ pub fn field(path: &str, name: &str) -> Result<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     let number = line.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
     number.with_context(|| format!("{path} has no {name}"))
+}
+
+/// Whether a process has a thread that has not ended. The main thread stays in the list until the parent waits for it.
+pub(crate) fn is_running(pid: i32) -> bool {
+    let path = format!("/proc/{pid}/status");
+    let is_zombie = || fs::read_to_string(&path).is_ok_and(|text| text.contains("(zombie)"));
+    field(&path, "Threads").is_ok_and(|threads| threads > 1 || !is_zombie())
 }
 
 /// The name that the kernel has for a process.

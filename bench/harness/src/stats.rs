@@ -1,4 +1,4 @@
-//! Histograms of durations, and medians.
+//! Histograms of durations, medians and quartiles.
 
 use std::time::Duration;
 
@@ -22,6 +22,11 @@ impl Histogram {
     #[inline]
     pub fn record(&mut self, duration: Duration) {
         self.0.saturating_record(duration.as_nanos() as u64);
+    }
+
+    /// Counts the durations of another histogram too.
+    pub fn add(&mut self, other: &Histogram) {
+        self.0.add(&other.0).expect("all histograms have the same bounds");
     }
 
     /// Forgets all durations.
@@ -61,14 +66,24 @@ pub fn median(mut values: Vec<f64>) -> f64 {
     }
 }
 
+/// The lower quartile, the median and the upper quartile.
+pub fn quartiles(mut values: Vec<f64>) -> [f64; 3] {
+    values.sort_by(f64::total_cmp);
+    let quarter = values.len() / 4;
+    let [low, high] =
+        [values.get(quarter), values.iter().nth_back(quarter)].map(|value| *value.unwrap_or(&f64::NAN));
+    [low, median(values), high]
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Histogram, median};
+    use super::{Duration, Histogram, median, quartiles};
 
     #[test]
     fn the_median_ignores_outliers() {
         assert_eq!(median(vec![9.0, 1.0, 2.0]), 2.0);
         assert_eq!(median(vec![4.0, 2.0]), 3.0);
+        assert_eq!(quartiles(vec![9.0, 1.0, 2.0, 4.0, 3.0]), [2.0, 3.0, 4.0]);
     }
 
     #[test]

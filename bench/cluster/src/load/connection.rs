@@ -4,11 +4,11 @@
 //! when a batch was due and when it was done.
 
 use super::{
-    request::{Batch, Source},
+    reply::{Faults, Received, text},
+    request::{Batch, Dialect, Encoder},
     socket::Socket,
 };
 use anyhow::{Result, bail};
-use harness::replies::{Found, first_reply};
 use std::{
     io::{ErrorKind, Read, Write},
     time::Instant,
@@ -18,19 +18,6 @@ use std::{
 const BUFFER_BYTES: usize = 2 * 1_048_576;
 /// The size of the receive buffer while replies are small.
 const SMALL_BUFFER_BYTES: usize = 16 * 1024;
-/// The longest error text that is kept, in bytes.
-const ERROR_TEXT_BYTES: usize = 200;
-
-/// Counts of wrong replies.
-#[derive(Default, Clone)]
-pub struct Faults {
-    /// Error replies, and WAITs that no replica has answered.
-    pub errors: u64,
-    /// GETs that found nothing.
-    pub missing: u64,
-    /// The first error's text.
-    pub first: Option<String>,
-}
 
 /// A connection of the load generator.
 pub struct Connection {
@@ -40,16 +27,18 @@ pub struct Connection {
     pub due: Instant,
     batch: Batch,
     sent: usize,
-    awaited: u32,
+    awaited: usize,
+    is_cql: bool,
     received: Vec<u8>,
     filled: usize,
 }
 
 impl Connection {
     /// Wraps a connected, non-blocking stream.
-    pub fn new(stream: Socket, batch: Batch) -> Self {
-        let received = vec![0; SMALL_BUFFER_BYTES];
-        Self { stream, due: Instant::now(), batch, sent: 0, awaited: 0, received, filled: 0 }
+    pub fn new(stream: Socket, dialect: &Dialect) -> Self {
+        let (received, is_cql) = (vec![0; SMALL_BUFFER_BYTES], matches!(dialect, Dialect::Cql(_)));
+        let batch = Batch::default();
+        Self { stream, due: Instant::now(), batch, sent: 0, awaited: 0, is_cql, received, filled: 0 }
     }
 
     /// Whether replies are missing.
@@ -67,18 +56,17 @@ impl Connection {
         self.batch.operations
     }
 
-    /// Changes the batch that the connection sends. All replies must have arrived.
-    pub fn set_batch(&mut self, batch: &Batch) {
-        assert!(!self.is_busy(), "a batch is exchanged only when its replies are there");
-        self.batch = batch.clone();
+    /// Whether the last request needs its follower, as a lock must be released.
+    pub fn has_follower(&self) -> bool {
+        self.batch.follower.is_some()
     }
 
-    /// Sends the next batch, which was due at `due`.
-    pub fn start(&mut self, source: &mut Source, due: Instant) -> Result<()> {
-        self.batch.refresh(source);
+    /// Sends the next batch of the connection with this index, which was due at `due`.
+    pub fn start(&mut self, encoder: &mut Encoder, index: usize, due: Instant) -> Result<()> {
+        encoder.next_batch(&mut self.batch, index);
         self.due = due;
         self.sent = 0;
-        self.awaited = self.batch.replies;
+        self.awaited = self.batch.expected.len();
         self.send()
     }
 
@@ -129,44 +117,18 @@ impl Connection {
         let mut at = 0;
         while at < self.filled {
             let rest = &self.received[at..self.filled];
-            let length = match first_reply(rest) {
-                Found::Incomplete => break,
-                Found::Status(length) | Found::Value { end: length, .. } => length,
-                Found::Integer(replicas, length) => {
-                    if replicas < 1 {
-                        faults.note(b"WAIT: no replica answered");
-                    }
-                    length
-                }
-                Found::Missing(length) => {
-                    faults.missing += 1;
-                    length
-                }
-                Found::Error(length) => {
-                    faults.note(&rest[..length]);
-                    length
-                }
-                Found::Broken => bail!("not a reply: {:?}", text(rest)),
+            let reply = if self.is_cql { Received::cql(rest)? } else { Received::resp(rest)? };
+            let Some(reply) = reply else { break };
+            let request = reply.stream.unwrap_or(self.batch.expected.len() - self.awaited);
+            let Some(expected) = self.batch.expected.get_mut(request).and_then(Option::take) else {
+                bail!("a reply that nothing asked for: {}", text(rest));
             };
-            if self.awaited == 0 {
-                bail!("a reply that nothing asked for: {:?}", text(rest));
-            }
+            faults.check(&reply, expected, rest);
             self.awaited -= 1;
-            at += length;
+            at += reply.length;
         }
         self.received.copy_within(at..self.filled, 0);
         self.filled -= at;
         Ok(())
     }
-}
-
-impl Faults {
-    fn note(&mut self, error: &[u8]) {
-        self.errors += 1;
-        self.first.get_or_insert_with(|| text(error));
-    }
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(&bytes[..bytes.len().min(ERROR_TEXT_BYTES)]).trim_end().to_owned()
 }

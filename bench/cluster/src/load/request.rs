@@ -1,150 +1,195 @@
-//! Requests: a batch of SETs or GETs that is encoded once and then changed in place.
-//!
-//! The length of an encoded batch never changes. So the load generator only has to overwrite keys and values.
+//! Encodes batches. Each kind of request is encoded once; a batch copies it and overwrites key and value.
 
-use fastrand::Rng;
+use super::{
+    reply::Expected,
+    workload::{Kind, Source},
+};
+use crate::cql::{self, Statements};
 
 /// Digits of a key after its prefix, as in `redis-benchmark`.
 const KEY_DIGITS: usize = 12;
-/// Bytes of random text from which values are taken.
-const VALUE_POOL_BYTES: usize = 65_536;
+/// Stands for the bytes of a value in a template. No other word has this byte.
+const VALUE_MARK: &str = "~";
+/// The timeout is long, because a cold or busy replica is no error of the benchmark.
+const WAIT: &[u8] = b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$5\r\n20000\r\n";
 
-/// The commands of a batch.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    /// SETs.
-    Set,
-    /// SETs, then one WAIT for one replica.
-    SetThenWait,
-    /// GETs.
-    Get,
+/// How a system takes requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// The protocol of Redis.
+    Resp,
+    /// The same, with one `WAIT` for one replica after each batch.
+    RespThenWait,
+    /// Prepared statements of Cassandra: only [`Kind::Set`] and [`Kind::Get`].
+    Cql(Statements),
 }
 
-/// An encoded batch.
-#[derive(Clone)]
+/// An encoded request.
+struct Template {
+    bytes: Vec<u8>,
+    digits_at: usize,
+    value_at: Option<usize>,
+    expected: Expected,
+}
+
+impl Template {
+    fn new(dialect: &Dialect, kind: Kind, value_bytes: usize) -> Option<Self> {
+        let (digits, value) = ("0".repeat(KEY_DIGITS), VALUE_MARK.repeat(value_bytes));
+        let (prefix, line, expected) = match kind {
+            Kind::Set => ("key", "SET key value", Expected::Done),
+            Kind::Get => ("key", "GET key", Expected::Value(value_bytes)),
+            Kind::SetEx => ("ttl", "SET key value EX 3600", Expected::Done),
+            Kind::SetBeforeExpire => ("ttl", "SET key value", Expected::Done),
+            Kind::Expire => ("ttl", "EXPIRE key 3600", Expected::Positive),
+            Kind::Zero => ("cnt", "SET key 0", Expected::Done),
+            Kind::Incr => ("cnt", "INCR key", Expected::Positive),
+            Kind::Lock => ("lck", "SET key value NX PX 30000", Expected::Done),
+            Kind::Unlock => ("lck", "DEL key", Expected::Positive),
+        };
+        let key = format!("{prefix}:{digits}");
+        let bytes = match (dialect, kind) {
+            (Dialect::Cql(statements), Kind::Set) => cql::execute(&statements.write, &[&value, &key]),
+            (Dialect::Cql(statements), Kind::Get) => cql::execute(&statements.read, &[&key]),
+            (Dialect::Cql(_), _) => return None,
+            _ => resp(line, &key, &value),
+        };
+        // From the end, because the identifier of a statement comes first and may hold any bytes.
+        let find = |text: &str| bytes.windows(text.len()).rposition(|window| window == text.as_bytes());
+        let value_at = if line.contains("value") && value_bytes > 0 { find(&value) } else { None };
+        Some(Self { digits_at: find(&key)? + prefix.len() + 1, value_at, bytes, expected })
+    }
+}
+
+fn resp(line: &str, key: &str, value: &str) -> Vec<u8> {
+    let mut text = format!("*{}\r\n", line.split(' ').count());
+    for word in line.split(' ') {
+        let word = match word {
+            "key" => key,
+            "value" => value,
+            other => other,
+        };
+        text.push_str(&format!("${}\r\n{word}\r\n", word.len()));
+    }
+    text.into_bytes()
+}
+
+/// The requests that a connection sends at once.
+#[derive(Default)]
 pub struct Batch {
-    /// The encoded commands.
+    /// The encoded requests.
     pub bytes: Vec<u8>,
-    /// Number of operations. A WAIT does not count.
+    /// Number of operations. A `WAIT` does not count.
     pub operations: u32,
-    /// Number of replies to the batch.
-    pub replies: u32,
-    keys_at: Vec<usize>,
-    values_at: Vec<usize>,
+    /// The right reply to each request, until a reply has arrived.
+    pub expected: Vec<Option<Expected>>,
+    /// The request with which the next batch of the connection must begin.
+    pub follower: Option<(Kind, u64)>,
 }
 
-impl Batch {
-    /// Encodes `depth` commands.
-    pub fn new(kind: Kind, depth: u32, value_bytes: usize) -> Self {
-        let mut batch =
-            Self { bytes: Vec::new(), operations: depth, replies: depth, keys_at: vec![], values_at: vec![] };
-        for _ in 0..depth {
-            let head: &[u8] = if kind == Kind::Get {
-                b"*2\r\n$3\r\nGET\r\n$16\r\nkey:"
-            } else {
-                b"*3\r\n$3\r\nSET\r\n$16\r\nkey:"
-            };
-            batch.bytes.extend_from_slice(head);
-            batch.keys_at.push(batch.bytes.len());
-            batch.bytes.extend_from_slice(&[b'0'; KEY_DIGITS]);
-            batch.bytes.extend_from_slice(b"\r\n");
-            if kind != Kind::Get {
-                batch.bytes.extend_from_slice(format!("${value_bytes}\r\n").as_bytes());
-                batch.values_at.push(batch.bytes.len());
-                batch.bytes.resize(batch.bytes.len() + value_bytes, b'x');
-                batch.bytes.extend_from_slice(b"\r\n");
-            }
-        }
-        if kind == Kind::SetThenWait {
-            batch.bytes.extend_from_slice(b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$4\r\n5000\r\n");
-            batch.replies += 1;
-        }
-        batch
+/// Makes the batches of all connections.
+pub struct Encoder {
+    /// The source of requests.
+    pub source: Source,
+    /// Requests in a batch.
+    pub depth: u32,
+    /// How the system takes requests.
+    pub dialect: Dialect,
+    templates: [Option<Template>; Kind::ALL.len()],
+    connections: u64,
+}
+
+impl Encoder {
+    /// An encoder for this number of connections.
+    pub fn new(dialect: Dialect, mut source: Source, connections: usize) -> Self {
+        let value_bytes = source.next_value().len();
+        let templates = Kind::ALL.map(|kind| Template::new(&dialect, kind, value_bytes));
+        Self { source, depth: 1, dialect, templates, connections: connections as u64 }
     }
 
-    /// Overwrites the keys and values with the next ones.
-    pub fn refresh(&mut self, source: &mut Source) {
-        for &at in &self.keys_at {
-            let mut key = source.next_key();
-            for digit in self.bytes[at..at + KEY_DIGITS].iter_mut().rev() {
+    /// Replaces the batch of a connection with its next one.
+    pub fn next_batch(&mut self, batch: &mut Batch, connection: usize) {
+        batch.bytes.clear();
+        batch.expected.clear();
+        batch.operations = self.depth;
+        for stream in 0..self.depth {
+            let (kind, mut key) = batch.follower.take().unwrap_or_else(|| self.source.next_request());
+            if kind == Kind::Lock {
+                // Each connection has its own locks, so every request must succeed.
+                key = key - key % self.connections + connection as u64;
+            }
+            batch.follower = kind.follower().map(|follower| (follower, key));
+            let template = self.templates[kind as usize].as_ref().expect("Cassandra only gets SET and GET");
+            let at = batch.bytes.len();
+            batch.bytes.extend_from_slice(&template.bytes);
+            batch.expected.push(Some(template.expected));
+            let request = &mut batch.bytes[at..];
+            for digit in request[template.digits_at..][..KEY_DIGITS].iter_mut().rev() {
                 *digit = b'0' + (key % 10) as u8;
                 key /= 10;
             }
-        }
-        for &at in &self.values_at {
-            let value = source.next_value();
-            self.bytes[at..at + value.len()].copy_from_slice(value);
-        }
-    }
-}
-
-/// The source of keys and values.
-pub struct Source {
-    rng: Rng,
-    keys: u64,
-    in_order: Option<u64>,
-    pool: Vec<u8>,
-    value_bytes: usize,
-}
-
-impl Source {
-    /// A source of random keys below `keys`, and of values with `value_bytes` random letters and digits.
-    pub fn new(seed: u64, keys: u64, value_bytes: usize) -> Self {
-        let mut rng = Rng::with_seed(seed);
-        let pool = (0..VALUE_POOL_BYTES + value_bytes).map(|_| rng.alphanumeric() as u8).collect();
-        Self { rng, keys, in_order: None, pool, value_bytes }
-    }
-
-    /// From now on, returns the keys in order.
-    pub fn start_in_order(&mut self) {
-        self.in_order = Some(0);
-    }
-
-    /// From now on, returns random keys.
-    pub fn start_random(&mut self) {
-        self.in_order = None;
-    }
-
-    fn next_key(&mut self) -> u64 {
-        match &mut self.in_order {
-            Some(next) => {
-                let key = *next % self.keys;
-                *next += 1;
-                key
+            if let Some(value_at) = template.value_at {
+                let value = self.source.next_value();
+                request[value_at..][..value.len()].copy_from_slice(value);
             }
-            None => self.rng.u64(0..self.keys),
+            if matches!(self.dialect, Dialect::Cql(_)) {
+                cql::set_stream(request, stream as u16);
+            }
         }
-    }
-
-    fn next_value(&mut self) -> &[u8] {
-        let from = self.rng.usize(0..VALUE_POOL_BYTES);
-        &self.pool[from..from + self.value_bytes]
+        if self.dialect == Dialect::RespThenWait {
+            batch.bytes.extend_from_slice(WAIT);
+            batch.expected.push(Some(Expected::Positive));
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Batch, Kind, Source};
+    use super::{Batch, Dialect, Encoder, Kind, Source, Statements, cql};
+    use crate::load::Distribution;
 
-    #[test]
-    fn batches_keep_their_length_and_count_their_replies() {
-        let mut source = Source::new(1, 50, 7);
-        for (kind, replies) in [(Kind::Set, 3), (Kind::SetThenWait, 4), (Kind::Get, 3)] {
-            let mut batch = Batch::new(kind, 3, 7);
-            let length = batch.bytes.len();
-            batch.refresh(&mut source);
-            assert_eq!((batch.bytes.len(), batch.operations, batch.replies), (length, 3, replies));
-        }
+    fn encoder(dialect: Dialect, kind: Kind, depth: u32) -> Encoder {
+        let mut source = Source::new(1, 12, 0);
+        source.workload.kind = kind;
+        source.workload.distribution = Distribution::InOrder(10);
+        Encoder { depth, ..Encoder::new(dialect, source, 4) }
+    }
+
+    fn next_words(encoder: &mut Encoder, batch: &mut Batch) -> String {
+        encoder.next_batch(batch, 1);
+        let text = String::from_utf8(batch.bytes.clone()).unwrap();
+        let words = text.lines().filter(|line| !line.is_empty() && !line.starts_with(['*', '$']));
+        words.collect::<Vec<_>>().join(" ").replace("0000000000", "")
     }
 
     #[test]
-    fn keys_in_order_are_decimal_and_wrap() {
-        let mut source = Source::new(1, 2, 1);
-        source.start_in_order();
-        let mut batch = Batch::new(Kind::Get, 3, 1);
-        batch.refresh(&mut source);
-        let text = String::from_utf8(batch.bytes).unwrap();
-        let keys: Vec<&str> = text.lines().filter(|line| line.starts_with("key:")).collect();
-        assert_eq!(keys, ["key:000000000000", "key:000000000001", "key:000000000000"]);
+    fn keys_in_order_wrap_and_a_wait_is_no_operation() {
+        let (mut encoder, mut batch) = (encoder(Dialect::RespThenWait, Kind::Incr, 3), Batch::default());
+        assert_eq!(next_words(&mut encoder, &mut batch), "INCR cnt:10 INCR cnt:11 INCR cnt:00 WAIT 1 20000");
+        assert_eq!((batch.operations, batch.expected.len()), (3, 4));
+    }
+
+    #[test]
+    fn a_follower_has_the_same_key_also_in_the_next_batch() {
+        let (mut expiring, mut batch) = (encoder(Dialect::Resp, Kind::SetBeforeExpire, 2), Batch::default());
+        assert_eq!(next_words(&mut expiring, &mut batch), "SET ttl:10 EXPIRE ttl:10 3600");
+        let mut locks = encoder(Dialect::Resp, Kind::Lock, 1);
+        assert_eq!(next_words(&mut locks, &mut batch), "SET lck:09 NX PX 30000");
+        assert_eq!(next_words(&mut locks, &mut batch), "DEL lck:09");
+        assert_eq!(batch.follower, None);
+    }
+
+    #[test]
+    fn statements_get_key_value_and_stream() {
+        let statements = Statements { read: b"r".to_vec(), write: b"~~~~".to_vec() };
+        let mut source = Source::new(1, 1, 3);
+        source.workload.kind = Kind::Set;
+        let mut batch = Batch::default();
+        Encoder { depth: 2, ..Encoder::new(Dialect::Cql(statements), source, 1) }.next_batch(&mut batch, 0);
+        let second = &batch.bytes[batch.bytes.len() / 2..];
+        let value = str::from_utf8(&second[24..27]).unwrap();
+        assert!(value.bytes().all(|byte| byte.is_ascii_alphabetic()), "{value}");
+        let mut expected = cql::execute(b"~~~~", &[value, "key:000000000000"]);
+        cql::set_stream(&mut expected, 1);
+        assert_eq!(second, expected);
     }
 }

@@ -3,12 +3,19 @@
 //! Only one system gets load at a time. Systems take turns in each round, so that a drift of the machine affects all of
 //! them.
 
+mod changes;
+mod comparison;
+mod filled;
 mod idle;
+mod large;
 mod levels;
 mod pairs;
 mod speed;
 mod sync;
+mod tables;
 mod tools;
+mod turns;
+mod warm_up;
 
 use crate::{
     load::{Kind, Load},
@@ -16,11 +23,23 @@ use crate::{
     report::{Report, Run},
     system::{Setup, System},
 };
-use anyhow::{Result, bail};
-use std::{path::PathBuf, thread, time::Duration};
+use anyhow::Result;
+use comparison::{Comparison, compare};
+use harness::output;
+use std::{path::PathBuf, rc::Rc, time::Duration};
 
-/// Pause between filling and measuring.
-const SETTLE_TIME: Duration = Duration::from_millis(500);
+/// The names of the comparisons that the options choose.
+pub fn chosen_rows(options: &Options) -> Vec<String> {
+    let all: [(Scenario, Vec<Comparison>); 5] = [
+        (Scenario::Pairs, pairs::rows(options)),
+        (Scenario::Changes, changes::rows(options)),
+        (Scenario::Tables, tables::beyond_memory(options)),
+        (Scenario::Cassandra, tables::cassandra(options)),
+        (Scenario::Large, tables::large(options)),
+    ];
+    let rows = all.into_iter().filter(|(scenario, _)| options.includes(*scenario)).flat_map(|(_, rows)| rows);
+    rows.map(|row| row.name).filter(|name| options.chooses(name)).collect()
+}
 
 /// A whole run of the program.
 pub struct Bench {
@@ -32,6 +51,10 @@ pub struct Bench {
     pub data: PathBuf,
     /// The results so far.
     pub report: Report,
+    /// The systems that comparisons share.
+    running: Vec<Rc<System>>,
+    /// What is left of `--warm-up`.
+    warm_up_left: Duration,
 }
 
 /// When batches are sent.
@@ -68,23 +91,47 @@ impl Measurement<'_> {
 }
 
 impl Bench {
-    /// Runs the scenarios that the options include.
-    pub fn run_scenarios(&mut self) -> Result<()> {
+    /// A run without results.
+    pub fn new(options: Options, programs: Programs, data: PathBuf) -> Self {
+        let warm_up_left = Duration::from_secs(options.warm_up);
+        Self { options, programs, data, report: Report::default(), running: Vec::new(), warm_up_left }
+    }
+
+    /// Runs the scenarios that the options include, and stops all systems. One that fails does not end the others.
+    pub fn run_scenarios(&mut self) {
         type Function = fn(&mut Bench) -> Result<()>;
-        let all: [(&[Scenario], Function); 6] = [
+        let all: [(&[Scenario], Function); 10] = [
             (&[Scenario::Set, Scenario::Get, Scenario::Tail], speed::speed),
-            (&[Scenario::Pairs], pairs::pairs),
+            (&[Scenario::Pairs], |bench| compare(bench, pairs::rows(&bench.options))),
+            (&[Scenario::Changes], |bench| compare(bench, changes::rows(&bench.options))),
             (&[Scenario::Sync], sync::sync),
             (&[Scenario::Idle], idle::idle),
             (&[Scenario::Tools], tools::tools),
             (&[Scenario::Levels], levels::levels),
+            (&[Scenario::Tables], |bench| compare(bench, tables::beyond_memory(&bench.options))),
+            (&[Scenario::Cassandra], |bench| compare(bench, tables::cassandra(&bench.options))),
+            (&[Scenario::Large], large::large),
         ];
         for (scenarios, run) in all {
-            if scenarios.iter().any(|scenario| self.options.includes(*scenario)) {
-                run(self)?;
+            if scenarios.iter().any(|scenario| self.options.includes(*scenario))
+                && let Err(error) = run(self)
+            {
+                self.running.clear();
+                self.fail(format!("{scenarios:?}: {error:#}"));
             }
         }
-        Ok(())
+        self.running.clear();
+    }
+
+    /// Records a failure. The run goes on, because the other figures are still useful, and fails at its end.
+    pub fn fail(&mut self, failure: String) {
+        eprintln!("  FAILED: {failure}");
+        self.report.failures.push(failure);
+    }
+
+    /// Writes the results so far to the file of `--json`.
+    pub fn save(&self) -> Result<()> {
+        output::write_json(self.options.json.as_deref(), &self.report.to_json())
     }
 
     /// Whether the system can run here.
@@ -94,48 +141,30 @@ impl Bench {
 
     /// Starts a system.
     pub fn start(&self, setup: Setup) -> Result<System> {
-        System::start(setup, &self.programs, &self.data)
+        System::start(setup, self.options.in_memory(), &self.programs, &self.options, &self.data)
     }
 
     /// Starts a system and writes each key once.
     pub fn start_filled(&self, setup: Setup) -> Result<System> {
-        let system = self.start(setup)?;
-        let mut load = self.load(&system, self.options.connections, &[])?;
-        let faults = load.fill()?;
-        if faults.errors > 0 {
-            bail!("{}: {} errors while filling: {:?}", setup.name(), faults.errors, faults.first);
-        }
-        thread::sleep(SETTLE_TIME);
-        Ok(system)
-    }
-
-    /// Connects clients, spread over the servers that take load. Each client first sends the command `session`.
-    pub fn load(&self, system: &System, connections: usize, session: &[&str]) -> Result<Load> {
-        let streams = (0..connections).map(|index| system.socket(index, session)).collect::<Result<_>>()?;
-        Load::new(streams, fastrand::u64(..), self.options.key_count(), self.options.value)
+        self.start_with(setup, self.options.in_memory())
     }
 
     /// Warms up, measures and records the figures. Returns operations per second.
     pub fn measure(&mut self, system: &System, load: &mut Load, spec: &Measurement) -> Result<f64> {
         let (length, warm_up) = (self.options.stretch(), self.options.warm_up());
         load.drain()?;
-        load.prepare(spec.kind, spec.depth);
+        load.prepare(spec.kind.into(), spec.depth);
         let warm = drive(load, spec.pace, warm_up)?;
         let before = system.usage();
         let stretch = drive(load, spec.pace, length)?;
         let usage = system.usage().since(&before);
         load.drain()?;
         for faults in [&warm.faults, &stretch.faults] {
-            let count = faults.errors + if spec.may_miss { 0 } else { faults.missing };
-            if count > 0 {
-                // Continue, because the other figures are still useful. The run as a whole fails at its end.
-                let first = faults.first.as_deref().unwrap_or("keys were missing");
-                let failure = format!("{} {}: {count} failed: {first}", system.setup.name(), spec.case);
-                eprintln!("  FAILED: {failure}");
-                self.report.failures.push(failure);
+            if let Some(failure) = faults.failure(if spec.may_miss { u64::MAX } else { 0 }) {
+                self.fail(format!("{} {}: {failure}", system.setup.name(), spec.case));
             }
         }
-        let per_s = stretch.operations as f64 / stretch.wall.as_secs_f64();
+        let per_s = stretch.per_s();
         eprintln!(
             "  {:<16} {:<26} round {} {:>9.0} op/s {:>9.0} op/CPU-s  p99 {:>7.0} us",
             system.setup.name(),

@@ -10,6 +10,7 @@ use anyhow::Result;
 use serde_json::json;
 
 const CLOCKWISE: Setup = Setup::Clockwise(Durability::Periodic);
+const REDIS: Setup = Setup::RedisReplicated(Durability::Periodic);
 
 /// Runs all rounds. The targets are those of `pairs`, whose ratios depend less on the machine.
 pub fn speed(bench: &mut Bench) -> Result<()> {
@@ -17,7 +18,7 @@ pub fn speed(bench: &mut Bench) -> Result<()> {
         if bench.has(CLOCKWISE) {
             clockwise(bench, round)?;
         }
-        if bench.has(Setup::RedisReplicated) {
+        if bench.has(REDIS) {
             redis(bench, round)?;
         }
     }
@@ -27,9 +28,9 @@ pub fn speed(bench: &mut Bench) -> Result<()> {
 fn clockwise(bench: &mut Bench, round: u32) -> Result<()> {
     let system = bench.start_filled(CLOCKWISE)?;
     let connections = bench.options.connections;
-    let mut quorum = bench.load(&system, connections, &[])?;
+    let mut quorum = system.load(connections, &[])?;
     each_depth(bench, &system, &mut quorum, Measurement::closed("SET", Kind::Set, round))?;
-    let mut one = bench.load(&system, connections, &["CW.SESSION", "R", "1"])?;
+    let mut one = system.load(connections, &["CW.SESSION", "R", "1"])?;
     each_depth(
         bench,
         &system,
@@ -53,13 +54,13 @@ fn clockwise(bench: &mut Bench, round: u32) -> Result<()> {
 fn redis(bench: &mut Bench, round: u32) -> Result<()> {
     let connections = bench.options.connections;
     {
-        let system = bench.start_filled(Setup::RedisReplicated)?;
-        let mut load = bench.load(&system, connections, &[])?;
-        each_depth(bench, &system, &mut load, Measurement::closed("SET", Kind::SetThenWait, round))?;
+        let system = bench.start_filled(REDIS)?;
+        let mut load = system.load(connections, &[])?;
+        each_depth(bench, &system, &mut load, Measurement::closed("SET", Kind::Set, round))?;
         bench.note("redis_resident_mib_after_load", json!(system.resident_mib()?));
     }
     let system = bench.start_filled(Setup::RedisAlone)?;
-    let mut load = bench.load(&system, connections, &[])?;
+    let mut load = system.load(connections, &[])?;
     each_depth(bench, &system, &mut load, Measurement::closed("GET", Kind::Get, round))
 }
 

@@ -24,7 +24,7 @@ pub fn sync(bench: &mut Bench) -> Result<()> {
             let system = bench.start_filled(setup)?;
             for connections in counts {
                 let case = format!("SET {connections} connections");
-                let mut load = bench.load(&system, connections, &[])?;
+                let mut load = system.load(connections, &[])?;
                 bench.measure(&system, &mut load, &Measurement::closed(&case, Kind::Set, round))?;
             }
         }

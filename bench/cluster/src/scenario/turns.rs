@@ -1,0 +1,185 @@
+//! The turns of a comparison, and the CPU time that counts for each.
+//!
+//! Flushes and merges go on after the load that caused them. So the next turn waits until the system is quiet, and a turn
+//! is charged with all CPU time of its system until that system gets load again.
+
+use super::{
+    comparison::{Comparison, Figure},
+    warm_up,
+};
+use crate::{
+    load::{Faults, Load, Stretch},
+    options::Options,
+    system::{Setup, Size, System},
+};
+use anyhow::Result;
+use harness::stats::median;
+use serde_json::{Value, json};
+use std::{fmt, rc::Rc, time::Duration};
+
+/// The longest wait for a quiet system, in turns.
+const LONGEST_WAIT_TURNS: u32 = 3;
+/// At R = 1, one read in so many may find nothing: a single replica may lack a write.
+const READS_PER_MISS: u64 = 1000;
+
+/// One turn of one side.
+struct Turn {
+    side: usize,
+    stretch: Stretch,
+    /// The CPU seconds of the system at the start of the turn, and at the end of its load.
+    began_s: f64,
+    drained_s: f64,
+    /// The same when the system got load again, or the comparison ended.
+    ended_s: Option<f64>,
+}
+
+/// The results of one side.
+pub struct Measured {
+    /// Microseconds of each turn: server CPU for an operation, or the p99 for [`Figure::Tail`].
+    pub turns_us: Vec<f64>,
+    /// The CPU time of all turns over their operations, or the median p99.
+    pub us: f64,
+    /// A description of the wrong replies.
+    pub failure: Option<String>,
+    per_s: f64,
+    /// The share of the CPU time that was used between the turns.
+    between_share: f64,
+    /// Flushes and merges of the side's system during the comparison, if it counts them.
+    table_work: Option<[f64; 2]>,
+    /// For [`Figure::Tail`]: the median p99 of the generator's own delay.
+    delay_us: Option<f64>,
+}
+
+/// The sides of a comparison, with their connections.
+pub struct Turns<'a> {
+    row: &'a Comparison,
+    systems: Vec<Rc<System>>,
+    loads: Vec<Load>,
+    /// The wrong replies to each side while it warmed up.
+    faults: Vec<Faults>,
+}
+
+impl<'a> Turns<'a> {
+    /// Connects to the system of each side.
+    pub fn new(row: &'a Comparison, systems: Vec<Rc<System>>, options: &Options) -> Result<Self> {
+        let mut loads = Vec::new();
+        for (side, system) in row.sides.iter().zip(&systems) {
+            let session: &[&str] = if side.reads_one { &["CW.SESSION", "R", "1"] } else { &[] };
+            let mut load = system.load(options.connections, session)?;
+            load.prepare(side.workload, row.depth);
+            loads.push(load);
+        }
+        Ok(Self { row, faults: vec![Faults::default(); loads.len()], systems, loads })
+    }
+
+    /// Gives each side load that does not count. False if Cassandra is not warm when the time in `left` is used up.
+    pub fn warm_up(&mut self, length: Duration, left: &mut Duration) -> Result<bool> {
+        let mut is_warm = true;
+        // Backwards, so that Clockwise is not idle for the minutes that Cassandra takes.
+        for ((system, load), faults) in self.systems.iter().zip(&mut self.loads).zip(&mut self.faults).rev() {
+            if system.data.size == Size::PageCache {
+                system.read_files()?;
+            }
+            if system.setup == Setup::Cassandra {
+                is_warm = warm_up::until_steady(system, load, length, left, faults)?;
+            } else {
+                faults.add(&load.closed_and_drained(length)?.faults);
+            }
+            system.wait_until_quiet(1, length * LONGEST_WAIT_TURNS);
+        }
+        Ok(is_warm)
+    }
+
+    /// Gives each side `pairs` turns.
+    pub fn run(mut self, pairs: usize, length: Duration) -> Result<Vec<Measured>> {
+        let sides = self.systems.len();
+        let work_before = Vec::from_iter(self.systems.iter().map(|system| system.table_work()));
+        let mut turns: Vec<Turn> = Vec::new();
+        // The order changes with each pair, so a drift of the machine favours no side.
+        let order =
+            |pair: usize| (0..sides).map(move |at| if pair.is_multiple_of(2) { at } else { sides - 1 - at });
+        for side in (0..pairs).flat_map(order) {
+            let began_s = self.end_turn_of(side, &mut turns);
+            let stretch = self.drive(side, length)?;
+            let drained_s = self.systems[side].cpu_s();
+            self.systems[side].wait_until_quiet(1, length * LONGEST_WAIT_TURNS);
+            turns.push(Turn { side, stretch, began_s, drained_s, ended_s: None });
+        }
+        for side in 0..sides {
+            self.end_turn_of(side, &mut turns);
+        }
+        let measured = work_before.into_iter().enumerate().map(|(side, before)| {
+            let work = self.systems[side].table_work().zip(before);
+            let work = work.map(|(after, before)| [after[0] - before[0], after[1] - before[1]]);
+            self.sum_up(side, &Vec::from_iter(turns.iter().filter(|turn| turn.side == side)), work)
+        });
+        Ok(measured.collect())
+    }
+
+    /// Ends the last turn of the side's system, which may be a turn of another side. Returns the system's CPU seconds.
+    fn end_turn_of(&self, side: usize, turns: &mut [Turn]) -> f64 {
+        let cpu_s = self.systems[side].cpu_s();
+        if let Some(last) =
+            turns.iter_mut().rfind(|turn| Rc::ptr_eq(&self.systems[turn.side], &self.systems[side]))
+        {
+            last.ended_s.get_or_insert(cpu_s);
+        }
+        cpu_s
+    }
+
+    fn drive(&mut self, side: usize, length: Duration) -> Result<Stretch> {
+        let load = &mut self.loads[side];
+        if self.row.figure != Figure::Tail {
+            return load.closed_and_drained(length);
+        }
+        let top = load.closed_and_drained(length / 2)?;
+        self.faults[side].add(&top.faults);
+        load.open(top.per_s() / 2.0, length)
+    }
+
+    fn sum_up(&self, side: usize, turns: &[&Turn], table_work: Option<[f64; 2]>) -> Measured {
+        let each = |figure: &dyn Fn(&Turn) -> f64| Vec::from_iter(turns.iter().map(|turn| figure(turn)));
+        let sum = |figure: &dyn Fn(&Turn) -> f64| each(figure).iter().sum::<f64>();
+        let cpu_s = |turn: &Turn| turn.ended_s.expect("all turns have ended") - turn.began_s;
+        let operations = sum(&|turn| turn.stretch.operations as f64);
+        let is_tail = self.row.figure == Figure::Tail;
+        let turns_us = each(&|turn| match is_tail {
+            true => turn.stretch.latency.quantile_us(0.99),
+            false => cpu_s(turn) * 1e6 / turn.stretch.operations as f64,
+        });
+        let mut faults = self.faults[side].clone();
+        turns.iter().for_each(|turn| faults.add(&turn.stretch.faults));
+        let may_miss = if self.row.sides[side].reads_one { operations as u64 / READS_PER_MISS } else { 0 };
+        Measured {
+            us: if is_tail { median(turns_us.clone()) } else { sum(&cpu_s) * 1e6 / operations },
+            turns_us,
+            failure: faults.failure(may_miss),
+            per_s: operations / sum(&|turn| turn.stretch.wall.as_secs_f64()),
+            between_share: 1.0 - sum(&|turn| turn.drained_s - turn.began_s) / sum(&cpu_s),
+            table_work,
+            delay_us: is_tail.then(|| median(each(&|turn| turn.stretch.delay.quantile_us(0.99)))),
+        }
+    }
+}
+
+impl Measured {
+    /// All figures.
+    pub fn to_json(&self) -> Value {
+        json!({
+            "us": self.us, "turns_us": self.turns_us, "op_per_s": self.per_s, "share_between_turns": self.between_share,
+            "flushes_and_merges": self.table_work, "generator_delay_p99_us": self.delay_us, "failure": self.failure,
+        })
+    }
+}
+
+impl fmt::Display for Measured {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        let best = self.turns_us.iter().copied().fold(f64::INFINITY, f64::min);
+        write!(f, "{:>8.2} us (best turn {best:.2}), {:.0} op/s, ", self.us, self.per_s)?;
+        match self.delay_us {
+            Some(us) => write!(f, "p99 of the generator's delay {us:.0} us")?,
+            None => write!(f, "{:.0} % between turns", self.between_share * 100.0)?,
+        }
+        self.table_work.map_or(Ok(()), |[flushes, merges]| write!(f, ", {flushes} flushes, {merges} merges"))
+    }
+}

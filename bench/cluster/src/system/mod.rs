@@ -1,0 +1,352 @@
+//! The systems that are measured: Clockwise, Redis, Valkey and Cassandra, in their setups.
+//!
+//! A started system answers SET on each of its ports. It has a fresh folder, and it stops when the value is dropped.
+//! The folder stays until the next start, so that a failed run leaves its logs.
+
+mod observe;
+
+pub use observe::COMPILER_THREADS;
+
+use crate::{
+    cassandra,
+    cql::CqlClient,
+    load::{Dialect, Kind, Load, Socket},
+    options::{Options, Programs},
+};
+use anyhow::{Context, Error, Result, ensure};
+use clockwise_tls::{Authority, CertificateRequest, client::Connector};
+use harness::{
+    client::Client,
+    launcher::{PORT_OFFSETS, Servers, free_ports},
+    output::fresh_folder,
+};
+use std::{
+    fs,
+    io::{Read, Write},
+    net::TcpStream,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+/// Number of Clockwise servers, which is also the number of replicas of each key.
+pub const SERVERS: u16 = 3;
+/// A file in the folder of a system that says that all keys were written.
+const LOADED_MARK: &str = "loaded";
+/// The distance from a port of Redis to its port for TLS.
+const TLS_PORT_OFFSET: u16 = 100;
+/// The flags for the files that `write_certificate` makes. Both programs have the same ones.
+const CERTIFICATE_FILES: [(&str, &str); 2] =
+    [("--tls-cert-file", "server.crt"), ("--tls-key-file", "server.key")];
+const CA_FILE: &str = "ca.crt";
+/// The longest wait for a reply outside of the measured stretches.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// When a write is acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    /// Before its sync, which follows within a second.
+    Periodic,
+    /// After its sync.
+    Sync,
+}
+
+/// Where the keys of a system are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Size {
+    /// In the memory of the servers.
+    Memory,
+    /// In tables, which the page cache holds.
+    PageCache,
+    /// In tables, which may be too large for the page cache.
+    Disk,
+}
+
+/// The keys of a system.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Data {
+    /// Where they are.
+    pub size: Size,
+    /// Their number, for each of `kinds`.
+    pub keys: u64,
+    /// Bytes of a value.
+    pub value_bytes: usize,
+    /// The requests that write them first.
+    pub kinds: &'static [Kind],
+}
+
+/// A program and its arrangement of servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setup {
+    /// Three Clockwise servers on this machine.
+    Clockwise(Durability),
+    /// Three Clockwise servers with encrypted links, and `periodic`.
+    Encrypted,
+    /// The same, with TLS for the clients too.
+    ClockwiseTls,
+    /// A Redis primary with two replicas, and TLS for them and for the clients.
+    RedisReplicatedTls,
+    /// One Redis server with TLS for the clients.
+    RedisAloneTls,
+    /// Three servers of another build of Clockwise.
+    Baseline(Durability),
+    /// A Redis primary with two replicas, and `appendfsync everysec` or `always` on all three.
+    RedisReplicated(Durability),
+    /// One Redis server.
+    RedisAlone,
+    /// A Valkey primary with two replicas.
+    ValkeyReplicated,
+    /// One Valkey server.
+    ValkeyAlone,
+    /// Three nodes of Cassandra.
+    Cassandra,
+}
+
+impl Setup {
+    /// The name in tables.
+    pub fn name(self) -> &'static str {
+        match self {
+            Setup::Clockwise(Durability::Periodic) => "clockwise",
+            Setup::Clockwise(Durability::Sync) => "clockwise sync",
+            Setup::Baseline(Durability::Periodic) => "baseline",
+            Setup::Baseline(Durability::Sync) => "baseline sync",
+            Setup::Encrypted => "clockwise links",
+            Setup::ClockwiseTls => "clockwise tls",
+            Setup::RedisReplicatedTls => "redis 1+2 tls",
+            Setup::RedisAloneTls => "redis tls",
+            Setup::RedisReplicated(Durability::Periodic) => "redis 1+2",
+            Setup::RedisReplicated(Durability::Sync) => "redis 1+2 always",
+            Setup::Cassandra => "cassandra",
+            Setup::RedisAlone => "redis",
+            Setup::ValkeyReplicated => "valkey 1+2",
+            Setup::ValkeyAlone => "valkey",
+        }
+    }
+
+    fn is_clockwise(self) -> bool {
+        matches!(self, Setup::Clockwise(_) | Setup::Baseline(_) | Setup::Encrypted | Setup::ClockwiseTls)
+    }
+
+    /// The server program, if this machine has it.
+    pub fn program(self, programs: &Programs) -> Option<&Path> {
+        match self {
+            Setup::Clockwise(_) | Setup::Encrypted | Setup::ClockwiseTls => programs.clockwise.as_deref(),
+            Setup::Baseline(_) => programs.baseline.as_deref(),
+            Setup::RedisReplicated(_)
+            | Setup::RedisAlone
+            | Setup::RedisReplicatedTls
+            | Setup::RedisAloneTls => programs.redis_server.as_deref(),
+            Setup::ValkeyReplicated | Setup::ValkeyAlone => programs.valkey_server.as_deref(),
+            Setup::Cassandra => programs.java.as_deref(),
+        }
+    }
+}
+
+/// A running system.
+pub struct System {
+    /// What runs.
+    pub setup: Setup,
+    /// Its keys.
+    pub data: Data,
+    /// The ports that get load: all cluster ports of Clockwise, that of the Redis primary, or that of all Cassandra nodes.
+    pub ports: Vec<u16>,
+    /// How the load connects if it uses TLS, and the distance from each of `ports` to the port for that.
+    tls: Option<(Connector, u16)>,
+    dialect: Dialect,
+    folder: PathBuf,
+    servers: Servers,
+}
+
+impl System {
+    /// Starts a system and waits until it serves. Its folder is a fresh one below `parent`, unless `--keep` applies.
+    pub fn start(
+        setup: Setup,
+        data: Data,
+        programs: &Programs,
+        options: &Options,
+        parent: &Path,
+    ) -> Result<Self> {
+        let kinds: String = data.kinds.iter().map(|kind| format!("-{kind:?}")).collect();
+        let name = format!("{}-{:?}-{}x{}{kinds}", setup.name(), data.size, data.keys, data.value_bytes);
+        let (name, cache) = (name.replace([' ', '+'], "-").to_lowercase(), options.cache()?);
+        let folder = match options.keep && setup.is_clockwise() && data.size == Size::PageCache {
+            true if cache.join(&name).join(LOADED_MARK).exists() => cache.join(&name),
+            true => fresh_folder(Some(&cache), &name)?,
+            false => fresh_folder(Some(parent), &name)?,
+        };
+        let tls_offset = match setup {
+            Setup::ClockwiseTls => Some(0),
+            Setup::RedisReplicatedTls | Setup::RedisAloneTls => Some(TLS_PORT_OFFSET),
+            _ => None,
+        };
+        let tls = tls_offset
+            .map(|offset| write_certificate(&folder).map(|connector| (connector, offset)))
+            .transpose()?;
+        let servers = Servers::new(&folder);
+        let mut system =
+            Self { setup, data, ports: Vec::new(), tls, dialect: Dialect::Resp, folder, servers };
+        system.start_servers(programs, options).with_context(|| format!("{} did not start", setup.name()))?;
+        Ok(system)
+    }
+
+    fn start_servers(&mut self, programs: &Programs, options: &Options) -> Result<()> {
+        let program = self.setup.program(programs).context("the server is not installed")?;
+        let replicas = match self.setup {
+            Setup::Cassandra => {
+                let (port, statements) =
+                    cassandra::start(&mut self.servers, &self.folder, program, options, self.data)?;
+                (self.ports, self.dialect) = (vec![port], Dialect::Cql(statements));
+                return Ok(());
+            }
+            Setup::Clockwise(_) | Setup::Baseline(_) | Setup::Encrypted | Setup::ClockwiseTls => {
+                let first = free_ports(options.port, SERVERS, &PORT_OFFSETS)?;
+                self.ports = (first..first + SERVERS).collect();
+                return self.start_clockwise(programs);
+            }
+            Setup::RedisReplicated(_) | Setup::ValkeyReplicated | Setup::RedisReplicatedTls => 2,
+            Setup::RedisAlone | Setup::ValkeyAlone | Setup::RedisAloneTls => 0,
+        };
+        self.dialect = if replicas > 0 { Dialect::RespThenWait } else { Dialect::Resp };
+        self.start_redis(program, options.port, replicas)
+    }
+
+    fn start_clockwise(&mut self, programs: &Programs) -> Result<()> {
+        let program = self.setup.program(programs).context("the server is not installed")?;
+        let is_sync =
+            matches!(self.setup, Setup::Clockwise(Durability::Sync) | Setup::Baseline(Durability::Sync));
+        let (count, certificate) = (SERVERS.to_string(), self.certificate_flags());
+        let mut arguments =
+            vec!["--servers", &count, "--durability", if is_sync { "sync" } else { "periodic" }];
+        arguments.extend(programs.clockwise_arguments.iter().map(String::as_str));
+        if matches!(self.setup, Setup::Encrypted | Setup::ClockwiseTls) {
+            arguments.extend((!arguments.contains(&"--")).then_some("--"));
+            arguments.push("--peer-encryption=always");
+        }
+        if self.tls.is_some() {
+            // Only the load uses TLS.
+            arguments.extend(certificate.iter().map(String::as_str).chain(["--tls=optional"]));
+        }
+        self.servers.start_dev(program, self.ports[0], &arguments)?;
+        self.ports.iter().try_for_each(|&port| {
+            self.servers.wait_until_ready(port, |client| {
+                ensure!(!client.must(&["INFO", "clockwise"])?.contains("ready:0"), "the server says so");
+                Ok(())
+            })
+        })
+    }
+
+    /// With TLS, replicas use it too.
+    fn start_redis(&mut self, program: &Path, first_port: u16, replicas: u16) -> Result<()> {
+        let primary = free_ports(first_port, 1 + replicas, &[TLS_PORT_OFFSET as i16])?;
+        let (certificate, authority) =
+            (self.certificate_flags(), self.folder.join(CA_FILE).display().to_string());
+        for port in primary..=primary + replicas {
+            let (mut flags, mut source, tls_port) =
+                (Vec::new(), primary, (port + TLS_PORT_OFFSET).to_string());
+            if self.tls.is_some() {
+                flags
+                    .extend(certificate.iter().map(String::as_str).chain(["--tls-ca-cert-file", &authority]));
+                flags.extend([
+                    "--tls-port",
+                    &tls_port,
+                    "--tls-replication",
+                    "yes",
+                    "--tls-auth-clients",
+                    "no",
+                ]);
+                source += TLS_PORT_OFFSET;
+            }
+            if self.setup == Setup::RedisReplicated(Durability::Sync) {
+                flags.extend(["--appendfsync", "always"]);
+            }
+            self.servers.start_redis(program, port, (port != primary).then_some(source), &flags)?;
+        }
+        self.ports = vec![primary];
+        self.servers.wait_until_ready(primary, |client| {
+            let online = client.must(&["INFO", "replication"])?.matches("state=online").count();
+            ensure!(online == usize::from(replicas), "{online} of {replicas} replicas are online");
+            Ok(())
+        })
+    }
+
+    fn certificate_flags(&self) -> Vec<String> {
+        let flags = CERTIFICATE_FILES
+            .map(|(flag, name)| [flag.to_owned(), self.folder.join(name).display().to_string()]);
+        flags.concat()
+    }
+
+    /// Ends all Clockwise servers with `kill -9` and starts them again. Returns the time from the start until all serve.
+    pub fn kill_and_start(&mut self, programs: &Programs) -> Result<Duration> {
+        self.servers.kill()?;
+        let began = Instant::now();
+        self.start_clockwise(programs)?;
+        Ok(began.elapsed())
+    }
+
+    /// Whether the system has started with all its keys.
+    pub fn is_loaded(&self) -> bool {
+        self.setup == Setup::Cassandra || self.loaded_mark().exists()
+    }
+
+    /// The file to create when all keys are written.
+    pub fn loaded_mark(&self) -> PathBuf {
+        self.folder.join(LOADED_MARK)
+    }
+
+    /// Connects clients, spread over the servers that take load. Each client first sends the command `session`.
+    pub fn load(&self, connections: usize, session: &[&str]) -> Result<Load> {
+        let streams = (0..connections).map(|index| self.socket(index, session)).collect::<Result<_>>()?;
+        Load::new(streams, self.dialect.clone(), self.data.keys, self.data.value_bytes)
+    }
+
+    /// Connects the client of the load with this number, and sends the command `session` unless that is empty.
+    fn socket(&self, client: usize, session: &[&str]) -> Result<Socket> {
+        if self.setup == Setup::Cassandra {
+            // Every node has every key, so this is what a token-aware driver does.
+            let node = (client % usize::from(cassandra::NODES)) as u8;
+            return Ok(Socket::Plain(
+                CqlClient::connect(cassandra::address(node, self.ports[0]))?.into_stream(),
+            ));
+        }
+        let offset = self.tls.as_ref().map_or(0, |(_, offset)| *offset);
+        let tcp = TcpStream::connect(("127.0.0.1", self.ports[client % self.ports.len()] + offset))?;
+        tcp.set_read_timeout(Some(REPLY_TIMEOUT))?;
+        let mut socket = match &self.tls {
+            Some((connector, _)) => Socket::Tls(Box::new(connector.connect("127.0.0.1", tcp)?)),
+            None => Socket::Plain(tcp),
+        };
+        if !session.is_empty() {
+            socket.write_all(format!("{}\r\n", session.join(" ")).as_bytes())?;
+            let mut reply = [0; 5];
+            socket.read_exact(&mut reply)?;
+            ensure!(&reply == b"+OK\r\n", "{session:?} is refused");
+        }
+        Ok(socket)
+    }
+
+    /// Connects the client with this number. Clients are spread over the ports.
+    pub fn connect(&self, client: usize) -> Result<Client> {
+        Client::connect(self.ports[client % self.ports.len()], REPLY_TIMEOUT)
+    }
+}
+
+/// Makes an authority and a certificate for loopback. Returns a client that trusts the authority.
+fn write_certificate(folder: &Path) -> Result<Connector> {
+    let authority = Authority::new("benchmark").map_err(Error::msg)?;
+    let issued = authority.issue(&CertificateRequest::new("server", &["127.0.0.1"])).map_err(Error::msg)?;
+    fs::write(folder.join(CA_FILE), authority.certificate_pem())?;
+    for ((_, name), pem) in CERTIFICATE_FILES.into_iter().zip([issued.certificate_pem, issued.key_pem]) {
+        fs::write(folder.join(name), pem)?;
+    }
+    Connector::new(Some(&folder.join(CA_FILE)), None).map_err(Error::msg)
+}
+
+impl Drop for System {
+    fn drop(&mut self) {
+        // After SIGTERM, Cassandra would flush data that nobody needs.
+        if self.setup == Setup::Cassandra
+            && let Err(error) = self.servers.kill()
+        {
+            eprintln!("Cassandra could not be stopped: {error:#}");
+        }
+    }
+}
