@@ -35,6 +35,7 @@ mod compaction;
 mod damage;
 mod erase;
 mod expected;
+mod filter_budget;
 pub mod job;
 mod lookup;
 mod memory;
@@ -197,8 +198,9 @@ impl Engine {
             bloom_bits_per_key: options.bloom_bits_per_key,
             flat_index_bytes: options.flat_index_bytes,
             record_time: options.record_time,
-            // Recovery syncs without pauses. `begin_above` sets the configured function.
+            // Recovery syncs each table once and does not pause. `begin_above` sets the configured values.
             sync_part: |file| file.sync(),
+            part_bytes: usize::MAX,
         };
         let memtable_bytes = options.memtable_bytes * cells.len() / usize::from(CELLS);
         let settings = Settings {
@@ -424,9 +426,16 @@ impl Engine {
         self.failed
     }
 
+    /// Whether [`Engine::begin_above`] is still to be called.
+    fn is_recovering(&self) -> bool {
+        self.next_lsn == 0
+    }
+
     /// Ends recovery. New positions are above `floor`, and everything up to it is durable.
     pub(crate) fn begin_above(&mut self, floor: Lsn) {
         self.settings.builder.sync_part = self.settings.options.sync_part;
+        self.settings.builder.part_bytes = self.settings.options.part_bytes;
+        self.work_due = true;
         self.durable = floor;
         self.next_lsn = floor.0 + (self.settings.shards + self.shard) as u64;
     }

@@ -25,10 +25,12 @@ pub const SLOT_META_BYTES: usize = 32 * 1024;
 /// Most shards of a server. Each needs a cell.
 pub const SHARDS: usize = CELLS as usize;
 /// How many bytes merges and flushes write between two syncs. Syncs of the commit log wait for these syncs, so none may take long.
-pub const SYNC_EVERY_BYTES: usize = 256 * 1024;
+pub const PART_BYTES: usize = 256 * 1024;
+/// [`PART_BYTES`] for a server whose clients do not wait for syncs of the commit log.
+pub const LARGE_PART_BYTES: usize = 1024 * 1024;
 /// Keys and records that one slice of a merge takes, in bytes: some milliseconds of work.
 pub const SLICE_BYTES: usize = 1024 * 1024;
-/// Keys and records after which a patient flush or merge may pause, in bytes: about a tenth of a millisecond of work.
+/// Keys and records after which a patient flush or merge may pause, in bytes: less than a tenth of a millisecond of work.
 pub const PAUSE_BYTES: usize = 16 * 1024;
 /// How many bytes merges read and write in one call.
 pub const STREAM_BYTES: usize = 256 * 1024;

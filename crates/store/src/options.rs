@@ -3,7 +3,7 @@
 use crate::{
     disk::{DiskFile, Space},
     error::OpenError,
-    limits::{BLOCK_TARGET_BYTES, SHARDS},
+    limits::{BLOCK_TARGET_BYTES, PART_BYTES, SHARDS},
 };
 use clockwise_core::{bug::Bug, slot::Slot};
 use std::io;
@@ -83,6 +83,9 @@ pub struct Options {
     /// Syncs a part of a table that no request waits for. A server pauses a little each time, which the engine cannot
     /// do without a clock.
     pub sync_part: SyncPart,
+    /// How many bytes of a table are written between two syncs. Each sync costs CPU time, and syncs of the commit log
+    /// wait for it.
+    pub part_bytes: usize,
     /// The injected bug, for tests.
     pub bug: Bug,
 }
@@ -107,7 +110,7 @@ impl Options {
             first_segment_bytes: 1 << 20,
             log_bytes: (share as u64).saturating_mul(LOG_PER_MEMTABLES).clamp(LOG_BYTES.0, LOG_BYTES.1),
             block_bytes: 4096,
-            flat_index_bytes: 1 << 20,
+            flat_index_bytes: 16 << 20,
             bloom_bits_per_key: 10,
             reserve_bytes: 1 << 30,
             reserve_percent: 5,
@@ -115,6 +118,7 @@ impl Options {
             hash_seed: 0,
             record_time: |_, _| None,
             sync_part: |file| file.sync(),
+            part_bytes: PART_BYTES,
             bug: Bug::None,
         }
     }

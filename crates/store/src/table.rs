@@ -18,6 +18,7 @@ use index::Index;
 use std::sync::Arc;
 
 mod block;
+mod block_list;
 mod bloom;
 mod builder;
 mod compress;

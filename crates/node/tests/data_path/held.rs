@@ -72,7 +72,8 @@ fn a_held_command_does_not_hold_up_other_keys_and_outlives_its_client() {
 
 #[test]
 fn expire_is_a_part_of_the_set_before_it_if_a_majority_of_the_owners_must_acknowledge_both() {
-    let mut cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.own.set("timeout-ms", "9s").unwrap());
+    let mut cluster =
+        Cluster::start_with(&[1, 1, 1], |settings| settings.own.set("timeout-ms", "9s").unwrap());
     let mut client = cluster.servers[0].plain_client();
     // The dot of a plain write names its coordinator, and that of a change does not.
     let writer = |client: &mut Client, key: &str| {

@@ -403,8 +403,16 @@ impl Settings {
     /// The options of the storage engine that follow from the settings.
     pub(crate) fn store_options(&self, values: &RunTimeValues) -> Options {
         let shards = self.shard_count();
-        let options =
-            Options { shards, compression: values.compression, ..Options::with_memory(self.memory_bytes) };
+        let part_bytes = match self.durability {
+            Durability::Sync => clockwise_store::limits::PART_BYTES,
+            Durability::Periodic => clockwise_store::limits::LARGE_PART_BYTES,
+        };
+        let options = Options {
+            shards,
+            compression: values.compression,
+            part_bytes,
+            ..Options::with_memory(self.memory_bytes)
+        };
         match values.disk_reserve_bytes {
             // A reserve that the operator has set does not depend on the size of the disk.
             Some(reserve_bytes) => {

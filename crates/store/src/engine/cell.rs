@@ -27,6 +27,7 @@ use clockwise_core::{
 use std::{
     borrow::Cow,
     collections::{BTreeMap, VecDeque},
+    ops::Range,
     sync::Arc,
 };
 
@@ -220,6 +221,17 @@ impl Cell {
     pub(crate) fn live_keys(&self) -> u64 {
         let all: u64 = self.live.iter().take(place(Slot::LAST) + 1).map(|&live| live.max(0) as u64).sum();
         all.saturating_sub(self.hidden.values().map(HiddenCounts::internal).sum())
+    }
+
+    /// About how many keys a merge of these tables leaves.
+    pub(crate) fn merged_keys(&self, tables: Range<usize>) -> u64 {
+        let is_bottom = tables.end == self.tables.len();
+        let entries = self.tables[tables].iter().map(|table| table.info().entries);
+        let (all, largest) = (entries.clone().sum(), entries.max().unwrap_or_default());
+        // The oldest table has no deletion markers, so it has about the records that the cell has now.
+        let of_slot = |at: usize| Some(self.trees.records(at)?.max(self.live[at].max(0) as u64));
+        let records = is_bottom.then(|| (0..self.live.len()).map(of_slot).sum::<Option<u64>>());
+        records.flatten().map_or(all, |records| records.clamp(largest, all))
     }
 
     /// See [`clockwise_core::storage::Storage::next_kept`].

@@ -3,7 +3,8 @@
 //!
 //! There are two rules:
 //! - *Space*: if the newer tables together are as large as the oldest one, all tables are merged. So outdated entries
-//!   never take more space than live ones and a few flushes.
+//!   never take more space than live ones and a few flushes. While filters and indexes are short of memory, half as large is
+//!   enough, because outdated entries take that memory too.
 //! - *Reads*: otherwise as many of the newest tables as possible are merged, as long as the oldest of them is at most
 //!   half as large as the others together. So an entry is rewritten about once each time its table triples. Where
 //!   nothing can be merged, sizes grow by half from each table to the next older one. So the number of tables grows
@@ -24,14 +25,18 @@ pub(crate) struct Run {
 }
 
 /// How many of the newest tables to merge now; 0 for none. `runs` begins with the newest.
-pub(crate) fn pick(runs: &[Run]) -> usize {
+pub(crate) fn pick(runs: &[Run], short_of_memory: bool) -> usize {
     let mergeable = runs.iter().take_while(|run| run.mergeable).count();
     let mut newer = 0u64;
     let mut best = 0;
     for (at, run) in runs[..mergeable].iter().enumerate() {
         let count = at + 1;
-        let factor = if count == runs.len() { 1 } else { DOMINANCE };
-        if count >= COMPACT_RUNS && run.bytes.saturating_mul(factor) <= newer {
+        let needed = match count == runs.len() {
+            true if short_of_memory => run.bytes / 2,
+            true => run.bytes,
+            false => run.bytes.saturating_mul(DOMINANCE),
+        };
+        if count >= COMPACT_RUNS && needed <= newer {
             best = count;
         }
         newer = newer.saturating_add(run.bytes);
@@ -42,6 +47,10 @@ pub(crate) fn pick(runs: &[Run]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn pick(runs: &[Run]) -> usize {
+        super::pick(runs, false)
+    }
 
     fn runs(bytes: &[u64]) -> Vec<Run> {
         bytes.iter().map(|&bytes| Run { bytes, mergeable: true }).collect()
@@ -59,6 +68,12 @@ mod tests {
     fn merges_all_when_half_may_be_dead() {
         assert_eq!(pick(&runs(&[10, 10, 10, 31])), 0);
         assert_eq!(pick(&runs(&[10, 40, 50, 100])), 4);
+    }
+
+    #[test]
+    fn merges_all_earlier_when_memory_is_short() {
+        assert_eq!(super::pick(&runs(&[10, 10, 10, 60]), true), 4);
+        assert_eq!(super::pick(&runs(&[10, 10, 10, 62]), true), 0);
     }
 
     #[test]

@@ -1,14 +1,22 @@
 //! Divides the memory that an engine uses for its tables. Indexes and filters stay in memory as long as their table
 //! exists. The cache gets the rest of the budget.
 //!
-//! Indexes and filters may take three quarters of the budget. The filter of a new table gets at most half of the free part of this share,
-//! so there is always space for the next one. When memory runs short, filters get fewer bits for each key, down to none, and indexes are
-//! split into partitions, which are read through the cache. Some KiB of each table and a ten-thousandth of its size always stay in memory
-//! and are never refused. Which blocks and records stay is up to the cache.
+//! Indexes and filters may take three quarters of the budget. [`filter_budget`] plans what each table gets. Whatever the plan says, a
+//! new table takes only a part of the free memory, so there is always space for the next one. When memory runs short, filters get fewer
+//! bits for each key, down to none, and indexes are split into partitions, which are read through the cache. Some KiB of each table and a
+//! ten-thousandth of its size always stay in memory and are never refused. Which blocks and records stay is up to the cache.
 
-use super::Engine;
+use super::{
+    Engine,
+    filter_budget::{self, DataSize},
+};
 use crate::table::{BuilderOptions, Table};
 use std::{cmp::Reverse, sync::Arc};
+
+/// Indexes and filters are planned to take this many percent of their share. The rest is for tables that are being built.
+const PLANNED_PERCENT: usize = 85;
+/// The largest index that stays in memory as a whole if not all indexes can, in bytes.
+const SMALL_INDEX_BYTES: usize = 128 * 1024;
 
 /// The kinds of jobs that build tables. At most one job of each kind runs at a time.
 #[derive(Clone, Copy)]
@@ -59,6 +67,29 @@ impl Engine {
         self.settings.cache_bytes / 4 * 3
     }
 
+    fn planned_table_bytes(&self) -> usize {
+        self.table_memory_limit() * PLANNED_PERCENT / 100
+    }
+
+    /// Whether indexes and filters take more memory than planned.
+    pub(super) fn tables_are_over_their_memory(&self) -> bool {
+        self.table_memory.held_bytes > self.planned_table_bytes()
+    }
+
+    fn data_size(&self, by: Builds) -> DataSize {
+        // Counting visits every slot, and the small tables of a flush hardly depend on it.
+        let live_keys = if let Builds::Merge = by { self.live_keys() } else { 0 };
+        let mut data = DataSize { live_keys, ..DataSize::default() };
+        for cell in &self.cells {
+            let entries = cell.tables.iter().map(|table| table.info().entries).sum();
+            data.entries += entries;
+            data.cell_entries = data.cell_entries.max(entries);
+            data.blocks +=
+                cell.tables.iter().filter_map(|table| table.properties()).map(|it| it.blocks).sum::<u64>();
+        }
+        data
+    }
+
     /// Counts the tables when an engine starts. If an earlier process had more memory, the largest filters are dropped.
     pub(super) fn count_tables(&mut self) {
         let most = self.table_memory_limit();
@@ -86,12 +117,21 @@ impl Engine {
     pub(super) fn promise(&mut self, by: Builds, keys: u64, tables: usize) -> BuilderOptions {
         let free = self.table_memory_limit().saturating_sub(self.table_memory.all_bytes());
         let builder = self.settings.builder;
-        let bits = (free as u64 / 2 * 8 / keys.max(1)).min(u64::from(builder.bloom_bits_per_key));
-        self.table_memory.promised_bytes[by as usize] = (keys * bits / 8) as usize;
+        let tables = tables.max(1);
+        let allowed =
+            filter_budget::allowance(self.data_size(by), self.planned_table_bytes(), keys / tables as u64);
+        let bits =
+            (free as u64 / 2 * 8 / keys.max(1)).min(allowed.bits).min(u64::from(builder.bloom_bits_per_key));
+        let filter_bytes = (keys * bits / 8) as usize;
+        let index_bytes = match allowed.whole_index {
+            true => (free - filter_bytes) / 2 / tables,
+            false => SMALL_INDEX_BYTES.min(free / 4 / tables),
+        };
+        self.table_memory.promised_bytes[by as usize] = filter_bytes;
         self.fit_cache();
         BuilderOptions {
             bloom_bits_per_key: bits as u32,
-            flat_index_bytes: builder.flat_index_bytes.min(free / 4 / tables.max(1)),
+            flat_index_bytes: builder.flat_index_bytes.min(index_bytes),
             sync_part: if self.pressure() == 0 { builder.sync_part } else { |file| file.sync() },
             ..builder
         }

@@ -9,6 +9,7 @@ mod arena;
 mod index;
 mod large;
 mod slots;
+mod sorted;
 #[cfg(test)]
 mod tests;
 
@@ -309,11 +310,6 @@ impl Memtable {
 
     /// All entries, in the order (slot, key).
     pub(crate) fn sorted(&self) -> impl Iterator<Item = MemtableEntry<'_>> {
-        let mut places: Vec<_> =
-            self.index.iter().map(|place| (self.entry(place).header.slot, place)).collect();
-        let key = |place| self.entry(place).key().key;
-        places
-            .sort_unstable_by(|left, right| left.0.cmp(&right.0).then_with(|| key(left.1).cmp(key(right.1))));
-        places.into_iter().map(|(_, place)| self.entry(place))
+        sorted::Sorted::new(self)
     }
 }

@@ -100,6 +100,10 @@ impl Engine {
         self.plan_install(jobs);
         self.plan_flush(jobs);
         self.plan_checkpoint(jobs);
+        // A merge takes time in proportion to the data. The start does not wait for one, unless flushes have to.
+        if self.is_recovering() && runs < STALL_RUNS {
+            return;
+        }
         if self.compacting.is_none() {
             self.plan_compaction(jobs);
         }
@@ -197,7 +201,7 @@ impl Engine {
                 mergeable: self.damages.is_mergeable(table, &drops),
             };
             let runs: Vec<Run> = cell.tables.iter().map(run).collect();
-            let count = compaction::pick(&runs);
+            let count = compaction::pick(&runs, self.tables_are_over_their_memory());
             (count > 0).then_some((cell.tables.len(), count, at))
         });
         let Some((_, count, at)) = candidates.max() else { return self.plan_reclaim(jobs) };
@@ -246,8 +250,7 @@ impl Engine {
         if self.gone.len() + self.removing + tables.len() > self.cells.len() * HELD_TABLES {
             return;
         }
-        let entries = |table: &Arc<Table>| table.info().entries;
-        let keys = self.cells[at].tables[tables.clone()].iter().map(entries).sum();
+        let keys = self.cells[at].merged_keys(tables.clone());
         let builder = self.promise(Builds::Merge, if nothing_left { 0 } else { keys }, 1);
         let cell = &mut self.cells[at];
         let number = cell.next_number;
@@ -257,6 +260,7 @@ impl Engine {
             number,
             bottom: tables.end == cell.tables.len(),
             inputs: cell.tables[tables].to_vec(),
+            keys,
             drops,
             nothing_left,
             builder,

@@ -54,8 +54,8 @@ enum ScanSource {
     Copied(Vec<Head>),
     /// A closed memtable. The thread that runs the scan copies and sorts its entries.
     Closed(Arc<Frozen>),
-    /// The sorted entries of a memtable.
-    Sorted(IntoIter<Head>),
+    /// The sorted entries of a memtable that are still to come, and the value of the current one.
+    Sorted(IntoIter<Head>, TableValue),
     Table(Box<Stream>),
 }
 
@@ -193,35 +193,43 @@ impl ScanSource {
         let mut heads = match self {
             ScanSource::Copied(heads) => std::mem::take(heads),
             ScanSource::Closed(frozen) => copied(&frozen.memtable, range),
-            ScanSource::Sorted(_) | ScanSource::Table(_) => return,
+            ScanSource::Sorted(..) | ScanSource::Table(_) => return,
         };
         heads.sort_unstable_by(|left, right| left.0.cmp(&right.0));
-        *self = ScanSource::Sorted(heads.into_iter());
+        *self = ScanSource::Sorted(heads.into_iter(), TableValue::Forgotten);
     }
 
-    fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError> {
-        Ok(match self {
-            ScanSource::Copied(_) | ScanSource::Closed(_) => None,
-            ScanSource::Table(stream) => stream.next(key)?,
-            ScanSource::Sorted(heads) => heads.next().map(|(next, value)| {
-                *key = next;
-                value
-            }),
-        })
+    fn advance(&mut self, key: &mut Vec<u8>) -> Result<bool, LoadError> {
+        match self {
+            ScanSource::Copied(_) | ScanSource::Closed(_) => Ok(false),
+            ScanSource::Table(stream) => stream.advance(key),
+            ScanSource::Sorted(heads, current) => {
+                let Some(next) = heads.next() else { return Ok(false) };
+                (*key, *current) = next;
+                Ok(true)
+            }
+        }
     }
 }
 
 impl Entries for ScanInput {
-    fn next(&mut self, stored: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError> {
+    fn advance(&mut self, stored: &mut Vec<u8>) -> Result<bool, LoadError> {
         let Bounds { range, drops } = &*self.bounds;
-        loop {
-            let Some(value) = self.source.next(stored)? else { return Ok(None) };
-            let Some(key) = KeyRef::parse(stored).filter(|key| key.slot <= range.last) else {
-                return Ok(None);
-            };
+        while self.source.advance(stored)?
+            && let Some(key) = KeyRef::parse(stored).filter(|key| key.slot <= range.last)
+        {
             if range.holds_key(key) && !drops.hides(key.slot, self.newest) {
-                return Ok(Some(value));
+                return Ok(true);
             }
+        }
+        Ok(false)
+    }
+
+    fn record(&self) -> Option<&[u8]> {
+        match &self.source {
+            ScanSource::Table(stream) => stream.record(),
+            ScanSource::Sorted(_, TableValue::Record(record)) => Some(record),
+            ScanSource::Sorted(..) | ScanSource::Copied(_) | ScanSource::Closed(_) => None,
         }
     }
 
@@ -229,7 +237,7 @@ impl Entries for ScanInput {
         match &mut self.source {
             ScanSource::Table(stream) => stream.skip_damage(),
             // Memtables have no damaged blocks to skip.
-            ScanSource::Copied(_) | ScanSource::Closed(_) | ScanSource::Sorted(_) => Err(LoadError::Damaged),
+            ScanSource::Copied(_) | ScanSource::Closed(_) | ScanSource::Sorted(..) => Err(LoadError::Damaged),
         }
     }
 }
@@ -279,11 +287,13 @@ impl Scan {
                 return self.go_on(limit, page);
             }
         };
+        let mut copies = Copies::default();
         while limit.bytes > 0 && limit.records > 0 {
             let Some(next) = merge.next_entry()? else { return Ok(false) };
-            if let (TableValue::Record(record), Some(key)) = (next.value, KeyRef::parse(next.key)) {
+            if let (Some(record), Some(key)) = (next.record, KeyRef::parse(next.key)) {
                 limit.bytes = limit.bytes.saturating_sub(next.key.len() + record.len());
                 limit.records -= 1;
+                let record = copies.of(record);
                 page.push(Scanned { slot: key.slot, key: Bytes::copy_from_slice(key.key), record });
             }
         }

@@ -101,6 +101,15 @@ impl Trees {
         tree::only_leaves(&sums).then(|| tree::total(&sums, Hlc::ZERO))
     }
 
+    /// How many records the sums of a slot count, live or not; `None` if the sums are not known.
+    pub(crate) fn records(&self, place: usize) -> Option<u64> {
+        let total = match self.depths[place] {
+            ROW => self.leaves_total(place)?,
+            _ => self.get(place)?.iter().fold(0, |total, sum| sum.value.wrapping_add(total)),
+        };
+        Some(u64::from(total as u32))
+    }
+
     /// The depth of a slot's tree, if its sums are known.
     #[inline]
     pub(crate) fn depth(&self, place: usize) -> Option<u8> {

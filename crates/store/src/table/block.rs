@@ -245,6 +245,16 @@ pub(super) fn entry(
     number: usize,
     key: &mut Vec<u8>,
 ) -> Result<Option<TableValue>, Malformed> {
+    Ok(borrowed_entry(block, number, key)?.map(|value| value.shared_with(block)))
+}
+
+/// Like [`entry`], for a block that is only borrowed.
+#[inline]
+pub(super) fn borrowed_entry(
+    block: &[u8],
+    number: usize,
+    key: &mut Vec<u8>,
+) -> Result<Option<BlockValue>, Malformed> {
     let shape = Shape::of(block)?;
     if number >= shape.count {
         return Ok(None);
@@ -252,7 +262,7 @@ pub(super) fn entry(
     let found = shape.key(number)?;
     Slot::stored(found.slot).ok_or(Malformed)?;
     found.store(key);
-    Ok(Some(found.value().shared_with(block)))
+    Ok(Some(found.value()))
 }
 
 /// The number of the first entry whose key is not before this one; the number of entries if all are before it.

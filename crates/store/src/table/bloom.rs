@@ -85,6 +85,12 @@ impl BloomBuilder {
         BloomBuilder { bytes, from, bits, blocks }
     }
 
+    /// Prefetches the block that [`BloomBuilder::add`] changes.
+    #[inline]
+    pub(super) fn prefetch(&self, hash: u64) {
+        prefetch(self.bytes.get(self.from + start(hash, self.blocks)));
+    }
+
     pub(super) fn add(&mut self, hash: u64) {
         let start = self.from + start(hash, self.blocks);
         let block = &mut self.bytes[start..start + BLOCK_BYTES];

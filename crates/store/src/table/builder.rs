@@ -4,17 +4,18 @@
 use super::{
     FOOTER_BYTES, KeyRef, LsnSpan, Properties, Table, TableBody, TableInfo, VERSION,
     block::BlockBuilder,
+    block_list::BlockList,
     bloom::BloomBuilder,
     compress::Compressor,
     create, envelope, fences, hash,
-    index::{Flat, Index, Partitioned},
+    index::{Index, Partitioned, encode_flat},
     owner, path,
     properties::{SlotCounter, join_times},
     reader::{Footer, header},
 };
 use crate::{
     disk::{Disk, DiskFile},
-    limits::{STREAM_BYTES, SYNC_EVERY_BYTES},
+    limits::STREAM_BYTES,
     options::{Compression, RecordTime, SyncPart},
 };
 use bytes::Bytes;
@@ -35,6 +36,8 @@ pub struct BuilderOptions {
     pub record_time: RecordTime,
     /// Syncs the part of the file that is written.
     pub sync_part: SyncPart,
+    /// How many bytes are written between two syncs.
+    pub part_bytes: usize,
 }
 
 /// A table that is being written.
@@ -46,8 +49,10 @@ pub struct Builder {
     /// The fence before the block that is being filled.
     fence: Vec<u8>,
     last_key: Vec<u8>,
-    index: Flat,
+    index: BlockList,
     filter: BloomBuilder,
+    /// The hashes of the keys in `block`. The filter gets them at the end of the block, when its cache lines have arrived.
+    hashes: Vec<u64>,
     slots: SlotCounter,
     times: Option<(u64, u64)>,
     properties: Properties,
@@ -63,6 +68,7 @@ struct Out {
     written: u64,
     synced: u64,
     sync_part: SyncPart,
+    part_bytes: usize,
     compressor: Compressor,
     /// The kinds of compression that were used so far, one bit each.
     kinds: u64,
@@ -82,27 +88,29 @@ impl Out {
         self.kinds |= 1 << self.bytes[start];
         let length = (self.bytes.len() - start) as u64;
         if self.bytes.len() >= STREAM_BYTES {
-            self.write()?
+            // Aligned pieces let the system use large pages for its cache, and no page is written twice.
+            self.write(self.bytes.len() / STREAM_BYTES * STREAM_BYTES)?
         }
         Ok(length)
     }
 
-    fn write(&mut self) -> io::Result<()> {
-        for piece in self.bytes.chunks(SYNC_EVERY_BYTES) {
+    /// Writes this many of the bytes that are not in the file yet.
+    fn write(&mut self, count: usize) -> io::Result<()> {
+        for piece in self.bytes[..count].chunks(STREAM_BYTES) {
             self.file.write_at(piece, self.written)?;
             self.written += piece.len() as u64;
-            if self.written - self.synced >= SYNC_EVERY_BYTES as u64 {
+            if self.written - self.synced >= self.part_bytes as u64 {
                 (self.sync_part)(&*self.file)?;
                 self.synced = self.written;
             }
         }
-        self.bytes.clear();
+        self.bytes.drain(..count);
         Ok(())
     }
 }
 
 impl Builder {
-    /// Starts the table with this number in a cell, for at most `keys` entries.
+    /// Starts the table with this number in a cell, with a filter for about `keys` entries.
     pub fn new(
         disk: &dyn Disk,
         cell: u16,
@@ -118,6 +126,7 @@ impl Builder {
             written: 0,
             synced: 0,
             sync_part: options.sync_part,
+            part_bytes: options.part_bytes,
             compressor: Compressor::new(options.compression),
             kinds: 0,
         };
@@ -128,8 +137,9 @@ impl Builder {
             block: BlockBuilder::default(),
             fence: Vec::new(),
             last_key: Vec::new(),
-            index: Flat::new(),
+            index: BlockList::new(),
             filter: BloomBuilder::new(keys, options.bloom_bits_per_key),
+            hashes: Vec::new(),
             slots: SlotCounter::default(),
             times: None,
             properties: Properties::default(),
@@ -157,7 +167,8 @@ impl Builder {
         let time = value.and_then(|record| (self.options.record_time)(parsed.slot, record));
         self.times = join_times(self.times, time.map(|time| (time, time)));
         let hash = hash(parsed);
-        self.filter.add(hash);
+        self.filter.prefetch(hash);
+        self.hashes.push(hash);
         self.block.add(parsed, hash, value);
         self.last_key.clear();
         self.last_key.extend_from_slice(key);
@@ -182,6 +193,7 @@ impl Builder {
         self.properties.stored_bytes += length;
         self.index.add(&self.fence, length);
         self.block.clear();
+        self.hashes.drain(..).for_each(|hash| self.filter.add(hash));
         Ok(())
     }
 
@@ -193,13 +205,13 @@ impl Builder {
 
     /// Writes the index. Returns it in the form that stays in memory, with the place of its section.
     fn write_index(&mut self) -> io::Result<(Index, (u64, u64))> {
-        let flat = std::mem::replace(&mut self.index, Flat::new());
+        let flat = std::mem::replace(&mut self.index, BlockList::new());
         debug_assert_eq!(flat.end(), self.out.end());
-        if flat.weight() <= self.options.flat_index_bytes {
-            let place = self.section(&flat.encode(), true)?;
+        if flat.memory_bytes() <= self.options.flat_index_bytes {
+            let place = self.section(&encode_flat(&flat), true)?;
             return Ok((Index::Flat(flat.seal()), place));
         }
-        let list: Partitioned = flat.cut(|raw| self.out.seal(raw, true))?;
+        let list = Partitioned::cut(&flat, |raw| self.out.seal(raw, true))?;
         self.properties.partitions = list.partitions() as u64;
         let place = self.section(&list.encode(), true)?;
         Ok((Index::Partitioned(list), place))
@@ -236,7 +248,7 @@ impl Builder {
         let (owner, end) = (out.owner, out.end());
         let footer = Footer { index: index_place, filter: filter_place, properties: (at, length) };
         footer.encode(owner, VERSION, end, &mut out.bytes);
-        out.write()?;
+        out.write(out.bytes.len())?;
         out.file.sync()?;
         let path = path(cell, info.number);
         let body = TableBody { file: out.file, index, filter: Some(filter), properties };

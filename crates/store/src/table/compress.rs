@@ -8,6 +8,13 @@ pub(super) const PLAIN: u8 = 0;
 const LZ4: u8 = 1;
 const ZSTD: u8 = 2;
 
+/// After this many blocks in a row that did not shrink, the data counts as incompressible.
+const FAILURES: u32 = 64;
+/// Of incompressible data one in this many blocks is still tried, to notice when the data changes.
+const RETRY_EVERY: u32 = 16;
+/// Blocks of this many bytes are always tried. They hold a large record, which may be unlike its neighbours.
+const ALWAYS_TRIED_BYTES: usize = 8 * 1024;
+
 /// Whether this build can read all of these kinds, given as one bit each.
 pub(super) fn can_read(kinds: u64) -> bool {
     cfg!(feature = "zstd") || kinds & (1 << ZSTD) == 0
@@ -16,6 +23,8 @@ pub(super) fn can_read(kinds: u64) -> bool {
 /// Compresses blocks one after the other, with the same memory.
 pub(super) struct Compressor {
     compression: Compression,
+    /// How many blocks were stored raw since the last one that shrank.
+    failures: u32,
     /// LZ4's hash table, allocated once for many blocks.
     seen: CompressTable,
     /// A buffer for the output of LZ4, as long as the longest output so far could have been.
@@ -28,6 +37,7 @@ impl Compressor {
     pub(super) fn new(compression: Compression) -> Compressor {
         Compressor {
             compression,
+            failures: 0,
             seen: CompressTable::default(),
             made: Vec::new(),
             #[cfg(feature = "zstd")]
@@ -36,19 +46,26 @@ impl Compressor {
     }
 
     /// Appends the compressed bytes if that saves at least an eighth, and the raw ones otherwise. Returns the kind.
+    /// An attempt costs more than everything else that a merge does with a block, so incompressible data gets few.
     pub(super) fn append(&mut self, raw: &[u8], out: &mut Vec<u8>) -> u8 {
         let start = out.len();
+        let skips = self.failures >= FAILURES
+            && !self.failures.is_multiple_of(RETRY_EVERY)
+            && raw.len() < ALWAYS_TRIED_BYTES;
         let done = match self.compression {
+            _ if skips => None,
             Compression::None => None,
             Compression::Lz4 => self.lz4(raw, out).map(|length| (LZ4, length)),
             Compression::Zstd { .. } => self.zstd(raw, start, out).map(|length| (ZSTD, length)),
         };
         match done {
             Some((kind, length)) if length <= raw.len() - raw.len() / 8 => {
+                self.failures = 0;
                 out.truncate(start + length);
                 kind
             }
             _ => {
+                self.failures = self.failures.wrapping_add(1);
                 out.truncate(start);
                 out.extend_from_slice(raw);
                 PLAIN
@@ -124,4 +141,27 @@ fn decompress_zstd(bytes: &[u8], raw: &mut [u8]) -> Option<usize> {
 #[cfg(not(feature = "zstd"))]
 fn decompress_zstd(_: &[u8], _: &mut [u8]) -> Option<usize> {
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn incompressible_data_is_rarely_tried_until_it_changes() {
+        let (mut compressor, mut rng) = (Compressor::new(Compression::Lz4), fastrand::Rng::with_seed(1));
+        let mut kind = |raw: &[u8]| compressor.append(raw, &mut Vec::new());
+        let random: Vec<u8> = (0..4_096).map(|_| rng.u8(..)).collect();
+        for (failures, next) in [(FAILURES - 1, 4_096), (FAILURES + 1, ALWAYS_TRIED_BYTES)] {
+            assert!((0..failures).all(|_| kind(&random) == PLAIN));
+            assert_eq!(kind(&vec![7; next]), LZ4, "{next} bytes after {failures} failures");
+        }
+        assert!((0..=FAILURES).all(|_| kind(&random) == PLAIN));
+        let kinds: Vec<u8> = (0..2 * RETRY_EVERY).map(|_| kind(&[7; 4_096])).collect();
+        let (skipped, tried) = kinds.split_at(RETRY_EVERY as usize - 1);
+        assert!(
+            skipped.iter().all(|kind| *kind == PLAIN) && tried.iter().all(|kind| *kind == LZ4),
+            "{kinds:?}"
+        );
+    }
 }

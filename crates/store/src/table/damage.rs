@@ -32,9 +32,10 @@ impl Table {
         let mut damage = Vec::new();
         let mut number = 0;
         while let Some(place) = body.index.place(number) {
-            let fence = body.index.fence(number);
+            let fence = &body.index.fence(number);
             number += 1;
             let next = body.index.place(number).map(|_| body.index.fence(number));
+            let next = next.as_deref();
             if !place.is_partition() {
                 damage.extend(self.read_block(place).err().map(|error| bad(place, fence, next, error)));
                 continue;

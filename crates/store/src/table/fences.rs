@@ -69,6 +69,12 @@ impl Fences {
         numbers + self.shared.capacity() + self.keys.capacity()
     }
 
+    /// About what [`Fences::memory_bytes`] returns once the list is complete.
+    pub(super) fn sealed_bytes(&self) -> usize {
+        let by_slot = if self.len() >= BY_SLOT_FENCES { usize::from(STORED_SLOTS / CELLS) + 1 } else { 0 };
+        12 * self.len() + 4 * by_slot + self.keys.len()
+    }
+
     pub(super) fn get(&self, at: usize) -> &[u8] {
         let start = if at == 0 { 0 } else { self.ends[at - 1] as usize };
         &self.keys[start..self.ends[at] as usize]

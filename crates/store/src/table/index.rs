@@ -1,18 +1,18 @@
-//! The index of a table: which block could contain a key, and where the blocks are. The index of a small table is a list in
-//! memory. That of a large table is split into partitions, which are stored as blocks after the data blocks; memory has only a
+//! The index of a table: which block could contain a key, and where the blocks are. If memory allows, the index is a list in
+//! memory. Otherwise it is split into partitions, which are stored as blocks after the data blocks; memory has only a
 //! list of the partitions. Blocks follow each other without gaps from the table's header on, so the stored form needs only
 //! their lengths.
 
 use super::{
     HEADER_BYTES, KeyRef, Place,
     block::{self, BlockBuilder, Malformed, get_varint, put_varint},
+    block_list::BlockList,
     fences::Fences,
 };
+use std::{borrow::Cow, convert::Infallible};
 
 /// Raw size at which a partition ends, in bytes.
 pub(super) const PARTITION_BYTES: usize = 4096;
-/// Memory of a fence besides its key, in bytes: number, end, and the block's offset.
-const FENCE_BYTES: usize = 20;
 /// First byte of the stored form: a list of blocks.
 const FLAT: u8 = 0;
 /// First byte of the stored form: a list of partitions.
@@ -21,16 +21,9 @@ const PARTITIONED: u8 = 1;
 /// The index of a table.
 pub(super) enum Index {
     /// All blocks are listed in memory.
-    Flat(Flat),
+    Flat(BlockList),
     /// Only the partitions are listed in memory.
     Partitioned(Partitioned),
-}
-
-/// The list of all blocks: the fence before each, and where it is.
-pub(super) struct Flat {
-    fences: Fences,
-    /// Where each block begins, and where the last one ends.
-    offsets: Vec<u64>,
 }
 
 /// The list of all partitions: the fence before each, and where it is.
@@ -52,86 +45,48 @@ struct Partition {
     at: u64,
 }
 
-impl Flat {
-    pub(super) fn new() -> Flat {
-        Flat { fences: Fences::default(), offsets: vec![HEADER_BYTES] }
-    }
-
-    /// Adds the next block.
-    pub(super) fn add(&mut self, fence: &[u8], length: u64) {
-        self.fences.push(fence);
-        self.offsets.push(self.end() + length);
-    }
-
-    /// Where the last block ends.
-    pub(super) fn end(&self) -> u64 {
-        *self.offsets.last().unwrap_or(&HEADER_BYTES)
-    }
-
-    /// Completes the list. Searches work only after this call.
-    pub(super) fn seal(mut self) -> Flat {
-        self.fences.seal();
-        self.offsets.shrink_to_fit();
-        self
-    }
-
-    /// The memory that the list takes once it is complete, in bytes.
-    pub(super) fn weight(&self) -> usize {
-        FENCE_BYTES * self.fences.len() + self.fences.iter().map(<[u8]>::len).sum::<usize>()
-    }
-
-    pub(super) fn blocks(&self) -> usize {
-        self.fences.len()
-    }
-
-    fn place(&self, block: u32) -> Option<Place> {
-        let (start, end) = (*self.offsets.get(block as usize)?, *self.offsets.get(block as usize + 1)?);
-        Some(Place { number: block, offset: start, length: (end - start) as u32 })
-    }
-
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![FLAT];
-        put_varint(&mut out, self.blocks() as u64);
-        for (fence, pair) in self.fences.iter().zip(self.offsets.windows(2)) {
-            put_varint(&mut out, fence.len() as u64);
-            out.extend_from_slice(fence);
-            put_varint(&mut out, pair[1] - pair[0]);
-        }
-        out
-    }
-
-    /// Splits the list into partitions. `write` gets the raw form of each and must return its length in the file.
-    /// Returns the list of partitions.
-    pub(super) fn cut<E>(self, mut write: impl FnMut(&[u8]) -> Result<u64, E>) -> Result<Partitioned, E> {
-        let (blocks, end) = (self.blocks() as u32, self.end());
-        let mut list = Partitioned { fences: Fences::default(), partitions: Vec::new(), blocks, end };
-        let mut builder = BlockBuilder::default();
-        let mut value = Vec::new();
-        let mut first = 0;
-        for block in 0..self.blocks() {
-            let fence = KeyRef::parse(self.fences.get(block)).expect("a fence has the slot of a key");
-            value.clear();
-            put_varint(&mut value, self.offsets[block] - self.offsets[first]);
-            put_varint(&mut value, self.offsets[block + 1] - self.offsets[block]);
-            builder.add(fence, 0, Some(&value));
-            if builder.is_full(PARTITION_BYTES) || block + 1 == self.blocks() {
-                list.fences.push(self.fences.get(first));
-                list.partitions.push(Partition {
-                    first_block: first as u32,
-                    blocks_at: self.offsets[first],
-                    at: list.end,
-                });
-                list.end += write(builder.finish())?;
-                builder.clear();
-                first = block + 1;
-            }
-        }
-        list.fences.seal();
-        Ok(list)
-    }
+/// The stored form of a list of blocks.
+pub(super) fn encode_flat(blocks: &BlockList) -> Vec<u8> {
+    let mut out = vec![FLAT];
+    put_varint(&mut out, blocks.blocks() as u64);
+    let Ok(()) = blocks.each(|fence, place| {
+        put_varint(&mut out, fence.len() as u64);
+        out.extend_from_slice(fence);
+        put_varint(&mut out, u64::from(place.length));
+        Ok::<(), Infallible>(())
+    });
+    out
 }
 
 impl Partitioned {
+    /// Splits a list of blocks into partitions. `write` gets the raw form of each and must return its length in the file.
+    pub(super) fn cut<E>(
+        flat: &BlockList,
+        mut write: impl FnMut(&[u8]) -> Result<u64, E>,
+    ) -> Result<Partitioned, E> {
+        let (blocks, end) = (flat.blocks() as u32, flat.end());
+        let mut list = Partitioned { fences: Fences::default(), partitions: Vec::new(), blocks, end };
+        let (mut builder, mut value, mut blocks_at) = (BlockBuilder::default(), Vec::new(), 0);
+        flat.each(|fence, place| {
+            if builder.is_empty() {
+                blocks_at = place.offset;
+                list.fences.push(fence);
+                list.partitions.push(Partition { first_block: place.number, blocks_at, at: list.end });
+            }
+            value.clear();
+            put_varint(&mut value, place.offset - blocks_at);
+            put_varint(&mut value, u64::from(place.length));
+            builder.add(KeyRef::parse(fence).expect("a fence has the slot of a key"), 0, Some(&value));
+            if builder.is_full(PARTITION_BYTES) || place.number + 1 == blocks {
+                list.end += write(builder.finish())?;
+                builder.clear();
+            }
+            Ok(())
+        })?;
+        list.fences.seal();
+        Ok(list)
+    }
+
     pub(super) fn partitions(&self) -> usize {
         self.partitions.len()
     }
@@ -207,7 +162,7 @@ impl Partitioned {
 impl Index {
     pub(super) fn memory_bytes(&self) -> usize {
         match self {
-            Index::Flat(flat) => flat.fences.memory_bytes() + 8 * flat.offsets.capacity(),
+            Index::Flat(flat) => flat.memory_bytes(),
             Index::Partitioned(list) => {
                 list.fences.memory_bytes() + size_of::<Partition>() * list.partitions.capacity()
             }
@@ -219,7 +174,7 @@ impl Index {
     #[inline]
     pub(super) fn find(&self, key: KeyRef<'_>) -> Option<Place> {
         match self {
-            Index::Flat(flat) => flat.place(flat.fences.floor(key) as u32),
+            Index::Flat(flat) => flat.find(key),
             Index::Partitioned(list) => list.place(list.fences.floor(key) as u32),
         }
     }
@@ -242,10 +197,10 @@ impl Index {
     }
 
     /// The fence before the block or partition with this number, which must exist.
-    pub(super) fn fence(&self, number: u32) -> &[u8] {
+    pub(super) fn fence(&self, number: u32) -> Cow<'_, [u8]> {
         match self {
-            Index::Flat(flat) => flat.fences.get(number as usize),
-            Index::Partitioned(list) => list.fence(number),
+            Index::Flat(flat) => flat.fence(number).into(),
+            Index::Partitioned(list) => list.fence(number).into(),
         }
     }
 
@@ -269,9 +224,8 @@ pub(super) fn get_bytes<'a>(bytes: &'a [u8], at: &mut usize) -> Result<&'a [u8],
 }
 
 /// Checks that the next fence is greater than the last one and contains a slot.
-fn check(fences: &Fences, next: &[u8]) -> Result<(), Malformed> {
-    let rises = fences.len() == 0 || fences.get(fences.len() - 1) < next;
-    if rises && KeyRef::parse(next).is_some() { Ok(()) } else { Err(Malformed) }
+fn check(last: &[u8], next: &[u8]) -> Result<(), Malformed> {
+    if last < next && KeyRef::parse(next).is_some() { Ok(()) } else { Err(Malformed) }
 }
 
 /// Reads the length of something that begins at `start` and must not reach beyond `end`.
@@ -282,12 +236,12 @@ fn get_length(bytes: &[u8], at: &mut usize, start: u64, end: u64) -> Result<u64,
     if fits { Ok(length) } else { Err(Malformed) }
 }
 
-fn decode_flat(bytes: &[u8], end: u64) -> Result<Flat, Malformed> {
+fn decode_flat(bytes: &[u8], end: u64) -> Result<BlockList, Malformed> {
     let mut at = 0;
-    let mut flat = Flat::new();
+    let mut flat = BlockList::new();
     for _ in 0..get_varint(bytes, &mut at)? {
         let fence = get_bytes(bytes, &mut at)?;
-        check(&flat.fences, fence)?;
+        check(flat.last_fence(), fence)?;
         let length = get_length(bytes, &mut at, flat.end(), end)?;
         flat.add(fence, length);
     }
@@ -301,7 +255,7 @@ fn decode_partitioned(bytes: &[u8], end: u64) -> Result<Partitioned, Malformed> 
     let (mut blocks_end, mut length) = (HEADER_BYTES, 0u64);
     for _ in 0..get_varint(bytes, &mut at)? {
         let fence = get_bytes(bytes, &mut at)?;
-        check(&list.fences, fence)?;
+        check(list.fences.len().checked_sub(1).map_or(&[], |last| list.fences.get(last)), fence)?;
         list.fences.push(fence);
         list.partitions.push(Partition { first_block: list.blocks, blocks_at: blocks_end, at: length });
         let blocks = u32::try_from(get_varint(bytes, &mut at)?).map_err(|_| Malformed)?;

@@ -2,15 +2,18 @@
 //! memtables, and are known only as [`Entries`]. After an error a merge can only continue after the damage, with
 //! [`Merge::skip_damage`].
 
-use super::TableValue;
 use clockwise_core::storage::LoadError;
+use std::cmp::Ordering;
 
 /// Entries in the order of their keys, with each key once.
 pub trait Entries {
-    /// The value of the next entry; `None` after the last one. Its stored key replaces the contents of `key`.
-    fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError>;
+    /// Moves to the next entry, whose stored key replaces the contents of `key`. False after the last entry.
+    fn advance(&mut self, key: &mut Vec<u8>) -> Result<bool, LoadError>;
 
-    /// Continues after the damage at which [`Entries::next`] stopped. Returns a stored key: entries before it may be lost.
+    /// The record of the current entry; `None` for a deletion marker.
+    fn record(&self) -> Option<&[u8]>;
+
+    /// Continues after the damage at which [`Entries::advance`] stopped. Returns a stored key: entries before it may be lost.
     fn skip_damage(&mut self) -> Result<Vec<u8>, LoadError>;
 }
 
@@ -30,8 +33,8 @@ pub struct Merged<'a> {
     pub input: usize,
     /// The stored key.
     pub key: &'a [u8],
-    /// The value of the key in that input.
-    pub value: TableValue,
+    /// The record of the key in that input; `None` for a deletion marker.
+    pub record: Option<&'a [u8]>,
 }
 
 /// A merge. It has the next entry of each input, beginning with the newest input.
@@ -47,14 +50,16 @@ struct Input<E> {
     due: bool,
     /// The stored key of the next entry.
     key: Vec<u8>,
-    /// The value of the next entry; `None` after the last one.
-    value: Option<TableValue>,
+    /// There is a next entry.
+    has_entry: bool,
+    /// The newer input whose next key was the same at the last comparison.
+    same_as: Option<usize>,
 }
 
 impl<E: Entries> Merge<E> {
     /// Starts a merge. The newest input must come first.
     pub fn new(inputs: impl IntoIterator<Item = E>) -> Merge<E> {
-        let input = |entries| Input { entries, due: true, key: Vec::new(), value: None };
+        let input = |entries| Input { entries, due: true, key: Vec::new(), has_entry: false, same_as: None };
         Merge { inputs: inputs.into_iter().map(input).collect(), gaps: Vec::new() }
     }
 
@@ -62,35 +67,36 @@ impl<E: Entries> Merge<E> {
     pub fn next_entry(&mut self) -> Result<Option<Merged<'_>>, MergeError> {
         loop {
             let Some(at) = self.lowest()? else { return Ok(None) };
-            let (newer, older) = self.inputs.split_at_mut(at + 1);
-            let input = &mut newer[at];
-            input.due = true;
-            for other in older {
-                other.due |= other.value.is_some() && other.key == input.key;
+            self.inputs[at].due = true;
+            for older in &mut self.inputs[at + 1..] {
+                older.due = older.same_as == Some(at);
             }
-            if !self.gaps.iter().any(|(newer, end)| *newer < at && input.key < *end) {
-                let input = &mut self.inputs[at];
-                return Ok(input.value.take().map(|value| Merged { input: at, key: &input.key, value }));
+            if !self.gaps.iter().any(|(newer, end)| *newer < at && self.inputs[at].key < *end) {
+                let Input { entries, key, .. } = &self.inputs[at];
+                return Ok(Some(Merged { input: at, key, record: entries.record() }));
             }
         }
     }
 
     /// The input with the lowest next key. If several have the same key, it is the newest of them.
     fn lowest(&mut self) -> Result<Option<usize>, MergeError> {
-        let mut lowest: Option<usize> = None;
-        for at in 0..self.inputs.len() {
-            let input = &mut self.inputs[at];
+        let mut lowest: Option<(usize, &[u8])> = None;
+        for (at, input) in self.inputs.iter_mut().enumerate() {
             if input.due {
-                input.value =
-                    input.entries.next(&mut input.key).map_err(|error| MergeError { input: at, error })?;
+                input.has_entry =
+                    input.entries.advance(&mut input.key).map_err(|error| MergeError { input: at, error })?;
                 input.due = false;
             }
-            let input = &self.inputs[at];
-            if input.value.is_some() && lowest.is_none_or(|lowest| input.key < self.inputs[lowest].key) {
-                lowest = Some(at);
+            input.same_as = None;
+            if input.has_entry {
+                match lowest.map_or(Ordering::Less, |(_, key)| input.key[..].cmp(key)) {
+                    Ordering::Less => lowest = Some((at, &input.key)),
+                    Ordering::Equal => input.same_as = lowest.map(|(at, _)| at),
+                    Ordering::Greater => {}
+                }
             }
         }
-        Ok(lowest)
+        Ok(lowest.map(|(at, _)| at))
     }
 
     /// Continues after the damage that stopped the merge at an input. Entries of older inputs are left out for the keys that

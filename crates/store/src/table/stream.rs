@@ -2,11 +2,20 @@
 //! does not use the cache. Every block is verified. At a damaged block the stream returns an error, after all entries
 //! before it; then the block can be skipped.
 
-use super::{Entries, KeyRef, Place, Table, TableValue, block, index::Index};
-use crate::{drops::Drops, limits::STREAM_BYTES};
+use super::{
+    Entries, KeyRef, Place, Table, TableValue,
+    block::{self, BlockValue},
+    compress,
+    envelope::{self, Contents},
+    index::Index,
+};
+use crate::{
+    drops::Drops,
+    limits::{BLOCK_BYTES, STREAM_BYTES},
+};
 use bytes::Bytes;
 use clockwise_core::{slot::Slot, storage::LoadError};
-use std::{collections::VecDeque, sync::Arc};
+use std::{borrow::Cow, collections::VecDeque, ops::Range, sync::Arc};
 
 /// How many bytes a stream reads at first if it begins at a key. Each further piece is twice as large, because a stream
 /// that has gone on for a while is likely to go on.
@@ -26,10 +35,24 @@ pub struct Stream {
     /// Blocks of the piece whose entries have not all been returned. The first of them is open, or is opened next.
     closed: VecDeque<Place>,
     piece_bytes: usize,
-    block: Bytes,
+    block: Open,
+    /// The raw bytes of the open block, unless the piece has them.
+    raw: Vec<u8>,
+    /// The number of the next entry in the open block.
     entry: usize,
+    /// The value of the current entry.
+    value: BlockValue,
     /// What follows the piece that was read last, if that is known: an error, or the end.
     end: Option<Result<bool, LoadError>>,
+}
+
+/// Where the raw bytes of the open block are.
+enum Open {
+    /// No block is open.
+    Nowhere,
+    /// The block is not compressed, and is used without a copy.
+    InPiece(Range<usize>),
+    InRaw,
 }
 
 /// The places of a table's blocks that are still to be read, without blocks in which everything was dropped.
@@ -60,7 +83,9 @@ impl Places {
         let place = index.find(key).ok_or(LoadError::Damaged)?;
         self.next = place.number & !Place::PARTITION;
         self.known.clear();
-        if place.is_partition() && !self.skips(table, index.fence(self.next), self.fence_behind(index)) {
+        if place.is_partition()
+            && !self.skips(table, &index.fence(self.next), self.fence_behind(index).as_deref())
+        {
             let block = table.locate(place, &table.read_block(place)?, key)?;
             self.fill(table)?;
             while self.known.front().is_some_and(|place| place.number < block.number) {
@@ -71,7 +96,7 @@ impl Places {
     }
 
     /// The fence after the next block or partition.
-    fn fence_behind<'a>(&self, index: &'a Index) -> Option<&'a [u8]> {
+    fn fence_behind<'a>(&self, index: &'a Index) -> Option<Cow<'a, [u8]>> {
         index.place(self.next + 1).map(|_| index.fence(self.next + 1))
     }
 
@@ -86,7 +111,14 @@ impl Places {
         while self.known.is_empty()
             && let Some(place) = index.place(self.next)
         {
-            let (fence, behind) = (index.fence(self.next), self.fence_behind(index));
+            // A fence has to be put together, and most streams need none.
+            let fence = &if self.last.is_none() && self.drops.is_empty() {
+                Cow::default()
+            } else {
+                index.fence(self.next)
+            };
+            let behind = if self.drops.is_empty() { None } else { self.fence_behind(index) };
+            let behind = behind.as_deref();
             if self.ends(fence) {
                 break;
             }
@@ -133,12 +165,43 @@ impl Places {
 }
 
 impl Entries for Stream {
-    fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError> {
-        Stream::next(self, key)
+    #[inline]
+    fn advance(&mut self, key: &mut Vec<u8>) -> Result<bool, LoadError> {
+        if let Some(from) = self.from.take() {
+            let result = self.seek(&from);
+            if result.is_err() {
+                // The next call must return the error again.
+                self.from = Some(from);
+                result?;
+            }
+        }
+        loop {
+            if !matches!(self.block, Open::Nowhere) {
+                if let Some(value) = block::borrowed_entry(self.block(), self.entry, key)? {
+                    self.entry += 1;
+                    self.value = value;
+                    return Ok(true);
+                }
+                self.block = Open::Nowhere;
+                self.closed.pop_front();
+            }
+            if self.closed.is_empty() && !self.read_piece()? {
+                return Ok(false);
+            }
+            self.open_block()?;
+        }
+    }
+
+    #[inline]
+    fn record(&self) -> Option<&[u8]> {
+        match &self.value {
+            BlockValue::Record(range) => Some(&self.block()[range.clone()]),
+            BlockValue::Forgotten => None,
+        }
     }
 
     fn skip_damage(&mut self) -> Result<Vec<u8>, LoadError> {
-        (self.from, self.block) = (None, Bytes::new());
+        (self.from, self.block) = (None, Open::Nowhere);
         // If no block waits to be opened, a partition of the index cannot be read, or nothing of the table can.
         let bad = self.closed.pop_front().or_else(|| {
             let partition = self.places.skip_partition(&self.table);
@@ -174,46 +237,38 @@ impl Stream {
             piece_offset: 0,
             closed: VecDeque::new(),
             piece_bytes,
-            block: Bytes::new(),
+            block: Open::Nowhere,
+            raw: Vec::new(),
             entry: 0,
+            value: BlockValue::Forgotten,
             end: None,
         }
     }
 
-    /// See [`Entries::next`].
+    /// Like [`Entries::advance`], but returns a copy of the value; `None` after the last entry.
     pub fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError> {
-        if let Some(from) = self.from.take() {
-            let result = self.seek(&from);
-            if result.is_err() {
-                // The next call must return the error again.
-                self.from = Some(from);
-                result?;
-            }
-        }
-        loop {
-            if !self.block.is_empty() {
-                let value = block::entry(&self.block, self.entry, key).map_err(|_| LoadError::Damaged)?;
-                if value.is_some() {
-                    self.entry += 1;
-                    return Ok(value);
-                }
-                self.block = Bytes::new();
-                self.closed.pop_front();
-            }
-            if self.closed.is_empty() && !self.read_piece()? {
-                return Ok(None);
-            }
-            self.open_block()?;
+        let copy = |record| TableValue::Record(Bytes::copy_from_slice(record));
+        Ok(self.advance(key)?.then(|| self.record().map_or(TableValue::Forgotten, copy)))
+    }
+
+    /// The raw bytes of the open block.
+    #[inline]
+    fn block(&self) -> &[u8] {
+        match &self.block {
+            Open::Nowhere => &[],
+            Open::InPiece(range) => &self.piece[range.clone()],
+            Open::InRaw => &self.raw,
         }
     }
 
     fn seek(&mut self, from: &[u8]) -> Result<(), LoadError> {
         let key = KeyRef::parse(from).ok_or(LoadError::Damaged)?;
         self.closed.clear();
+        self.block = Open::Nowhere;
         self.places.seek(&self.table, key)?;
         if self.read_piece()? {
             self.open_block()?;
-            self.entry = block::lower_bound(&self.block, key).map_err(|_| LoadError::Damaged)?;
+            self.entry = block::lower_bound(self.block(), key).map_err(|_| LoadError::Damaged)?;
         }
         Ok(())
     }
@@ -256,9 +311,23 @@ impl Stream {
     fn open_block(&mut self) -> Result<(), LoadError> {
         let Some(&place) = self.closed.front() else { return Ok(()) };
         let at = (place.offset - self.piece_offset) as usize;
-        self.block = match self.piece.get(at..at + place.length as usize) {
-            Some(sealed) => self.table.open_block(place, sealed)?,
-            None => self.table.read_block(place)?,
+        let end = at + place.length as usize;
+        self.block = match self.piece.get(at..end) {
+            Some(sealed) => {
+                let contents = envelope::verify(self.table.owner, place.offset, sealed, BLOCK_BYTES);
+                let Contents { kind, payload, raw_bytes } = contents.ok_or(LoadError::Damaged)?;
+                if kind == compress::PLAIN {
+                    Open::InPiece(end - payload.len()..end)
+                } else {
+                    self.raw.resize(raw_bytes, 0);
+                    let is_sound = compress::decompress_into(kind, payload, &mut self.raw);
+                    is_sound.then_some(Open::InRaw).ok_or(LoadError::Damaged)?
+                }
+            }
+            None => {
+                self.raw = self.table.read_block(place)?.into();
+                Open::InRaw
+            }
         };
         self.entry = 0;
         Ok(())

@@ -3,10 +3,11 @@
 use super::{
     HEADER_BYTES, KeyRef, Place, Properties, TableInfo,
     block::{self, BlockBuilder, TableValue, find_in_block},
+    block_list::BlockList,
     compress::{self, Compressor},
     fences::{Fences, between},
     hash,
-    index::{Flat, Index},
+    index::{Index, Partitioned, encode_flat},
     properties::SlotCounter,
 };
 use crate::options::Compression;
@@ -201,8 +202,8 @@ fn the_last_fence_before_a_key_is_found() {
 }
 
 /// An index of this many blocks, each of 1000 bytes or more.
-fn flat(blocks: u32) -> Flat {
-    let mut index = Flat::new();
+fn flat(blocks: u32) -> BlockList {
+    let mut index = BlockList::new();
     for block in 0..blocks {
         let fence = stored(5 + 16 * (block / 50) as u16, format!("{:04}", block % 50).as_bytes());
         index.add(&fence, 1000 + u64::from(block));
@@ -215,7 +216,7 @@ fn an_index_is_read_as_it_was_written_or_not_at_all() {
     let mut rng = Rng::with_seed(4);
     let end = flat(700).end();
     let mut partitions = Vec::new();
-    let cut = flat(700).cut(|raw| -> Result<u64, ()> {
+    let cut = Partitioned::cut(&flat(700), |raw| -> Result<u64, ()> {
         partitions.push(Bytes::copy_from_slice(raw));
         Ok(raw.len() as u64 + 16)
     });
@@ -223,7 +224,7 @@ fn an_index_is_read_as_it_was_written_or_not_at_all() {
     let cut_end = end + partitions.iter().map(|raw| raw.len() as u64 + 16).sum::<u64>();
     assert!(partitions.len() > 2 && cut.partitions() == partitions.len());
     let key = stored(5 + 16 * 7, b"0021x");
-    for (encoded, end) in [(flat(700).encode(), end), (cut.encode(), cut_end)] {
+    for (encoded, end) in [(encode_flat(&flat(700)), end), (cut.encode(), cut_end)] {
         let index = Index::decode(&encoded, end).expect("sound");
         let mut place = index.find(parse(&key)).expect("never empty");
         if let Index::Partitioned(list) = &index {

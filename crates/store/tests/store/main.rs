@@ -22,5 +22,6 @@ mod pressure;
 mod real;
 mod retained;
 mod scan;
+mod start;
 mod table;
 mod tap;

@@ -2,7 +2,11 @@
 //! filters exclude fewer absent keys, but lookups still return the right records.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::slot::Slot;
+use clockwise_core::{
+    slot::Slot,
+    storage::{Mutation, Storage},
+    tree::Sum,
+};
 use clockwise_store::{Options, SimDisk};
 use std::sync::Arc;
 
@@ -74,4 +78,25 @@ fn many_keys_stay_within_a_small_budget() {
     let mut server = Server::open(disk, &options(less)).expect("the disk is sound");
     within(&server, less);
     read(&mut server, less);
+}
+
+#[test]
+fn the_filter_of_a_merged_cell_takes_no_memory_for_replaced_entries() {
+    const FEW_KEYS: u32 = 4_000;
+    let options = Options { block_bytes: 4_096, log_bytes: 64 << 20, ..options(20 << 20) };
+    let mut server = Server::open(Arc::new(SimDisk::new(1)), &options).expect("an empty disk opens");
+    let mut bytes = Vec::new();
+    for round in 0..4 {
+        for key in (0..FEW_KEYS).map(u32::to_be_bytes) {
+            // As in a server, the sums count each key once.
+            let sums = [Sum { name: 4, value: 1 << 32 | u128::from(round == 0) }];
+            let put = Mutation::Put { key: &key, record: &key, live: i8::from(round == 0), sums: &sums };
+            server.engines[0].apply(Slot::FIRST, &[put]);
+        }
+        server.commit().expect("no fault");
+        server.engines[0].freeze_all();
+        server.settle();
+        bytes.push(server.engines[0].stats().index_bytes);
+    }
+    assert!(bytes[2] > 2 * bytes[0] && bytes[3] < bytes[0] * 11 / 10, "{bytes:?}");
 }

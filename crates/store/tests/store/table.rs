@@ -54,6 +54,7 @@ fn options(compression: Compression, flat_index_bytes: usize) -> BuilderOptions 
         flat_index_bytes,
         record_time,
         sync_part: |file| file.sync(),
+        part_bytes: 1 << 18,
     }
 }
 
@@ -179,7 +180,10 @@ fn a_large_index_stays_on_the_disk() {
     let cut = write(&disk, 2, &entries, options(Compression::Lz4, 1 << 12));
     let filter = entries.len() * 10 / 8;
     let (flat_bytes, cut_bytes) = (flat.memory_bytes() - filter, cut.memory_bytes() - filter);
-    assert!(flat_bytes > 60_000 && cut_bytes < flat_bytes / 20, "{flat_bytes} and {cut_bytes}");
+    assert!(
+        (25_000..35_000).contains(&flat_bytes) && cut_bytes < flat_bytes / 20,
+        "{flat_bytes} and {cut_bytes}"
+    );
     // An opened table takes as much memory as one that was just built.
     for table in [flat, cut] {
         let opened = reopen(&disk, table.info()).memory_bytes();
@@ -210,7 +214,7 @@ fn merges_show_the_newest_from_any_key_on() {
         let mut merge = Merge::new(tables.iter().map(stream));
         let mut found = Vec::new();
         while let Some(merged) = merge.next_entry().expect("sound") {
-            found.push((merged.key.to_vec(), merged.value));
+            found.push((merged.key.to_vec(), value_of(&merged.record.map(<[u8]>::to_vec))));
         }
         assert_eq!(found, expected(&merged, &from));
     }

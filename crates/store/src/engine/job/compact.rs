@@ -10,9 +10,7 @@ use crate::{
     disk::{Disk, remove_if_there},
     drops::Drops,
     limits::SLICE_BYTES,
-    table::{
-        self, Builder, BuilderOptions, KeyRef, LsnSpan, Merge, MergeError, Merged, Stream, Table, TableValue,
-    },
+    table::{self, Builder, BuilderOptions, KeyRef, LsnSpan, Merge, MergeError, Merged, Stream, Table},
 };
 use std::{io, sync::Arc};
 
@@ -22,6 +20,8 @@ pub(crate) struct CompactPlan {
     pub(crate) number: u64,
     /// The tables to merge, newest first.
     pub(crate) inputs: Vec<Arc<Table>>,
+    /// About how many keys the merged table will have.
+    pub(crate) keys: u64,
     /// Whether the oldest table of the cell is among the inputs.
     pub(crate) bottom: bool,
     /// Durable drops of slots. Entries that they hide are left out, and blocks with no other entries are not even read.
@@ -101,15 +101,14 @@ impl CompactJob {
         }
         let plan = &self.plan;
         if self.begun.is_none() {
-            let most = plan.inputs.iter().map(|table| table.info().entries).sum();
-            let builder = Builder::new(disk, plan.cell, plan.number, most, plan.builder)?;
+            let builder = Builder::new(disk, plan.cell, plan.number, plan.keys, plan.builder)?;
             let streams = plan.inputs.iter().map(|table| table.stream_past(&plan.drops, None, None));
             self.begun = Some((Merge::new(streams), builder));
         }
         let Some((merge, builder)) = &mut self.begun else { return Ok(true) };
         let mut done = 0;
         while done < SLICE_BYTES {
-            let Some(Merged { input, key: stored, value }) = merge.next_entry()? else { return Ok(true) };
+            let Some(Merged { input, key: stored, record }) = merge.next_entry()? else { return Ok(true) };
             let Some(key) = KeyRef::parse(stored) else { continue };
             // A drop that hides the newest entry of a key hides the older ones too.
             if plan.drops.hides(key.slot, plan.inputs[input].info().newest) {
@@ -117,15 +116,11 @@ impl CompactJob {
                 pacer.add(stored.len());
                 continue;
             }
-            let record = match &value {
-                TableValue::Forgotten => None,
-                TableValue::Record(record) => Some(record),
-            };
-            let bytes = stored.len() + record.map_or(0, |record| record.len());
+            let bytes = stored.len() + record.map_or(0, <[u8]>::len);
             done += bytes;
             pacer.add(bytes);
             if record.is_some() || !plan.bottom {
-                builder.add(stored, record.map(|record| &record[..]))?;
+                builder.add(stored, record)?;
             }
         }
         Ok(false)

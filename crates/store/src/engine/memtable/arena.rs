@@ -97,6 +97,14 @@ impl Arena {
         (0..PREFETCHED_LINES).for_each(|line| prefetch(bytes.get(line * CACHE_LINE_BYTES)));
     }
 
+    /// Prefetches this many bytes of an entry, at least one.
+    #[inline]
+    pub(super) fn prefetch_to(&self, place: Place, length: usize) {
+        let bytes = self.at(place);
+        (0..length).step_by(CACHE_LINE_BYTES).for_each(|at| prefetch(bytes.get(at)));
+        prefetch(bytes.get(length - 1));
+    }
+
     /// The blocks, to be freed one by one.
     pub(super) fn into_blocks(self) -> Vec<Vec<u8>> {
         self.blocks

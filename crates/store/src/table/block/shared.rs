@@ -93,7 +93,14 @@ impl Sharing {
 
 /// The length of the common prefix, in bytes.
 pub(super) fn common(left: &[u8], right: &[u8]) -> usize {
-    left.iter().zip(right).take_while(|(left, right)| left == right).count()
+    let mut same = 0;
+    for (left, right) in left.as_chunks::<8>().0.iter().zip(right.as_chunks::<8>().0) {
+        match u64::from_le_bytes(*left) ^ u64::from_le_bytes(*right) {
+            0 => same += 8,
+            different => return same + different.trailing_zeros() as usize / 8,
+        }
+    }
+    same + left[same..].iter().zip(&right[same..]).take_while(|(left, right)| left == right).count()
 }
 
 const _: () = assert!(MOST_SHARED * SHARED_BYTES <= u16::MAX as usize && MOST_SHARED < 0x80);
