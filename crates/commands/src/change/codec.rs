@@ -18,6 +18,8 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
+/// Usually enough for a change or a result without its strings.
+const HEAD_BYTES: usize = 24;
 /// The code of a command that travels as its arguments.
 const COMMAND_CODE: u8 = 18;
 /// The code of a script that carries the rights of its user.
@@ -49,7 +51,10 @@ const OVERFLOWS: [Overflow; 3] = [Overflow::Wrap, Overflow::Saturate, Overflow::
 impl Change {
     /// Encodes the change for other servers.
     pub fn encode(&self) -> Bytes {
-        let mut out = Encoder(Vec::new());
+        if matches!(self, Change::IncrBy { by: 1 }) {
+            return Bytes::from_static(&[0, 1, 0, 0, 0, 0, 0, 0, 0]);
+        }
+        let mut out = Encoder(Vec::with_capacity(HEAD_BYTES + self.value_bytes()));
         out.change(self);
         out.0.into()
     }
@@ -73,7 +78,13 @@ impl Change {
 impl ChangeResult {
     /// Encodes the result, for other servers and for storing with a retry token.
     pub fn encode(&self) -> Bytes {
-        let mut out = Encoder(Vec::new());
+        // The most frequent results need no allocation, or only one.
+        let mut out = Encoder(match self {
+            ChangeResult::Reply(Reply::Null) => return Bytes::from_static(&[2]),
+            ChangeResult::Reply(Reply::Simple(word)) if word == "OK" => return Bytes::from_static(&[3]),
+            ChangeResult::Reply(Reply::Integer(_)) => Vec::with_capacity(1 + size_of::<i64>()),
+            _ => Vec::with_capacity(HEAD_BYTES + self.value_bytes()),
+        });
         out.result(self);
         out.0.into()
     }

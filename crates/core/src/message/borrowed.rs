@@ -2,7 +2,13 @@
 //! its input buffer, without reference counts. They mean the same as the [`Message`] that they convert to.
 
 use super::{Body, Message, OpId, ReadVerdict, Stamp, WriteVerdict};
-use crate::{hlc::Hlc, ids::Epoch, slot::Slot};
+use crate::{
+    hlc::Hlc,
+    ids::Epoch,
+    request::{Ack, Basis, Level, Op, Outcome, Receipt, Request, RmwAnswer},
+    slot::Slot,
+};
+use alloc::boxed::Box;
 use bytes::Bytes;
 
 /// A [`Message`] of the fast path that borrows its bytes.
@@ -50,6 +56,24 @@ pub enum BodyRef<'a> {
     },
     /// [`ReadVerdict::Same`].
     Same(Stamp),
+    /// A [`Body::Forward`] of a plain request or a change.
+    Forward {
+        /// The key.
+        key: &'a [u8],
+        /// What is asked.
+        request: OpRef<'a>,
+        /// How many replicas must answer.
+        level: Level,
+        /// How long the client waits, in milliseconds.
+        timeout_ms: u32,
+    },
+    /// A [`Body::ForwardAck`] with the answer to a change that two owners have acknowledged under the epoch of the message.
+    Changed {
+        /// The encoded result.
+        reply: &'a [u8],
+        /// The owners.
+        acks: [Ack; 2],
+    },
     /// [`Body::Decided`]. It has no operation, and [`MessageRef::op`] holds the number of the proposal.
     Decided {
         /// The key.
@@ -57,6 +81,65 @@ pub enum BodyRef<'a> {
         /// The digest of a record that holds nothing but the proposal.
         digest: u128,
     },
+}
+
+/// An [`Op`] without a context or a retry token that borrows its bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OpRef<'a> {
+    /// [`Op::Get`].
+    Get,
+    /// A plain [`Op::Set`], with its value and its expiry.
+    Set(&'a [u8], Option<u64>),
+    /// A plain [`Op::Delete`].
+    Delete,
+    /// [`Op::Rmw`].
+    Rmw(&'a [u8]),
+}
+
+impl<'a> OpRef<'a> {
+    /// The value or the change.
+    #[inline]
+    pub fn bytes(self) -> &'a [u8] {
+        match self {
+            OpRef::Get | OpRef::Delete => &[],
+            OpRef::Set(bytes, _) | OpRef::Rmw(bytes) => bytes,
+        }
+    }
+
+    fn to_op(self) -> Op {
+        let copy = Bytes::copy_from_slice;
+        match self {
+            OpRef::Get => Op::Get,
+            OpRef::Set(value, expires_ms) => Op::Set { basis: Basis::Plain, value: copy(value), expires_ms },
+            OpRef::Delete => Op::Delete { basis: Basis::Plain },
+            OpRef::Rmw(change) => Op::Rmw { change: copy(change) },
+        }
+    }
+}
+
+impl BodyRef<'_> {
+    fn of_request(Request { key, op, level, timeout_ms }: &Request) -> Option<BodyRef<'_>> {
+        let request = match op {
+            Op::Get => OpRef::Get,
+            Op::Set { basis: Basis::Plain, value, expires_ms } => OpRef::Set(value, *expires_ms),
+            Op::Delete { basis: Basis::Plain } => OpRef::Delete,
+            Op::Rmw { change } => OpRef::Rmw(change),
+            _ => return None,
+        };
+        Some(BodyRef::Forward { key, request, level: *level, timeout_ms: u32::try_from(*timeout_ms).ok()? })
+    }
+
+    fn of_outcome(outcome: &Outcome, epoch: Epoch) -> Option<BodyRef<'_>> {
+        let Outcome::Changed(RmwAnswer { reply, receipt }) = outcome else { return None };
+        let acks = receipt.acks[..].try_into().ok()?;
+        (receipt.epoch == epoch && receipt.required == 2).then_some(BodyRef::Changed { reply, acks })
+    }
+
+    /// Whether the message is older than this form of it, which needs protocol level V7.
+    #[inline]
+    pub fn is_forwarding(&self) -> bool {
+        matches!(self, BodyRef::Forward { .. } | BodyRef::Changed { .. })
+    }
 }
 
 impl Message {
@@ -77,6 +160,8 @@ impl Message {
             Body::Decided { key, number, digest } => {
                 (&OpId(*number), BodyRef::Decided { key, digest: *digest })
             }
+            Body::Forward { op, request } => (op, BodyRef::of_request(request)?),
+            Body::ForwardAck { op, outcome } => (op, BodyRef::of_outcome(outcome, self.epoch)?),
             _ => return None,
         };
         Some(MessageRef {
@@ -104,6 +189,14 @@ impl MessageRef<'_> {
             BodyRef::Read { key, digest } => {
                 Body::Read { op, key: copy(key), digest: Some(digest), durable: false }
             }
+            BodyRef::Forward { key, request, level, timeout_ms } => {
+                let request =
+                    Request { key: copy(key), op: request.to_op(), level, timeout_ms: timeout_ms.into() };
+                Body::Forward { op, request: Box::new(request) }
+            }
+            BodyRef::Changed { reply, acks } => {
+                Body::ForwardAck { op, outcome: Box::new(self.changed(reply, acks)) }
+            }
             BodyRef::Same(stamp) => Body::ReadAck { op, verdict: ReadVerdict::Same { stamp } },
             BodyRef::Decided { key, digest } => Body::Decided { key: copy(key), number: op.0, digest },
         };
@@ -116,12 +209,20 @@ impl MessageRef<'_> {
         }
     }
 
+    /// The outcome in a [`BodyRef::Changed`].
+    pub(crate) fn changed(&self, reply: &[u8], acks: [Ack; 2]) -> Outcome {
+        let receipt = Receipt { epoch: self.epoch, required: 2, acks: acks[..].into() };
+        Outcome::Changed(RmwAnswer { reply: Bytes::copy_from_slice(reply), receipt })
+    }
+
     /// The key that the receiver looks up, and whether its record changes. `None` for answers and commits.
     #[inline]
     pub fn looks_up(&self) -> Option<(&[u8], bool)> {
         match self.body {
             BodyRef::Overwrite { key, .. } => Some((key, true)),
             BodyRef::Read { key, .. } => Some((key, false)),
+            BodyRef::Forward { key, request, .. } => Some((key, !matches!(request, OpRef::Get))),
+            BodyRef::Changed { .. } => None,
             BodyRef::Taken { .. } | BodyRef::Same(_) | BodyRef::Decided { .. } => None,
         }
     }
@@ -132,6 +233,8 @@ impl MessageRef<'_> {
         match self.body {
             BodyRef::Overwrite { key, over, record, .. } => key.len() + over.len() + record.len(),
             BodyRef::Read { key, .. } | BodyRef::Decided { key, .. } => key.len(),
+            BodyRef::Forward { key, request, .. } => key.len() + request.bytes().len(),
+            BodyRef::Changed { reply, .. } => reply.len(),
             BodyRef::Taken { .. } | BodyRef::Same(_) => 0,
         }
     }

@@ -13,7 +13,7 @@ mod rounds;
 mod vote;
 
 pub use anti_entropy::{Exchange, Watermarks};
-pub use borrowed::{BodyRef, MessageRef};
+pub use borrowed::{BodyRef, MessageRef, OpRef};
 pub use gossip::{
     Beat, ClusterProtocol, GossipEntry, GossipMessage, GossipState, MemberProgress, ProtocolLevel, Suspicion,
 };

@@ -107,6 +107,10 @@ impl Machines {
                 let dot = Dot { actor: Actor::decider(message.epoch), counter: op.0 };
                 return cx.try_fast_decided(slot, key, dot, digest);
             }
+            BodyRef::Forward { .. } => return false,
+            BodyRef::Changed { reply, acks } => {
+                self.coordinator.forward_answered(op, from, message.changed(reply, acks), cx);
+            }
             BodyRef::Same(stamp) => self.coordinator.read_answered(op, from, ReadVerdict::Same { stamp }, cx),
         }
         true

@@ -9,7 +9,10 @@ use crate::{
     transport::{Output, WriteResult},
 };
 use bytes::Bytes;
-use clockwise_core::message::{Message, MessageRef};
+use clockwise_core::{
+    gossip::ProtocolLevel,
+    message::{Message, MessageRef},
+};
 use clockwise_wire::peer::{BatchWriter, encode_frame};
 use std::collections::VecDeque;
 
@@ -19,8 +22,8 @@ pub(super) struct Link {
     output: Output,
     /// The batch at the end of the output.
     batch: BatchWriter,
-    /// How many consecutive checks of gossip have confirmed that the peer can read batches.
-    batch_confirmations: u8,
+    /// How many consecutive checks of gossip have confirmed that the peer can read batches, and batches with forwarded requests.
+    batch_confirmations: [u8; 2],
     pub(super) session: u64,
     /// Large frames that are not in the output yet, so that small messages can overtake them. Links share the bytes of
     /// a frame.
@@ -81,7 +84,7 @@ impl Link {
         Link {
             output,
             batch: BatchWriter::default(),
-            batch_confirmations: 0,
+            batch_confirmations: [0; 2],
             session,
             large: VecDeque::new(),
             large_bytes: 0,
@@ -118,14 +121,18 @@ impl Link {
         !std::mem::replace(&mut self.output.dirty, true)
     }
 
-    /// Records whether gossip reports that the peer can read batches.
-    pub(super) fn note_reads_batches(&mut self, reads_batches: bool) {
-        self.batch_confirmations = if reads_batches { self.batch_confirmations.saturating_add(1) } else { 0 };
+    /// Records the lowest protocol level of the members, as gossip reports it.
+    pub(super) fn note_protocol(&mut self, level: ProtocolLevel) {
+        for (count, least) in self.batch_confirmations.iter_mut().zip([ProtocolLevel::V2, ProtocolLevel::V7])
+        {
+            *count = if level >= least { count.saturating_add(1) } else { 0 };
+        }
     }
 
-    /// Whether batches may be sent. A new connection may come from an older release before gossip has reported that.
-    pub(super) fn takes_batches(&self) -> bool {
-        self.batch_confirmations >= BATCHES_AFTER_CHECKS
+    /// Whether a message may be sent in a batch. A new connection may come from an older release before gossip has reported that.
+    #[inline]
+    pub(super) fn takes_batched(&self, message: &MessageRef<'_>) -> bool {
+        self.batch_confirmations[usize::from(message.body.is_forwarding())] >= BATCHES_AFTER_CHECKS
     }
 
     /// Queues a message in a batch.

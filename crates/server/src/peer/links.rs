@@ -13,7 +13,7 @@ use crate::{
     driver::DriverRef,
     transport::{Output, WriteResult},
 };
-use clockwise_core::{ids::MemberNumber, message::Message, shard::LinkState};
+use clockwise_core::{gossip::ProtocolLevel, ids::MemberNumber, message::Message, shard::LinkState};
 use clockwise_wire::peer::batchable;
 use std::{
     cell::{RefCell, RefMut},
@@ -279,12 +279,10 @@ impl Links {
         self.frame.clear();
     }
 
-    /// Notes whether all members can read batches, as far as gossip knows. To be called once a second.
-    pub(crate) fn note_reads_batches(&mut self, read_batches: bool) {
+    /// Notes the lowest protocol level of the members, as far as gossip knows. To be called once a second.
+    pub(crate) fn note_protocol(&mut self, level: ProtocolLevel) {
         let remote_shards = self.peers.values_mut().flat_map(|peer| peer.remote_shards.values_mut());
-        remote_shards
-            .filter_map(|remote| remote.link.as_mut())
-            .for_each(|link| link.note_reads_batches(read_batches));
+        remote_shards.filter_map(|remote| remote.link.as_mut()).for_each(|link| link.note_protocol(level));
     }
 
     /// Appends a message to the right link to a peer.
@@ -299,7 +297,7 @@ impl Links {
         let mut append = |shard| {
             let remote = found.remote_shards.get_mut(&shard);
             let link = remote.and_then(|remote| remote.link.as_mut()).ok_or(Unsent::Missing)?;
-            match batchable(message).filter(|_| link.takes_batches()) {
+            match batchable(message).filter(|message| link.takes_batched(message)) {
                 Some(message) => link.push(&message, self.cluster_tag)?,
                 None => link.append(self.frame.fill(message, self.cluster_tag)?, message.is_answer())?,
             }

@@ -5,7 +5,6 @@
 
 use super::{EventLoop, ShardThread, clocks::judge_clocks};
 use crate::limits::{LATE_TICK_MS, PUBLISH_MS, REST_EARLY_MS, REST_MS, TICK_MS};
-use clockwise_core::gossip::ProtocolLevel;
 use rustix::time::{
     ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, clock_gettime,
     timerfd_create, timerfd_settime,
@@ -144,7 +143,7 @@ impl EventLoop<'_> {
         driver.publish_gauges();
         self.clients.on_second(driver);
         self.gossip.publish_membership(driver);
-        self.links.note_reads_batches(driver.shared.membership().protocol().at_least >= ProtocolLevel::V2);
+        self.links.note_protocol(driver.shared.membership().protocol().at_least);
         crate::peer::check_links(&mut self.links, driver, &mut self.io.dirty_links);
         driver.follow_protocol();
         driver.repair_damage();

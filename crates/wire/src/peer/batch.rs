@@ -3,7 +3,10 @@
 //! All fields have a fixed size, and a reader borrows keys and records from the frame. The sender must know that the
 //! receiver's version reads batches.
 
-use super::envelope::{self, malformed};
+use super::{
+    envelope::{self, malformed},
+    request::{level_bytes, level_of},
+};
 use crate::{
     error::WireError,
     limits::{BATCH_BYTES, BATCHED_BYTES, FRAME_BYTES},
@@ -13,7 +16,8 @@ use bytes::{Buf, Bytes};
 use clockwise_core::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
-    message::{BodyRef, Message, MessageRef, OpId, Stamp},
+    message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp},
+    request::Ack,
     slot::Slot,
 };
 
@@ -26,6 +30,12 @@ const OVERWRITE: u8 = 2;
 const READ: u8 = 3;
 const SAME: u8 = 4;
 const DECIDED: u8 = 16;
+const CHANGED: u8 = 32;
+const FORWARD_GET: u8 = 33;
+const FORWARD_SET: u8 = 34;
+const FORWARD_SET_EXPIRING: u8 = 35;
+const FORWARD_DELETE: u8 = 36;
+const FORWARD_CHANGE: u8 = 37;
 
 /// Appends fixed-size integers, with one check of the buffer's capacity for all of them.
 macro_rules! put {
@@ -70,6 +80,8 @@ impl BatchWriter {
             BodyRef::Overwrite { .. } => OVERWRITE,
             BodyRef::Read { .. } => READ,
             BodyRef::Same(_) => SAME,
+            BodyRef::Changed { .. } => CHANGED,
+            BodyRef::Forward { request, .. } => forward_code(request),
             BodyRef::Decided { .. } => DECIDED,
         };
         put!(out, code, message.slot.number(), message.deadline_ms, message.time.0, message.op.0);
@@ -83,6 +95,7 @@ impl BatchWriter {
                 put!(out, digest, key.len() as u16);
                 out.extend_from_slice(key);
             }
+            BodyRef::Changed { .. } | BodyRef::Forward { .. } => put_forwarding(&message.body, out),
             BodyRef::Same(stamp) => {
                 put!(out, stamp.epoch.0, stamp.sender.0, stamp.incarnation, stamp.fence.0, stamp.watermark.0);
             }
@@ -95,6 +108,38 @@ impl BatchWriter {
         if let Some((start, _)) = self.open.take() {
             envelope::close(out, start, FRAME_BYTES).expect("a batch ends far below the limit");
         }
+    }
+}
+
+fn forward_code(request: OpRef<'_>) -> u8 {
+    match request {
+        OpRef::Get => FORWARD_GET,
+        OpRef::Set(_, None) => FORWARD_SET,
+        OpRef::Set(_, Some(_)) => FORWARD_SET_EXPIRING,
+        OpRef::Delete => FORWARD_DELETE,
+        OpRef::Rmw(_) => FORWARD_CHANGE,
+    }
+}
+
+/// Appends the content of a forwarded request or of its answer.
+#[inline(never)]
+fn put_forwarding(body: &BodyRef<'_>, out: &mut Vec<u8>) {
+    match *body {
+        BodyRef::Changed { reply, acks: [first, second] } => {
+            let flags = |ack: Ack| u8::from(ack.owner) | u8::from(ack.durable) << 1;
+            put!(out, first.member.0, flags(first), second.member.0, flags(second), reply.len() as u16);
+            out.extend_from_slice(reply);
+        }
+        BodyRef::Forward { key, request, level, timeout_ms } => {
+            let level = u16::from_le_bytes(level_bytes(level));
+            put!(out, level, timeout_ms, key.len() as u16, request.bytes().len() as u16);
+            out.extend_from_slice(key);
+            out.extend_from_slice(request.bytes());
+            if let OpRef::Set(_, Some(expires_ms)) = request {
+                put!(out, expires_ms);
+            }
+        }
+        _ => unreachable!("the caller has checked the kind"),
     }
 }
 
@@ -160,8 +205,33 @@ fn take_message<'a>(epoch: Epoch, rest: &mut &'a [u8]) -> Option<MessageRef<'a>>
             fence: Hlc(take!(rest, u64)),
             watermark: Hlc(take!(rest, u64)),
         }),
+        CHANGED..=FORWARD_CHANGE => take_forwarding(code, rest)?,
         _ => return None,
     };
     Some(MessageRef { epoch, deadline_ms, time, slot, op, body })
         .filter(|message| message.bytes() <= BATCHED_BYTES)
+}
+
+#[inline]
+fn take_forwarding<'a>(code: u8, rest: &mut &'a [u8]) -> Option<BodyRef<'a>> {
+    if code == CHANGED {
+        let mut ack = || {
+            let (member, flags) = (MemberNumber(take!(rest, u32)), take!(rest, u8));
+            (flags < 4).then_some(Ack { member, owner: flags & 1 != 0, durable: flags & 2 != 0 })
+        };
+        let (acks, length) = ([ack()?, ack()?], take!(rest, u16));
+        return Some(BodyRef::Changed { reply: rest.split_off(..usize::from(length))?, acks });
+    }
+    let (level, timeout_ms) = (level_of(take!(rest, u16).to_le_bytes()).ok()?, take!(rest, u32));
+    let (key, length) = (take!(rest, u16), take!(rest, u16));
+    let (key, bytes) = (rest.split_off(..usize::from(key))?, rest.split_off(..usize::from(length))?);
+    let request = match code {
+        FORWARD_GET if length == 0 => OpRef::Get,
+        FORWARD_SET => OpRef::Set(bytes, None),
+        FORWARD_SET_EXPIRING => OpRef::Set(bytes, Some(take!(rest, u64))),
+        FORWARD_DELETE if length == 0 => OpRef::Delete,
+        FORWARD_CHANGE => OpRef::Rmw(bytes),
+        _ => return None,
+    };
+    Some(BodyRef::Forward { key, request, level, timeout_ms })
 }

@@ -44,32 +44,39 @@ const LOCAL_QUORUM: u8 = 4;
 const EACH_QUORUM: u8 = 5;
 
 /// Two bytes: the first holds `strict` and the kind of `Need`, the second the count of `Need::Count`.
+pub(super) fn level_bytes(level: Level) -> [u8; 2] {
+    let (need, count) = match level.need {
+        Need::Count(count) => (COUNT, count),
+        Need::One => (ONE, 0),
+        Need::Quorum => (QUORUM, 0),
+        Need::All => (ALL, 0),
+        Need::LocalQuorum => (LOCAL_QUORUM, 0),
+        Need::EachQuorum => (EACH_QUORUM, 0),
+    };
+    [u8::from(level.strict) | need << 1, count]
+}
+
+pub(super) fn level_of([flags, count]: [u8; 2]) -> Result<Level, Malformed> {
+    let need = match (flags >> 1, count) {
+        (COUNT, count) => Need::Count(count),
+        (ONE, 0) => Need::One,
+        (QUORUM, 0) => Need::Quorum,
+        (ALL, 0) => Need::All,
+        (LOCAL_QUORUM, 0) => Need::LocalQuorum,
+        (EACH_QUORUM, 0) => Need::EachQuorum,
+        _ => return Err(Malformed),
+    };
+    Ok(Level { need, strict: flags & 1 == 1 })
+}
+
 impl Field for Level {
     type Value = Level;
 
     fn put(level: &Level, out: &mut Vec<u8>) {
-        let (need, count) = match level.need {
-            Need::Count(count) => (COUNT, count),
-            Need::One => (ONE, 0),
-            Need::Quorum => (QUORUM, 0),
-            Need::All => (ALL, 0),
-            Need::LocalQuorum => (LOCAL_QUORUM, 0),
-            Need::EachQuorum => (EACH_QUORUM, 0),
-        };
-        out.extend_from_slice(&[u8::from(level.strict) | need << 1, count]);
+        out.extend_from_slice(&level_bytes(*level));
     }
 
     fn get(reader: &mut Reader) -> Result<Level, Malformed> {
-        let [flags, count] = reader.array()?;
-        let need = match (flags >> 1, count) {
-            (COUNT, count) => Need::Count(count),
-            (ONE, 0) => Need::One,
-            (QUORUM, 0) => Need::Quorum,
-            (ALL, 0) => Need::All,
-            (LOCAL_QUORUM, 0) => Need::LocalQuorum,
-            (EACH_QUORUM, 0) => Need::EachQuorum,
-            _ => return Err(Malformed),
-        };
-        Ok(Level { need, strict: flags & 1 == 1 })
+        level_of(reader.array()?)
     }
 }

@@ -4,7 +4,8 @@ use super::{TAG, feed, messages, ping};
 use clockwise_core::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
-    message::{BodyRef, Message, MessageRef, OpId, Stamp},
+    message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp},
+    request::{Ack, Level},
     slot::Slot,
 };
 use clockwise_wire::{
@@ -66,6 +67,30 @@ fn golden() -> [Vec<u8>; 5] {
 #[test]
 fn golden_batch() {
     assert_eq!(encode(&BODIES.map(message)), envelope(&golden().concat()));
+}
+
+#[test]
+fn golden_forwarded_requests_and_their_answer() {
+    let forward = |request| BodyRef::Forward { key: b"k", request, level: Level::MAJORITY, timeout_ms: 7 };
+    let acks = [(1, false), (3, true)].map(|(member, durable)| Ack {
+        member: MemberNumber(member),
+        owner: true,
+        durable,
+    });
+    let cases: [(u8, BodyRef<'_>, &[u8]); 6] = [
+        (32, BodyRef::Changed { reply: b"r", acks }, b"\x01\0\0\0\x01\x03\0\0\0\x03\x01\0r"),
+        (33, forward(OpRef::Get), b"\x05\0\x07\0\0\0\x01\0\0\0k"),
+        (34, forward(OpRef::Set(b"v", None)), b"\x05\0\x07\0\0\0\x01\0\x01\0kv"),
+        (35, forward(OpRef::Set(b"v", Some(8))), b"\x05\0\x07\0\0\0\x01\0\x01\0kv\x08\0\0\0\0\0\0\0"),
+        (36, forward(OpRef::Delete), b"\x05\0\x07\0\0\0\x01\0\0\0k"),
+        (37, forward(OpRef::Rmw(b"ch")), b"\x05\0\x07\0\0\0\x01\0\x02\0kch"),
+    ];
+    for (code, body, rest) in cases {
+        let entry = [&[code], &golden()[0][1..], rest].concat();
+        assert_eq!(encode(&[message(body)]), envelope(&entry));
+        assert_eq!(feed([&envelope(&entry)[..]]), (vec![message(body)], None));
+        assert!((1..entry.len()).all(|end| feed([&envelope(&entry[..end])[..]]).1.is_some()), "{code}");
+    }
 }
 
 #[test]

@@ -8,9 +8,11 @@ use crate::{
 };
 use bytes::BytesMut;
 use clockwise_core::{
+    gossip::ProtocolLevel,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
     message::{Body, Message, OpId, WriteVerdict},
+    request::{Level, Op, Request},
     shard::LinkState::{Down, Up},
     slot::Slot,
 };
@@ -120,10 +122,14 @@ fn a_leaving_link_takes_no_new_connection_and_stays_if_it_is_needed_again() {
     });
 }
 
-/// Whether an acknowledgement leaves in a batch.
-fn is_batched(links: &mut Links) -> bool {
-    let verdict = WriteVerdict::Taken { durable: false, beaten_by: None };
-    let body = Body::WriteAck { op: OpId(1), verdict };
+/// Whether an acknowledgement and a forwarded request leave in a batch.
+fn are_batched(links: &mut Links) -> [bool; 2] {
+    let (op, verdict) = (OpId(1), WriteVerdict::Taken { durable: false, beaten_by: None });
+    let request = Box::new(Request { key: "k".into(), op: Op::Get, level: Level::DEFAULT, timeout_ms: 1 });
+    [Body::WriteAck { op, verdict }, Body::Forward { op, request }].map(|body| is_batched(links, body))
+}
+
+fn is_batched(links: &mut Links, body: Body) -> bool {
     let message = Message { epoch: Epoch(1), deadline_ms: 0, time: Hlc(1), slot: Slot::new(0), body };
     links.send(&[PEER], &message, &mut Vec::new(), &mut Vec::new());
     let sent = std::mem::take(links.output(PEER, 0).expect("it is connected").buffer());
@@ -142,12 +148,14 @@ fn a_peer_that_may_run_an_older_version_gets_no_batches() {
         for (session, output) in (1..).zip(outputs) {
             links.connect(PEER, 0, session, output).expect("it is needed");
             for _ in 0..BATCHES_AFTER_CHECKS {
-                assert!(!is_batched(&mut links));
-                links.note_reads_batches(true);
+                assert_eq!(are_batched(&mut links), [false, false]);
+                links.note_protocol(ProtocolLevel::V7);
             }
-            assert!(is_batched(&mut links));
+            assert_eq!(are_batched(&mut links), [true, true]);
         }
-        links.note_reads_batches(false);
-        assert!(!is_batched(&mut links));
+        links.note_protocol(ProtocolLevel::V6);
+        assert_eq!(are_batched(&mut links), [true, false]);
+        links.note_protocol(ProtocolLevel::V1);
+        assert_eq!(are_batched(&mut links), [false, false]);
     });
 }
