@@ -241,6 +241,13 @@ pub trait Storage {
     /// no refusal.
     fn apply(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn;
 
+    /// Like [`Storage::apply`], for changes that move a decided write from its proposal into the record. The proposals of a majority are
+    /// durable, so the log may wait until an answer relies on the changes. A key that is removed need not be erased from the log, because
+    /// the removal of the record will do that.
+    fn apply_decided(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
+        self.apply(slot, mutations)
+    }
+
     /// The slot metadata as it was last applied. It is always in memory.
     fn slot_meta(&self, slot: Slot) -> Option<Bytes>;
 

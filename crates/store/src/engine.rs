@@ -533,6 +533,13 @@ impl Storage for Engine {
         lsn
     }
 
+    fn apply_decided(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
+        let forgets = self.batch.forgets;
+        let lsn = self.apply(slot, mutations);
+        self.batch.forgets = forgets;
+        lsn
+    }
+
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
         self.cells[self.place(slot)].slot_meta(slot)
     }

@@ -381,9 +381,17 @@ impl Context<'_> {
     }
 
     /// Removes the proposal of a key from memory and storage, if there is one. Returns the log position of the removal.
-    pub(super) fn drop_proposal(&mut self, slot: Slot, key: &[u8]) -> Option<Lsn> {
+    fn drop_proposal(&mut self, slot: Slot, key: &[u8]) -> Option<Lsn> {
         let name = self.replica.acceptor.proposals.remove(slot, key)?.name;
         Some(self.store.apply(slot.hints(), &[Mutation::Forget { key: &name, live: -1, sums: &[] }]))
+    }
+
+    /// Like [`Self::drop_proposal`], when the record has the proposal or a later decision.
+    #[inline]
+    pub(super) fn drop_decided(&mut self, slot: Slot, key: &[u8]) {
+        if let Some(Accepted { name, .. }) = self.replica.acceptor.proposals.remove(slot, key) {
+            self.store.apply_decided(slot.hints(), &[Mutation::Forget { key: &name, live: -1, sums: &[] }]);
+        }
     }
 
     /// The storage key of a proposal. It hashes to another slot, so it cannot collide with the key of a hint.
@@ -426,7 +434,7 @@ impl Context<'_> {
             return;
         }
         if later || has_tokens {
-            self.drop_proposal(slot, key);
+            self.drop_decided(slot, key);
         }
         self.resume_reads(slot, key);
     }

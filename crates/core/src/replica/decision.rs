@@ -205,8 +205,8 @@ impl Context<'_> {
             let item = Item::of_parts(digest, write.has_value(), expires_ms, write.time);
             let live = i8::from(write.has_value()) - i8::from(replaced.had_version);
             let sums = self.tree_changed(slot, key, live, replaced.item, item);
-            self.store.apply(slot, &[Mutation::Put { key, record: &record, live, sums: &sums }]);
-            self.drop_proposal(slot, key);
+            self.store.apply_decided(slot, &[Mutation::Put { key, record: &record, live, sums: &sums }]);
+            self.drop_decided(slot, key);
             self.resume_reads(slot, key);
         }
         // A large buffer may still contain the deleted value.

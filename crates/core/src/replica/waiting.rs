@@ -53,6 +53,11 @@ impl DecisionWaiters {
 }
 
 impl Replica {
+    /// Whether anything waits for the commit log.
+    pub(crate) fn awaits_log(&self) -> bool {
+        !self.waiting.queue.is_empty() || !self.waiting.for_sync.is_empty()
+    }
+
     /// Whether reads wait for decisions.
     pub(crate) fn awaits_decisions(&self) -> bool {
         self.awaited.count > 0

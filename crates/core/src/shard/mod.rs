@@ -302,6 +302,11 @@ impl Shard {
         self.input(now, store, out, |machines, cx| machines.drain.begin(cx));
     }
 
+    /// Whether anything waits for the commit log.
+    pub fn awaits_log(&self) -> bool {
+        self.env.replica.awaits_log()
+    }
+
     /// After [`Shard::begin_stop`]: whether the links may close without any request losing its answer.
     pub fn is_drained(&self) -> bool {
         self.machines.drain.is_done() && !self.machines.coordinator.has_work()

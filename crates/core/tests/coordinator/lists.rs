@@ -48,7 +48,12 @@ fn page_of(
 }
 
 /// Goes through all cells. `between` runs after each page.
-fn scan(cluster: &mut Cluster, at: u32, wanted: usize, mut between: impl FnMut(&mut Cluster)) -> Vec<Bytes> {
+pub(super) fn scan(
+    cluster: &mut Cluster,
+    at: u32,
+    wanted: usize,
+    mut between: impl FnMut(&mut Cluster),
+) -> Vec<Bytes> {
     let mut found = Vec::new();
     for cell in 0..CELLS {
         let mut next = Slot::new(cell).map(Point::first);

@@ -35,6 +35,9 @@ pub(super) struct EngineWork {
 impl Driver {
     /// Passes log bytes, jobs and finished flushes to their threads.
     pub(crate) fn serve_engine(&mut self) {
+        if self.core.as_ref().is_some_and(|core| core.awaits_log()) {
+            self.store.stop_deferring();
+        }
         if !self.store.take_touched() {
             self.store.engine.end_step();
             return;

@@ -140,6 +140,7 @@ impl Driver {
     /// Passes the time to `core`.
     pub(crate) fn on_tick(&mut self) {
         self.choose_proposers();
+        self.store.stop_deferring();
         let Some(core) = &mut self.core else { return };
         core.on_tick(self.reading.now, &mut self.store, &mut self.outbox);
         if core.wants_confirmation() {

@@ -13,6 +13,9 @@ use clockwise_core::{
 use clockwise_store::Engine;
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
+/// Decided writes of more bytes than this go to the log at once, although nothing waits for them.
+const DEFERRED_BYTES: usize = 64 * 1024;
+
 /// The size of the answer to a request, as far as the shard can tell when the request starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ReplySize {
@@ -32,13 +35,15 @@ pub(crate) struct Store {
     written: Lsn,
     /// Something was applied or looked up since the last flush.
     touched: bool,
+    /// About how many bytes of decided writes were applied since then. Alone they do not start a sync of the log.
+    deferred_bytes: usize,
     /// What the latest lookup found.
     found: ReplySize,
 }
 
 impl Store {
     pub(crate) fn new(engine: Engine, log: Arc<LogQueue>) -> Store {
-        Store { engine, log, written: Lsn(0), touched: true, found: ReplySize::Foreign }
+        Store { engine, log, written: Lsn(0), touched: true, deferred_bytes: 0, found: ReplySize::Foreign }
     }
 
     /// Whether the engine may have batches or jobs to be taken.
@@ -48,7 +53,15 @@ impl Store {
 
     /// Returns [`Store::has_work`] and resets it.
     pub(crate) fn take_touched(&mut self) -> bool {
+        if self.touched {
+            self.deferred_bytes = 0;
+        }
         std::mem::take(&mut self.touched)
+    }
+
+    /// Makes the next flush pass deferred writes to the log.
+    pub(crate) fn stop_deferring(&mut self) {
+        self.touched |= self.deferred_bytes > 0;
     }
 
     /// What the latest lookup since the last call found; [`ReplySize::Foreign`] if there was none.
@@ -134,6 +147,13 @@ impl Storage for Store {
     fn apply(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
         self.touched = true;
         self.engine.apply(slot, mutations)
+    }
+
+    fn apply_decided(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
+        let bytes = |it: &Mutation<'_>| if let Mutation::Put { record, .. } = it { record.len() } else { 1 };
+        self.deferred_bytes += mutations.iter().map(bytes).sum::<usize>();
+        self.touched |= self.deferred_bytes > DEFERRED_BYTES;
+        self.engine.apply_decided(slot, mutations)
     }
 
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {

@@ -209,6 +209,10 @@ impl Storage for ShardStore {
         self.engine.apply(slot, mutations)
     }
 
+    fn apply_decided(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
+        self.engine.apply_decided(slot, mutations)
+    }
+
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
         self.engine.slot_meta(slot)
     }

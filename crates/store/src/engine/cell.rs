@@ -287,7 +287,13 @@ impl Cell {
                     self.change_hidden(slot, |counts| counts.add(key, live, sums));
                 }
                 let key = KeyRef { slot, key };
-                self.active.put(memtable::hash(seed, key), key, record, lsn);
+                let hash = memtable::hash(seed, key);
+                // In a slot for hints every key with a record is live, and most keys are removed soon.
+                match (record, if slot.keeps_hints() { live } else { 0 }) {
+                    (Some(record), 1) => self.active.put_new(hash, key, record, lsn),
+                    (None, -1) => self.active.remove(hash, key, lsn),
+                    _ => self.active.put(hash, key, record, lsn),
+                }
                 if live != 0 {
                     self.live[place(slot)] += i64::from(live);
                 }

@@ -212,6 +212,40 @@ impl Memtable {
     /// Puts a record, or a deletion marker if `record` is `None`.
     #[inline]
     pub(crate) fn put(&mut self, hash: u64, key: KeyRef<'_>, record: Option<&[u8]>, lsn: Lsn) {
+        self.put_noting(hash, key, record, lsn, slots::Slots::note);
+    }
+
+    /// Puts the record of a key that has none, neither here nor in older memtables and tables.
+    pub(crate) fn put_new(&mut self, hash: u64, key: KeyRef<'_>, record: &[u8], lsn: Lsn) {
+        self.put_noting(hash, key, Some(record), lsn, slots::Slots::note_removable);
+    }
+
+    /// Removes a key. If [`Memtable::put_new`] has added its entry, there is nothing to hide, and no deletion marker is left.
+    pub(crate) fn remove(&mut self, hash: u64, key: KeyRef<'_>, lsn: Lsn) {
+        let mut places = self.places_in(key.slot, hash);
+        // The list of the slot knows only hashes, so it cannot tell two keys with the same hash apart.
+        let only = places.next().filter(|place| places.next().is_none() && self.entry(*place).key() == key);
+        drop(places);
+        match only.filter(|_| self.slots.remove(key.slot, hash)) {
+            Some(place) => {
+                let size = self.remove_record(place);
+                self.remove_key(hash, place, size);
+                self.last = lsn;
+            }
+            None => self.put(hash, key, None, lsn),
+        }
+    }
+
+    /// `note` lists the key under its slot, if the key has no entry yet.
+    #[inline]
+    fn put_noting(
+        &mut self,
+        hash: u64,
+        key: KeyRef<'_>,
+        record: Option<&[u8]>,
+        lsn: Lsn,
+        note: impl FnOnce(&mut slots::Slots, Slot, u64),
+    ) {
         self.last = lsn;
         let old = self.find(hash, key).map(|place| (place, self.remove_record(place)));
         let (contents, inline) = match record {
@@ -230,7 +264,7 @@ impl Memtable {
                 self.add_key(hash, key, size)
             }
             None => {
-                self.slots.note(key.slot, hash);
+                note(&mut self.slots, key.slot, hash);
                 self.add_key(hash, key, size)
             }
         };

@@ -1,7 +1,10 @@
 //! Forgotten keys leave the disk: their entries and the notes about them in tables, and the commit log.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::slot::Slot;
+use clockwise_core::{
+    slot::Slot,
+    storage::{Mutation, Storage},
+};
 use clockwise_store::SimDisk;
 use std::sync::Arc;
 
@@ -119,4 +122,27 @@ fn an_idle_engine_soon_caches_nothing_of_removed_tables() {
     (0..3).for_each(|_| engine.tick());
     let after = engine.stats();
     assert!(after.tables == 0 && after.cache_bytes < before.cache_bytes / 20, "{before:?}\n{after:?}");
+}
+
+#[test]
+fn a_committed_proposal_leaves_no_marker_and_asks_for_no_erasure() {
+    let disk = SimDisk::new(1);
+    let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+    let hints = slot(0).hints();
+    let propose = |server: &mut Server, key: &[u8]| {
+        server.apply(&Op { slot: hints, changes: vec![Change::Put(key.into(), b"proposal".into(), 1)] });
+    };
+    let commit = |server: &mut Server, key| {
+        server.engine(hints).apply_decided(hints, &[Mutation::Forget { key, live: -1, sums: &[] }]);
+    };
+    propose(&mut server, b"flushed");
+    propose(&mut server, b"brief");
+    commit(&mut server, b"brief");
+    turn_over(&mut server);
+    assert_eq!((server.engine(hints).stats().table_entries, server.log.take_forgotten()), (1, false));
+    commit(&mut server, b"flushed");
+    settle(&mut server);
+    disk.power_loss();
+    let mut server = Server::open(Arc::new(disk), &small(1)).expect("recovers");
+    assert_eq!([b"flushed", &b"brief"[..]].map(|key| server.get(hints, key)), [Ok(None), Ok(None)]);
 }

@@ -4,7 +4,7 @@ use super::{TAG, feed, messages, ping};
 use clockwise_core::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
-    message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp},
+    message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp},
     request::{Ack, Level},
     slot::Slot,
 };
@@ -134,5 +134,23 @@ fn a_malformed_batch_closes_the_link() {
     for bytes in wrong {
         let error = WireError::Close("peer frame of kind 35 is malformed".into());
         assert_eq!(feed([&envelope(&bytes)[..]]), (vec![], Some(error)), "{bytes:?}");
+    }
+}
+
+#[test]
+fn golden_commits() {
+    let (number, digest) = (11, 7u128);
+    let decided = message(BodyRef::Decided { key: b"key", digest });
+    assert_eq!(decided.body, Body::Decided { key: "key".into(), number, digest });
+    let entry = [&[16][..], &golden()[3][1..]].concat();
+    assert_eq!(encode(std::slice::from_ref(&decided)), envelope(&entry));
+    assert_eq!(feed([&envelope(&entry)[..]]), (vec![decided.clone()], None));
+    let not_held = Message { body: Body::NotHeld { key: "key".into() }, ..decided.clone() };
+    let tails = [[&[11][..], &digest.to_le_bytes(), b"\x03key"].concat(), b"\x03key".to_vec()];
+    for ((message, kind), tail) in [(decided, 46), (not_held, 47)].into_iter().zip(tails) {
+        let mut bytes = Vec::new();
+        encode_frame(&message, TAG, &mut bytes).expect("a small message");
+        assert_eq!((bytes[5], &bytes[27..bytes.len() - 4]), (kind, &tail[..]));
+        assert_eq!(feed([&bytes[..]]), (vec![message], None));
     }
 }

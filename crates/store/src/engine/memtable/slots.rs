@@ -1,9 +1,10 @@
 //! Says which keys of a memtable belong to which slot. So a slot can be read without visiting all entries, and without closing the
 //! memtable. A new key costs one item at the end of a list, and now and then the sorting of a short list.
 //!
-//! Keys are known by their hashes only. A key is removed only together with its whole slot.
+//! Keys are known by their hashes only. A key is removed only together with its whole slot, unless it was noted as removable.
 
 use clockwise_core::slot::Slot;
+use std::collections::BTreeSet;
 
 /// How many keys are sorted at a time.
 const RUN: usize = 4_096;
@@ -14,6 +15,7 @@ pub(super) struct Slots {
     /// Sorted lists of at most [`RUN`] keys each.
     runs: Vec<Vec<(Slot, u64)>>,
     fresh: Vec<(Slot, u64)>,
+    removable: BTreeSet<(Slot, u64)>,
 }
 
 impl Slots {
@@ -24,6 +26,22 @@ impl Slots {
         if self.fresh.len() == RUN {
             self.close_run();
         }
+    }
+
+    /// Like [`Slots::note`], for a key that may be removed by itself.
+    pub(super) fn note_removable(&mut self, slot: Slot, hash: u64) {
+        if !self.removable.insert((slot, hash)) {
+            self.note(slot, hash);
+        }
+    }
+
+    /// Removes a key if it was noted as removable, and says whether it was.
+    pub(super) fn remove(&mut self, slot: Slot, hash: u64) -> bool {
+        self.removable.remove(&(slot, hash))
+    }
+
+    fn removable_of(&self, slot: Slot) -> impl Iterator<Item = u64> {
+        self.removable.range((slot, 0)..=(slot, u64::MAX)).map(|(_, hash)| *hash)
     }
 
     #[cold]
@@ -41,6 +59,7 @@ impl Slots {
             let from = run.partition_point(|(of, _)| *of < slot);
             hashes.extend(run[from..].iter().take_while(|(of, _)| *of == slot).map(|(_, hash)| *hash));
         }
+        hashes.extend(self.removable_of(slot));
         hashes.sort_unstable();
         hashes.dedup();
         hashes
@@ -51,12 +70,15 @@ impl Slots {
         let of = |run: &Vec<(Slot, u64)>| {
             run.partition_point(|(of, _)| *of <= slot) - run.partition_point(|(of, _)| *of < slot)
         };
-        self.fresh.iter().filter(|(of, _)| *of == slot).count() + self.runs.iter().map(of).sum::<usize>()
+        self.fresh.iter().filter(|(of, _)| *of == slot).count()
+            + self.runs.iter().map(of).sum::<usize>()
+            + self.removable_of(slot).count()
     }
 
     /// Removes all keys of a slot, and returns their hashes.
     pub(super) fn take(&mut self, slot: Slot) -> Vec<u64> {
-        let mut taken = Vec::new();
+        let mut taken: Vec<u64> = self.removable_of(slot).collect();
+        taken.iter().for_each(|hash| _ = self.removable.remove(&(slot, *hash)));
         for run in &mut self.runs {
             let from = run.partition_point(|(of, _)| *of < slot);
             let count = run[from..].partition_point(|(of, _)| *of == slot);
@@ -71,7 +93,7 @@ impl Slots {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeMap;
 
     #[test]
     fn says_which_keys_a_slot_has() {

@@ -67,3 +67,27 @@ fn overwrites_take_no_more_memory_and_leave_nothing_of_the_old_record() {
     assert_eq!(read.as_deref(), Some(&[0xee; 12][..]));
     assert!(!memtable.arena.into_blocks().concat().contains(&0xee));
 }
+
+#[test]
+fn a_key_that_came_and_went_leaves_a_marker_only_if_it_may_hide_a_record() {
+    let (mut memtable, slot) = (Memtable::new(), Slot::FIRST.hints());
+    let [new, old, twin] = [&b"new"[..], b"old", b"twin"].map(|key| KeyRef { slot, key });
+    let marker = |memtable: &Memtable, hash, key| memtable.get(hash, key).map(|it| it.record().is_none());
+    memtable.put_new(1 << 40, new, &[0xee; 40], Lsn(1));
+    memtable.put(1 << 40, new, Some(&[0xee; 90]), Lsn(2));
+    assert_eq!((memtable.count_of(slot), memtable.of_slot(slot).count()), (1, 1));
+    memtable.remove(1 << 40, new, Lsn(3));
+    assert_eq!((memtable.len(), memtable.count_of(slot), memtable.last()), (0, 0, Lsn(3)));
+    // The first marker hides an older record, and must outlast the next record of its key.
+    memtable.remove(2 << 40, old, Lsn(4));
+    memtable.put_new(2 << 40, old, b"again", Lsn(5));
+    memtable.put_new(2 << 40, twin, b"same hash", Lsn(6));
+    memtable.remove(2 << 40, old, Lsn(7));
+    assert_eq!(
+        (marker(&memtable, 2 << 40, old), marker(&memtable, 2 << 40, twin)),
+        (Some(true), Some(false))
+    );
+    memtable.drop_slot(slot, Lsn(8));
+    assert_eq!((memtable.len(), memtable.count_of(slot)), (0, 0));
+    assert!(!memtable.arena.into_blocks().concat().contains(&0xee));
+}

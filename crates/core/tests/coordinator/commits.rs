@@ -1,0 +1,233 @@
+//! The commit that names its proposal (rule R44), and what held proposals mean for other keys and for lists of keys. Each bug of
+//! [`Bug::OF_COMMITS`] has a scene here that ends differently with it.
+
+use super::{
+    cluster::{BLIND, Cluster, Sent, level},
+    lists::scan,
+    paxos::{change, owners, rmw_reply, settle_without},
+    values,
+};
+use bytes::Bytes;
+use clockwise_core::{
+    bug::Bug,
+    gossip::{ClusterProtocol, ProtocolLevel},
+    message::Body,
+    request::{Basis, Level, Op, Outcome},
+    slot::Slot,
+    storage::Storage,
+    version::Record,
+};
+
+const DELETE: Op = Op::Delete { basis: Basis::Plain };
+
+/// A cluster with the owners of the key `k`, the proposer first.
+fn start_at(protocol: ProtocolLevel, servers: u32, bug: Bug) -> (Cluster, [u32; 3]) {
+    let mut cluster = Cluster::new(servers, 3, bug);
+    cluster.servers.iter_mut().for_each(|it| it.shard.set_protocol(ClusterProtocol::exactly(protocol)));
+    cluster.pass(4_000);
+    let owners = owners(&cluster, "k").try_into().expect("three owners");
+    (cluster, owners)
+}
+
+fn start(bug: Bug) -> (Cluster, [u32; 3]) {
+    start_at(ProtocolLevel::V7, 3, bug)
+}
+
+/// Runs a request for `k` until it is answered, and returns its commits, which are not delivered.
+fn without_commit(cluster: &mut Cluster, at: u32, op: Op) -> Vec<Sent> {
+    let ticket = cluster.begin(at, "k", op, Level::DEFAULT);
+    let commits = settle_without(cluster, |body| matches!(body, Body::Decided { .. }));
+    let outcome = cluster.replies.get(&ticket);
+    assert!(matches!(outcome, Some(Outcome::Changed(_) | Outcome::Written(_))), "{outcome:?}");
+    commits
+}
+
+fn deliver(cluster: &mut Cluster, messages: Vec<Sent>) {
+    cluster.queue.extend(messages);
+    cluster.settle();
+}
+
+fn stored(cluster: &Cluster, at: u32) -> Bytes {
+    let mut records = cluster.servers[at as usize - 1].store.records();
+    records.remove(&(Slot::of(b"k"), b"k".to_vec())).unwrap_or_default()
+}
+
+fn stored_values(cluster: &Cluster, at: u32) -> Vec<String> {
+    values(&Record::decode(stored(cluster, at)).expect("a record"))
+}
+
+/// All owners have the same record and sums, and no proposal.
+fn assert_settled(cluster: &Cluster, owners: [u32; 3], expected: &[&str]) {
+    let slot = Slot::of(b"k");
+    let states = owners.map(|at| {
+        let server = &cluster.servers[at as usize - 1];
+        assert_eq!((server.shard.stats().proposals, server.store.live(slot.hints())), (0, 0), "at s{at}");
+        (stored(cluster, at), server.store.sums(slot).map(|sums| sums.to_vec()), server.store.live(slot))
+    });
+    assert!(states.iter().all(|state| *state == states[0]), "{states:?}");
+    assert_eq!(stored_values(cluster, owners[0]), expected);
+    assert_eq!(states[0].2, expected.len().min(1) as u64);
+}
+
+#[test]
+fn a_commit_has_no_value_no_answer_and_no_operation() {
+    let (mut cluster, owners) = start(Bug::None);
+    let steps = [(change("+1"), &["1"][..]), (change("+1"), &["2"]), (DELETE, &[]), (change("?a"), &["a"])];
+    for (op, expected) in steps {
+        let commits = without_commit(&mut cluster, owners[0], op);
+        assert_eq!((commits.len(), cluster.servers[owners[0] as usize - 1].shard.stats().operations), (2, 0));
+        cluster.queue.extend(commits);
+        (0..2).for_each(|_| cluster.deliver());
+        assert_eq!(cluster.queue, []);
+        assert_settled(&cluster, owners, expected);
+    }
+}
+
+#[test]
+fn older_members_and_the_level_all_get_the_write() {
+    for (protocol, level) in [(ProtocolLevel::V6, Level::DEFAULT), (ProtocolLevel::V7, level(3, false))] {
+        let (mut cluster, owners) = start_at(protocol, 3, Bug::None);
+        let ticket = cluster.begin(owners[0], "k", change("+1"), level);
+        let held = settle_without(&mut cluster, |it| matches!(it, Body::Decided { .. } | Body::Write { .. }));
+        assert!(held.len() == 2 && held.iter().all(|sent| matches!(sent.2.body, Body::Write { .. })));
+        assert!(!cluster.replies.contains_key(&ticket), "a new key is not answered early");
+        deliver(&mut cluster, held);
+        assert_eq!(rmw_reply(&cluster, ticket), "1");
+        assert_settled(&cluster, owners, &["1"]);
+    }
+}
+
+#[test]
+fn a_commit_does_not_read_a_record_that_has_left_the_memory() {
+    let (mut cluster, owners) = start(Bug::None);
+    cluster.set(owners[0], "k", "1", Basis::Plain, level(3, false));
+    let commits = without_commit(&mut cluster, owners[0], change("+1"));
+    cluster.servers.iter_mut().for_each(|server| server.store.flush());
+    deliver(&mut cluster, commits);
+    assert!(cluster.servers.iter().all(|server| server.store.jobs.is_empty()));
+    assert_settled(&cluster, owners, &["2"]);
+}
+
+#[test]
+fn a_commit_waits_behind_a_vote_that_waits_for_the_disk() {
+    let (mut cluster, owners) = start(Bug::None);
+    cluster.set(owners[0], "k", "1", Basis::Plain, level(3, false));
+    cluster.servers[owners[2] as usize - 1].store.flush();
+    let commits = without_commit(&mut cluster, owners[0], change("+1"));
+    deliver(&mut cluster, commits);
+    assert_eq!(stored_values(&cluster, owners[2]), ["1"]);
+    cluster.settle_with_disk(owners[2]);
+    assert_settled(&cluster, owners, &["2"]);
+}
+
+/// What the third owner has after it got only the commit of a request.
+fn after_a_missed_proposal(bug: Bug, op: Op) -> Vec<String> {
+    let (mut cluster, owners) = start(bug);
+    cluster.run(owners[0], "k", change("+1"), Level::DEFAULT);
+    cluster.cut = vec![(owners[0], owners[2])];
+    let commits = without_commit(&mut cluster, owners[0], op);
+    cluster.cut.clear();
+    deliver(&mut cluster, commits);
+    assert_eq!(stored(&cluster, owners[2]) == stored(&cluster, owners[0]), bug == Bug::None);
+    stored_values(&cluster, owners[2])
+}
+
+#[test]
+fn an_owner_without_the_proposal_gets_the_write() {
+    assert_eq!(after_a_missed_proposal(Bug::None, change("+1")), ["2"]);
+    assert_eq!(after_a_missed_proposal(Bug::None, DELETE), [""; 0]);
+    assert_eq!(after_a_missed_proposal(Bug::MissingProposalIgnored, change("+1")), ["1"], "the bug shows");
+}
+
+#[test]
+fn an_owner_that_is_down_gets_a_hint() {
+    let (mut cluster, owners) = start_at(ProtocolLevel::V7, 5, Bug::None);
+    cluster.stop(owners[2]);
+    assert_eq!(without_commit(&mut cluster, owners[0], change("+1")), []);
+    cluster.start_again(owners[2], Bug::None);
+    cluster.pass_with_disks(500);
+    assert_settled(&cluster, owners, &["1"]);
+}
+
+#[test]
+fn a_lost_commit_is_made_up_for() {
+    let (mut cluster, owners) = start(Bug::None);
+    assert_eq!(without_commit(&mut cluster, owners[0], change("+1")).len(), 2);
+    cluster.pass(4_000);
+    assert_settled(&cluster, owners, &["1"]);
+}
+
+/// What the third owner has when a repeated commit meets a later proposal that only this owner has got.
+fn after_a_repeated_commit(bug: Bug) -> Vec<String> {
+    let (mut cluster, owners) = start(bug);
+    let commits = without_commit(&mut cluster, owners[0], change("+1"));
+    deliver(&mut cluster, commits.clone());
+    cluster.cut = vec![(owners[0], owners[1]), (owners[2], owners[0])];
+    cluster.begin(owners[0], "k", change("+1"), Level::DEFAULT);
+    cluster.settle();
+    assert_eq!(cluster.servers[owners[2] as usize - 1].shard.stats().proposals, 1);
+    deliver(&mut cluster, commits);
+    stored_values(&cluster, owners[2])
+}
+
+#[test]
+fn only_the_named_proposal_is_committed() {
+    assert_eq!(after_a_repeated_commit(Bug::None), ["1"]);
+    assert_eq!(after_a_repeated_commit(Bug::AnyProposalCommitted), ["2"], "the bug shows");
+}
+
+/// What the second owner has after it got another write between its vote and the commit.
+fn after_a_write_before_the_commit(bug: Bug) -> Vec<String> {
+    let (mut cluster, owners) = start(bug);
+    let commits = without_commit(&mut cluster, owners[0], change("+1"));
+    cluster.set(owners[1], "k", "beside", BLIND, level(3, false));
+    deliver(&mut cluster, commits);
+    stored_values(&cluster, owners[1])
+}
+
+#[test]
+fn a_write_between_vote_and_commit_is_kept() {
+    assert_eq!(after_a_write_before_the_commit(Bug::None), ["1", "beside"]);
+    assert_eq!(after_a_write_before_the_commit(Bug::CommitOverChangedRecord), ["1"], "the bug shows");
+}
+
+/// The keys that the other owners list after a request was answered, when its proposer is gone.
+fn listed_without_the_proposer(bug: Bug, op: Op) -> Vec<Bytes> {
+    let (mut cluster, owners) = start(bug);
+    if op == DELETE {
+        cluster.run(owners[0], "k", change("?lock"), Level::DEFAULT);
+    }
+    assert_eq!(without_commit(&mut cluster, owners[0], op).len(), 2);
+    cluster.stop(owners[0]);
+    scan(&mut cluster, owners[1], 10, |_| {})
+}
+
+#[test]
+fn a_list_shows_a_create_or_delete_that_was_answered() {
+    assert_eq!(listed_without_the_proposer(Bug::None, change("?lock")), ["k"]);
+    assert_eq!(listed_without_the_proposer(Bug::None, DELETE), [""; 0]);
+    assert_eq!(
+        listed_without_the_proposer(Bug::ProposalsNotListed, change("?lock")),
+        [""; 0],
+        "the bug shows"
+    );
+    assert_eq!(listed_without_the_proposer(Bug::ProposalsNotListed, DELETE), ["k"], "the bug shows");
+}
+
+#[test]
+fn a_proposal_takes_only_its_own_key_off_the_fast_path() {
+    let (mut cluster, owners) = start(Bug::None);
+    // Both keys are in one slot.
+    for key in ["k", "{k}other"] {
+        cluster.set(owners[1], key, "1", Basis::Plain, level(3, false));
+    }
+    assert_eq!(without_commit(&mut cluster, owners[0], change("+1")).len(), 2);
+    let slowed = |cluster: &Cluster| -> u64 {
+        let counts = cluster.servers.iter().flat_map(|server| server.shard.stats().slow_path.iter());
+        counts.filter(|(_, reason, _)| *reason == "proposal").map(|(.., count)| count).sum()
+    };
+    cluster.set(owners[1], "{k}other", "2", Basis::Plain, Level::DEFAULT);
+    assert_eq!(slowed(&cluster), 0);
+    cluster.set(owners[1], "k", "5", Basis::Plain, Level::DEFAULT);
+    assert_eq!(slowed(&cluster), 2, "at the coordinator and at the third owner");
+}
