@@ -8,6 +8,7 @@ use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
     limits::DOT_RANGES,
+    varint::front_u64,
     version::{COUNTER_MAX, DotRange, DotSet, Mark, Record, RecordHeader},
 };
 use core::ops::Range;
@@ -22,16 +23,15 @@ impl Rest<'_> {
         Some(*first)
     }
 
+    #[inline]
     fn u64(&mut self) -> Option<u64> {
-        let mut value = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.u8()?;
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Some(value);
-            }
-        }
-        None
+        let (value, rest) = match *self.0 {
+            [low @ ..0x80, ref rest @ ..] => (u64::from(low), rest),
+            [low, high @ ..0x80, ref rest @ ..] => (u64::from(low & 0x7f) | u64::from(high) << 7, rest),
+            _ => front_u64(self.0).map(|(value, length)| (value, &self.0[length..]))?,
+        };
+        self.0 = rest;
+        Some(value)
     }
 
     fn skip_dots(&mut self) -> Option<()> {
