@@ -178,6 +178,18 @@ pub enum Bug {
     CollectedMarkForgotten,
     /// The master in the routing map passes read-modify-writes on to the first owner.
     MasterDoesNotPropose,
+    /// A proposal is attached to its prepare although the proposer and one other owner are no majority.
+    AttachedWithFiveOwners,
+    /// A proposer attaches a proposal without giving its own promise.
+    AttachedWithoutPromise,
+    /// An owner accepts an attached proposal although its record differs from the proposer's.
+    AttachedDigestIgnored,
+    /// An owner accepts an attached proposal although it holds another proposal for the key.
+    AttachedOverProposal,
+    /// A proposer accepts its attached proposal before any other owner has.
+    ProposerVotesFirst,
+    /// A proposer prepares again without remembering that an owner may hold its attached proposal.
+    AttachedForgotten,
     /// On the fast path, a replica stores the coordinator's record although its own record differs from the overwritten one.
     OverwriteNotCompared,
     /// On the fast path, a replica answers a read with "same digest" without comparing the digests.
@@ -289,6 +301,16 @@ impl Bug {
         Bug::CommitOverChangedRecord,
         Bug::MissingProposalIgnored,
         Bug::ProposalsNotListed,
+    ];
+
+    /// Bugs in attached proposals, which `core/tests/coordinator/attached.rs` catches step by step.
+    pub const OF_ATTACHING: [Bug; 6] = [
+        Bug::AttachedWithFiveOwners,
+        Bug::AttachedWithoutPromise,
+        Bug::AttachedDigestIgnored,
+        Bug::AttachedOverProposal,
+        Bug::ProposerVotesFirst,
+        Bug::AttachedForgotten,
     ];
 
     /// Bugs that break the guarantees of the default level. `core/tests/coordinator/defaults` catches each step by step.

@@ -270,6 +270,8 @@ pub const OPERATIONS: usize = 16_384;
 pub const ALL_OPERATIONS: usize = 2 * OPERATIONS;
 /// Most read-modify-writes of a key that are batched into one proposal.
 pub const RMW_BATCH: usize = 128;
+/// With so many owners a proposer and any other owner are a majority, so a proposal can be attached to its prepare.
+pub const ATTACHING_OWNERS: usize = 3;
 /// How often a read-modify-write is recomputed because others have written the key meanwhile.
 pub const RMW_TRIES: u8 = 8;
 /// Back-off of duelling proposers, in milliseconds: one retries after this time, others after up to four times as long.

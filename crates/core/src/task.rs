@@ -72,6 +72,14 @@ pub(crate) struct Proposal {
     pub(crate) write: Arc<Write>,
 }
 
+/// A proposal that came with its prepare: see [`Body::Attached`].
+#[derive(Debug)]
+pub(crate) struct Attached {
+    pub(crate) watermarks: Watermarks,
+    pub(crate) digest: u128,
+    pub(crate) write: Arc<Write>,
+}
+
 /// A request for the keys of some slots.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyListRequest {
@@ -99,7 +107,7 @@ pub(crate) enum Task {
     Commit(OpId),
     /// The coordinator applies a read-modify-write without Paxos.
     RmwWithoutPaxos(OpId),
-    /// The proposer tries to skip the prepare phase.
+    /// The proposer tries to skip the prepare phase, or to attach its proposal.
     SkipPrepare(OpId),
     /// A prepare from a proposer, with its ballot.
     Promise(Requester, u64),
@@ -109,6 +117,8 @@ pub(crate) enum Task {
     TakeDecided(MemberNumber, Dot),
     /// This owner lacks a decided proposal.
     GiveDecided(MemberNumber),
+    /// A prepare with its proposal. The promise is given.
+    Attached(Requester, Box<Attached>),
     /// The coordinator reads.
     Read(OpId),
     /// The coordinator repairs this server's replica.
@@ -143,6 +153,7 @@ impl Task {
             Task::AnswerRead(requester, ..)
             | Task::AnswerProbe(requester)
             | Task::Promise(requester, _)
+            | Task::Attached(requester, _)
             | Task::Propose(requester, ..) => Some((requester.from, Some(requester.op))),
             Task::Hint(task) => task.requester(),
             Task::TakeRepair(from, op, _) => Some((*from, *op)),

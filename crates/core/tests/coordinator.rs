@@ -4,6 +4,8 @@ mod cluster;
 
 #[path = "coordinator/anti_entropy.rs"]
 mod anti_entropy;
+#[path = "coordinator/attached.rs"]
+mod attached;
 #[path = "coordinator/commits.rs"]
 mod commits;
 #[path = "coordinator/dcs.rs"]

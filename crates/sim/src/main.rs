@@ -104,6 +104,7 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
         .chain(Bug::OF_BALLOTS)
         .chain(Bug::OF_CHANGES)
         .chain(Bug::OF_DECISIONS)
+        .chain(Bug::OF_ATTACHING)
         .chain(Bug::OF_COMMITS)
         .chain(Bug::OF_DEFAULTS);
     all.into_iter().find(|bug| format!("{bug:?}").eq_ignore_ascii_case(name)).map(|bug| vec![bug])
@@ -152,6 +153,7 @@ struct Totals {
     batches: u64,
     large_frames: u64,
     fast_replies: u64,
+    attached: [u64; 2],
     second_rounds: u64,
     read_repairs: u64,
     hints: u64,
@@ -198,6 +200,10 @@ fn run_seeds(arguments: &Arguments, bug: Bug) -> bool {
         "            {} batches, {} large frames, {} replies on a fast path",
         totals.batches, totals.large_frames, totals.fast_replies
     );
+    println!(
+        "            {} attached proposals, {} of them declined",
+        totals.attached[0], totals.attached[1]
+    );
     println!("simulated   {:.1} s in {seconds:.1} s", totals.simulated_us as f64 / 1e6);
     println!("speed       {:.0} operations a second", operations as f64 / seconds);
     totals.violations == 0
@@ -214,6 +220,8 @@ impl Totals {
         self.batches += report.batches;
         self.large_frames += report.large_frames;
         self.fast_replies += report.fast_replies;
+        self.attached[0] += report.attached[0];
+        self.attached[1] += report.attached[1];
         self.second_rounds += report.second_rounds;
         self.read_repairs += report.read_repairs;
         self.hints += report.hints;

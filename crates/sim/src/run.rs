@@ -56,6 +56,8 @@ pub struct RunReport {
     pub large_frames: u64,
     /// Requests that ended on the fast path.
     pub fast_replies: u64,
+    /// Proposals that were attached to their prepare, and how many of them were declined.
+    pub attached: [u64; 2],
     /// Plain writes that needed a second round.
     pub second_rounds: u64,
     /// Records that reads repaired.
@@ -171,6 +173,7 @@ pub fn run(options: RunOptions) -> RunReport {
         batches: world.stats.batches,
         large_frames: world.stats.large_frames,
         fast_replies: world.servers.iter().map(|server| server.fast_replies).sum(),
+        attached: [0, 1].map(|at| world.servers.iter().map(|server| server.attached()[at]).sum()),
         second_rounds: world.stats.second_rounds,
         read_repairs: world.stats.read_repairs,
         repeats: world.stats.repeats,

@@ -154,6 +154,8 @@ pub struct SimServer {
     pub fast_replies: u64,
     /// Hints that its earlier processes refused.
     refused: u64,
+    /// [`SimServer::attached`] of its earlier processes.
+    attached: [u64; 2],
     pub(crate) bug: Bug,
 }
 
@@ -223,6 +225,7 @@ impl SimServer {
             map: config.map,
             fast_replies: 0,
             refused: 0,
+            attached: [0; 2],
             bug: config.bug,
         }
     }
@@ -333,6 +336,7 @@ impl SimServer {
         self.state = ProcessState::Down;
         self.held.clear();
         self.refused = self.hints_refused();
+        self.attached = self.attached();
         self.left_hints = self.stats().map(|stats| stats.hints.held).sum();
         let Some(process) = self.process.take() else { return Ok(BTreeSet::new()) };
         self.starts = process.identity.starts;
@@ -349,6 +353,12 @@ impl SimServer {
     pub fn stats(&self) -> impl Iterator<Item = ShardStats> + '_ {
         let units = self.process.iter().flat_map(|process| &process.units);
         units.map(|unit| unit.shard.stats())
+    }
+
+    /// Proposals that its processes have attached to their prepare, and how many of them were declined.
+    pub fn attached(&self) -> [u64; 2] {
+        let attached = self.stats().map(|stats| stats.attached);
+        attached.fold(self.attached, |[sent, declined], it| [sent + it.sent, declined + it.declined])
     }
 
     /// Hints that its processes refused because there was no space.

@@ -55,6 +55,11 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
     );
     let repeats = matches!(profile, Profile::Decide | Profile::AppsThree | Profile::AppsFive);
     assert!(sum(|it| it.repeats) > 0 || !repeats, "clients send changes again");
+    let (attached, declined) = (sum(|it| it.attached[0]), sum(|it| it.attached[1]));
+    assert!(
+        0 < declined && declined < attached || !repeats,
+        "{declined} of {attached} proposals are declined"
+    );
     assert!(sum(|it| it.syncs_failed) > 0 || profile != Profile::Storm, "syncs fail in some seeds");
     if profile.has_apps() {
         assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");

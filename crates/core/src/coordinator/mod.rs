@@ -45,6 +45,7 @@ mod write;
 pub(crate) use fast::ClientRequest;
 pub(crate) use forward::Again;
 pub(crate) use operation::Origin;
+pub use paxos::AttachedStats;
 pub(crate) use queries::count_live;
 
 use crate::{
@@ -187,6 +188,11 @@ impl Coordinator {
     /// How many reads were coalesced, and how many requests were hedged.
     pub(crate) fn coalesced_and_hedged(&self) -> (u64, u64) {
         (self.coalesced.saved(), self.hedged)
+    }
+
+    /// Numbers about attached proposals.
+    pub(crate) fn attached(&self) -> AttachedStats {
+        self.paxos.attached
     }
 
     /// Starts a request, defers it, or rejects it before anything is applied.

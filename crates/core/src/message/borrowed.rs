@@ -1,12 +1,13 @@
 //! The messages of the fast paths, in a form that borrows its bytes. A receiver handles them in
 //! its input buffer, without reference counts. They mean the same as the [`Message`] that they convert to.
 
-use super::{Body, Message, OpId, ReadVerdict, Stamp, WriteVerdict};
+use super::{Body, Message, OpId, ReadVerdict, Stamp, Watermarks, WriteVerdict};
 use crate::{
     hlc::Hlc,
     ids::Epoch,
     request::{Ack, Basis, Level, Op, Outcome, Receipt, Request, RmwAnswer},
     slot::Slot,
+    version::Write,
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
@@ -53,6 +54,20 @@ pub enum BodyRef<'a> {
         key: &'a [u8],
         /// Digest of the coordinator's own record.
         digest: u128,
+    },
+    /// [`Body::Attached`].
+    Attached {
+        /// The proposer's watermarks for the slot.
+        watermarks: Watermarks,
+        /// The digest of the record that the proposal was computed from.
+        digest: u128,
+        /// The encoded write.
+        write: &'a [u8],
+    },
+    /// [`Body::AttachedAck`].
+    AttachedAck {
+        /// The number of the proposal.
+        number: u64,
     },
     /// [`ReadVerdict::Same`].
     Same(Stamp),
@@ -156,6 +171,10 @@ impl Message {
             Body::Read { op, key, digest: Some(digest), durable: false } => {
                 (op, BodyRef::Read { key, digest: *digest })
             }
+            Body::Attached { op, watermarks, digest, write } => {
+                (op, BodyRef::Attached { watermarks: *watermarks, digest: *digest, write })
+            }
+            Body::AttachedAck { op, number } => (op, BodyRef::AttachedAck { number: *number }),
             Body::ReadAck { op, verdict: ReadVerdict::Same { stamp } } => (op, BodyRef::Same(*stamp)),
             Body::Decided { key, number, digest } => {
                 (&OpId(*number), BodyRef::Decided { key, digest: *digest })
@@ -197,6 +216,10 @@ impl MessageRef<'_> {
             BodyRef::Changed { reply, acks } => {
                 Body::ForwardAck { op, outcome: Box::new(self.changed(reply, acks)) }
             }
+            BodyRef::Attached { watermarks, digest, write } => {
+                Body::Attached { op, watermarks, digest, write: copy(write) }
+            }
+            BodyRef::AttachedAck { number } => Body::AttachedAck { op, number },
             BodyRef::Same(stamp) => Body::ReadAck { op, verdict: ReadVerdict::Same { stamp } },
             BodyRef::Decided { key, digest } => Body::Decided { key: copy(key), number: op.0, digest },
         };
@@ -223,6 +246,8 @@ impl MessageRef<'_> {
             BodyRef::Read { key, .. } => Some((key, false)),
             BodyRef::Forward { key, request, .. } => Some((key, !matches!(request, OpRef::Get))),
             BodyRef::Changed { .. } => None,
+            BodyRef::Attached { write, .. } => Some((Write::short_key_of(write)?, true)),
+            BodyRef::AttachedAck { .. } => None,
             BodyRef::Taken { .. } | BodyRef::Same(_) | BodyRef::Decided { .. } => None,
         }
     }
@@ -231,6 +256,8 @@ impl MessageRef<'_> {
     #[inline]
     pub fn bytes(&self) -> usize {
         match self.body {
+            BodyRef::Attached { write, .. } => write.len(),
+            BodyRef::AttachedAck { .. } => 0,
             BodyRef::Overwrite { key, over, record, .. } => key.len() + over.len() + record.len(),
             BodyRef::Read { key, .. } | BodyRef::Decided { key, .. } => key.len(),
             BodyRef::Forward { key, request, .. } => key.len() + request.bytes().len(),

@@ -95,6 +95,7 @@ impl Message {
         match &self.body {
             Body::Read { key, .. } | Body::Prepare { key, .. } => Some((key, false)),
             Body::Overwrite { key, .. } => Some((key, true)),
+            Body::Attached { write, .. } => Some((Write::short_key_of(write)?, true)),
             Body::Write { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => {
                 Some((&write.key, true))
             }
@@ -117,6 +118,7 @@ impl Message {
                 | Body::ListAck { .. }
                 | Body::DeliverAck { .. }
                 | Body::Vote { .. }
+                | Body::AttachedAck { .. }
                 | Body::Decided { .. }
                 | Body::NotHeld { .. }
                 | Body::Pong { .. }
@@ -423,7 +425,7 @@ pub enum Body {
     Prepare {
         /// The operation.
         op: OpId,
-        /// The ballot. The first proposal under the promise has this number plus 1.
+        /// The ballot. The proposals under the promise count on from this number.
         number: u64,
         /// The proposer's watermarks for the slot.
         watermarks: Watermarks,
@@ -443,6 +445,24 @@ pub enum Body {
         current: bool,
         /// The write; holds the key and the number of the proposal.
         write: Arc<Write>,
+    },
+    /// Paxos prepare and accept in one. The answer is [`Body::AttachedAck`] or a [`Body::Vote`], with the number of the proposal.
+    Attached {
+        /// The operation.
+        op: OpId,
+        /// The proposer's watermarks for the slot.
+        watermarks: Watermarks,
+        /// The digest of the record that the proposal was computed from.
+        digest: u128,
+        /// The encoded write; holds the key and the number of the proposal, from which the ballot follows.
+        write: Bytes,
+    },
+    /// [`Vote::Accepted`] for an attached proposal, in a form that can travel in batches.
+    AttachedAck {
+        /// The operation.
+        op: OpId,
+        /// The number of the proposal.
+        number: u64,
     },
     /// An acceptor's answer to prepare or accept.
     Vote {

@@ -14,6 +14,7 @@
 //! | `acceptor`, `promises`, `proposals` | the Paxos acceptor: promises, and accepted proposals that are not in the records yet |
 //! | `decision` | how a decided write enters the record |
 //! | `observed`, `recent` | what has become of recent plain writes; the hash table for those and for promises |
+//! | `attached` | the answer to a prepare that carries its proposal |
 //! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
@@ -39,6 +40,7 @@ mod slot_meta;
 mod slow_reason;
 
 mod acceptor;
+mod attached;
 mod trees;
 mod waiting;
 

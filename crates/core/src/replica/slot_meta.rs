@@ -88,6 +88,10 @@ impl Context<'_> {
 
     /// Raises the watermarks here to those of another owner in the same epoch (R5).
     pub(crate) fn raise_watermarks(&mut self, slot: Slot, to: Watermarks) {
+        let stored = self.stored_meta(slot);
+        if to.fence <= stored.fence && to.watermark <= stored.watermark {
+            return;
+        }
         if self.withholds(slot) {
             // The watermarks of an incomplete slot rise with the records that the rebuild fetches.
             return;

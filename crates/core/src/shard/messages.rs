@@ -8,14 +8,16 @@ use crate::{
     hlc::{Hlc, Now},
     ids::{Actor, Dot, MemberNumber},
     key::Database,
-    message::{Body, BodyRef, Exchange, Message, MessageRef, OpId, ReadVerdict, Vote, WriteVerdict},
+    message::{
+        Body, BodyRef, Exchange, Message, MessageRef, OpId, ReadVerdict, Vote, Watermarks, WriteVerdict,
+    },
     outbox::{Action, Outbox},
     rebuild::PageRequest,
     replica::Context,
     request::{Outcome, Rejected, Request},
     slot::Slot,
     storage::{LoadError, Refusal, SpaceUse, Storage},
-    task::{HintTask, KeyListRequest, Proposal, Requester, Task},
+    task::{Attached, HintTask, KeyListRequest, Proposal, Requester, Task},
     timekeeper::Pong,
     version::{Record, Write},
 };
@@ -30,6 +32,7 @@ fn serves(body: &Body) -> bool {
             | Body::Overwrite { .. }
             | Body::SharedWrite { .. }
             | Body::PassedWrite { .. }
+            | Body::Attached { .. }
             | Body::Read { .. }
             | Body::Forward { .. }
             | Body::List { .. }
@@ -111,6 +114,11 @@ impl Machines {
             BodyRef::Changed { reply, acks } => {
                 self.coordinator.forward_answered(op, from, message.changed(reply, acks), cx);
             }
+            BodyRef::Attached { watermarks, digest, write } => {
+                let requester = Requester { from, op, until_ms: u64::MAX };
+                self.attached(requester, slot, (watermarks, digest), Bytes::copy_from_slice(write), cx);
+            }
+            BodyRef::AttachedAck { number } => self.coordinator.voted(op, from, number, Vote::Accepted, cx),
             BodyRef::Same(stamp) => self.coordinator.read_answered(op, from, ReadVerdict::Same { stamp }, cx),
         }
         true
@@ -221,11 +229,30 @@ impl Machines {
                 let proposal = Box::new(Proposal { watermark, repeats, current, write });
                 self.task(slot, key, Task::Propose(requester, proposal), cx);
             }
+            Body::Attached { op, watermarks, digest, write } => {
+                self.attached(Requester { from, op, until_ms }, slot, (watermarks, digest), write, cx);
+            }
             Body::Probe { op, key } => {
                 self.task(slot, key, Task::AnswerProbe(Requester { from, op, until_ms }), cx);
             }
             other => self.other_request(from, slot, until_ms, other, cx),
         }
+    }
+
+    /// Handles a prepare with an attached proposal.
+    fn attached(
+        &mut self,
+        requester: Requester,
+        slot: Slot,
+        (watermarks, digest): (Watermarks, u128),
+        encoded: Bytes,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(write) = Write::from_encoded(&encoded).filter(|write| Slot::of(&write.key) == slot) else {
+            return;
+        };
+        self.coordinator.proposer().saw_proposal(&write);
+        cx.take_attached(requester, slot, Attached { watermarks, digest, write: Arc::new(write) }, &encoded);
     }
 
     /// Handles a request of a peer that is not for the record of one key.
@@ -306,6 +333,7 @@ impl Machines {
                 cx.decided(from, (message.slot, key), dot, digest);
             }
             Body::NotHeld { key } => cx.not_held(from, (message.slot, key)),
+            Body::AttachedAck { op, number } => self.coordinator.voted(op, from, number, Vote::Accepted, cx),
             Body::ProbeAck { op, record, probe } => {
                 let record = record.and_then(|bytes| Record::decode(bytes).ok());
                 self.coordinator.explained(op, from, record, probe, cx);
@@ -372,6 +400,10 @@ impl Machines {
         match body {
             Body::Forward { op, .. } => _ = self.coordinator.hand_back(*op, peer, Again::Elsewhere, cx),
             Body::Prepare { op, number, .. } => self.coordinator.voted(*op, peer, *number, Vote::Refused, cx),
+            Body::Attached { op, write, .. } => {
+                let write = Write::from_encoded(write).expect("this server has encoded the write");
+                self.coordinator.voted(*op, peer, write.dot.counter, Vote::Refused, cx)
+            }
             Body::Accept { op, write, .. } => {
                 self.coordinator.voted(*op, peer, write.dot.counter, Vote::Refused, cx)
             }
@@ -422,6 +454,7 @@ fn asks(body: &Body) -> Option<Option<OpId>> {
         | Body::Probe { op, .. }
         | Body::Prepare { op, .. }
         | Body::Accept { op, .. }
+        | Body::Attached { op, .. }
         | Body::Deliver { op, .. }
         | Body::Count { op, .. }
         | Body::List { op, .. }
@@ -440,6 +473,7 @@ fn answers(body: &Body) -> bool {
             | Body::RepairAck { .. }
             | Body::ListAck { .. }
             | Body::Vote { .. }
+            | Body::AttachedAck { .. }
             | Body::Exchange(_)
     )
 }

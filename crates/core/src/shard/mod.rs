@@ -20,6 +20,7 @@ mod route;
 mod stats;
 
 pub use crate::config::{Capacity, Durability, Rmw, ShardConfig};
+pub use crate::coordinator::AttachedStats;
 pub use crate::replica::{SlowCounts, SlowPathStats, SlowReason};
 pub use stats::ShardStats;
 
@@ -519,6 +520,7 @@ impl Shard {
             },
             late_reads: self.env.replica.late_reads(),
             proposals: self.env.replica.proposals(),
+            attached: coordinator.attached(),
             hints: hints.stats(),
             exchange,
             rebuild: rebuilds.stats(),

@@ -128,6 +128,7 @@ impl Machines {
             Task::TakeDecided(from, dot) => cx.take_decided(from, (slot, key), dot, current),
             Task::GiveDecided(to) => cx.give_decided(to, slot, key, current),
             Task::Promise(requester, number) => cx.promised(requester, slot, &key, number, current),
+            Task::Attached(requester, attached) => cx.judge_attached(requester, slot, *attached, current),
             Task::Propose(requester, proposal) if requester.from != cx.config.me => {
                 cx.judge_proposal(requester, slot, *proposal, current);
             }
@@ -166,6 +167,9 @@ impl Machines {
             Task::Promise(requester, number) => cx.cast(requester, slot, number, Vote::Refused),
             Task::Propose(requester, proposal) => {
                 cx.cast(requester, slot, proposal.write.dot.counter, Vote::Refused)
+            }
+            Task::Attached(requester, attached) => {
+                cx.cast(requester, slot, attached.write.dot.counter, Vote::Refused)
             }
             Task::Read(op) => self.coordinator.read_failed(op, me, cx),
             Task::ReadRepair(Some(op), _) => {
@@ -259,11 +263,13 @@ impl Machines {
                 Waiter::OwnRead(op, ..) | Waiter::OwnRepair(op, _) if void(op) => {
                     coordinator.read_failed(op, me, cx);
                 }
+                // A refusal would wrongly claim that this server has not stored the proposal.
+                Waiter::Vote(_, slot, _, Vote::Accepted)
+                | Waiter::Answer(_, slot, Body::AttachedAck { .. })
+                    if cx.is_void(slot, lsn) => {}
                 Waiter::Answer(to, slot, body) if cx.is_void(slot, lsn) => {
                     cx.send(to, Some(slot), 0, refusal(body));
                 }
-                // A refusal would wrongly claim that this server has not stored the proposal.
-                Waiter::Vote(_, slot, _, Vote::Accepted) if cx.is_void(slot, lsn) => {}
                 Waiter::Vote(requester, slot, number, vote) => {
                     let vote = if cx.is_void(slot, lsn) { Vote::Refused } else { vote };
                     cx.cast(requester, slot, number, vote);

@@ -1,8 +1,8 @@
 //! Numbers about a shard, for metrics.
 
 use crate::{
-    anti_entropy::AntiEntropyStats, gc::GcStats, hints::HintStats, rebuild::RebuildStats,
-    replica::SlowPathStats,
+    anti_entropy::AntiEntropyStats, coordinator::AttachedStats, gc::GcStats, hints::HintStats,
+    rebuild::RebuildStats, replica::SlowPathStats,
 };
 
 /// Numbers about a shard, for metrics.
@@ -22,6 +22,8 @@ pub struct ShardStats {
     pub slow_path: SlowPathStats,
     /// Paxos proposals that this shard has accepted and whose decision is not in its records yet.
     pub proposals: usize,
+    /// Paxos proposals that were sent with their prepare.
+    pub attached: AttachedStats,
     /// Hints for owners that are down.
     pub hints: HintStats,
     /// Anti-entropy.

@@ -168,7 +168,7 @@ fn the_bytes_of_a_stored_proposal_are_golden() {
     let [((_, name), record)] = &of_hints[..] else { panic!("{of_hints:?}") };
     assert_eq!((name[0], name.len()), (0, 17));
     let expected: &[u8] = b"\x02\
-        \x01\x01\x01k\xfe\xff\xff\xff\x1f\x81\x80\x90\x95\xf4\x01\x80\x80\x90\x95\xf4\x01\x01\0\
+        \x01\x01\x01k\xfe\xff\xff\xff\x1f\x84\x80\x90\x95\xf4\x01\x83\x80\x90\x95\xf4\x01\x01\0\
         \xa4B\x0f\0\0\0\x01\0\0\x011";
     assert_eq!(&record[..], expected);
 }

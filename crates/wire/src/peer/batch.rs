@@ -16,7 +16,7 @@ use bytes::{Buf, Bytes};
 use clockwise_core::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
-    message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp},
+    message::{BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
     request::Ack,
     slot::Slot,
 };
@@ -29,6 +29,8 @@ const TAKEN_DURABLY: u8 = 1;
 const OVERWRITE: u8 = 2;
 const READ: u8 = 3;
 const SAME: u8 = 4;
+const ATTACHED: u8 = 5;
+const ATTACHED_ACK: u8 = 6;
 const DECIDED: u8 = 16;
 const CHANGED: u8 = 32;
 const FORWARD_GET: u8 = 33;
@@ -79,6 +81,8 @@ impl BatchWriter {
             BodyRef::Taken { durable: true } => TAKEN_DURABLY,
             BodyRef::Overwrite { .. } => OVERWRITE,
             BodyRef::Read { .. } => READ,
+            BodyRef::Attached { .. } => ATTACHED,
+            BodyRef::AttachedAck { .. } => ATTACHED_ACK,
             BodyRef::Same(_) => SAME,
             BodyRef::Changed { .. } => CHANGED,
             BodyRef::Forward { request, .. } => forward_code(request),
@@ -96,6 +100,12 @@ impl BatchWriter {
                 out.extend_from_slice(key);
             }
             BodyRef::Changed { .. } | BodyRef::Forward { .. } => put_forwarding(&message.body, out),
+            BodyRef::Attached { watermarks, digest, write } => {
+                put!(out, watermarks.fence.0, watermarks.watermark.0);
+                put!(out, digest, write.len() as u16);
+                out.extend_from_slice(write);
+            }
+            BodyRef::AttachedAck { number } => put!(out, number),
             BodyRef::Same(stamp) => {
                 put!(out, stamp.epoch.0, stamp.sender.0, stamp.incarnation, stamp.fence.0, stamp.watermark.0);
             }
@@ -198,6 +208,12 @@ fn take_message<'a>(epoch: Epoch, rest: &mut &'a [u8]) -> Option<MessageRef<'a>>
             let (digest, length) = (take!(rest, u128), take!(rest, u16));
             BodyRef::Decided { digest, key: rest.split_off(..usize::from(length))? }
         }
+        ATTACHED => {
+            let watermarks = Watermarks { fence: Hlc(take!(rest, u64)), watermark: Hlc(take!(rest, u64)) };
+            let (digest, length) = (take!(rest, u128), take!(rest, u16));
+            BodyRef::Attached { watermarks, digest, write: rest.split_off(..usize::from(length))? }
+        }
+        ATTACHED_ACK => BodyRef::AttachedAck { number: take!(rest, u64) },
         SAME => BodyRef::Same(Stamp {
             epoch: Epoch(take!(rest, u64)),
             sender: MemberNumber(take!(rest, u32)),

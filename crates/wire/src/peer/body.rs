@@ -84,6 +84,8 @@ variants! {
         38 => Drained,
         39 => DiskExhausted,
         40 => Policy(message: Rest<POLICY_MESSAGE_BYTES>),
+        41 => Attached { op: OpId, watermarks: Watermarks, digest: u128, write: LastRecord },
+        42 => AttachedAck { op: OpId, number: u64 },
         46 => Decided { number: u64, digest: u128, key: Key },
         47 => NotHeld { key: Key },
         60 => DatabasesAck { op: OpId, keys: DatabaseCounts },

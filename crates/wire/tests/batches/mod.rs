@@ -4,7 +4,7 @@ use super::{TAG, feed, messages, ping};
 use clockwise_core::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
-    message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp},
+    message::{Body, BodyRef, Message, MessageRef, OpId, OpRef, Stamp, Watermarks},
     request::{Ack, Level},
     slot::Slot,
 };
@@ -17,12 +17,18 @@ use fastrand::Rng;
 
 const STAMP: Stamp =
     Stamp { epoch: Epoch(1), sender: MemberNumber(2), incarnation: 3, fence: Hlc(4), watermark: Hlc(5) };
-const BODIES: [BodyRef<'_>; 5] = [
+const BODIES: [BodyRef<'_>; 7] = [
     BodyRef::Taken { durable: false },
     BodyRef::Taken { durable: true },
     BodyRef::Overwrite { key: b"k", over: b"ov", change: 6, record: b"rec" },
     BodyRef::Read { key: b"key", digest: 7 },
     BodyRef::Same(STAMP),
+    BodyRef::Attached {
+        watermarks: Watermarks { fence: Hlc(4), watermark: Hlc(5) },
+        digest: 7,
+        write: b"write",
+    },
+    BodyRef::AttachedAck { number: 8 },
 ];
 
 fn message(body: BodyRef<'_>) -> Message {
@@ -51,7 +57,7 @@ fn envelope(messages: &[u8]) -> Vec<u8> {
     [&bytes[..], &crc32c::crc32c(&bytes).to_le_bytes()].concat()
 }
 
-fn golden() -> [Vec<u8>; 5] {
+fn golden() -> [Vec<u8>; 7] {
     let entry = |code, rest: &[&[u8]]| {
         [&[code, 2, 1, 9, 0, 0, 0][..], &10u64.to_le_bytes(), &11u64.to_le_bytes(), &rest.concat()].concat()
     };
@@ -61,6 +67,8 @@ fn golden() -> [Vec<u8>; 5] {
         entry(2, &[&6u128.to_le_bytes(), &[1, 0, 2, 0, 3, 0], b"kovrec"]),
         entry(3, &[&7u128.to_le_bytes(), &[3, 0], b"key"]),
         entry(4, &[&1u64.to_le_bytes(), &[2, 0, 0, 0, 3, 0, 0, 0], &4u64.to_le_bytes(), &5u64.to_le_bytes()]),
+        entry(5, &[&4u64.to_le_bytes(), &5u64.to_le_bytes(), &7u128.to_le_bytes(), &[5, 0], b"write"]),
+        entry(6, &[&8u64.to_le_bytes()]),
     ]
 }
 
@@ -101,8 +109,8 @@ fn messages_keep_their_order_among_other_frames_and_epochs() {
         let kind = rng.u8(..messages::KINDS);
         sent.push(match rng.u8(..8) {
             0 | 1 => messages::message(&mut rng, kind),
-            2 => Message { epoch: Epoch(4), ..message(BODIES[rng.usize(..5)]) },
-            _ => message(BODIES[rng.usize(..5)]),
+            2 => Message { epoch: Epoch(4), ..message(BODIES[rng.usize(..BODIES.len())]) },
+            _ => message(BODIES[rng.usize(..BODIES.len())]),
         });
     }
     let bytes = encode(&sent);
@@ -128,7 +136,7 @@ fn a_malformed_batch_closes_the_link() {
     let mut wrong: Vec<_> =
         golden.iter().flat_map(|entry| (1..entry.len()).map(|end| entry[..end].to_vec())).collect();
     // An unknown code, no slot, and a key over the limit.
-    wrong.push([&[5], &golden[0][1..]].concat());
+    wrong.push([&[255], &golden[0][1..]].concat());
     wrong.push([&[0, 0, 0x40], &golden[0][3..]].concat());
     wrong.push([&golden[3][..39], &[1, 0x10], &[0; 0x1001]].concat());
     for bytes in wrong {

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     bug::Bug,
     coordinator::{
-        operation::{OperationKind, WriteOp},
+        operation::{IN_FLIGHT, OperationKind, WriteOp},
         remaining_ms,
     },
     gossip::ProtocolLevel,
@@ -22,27 +22,63 @@ use crate::{
     ids::{Actor, Dot, MemberNumber},
     message::{Body, OpId, Vote, Watermarks},
     replica::Context,
+    request::{Reply, WriteAnswer},
     storage::SpaceUse,
     task::{Members, Proposal, Step, Task},
-    version::{Kind, Payload, Record, Write},
+    version::{DotSet, Kind, Mark, Payload, Record, Retries, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use bytes::Bytes;
 
 /// The requests of a proposal, in order.
-struct Batch {
-    requests: Vec<(OpId, RmwRequest)>,
+pub(super) struct Batch {
+    pub(super) requests: Vec<(OpId, RmwRequest)>,
     /// How many of the requests arrived before the prepare was sent.
     early: usize,
 }
 
+/// A proposal without its time and its rank among plain writes.
+pub(super) struct Draft {
+    pub(super) key: Bytes,
+    pub(super) number: u64,
+    pub(super) ctx: DotSet,
+    pub(super) payload: Payload,
+    pub(super) retries: Option<Arc<Retries>>,
+    /// For a delete: the time before which plain writes lose to it.
+    pub(super) deletes_from: Hlc,
+}
+
+impl Draft {
+    /// The write over a record with these dots, mark and latest time, which was read under this GC watermark. Its time is at least `earliest`.
+    #[inline]
+    pub(super) fn over(
+        self,
+        (seen, mark, hi): (&DotSet, Mark, Hlc),
+        watermark: Hlc,
+        earliest: Hlc,
+        cx: &Context<'_>,
+    ) -> Write {
+        let Draft { key, number, ctx, payload, retries, deletes_from } = self;
+        let epoch = cx.layout.epoch();
+        let dot = Dot { actor: Actor::decider(epoch), counter: number };
+        // Rule R38: like a plain delete, a decided delete wins over earlier plain writes that no owner has yet. Rule R32: without a record,
+        // the proposal must win over a tombstone that some owner has not collected yet.
+        let collected = if cx.config.bug.is(Bug::CollectedMarkForgotten) { Hlc::ZERO } else { watermark };
+        let (marked, source) = mark.unwrap_or((collected, dot));
+        let cmark = Some((marked.max(deletes_from), source)).filter(|mark| *mark != (Hlc::ZERO, dot));
+        let time = earliest.max(hi.max(watermark).max(deletes_from).next());
+        let lo = (seen.top(dot.actor) + 1).min(number);
+        Write { key, dot, lo, ctx, cmark, time, kind: Kind::Register, payload, epoch, retries }
+    }
+}
+
 impl Proposer<'_> {
     /// The batch that request `op` leads. Until the first proposal, the requests queued behind `op` join the batch.
-    fn batch(&self, op: OpId, arrivals: u64, cx: &Context<'_>) -> Batch {
+    pub(super) fn batch(&self, op: OpId, arrivals: u64, cx: &Context<'_>) -> Batch {
         let mut batch = Batch { requests: Vec::new(), early: 0 };
         let (leader, first) = self.get(op);
-        let queue =
-            self.paxos.queues.get(&leader.key).into_iter().flatten().take(cx.config.capacity.rmw_batch);
-        for &next in queue {
+        let queue = self.paxos.queues.iter(&leader.key).take(cx.config.capacity.rmw_batch);
+        for next in queue {
             let Some(operation) = self.operations.get(next) else { continue };
             let OperationKind::Rmw(rmw) = &operation.kind else { continue };
             let is_batched = match first.followers {
@@ -135,10 +171,32 @@ impl Proposer<'_> {
         op: OpId,
         number: u64,
         base: Base,
-        (applied, requests): (Applied, &[(OpId, RmwRequest)]),
+        batch: (Applied, &[(OpId, RmwRequest)]),
         cx: &mut Context<'_>,
     ) {
-        let Some(clock) = cx.clock.mint(cx.now) else { return self.back_off(op, cx) };
+        let slot = self.get(op).0.slot;
+        let Some(accept) = self.begin_accept(op, number, base, batch, cx) else { return };
+        if !cx.counted_owners(slot).contains(&cx.config.me) {
+            return self.ask_other_voters(op, false, cx);
+        }
+        accept.outstanding.push(cx.config.me);
+        let proposal = Box::new(accept.proposal.clone());
+        cx.look_up(slot, proposal.write.key.clone(), Task::Propose(own(op, cx), proposal));
+    }
+
+    /// Creates the proposal, and enters the accept phase without asking anybody. `None`: the clock has no time, and the request backs off.
+    pub(super) fn begin_accept(
+        &mut self,
+        op: OpId,
+        number: u64,
+        base: Base,
+        (applied, requests): (Applied, &[(OpId, RmwRequest)]),
+        cx: &mut Context<'_>,
+    ) -> Option<&mut Accept> {
+        let Some(clock) = cx.clock.mint(cx.now) else {
+            self.back_off(op, cx);
+            return None;
+        };
         for (follower, _) in requests.iter().skip(1) {
             if let Some(rmw) = self.rmw(*follower) {
                 rmw.phase = Phase::Batched;
@@ -157,43 +215,34 @@ impl Proposer<'_> {
             None if repeats => (record.seen_without_causal(), register(record, cx)),
             None => (record.seen.clone(), present(record, cx)),
         };
-        let (epoch, fence) = (cx.layout.epoch(), known_watermarks(slot, rmw.watermarks, cx).fence);
-        let dot = Dot { actor: Actor::decider(epoch), counter: number };
-        // Rule R38: like a plain delete, a decided delete wins over earlier plain writes that no owner has yet. Rule R32: without a record,
-        // the proposal must win over a tombstone that some owner has not collected yet.
-        let collected =
-            if cx.config.bug.is(Bug::CollectedMarkForgotten) { Hlc::ZERO } else { base.watermarks.watermark };
-        let (marked, source) = record.mark.unwrap_or((collected, dot));
-        let cmark = Some((marked.max(deletes_from), source)).filter(|mark| *mark != (Hlc::ZERO, dot));
-        let floors =
-            [record.hi, fence, base.watermarks.watermark, cx.slot_meta(slot).time_floor, deletes_from];
-        let time = floors.into_iter().fold(clock, |time, floor| time.max(floor.next()));
-        let lo = (record.seen.top(dot.actor) + 1).min(number);
-        let kind = Kind::Register;
-        let write = Write { key: key.clone(), dot, lo, ctx, cmark, time, kind, payload, epoch, retries };
+        let floor = known_watermarks(slot, rmw.watermarks, cx).fence.max(cx.slot_meta(slot).time_floor);
+        let draft = Draft { key, number, ctx, payload, retries, deletes_from };
+        let write = draft.over(
+            (&record.seen, record.mark, record.hi),
+            base.watermarks.watermark,
+            clock.max(floor.next()),
+            cx,
+        );
         // The client of a checked write must learn of every existing value.
         let is_checked = matches!(rmw.request, RmwRequest::Replace(..));
         let current = base.is_current && !is_checked && cx.all_speak(ProtocolLevel::V3);
         let proposal =
             Proposal { watermark: base.watermarks.watermark, repeats, current, write: Arc::new(write) };
-        let votes_here = cx.counted_owners(slot).contains(&cx.config.me);
         rmw.followers = Some(requests.iter().skip(1).map(|(follower, _)| *follower).collect());
         rmw.retry_ms = None;
         rmw.phase = Phase::Accept(Box::new(Accept {
-            proposal: proposal.clone(),
+            proposal,
             base,
             results,
             applies,
-            outstanding: votes_here.then_some(cx.config.me).into_iter().collect(),
+            outstanding: Members::new(),
             accepted: Members::new(),
             holders: Members::new(),
             uncovered: Members::new(),
             needs_prepare: false,
+            attachment: None,
         }));
-        match votes_here {
-            true => cx.look_up(slot, key, Task::Propose(own(op, cx), Box::new(proposal))),
-            false => self.ask_other_voters(op, false, cx),
-        }
+        if let Phase::Accept(accept) = &mut rmw.phase { Some(accept) } else { None }
     }
 
     /// Whether a request still waits for this server's vote on the proposal with this number.
@@ -202,7 +251,7 @@ impl Proposer<'_> {
         self.rmw(op).is_some_and(|rmw| matches!(&rmw.phase, Phase::Accept(accept) if is_proposed(accept)))
     }
 
-    /// Sends a proposal to the other owners. This server has accepted it, or cannot vote.
+    /// Sends a proposal to the other owners, unless it was attached. This server has accepted it, or cannot vote.
     pub(crate) fn ask_other_voters(&mut self, op: OpId, is_held_here: bool, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (slot, level, required) = (operation.slot, operation.level, operation.required);
@@ -210,6 +259,9 @@ impl Proposer<'_> {
         let rmw = operation.kind.rmw();
         let Phase::Accept(accept) = &mut rmw.phase else { unreachable!("the caller has checked the phase") };
         accept.holders.extend(is_held_here.then_some(cx.config.me));
+        if accept.attachment.is_some() {
+            return;
+        }
         let mut others = voters(slot, cx);
         others.retain(|member| *member != cx.config.me);
         if cx.tally(slot, level, others.iter().chain(&accept.holders).copied()) < required {
@@ -258,17 +310,63 @@ impl Proposer<'_> {
                 rmw.preempted = rmw.preempted.max(number);
                 accept.needs_prepare = true;
             }
-            Some(Vote::Refused) if !was_holder => return self.ask_other_voters(op, false, cx),
+            Some(Vote::Refused) if !was_holder && accept.attachment.is_none() => {
+                return self.ask_other_voters(op, false, cx);
+            }
             Some(Vote::Promised { .. } | Vote::Refused) | None => {}
         }
         if cx.tally(slot, level, accept.accepted.iter().copied()) >= required {
-            return self.decided(op, cx);
+            if !self.try_fast_commit(op, cx) {
+                self.decided(op, cx);
+            }
+            return;
         }
-        let may_succeed =
-            cx.tally(slot, level, accept.accepted.iter().chain(&accept.outstanding).copied()) >= required;
-        if !may_succeed || !accept.accepted.contains(&from) {
+        let own_vote = accept.lacks_own_vote().then_some(cx.config.me);
+        let expected = accept.accepted.iter().chain(&accept.outstanding).copied().chain(own_vote);
+        let may_succeed = cx.tally(slot, level, expected) >= required;
+        if own_vote.is_some() && !accept.accepted.is_empty() {
+            self.consider_own_vote(op, cx);
+        } else if !may_succeed || !accept.accepted.contains(&from) {
             self.round_refused(op, may_succeed, cx);
         }
+    }
+
+    /// A majority has accepted the proposal: stores the write, names it to the other owners, and answers the batch, all in this step.
+    /// False: nothing has changed.
+    fn try_fast_commit(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
+        let (operation, rmw) = self.get(op);
+        let Phase::Accept(accept) = &rmw.phase else { unreachable!("the caller has checked the phase") };
+        let (slot, has_voted) = (operation.slot, !accept.lacks_own_vote());
+        let replaced = if has_voted { None } else { accept.replaced_base(slot, cx) };
+        // The client of an outdated checked write gets a read.
+        if matches!(accept.results[..], [(_, RmwResult::Outdated)])
+            || !cx.commit_early(slot, &accept.proposal.write, operation.level, replaced)
+        {
+            return false;
+        }
+        let mut operation = self.operations.remove(op).expect(IN_FLIGHT);
+        let Phase::Accept(accept) = core::mem::replace(&mut operation.kind.rmw().phase, Phase::Queued) else {
+            unreachable!("the phase was just checked")
+        };
+        let Accept { proposal: Proposal { write, .. }, base, results, accepted: voters, .. } = *accept;
+        let (dot, time, existed) = (write.dot, write.time, base.record.plain(cx.now.wall_ms).is_some());
+        let receipt = operation.receipt(voters.iter().map(|&member| accepted(member, cx)).collect());
+        let answer = WriteAnswer { reply: Reply::To(write), time, existed, receipt };
+        let (batched, mut queued) = (results.len(), 0);
+        for ((request, result), answer) in results.into_iter().zip(core::iter::repeat_n(answer, batched)) {
+            queued = self.paxos.queues.remove(&operation.key, request);
+            // A follower may have ended at its own deadline.
+            let origin = if request == op {
+                Some(operation.origin)
+            } else {
+                self.operations.remove(request).map(|it| it.origin)
+            };
+            if let Some((origin, outcome)) = origin.zip(result.into_outcome(answer)) {
+                origin.reply(outcome, cx);
+            }
+        }
+        self.committed(&operation.key, dot, has_voted || batched > 1, queued, cx);
+        true
     }
 
     /// A majority has accepted the proposal: starts the commit phase.

@@ -13,7 +13,7 @@ use crate::{
     ids::{Epoch, MemberNumber},
     message::OpId,
     replica::{Context, Current, Fate},
-    request::{Ack, Acks, Basis, Outcome, Reply, Request, RmwAnswer, WriteAnswer},
+    request::{Ack, Acks, Basis, Reply, Request, WriteAnswer},
     slot::Slot,
     storage::{LoadError, Refusal},
     task::Task,
@@ -170,17 +170,10 @@ impl Coordinator {
         read: Request,
         cx: &mut Context<'_>,
     ) {
-        let outcome = match result {
-            RmwResult::Reply(reply) => Outcome::Changed(RmwAnswer { reply, receipt: answer.receipt }),
-            RmwResult::Written(None) | RmwResult::Done => Outcome::Written(answer),
-            RmwResult::Written(Some(write)) => {
-                Outcome::Written(WriteAnswer { time: write.time, reply: Reply::To(write), ..answer })
-            }
-            RmwResult::Deleted(existed) => Outcome::Written(WriteAnswer { existed, ..answer }),
-            RmwResult::Unclear => Outcome::Unknown { required: answer.receipt.required, acked: 0 },
-            RmwResult::Outdated => return self.begin_read(origin, read.slot(), read, cx),
-        };
-        self.answer_origin(origin, outcome, cx);
+        match result.into_outcome(answer) {
+            Some(outcome) => self.answer_origin(origin, outcome, cx),
+            None => self.begin_read(origin, read.slot(), read, cx),
+        }
     }
 }
 

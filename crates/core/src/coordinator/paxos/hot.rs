@@ -6,7 +6,7 @@
 //!
 //! *Deletes*: at a sloppy level, a value that Paxos has not decided is deleted by a plain write (rule R38).
 
-use super::{Base, Phase, Proposer, request::RmwRequest};
+use super::{Base, Phase, Proposer, attach::may_attach, next_number, queues::KeyMap, request::RmwRequest};
 use crate::{
     bug::Bug,
     ids::{Actor, Dot},
@@ -18,14 +18,14 @@ use crate::{
     task::Task,
     version::Record,
 };
-use alloc::{collections::BTreeMap, sync::Arc};
+use alloc::sync::Arc;
 use bytes::Bytes;
 
 /// Keys for which this server holds the promises of a majority, as far as it knows.
 #[derive(Debug, Default)]
 pub(super) struct HotKeys {
     /// The last write that was decided, and when, in monotonic milliseconds.
-    keys: BTreeMap<Bytes, (Dot, u64)>,
+    keys: KeyMap<(Dot, u64)>,
     /// When old entries were last removed, in monotonic milliseconds.
     swept_ms: u64,
 }
@@ -35,7 +35,7 @@ impl HotKeys {
     pub(super) fn insert(&mut self, key: &Bytes, decided: Dot, cx: &Context<'_>) {
         let (now_ms, most) = (cx.now.mono_ms, cx.config.capacity.prepared_keys);
         if self.keys.len() >= most && self.swept_ms + PREPARED_MS / 10 <= now_ms {
-            self.keys.retain(|_, (_, since_ms)| *since_ms + PREPARED_MS > now_ms);
+            self.keys.retain(|(_, since_ms)| *since_ms + PREPARED_MS > now_ms);
             self.swept_ms = now_ms;
         }
         // The promise must have enough proposal numbers left for all tries of the next request.
@@ -50,18 +50,39 @@ impl Proposer<'_> {
     /// Begins a round of the first request in the queue of its key.
     pub(super) fn begin_round(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
-        let (slot, key) = (operation.slot, operation.key.clone());
-        let rmw = operation.kind.rmw();
+        let (may_attach, is_hot) =
+            (may_attach(operation, cx), self.paxos.hot.keys.get(&operation.key).is_some());
+        let (slot, rmw) = (operation.slot, operation.kind.rmw());
         let may_be_plain = matches!(rmw.request, RmwRequest::Delete { strict: false, .. });
-        let is_hot = may_be_plain || self.paxos.hot.keys.contains_key(&key);
-        if !is_hot || rmw.followers.is_some() || !cx.owns(slot) {
+        if !(may_attach || is_hot || may_be_plain) || rmw.followers.is_some() || !cx.owns(slot) {
             return self.send_prepare(op, cx);
         }
         rmw.phase = Phase::Lookup;
-        cx.look_up(slot, key, Task::SkipPrepare(op));
+        if !may_attach || is_hot || rmw.failures > 0 || self.try_fast(op, cx).is_none() {
+            cx.look_up(slot, self.get(op).0.key.clone(), Task::SkipPrepare(op));
+        }
     }
 
-    /// Proposes over this server's record if it still holds the promises, and otherwise sends a prepare. Returns the record
+    /// A write is in this server's record, and its requests are answered. `is_busy`: it held several requests, or this server has voted on it.
+    /// `queued`: how many more requests of the key wait.
+    pub(super) fn committed(
+        &mut self,
+        key: &Bytes,
+        decided: Dot,
+        is_busy: bool,
+        queued: usize,
+        cx: &mut Context<'_>,
+    ) {
+        // For requests that come one by one, an attached proposal that both other owners accept costs less than rule R35.
+        if is_busy || queued > 1 {
+            self.paxos.hot.insert(key, decided, cx);
+        }
+        if queued > 0 {
+            self.begin_next(key, cx);
+        }
+    }
+
+    /// Proposes over this server's record if it still holds the promises or may attach, and otherwise sends a prepare. Returns the record
     /// instead if the request is a delete that needs no vote.
     pub(super) fn skip_prepare(
         &mut self,
@@ -73,24 +94,35 @@ impl Proposer<'_> {
     ) -> Option<Current> {
         let rmw = self.rmw(op).filter(|rmw| matches!(rmw.phase, Phase::Lookup))?;
         let may_be_plain = matches!(rmw.request, RmwRequest::Delete { strict: false, .. });
+        let has_failed = rmw.failures > 0;
         // The key is hot again once this request is decided. So after any failure, the next request starts with a prepare.
         let promised = self.paxos.hot.keys.remove(key);
-        if may_be_plain && current.as_ref().is_ok_and(|current| is_plain_value(key, &current.record, cx)) {
-            return current.ok();
+        let Ok(current) = current else {
+            self.send_prepare(op, cx);
+            return None;
+        };
+        if may_be_plain && is_plain_value(key, &current.record, cx) {
+            return Some(current);
         }
-        let last = promised.zip(current.ok()).filter(|&((last, since_ms), ref current)| {
+        let promised = promised.filter(|&(last, since_ms)| {
             let is_last = last.actor == Actor::decider(cx.layout.epoch())
                 && current.record.last_decided() == Some(last);
             is_last && since_ms + PREPARED_MS > cx.now.mono_ms && cx.holds_promise(key, last.counter)
         });
-        let Some(((last, _), Current { mut record, .. })) = last else {
-            self.send_prepare(op, cx);
+        let Some((last, _)) = promised else {
+            if has_failed {
+                self.send_prepare(op, cx)
+            } else {
+                self.attach(op, current, cx)
+            }
             return None;
         };
+        let mut record = current.record;
         if let Some((_, retries)) = &mut record.retries {
             Arc::make_mut(retries).prepare_next_write(false, cx.now.wall_ms);
         }
-        let number = last.counter + u64::from(!cx.config.bug.is(Bug::NumberUsedTwice));
+        let number =
+            if cx.config.bug.is(Bug::NumberUsedTwice) { last.counter } else { next_number(last.counter) };
         let base = Base { record, watermarks: cx.watermarks(slot), is_current: false, tries: 1 };
         self.propose_again(op, number, base, cx);
         None

@@ -15,22 +15,29 @@
 //! |---|---|
 //! | `entry` | how requests reach the proposer or leave it, and `rmw = available` |
 //! | `roles` | which server proposes, and which ones vote |
+//! | `queues` | the requests of each key, in order |
 //! | `request` | read-modify-write requests, and their results |
 //! | `prepare`, `accept`, `commit` | the three phases |
+//! | `attach` | prepare and accept in one round trip |
+//! | `fast` | the fast path of an attached proposal |
 //! | `hot` | requests that need no prepare, and deletes that need no vote |
 //! | `retry` | what follows a failed round, a new layout, or the deadline |
 //! | `attempts` | whether a proposal without a majority has taken effect all the same |
 
 mod accept;
+mod attach;
 mod attempts;
 mod commit;
 mod entry;
+mod fast;
 mod hot;
 mod prepare;
+mod queues;
 mod request;
 mod retry;
 mod roles;
 
+pub use attach::AttachedStats;
 pub(crate) use commit::BatchReply;
 pub(crate) use request::{Results, RmwResult};
 pub(super) use roles::{needs_proposer, proposer, reaches_majority};
@@ -42,29 +49,27 @@ use super::{
 use crate::{
     bug::Bug,
     ids::{Lsn, MemberNumber},
+    limits::ATTACHING_OWNERS,
     message::{OpId, Vote, Watermarks},
-    replica::Context,
+    replica::{Context, PROPOSALS_PER_PROMISE},
     request::Level,
     slot::Slot,
     task::{Members, Proposal},
     version::{Record, Write},
 };
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-    vec::Vec,
-};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
+use attach::{Attachment, DeferredVotes};
 use attempts::Attempts;
 use bytes::Bytes;
+use fast::FastAccept;
 use hot::HotKeys;
+use queues::RmwQueues;
 use request::RmwRequest;
 
 /// The proposer's state in one shard.
 #[derive(Debug, Default)]
 pub(crate) struct Paxos {
-    /// The requests of each key, in order of arrival. The first is in progress.
-    queues: BTreeMap<Bytes, VecDeque<OpId>>,
+    queues: RmwQueues,
     /// Requests that have set [`RmwOp::retry_ms`].
     timers: Vec<OpId>,
     /// The highest ballot that this server has used, without the part that counts proposals.
@@ -72,6 +77,8 @@ pub(crate) struct Paxos {
     /// How many requests have arrived.
     arrivals: u64,
     hot: HotKeys,
+    deferred_votes: DeferredVotes,
+    pub(super) attached: AttachedStats,
 }
 
 /// A read-modify-write in flight.
@@ -112,11 +119,14 @@ enum Phase {
     Backoff,
     Prepare(Box<Prepare>),
     Accept(Box<Accept>),
+    /// Never seen after [`OperationKind::as_rmw`], which turns it into `Accept` first.
+    Fast(FastAccept),
 }
 
 /// The prepare phase.
 #[derive(Debug)]
 struct Prepare {
+    /// The number in the owners' answers: the ballot, or that of the attached proposal.
     number: u64,
     /// The watermarks under which the owners answer.
     watermarks: Watermarks,
@@ -139,7 +149,7 @@ struct Base {
     watermarks: Watermarks,
     /// A majority has reported its records after all requests of the batch had arrived (rule R37).
     is_current: bool,
-    /// Proposals of the batch under the same promise, this one included.
+    /// Proposals of the batch under the same promise, this one included. An attached one does not count.
     tries: u8,
 }
 
@@ -160,6 +170,8 @@ struct Accept {
     uncovered: Members,
     /// The promise is lost, or `base` was read under an older GC watermark. The next round must be a prepare.
     needs_prepare: bool,
+    /// `Some` if the proposal was sent with its prepare.
+    attachment: Option<Attachment>,
 }
 
 impl RmwOp {
@@ -190,28 +202,43 @@ impl RmwOp {
             Phase::WithoutPaxos | Phase::Lookup | Phase::Queued | Phase::Batched | Phase::Backoff => None,
             Phase::Prepare(prepare) => Some((prepare.number, &prepare.outstanding)),
             Phase::Accept(accept) => Some((accept.proposal.write.dot.counter, &accept.outstanding)),
+            Phase::Fast(fast) => Some((fast.write.dot.counter, &fast.outstanding)),
         }
     }
 }
 
+/// The number of the proposal that follows a ballot or proposal under the same promise. The first numbers are those of attached proposals.
+fn next_number(number: u64) -> u64 {
+    (number + 1).max(number - number % PROPOSALS_PER_PROMISE + 1 + ATTACHING_OWNERS as u64)
+}
+
 impl Paxos {
+    /// A ballot above this number, and above all that this server has used.
+    fn next_ballot(&mut self, above: u64, cx: &Context<'_>) -> u64 {
+        let now = cx.clock.read(cx.now).0 / PROPOSALS_PER_PROMISE;
+        self.highest = now.max(self.highest.max(above / PROPOSALS_PER_PROMISE) + 1);
+        self.highest.saturating_mul(PROPOSALS_PER_PROMISE)
+    }
+
     /// Removes a request from the queue of its key.
     fn dequeue(&mut self, key: &Bytes, op: OpId) {
-        let Some(queue) = self.queues.get_mut(key) else { return };
-        if let Some(at) = queue.iter().position(|other| *other == op) {
-            queue.remove(at);
-        }
-        if queue.is_empty() {
-            self.queues.remove(key);
-        }
+        self.queues.remove(key, op);
     }
 }
 
 impl OperationKind {
     /// The state of an operation that is known to be a read-modify-write.
     fn rmw(&mut self) -> &mut RmwOp {
-        let OperationKind::Rmw(rmw) = self else { unreachable!("{IN_FLIGHT}") };
-        rmw
+        self.as_rmw().expect(IN_FLIGHT)
+    }
+
+    /// The state of a read-modify-write, in its general form.
+    fn as_rmw(&mut self) -> Option<&mut RmwOp> {
+        let OperationKind::Rmw(rmw) = self else { return None };
+        if let Phase::Fast(_) = rmw.phase {
+            rmw.expand();
+        }
+        Some(rmw)
     }
 }
 
@@ -237,9 +264,7 @@ impl Proposer<'_> {
         let level = roles::level(client_level, slot, cx);
         let op =
             self.operations.insert(Operation::new(origin, (slot, key.clone()), level, timeout_ms, kind, cx));
-        let queue = self.paxos.queues.entry(key).or_default();
-        queue.push_back(op);
-        if queue.len() == 1 {
+        if self.paxos.queues.push(key, op) {
             self.begin_round(op, cx);
         }
     }
@@ -253,14 +278,15 @@ impl Proposer<'_> {
         vote: Vote,
         cx: &mut Context<'_>,
     ) -> Option<Results> {
-        let rmw = self.rmw(op)?;
-        if rmw.round().is_some_and(|round| round.0 == number) {
-            return self.round_answered(op, from, Some(vote), cx);
+        if matches!(vote, Vote::Accepted) && self.fast_accepted(op, from, number, cx).is_some() {
+            return None;
         }
-        if vote != Vote::Accepted && !cx.config.bug.is(Bug::RefusalLeavesDoubt) {
+        let rmw = self.rmw(op)?;
+        if !matches!(vote, Vote::Accepted) && !cx.config.bug.is(Bug::RefusalLeavesDoubt) {
             rmw.attempts.refused(number, from);
         }
-        None
+        rmw.round().filter(|round| round.0 == number)?;
+        self.round_answered(op, from, Some(vote), cx)
     }
 
     /// Counts an answer in the current round. `None`: the acceptor may have received the message, but no answer will come.
@@ -271,11 +297,18 @@ impl Proposer<'_> {
         vote: Option<Vote>,
         cx: &mut Context<'_>,
     ) -> Option<Results> {
-        if let Phase::Prepare(_) = self.rmw(op).filter(|rmw| rmw.waits_for(from))?.phase {
-            return self.prepare_answered(op, from, vote.unwrap_or(Vote::Refused), cx);
+        match (&self.rmw(op).filter(|rmw| rmw.waits_for(from))?.phase, vote) {
+            (Phase::Prepare(_), vote) => self.prepare_answered(op, from, vote.unwrap_or(Vote::Refused), cx),
+            (Phase::Accept(accept), Some(promise @ Vote::Promised { .. }))
+                if accept.lacks_own_vote() && accept.accepted.is_empty() && !accept.needs_prepare =>
+            {
+                self.declined(op, from, promise, cx)
+            }
+            (_, vote) => {
+                self.accept_answered(op, from, vote, cx);
+                None
+            }
         }
-        self.accept_answered(op, from, vote, cx);
-        None
     }
 
     /// A read-modify-write that is known to be in flight.
@@ -290,7 +323,7 @@ impl Proposer<'_> {
         if !write.dot.actor.decides() {
             return;
         }
-        let leader = self.paxos.queues.get(&write.key).and_then(|queue| queue.front().copied());
+        let leader = self.paxos.queues.first(&write.key);
         if let Some(rmw) = leader.and_then(|op| self.rmw(op)).filter(|rmw| rmw.followers.is_some()) {
             rmw.attempts.note(write.dot, &write.ctx, write.cmark);
         }
@@ -298,15 +331,12 @@ impl Proposer<'_> {
 
     /// The read-modify-write of an operation. `None` for a late answer or timer.
     fn rmw(&mut self, op: OpId) -> Option<&mut RmwOp> {
-        match &mut self.operations.get_mut(op)?.kind {
-            OperationKind::Rmw(rmw) => Some(rmw),
-            _ => None,
-        }
+        self.operations.get_mut(op)?.kind.as_rmw()
     }
 
     /// Begins the next request of a key.
     pub(crate) fn begin_next(&mut self, key: &Bytes, cx: &mut Context<'_>) {
-        if let Some(&next) = self.paxos.queues.get(key).and_then(|queue| queue.front())
+        if let Some(next) = self.paxos.queues.first(key)
             && self.rmw(next).is_some_and(|rmw| matches!(rmw.phase, Phase::Queued))
         {
             self.begin_round(next, cx);

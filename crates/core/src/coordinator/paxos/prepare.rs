@@ -1,12 +1,12 @@
 //! The prepare phase: a majority promises to accept no proposal with a lower ballot, and returns its records of the key.
 
-use super::{Base, Phase, Prepare, Proposer, Results, roles::voters};
+use super::{Base, Phase, Prepare, Proposer, Results, next_number, roles::voters};
 use crate::{
     bug::Bug,
     coordinator::remaining_ms,
     ids::{Actor, Dot, MemberNumber},
     message::{Body, OpId, StampedRecord, Vote, Watermarks},
-    replica::{Context, PROPOSALS_PER_PROMISE},
+    replica::Context,
     slot::Slot,
     task::{Members, Requester},
     version::{Record, Write},
@@ -31,12 +31,10 @@ impl Proposer<'_> {
         if !self.may_begin_round(op, cx) {
             return;
         }
-        let now = cx.clock.read(cx.now).0 / PROPOSALS_PER_PROMISE;
         let operation = self.operations.in_flight(op);
         let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
         let rmw = operation.kind.rmw();
-        self.paxos.highest = now.max(self.paxos.highest.max(rmw.preempted / PROPOSALS_PER_PROMISE) + 1);
-        let number = self.paxos.highest.saturating_mul(PROPOSALS_PER_PROMISE);
+        let number = self.paxos.next_ballot(rmw.preempted, cx);
         let watermarks = known_watermarks(slot, rmw.watermarks, cx);
         let mut outstanding = voters(slot, cx);
         if cx.tally(slot, operation.level, outstanding.iter().copied()) < operation.required {
@@ -142,7 +140,7 @@ impl Proposer<'_> {
         let base = Base { record, watermarks, is_current: false, tries: 1 };
         self.propose(
             op,
-            number + 1,
+            next_number(number),
             base,
             Some(PrepareResult { is_agreed: same.is_some(), is_open, arrivals }),
             cx,

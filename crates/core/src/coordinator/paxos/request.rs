@@ -8,7 +8,7 @@ use crate::{
     limits::RETRY_MS,
     message::OpId,
     replica::Context,
-    request::{Basis, Op},
+    request::{Basis, Op, Outcome, Reply, RmwAnswer, WriteAnswer},
     version::{
         Kind, Payload, Record, Repeated, Retries, RetryOutcome, RetryStatus, RetryToken, Token, Value,
         Version, Write,
@@ -91,6 +91,21 @@ pub(crate) enum RmwResult {
 pub(crate) type Results = Vec<(OpId, RmwResult)>;
 
 impl RmwResult {
+    /// The outcome for the client. `answer` describes the decided write. `None`: the client gets a read instead.
+    #[inline]
+    pub(super) fn into_outcome(self, answer: WriteAnswer) -> Option<Outcome> {
+        Some(match self {
+            RmwResult::Reply(reply) => Outcome::Changed(RmwAnswer { reply, receipt: answer.receipt }),
+            RmwResult::Written(None) | RmwResult::Done => Outcome::Written(answer),
+            RmwResult::Written(Some(write)) => {
+                Outcome::Written(WriteAnswer { time: write.time, reply: Reply::To(write), ..answer })
+            }
+            RmwResult::Deleted(existed) => Outcome::Written(WriteAnswer { existed, ..answer }),
+            RmwResult::Unclear => Outcome::Unknown { required: answer.receipt.required, acked: 0 },
+            RmwResult::Outdated => return None,
+        })
+    }
+
     /// This result, for a request that took effect through `write`, an earlier proposal than the decided one.
     pub(super) fn by(self, write: &Arc<Write>) -> RmwResult {
         if self == RmwResult::Written(None) { RmwResult::Written(Some(Arc::clone(write))) } else { self }

@@ -6,6 +6,7 @@
 use super::{
     Accept, Base, IN_FLIGHT, Phase, Proposer, RmwOp,
     attempts::Attempt,
+    next_number,
     roles::{self, reaches_majority},
 };
 use crate::{
@@ -28,7 +29,25 @@ impl RmwOp {
     /// Whether a proposal with the effect of the batch may be stored at some owner.
     fn is_in_doubt(&self, cx: &Context<'_>) -> bool {
         let is_held = matches!(&self.phase, Phase::Accept(it) if it.applies && !it.holders.is_empty());
-        is_held || !self.attempts.is_empty() || !cx.may_answer(self.withdrawn)
+        is_held
+            || matches!(self.phase, Phase::Fast(_))
+            || !self.attempts.is_empty()
+            || !cx.may_answer(self.withdrawn)
+    }
+
+    /// Remembers a proposal whose round has ended without a majority, if some owner may hold it.
+    pub(super) fn keep_attempt(&mut self, accept: &mut Accept, cx: &Context<'_>) {
+        if accept.holders.is_empty()
+            || accept.attachment.is_some() && cx.config.bug.is(Bug::AttachedForgotten)
+        {
+            return;
+        }
+        let write = &accept.proposal.write;
+        self.attempts.note(write.dot, &write.ctx, write.cmark);
+        if accept.applies {
+            let (results, holders) = (core::mem::take(&mut accept.results), accept.holders.clone());
+            self.attempts.push(Attempt { write: write.clone(), results, holders });
+        }
     }
 }
 
@@ -96,7 +115,7 @@ impl Proposer<'_> {
         let reported = cx.tally(slot, Level::MAJORITY, reported.chain(&uncovered).copied());
         let is_current = base.is_current || reported >= cx.needed(slot, Level::MAJORITY.need);
         let base = Base { is_current, tries: base.tries + 1, ..base };
-        self.propose_again(op, proposal.write.dot.counter + 1, base, cx);
+        self.propose_again(op, next_number(proposal.write.dot.counter), base, cx);
     }
 
     /// Gives up the current round, so that no late vote counts. Returns the round's state if it was an accept phase.
@@ -111,15 +130,9 @@ impl Proposer<'_> {
         let is_only_here = accept.holders[..] == [cx.config.me];
         match is_only_here.then(|| cx.withdraw_proposal(slot, write)).flatten() {
             Some(lsn) => rmw.withdrawn = lsn,
-            None if accept.holders.is_empty() => {}
-            None => {
-                rmw.attempts.note(write.dot, &write.ctx, write.cmark);
-                if accept.applies {
-                    let (results, holders) = (core::mem::take(&mut accept.results), accept.holders.clone());
-                    rmw.attempts.push(Attempt { write: write.clone(), results, holders });
-                }
-            }
+            None => rmw.keep_attempt(&mut accept, cx),
         }
+        self.paxos.attached.declined += u64::from(accept.attachment.is_some());
         Some(accept)
     }
 
@@ -153,12 +166,13 @@ impl Proposer<'_> {
 
     /// Begins the rounds whose backoff has ended, and gives up rounds that take too long.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
+        self.cast_deferred_votes(cx);
         let mut timers = core::mem::take(&mut self.paxos.timers);
         timers.sort_unstable();
         timers.dedup();
         for op in timers {
             let Some(operation) = self.operations.get_mut(op) else { continue };
-            let OperationKind::Rmw(rmw) = &mut operation.kind else { continue };
+            let Some(rmw) = operation.kind.as_rmw() else { continue };
             let Some(retry_ms) = rmw.retry_ms else { continue };
             // The withdrawal must be durable first: the next round may answer without a proposal, or end in a plain write.
             let is_unsafe = matches!(rmw.phase, Phase::Backoff) && !cx.may_answer(rmw.withdrawn);
@@ -172,7 +186,7 @@ impl Proposer<'_> {
                     cx.look_up(operation.slot, operation.key.clone(), Task::RmwWithoutPaxos(op))
                 }
                 Phase::Backoff => self.begin_round(op, cx),
-                Phase::Prepare(_) | Phase::Accept(_) => self.round_failed(op, cx),
+                Phase::Prepare(_) | Phase::Accept(_) | Phase::Fast(_) => self.round_failed(op, cx),
                 Phase::Lookup | Phase::Queued | Phase::Batched => {}
             }
         }
@@ -184,9 +198,8 @@ impl Proposer<'_> {
         let is_in_doubt = match rmw.phase {
             // The batch may be decided already.
             Phase::Batched => {
-                let leader = self.paxos.queues.get(&operation.key).and_then(|queue| queue.front());
-                let leader =
-                    leader.and_then(|leader| self.operations.get(*leader)).map(|leader| &leader.kind);
+                let leader = self.paxos.queues.first(&operation.key);
+                let leader = leader.and_then(|leader| self.operations.get(leader)).map(|leader| &leader.kind);
                 !matches!(leader, Some(OperationKind::Rmw(it))
                     if it.followers.as_ref().is_some_and(|followers| followers.contains(&op))
                         && !matches!(it.phase, Phase::Accept(_))

@@ -9,6 +9,7 @@ use crate::{
     version::{DotSet, Kind, Payload, Retries, Write},
 };
 use alloc::{sync::Arc, vec::Vec};
+use bytes::Bytes;
 
 const FORMAT: u8 = 1;
 
@@ -45,6 +46,19 @@ impl Write {
         if let Some(retries) = &self.retries {
             retries.encode(out);
         }
+    }
+
+    /// The write that consists of exactly these bytes.
+    pub(crate) fn from_encoded(encoded: &Bytes) -> Option<Write> {
+        let mut reader = Reader::new(encoded.clone());
+        Write::decode(&mut reader).ok().filter(|_| reader.remaining() == 0)
+    }
+
+    /// The key in an encoded write, without checking the rest. `None` also for a key of 128 bytes or more.
+    #[inline]
+    pub(crate) fn short_key_of(encoded: &[u8]) -> Option<&[u8]> {
+        let [FORMAT, _, length @ 0..0x80, rest @ ..] = encoded else { return None };
+        rest.get(..usize::from(*length))
     }
 
     /// Reads an encoded write. Key and value share the buffer.

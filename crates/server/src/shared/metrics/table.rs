@@ -67,6 +67,10 @@ numbers! {
         "shared_reads" shard.shared_reads
             => counter("shared_reads", "Reads of hot keys answered together with another read");
         "hedged" shard.hedged => counter("hedged", "Requests sent to a further server because one was slow");
+        "attached_proposals" shard.attached.sent
+            => counter("attached_proposals", "Proposals for changes that were sent together with their prepare");
+        "declined_proposals" shard.attached.declined
+            => counter("declined_proposals", "Attached proposals that were not decided in their round");
         "late_reads" shard.late_reads
             => counter("late_reads", "Reads for other servers that the disk did not answer in time");
         "hints" shard.hints.held => gauge("hints", "Writes held for servers that are down");

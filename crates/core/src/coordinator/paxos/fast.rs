@@ -1,0 +1,226 @@
+//! The proposer's fast path: one request, attached to its prepare (rule R43), over a simple record in memory, with three healthy owners.
+//!
+//! The record stays in its stored form. Only the expected answers are handled here: both other owners accept. Anything else that touches
+//! the request converts (*expands*) it into the equivalent accept phase.
+
+use super::{
+    Accept, Base, IN_FLIGHT, Phase, Proposer, RmwOp, RmwResult,
+    accept::Draft,
+    attach::{Attachment, attached_number},
+    commit::accepted,
+    request::RmwRequest,
+};
+use crate::{
+    bug::Bug,
+    change::{Changed, Effect, Entry},
+    coordinator::{operation::OperationKind, remaining_ms},
+    hlc::Hlc,
+    ids::{Actor, MemberNumber},
+    message::{Body, OpId, Watermarks},
+    replica::{Context, RecordUse, Replaced},
+    request::{Reply, WriteAnswer, narrow},
+    slot::Slot,
+    task::{Members, Proposal},
+    version::{Payload, Record, RecordHeader, Write},
+};
+use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
+use bytes::Bytes;
+
+/// An attached proposal on the fast path.
+#[derive(Debug)]
+pub(super) struct FastAccept {
+    op: OpId,
+    pub(super) write: Arc<Write>,
+    result: RmwResult,
+    /// The record that the proposal was computed from, in its stored form.
+    stored: Bytes,
+    digest: u128,
+    replaced: Replaced,
+    /// The key had a value.
+    existed: bool,
+    watermarks: Watermarks,
+    /// The owners that have not answered.
+    pub(super) outstanding: Members,
+    /// The owner that has accepted.
+    first: Option<MemberNumber>,
+}
+
+impl RmwOp {
+    /// Converts a proposal on the fast path into the equivalent accept phase.
+    #[cold]
+    pub(super) fn expand(&mut self) {
+        let Phase::Fast(fast) = core::mem::replace(&mut self.phase, Phase::Backoff) else {
+            unreachable!("the caller has checked the phase")
+        };
+        let FastAccept { op, write, result, stored, digest, watermarks, outstanding, first, .. } = fast;
+        // A record that cannot be decoded must not count as this server's promise.
+        let record = Record::decode(stored).ok();
+        let needs_prepare = record.is_none();
+        let record = record.unwrap_or_default();
+        self.phase = Phase::Accept(Box::new(Accept {
+            proposal: Proposal { watermark: watermarks.watermark, repeats: false, current: false, write },
+            base: Base { record, watermarks, is_current: false, tries: 0 },
+            results: vec![(op, result)],
+            applies: true,
+            accepted: first.into_iter().collect(),
+            holders: outstanding.iter().copied().chain(first).collect(),
+            outstanding,
+            uncovered: Members::new(),
+            needs_prepare,
+            attachment: Some(Attachment::new(digest)),
+        }));
+    }
+}
+
+impl Proposer<'_> {
+    /// Begins the first round of a request that may be attached. `None`: nothing has changed, and the request takes the slow path.
+    pub(super) fn try_fast(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<()> {
+        let others = self.fast_guard(op, cx)?;
+        let operation = self.operations.get_mut(op).expect(IN_FLIGHT);
+        let (slot, key, rmw) = (operation.slot, &operation.key, operation.kind.rmw());
+        let stored = cx.fast_record(slot, key, RecordUse::Local).ok()?;
+        let header = RecordHeader::of(&stored)?;
+        let existed = header.has_value(cx.now.wall_ms);
+        let (result, payload, deletes_from) = apply_to_stored(&rmw.request, &stored, &header, cx)?;
+        let Some(payload) = payload else {
+            self.send_prepare(op, cx);
+            return Some(());
+        };
+        let meta = cx.slot_meta(slot);
+        let watermarks = Watermarks { fence: meta.fence, watermark: meta.watermark };
+        let ballot = self.paxos.next_ballot(header.seen.top(Actor::decider(cx.layout.epoch())), cx);
+        let (number, clock) = (attached_number(ballot, slot, cx)?, cx.clock.mint(cx.now)?);
+        let draft = Draft {
+            key: key.clone(),
+            number,
+            ctx: header.seen.clone(),
+            payload,
+            retries: None,
+            deletes_from,
+        };
+        let floor = meta.fence.max(meta.time_floor);
+        let write =
+            draft.over((&header.seen, header.mark, header.hi), meta.watermark, clock.max(floor.next()), cx);
+        let digest = cx.layout.spec().digest_key.digest_of(slot, key, &header.seen, header.mark, None);
+        let replaced = Replaced::of(&header, digest, &write)?;
+        cx.promise_to_attach(slot, key, ballot).then_some(())?;
+        let body = Body::Attached { op, watermarks, digest, write: cx.encode_attached(&write) };
+        cx.send_all(others.clone(), Some(slot), remaining_ms(operation.deadline_ms, cx.now.mono_ms), body);
+        let (write, outstanding) = (Arc::new(write), others);
+        let fast = FastAccept {
+            op,
+            write,
+            result,
+            stored,
+            digest,
+            replaced,
+            existed,
+            watermarks,
+            outstanding,
+            first: None,
+        };
+        (rmw.phase, rmw.followers) = (Phase::Fast(fast), Some(Vec::new()));
+        self.proposal_attached(op, cx);
+        Some(())
+    }
+
+    /// The guard of the fast path. Returns the other owners.
+    fn fast_guard(&self, op: OpId, cx: &Context<'_>) -> Option<Members> {
+        let (operation, _) = self.get(op);
+        let (slot, key) = (operation.slot, &operation.key);
+        let others = other_owners(slot, cx)?;
+        let is_healthy = |owner: &MemberNumber| {
+            cx.liveness.is_live(*owner)
+                && !cx.liveness.is_stopping(*owner)
+                && !cx.liveness.is_deaf(*owner, cx.now)
+        };
+        let is_usual = others.iter().all(is_healthy)
+            && !cx.liveness.has_full_peer(cx.now)
+            && cx.admits().is_ok()
+            && !cx.withholds(slot)
+            && !cx.holds_proposal(slot, key)
+            && !operation.is_late(cx.now.mono_ms)
+            && self.paxos.queues.iter(key).nth(1).is_none();
+        is_usual.then(|| Members::from_slice(&others))
+    }
+
+    /// An owner has accepted the proposal with this number. `None`: nothing has changed, and the vote takes the slow path.
+    pub(super) fn fast_accepted(
+        &mut self,
+        op: OpId,
+        from: MemberNumber,
+        number: u64,
+        cx: &mut Context<'_>,
+    ) -> Option<()> {
+        let operation = self.operations.get_mut(op)?;
+        let OperationKind::Rmw(rmw) = &mut operation.kind else { return None };
+        let Phase::Fast(fast) = &mut rmw.phase else { return None };
+        let at = fast
+            .outstanding
+            .iter()
+            .position(|owner| *owner == from)
+            .filter(|_| number == fast.write.dot.counter)?;
+        let Some(first) = fast.first else {
+            self.paxos.deferred_votes.defer(op, fast.outstanding[1 - at], cx).then_some(())?;
+            fast.first = Some(fast.outstanding.swap_remove(at));
+            return Some(());
+        };
+        let (slot, key) = (operation.slot, &operation.key);
+        let is_unchanged =
+            cx.fast_record(slot, key, RecordUse::Local).is_ok_and(|stored| stored == fast.stored);
+        (is_unchanged && cx.commit_early(slot, &fast.write, operation.level, Some(fast.replaced)))
+            .then_some(())?;
+        let (result, existed) = (core::mem::replace(&mut fast.result, RmwResult::Done), fast.existed);
+        let (dot, time, reply) = (fast.write.dot, fast.write.time, Reply::To(Arc::clone(&fast.write)));
+        let receipt = operation.receipt([first, from].map(|owner| accepted(owner, cx)).into_iter().collect());
+        let outcome = result.into_outcome(WriteAnswer { reply, time, existed, receipt });
+        operation.origin.reply(outcome.expect("only a checked write is outdated"), cx);
+        let operation = self.operations.remove(op).expect(IN_FLIGHT);
+        let queued = self.paxos.queues.remove(&operation.key, op);
+        self.committed(&operation.key, dot, false, queued, cx);
+        Some(())
+    }
+}
+
+/// The two other owners of a slot with three, if this server is one of them.
+fn other_owners(slot: Slot, cx: &Context<'_>) -> Option<[MemberNumber; 2]> {
+    match (cx.layout.owner_set(slot), &cx.config.me) {
+        ([owner, one, other] | [one, owner, other] | [one, other, owner], me) if owner == me => {
+            Some([*one, *other])
+        }
+        _ => None,
+    }
+}
+
+/// Applies a request to a stored record. Returns its result, what it writes, and the time before which plain writes lose to it. `None`:
+/// the request needs the slow path.
+fn apply_to_stored(
+    request: &RmwRequest,
+    stored: &Bytes,
+    header: &RecordHeader,
+    cx: &Context<'_>,
+) -> Option<(RmwResult, Option<Payload>, Hlc)> {
+    let exists = header.has_value(cx.now.wall_ms);
+    match request {
+        RmwRequest::Apply(change) if !change.is_empty() => {
+            let value = Record::glance(stored)?.value.filter(|_| exists);
+            let old = value
+                .map(|value| Entry { bytes: narrow(stored.clone(), value), expires_ms: header.expires_ms });
+            let Changed { effect, reply } = (cx.config.apply)(change, old.as_ref(), cx.now.wall_ms);
+            let payload = match effect {
+                Effect::None => None,
+                Effect::Set(Entry { bytes, expires_ms }) => Some(Payload::Value { bytes, expires_ms }),
+                Effect::Delete => Some(Payload::Delete),
+            };
+            Some((RmwResult::Reply(reply), payload, Hlc::ZERO))
+        }
+        // Rule R38: a sloppy delete of a plain value is a plain write.
+        RmwRequest::Delete { at, strict } => {
+            let is_decided = header.mark.is_some_and(|(_, dot)| dot.actor.decides());
+            let may_be_plain = exists && !is_decided || cx.config.bug.is(Bug::DecidedValueDeletedPlainly);
+            let payload = (exists || !strict).then_some(Payload::Delete);
+            (*strict || !may_be_plain).then_some((RmwResult::Deleted(exists), payload, *at))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,103 @@
+//! An owner's answer to a prepare with an attached proposal (rule R43).
+//!
+//! The owner promises as for any prepare. It also accepts the proposal if its promise would have told the proposer nothing new: its record
+//! and GC watermark equal the proposer's, and it holds no proposal for the key. Otherwise it *declines*, and answers with the promise.
+
+use super::{Context, Current, PROPOSALS_PER_PROMISE, RecordUse, Replaced};
+use crate::{
+    bug::Bug,
+    ids::{Actor, Lsn, MemberNumber},
+    message::{Body, Watermarks},
+    slot::Slot,
+    task::{Attached, Proposal, Requester, Task},
+    version::{RecordHeader, Write},
+};
+use alloc::boxed::Box;
+use bytes::Bytes;
+
+impl Context<'_> {
+    /// The encoded form of a proposal, for [`Body::Attached`].
+    pub(crate) fn encode_attached(&mut self, write: &Write) -> Bytes {
+        let scratch = &mut self.replica.scratch;
+        scratch.clear();
+        write.encode(scratch);
+        self.replica.copies.of(scratch)
+    }
+
+    /// Gives this server's promise for a ballot under which it attaches a proposal. False: it cannot.
+    pub(crate) fn promise_to_attach(&mut self, slot: Slot, key: &[u8], ballot: u64) -> bool {
+        self.config.bug.is(Bug::AttachedWithoutPromise)
+            || self.give_promise(self.config.me, slot, key, ballot, Watermarks::default()).is_ok()
+    }
+
+    /// Handles [`Body::Attached`]. `encoded`: the write as it was sent.
+    pub(crate) fn take_attached(
+        &mut self,
+        requester: Requester,
+        slot: Slot,
+        attached: Attached,
+        encoded: &[u8],
+    ) {
+        let (Attached { watermarks, write, .. }, from) = (&attached, requester.from);
+        let number = write.dot.counter;
+        let ballot = number - number % PROPOSALS_PER_PROMISE;
+        // The proposer relies on a refusal. So a doubled message must neither be accepted after one, nor be refused after an acceptance.
+        let (promised, to) = self.promised_to(&write.key);
+        let is_doubled = (promised, to) == (ballot, Some(from))
+            || promised > ballot && self.open_proposal(&write.key).is_some_and(|held| held.dot == write.dot);
+        if is_doubled || write.dot.actor != Actor::decider(self.layout.epoch()) {
+            return;
+        }
+        if let Err(vote) = self.give_promise(from, slot, &write.key, ballot, *watermarks) {
+            return self.vote((requester, slot, number), Lsn(0), vote);
+        }
+        match self.try_fast_accept(from, slot, &attached, encoded) {
+            Some(lsn) => self.answer(from, slot, lsn, Body::AttachedAck { op: requester.op, number }),
+            None => self.look_up(slot, write.key.clone(), Task::Attached(requester, Box::new(attached))),
+        }
+    }
+
+    /// Accepts a proposal over a record in memory, without decoding the record. `None`: nothing has changed.
+    fn try_fast_accept(
+        &mut self,
+        from: MemberNumber,
+        slot: Slot,
+        attached: &Attached,
+        encoded: &[u8],
+    ) -> Option<Lsn> {
+        let Attached { watermarks: Watermarks { watermark, .. }, write, .. } = attached;
+        let stored = self.fast_record(slot, &write.key, RecordUse::Local).ok()?;
+        let header = RecordHeader::of(&stored)?;
+        let digest =
+            self.layout.spec().digest_key.digest_of(slot, &write.key, &header.seen, header.mark, None);
+        let replaced =
+            Replaced::of(&header, digest, write).filter(|_| self.has_base(slot, attached, digest))?;
+        self.accept_over(from, slot, write, *watermark, replaced, Some(encoded))
+    }
+
+    /// The record for an attached proposal has been read: votes on the proposal, or declines it.
+    pub(crate) fn judge_attached(
+        &mut self,
+        requester: Requester,
+        slot: Slot,
+        attached: Attached,
+        current: Current,
+    ) {
+        let (key, number) = (&attached.write.key, attached.write.dot.counter);
+        let digest = self.layout.spec().digest_key.digest(slot, key, &current.record);
+        if !self.has_base(slot, &attached, digest) {
+            return self.promised(requester, slot, key, number, current);
+        }
+        let Attached { watermarks: Watermarks { watermark, .. }, write, .. } = attached;
+        let proposal = Proposal { watermark, repeats: false, current: false, write };
+        self.judge_proposal(requester, slot, proposal, current);
+    }
+
+    /// Whether this owner, whose record has this digest, holds exactly what the proposal was computed from.
+    fn has_base(&self, slot: Slot, attached: &Attached, digest: u128) -> bool {
+        let bug = self.config.bug;
+        (digest == attached.digest || bug.is(Bug::AttachedDigestIgnored))
+            && (!self.holds_proposal(slot, &attached.write.key) || bug.is(Bug::AttachedOverProposal))
+            && self.stored_meta(slot).watermark <= attached.watermarks.watermark
+    }
+}

@@ -1,0 +1,388 @@
+//! Proposals that travel with their prepare (rule R43). Each bug of [`Bug::OF_ATTACHING`] has a scene here that ends differently with it.
+
+use super::{
+    cluster::{Cluster, Sent, level},
+    paxos::{change, owners, rmw_reply, settle_without},
+};
+use clockwise_core::{
+    bug::Bug,
+    gossip::{ClusterProtocol, ProtocolLevel},
+    message::{Body, Vote},
+    request::{Basis, Level, Op, Outcome, Ticket},
+    shard::LinkState,
+};
+
+/// Owners of the key `k` in the order in which they propose, and two servers that own no replica.
+struct Scene {
+    cluster: Cluster,
+    owners: Vec<u32>,
+    others: Vec<u32>,
+    bug: Bug,
+}
+
+impl Scene {
+    fn new(replicas: u8, bug: Bug) -> Scene {
+        let servers = u32::from(replicas) + 2;
+        let cluster = Cluster::new(servers, replicas, bug);
+        let owners = owners(&cluster, "k");
+        let others = (1..=servers).filter(|server| !owners.contains(server)).collect();
+        let mut scene = Scene { cluster, owners, others, bug };
+        scene.speak(ProtocolLevel::V7);
+        scene.cluster.pass(4_000);
+        scene
+    }
+
+    fn three(bug: Bug) -> (Scene, [u32; 3]) {
+        let scene = Scene::new(3, bug);
+        let owners = scene.owners.clone().try_into().expect("three owners");
+        (scene, owners)
+    }
+
+    fn speak(&mut self, level: ProtocolLevel) {
+        let protocol = ClusterProtocol::exactly(level);
+        self.cluster.servers.iter_mut().for_each(|server| server.shard.set_protocol(protocol));
+    }
+
+    /// The first owner has just served a client, so its ticks are frequent.
+    fn warm_up(&mut self) {
+        self.cluster.get(self.owners[0], "k", level(1, false));
+        self.cluster.pass(10);
+    }
+
+    /// Begins a change at the first owner.
+    fn first(&mut self, text: &str) -> Ticket {
+        self.cluster.begin(self.owners[0], "k", change(text), Level::DEFAULT)
+    }
+
+    /// Has the second owner begin a change, through a server that takes the first owner for dead.
+    fn second(&mut self, text: &str) -> Ticket {
+        let under_way = std::mem::take(&mut self.cluster.queue);
+        self.cluster.link(self.others[0], self.owners[0], LinkState::Down);
+        let ticket = self.cluster.begin(self.others[0], "k", change(text), Level::DEFAULT);
+        self.cluster.deliver();
+        self.cluster.queue.extend(under_way);
+        ticket
+    }
+
+    fn reply(&mut self, ticket: Ticket) -> String {
+        self.cluster.settle();
+        while !self.cluster.replies.contains_key(&ticket) {
+            self.cluster.pass(10);
+        }
+        rmw_reply(&self.cluster, ticket)
+    }
+
+    /// The first owner adds 1, and the second owner learns nothing of it.
+    fn count_without_second(&mut self) {
+        self.cluster.cut = vec![(self.owners[0], self.owners[1])];
+        let ticket = self.first("+1");
+        assert_eq!(self.reply(ticket), "1");
+        self.cluster.cut.clear();
+        self.cluster.mono_ms += 1;
+    }
+
+    fn start_again(&mut self, server: u32) {
+        self.cluster.start_again(server, self.bug);
+        self.speak(ProtocolLevel::V7);
+    }
+
+    /// Delivers everything, and returns the kinds of the messages in order.
+    fn messages(&mut self) -> Vec<String> {
+        let mut kinds = Vec::new();
+        while let Some((.., message)) = self.cluster.queue.front() {
+            kinds.extend(format!("{:?}", message.body).split(' ').next().map(str::to_owned));
+            self.cluster.deliver();
+        }
+        kinds
+    }
+
+    /// Delivers one of these messages, and whatever follows from it.
+    fn deliver_to(&mut self, server: u32, sent: &[Sent]) {
+        self.cluster.queue.extend(sent.iter().filter(|(_, to, _)| to.0 == server).cloned());
+        self.cluster.settle();
+    }
+
+    fn log_entries(&self, server: u32) -> u64 {
+        self.cluster.servers[server as usize - 1].store.last
+    }
+
+    fn proposals(&self, server: u32) -> usize {
+        self.cluster.servers[server as usize - 1].shard.stats().proposals
+    }
+}
+
+const ONE_ROUND_TRIP: [&str; 6] =
+    ["Attached", "Attached", "AttachedAck", "AttachedAck", "Decided", "Decided"];
+
+fn is_attached(body: &Body) -> bool {
+    matches!(body, Body::Attached { .. })
+}
+
+#[test]
+fn a_lock_is_taken_changed_and_deleted_in_one_round_trip_each() {
+    let (mut scene, [a, b, _]) = Scene::three(Bug::None);
+    scene.warm_up();
+    for op in [change("?1"), change("+1"), Op::Delete { basis: Basis::Plain }, change("?7")] {
+        let logged = scene.log_entries(a);
+        let ticket = scene.cluster.begin(a, "k", op, Level::DEFAULT);
+        let votes = settle_without(&mut scene.cluster, |body| !is_attached(body));
+        assert!(!scene.cluster.replies.contains_key(&ticket));
+        scene.cluster.queue.extend(votes);
+        (0..2).for_each(|_| scene.cluster.deliver());
+        assert!(matches!(scene.cluster.replies[&ticket], Outcome::Changed(_) | Outcome::Written(_)));
+        assert_eq!(scene.messages(), ONE_ROUND_TRIP[4..]);
+        assert_eq!(scene.log_entries(a), logged + 1, "the proposer stores only the record");
+    }
+    assert_eq!(scene.cluster.value(b, "k", level(1, false)).as_deref(), Some("7"));
+    let attached = scene.cluster.servers[a as usize - 1].shard.stats().attached;
+    assert_eq!((attached.sent, attached.declined), (4, 0));
+}
+
+#[test]
+fn nothing_is_attached_for_older_members_at_level_all_or_without_a_write() {
+    let (mut scene, [a, ..]) = Scene::three(Bug::None);
+    scene.warm_up();
+    scene.first("?1");
+    assert_eq!(scene.messages(), ONE_ROUND_TRIP);
+    scene.first("?2");
+    assert_eq!(scene.messages(), ["Prepare", "Prepare", "Vote", "Vote"]);
+    scene.cluster.begin(a, "k", change("+1"), level(3, false));
+    assert_eq!(scene.messages()[0], "Prepare");
+    scene.speak(ProtocolLevel::V6);
+    scene.cluster.pass(1_100);
+    let ticket = scene.first("+1");
+    assert_eq!((&scene.messages()[0][..], &scene.reply(ticket)[..]), ("Prepare", "3"));
+}
+
+#[test]
+fn records_on_the_disk_are_read_first() {
+    let (mut scene, owners) = Scene::three(Bug::None);
+    scene.cluster.set(owners[0], "k", "5", Basis::Plain, level(3, false));
+    scene.cluster.servers.iter_mut().for_each(|server| server.store.flush());
+    let ticket = scene.first("+1");
+    assert!(scene.cluster.queue.is_empty());
+    scene.cluster.pass_with_disks(20);
+    assert_eq!(rmw_reply(&scene.cluster, ticket), "6");
+    let attached = scene.cluster.servers[owners[0] as usize - 1].shard.stats().attached;
+    assert_eq!((attached.sent, attached.declined), (1, 0));
+}
+
+#[test]
+fn the_proposer_waits_for_a_silent_owner_only_once() {
+    let (mut scene, [a, b, _]) = Scene::three(Bug::None);
+    scene.warm_up();
+    scene.cluster.cut = vec![(b, a)];
+    let ticket = scene.first("+1");
+    scene.cluster.settle();
+    assert_eq!((scene.cluster.replies.contains_key(&ticket), scene.proposals(a)), (false, 0));
+    scene.cluster.pass(10);
+    assert_eq!(rmw_reply(&scene.cluster, ticket), "1");
+    let ticket = scene.cluster.begin(a, "{k}2", change("+1"), Level::DEFAULT);
+    assert!(scene.messages().contains(&"Attached".to_owned()));
+    assert_eq!(rmw_reply(&scene.cluster, ticket), "1");
+}
+
+#[test]
+fn a_plain_write_that_reaches_the_proposer_before_the_votes_wins() {
+    let (mut scene, [a, b, _]) = Scene::three(Bug::None);
+    scene.warm_up();
+    let ticket = scene.first("+1");
+    let votes = settle_without(&mut scene.cluster, |body| !is_attached(body));
+    scene.cluster.set(b, "k", "10", Basis::Plain, level(3, false));
+    scene.cluster.queue.extend(votes);
+    assert_eq!(scene.reply(ticket), "1");
+    assert_eq!(scene.cluster.value(a, "k", level(1, false)).as_deref(), Some("10"));
+}
+
+#[test]
+fn a_plain_write_that_overtakes_the_proposal_is_counted_on() {
+    let (mut scene, [_, b, _]) = Scene::three(Bug::None);
+    scene.warm_up();
+    let ticket = scene.first("+1");
+    let attached = scene.cluster.hold(is_attached);
+    scene.cluster.set(b, "k", "10", Basis::Plain, level(3, false));
+    scene.cluster.queue.extend(attached);
+    assert_eq!(scene.reply(ticket), "11");
+}
+
+#[test]
+fn changes_that_arrive_together_share_a_proposal_and_make_the_key_hot() {
+    let (mut scene, _) = Scene::three(Bug::None);
+    scene.warm_up();
+    let tickets = [0; 4].map(|_| scene.first("+1"));
+    let mut requests = scene.messages();
+    requests.retain(|kind| ["Attached", "Prepare", "Accept"].contains(&&kind[..]));
+    assert_eq!(requests, ["Attached", "Attached", "Accept", "Accept"]);
+    assert_eq!(tickets.map(|ticket| scene.reply(ticket)), ["1", "2", "3", "4"]);
+}
+
+#[test]
+fn an_owner_that_stops_waits_until_it_has_answered() {
+    let (mut scene, [_, b, _]) = Scene::three(Bug::None);
+    scene.warm_up();
+    let ticket = scene.first("+1");
+    let attached = scene.cluster.hold(is_attached);
+    scene.cluster.with(b, |shard, now, store, out| shard.begin_stop(now, store, out));
+    let is_drained = |scene: &mut Scene| {
+        scene.cluster.pass(30);
+        scene.cluster.servers[b as usize - 1].shard.is_drained()
+    };
+    assert!(!is_drained(&mut scene));
+    scene.cluster.queue.extend(attached);
+    assert_eq!(scene.reply(ticket), "1");
+    assert!(is_drained(&mut scene));
+}
+
+/// The second owner has missed a change, and computes the next one from nothing.
+fn count_from_an_old_record(bug: Bug) -> (String, Vec<String>) {
+    let (mut scene, _) = Scene::three(bug);
+    scene.count_without_second();
+    let ticket = scene.second("+1");
+    let messages = scene.messages();
+    (scene.reply(ticket), messages)
+}
+
+#[test]
+fn an_owner_with_another_record_declines_and_its_answer_is_a_promise() {
+    let (reply, messages) = count_from_an_old_record(Bug::None);
+    assert_eq!(reply, "2");
+    assert_eq!(messages[..6], ["Attached", "Attached", "Vote", "Vote", "Accept", "Accept"]);
+    assert_eq!(count_from_an_old_record(Bug::AttachedDigestIgnored).0, "1");
+}
+
+/// A change is answered, but only the third owner is left with it, as a proposal.
+fn count_over_a_proposal(bug: Bug) -> String {
+    let (mut scene, [a, ..]) = Scene::three(bug);
+    scene.cluster.lost = Some(|_, body| matches!(body, Body::Decided { .. }));
+    scene.count_without_second();
+    scene.cluster.lost = None;
+    scene.cluster.stop(a);
+    let ticket = scene.second("+1");
+    scene.reply(ticket)
+}
+
+#[test]
+fn an_owner_that_holds_a_proposal_declines() {
+    assert_eq!([Bug::None, Bug::AttachedOverProposal].map(count_over_a_proposal), ["2", "1"]);
+}
+
+/// The second owner attaches what it has computed from an old record, and restarts before anybody has checked that.
+fn value_after_an_unchecked_proposal(bug: Bug) -> String {
+    let (mut scene, [_, b, c]) = Scene::three(bug);
+    scene.count_without_second();
+    scene.second("+10");
+    assert_eq!(scene.cluster.hold(is_attached).len(), 2);
+    scene.cluster.stop(b);
+    scene.start_again(b);
+    scene.cluster.pass_with_disks(500);
+    scene.cluster.stop(c);
+    let ticket = scene.first("=");
+    scene.reply(ticket)
+}
+
+#[test]
+fn the_proposer_votes_last() {
+    assert_eq!([Bug::None, Bug::ProposerVotesFirst].map(value_after_an_unchecked_proposal), ["1", "10"]);
+}
+
+/// Two owners attach. The first one's proposal reaches the second, and then the second one's reaches the third.
+fn compete(bug: Bug, apart_ms: u64) -> [String; 2] {
+    let (mut scene, [a, b, c]) = Scene::three(bug);
+    let first = scene.first("+1");
+    let of_first = scene.cluster.hold(is_attached);
+    scene.cluster.mono_ms += apart_ms;
+    let second = scene.second("+1");
+    let of_second = scene.cluster.hold(is_attached);
+    scene.cluster.cut = vec![(a, c)];
+    scene.deliver_to(b, &of_first);
+    scene.deliver_to(c, &of_second);
+    scene.cluster.cut.clear();
+    scene.deliver_to(a, &of_second);
+    scene.deliver_to(c, &of_first);
+    let mut replies = [first, second].map(|ticket| scene.reply(ticket));
+    replies.sort();
+    replies
+}
+
+#[test]
+fn two_proposers_both_count_also_under_the_same_ballot() {
+    assert_eq!(compete(Bug::None, 0), ["1", "2"]);
+    assert_eq!(compete(Bug::None, 1), ["1", "2"]);
+    assert_eq!(compete(Bug::AttachedWithoutPromise, 1), ["1", "1"]);
+}
+
+/// Both other owners accept, and their answers are lost with the links.
+fn count_with_lost_answers(bug: Bug) -> String {
+    let (mut scene, [a, b, c]) = Scene::three(bug);
+    let ticket = scene.first("+1");
+    assert_eq!(settle_without(&mut scene.cluster, |body| matches!(body, Body::AttachedAck { .. })).len(), 2);
+    for state in [LinkState::Down, LinkState::Up] {
+        [b, c].into_iter().for_each(|other| scene.cluster.link(a, other, state));
+    }
+    scene.reply(ticket)
+}
+
+#[test]
+fn a_proposal_that_an_owner_may_hold_is_not_applied_again() {
+    assert_eq!([Bug::None, Bug::AttachedForgotten].map(count_with_lost_answers), ["1", "2"]);
+}
+
+#[test]
+fn a_proposal_that_one_owner_declines_and_another_proposer_adopts_counts_once() {
+    for (bug, last) in [(Bug::None, "2"), (Bug::AttachedForgotten, "3")] {
+        let (mut scene, [a, b, c]) = Scene::three(bug);
+        // Only the third owner has this write, so it declines.
+        scene.cluster.cut = vec![(c, a), (c, b)];
+        scene.cluster.set(c, "k", "0", super::BLIND, level(1, false));
+        scene.cluster.cut.clear();
+        let first = scene.first("+1");
+        let is_late = |body: &Body| matches!(body, Body::AttachedAck { .. } | Body::Accept { .. });
+        let late = settle_without(&mut scene.cluster, is_late);
+        assert_eq!((late.len(), scene.proposals(b), scene.proposals(c)), (3, 1, 0));
+        scene.cluster.mono_ms += 1;
+        scene.cluster.lost =
+            Some(|_, body| matches!(body, Body::Vote { vote: Vote::Promised { accepted: Some(_), .. }, .. }));
+        let second = scene.second("+1");
+        scene.reply(second);
+        scene.cluster.lost = None;
+        scene.cluster.queue.extend(late);
+        scene.reply(first);
+        assert_eq!(scene.cluster.value(a, "k", level(3, true)).as_deref(), Some(last), "{bug:?}");
+    }
+}
+
+#[test]
+fn a_doubled_proposal_is_not_accepted_after_it_was_declined() {
+    let (mut scene, [a, _, c]) = Scene::three(Bug::None);
+    scene.cluster.cut = vec![(a, c)];
+    scene.cluster.set(a, "k", "5", Basis::Plain, level(2, false));
+    scene.cluster.cut = vec![(c, a)];
+    scene.first("+1");
+    let attached = scene.cluster.hold(is_attached);
+    scene.deliver_to(c, &attached);
+    scene.cluster.cut.clear();
+    assert_eq!(scene.cluster.value(c, "k", level(3, true)).as_deref(), Some("5"), "the read repairs");
+    scene.deliver_to(c, &attached);
+    assert_eq!(scene.proposals(c), 0);
+}
+
+/// Three of five owners have counted. The first owner has not, and only the last one, which has not either, gets its next message.
+fn value_with_five_owners(bug: Bug) -> String {
+    let mut scene = Scene::new(5, bug);
+    let [a, b, c, d, e] = scene.owners[..] else { panic!("five owners") };
+    scene.cluster.cut = vec![(b, a), (b, e)];
+    let ticket = scene.second("+1");
+    assert_eq!(scene.reply(ticket), "1");
+    scene.cluster.cut = vec![(a, b), (a, c), (a, d)];
+    scene.cluster.mono_ms += 1;
+    scene.first("+10");
+    scene.cluster.settle();
+    [a, b].into_iter().for_each(|server| scene.cluster.stop(server));
+    let ticket = scene.cluster.begin(c, "k", change("="), Level::DEFAULT);
+    scene.reply(ticket)
+}
+
+#[test]
+fn with_five_owners_nothing_is_attached() {
+    assert_eq!([Bug::None, Bug::AttachedWithFiveOwners].map(value_with_five_owners), ["1", "10"]);
+}
