@@ -107,13 +107,13 @@ pub struct Options {
     /// One more argument for the JVMs of Cassandra; may be repeated
     #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
     pub java_arg: Vec<String>,
-    /// Most seconds for warming up Cassandra, for all comparisons together
+    /// Most seconds for warming up Cassandra, for all comparisons together. Each may take half of what is left
     #[arg(long, value_name = "S", default_value_t = 900, value_parser = value_parser!(u64).range(..=86_400))]
     pub warm_up: u64,
     /// Only fetch the jars of Cassandra and write its table of --table-keys, for later runs
     #[arg(long)]
     pub prepare: bool,
-    /// Keep the Clockwise folder with the keys of --table-keys, and use it again instead of loading
+    /// Keep the Clockwise folders of --table-keys and --large-keys, and use them again instead of loading
     #[arg(long)]
     pub keep: bool,
     /// The first port to try. Clockwise also takes ports 1000 below, and 1000 and 2000 above

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     load::{Faults, Kind, Load, Workload},
     report::Goal,
-    system::{SERVERS, System},
+    system::{SERVERS, System, is_kept},
 };
 use anyhow::{Result, ensure};
 use harness::{process, stats::Histogram};
@@ -39,18 +39,8 @@ pub fn large(bench: &mut Bench) -> Result<()> {
     if !bench.has(CLOCKWISE) {
         return Ok(());
     }
-    let (data, began) = (bench.options.on_disk(), Instant::now());
-    let disk = rustix::fs::statvfs(&bench.data)?;
-    let needed = data.keys as f64 * (data.value_bytes as f64 + KEY_BYTES) * f64::from(SERVERS) * DISK_FACTOR;
-    ensure!((disk.f_bavail * disk.f_frsize) as f64 > needed, "the disk needs {:.0} GB free", needed / 1e9);
-    let system = bench.filled(CLOCKWISE, data)?;
-    let seconds = began.elapsed().as_secs_f64();
-    println!("large: {} keys loaded without an error and merged in {seconds:.0} s", data.keys);
-    bench.note(
-        "large: loaded",
-        json!({ "keys": data.keys, "value_bytes": data.value_bytes, "seconds": seconds }),
-    );
-    resources(bench, &system, "after loading")?;
+    let system = start(bench)?;
+    resources(bench, &system, "before the requests")?;
     compare(bench, tables::large(&bench.options))?;
     bench.running.clear();
     let mut system = Rc::into_inner(system).expect("the comparisons have ended");
@@ -64,6 +54,26 @@ pub fn large(bench: &mut Bench) -> Result<()> {
     at_most(bench, "highest memory of a server in MiB", peak_mib, MEMORY_BOUND_MIB);
     drop(load);
     restart(bench, &mut system)
+}
+
+/// Starts the servers and loads all keys, unless an earlier run has kept them.
+fn start(bench: &mut Bench) -> Result<Rc<System>> {
+    let (data, began) = (bench.options.on_disk(), Instant::now());
+    if is_kept(CLOCKWISE, data, &bench.options)? {
+        println!("large: an earlier run has loaded the keys, so the highest memory is not that of loading");
+        return bench.filled(CLOCKWISE, data);
+    }
+    let disk = rustix::fs::statvfs(&bench.data)?;
+    let needed = data.keys as f64 * (data.value_bytes as f64 + KEY_BYTES) * f64::from(SERVERS) * DISK_FACTOR;
+    ensure!((disk.f_bavail * disk.f_frsize) as f64 > needed, "the disk needs {:.0} GB free", needed / 1e9);
+    let system = bench.filled(CLOCKWISE, data)?;
+    let seconds = began.elapsed().as_secs_f64();
+    println!("large: {} keys loaded without an error and merged in {seconds:.0} s", data.keys);
+    bench.note(
+        "large: loaded",
+        json!({ "keys": data.keys, "value_bytes": data.value_bytes, "seconds": seconds }),
+    );
+    Ok(system)
 }
 
 fn at_most(bench: &mut Bench, name: &str, value: f64, bound: f64) {

@@ -72,7 +72,7 @@ impl<'a> Turns<'a> {
         Ok(Self { row, faults: vec![Faults::default(); loads.len()], systems, loads })
     }
 
-    /// Gives each side load that does not count. False if Cassandra is not warm when the time in `left` is used up.
+    /// Gives each side load that does not count. False if Cassandra is not warm within its share of the time in `left`.
     pub fn warm_up(&mut self, length: Duration, left: &mut Duration) -> Result<bool> {
         let mut is_warm = true;
         // Backwards, so that Clockwise is not idle for the minutes that Cassandra takes.

@@ -30,7 +30,8 @@ struct Cost {
     compiler_busy: f64,
 }
 
-/// Repeats runs of this length until the cost is steady. False if that has not happened when `left` is used up.
+/// Repeats runs of this length until the cost is steady. False if that takes more than half of the time in `left`:
+/// the later rows need some too.
 pub fn until_steady(
     system: &System,
     load: &mut Load,
@@ -38,7 +39,8 @@ pub fn until_steady(
     left: &mut Duration,
     faults: &mut Faults,
 ) -> Result<bool> {
-    let (deadline, mut costs) = (Instant::now() + *left, Vec::new());
+    let (began, mut costs) = (Instant::now(), Vec::new());
+    let deadline = began + *left / 2;
     while !is_steady(&costs) && (costs.len() < 3 || Instant::now() < deadline) {
         let (top, mut cost) = run(system, faults, "top rate", || load.closed_and_drained(length))?;
         costs.push(cost);
@@ -49,7 +51,7 @@ pub fn until_steady(
             }
         }
     }
-    *left = deadline.saturating_duration_since(Instant::now());
+    *left = left.saturating_sub(began.elapsed());
     Ok(is_steady(&costs))
 }
 

@@ -141,6 +141,17 @@ impl Setup {
     }
 }
 
+fn folder_name(setup: Setup, data: Data) -> String {
+    let kinds: String = data.kinds.iter().map(|kind| format!("-{kind:?}")).collect();
+    let name = format!("{}-{:?}-{}x{}{kinds}", setup.name(), data.size, data.keys, data.value_bytes);
+    name.replace([' ', '+'], "-").to_lowercase()
+}
+
+/// Whether the system will start with a folder that an earlier run with `--keep` has loaded.
+pub fn is_kept(setup: Setup, data: Data, options: &Options) -> Result<bool> {
+    Ok(options.keep && options.cache()?.join(folder_name(setup, data)).join(LOADED_MARK).exists())
+}
+
 /// A running system.
 pub struct System {
     /// What runs.
@@ -165,13 +176,13 @@ impl System {
         options: &Options,
         parent: &Path,
     ) -> Result<Self> {
-        let kinds: String = data.kinds.iter().map(|kind| format!("-{kind:?}")).collect();
-        let name = format!("{}-{:?}-{}x{}{kinds}", setup.name(), data.size, data.keys, data.value_bytes);
-        let (name, cache) = (name.replace([' ', '+'], "-").to_lowercase(), options.cache()?);
-        let folder = match options.keep && setup.is_clockwise() && data.size == Size::PageCache {
-            true if cache.join(&name).join(LOADED_MARK).exists() => cache.join(&name),
-            true => fresh_folder(Some(&cache), &name)?,
-            false => fresh_folder(Some(parent), &name)?,
+        let name = folder_name(setup, data);
+        let folder = if is_kept(setup, data, options)? {
+            options.cache()?.join(name)
+        } else if options.keep && setup.is_clockwise() && data.size != Size::Memory {
+            fresh_folder(Some(&options.cache()?), &name)?
+        } else {
+            fresh_folder(Some(parent), &name)?
         };
         let tls_offset = match setup {
             Setup::ClockwiseTls => Some(0),
