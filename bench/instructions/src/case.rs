@@ -21,6 +21,8 @@ pub enum Case {
     Get,
     /// `GET` at R = 1
     GetOne,
+    /// `GET` at a quorum, of keys in tables that the page cache has
+    GetCold,
     /// `SET` with an expiry
     SetEx,
     /// `SET` of a key that does not exist
@@ -45,6 +47,7 @@ impl Case {
             Case::Set => "quorum SET",
             Case::Get => "quorum GET",
             Case::GetOne => "GET at R = 1",
+            Case::GetCold => "GET, tables",
             Case::SetEx => "SET … EX",
             Case::SetNew => "SET, new key",
             Case::Incr => "INCR",
@@ -72,6 +75,9 @@ impl Case {
         for first in (0..KEYS).step_by(DEPTH as usize) {
             let pipeline = workload.preparing(first);
             pipeline.check(&cluster.serve(0, &pipeline.input, Level::DEFAULT))?;
+        }
+        if self == Case::GetCold {
+            cluster.move_to_tables();
         }
         for batch in 0..REQUESTS / DEPTH {
             let pipeline = workload.counted(batch * DEPTH);

@@ -75,6 +75,11 @@ impl Cluster {
         self.settle(0, now);
     }
 
+    /// See [`Server::move_to_tables`].
+    pub fn move_to_tables(&mut self) {
+        self.servers.iter_mut().for_each(Server::move_to_tables);
+    }
+
     /// Serves the requests of a client of one server. Returns the replies.
     pub fn serve(&mut self, at: usize, input: &[u8], level: Level) -> Vec<u8> {
         self.tick();

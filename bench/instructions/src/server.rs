@@ -28,11 +28,15 @@ use std::sync::Arc;
 /// So large that nothing is flushed.
 const MEMTABLE_BYTES: usize = 256 << 20;
 
+/// The cache of a server whose keys are in tables. It has space for about a third of them.
+const COLD_CACHE_BYTES: usize = 256 << 10;
+
 /// A shard with its storage engine, its links to the other servers and one client connection.
 pub struct Server {
     at: usize,
     shard: Shard,
     engine: Engine,
+    disk: SimDisk,
     out: Outbox,
     cluster_tag: u64,
     /// For each server the bytes that wait to be sent to it, and what is known of those that it has sent.
@@ -81,7 +85,8 @@ impl Server {
     /// Server `at` of the layout.
     pub fn new(at: usize, record: &Arc<LayoutRecord>) -> Result<Server> {
         let options = Options { memtable_bytes: MEMTABLE_BYTES, hash_seed: 1, ..Options::default() };
-        let mut opened = open(Arc::new(SimDisk::new(1)), options)?;
+        let disk = SimDisk::new(1);
+        let mut opened = open(Arc::new(disk.clone()), options)?;
         let engine = opened.engines.pop().ok_or_else(|| anyhow!("there is no shard"))?;
         let cluster_tag = cluster_tag(&record.layout().spec().cluster);
         let link = |_| Link {
@@ -98,6 +103,7 @@ impl Server {
             at,
             shard,
             engine,
+            disk,
             out: Outbox::default(),
             cluster_tag,
             links: (0..record.layout().spec().members.len()).map(link).collect(),
@@ -115,8 +121,22 @@ impl Server {
         }
     }
 
+    /// Writes all records to tables, which stay in the page cache, and shrinks the cache.
+    pub fn move_to_tables(&mut self) {
+        self.disk.set_page_cache(100);
+        self.engine.freeze_all();
+        let mut jobs = Vec::new();
+        self.engine.take_jobs(&mut jobs);
+        while let Some(job) = jobs.pop() {
+            self.engine.on_job_done(job.run(&self.disk), &mut Vec::new());
+            self.engine.take_jobs(&mut jobs);
+        }
+        self.engine.set_cache_bytes(self.engine.stats().index_bytes as usize + COLD_CACHE_BYTES);
+    }
+
     /// Time passed.
     pub fn tick(&mut self, now: Now) {
+        self.engine.end_step();
         self.shard.on_tick(now, &mut self.engine, &mut self.out);
         self.flush(now);
     }

@@ -60,7 +60,7 @@ impl Workload {
             (Case::Set, _) | (Case::Node, true) => pipeline.set(number, &[&VALUE]),
             (Case::SetEx, _) => pipeline.set(number, &[&VALUE, b"EX", b"3600"]),
             (Case::SetNew, _) => pipeline.set((round + 1) * KEYS + number, &[&VALUE]),
-            (Case::Get | Case::GetOne, _) | (Case::Node, false) => {
+            (Case::Get | Case::GetOne | Case::GetCold, _) | (Case::Node, false) => {
                 let length = format!("${}\r\n", VALUE.len());
                 pipeline.push(b"GET", number, &[], &[length.as_bytes(), &VALUE].concat());
             }
