@@ -1,4 +1,5 @@
-//! Safe forms of Linux calls that need unsafe code: batched socket calls, and the scheduling policy of a thread.
+//! Safe forms of Linux calls that need unsafe code: batched socket calls, the scheduling policy of a thread, and a look
+//! into the page cache.
 //!
 //! The system may refuse any of them, and a caller must then do without. This crate knows nothing of Clockwise.
 #![deny(unsafe_code)]
@@ -8,6 +9,7 @@ compile_error!(
     "Clockwise runs on Linux only. On other systems, build and run it in a container or a virtual machine."
 );
 
+mod page_cache;
 mod policy;
 #[cfg_attr(
     not(all(
@@ -24,5 +26,6 @@ mod policy;
 )]
 mod sockets;
 
+pub use page_cache::is_in_page_cache;
 pub use policy::Policy;
 pub use sockets::{BATCH_CALLS, Results, SocketCalls};

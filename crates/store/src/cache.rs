@@ -134,12 +134,34 @@ impl Cache {
         self.records.get(hash, key, from, now)
     }
 
+    /// Prefetches what the search for a key's record, and its admission, read first. `hash` is the key's memtable hash.
+    #[inline]
+    pub(crate) fn prefetch_bucket(&self, hash: u64) {
+        self.touched.prefetch(hash);
+        self.records.prefetch_bucket(hash);
+    }
+
+    /// Prefetches the entry that the bucket leads to.
+    #[inline]
+    pub(crate) fn prefetch_entry(&self, hash: u64) {
+        self.records.prefetch_entry(hash);
+    }
+
     /// Whether a key with its record is short enough to be cached on its own, instead of its block of `block_bytes`.
     pub(crate) fn takes_record(&self, key: KeyRef<'_>, record: &[u8], block_bytes: usize) -> bool {
         let length = key.key.len() + record.len();
         self.budget_bytes >= LEAST_FOR_RECORDS
             && length <= block_bytes / 2
             && length <= records::most_bytes(self.budget_bytes)
+    }
+
+    /// The longest key with its record that is worth caching while its block is not, in bytes. 0 while there is space for blocks.
+    pub(crate) fn alone_bytes(&self) -> usize {
+        if self.has_room() || self.budget_bytes < LEAST_FOR_RECORDS {
+            0
+        } else {
+            records::most_bytes(self.budget_bytes)
+        }
     }
 
     /// Adds what the tables had for a key at a stage of its cell. Call this only if [`Cache::takes_record`] allows it.

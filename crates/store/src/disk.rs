@@ -57,6 +57,11 @@ pub trait DiskFile: Send + Sync {
     fn read_cached(&self, _buffer: &mut [u8], _offset: u64) -> bool {
         false
     }
+    /// Whether [`DiskFile::read_cached`] would leave the disk alone. If the page cache lacks the bytes, that call may ask the disk
+    /// for them. False if the system cannot tell.
+    fn is_cached(&self, _length: usize, _offset: u64) -> bool {
+        false
+    }
     /// Asks the disk to prefetch these bytes. Never waits and never fails.
     fn will_read(&self, _length: usize, _offset: u64) {}
     /// Writes all bytes at an offset, growing the file if need be.

@@ -14,7 +14,7 @@ use crate::{
     limits::PENDING_LOG_BYTES,
     log::{Flushed, LogBatch},
     options::Options,
-    table::{BuilderOptions, KeyRef, PageCacheReader, Table},
+    table::{BuilderOptions, KeyRef, Table},
 };
 use bytes::Bytes;
 use cell::Cell;
@@ -31,6 +31,7 @@ use std::{borrow::Cow, sync::Arc};
 
 pub(crate) mod cell;
 mod checkpoint;
+mod cold_keys;
 mod compaction;
 mod damage;
 mod erase;
@@ -76,8 +77,7 @@ pub struct Engine {
     copies: Copies,
     /// Lookups to prefetch: the index of the cell, the hash of the key, and its slot if the record changes.
     expected: Vec<(usize, u64, Option<Slot>)>,
-    page_cache: PageCacheReader,
-    last_search: search::LastSearch,
+    searches: search::Searches,
     next_job: u64,
     /// Lookups that [`Engine::take_jobs`] will return as jobs.
     reads: Vec<Job>,
@@ -232,8 +232,7 @@ impl Engine {
             retained_bytes: 0,
             copies: Copies::default(),
             expected: Vec::new(),
-            page_cache: PageCacheReader::default(),
-            last_search: search::LastSearch::default(),
+            searches: search::Searches::default(),
             next_job: 1,
             reads: Vec::new(),
             reads_begun: 0,
@@ -366,8 +365,7 @@ impl Engine {
             }
         }
         self.copies.release();
-        self.page_cache.release();
-        self.last_search = search::LastSearch::default();
+        self.searches.release();
         self.savings.earn();
         self.space.due = true;
         self.work_due = true;
@@ -505,7 +503,7 @@ impl Storage for Engine {
             self.freeze_if_slot_is_large(place, slot);
             self.retain_nothing(place);
         }
-        self.last_search.forget();
+        self.searches.last.forget();
         let lsn = Lsn(self.next_lsn);
         self.next_lsn += self.settings.shards as u64;
         self.stats.applies += 1;

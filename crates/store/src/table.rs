@@ -20,6 +20,7 @@ use std::sync::Arc;
 mod block;
 mod block_list;
 mod bloom;
+mod borrowed;
 mod builder;
 mod compress;
 mod damage;
@@ -41,6 +42,7 @@ pub use block::{TableValue, find_in_block};
 pub use bloom::hash;
 pub use builder::{Builder, BuilderOptions};
 pub use damage::Damage;
+pub(crate) use index::IndexStep;
 pub use info::TableInfo;
 pub use key::KeyRef;
 pub use merge::{Entries, Merge, MergeError, Merged};
@@ -212,9 +214,23 @@ impl Table {
     /// Whether the key is outside of the key range, or excluded by the Bloom filter. `hash` must be its [`hash`].
     #[inline]
     pub(crate) fn excludes(&self, key: KeyRef<'_>, hash: u64) -> bool {
-        self.filter().is_some_and(|filter| !filter.may_hold(hash))
+        !self.may_hold(hash)
             || key.cmp_stored(&self.info.first).is_lt()
             || key.cmp_stored(&self.info.last).is_gt()
+    }
+
+    /// Whether the Bloom filter does not exclude the key with this [`hash`].
+    #[inline]
+    pub(crate) fn may_hold(&self, hash: u64) -> bool {
+        self.filter().is_none_or(|filter| filter.may_hold(hash))
+    }
+
+    /// Prefetches a part of what [`Table::guess_place`] reads from main memory.
+    #[inline]
+    pub(crate) fn prefetch_index(&self, key: KeyRef<'_>, step: IndexStep) {
+        if let Ok(body) = &self.body {
+            body.index.prefetch(key, step);
+        }
     }
 
     /// Prefetches what [`Table::excludes`] reads from main memory.

@@ -115,7 +115,10 @@ impl Context<'_> {
                 if parked.tasks < self.config.capacity.operations {
                     parked.tasks += 1;
                     parked.jobs.insert(job, (slot, key.clone()));
-                    parked.keys.entry((slot, key.clone())).or_default().extend(task.take());
+                    // Tasks are large, and most keys have only one.
+                    let queue =
+                        parked.keys.entry((slot, key.clone())).or_insert_with(|| VecDeque::with_capacity(1));
+                    queue.extend(task.take());
                 }
                 None
             }

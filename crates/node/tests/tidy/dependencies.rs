@@ -16,7 +16,7 @@ const ALLOWED: [(&str, &[&str], Outside); 13] = [
     ("core", &[], Outside::Only(&["bytes", "siphasher", "smallvec"])),
     ("wire", &["core"], Outside::Only(&["base64", "bytes", "crc32c", "memchr", "smallvec"])),
     ("commands", &["core", "wire"], Outside::Only(&["base64", "bytes", "memchr", "smallvec"])),
-    ("store", &["core"], Outside::Except(NETWORK)),
+    ("store", &["core", "kernel"], Outside::Except(NETWORK)),
     ("script", &["core", "wire", "commands", "policy"], Outside::Except(NETWORK)),
     ("policy", &["core", "wire", "commands"], Outside::Except(NETWORK)),
     ("sim", &["core", "wire", "commands", "store"], Outside::Except(NETWORK)),

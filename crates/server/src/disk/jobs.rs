@@ -62,10 +62,12 @@ fn run_lane(shared: &Shared, disk: &dyn Disk, lane: JobLane) {
     let mut jobs = Vec::new();
     let mut done: Vec<Vec<ShardMessage>> = shared.mailboxes.iter().map(|_| Vec::new()).collect();
     while shared.jobs.take(lane, &mut jobs) {
-        // The first job runs immediately, so only the later jobs ask the disk to prefetch.
-        jobs.iter().skip(1).for_each(|(_, job)| job.prefetch());
+        if jobs.len() > 1 {
+            jobs.iter().for_each(|(_, job)| job.prefetch());
+        }
         let mut since = Instant::now();
-        for (shard, job) in jobs.drain(..) {
+        // The block that was asked for last tends to arrive last. A thread that begins with that block sleeps only once.
+        for (shard, job) in jobs.drain(..).rev() {
             let result = job.run_with_pauses(disk, &mut || pause_if_due(&mut since));
             done[usize::from(shard)].push(ShardMessage::JobDone(Box::new(result)));
         }

@@ -3,7 +3,7 @@
 //! does a bounded amount of work, however many blocks there are.
 
 use super::pieces::Pieces;
-use crate::linear_hash::LinearHashTable;
+use crate::{linear_hash::LinearHashTable, prefetch::prefetch};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -207,6 +207,11 @@ impl Touched {
         if self.tags.len() > 2 * fitting || self.tags.len() * 2 < fitting {
             self.tags = Vec::new();
         }
+    }
+
+    #[inline]
+    pub(super) fn prefetch(&self, hash: u64) {
+        prefetch(self.tags.get(hash as usize & self.tags.len().wrapping_sub(1)));
     }
 
     /// Records an access to a block, by its hash. Returns whether the block was seen recently. With a very small budget nothing

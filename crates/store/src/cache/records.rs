@@ -10,7 +10,7 @@
 //! The budget is up to the cache: every record is accepted here.
 
 use super::pieces::Pieces;
-use crate::{linear_hash::LinearHashTable, table::KeyRef};
+use crate::{linear_hash::LinearHashTable, prefetch::prefetch, table::KeyRef};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -175,6 +175,18 @@ impl Records {
             segments.get(segment).is(at, hash, key)
         };
         self.places.find(hash, same).copied()
+    }
+
+    #[inline]
+    pub(super) fn prefetch_bucket(&self, hash: u64) {
+        prefetch(self.places.find(hash, |_| true));
+    }
+
+    #[inline]
+    pub(super) fn prefetch_entry(&self, hash: u64) {
+        if let Some((segment, at)) = self.places.find(hash, |_| true).copied().map(split) {
+            prefetch(self.segments.get(segment).entries.get(at));
+        }
     }
 
     /// The record of a key, if its entry has seen the stage `from`. The entry is then marked as having seen `now` too.

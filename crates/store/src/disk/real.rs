@@ -6,7 +6,10 @@ use rustix::io::{Errno, ReadWriteFlags};
 use std::{
     fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError},
     io,
-    os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt},
+    os::{
+        fd::AsFd,
+        unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt},
+    },
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
@@ -244,6 +247,11 @@ impl DiskFile for RealFile {
             }
             Err(_) => false,
         }
+    }
+
+    fn is_cached(&self, length: usize, offset: u64) -> bool {
+        !self.lacks_nowait.load(Relaxed)
+            && clockwise_kernel::is_in_page_cache(self.file.as_fd(), offset, length).unwrap_or(false)
     }
 
     fn will_read(&self, length: usize, offset: u64) {

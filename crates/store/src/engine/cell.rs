@@ -252,6 +252,12 @@ impl Cell {
         self.trees.depth(place(slot))
     }
 
+    /// Prefetches the entry of the key with this hash. False if no memtable can have the key.
+    #[inline]
+    pub(crate) fn prefetch_entry(&self, hash: u64) -> bool {
+        self.active.prefetch_entry(hash) || self.older().any(|older| older.prefetch_entry(hash))
+    }
+
     /// Prefetches what a change of the slot needs besides the record.
     #[inline]
     pub(crate) fn prefetch_sums(&self, slot: Slot) {

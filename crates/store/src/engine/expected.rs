@@ -2,7 +2,7 @@
 //!
 //! The next lookup, of whichever key, prefetches the buckets of all expected keys in the memtables, and then their entries. Each of the two
 //! steps is a short loop of its own, because a processor overlaps only the misses of instructions that are close to each other. No result
-//! depends on any of this.
+//! depends on any of this. [`super::cold_keys`] goes on to the tables.
 
 use super::{Engine, memtable};
 use crate::{limits::EXPECTED_KEYS, table::KeyRef};
@@ -17,11 +17,17 @@ impl Engine {
         }
         let (place, hash) = (self.place(slot), memtable::hash(self.settings.hash_seed, KeyRef { slot, key }));
         self.expected.push((place, hash, changes.then_some(slot)));
+        if self.searches.cold_keys.is_active() {
+            self.searches.cold_keys.push(place, KeyRef { slot, key }, hash);
+        }
     }
 
     /// Prefetches the entries of all queued keys.
     #[inline]
     pub(super) fn prefetch_expected(&mut self) {
+        if self.expected.is_empty() {
+            return;
+        }
         for &(place, hash, changed) in &self.expected {
             let cell = &self.cells[place];
             cell.active.prefetch_bucket(hash);
@@ -29,9 +35,10 @@ impl Engine {
             changed.into_iter().for_each(|slot| cell.prefetch_sums(slot));
         }
         for &(place, hash, _) in &self.expected {
-            let cell = &self.cells[place];
-            let _found =
-                cell.active.prefetch_entry(hash) || cell.older().any(|older| older.prefetch_entry(hash));
+            self.cells[place].prefetch_entry(hash);
+        }
+        if self.searches.cold_keys.is_active() {
+            self.searches.cold_keys.prefetch(&self.cells, &self.cache);
         }
         self.expected.clear();
     }

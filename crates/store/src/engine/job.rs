@@ -27,9 +27,8 @@ pub(crate) use free::FreeJob;
 pub(crate) use read::{ReadDone, ReadJob};
 pub(crate) use scan::ScanJob;
 
-/// How many lookups a thread takes at a time. With more of them the first one would wait for the last, for little gain:
-/// with 32 lookups in flight, 8 at a time took the same CPU time and 5 % more elapsed time.
-const CONCURRENT_READS: usize = 4;
+/// How many lookups a thread takes at a time. The disk works on all of them at once, and the slowest one delays the others.
+const CONCURRENT_READS: usize = 16;
 
 /// A piece of work for the disk.
 pub struct Job {
@@ -201,7 +200,7 @@ impl Job {
     }
 
     /// Prefetches the first block of a lookup from the disk, without waiting. A thread that has taken several jobs calls this
-    /// for all but the first, so that the disk works on all of them concurrently. Usually the engine has prefetched the block
+    /// for all of them, so that the disk works on all of them concurrently. Usually the engine has prefetched the block
     /// already: see [`READS_BEGUN`](crate::limits::READS_BEGUN).
     pub fn prefetch(&self) {
         if let Work::Read(job) = &self.work

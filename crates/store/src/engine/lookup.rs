@@ -69,13 +69,13 @@ impl Engine {
             return Ok((None, Probe::default()));
         }
         let stage = self.cells[place].stage;
-        let (search, has_read) = match self.last_search.of(key, stage) {
+        let (search, has_read) = match self.searches.last.of(key, stage) {
             Some(search) => (search, false),
             None => {
                 let search = self.search(place, key);
                 let (Search::Record(_, probe) | Search::Answer(_, probe) | Search::Disk(_, probe)) = search;
                 if probe.disk_reads > 0 || matches!(search, Search::Disk(..)) {
-                    self.last_search.keep(key, stage, search.clone());
+                    self.searches.last.keep(key, stage, search.clone());
                 }
                 (search, probe.disk_reads > 0)
             }
@@ -98,11 +98,13 @@ impl Engine {
 
     /// Searches the tables for a key that no memtable has.
     fn search(&mut self, place: usize, key: KeyRef<'_>) -> Search {
+        // A read that misses the page cache may start the disk, like a prefetch. So it has the same limit.
+        self.searches.reader.is_disk_busy = self.reads_begun >= READS_BEGUN;
+        self.searches.cold_keys.note_search();
         let searcher = Searcher {
             cell: &self.cells[place],
             cache: &mut self.cache,
-            // A read that misses the page cache may start the disk, like a prefetch. So it has the same limit.
-            reader: (self.reads_begun < READS_BEGUN).then_some(&mut self.page_cache),
+            reader: &mut self.searches.reader,
             copies: &mut self.copies,
             stats: &mut self.stats,
             key,
@@ -115,8 +117,8 @@ impl Engine {
     /// Ends a step of the shard: renews the budget for reads from the page cache. [`Engine::take_jobs`] does so too.
     #[inline]
     pub fn end_step(&mut self) {
-        self.page_cache.end_step();
-        self.last_search.forget();
+        self.searches.reader.end_step();
+        self.searches.last.forget();
     }
 
     /// Makes the rest of a lookup a job.
@@ -141,6 +143,7 @@ impl Engine {
             flushed: cell.flushed,
             drops_over: cell.drops_over,
             probe,
+            alone_bytes: self.cache.alone_bytes(),
             begun: false,
         };
         if self.reads_begun < READS_BEGUN {
@@ -153,17 +156,17 @@ impl Engine {
 
     /// Takes the result of a lookup that needed the disk.
     pub(super) fn read_done(&mut self, done: ReadDone, loaded: &mut Vec<Loaded>) {
-        let ReadDone { job, result, probe, blocks, false_blocks, damaged } = done;
+        let ReadDone { job, result, probe, blocks, is_alone, false_blocks, damaged } = done;
         self.reads_begun -= usize::from(job.begun);
         let place = self.place(job.slot);
-        self.stats.blocks_read += blocks.len() as u64;
+        self.stats.blocks_read += blocks.len() as u64 + u64::from(is_alone);
         self.stats.bloom_skips += u64::from(probe.bloom_skips - job.probe.bloom_skips);
         self.stats.bloom_false += false_blocks;
         if let Some(owner) = damaged {
             self.note_damaged(place, owner, job.slot);
         }
         let key = KeyRef { slot: job.slot, key: &job.key };
-        self.cache_read_result(place, key, job.stage, &result, blocks);
+        self.cache_read_result(place, key, job.stage, &result, blocks, is_alone);
         let cell = &self.cells[place];
         let (result, lsn, probe) = if let Some(entry) = cell.in_memory(self.settings.hash_seed, key) {
             // Written since the lookup started, so it is newer than anything on disk.
@@ -186,7 +189,7 @@ impl Engine {
             let probe = Probe { disk_reads: 0, ..probe };
             let search =
                 record.clone().map_or(Search::Answer(None, probe), |record| Search::Record(record, probe));
-            self.last_search.keep(key, self.cells[place].stage, search);
+            self.searches.last.keep(key, self.cells[place].stage, search);
         }
         let result = result.map(|record| record.map(|record| Found { record, lsn, probe }));
         match result {
@@ -206,12 +209,16 @@ impl Engine {
         stage: u64,
         result: &Result<Option<Bytes>, LoadError>,
         blocks: Vec<(u64, u32, Bytes)>,
+        is_alone: bool,
     ) {
         // Whether the record is too long to be cached apart from its block, which is the last one.
         let mut large = false;
-        if let (Ok(Some(record)), Some((_, _, block))) = (result, blocks.last()) {
-            large = !self.cache.takes_record(key, record, block.len());
-            if !large {
+        if let Ok(Some(record)) = result {
+            let block_bytes =
+                blocks.last().filter(|_| !is_alone).map_or(usize::MAX, |(_, _, block)| block.len());
+            let is_taken = self.cache.takes_record(key, record, block_bytes);
+            large = !is_taken && !is_alone;
+            if is_taken {
                 let hash = memtable::hash(self.settings.hash_seed, key);
                 self.cache.insert_record(hash, key, record, stage);
             }

@@ -7,7 +7,7 @@
 //!
 //! [`super::lookup`] says when a cached record may be returned.
 
-use super::{EngineStats, cell::Cell};
+use super::{EngineStats, cell::Cell, cold_keys::ColdKeys};
 use crate::{
     cache::Cache,
     prefetch::prefetch_all,
@@ -33,6 +33,23 @@ pub(super) struct Unread {
     pub(super) from: usize,
     /// The block of that table that could contain the key, if it is known.
     pub(super) block: Option<Place>,
+}
+
+/// What an engine keeps from one search to the next.
+#[derive(Default)]
+pub(super) struct Searches {
+    pub(super) reader: PageCacheReader,
+    pub(super) last: LastSearch,
+    pub(super) cold_keys: ColdKeys,
+}
+
+impl Searches {
+    /// Frees all buffers, so that keys and values that are deleted later do not stay in them.
+    pub(super) fn release(&mut self) {
+        self.reader.release();
+        self.last = LastSearch::default();
+        self.cold_keys.release();
+    }
 }
 
 /// The latest search that needed a file.
@@ -74,8 +91,7 @@ impl LastSearch {
 pub(super) struct Searcher<'a> {
     pub(super) cell: &'a Cell,
     pub(super) cache: &'a mut Cache,
-    /// `None`: no file may be read.
-    pub(super) reader: Option<&'a mut PageCacheReader>,
+    pub(super) reader: &'a mut PageCacheReader,
     pub(super) copies: &'a mut Copies,
     pub(super) stats: &'a mut EngineStats,
     pub(super) key: KeyRef<'a>,
@@ -134,7 +150,7 @@ impl Searcher<'_> {
             prefetch_all(raw);
             return table.locate(partition, raw, self.key).or(Err(NeedsJob));
         }
-        let raw = self.reader.as_mut().and_then(|reader| reader.read(table, partition)).ok_or(NeedsJob)?;
+        let raw = self.reader.read(table, partition).ok_or(NeedsJob)?;
         count_read(&mut self.probe, self.stats);
         self.cache.insert_block(table.owner(), partition.number, Bytes::copy_from_slice(raw));
         table.locate(partition, raw, self.key).or(Err(NeedsJob))
@@ -158,7 +174,7 @@ impl Searcher<'_> {
             }
             return Ok(value);
         }
-        let raw = self.reader.as_mut().and_then(|reader| reader.read(table, block)).ok_or(NeedsJob)?;
+        let raw = self.reader.read(table, block).ok_or(NeedsJob)?;
         count_read(&mut self.probe, self.stats);
         let value = table::find_value(raw, key, hash).or(Err(NeedsJob))?.map(|value| match value {
             BlockValue::Record(range) => TableValue::Record(self.copies.of(&raw[range])),

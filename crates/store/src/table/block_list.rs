@@ -6,10 +6,11 @@
 //! rest of the fence, and the length of the block. The rest of the fence follows.
 
 use super::{
-    HEADER_BYTES, KeyRef, Place,
+    HEADER_BYTES, IndexStep, KeyRef, Place,
     block::{get_varint, put_varint},
     fences::Fences,
 };
+use crate::prefetch::prefetch;
 
 /// How many blocks a group has. The bytes of a group are about two cache lines.
 const GROUP_BLOCKS: usize = 16;
@@ -137,6 +138,17 @@ impl BlockList {
             listed.complete(&mut fence);
             block(&fence, listed.place)
         })
+    }
+
+    /// Prefetches a part of what [`BlockList::find`] reads.
+    #[inline]
+    pub(super) fn prefetch(&self, key: KeyRef<'_>, step: IndexStep) {
+        self.firsts.prefetch(key, step, &self.groups);
+        if let IndexStep::Blocks = step
+            && let Some(group) = self.groups.get(self.firsts.floor(key))
+        {
+            [0, 64, 128].into_iter().for_each(|ahead| prefetch(self.packed.get(group.at + ahead)));
+        }
     }
 
     /// The last block whose fence is not after the key; the first block if all fences are. `None` if the list is empty.

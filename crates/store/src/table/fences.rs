@@ -4,7 +4,8 @@
 //! Keys are spread evenly over slots, so the slot alone leads to a few neighbouring fences. The search compares these
 //! by numbers of eight bytes, and by whole keys only where the numbers are equal.
 
-use super::{KeyRef, key::slot_of};
+use super::{IndexStep, KeyRef, key::slot_of};
+use crate::prefetch::prefetch;
 use clockwise_core::limits::{CELLS, STORED_SLOTS};
 
 /// From this many fences on, the list has an index by slot. Fewer fences are found about as fast by binary search alone.
@@ -88,6 +89,23 @@ impl Fences {
         let fence = self.get(at);
         let rest = fence.get(2..).unwrap_or_default();
         number(slot_of(fence), rest.get(self.shared.len()..).unwrap_or_default())
+    }
+
+    /// Prefetches a part of what [`Fences::floor`] reads, and of a list with an entry for each fence.
+    #[inline]
+    pub(super) fn prefetch<T: Copy>(&self, key: KeyRef<'_>, step: IndexStep, entries: &[T]) {
+        let place = usize::from(key.slot.number() / CELLS);
+        let Some([from, to]) = self.by_slot.get(place..place + 2) else { return };
+        match step {
+            IndexStep::Slots => prefetch(Some(from)),
+            IndexStep::Groups => {
+                for at in [*from as usize, *to as usize].map(|at| at.saturating_sub(1)) {
+                    prefetch(self.numbers.get(at));
+                    prefetch(entries.get(at));
+                }
+            }
+            IndexStep::Blocks => {}
+        }
     }
 
     /// The number of the last fence that is not after the key; 0 if all are.

@@ -26,6 +26,17 @@ pub(super) enum Index {
     Partitioned(Partitioned),
 }
 
+/// The steps in which a search of an index is prefetched. Each reads what the one before it has prefetched.
+#[derive(Clone, Copy)]
+pub(crate) enum IndexStep {
+    /// Where the fences of the key's slot are.
+    Slots,
+    /// These fences, and the groups of blocks or the partitions that they begin.
+    Groups,
+    /// The blocks of the key's group.
+    Blocks,
+}
+
 /// The list of all partitions: the fence before each, and where it is.
 pub(super) struct Partitioned {
     fences: Fences,
@@ -176,6 +187,15 @@ impl Index {
         match self {
             Index::Flat(flat) => flat.find(key),
             Index::Partitioned(list) => list.place(list.fences.floor(key) as u32),
+        }
+    }
+
+    /// Prefetches a part of what [`Index::find`] reads.
+    #[inline]
+    pub(super) fn prefetch(&self, key: KeyRef<'_>, step: IndexStep) {
+        match self {
+            Index::Flat(flat) => flat.prefetch(key, step),
+            Index::Partitioned(list) => list.fences.prefetch(key, step, &list.partitions),
         }
     }
 

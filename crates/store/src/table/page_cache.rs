@@ -22,6 +22,8 @@ pub(crate) struct PageCacheReader {
     raw: Vec<u8>,
     /// How much of [`STEP_BYTES`] this step has used.
     spent_bytes: usize,
+    /// So many reads wait for the disk that another request could wait for space in the disk's queue.
+    pub(crate) is_disk_busy: bool,
 }
 
 impl PageCacheReader {
@@ -33,7 +35,10 @@ impl PageCacheReader {
         }
         self.spent_bytes += length.max(LEAST_BYTES);
         let sealed = front(&mut self.sealed, length);
-        if !table.body.as_ref().ok()?.file.read_cached(sealed, place.offset) {
+        let file = &table.body.as_ref().ok()?.file;
+        if self.is_disk_busy && !file.is_cached(length, place.offset)
+            || !file.read_cached(sealed, place.offset)
+        {
             return None;
         }
         let Contents { kind, payload, raw_bytes } =

@@ -5,7 +5,10 @@ use clockwise_core::{
     slot::Slot,
     storage::{LoadError, Lookup, Storage},
 };
-use clockwise_store::{Disk, Options, SimDisk};
+use clockwise_store::{
+    Disk, Options, SimDisk,
+    limits::{EXPECTED_KEYS, READS_BEGUN},
+};
 use fastrand::Rng;
 use std::sync::Arc;
 
@@ -143,4 +146,56 @@ fn damage_and_errors_are_left_to_a_job() {
     assert!(!is_at_hand(&mut server, 0));
     assert_eq!(server.get(slot, &key), Err(LoadError::Damaged));
     assert_eq!(server.engines[0].stats().damaged_tables, 1);
+}
+
+#[test]
+fn a_busy_disk_does_not_delay_what_the_page_cache_has() {
+    let (mut server, disk) = server();
+    disk.set_page_cache(0);
+    for (slot, key) in (0..READS_BEGUN as u32 + 10).map(place) {
+        assert!(matches!(server.engines[0].get(slot, &key), Lookup::Job(_)));
+    }
+    disk.set_page_cache(100);
+    assert!(is_at_hand(&mut server, 1_000));
+}
+
+#[test]
+fn expected_keys_get_the_same_answers() {
+    let (mut server, _) = server();
+    let mut rng = Rng::with_seed(1);
+    for _ in 0..50 {
+        // Every other key is absent.
+        let numbers: Vec<u32> = (0..rng.usize(..2 * EXPECTED_KEYS)).map(|_| rng.u32(..2 * KEYS)).collect();
+        for (slot, key) in numbers.iter().copied().map(place) {
+            server.engines[0].expect(slot, &key, rng.bool());
+        }
+        // The tables change between the announcement and the lookups.
+        let (slot, key) = place(rng.u32(2 * KEYS..3 * KEYS));
+        server.apply(&Op { slot, changes: vec![Change::Put(key, vec![7], 1)] });
+        server.commit().expect("no fault");
+        server.engines[0].freeze_all();
+        server.settle();
+        for number in numbers {
+            let (slot, key) = place(number);
+            let found = server.engines[0].get_from_memory(slot, &key).expect("the page cache has it");
+            assert_eq!(found, if number < KEYS { record(number) } else { Vec::new() });
+        }
+    }
+}
+
+#[test]
+fn a_full_cache_takes_a_record_from_the_disk_without_its_block() {
+    let (mut server, disk) = server();
+    cold_reads(&mut server, 0..KEYS - 100);
+    disk.set_page_cache(0);
+    let before = server.engines[0].stats();
+    for number in KEYS - 100..KEYS {
+        let (slot, key) = place(number);
+        assert_eq!(server.get(slot, &key).expect("no fault").as_deref(), Some(&record(number)[..]));
+        assert!(is_at_hand(&mut server, number));
+    }
+    let after = server.engines[0].stats();
+    assert_eq!(after.cold_reads, before.cold_reads + 100);
+    assert!(after.blocks_read >= before.blocks_read + 100);
+    assert!(after.cache_bytes - after.record_bytes < before.cache_bytes - before.record_bytes + 20_000);
 }

@@ -40,6 +40,10 @@ impl DiskFile for Handle {
         is_cached && self.read_at(buffer, offset).is_ok_and(|read| read == buffer.len())
     }
 
+    fn is_cached(&self, _length: usize, _offset: u64) -> bool {
+        self.disk.state().is_cached()
+    }
+
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.step(Op::Change)?;
         let growth = state.files.get(&self.id).ok_or_else(gone)?.growth(offset + bytes.len() as u64);

@@ -1,7 +1,7 @@
 //! A lookup in tables that an engine could not answer from memory. It runs to its end on another thread, and returns
-//! the blocks that it read, for the cache.
+//! the blocks that it read, for the cache. If the cache is full, a short record returns without its block.
 
-use crate::table::{self, Guess, KeyRef, Place, Table, TableValue};
+use crate::table::{self, BlockValue, Guess, KeyRef, Place, Table, TableValue};
 use bytes::Bytes;
 use clockwise_core::{
     ids::Lsn,
@@ -25,6 +25,8 @@ pub(crate) struct ReadJob {
     /// How many drops the cell had forgotten when the lookup started.
     pub(crate) drops_over: u64,
     pub(crate) probe: Probe,
+    /// The longest key with its record that returns without its block, in bytes.
+    pub(crate) alone_bytes: usize,
     /// Whether the engine has already prefetched the first block of the lookup.
     pub(crate) begun: bool,
 }
@@ -36,6 +38,8 @@ pub(crate) struct ReadDone {
     pub(crate) probe: Probe,
     /// For each block or partition that was read: [`Table::owner`], its number and its bytes.
     pub(crate) blocks: Vec<(u64, u32, Bytes)>,
+    /// The record's own block was read too, but is not among `blocks`.
+    pub(crate) is_alone: bool,
     /// How many blocks did not contain the key, although the filter had not excluded it.
     pub(crate) false_blocks: u64,
     /// [`Table::owner`] of the damaged table at which the lookup stopped.
@@ -54,7 +58,13 @@ impl ReadJob {
     }
 
     pub(super) fn run(mut self) -> ReadDone {
-        let mut reading = Reading { probe: self.probe, blocks: Vec::new(), false_blocks: 0 };
+        let mut reading = Reading {
+            probe: self.probe,
+            blocks: Vec::new(),
+            false_blocks: 0,
+            alone_bytes: self.alone_bytes,
+            is_alone: false,
+        };
         let (mut result, mut damaged, mut known) = (Ok(None), None, self.block);
         let key = KeyRef { slot: self.slot, key: &self.key };
         let hash = table::hash(key);
@@ -75,10 +85,10 @@ impl ReadJob {
                 }
             }
         }
-        let Reading { probe, blocks, false_blocks } = reading;
+        let Reading { probe, blocks, false_blocks, is_alone, .. } = reading;
         // The tables must not be kept until the engine takes the result.
         self.tables = Vec::new();
-        ReadDone { job: self, result, probe, blocks, false_blocks, damaged }
+        ReadDone { job: self, result, probe, blocks, is_alone, false_blocks, damaged }
     }
 }
 
@@ -86,9 +96,29 @@ struct Reading {
     probe: Probe,
     blocks: Vec<(u64, u32, Bytes)>,
     false_blocks: u64,
+    alone_bytes: usize,
+    is_alone: bool,
+}
+
+/// What is copied of a block.
+enum Taken {
+    Record(Bytes),
+    Block(Bytes),
 }
 
 impl Reading {
+    /// Copies the key's record if it is short, and otherwise the block.
+    fn take(&self, raw: &[u8], key: KeyRef<'_>, hash: u64) -> Result<Taken, LoadError> {
+        Ok(match table::find_value(raw, key, hash)? {
+            Some(BlockValue::Record(range))
+                if key.key.len() + range.len() <= self.alone_bytes.min(raw.len() / 2) =>
+            {
+                Taken::Record(Bytes::copy_from_slice(&raw[range]))
+            }
+            _ => Taken::Block(Bytes::copy_from_slice(raw)),
+        })
+    }
+
     /// Searches one table for the key. `known` is the block that could contain it, if that is known.
     fn look_in(
         &mut self,
@@ -110,7 +140,17 @@ impl Reading {
             let is_block = !place.is_partition();
             self.probe.tables_read = self.probe.tables_read.saturating_add(is_block.into());
             self.probe.disk_reads = self.probe.disk_reads.saturating_add(1);
-            let bytes = table.read_block(place)?;
+            let bytes = if is_block && self.alone_bytes > 0 {
+                match table.with_block(place, |raw| self.take(raw, key, hash))? {
+                    Taken::Block(bytes) => bytes,
+                    Taken::Record(record) => {
+                        self.is_alone = true;
+                        return Ok(Some(TableValue::Record(record)));
+                    }
+                }
+            } else {
+                table.read_block(place)?
+            };
             self.blocks.push((table.owner(), place.number, bytes.clone()));
             if is_block {
                 let found = table::find_in_block(&bytes, key, hash)?;
