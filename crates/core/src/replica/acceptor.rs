@@ -5,7 +5,7 @@
 //! still spread.
 
 use super::{
-    Context, Current, Fate, Replaced, Replica,
+    Context, Current, Fate, Replaced, Replica, decision,
     promises::Promises,
     proposals::{Accepted, Proposals, StoredName},
     recent,
@@ -204,7 +204,7 @@ impl Context<'_> {
         self.observe(&write.key, write.cmark.filter(|_| !is_own), &write.ctx, Fate::Proposed);
         let unsettled = previous.as_ref().is_some_and(|it| it.unsettled);
         let adopts = write.ctx.last_decided() > current.record.last_decided();
-        let over = self.replaced_by(slot, &current.record, write);
+        let over = decision::replaced_by(slot, &current.record, write, self);
         let previous =
             is_own.then(|| previous.map(|it| Box::new(Accepted { previous: None, over: None, ..it })));
         let new = Accepted::new(proposal.write, name, lsn, self.now.mono_ms);

@@ -26,7 +26,7 @@
 mod context;
 mod quorum;
 
-mod decision;
+pub(crate) mod decision;
 mod fast;
 mod join;
 mod observed;

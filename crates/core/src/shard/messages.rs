@@ -13,7 +13,7 @@ use crate::{
     },
     outbox::{Action, Outbox},
     rebuild::PageRequest,
-    replica::Context,
+    replica::{Context, decision},
     request::{Outcome, Rejected, Request},
     slot::Slot,
     storage::{LoadError, Refusal, SpaceUse, Storage},
@@ -108,7 +108,7 @@ impl Machines {
             }
             BodyRef::Decided { key, digest } => {
                 let dot = Dot { actor: Actor::decider(message.epoch), counter: op.0 };
-                return cx.try_fast_decided(slot, key, dot, digest);
+                return decision::try_fast_decided(slot, key, dot, digest, cx);
             }
             BodyRef::Forward { .. } => return false,
             BodyRef::Changed { reply, acks } => {
@@ -330,9 +330,9 @@ impl Machines {
             Body::Vote { op, number, vote } => self.coordinator.voted(op, from, number, vote, cx),
             Body::Decided { key, number, digest } => {
                 let dot = Dot { actor: Actor::decider(message.epoch), counter: number };
-                cx.decided(from, (message.slot, key), dot, digest);
+                decision::decided(from, (message.slot, key), dot, digest, cx);
             }
-            Body::NotHeld { key } => cx.not_held(from, (message.slot, key)),
+            Body::NotHeld { key } => decision::not_held(from, (message.slot, key), cx),
             Body::AttachedAck { op, number } => self.coordinator.voted(op, from, number, Vote::Accepted, cx),
             Body::ProbeAck { op, record, probe } => {
                 let record = record.and_then(|bytes| Record::decode(bytes).ok());

@@ -7,7 +7,7 @@ use crate::{
     ids::Lsn,
     message::{Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
     outbox::Event,
-    replica::{Context, Current, LookupResult, refusal},
+    replica::{Context, Current, LookupResult, decision, refusal},
     request::Rejected,
     slot::Slot,
     storage::{LoadError, Page, Probe},
@@ -125,8 +125,8 @@ impl Machines {
                 let body = Body::ProbeAck { op, record: Some(current.encoded), probe: current.probe };
                 cx.send(from, Some(slot), 0, body);
             }
-            Task::TakeDecided(from, dot) => cx.take_decided(from, (slot, key), dot, current),
-            Task::GiveDecided(to) => cx.give_decided(to, slot, key, current),
+            Task::TakeDecided(from, dot) => decision::take_decided(from, (slot, key), dot, current, cx),
+            Task::GiveDecided(to) => decision::give_decided(to, slot, key, current, cx),
             Task::Promise(requester, number) => cx.promised(requester, slot, &key, number, current),
             Task::Attached(requester, attached) => cx.judge_attached(requester, slot, *attached, current),
             Task::Propose(requester, proposal) if requester.from != cx.config.me => {

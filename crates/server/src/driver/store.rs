@@ -241,6 +241,24 @@ mod tests {
     }
 
     #[test]
+    fn decided_writes_wait_for_other_work_or_for_many_of_their_kind() {
+        let opened = clockwise_store::open(Arc::new(SimDisk::new(1)), Options::default()).unwrap();
+        let mut store = Store::new(opened.engines.into_iter().next().unwrap(), Arc::default());
+        let record = vec![7; DEFERRED_BYTES];
+        let put = [Mutation::Put { key: b"key", record: &record, live: 0, sums: &[] }];
+        store.take_touched();
+        store.apply_decided(Slot::FIRST, &put);
+        assert!(!store.take_touched());
+        store.stop_deferring();
+        assert!(store.take_touched());
+        store.stop_deferring();
+        assert!(!store.has_work(), "nothing is deferred");
+        store.apply_decided(Slot::FIRST, &put);
+        store.apply_decided(Slot::FIRST, &put);
+        assert!(store.has_work());
+    }
+
+    #[test]
     fn short_pauses_add_up() {
         for pressure in [1, 50, 130, 700] {
             let each = pause(pressure, 50).unwrap();

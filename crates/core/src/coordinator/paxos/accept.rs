@@ -21,7 +21,7 @@ use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
     message::{Body, OpId, Vote, Watermarks},
-    replica::Context,
+    replica::{Context, decision},
     request::{Reply, WriteAnswer},
     storage::SpaceUse,
     task::{Members, Proposal, Step, Task},
@@ -340,7 +340,7 @@ impl Proposer<'_> {
         let replaced = if has_voted { None } else { accept.replaced_base(slot, cx) };
         // The client of an outdated checked write gets a read.
         if matches!(accept.results[..], [(_, RmwResult::Outdated)])
-            || !cx.commit_early(slot, &accept.proposal.write, operation.level, replaced)
+            || !decision::commit_early(slot, &accept.proposal.write, operation.level, replaced, cx)
         {
             return false;
         }

@@ -12,7 +12,7 @@ use crate::{
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
     message::OpId,
-    replica::{Context, Current, Fate},
+    replica::{Context, Current, Fate, decision},
     request::{Ack, Acks, Basis, Reply, Request, WriteAnswer},
     slot::Slot,
     storage::{LoadError, Refusal},
@@ -38,7 +38,7 @@ impl Coordinator {
         let (slot, level) = (operation.slot, operation.level);
         let OperationKind::Write(done) = &operation.kind else { return };
         let Some(write) = &done.decided else { return };
-        if done.results.is_empty() || !cx.commit_early(slot, write, level, None) {
+        if done.results.is_empty() || !decision::commit_early(slot, write, level, None, cx) {
             return cx.look_up(slot, operation.key.clone(), Task::Commit(op));
         }
         let write = self.take_decided(op).expect("the write was just found");
@@ -79,9 +79,9 @@ impl Coordinator {
         let is_listed = existed && write.has_value() || cx.all_speak(ProtocolLevel::V7);
         let early = (is_stored && is_listed).then(|| self.early_reply(op, &write, cx)).flatten();
         let level = self.operations.in_flight(op).level;
-        match early.as_ref().and_then(|_| cx.owners_to_notify(slot, &write, level)) {
+        match early.as_ref().and_then(|_| decision::owners_to_notify(slot, &write, level, cx)) {
             Some(owners) => {
-                cx.notify_decided(owners, slot, &write);
+                decision::notify_decided(owners, slot, &write, cx);
                 self.operations.remove(op);
             }
             None => self.offer(op, Minted { write, lsn, is_hint: !is_stored }, existed, None, cx),
@@ -98,7 +98,7 @@ impl Coordinator {
         let operation = self.operations.expand_mut(op)?;
         let OperationKind::Write(done) = &mut operation.kind else { return None };
         let may_answer_early =
-            cx.may_answer_early(operation.slot, operation.level) && !done.first_acks.is_empty();
+            decision::may_answer_early(operation.slot, operation.level, cx) && !done.first_acks.is_empty();
         if !may_answer_early || done.results.is_empty() {
             return None;
         }

@@ -17,7 +17,7 @@ use crate::{
     hlc::Hlc,
     ids::{Actor, MemberNumber},
     message::{Body, OpId, Watermarks},
-    replica::{Context, RecordUse, Replaced},
+    replica::{Context, RecordUse, Replaced, decision},
     request::{Reply, WriteAnswer, narrow},
     slot::Slot,
     task::{Members, Proposal},
@@ -168,7 +168,7 @@ impl Proposer<'_> {
         let (slot, key) = (operation.slot, &operation.key);
         let is_unchanged =
             cx.fast_record(slot, key, RecordUse::Local).is_ok_and(|stored| stored == fast.stored);
-        (is_unchanged && cx.commit_early(slot, &fast.write, operation.level, Some(fast.replaced)))
+        (is_unchanged && decision::commit_early(slot, &fast.write, operation.level, Some(fast.replaced), cx))
             .then_some(())?;
         let (result, existed) = (core::mem::replace(&mut fast.result, RmwResult::Done), fast.existed);
         let (dot, time, reply) = (fast.write.dot, fast.write.time, Reply::To(Arc::clone(&fast.write)));
