@@ -1,6 +1,7 @@
 //! Pipelines with several commands on each key: held commands, and a `SET` that is joined with its `EXPIRE`.
 
-use crate::harness::{Client, Cluster, text, wait_until};
+use crate::harness::{Client, Cluster, text, wait_for, wait_until};
+use std::{thread::sleep, time::Duration};
 
 fn replies(client: &mut Client, lines: &[String]) -> Vec<String> {
     client.send(lines);
@@ -47,27 +48,30 @@ fn a_pipeline_gives_the_same_replies_as_its_commands_one_by_one() {
 }
 
 #[test]
-fn a_held_command_does_not_hold_up_other_keys_and_outlives_its_client() {
-    let cluster = Cluster::distant(50);
-    let (mut client, mut other) = (cluster.servers[0].plain_client(), cluster.servers[0].plain_client());
-    // Each `INCR` takes at least 100 ms.
-    let mut all = vec!["INCR counter".to_owned(); 6];
-    all.extend(lines("CLIENT SETNAME reached"));
-    assert_eq!(client.text("CW.SESSION TIMEOUT 9000"), "OK");
-    client.send(&all);
-    wait_until("the last command has run", || other.text("CLIENT LIST").contains("name=reached"));
-    let done = || {
-        cluster.servers[0]
-            .handle()
-            .metrics()
-            .commands
-            .iter()
-            .find(|it| it.command == "incr")
-            .map_or(0, |it| it.done)
+fn held_commands_let_other_keys_pass_wait_for_a_pause_and_outlive_their_client_unless_it_is_killed() {
+    let cluster = Cluster::distant(100);
+    let server = &cluster.servers[0];
+    let mut admin = server.plain_client();
+    assert_eq!(admin.text("CW.SESSION R 1"), "OK");
+    // Each `INCR` takes at least 200 ms, and the `SET` is visible on this server as soon as it has started.
+    let begin = |admin: &mut Client, key: &str| {
+        let mut client = server.plain_client();
+        assert_eq!(client.text("CW.SESSION TIMEOUT 9000"), "OK");
+        client.send(&[vec![format!("INCR {key}"); 9], vec![format!("SET {key}:last v")]].concat());
+        wait_until("the last command has started", || admin.text(&format!("GET {key}:last")) == "v");
+        client
     };
-    assert!(done() < 5, "{}", done());
-    assert_eq!(other.text("CLIENT KILL TYPE normal"), "1");
-    wait_until("all held commands have run", || other.text("GET counter") == "6");
+    let count = |admin: &mut Client, key: &str| admin.text(&format!("GET {key}")).parse().unwrap_or(0);
+    let _killed = begin(&mut admin, "killed");
+    assert_eq!(admin.text("CLIENT KILL TYPE normal"), "1");
+    drop(begin(&mut admin, "gone"));
+    assert_eq!(admin.text("CLIENT PAUSE 600000 WRITE"), "OK");
+    // Without the pause, all nine would have ended by then.
+    sleep(Duration::from_secs(4));
+    assert!(count(&mut admin, "gone") < 8);
+    assert_eq!(admin.text("CLIENT UNPAUSE"), "OK");
+    wait_for(Duration::from_secs(60), "all held commands have run", || count(&mut admin, "gone") == 9);
+    assert!(count(&mut admin, "killed") < 8);
 }
 
 #[test]
@@ -99,10 +103,10 @@ fn expire_is_a_part_of_the_set_before_it_if_a_majority_of_the_owners_must_acknow
 
 #[test]
 fn held_and_joined_commands_need_the_rights_of_their_user() {
-    let cluster = Cluster::distant(50);
+    let cluster = Cluster::distant(100);
     let (mut client, mut admin) = (cluster.servers[0].plain_client(), cluster.servers[0].plain_client());
     wait_until("the user exists", || admin.text("ACL SETUSER app on >secret ~* +@all -expire") == "OK");
-    assert_eq!(client.text("AUTH app secret"), "OK");
+    assert_eq!([client.text("AUTH app secret"), client.text("CW.SESSION TIMEOUT 9000")], ["OK", "OK"]);
     let answers = replies(&mut client, &lines("SET k v; EXPIRE k 1000; TTL k"));
     assert!(answers[0] == "OK" && answers[1].starts_with("NOPERM") && answers[2] == "-1", "{answers:?}");
 

@@ -137,8 +137,13 @@ impl Link {
 
     /// Queues a message in a batch.
     #[inline]
-    pub(super) fn push(&mut self, message: &MessageRef<'_>, cluster_tag: u64) -> Result<(), Unsent> {
-        self.check_capacity(message.looks_up().is_none())?;
+    pub(super) fn push(
+        &mut self,
+        message: &MessageRef<'_>,
+        is_answer: bool,
+        cluster_tag: u64,
+    ) -> Result<(), Unsent> {
+        self.check_capacity(is_answer)?;
         self.batch.push(message, cluster_tag, self.output.buffer());
         Ok(())
     }

@@ -298,7 +298,7 @@ impl Links {
             let remote = found.remote_shards.get_mut(&shard);
             let link = remote.and_then(|remote| remote.link.as_mut()).ok_or(Unsent::Missing)?;
             match batchable(message).filter(|message| link.takes_batched(message)) {
-                Some(message) => link.push(&message, self.cluster_tag)?,
+                Some(batched) => link.push(&batched, message.is_answer(), self.cluster_tag)?,
                 None => link.append(self.frame.fill(message, self.cluster_tag)?, message.is_answer())?,
             }
             if link.mark() {

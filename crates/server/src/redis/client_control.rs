@@ -122,7 +122,10 @@ impl Clients {
             let Some(client) = self.connections.get(key).filter(|client| is_meant(client)) else { continue };
             closed.push(client.id);
             if client.id != by {
-                self.with(driver, key, |handler| handler.disconnect());
+                self.with(driver, key, |handler| {
+                    handler.client.held.kill();
+                    handler.disconnect();
+                });
             }
         }
         closed

@@ -4,7 +4,7 @@
 //! An event names its connection, which may have closed meanwhile. The connection is looked up here, once; all further
 //! code gets a [`Handler`].
 
-use super::{connection::Connection, handler::Handler, memory::LargeGathers, reads::ReadBatcher};
+use super::{connection::Connection, handler::Handler, held, memory::LargeGathers, reads::ReadBatcher};
 use crate::{
     driver::{Arena, Driver, DriverRef},
     shared::{ConnectionId, RequestDefaults, Seq},
@@ -74,6 +74,12 @@ pub(super) struct Queues {
     /// Up to this time, in monotonic microseconds, the commands of unauthenticated clients have used up their share of
     /// the shard's time. Further ones wait until then.
     pub(super) unauthenticated_until_us: u64,
+}
+
+/// Lets a connection check again whether it may go on.
+fn resume(handler: &mut Handler<'_>) {
+    held::resume(handler);
+    handler.client.wake();
 }
 
 impl Clients {
@@ -176,14 +182,14 @@ impl Clients {
             resumed.append(&mut self.queues.map_waits);
         }
         for connection in resumed {
-            self.with(driver, connection, |handler| handler.client.wake());
+            self.with(driver, connection, resume);
         }
     }
 
     /// Wakes the connections that wait for the policy or for the end of a pause. Each checks again.
     pub(crate) fn resume_paused(&mut self, driver: &mut Driver) {
         for connection in std::mem::take(&mut self.queues.paused) {
-            self.with(driver, connection, |handler| handler.client.wake());
+            self.with(driver, connection, resume);
         }
     }
 

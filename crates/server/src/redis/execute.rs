@@ -57,6 +57,12 @@ fn waits_for_barrier(command: &Command, client: &Connection) -> bool {
     client.barrier.is_some() || compares && !client.replies.is_empty()
 }
 
+/// Whether a command may change the login, begin a pause or kill the connection. That must not affect earlier commands.
+fn affects_held(call: &Call) -> bool {
+    call.needs_no_authentication()
+        || matches!(call.command, Command::Connection(ConnectionCommand::Client(_)))
+}
+
 /// The length of the value that a write of one key carries, and the deadline that the command names.
 fn write_size(command: &Command) -> (usize, Option<u64>) {
     match command {
@@ -179,8 +185,7 @@ impl Handler<'_> {
     fn waits_in_pipeline(&mut self, call: &Call) -> bool {
         let (client, replies) = (&*self.client, &self.client.replies);
         let conflicts = match call.order() {
-            // Held commands are checked again under the connection's login, so the login must stay.
-            PipelineOrder::Free if !client.held.is_empty() && call.needs_no_authentication() => return true,
+            PipelineOrder::Free if !client.held.is_empty() && affects_held(call) => return true,
             PipelineOrder::Free => return waits_for_barrier(&call.command, client),
             PipelineOrder::Barrier => !replies.is_empty(),
             PipelineOrder::Key(key) => {
@@ -192,7 +197,10 @@ impl Handler<'_> {
                 replies.blocker(access, key).is_some()
             }
         };
-        conflicts || client.barrier.is_some() || !self.driver.allows_request(replies.open())
+        conflicts
+            || client.held.is_paused()
+            || client.barrier.is_some()
+            || !self.driver.allows_request(replies.open())
     }
 
     fn start(&mut self, command: Command) -> Step {

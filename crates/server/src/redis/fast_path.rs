@@ -55,7 +55,7 @@ impl Handler<'_> {
         require(session.silence == Silence::Nothing, SlowReason::ReplyMode)?;
         require(!session.read.need.is_by_dc() && !session.write.need.is_by_dc(), SlowReason::DcLevel)?;
         require(!client.broken && !client.ended && client.spare.is_none(), SlowReason::Closing)?;
-        require(client.barrier.is_none(), SlowReason::Ordering)?;
+        require(client.barrier.is_none() && !client.held.is_paused(), SlowReason::Ordering)?;
         require(client.admission == Admission::None && client.waited_ms == 0, SlowReason::Admission)?;
         let owes_little = replies.len() < CONNECTION_READS
             && client.output.waiting() + replies.bytes() < OUTPUT_CROWDED_BYTES;

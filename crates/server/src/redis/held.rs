@@ -1,7 +1,8 @@
 //! Held commands: they wait for an earlier command on their key, without holding up the commands on other keys behind them.
 //!
 //! A held command has passed all checks and has its place among the replies. It starts in the step in which its last blocker
-//! ends, and so before any later command on its key. Its deadline counts from then. Only a change of rights can still refuse it.
+//! ends, and so before any later command on its key. Its deadline counts from then. `CLIENT PAUSE` can still delay it,
+//! and `CLIENT KILL` or a change of rights can still refuse it.
 
 use super::{
     access,
@@ -15,11 +16,12 @@ use clockwise_core::request::{Op, Outcome, Request};
 use clockwise_wire::resp::Args;
 use std::collections::VecDeque;
 
-/// Held commands of a connection on one key. They run one after another, so more would gain nothing, and would go on for long
-/// after `CLIENT PAUSE`.
+/// Held commands of a connection on one key. They run one after another, so more would gain nothing.
 const HELD_PER_KEY: usize = 8;
 /// Memory of a connection's held commands at which no further command is held, in bytes.
 const HELD_BYTES: usize = 128 * 1024;
+/// The blocker of a command that waits only for the end of a pause.
+const PAUSE: Seq = Seq::MAX;
 
 /// The request of a command, before it starts.
 #[derive(Debug)]
@@ -56,12 +58,25 @@ struct Held {
 pub(super) struct HeldCommands {
     commands: VecDeque<Held>,
     bytes: usize,
+    /// A command may wait for the end of a pause. No other command of the connection starts meanwhile.
+    is_paused: bool,
+    is_killed: bool,
 }
 
 impl HeldCommands {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.commands.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+
+    /// An operator has closed the connection: only the commands of a transaction may still start.
+    pub(super) fn kill(&mut self) {
+        self.is_killed = true;
     }
 
     /// The place of the last held command.
@@ -112,11 +127,30 @@ pub(super) fn release(handler: &mut Handler<'_>, ended: Seq) {
     }
 }
 
+/// Starts the commands that have waited for the end of a pause, if the pause has ended.
+pub(super) fn resume(handler: &mut Handler<'_>) {
+    if std::mem::take(&mut handler.client.held.is_paused) && !waits_for_pause(handler, true) {
+        start_unblocked(handler, PAUSE);
+    }
+}
+
+/// Whether a command must wait for [`resume`]. Once one waits, all do, so that none overtakes it when the pause ends.
+fn waits_for_pause(handler: &mut Handler<'_>, is_write: bool) -> bool {
+    let (held, driver) = (&mut handler.client.held, &*handler.driver);
+    if !held.is_paused && driver.shared.admin.pause.holds(is_write, driver.reading.now.mono_ms) {
+        held.is_paused = true;
+        handler.queues.paused.push(handler.connection);
+    }
+    held.is_paused
+}
+
 fn start_unblocked(handler: &mut Handler<'_>, ended: Seq) {
     while let Some(at) = handler.client.held.commands.iter().position(|held| held.blocker == ended) {
-        let held = &mut handler.client.held.commands[at];
-        match handler.client.replies.blocker_before(held.seq, held.uses) {
-            Some(blocker) => held.blocker = blocker,
+        let held = &handler.client.held.commands[at];
+        let is_write = held.prepared.request.op.is_write();
+        let blocker = handler.client.replies.blocker_before(held.seq, held.uses);
+        match blocker.or_else(|| (ended != PAUSE && waits_for_pause(handler, is_write)).then_some(PAUSE)) {
+            Some(blocker) => handler.client.held.commands[at].blocker = blocker,
             None => {
                 let Held { seq, prepared, checked, .. } = handler.client.held.remove(at);
                 if checked.is_none_or(|(args, revision)| !refuses(handler, seq, &args, revision)) {
@@ -127,13 +161,15 @@ fn start_unblocked(handler: &mut Handler<'_>, ended: Seq) {
     }
 }
 
-/// Answers a command with an error if the rights have changed since `revision` and forbid it.
+/// Answers a command with an error if the connection was killed, or if the rights have changed since `revision` and forbid it.
 fn refuses(handler: &mut Handler<'_>, seq: Seq, args: &Args, revision: u64) -> bool {
     access::follow_policy(handler);
-    if handler.client.session.login.revision() == revision {
-        return false;
-    }
-    let Err(text) = access::check_held(handler.client, handler.driver, args) else { return false };
+    let checked = match () {
+        () if handler.client.held.is_killed => Err("ERR the connection was killed".to_owned()),
+        () if handler.client.session.login.revision() == revision => Ok(()),
+        () => access::check_held(handler.client, handler.driver, args),
+    };
+    let Err(text) = checked else { return false };
     handler.finish_with(seq, Counted::No, |writer| writer.error(&text));
     release(handler, seq);
     true
