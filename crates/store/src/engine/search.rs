@@ -182,16 +182,14 @@ impl Searcher<'_> {
         });
         // The system has the block in memory already. So the block is cached only for a key that returns, and whose answer cannot
         // be cached as a record.
-        match &value {
-            Some(TableValue::Record(record)) if self.cache.takes_record(key, record, raw.len()) => {
-                if self.cache.admits_key(self.record_hash) {
-                    self.cache.insert_record(self.record_hash, key, record, stage);
-                }
+        if let Some(TableValue::Record(record)) = &value
+            && self.cache.takes_record(key, record, raw.len())
+        {
+            if self.cache.admits_key(self.record_hash) {
+                self.cache.insert_record(self.record_hash, key, record, stage);
             }
-            _ if self.cache.is_read_again(self.record_hash ^ table.owner()) => {
-                self.cache.insert_block(table.owner(), block.number, Bytes::copy_from_slice(raw));
-            }
-            _ => {}
+        } else if self.cache.is_read_again(self.record_hash ^ table.owner()) {
+            self.cache.insert_block(table.owner(), block.number, Bytes::copy_from_slice(raw));
         }
         Ok(value)
     }
