@@ -124,11 +124,10 @@ impl Handler<'_> {
             if let Some((pending, verdict)) = counted {
                 cx.count(pending, verdict);
                 ended.push((pending.metric, pending.started_us));
-                let now_us = self.driver.reading.mono_us;
                 self.driver.shared.admin.slow_log.note(
                     pending.metric,
                     &pending.key,
-                    now_us.saturating_sub(pending.started_us),
+                    cx.reading.mono_us.saturating_sub(pending.started_us),
                     self.client.remote,
                     &self.client.session.name,
                 );
