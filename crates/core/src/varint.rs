@@ -9,20 +9,20 @@ use bytes::Bytes;
 pub struct Malformed;
 
 /// Appends `value` in 1 to 10 bytes.
-#[inline]
+#[inline(always)]
 pub fn put_u64(out: &mut Vec<u8>, value: u64) {
-    match value {
-        ..0x80 => out.push(value as u8),
-        0x80..0x4000 => out.extend_from_slice(&[value as u8 | 0x80, (value >> 7) as u8]),
-        _ => put_long(out, value),
-    }
+    if value < 0x80 { out.push(value as u8) } else { put_long(out, value) }
 }
 
 /// The top bit of each byte in a word.
 const CONTINUES: u64 = 0x8080_8080_8080_8080;
 
 /// Encodes without a loop, because ballots and times take nine bytes.
+#[inline(never)]
 fn put_long(out: &mut Vec<u8>, value: u64) {
+    if value < 0x4000 {
+        return out.extend_from_slice(&[value as u8 | 0x80, (value >> 7) as u8]);
+    }
     let length = (70 - value.leading_zeros() as usize) / 7;
     let word = value & 0x0fff_ffff | (value & 0x00ff_ffff_f000_0000) << 4;
     let word = word & 0x0000_3fff_0000_3fff | (word & 0x0fff_c000_0fff_c000) << 2;
@@ -37,6 +37,7 @@ fn put_long(out: &mut Vec<u8>, value: u64) {
 }
 
 /// The LEB128 integer at the front of `bytes`, and its length. `None` if it is cut off or does not fit 64 bits.
+#[inline(never)]
 pub(crate) fn front_u64(bytes: &[u8]) -> Option<(u64, usize)> {
     let Some(word) = bytes.first_chunk().map(|word| u64::from_le_bytes(*word)) else {
         let length = bytes.iter().position(|byte| *byte < 0x80)? + 1;

@@ -23,14 +23,13 @@ impl Rest<'_> {
         Some(*first)
     }
 
-    #[inline]
+    #[inline(always)]
     fn u64(&mut self) -> Option<u64> {
-        let (value, rest) = match *self.0 {
-            [low @ ..0x80, ref rest @ ..] => (u64::from(low), rest),
-            [low, high @ ..0x80, ref rest @ ..] => (u64::from(low & 0x7f) | u64::from(high) << 7, rest),
-            _ => front_u64(self.0).map(|(value, length)| (value, &self.0[length..]))?,
+        let (value, length) = match *self.0 {
+            [low @ ..0x80, ..] => (u64::from(low), 1),
+            _ => front_u64(self.0)?,
         };
-        self.0 = rest;
+        self.0 = self.0.get(length..)?;
         Some(value)
     }
 
