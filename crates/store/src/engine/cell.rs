@@ -207,7 +207,7 @@ impl Cell {
 
     /// See [`clockwise_core::storage::Storage::next_special`].
     pub(crate) fn next_special(&self, from: Slot) -> Option<Slot> {
-        let place = self.trees.next_without_row(place(from))?;
+        let place = self.trees.next_special(place(from))?;
         Slot::new(from.cell() + place as u16 * CELLS)
     }
 

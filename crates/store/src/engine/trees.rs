@@ -39,8 +39,8 @@ struct Row([u128; ROW_SUMS]);
 pub(crate) struct Trees {
     /// By slot index: the depth of a tree with its own list, [`ROW`] or [`UNKNOWN`].
     depths: Vec<u8>,
-    /// The places whose depth is not [`ROW`].
-    without_row: Places,
+    /// The places whose sums are not known or include a bucket. Searches in the background visit only these.
+    special: Places,
     /// The places that have a sum, or whose sums are not known.
     summed: Places,
     /// By slot index, so that a row is found without reading anything else. Empty as long as no slot has needed one.
@@ -59,7 +59,7 @@ impl Trees {
     pub(crate) fn new() -> Trees {
         Trees {
             depths: vec![ROW; PLACES],
-            without_row: Places::default(),
+            special: Places::default(),
             summed: Places::default(),
             rows: Vec::new(),
             list_of: Vec::new(),
@@ -69,13 +69,13 @@ impl Trees {
 
     fn set_depth(&mut self, place: usize, depth: u8) {
         self.depths[place] = depth;
-        self.without_row.set(place, depth != ROW);
+        self.special.set(place, depth == UNKNOWN);
         self.summed.set(place, depth != ROW || !self.is_zero(place));
     }
 
-    /// The first place from `from` on whose sums are not known or do not fit into a row.
-    pub(crate) fn next_without_row(&self, from: usize) -> Option<usize> {
-        self.without_row.next(from)
+    /// The first place from `from` on whose sums are not known or include a bucket.
+    pub(crate) fn next_special(&self, from: usize) -> Option<usize> {
+        self.special.next(from)
     }
 
     /// The first place from `from` on that has a sum, or whose sums are not known.
@@ -130,7 +130,7 @@ impl Trees {
     pub(crate) fn as_kept(&self) -> Trees {
         let mut kept = Trees {
             depths: self.depths.clone(),
-            without_row: self.without_row,
+            special: self.special,
             summed: self.summed,
             rows: self.rows.clone(),
             list_of: self.list_of.clone(),
@@ -199,7 +199,7 @@ impl Trees {
             }
         }
         self.depths[places.clone()].fill(UNKNOWN);
-        self.without_row.set_all(places.clone());
+        self.special.set_all(places.clone());
         self.summed.set_all(places);
     }
 
@@ -252,6 +252,7 @@ impl Trees {
     /// Stores the sums of a slot that do not fit into a row.
     fn set_list(&mut self, place: usize, sums: Vec<Sum>) {
         self.set_depth(place, tree::depth(&sums));
+        self.special.set(place, !tree::only_leaves(&sums));
         if let Some(list) = self.list(place) {
             *list = sums;
             return;

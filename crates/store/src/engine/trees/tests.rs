@@ -48,6 +48,8 @@ fn rows_and_lists_are_what_plain_lists_are() {
             *(if trees.lists.iter().all(Vec::is_empty) { &mut few } else { &mut many }) += 1;
             let has_none = plain[place].as_ref().is_some_and(Vec::is_empty);
             assert_eq!(trees.next_summed(place) != Some(place), has_none);
+            let has_only_leaves = plain[place].as_deref().is_some_and(tree::only_leaves);
+            assert_eq!(trees.next_special(place) != Some(place), has_only_leaves);
             assert_eq!(trees.depth(place), plain[place].as_deref().map(tree::depth));
             assert_eq!(trees.shared(place).as_deref(), plain[place].as_deref());
         }
@@ -56,7 +58,7 @@ fn rows_and_lists_are_what_plain_lists_are() {
 }
 
 #[test]
-fn places_without_a_row_are_found_in_order() {
+fn special_places_are_found_in_order() {
     let mut trees = Trees::new();
     let special = [0, 1, 63, 64, 300, PLACES - 1];
     for (at, place) in special.into_iter().enumerate() {
@@ -68,10 +70,10 @@ fn places_without_a_row_are_found_in_order() {
     trees.add(5, &[Sum { name: ROW_NAME, value: 1 }]);
     for from in 0..=PLACES {
         let expected = special.into_iter().find(|place| *place >= from);
-        assert_eq!(trees.next_without_row(from), expected, "from {from}");
+        assert_eq!(trees.next_special(from), expected, "from {from}");
     }
     special.into_iter().for_each(|place| trees.set(place, Some(&[])));
-    assert_eq!(trees.next_without_row(0), None);
+    assert_eq!(trees.next_special(0), None);
 }
 
 #[test]
@@ -90,7 +92,7 @@ fn places_are_forgotten_together_as_one_by_one() {
         for place in 0..=200 {
             assert_eq!(together.get(place), alone.get(place));
             assert_eq!(together.next_summed(place), alone.next_summed(place));
-            assert_eq!(together.next_without_row(place), alone.next_without_row(place));
+            assert_eq!(together.next_special(place), alone.next_special(place));
         }
     }
 }
