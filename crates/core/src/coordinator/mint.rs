@@ -118,6 +118,9 @@ impl Coordinator {
                 Intent::Causal(&context)
             }
         };
+        // The proposal may have been answered already, and then a plain write must win over it (rule R36).
+        let proposal = cx.open_proposal(key).filter(|_| write.basis == Basis::Plain);
+        let clock = proposal.map_or(clock, |proposal| clock.max(proposal.rank().0.next()));
         let payload = write.payload.clone();
         let (existed, is_empty) = (record.plain(cx.now.wall_ms).is_some(), record.versions.is_empty());
         let input = MintInput { key, me, meta, clock, intent, payload, epoch };

@@ -109,7 +109,7 @@ impl Rebuilds {
         // Replies for clients queue behind a whole page on the link, so a layout change uses small pages while clients are served.
         let bytes = if is_copying(cx) && cx.load.serving { REBUILD_LEAST_BYTES } else { EXCHANGE_BYTES };
         let limit = PageLimit { records: REBUILD_RECORDS, bytes };
-        if cx.has_unsettled(slot) {
+        if cx.has_unsettled(slot) || cx.is_complete(slot) && cx.misses_commit(slot) {
             return self.answer_rebuild(from, slot, Exchange::Busy { session }, cx);
         }
         let (place, stamp) = if cx.is_complete(slot) {

@@ -14,7 +14,7 @@ use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::{Actor, Lsn, MemberNumber},
-    limits::{RMW_TRIES, SETTLE_AWAITED_MS, SETTLE_MS},
+    limits::{EARLY_OWNERS, RMW_TRIES, SETTLE_AWAITED_MS, SETTLE_MS},
     message::{Body, StampedRecord, Vote, Watermarks},
     slot::Slot,
     storage::{Mutation, Page, SpaceUse},
@@ -31,6 +31,9 @@ const FORMAT: u8 = 2;
 pub(crate) const PROPOSALS_PER_PROMISE: u64 = 256;
 
 const _: () = assert!((RMW_TRIES as u64) < PROPOSALS_PER_PROMISE);
+
+/// For how long a proposal that stays open holds up rebuilds, in milliseconds. The decision may need the vote of the owner that rebuilds.
+const REBUILD_PATIENCE_MS: u64 = 10 * SETTLE_MS;
 
 /// The acceptor's state in one shard.
 #[derive(Debug, Default)]
@@ -208,7 +211,10 @@ impl Context<'_> {
         let previous =
             is_own.then(|| previous.map(|it| Box::new(Accepted { previous: None, over: None, ..it })));
         let new = Accepted::new(proposal.write, name, lsn, self.now.mono_ms);
-        self.replica.acceptor.proposals.insert(slot, Accepted { unsettled, adopts, previous, over, ..new });
+        self.replica
+            .acceptor
+            .proposals
+            .insert(slot, Accepted { unsettled, adopts, is_own, previous, over, ..new });
         (lsn, Vote::Accepted)
     }
 
@@ -239,7 +245,7 @@ impl Context<'_> {
         self.observe(key, write.cmark.filter(|_| !is_own), &write.ctx, Fate::Proposed);
         let (previous, over) = (is_own.then_some(None), Some(replaced));
         let new = Accepted::new(Arc::clone(write), name, lsn, self.now.mono_ms);
-        let accepted = Accepted { unsettled: false, adopts: false, previous, over, ..new };
+        let accepted = Accepted { unsettled: false, adopts: false, is_own, previous, over, ..new };
         self.replica.acceptor.proposals.insert(slot, accepted);
         Some(lsn)
     }
@@ -457,7 +463,8 @@ impl Context<'_> {
         let recent = |since_ms: u64| strict || self.now.mono_ms < since_ms + SETTLE_MS;
         let Some(unread) = &acceptor.unread else { return self.live(slot.hints()) > 0 };
         let is_open = acceptor.proposals.get(slot, key).is_some_and(|it| {
-            let is_unanswered = !it.adopts && self.holds_promise(key, it.write.dot.counter);
+            // Another proposer may have chosen the same ballot, so the promise alone does not say whose proposal this is.
+            let is_unanswered = it.is_own && !it.adopts && self.holds_promise(key, it.write.dot.counter);
             !it.known && recent(it.accepted_ms) && !is_unanswered
         });
         is_open || !unread.is_empty() && unread.contains(&slot) && recent(acceptor.began_ms)
@@ -478,6 +485,21 @@ impl Context<'_> {
     /// settled, no new owner can rely on this server's copy.
     pub(crate) fn has_unsettled(&self, slot: Slot) -> bool {
         self.replica.acceptor.proposals.of_slot(slot).iter().any(|accepted| accepted.unsettled)
+    }
+
+    /// Whether a commit that is overdue here may be missing from the records of all other owners too (rule R44).
+    pub(crate) fn misses_commit(&self, slot: Slot) -> bool {
+        let (acceptor, age_ms) =
+            (&self.replica.acceptor, |since_ms| self.now.mono_ms.saturating_sub(since_ms));
+        let is_overdue = |it: &Accepted| {
+            !it.known && (SETTLE_AWAITED_MS..REBUILD_PATIENCE_MS).contains(&age_ms(it.accepted_ms))
+        };
+        let is_unread = match &acceptor.unread {
+            Some(unread) => unread.contains(&slot) && age_ms(acceptor.began_ms) < REBUILD_PATIENCE_MS,
+            None => self.live(slot.hints()) > 0,
+        };
+        self.layout.owner_set(slot).len() == EARLY_OWNERS
+            && (is_unread || acceptor.proposals.of_slot(slot).iter().any(is_overdue))
     }
 
     /// Notes the slots that may have stored proposals from before this process started.

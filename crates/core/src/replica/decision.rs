@@ -13,7 +13,7 @@ use crate::{
     message::{Body, StampedRecord},
     request::Level,
     slot::Slot,
-    storage::Mutation,
+    storage::{Mutation, SpaceUse},
     task::{Members, Task},
     tree::Item,
     version::{DotSet, Kind, Mark, Payload, Record, RecordHeader, Write},
@@ -102,14 +102,36 @@ pub(crate) fn owners_to_notify(slot: Slot, write: &Write, level: Level, cx: &Con
     (is_usual && others.iter().all(|other| cx.liveness.is_live(*other))).then(|| Members::from_slice(&others))
 }
 
-/// Names a decided write to other owners.
-pub(crate) fn notify_decided(owners: Members, slot: Slot, write: &Write, cx: &mut Context<'_>) {
-    let digest = digest_after(slot, write, &seen_after(write), cx);
-    send_decided(owners, slot, write, digest, cx);
+/// What the disk space for a decided write is used for.
+pub(crate) fn space_use(write: &Write) -> SpaceUse {
+    SpaceUse::of_write(write.has_value()).for_key(&write.key)
 }
 
-fn send_decided(owners: Members, slot: Slot, write: &Write, digest: u128, cx: &mut Context<'_>) {
-    let body = Body::Decided { key: write.key.clone(), number: write.dot.counter, digest };
+/// Names a decided write to other owners. `has_voted`: this server has accepted it, so one of the others may not have.
+pub(crate) fn notify_decided(
+    owners: Members,
+    slot: Slot,
+    write: &Write,
+    has_voted: bool,
+    cx: &mut Context<'_>,
+) {
+    let digest = digest_after(slot, write, &seen_after(write), cx);
+    send_decided(owners, slot, write, digest, has_voted, cx);
+}
+
+fn send_decided(
+    owners: Members,
+    slot: Slot,
+    write: &Write,
+    digest: u128,
+    has_voted: bool,
+    cx: &mut Context<'_>,
+) {
+    // A record cannot give a delete back as a write, and an owner that rebuilds the slot keeps only writes.
+    let body = match has_voted && !write.has_value() {
+        true => Body::Write { op: cx.next_delivery_id(), write: Arc::new(write.clone()) },
+        false => Body::Decided { key: write.key.clone(), number: write.dot.counter, digest },
+    };
     cx.send_all(owners, Some(slot), 0, body);
 }
 
@@ -127,9 +149,11 @@ pub(crate) fn commit_early(
     replaced: Option<Replaced>,
     cx: &mut Context<'_>,
 ) -> bool {
-    let replaced = match cx.replica.acceptor.proposals.get(slot, &write.key) {
+    let accepted = cx.replica.acceptor.proposals.get(slot, &write.key);
+    let has_voted = accepted.is_some();
+    let replaced = match accepted {
         Some(accepted) => accepted.over.filter(|_| accepted.write.dot == write.dot),
-        None => replaced.filter(|_| cx.admits().is_ok()),
+        None => replaced.filter(|_| cx.admits_for(space_use(write)).is_ok()),
     };
     let Some((replaced, owners)) = replaced.zip(owners_to_notify(slot, write, level, cx)) else {
         return false;
@@ -138,7 +162,7 @@ pub(crate) fn commit_early(
     let digest = digest_after(slot, write, &seen, cx);
     let is_stored = store_decided(slot, write, replaced, (&seen, digest), cx);
     if is_stored {
-        send_decided(owners, slot, write, digest, cx);
+        send_decided(owners, slot, write, digest, has_voted, cx);
     }
     is_stored
 }

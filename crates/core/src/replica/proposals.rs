@@ -26,6 +26,8 @@ pub(super) struct Accepted {
     pub(super) unsettled: bool,
     /// The proposal was computed from a proposal that the record does not have, and whose requests may have been answered.
     pub(super) adopts: bool,
+    /// This process has made the proposal.
+    pub(super) is_own: bool,
     /// `Some` for a proposal of this server that no promise has reported, so that it can be withdrawn: the proposal that it replaced.
     pub(super) previous: Option<Option<Box<Accepted>>>,
     /// `Some` if the write replaces the whole record, and the record has not changed since the vote.
@@ -37,8 +39,8 @@ impl Accepted {
     #[inline]
     pub(super) fn new(write: Arc<Write>, name: StoredName, lsn: Lsn, now_ms: u64) -> Accepted {
         let (accepted_ms, since_ms, previous, over) = (now_ms, now_ms, None, None);
-        let (known, unsettled, adopts) = (false, true, true);
-        Accepted { write, name, lsn, accepted_ms, since_ms, known, unsettled, adopts, previous, over }
+        let (known, unsettled, adopts, is_own) = (false, true, true, false);
+        Accepted { write, name, lsn, accepted_ms, since_ms, known, unsettled, adopts, is_own, previous, over }
     }
 }
 

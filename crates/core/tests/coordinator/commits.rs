@@ -11,8 +11,11 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     gossip::{ClusterProtocol, ProtocolLevel},
-    message::Body,
+    hlc::Hlc,
+    ids::{Epoch, MemberNumber},
+    message::{Body, Exchange, Message, Watermarks},
     request::{Basis, Level, Op, Outcome},
+    shard::LinkState,
     slot::Slot,
     storage::Storage,
     version::Record,
@@ -36,7 +39,7 @@ fn start(bug: Bug) -> (Cluster, [u32; 3]) {
 /// Runs a request for `k` until it is answered, and returns its commits, which are not delivered.
 fn without_commit(cluster: &mut Cluster, at: u32, op: Op) -> Vec<Sent> {
     let ticket = cluster.begin(at, "k", op, Level::DEFAULT);
-    let commits = settle_without(cluster, |body| matches!(body, Body::Decided { .. }));
+    let commits = settle_without(cluster, |body| matches!(body, Body::Decided { .. } | Body::Write { .. }));
     let outcome = cluster.replies.get(&ticket);
     assert!(matches!(outcome, Some(Outcome::Changed(_) | Outcome::Written(_))), "{outcome:?}");
     commits
@@ -72,10 +75,11 @@ fn assert_settled(cluster: &Cluster, owners: [u32; 3], expected: &[&str]) {
 #[test]
 fn a_commit_has_no_value_no_answer_and_no_operation() {
     let (mut cluster, owners) = start(Bug::None);
-    let steps = [(change("+1"), &["1"][..]), (change("+1"), &["2"]), (DELETE, &[]), (change("?a"), &["a"])];
+    let steps = [(change("+1"), &["1"][..]), (change("+1"), &["2"])];
     for (op, expected) in steps {
         let commits = without_commit(&mut cluster, owners[0], op);
         assert_eq!((commits.len(), cluster.servers[owners[0] as usize - 1].shard.stats().operations), (2, 0));
+        assert!(commits.iter().all(|sent| matches!(sent.2.body, Body::Decided { .. })));
         cluster.queue.extend(commits);
         (0..2).for_each(|_| cluster.deliver());
         assert_eq!(cluster.queue, []);
@@ -143,7 +147,7 @@ fn an_owner_without_the_proposal_gets_the_write() {
 fn an_owner_that_is_down_gets_a_hint() {
     let (mut cluster, owners) = start_at(ProtocolLevel::V7, 5, Bug::None);
     cluster.stop(owners[2]);
-    assert_eq!(without_commit(&mut cluster, owners[0], change("+1")), []);
+    cluster.run(owners[0], "k", change("+1"), Level::DEFAULT);
     cluster.start_again(owners[2], Bug::None);
     cluster.pass_with_disks(500);
     assert_settled(&cluster, owners, &["1"]);
@@ -230,4 +234,93 @@ fn a_proposal_takes_only_its_own_key_off_the_fast_path() {
     assert_eq!(slowed(&cluster), 0);
     cluster.set(owners[1], "k", "5", Basis::Plain, Level::DEFAULT);
     assert_eq!(slowed(&cluster), 2, "at the coordinator and at the third owner");
+}
+
+#[test]
+fn a_delete_is_sent_whole_if_an_owner_may_lack_its_proposal() {
+    let (mut cluster, owners) = start(Bug::None);
+    cluster.run(owners[0], "k", change("?lock"), Level::DEFAULT);
+    cluster.cut = vec![(owners[0], owners[2])];
+    let commits = without_commit(&mut cluster, owners[0], DELETE);
+    assert!(commits.len() == 2 && commits.iter().all(|sent| matches!(sent.2.body, Body::Write { .. })));
+    cluster.cut.clear();
+    deliver(&mut cluster, commits);
+    assert_settled(&cluster, owners, &[]);
+}
+
+#[test]
+fn a_read_waits_at_an_owner_that_has_promised_the_same_ballot_to_itself() {
+    let (mut cluster, [first, second, third]) = start_at(ProtocolLevel::V6, 3, Bug::None);
+    cluster.set(first, "k", "1", Basis::Plain, level(3, false));
+    cluster.link(second, first, LinkState::Down);
+    cluster.pass(10);
+    let ballot = |cluster: &Cluster| {
+        let number =
+            |sent: &Sent| if let Body::Prepare { number, .. } = sent.2.body { Some(number) } else { None };
+        cluster.queue.iter().find_map(number).expect("it prepares")
+    };
+    cluster.begin(second, "k", change("+10"), Level::DEFAULT);
+    let own_ballot = ballot(&cluster);
+    cluster.queue.clear();
+    let ticket = cluster.begin(first, "k", change("+1"), Level::DEFAULT);
+    assert_eq!(ballot(&cluster), own_ballot);
+    let accepts = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
+    cluster.cut = vec![(first, third)];
+    cluster.queue.extend(accepts);
+    let commits = settle_without(&mut cluster, |body| matches!(body, Body::Write { .. }));
+    assert_eq!(rmw_reply(&cluster, ticket), "2");
+    let read = cluster.begin(third, "k", Op::Get, level(2, true));
+    cluster.settle();
+    assert_eq!(cluster.replies.get(&read), None);
+    deliver(&mut cluster, commits);
+    assert!(matches!(&cluster.replies[&read], Outcome::Read(answer) if values(&answer.record) == ["2"]));
+}
+
+#[test]
+fn a_plain_write_wins_over_an_answered_delete_that_only_its_coordinator_holds() {
+    let (mut cluster, [first, second, third]) = start(Bug::None);
+    cluster.run(first, "k", change("?lock"), Level::DEFAULT);
+    cluster.servers[first as usize - 1].skew_ms = 2_000;
+    cluster.cut = vec![(first, third)];
+    let commits = without_commit(&mut cluster, first, DELETE);
+    cluster.cut = vec![(second, first)];
+    cluster.set(second, "k", "later", Basis::Plain, Level::DEFAULT);
+    cluster.cut.clear();
+    deliver(&mut cluster, commits);
+    assert_eq!([second, third].map(|at| stored_values(&cluster, at)), [["later"], ["later"]]);
+}
+
+#[test]
+fn an_owner_that_misses_a_commit_serves_no_rebuild() {
+    let (mut cluster, [first, second, third]) = start(Bug::None);
+    let is_busy = |cluster: &mut Cluster| {
+        let ask = Exchange::Rebuild { session: 1, watermarks: Watermarks::default(), after: None };
+        let (slot, body) = (Some(Slot::of(b"k")), Body::Exchange(ask));
+        let message = Message { epoch: Epoch(1), deadline_ms: 0, time: Hlc(1), slot, body };
+        cluster.with(third, |shard, now, store, out| {
+            shard.on_message(MemberNumber(second), message, now, store, out);
+            shard.on_tick(now, store, out);
+        });
+        !cluster.hold(|body| matches!(body, Body::Exchange(Exchange::Busy { .. }))).is_empty()
+    };
+    assert_eq!(without_commit(&mut cluster, first, change("+1")).len(), 2);
+    cluster.pass(300);
+    assert!(is_busy(&mut cluster));
+    cluster.pass(4_000);
+    assert!(!is_busy(&mut cluster));
+}
+
+#[test]
+fn a_proposer_that_has_not_voted_stores_its_delete_on_a_full_disk() {
+    let (mut cluster, owners) = start(Bug::None);
+    cluster.run(owners[0], "k", change("?lock"), Level::DEFAULT);
+    cluster.pass(1_100);
+    // Only a proposer that serves clients waits for both other owners.
+    owners.iter().for_each(|at| _ = cluster.get(*at, "k", level(1, false)));
+    cluster.pass(10);
+    cluster.servers.iter_mut().for_each(|server| server.store.is_in_reserve = true);
+    let commits = without_commit(&mut cluster, owners[0], DELETE);
+    assert!(commits.len() == 2 && commits.iter().all(|sent| matches!(sent.2.body, Body::Decided { .. })));
+    deliver(&mut cluster, commits);
+    assert_settled(&cluster, owners, &[]);
 }

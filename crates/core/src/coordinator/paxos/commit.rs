@@ -60,8 +60,9 @@ impl Coordinator {
         let Some(write) = self.take_decided(op) else { return };
         let key = write.key.clone();
         // A storage backlog does not block the write: the next read-modify-write or delete of the key starts from this record.
+        let has_voted = cx.open_proposal(&key).is_some();
         let has_space =
-            matches!(cx.admits(), Ok(()) | Err(Refusal::Backlog)) || cx.open_proposal(&key).is_some();
+            has_voted || matches!(cx.admits_for(decision::space_use(&write)), Ok(()) | Err(Refusal::Backlog));
         cx.observe(&key, write.cmark, &write.ctx, Fate::Decided);
         let kept = current.ok().filter(|_| cx.owns(slot) && has_space).and_then(|mut current| {
             cx.count_undone_rmws(&current.record, write.cmark, write.has_value());
@@ -81,7 +82,7 @@ impl Coordinator {
         let level = self.operations.in_flight(op).level;
         match early.as_ref().and_then(|_| decision::owners_to_notify(slot, &write, level, cx)) {
             Some(owners) => {
-                decision::notify_decided(owners, slot, &write, cx);
+                decision::notify_decided(owners, slot, &write, has_voted, cx);
                 self.operations.remove(op);
             }
             None => self.offer(op, Minted { write, lsn, is_hint: !is_stored }, existed, None, cx),
