@@ -71,6 +71,7 @@ impl Case {
             #[cfg(not(feature = "node"))]
             anyhow::bail!("this case needs the feature `node`");
         }
+        let _cache = clockwise_heap::ThreadCache::start();
         let (mut cluster, mut workload) = (Cluster::new()?, Workload::new(self));
         for first in (0..KEYS).step_by(DEPTH as usize) {
             let pipeline = workload.preparing(first);

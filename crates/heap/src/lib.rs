@@ -7,8 +7,10 @@
 //! This crate has unsafe code. It knows nothing of Clockwise.
 #![deny(unsafe_code)]
 
+mod thread_cache;
 mod wiping;
 
+pub use thread_cache::ThreadCache;
 pub use wiping::Wiping;
 
 /// Returns all unused pages to the system. Threads that allocate meanwhile wait, for some milliseconds with a few

@@ -1,6 +1,7 @@
 //! An allocator that overwrites blocks when they are freed. Without it a deleted value would stay in memory for as long
 //! as something else on the same page is in use.
 
+use crate::thread_cache::{self, SizeClass};
 use std::alloc::{GlobalAlloc, Layout, System};
 
 /// Larger blocks are overwritten at both ends only: the whole pages between them go back to the system, see
@@ -9,23 +10,25 @@ const WHOLE: usize = 1 << 20;
 /// The minimum page size, in bytes.
 const PAGE: usize = 4 << 10;
 
-/// The system's allocator, which also overwrites freed blocks.
+/// The system's allocator, which also overwrites freed blocks. A [`ThreadCache`](crate::ThreadCache) makes small blocks cheaper.
 #[derive(Clone, Copy, Debug)]
 pub struct Wiping;
 
-#[expect(
-    unsafe_code,
-    reason = "an allocator can only be declared so; every call goes on to the system's with the same arguments"
-)]
-// SAFETY: the system's allocator keeps the contract of `GlobalAlloc`. The only addition is that a block is overwritten
-// after its owner has given it up.
+#[expect(unsafe_code, reason = "an allocator can only be declared so")]
+// SAFETY: the system's allocator keeps the contract of `GlobalAlloc`. A small block is allocated and freed with the layout of its class,
+// which is at least as large and as aligned as the one asked for. A block is overwritten or cached only after its owner has given it up.
 unsafe impl GlobalAlloc for Wiping {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        unsafe { System.alloc(layout) }
+        match SizeClass::of(layout) {
+            Some(class) => {
+                thread_cache::take(class).unwrap_or_else(|| unsafe { System.alloc(class.layout()) })
+            }
+            None => unsafe { System.alloc(layout) },
+        }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        unsafe { System.alloc_zeroed(layout) }
+        unsafe { System.alloc_zeroed(SizeClass::of(layout).map_or(layout, SizeClass::layout)) }
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
@@ -38,7 +41,11 @@ unsafe impl GlobalAlloc for Wiping {
                 block.add(size - PAGE).write_bytes(0, PAGE);
             }
             // Without `black_box` the compiler removes the writes, because nobody reads what they write.
-            System.dealloc(std::hint::black_box(block), layout);
+            let block = std::hint::black_box(block);
+            match SizeClass::of(layout) {
+                Some(class) => thread_cache::keep(class, block),
+                None => System.dealloc(block, layout),
+            }
         }
     }
 }
@@ -60,7 +67,8 @@ mod tests {
     #[test]
     fn what_is_freed_is_overwritten() {
         let mut seen = vec![0; 600];
-        for size in [600, 5_000, 100_000] {
+        for (size, is_cached) in [(600, false), (600, true), (5_000, false), (100_000, false)] {
+            let _cache = is_cached.then(crate::ThreadCache::start);
             let mut pieces: Vec<Vec<u8>> = (0..8).map(|_| vec![7; size]).collect();
             let piece = pieces.swap_remove(3);
             let at = piece.as_ptr() as u64;

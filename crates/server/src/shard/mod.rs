@@ -111,6 +111,7 @@ pub(crate) fn start_shard(
     let thread = thread::Builder::new().name(format!("shard-{id}"));
     thread.stack_size(crate::limits::SHARD_STACK_BYTES).spawn(move || {
         let _guard = shared.panic_guard("a shard thread");
+        let _cache = clockwise_heap::ThreadCache::start();
         let runtime = match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
             Ok(runtime) => runtime,
             Err(error) => return shared.lifecycle.fail(format!("a shard's runtime cannot start: {error}")),

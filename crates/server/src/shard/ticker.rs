@@ -147,6 +147,7 @@ impl EventLoop<'_> {
         crate::peer::check_links(&mut self.links, driver, &mut self.io.dirty_links);
         driver.follow_protocol();
         driver.repair_damage();
+        clockwise_heap::ThreadCache::clear();
     }
 
     /// Whether nothing is in flight, so that the next tick may come later.
