@@ -28,11 +28,13 @@ impl Slot {
     }
 
     /// The slot in which the hints of this slot are stored, in the same cell.
+    #[inline]
     pub fn hints(self) -> Slot {
         Slot(self.0 % SLOTS + SLOTS)
     }
 
     /// Whether this is a slot for hints.
+    #[inline]
     pub fn keeps_hints(self) -> bool {
         self.0 >= SLOTS
     }

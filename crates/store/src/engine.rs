@@ -532,6 +532,8 @@ impl Storage for Engine {
     }
 
     fn apply_decided(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
+        // A commit looks nothing up.
+        self.prefetch_expected();
         let forgets = self.batch.forgets;
         let lsn = self.apply(slot, mutations);
         self.batch.forgets = forgets;

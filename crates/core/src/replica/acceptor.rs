@@ -38,7 +38,7 @@ const REBUILD_PATIENCE_MS: u64 = 10 * SETTLE_MS;
 /// The acceptor's state in one shard.
 #[derive(Debug, Default)]
 pub(super) struct Acceptor {
-    promises: Promises,
+    pub(super) promises: Promises,
     pub(super) proposals: Proposals,
     /// Slots whose stored proposals were not read since the start. `None`: it is not known yet which slots have some.
     unread: Option<BTreeSet<Slot>>,

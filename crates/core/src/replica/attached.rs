@@ -3,7 +3,7 @@
 //! The owner promises as for any prepare. It also accepts the proposal if its promise would have told the proposer nothing new: its record
 //! and GC watermark equal the proposer's, and it holds no proposal for the key. Otherwise it *declines*, and answers with the promise.
 
-use super::{Context, Current, PROPOSALS_PER_PROMISE, RecordUse, Replaced};
+use super::{Context, Current, PROPOSALS_PER_PROMISE, RecordUse, Replaced, recent};
 use crate::{
     bug::Bug,
     ids::{Actor, Lsn, MemberNumber},
@@ -28,6 +28,26 @@ impl Context<'_> {
     pub(crate) fn promise_to_attach(&mut self, slot: Slot, key: &[u8], ballot: u64) -> bool {
         self.config.bug.is(Bug::AttachedWithoutPromise)
             || self.give_promise(self.config.me, slot, key, ballot, Watermarks::default()).is_ok()
+    }
+
+    /// Prefetches what this owner needs to vote on an encoded proposal.
+    #[inline]
+    pub(crate) fn prefetch_vote(&self, slot: Slot, encoded: &[u8]) {
+        let (Some(key), acceptor) = (Write::short_key_of(encoded), &self.replica.acceptor) else { return };
+        acceptor.promises.prefetch(recent::hash(&self.layout.spec().digest_key, key));
+        core::hint::black_box(acceptor.proposals.of_slot(slot).len());
+    }
+
+    /// Prefetches the proposals of a slot, of which one will be committed.
+    #[inline]
+    pub(crate) fn prefetch_commit(&self, slot: Slot) {
+        for accepted in self.replica.acceptor.proposals.of_slot(slot).iter().take(2) {
+            core::hint::black_box((
+                accepted.write.dot,
+                accepted.write.time,
+                accepted.write.key.first().copied(),
+            ));
+        }
     }
 
     /// Handles [`Body::Attached`]. `encoded`: the write as it was sent.

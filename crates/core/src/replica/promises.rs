@@ -30,6 +30,12 @@ impl Promises {
         self.keys.find(hash, |_| true).map_or((self.floor, None), |&(number, to)| (number, Some(to)))
     }
 
+    /// Prefetches the promise of a key.
+    #[inline]
+    pub(super) fn prefetch(&self, hash: u64) {
+        self.keys.prefetch(hash);
+    }
+
     /// Gives a promise, or returns the number that rules it out. The table has at most `most` keys, but at least two.
     pub(super) fn give(&mut self, hash: u64, number: u64, to: MemberNumber, most: usize) -> Result<(), u64> {
         let (highest, holder) = self.of(hash);

@@ -110,6 +110,14 @@ impl<V> Recent<V> {
         })
     }
 
+    /// Loads the buckets of a hash into the processor's cache. The cache misses of several such calls in a row overlap.
+    #[inline]
+    pub(super) fn prefetch(&self, hash: u64) {
+        for Generation { buckets, .. } in [&self.newer, &self.older] {
+            core::hint::black_box(buckets.get(hash as usize & buckets.len().wrapping_sub(1)).copied());
+        }
+    }
+
     /// Like [`Recent::find`], to change the entry. The entry gets no younger.
     #[inline]
     pub(super) fn find_mut(&mut self, hash: u64, wanted: impl Fn(&V) -> bool) -> Option<&mut V> {

@@ -79,6 +79,14 @@ impl Shard {
             self.asked_ms = Some(now.mono_ms);
         }
         self.input(now, store, out, |machines, cx| {
+            // In a loop of their own, the cache misses overlap.
+            for message in messages {
+                match message.body {
+                    BodyRef::Attached { write, .. } => cx.prefetch_vote(message.slot, write),
+                    BodyRef::Decided { .. } => cx.prefetch_commit(message.slot),
+                    _ => {}
+                }
+            }
             for message in messages {
                 cx.clock.observe(message.time, now);
                 if message.epoch != cx.layout.epoch() || !machines.try_fast(from, message, cx) {

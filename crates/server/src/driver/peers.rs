@@ -8,7 +8,7 @@ use bytes::Bytes;
 use clockwise_core::{
     gossip::{Gossip, GossipOut},
     ids::MemberNumber,
-    message::{LayoutMessage, Message, MessageRef},
+    message::{BodyRef, LayoutMessage, Message, MessageRef},
     shard::LinkState,
     slot::Slot,
     timekeeper::Judgement,
@@ -29,6 +29,23 @@ impl Driver {
     pub(crate) fn prefetch_message(&mut self, message: &Message) {
         if let (Some(slot), Some((key, changes))) = (message.slot, message.looks_up()) {
             self.prefetch_key(slot, key, changes);
+        }
+    }
+
+    /// Like [`Driver::prefetch_message`], for a message of a batch whose slot this shard has.
+    #[inline(always)]
+    pub(crate) fn prefetch_borrowed(&mut self, message: &MessageRef<'_>) {
+        let (engine, slot) = (&mut self.store.engine, message.slot);
+        match message.body {
+            BodyRef::Attached { .. } => engine.expect_proposal(slot),
+            BodyRef::Decided { key, .. } => {
+                engine.expect_proposal(slot);
+                engine.expect(slot, key, true);
+            }
+            _ => {}
+        }
+        if let Some((key, changes)) = message.looks_up() {
+            engine.expect(slot, key, changes);
         }
     }
 

@@ -208,9 +208,7 @@ fn handle_batch(
             driver.pass_message(owner, peer, message.to_message(), message.bytes(), crossed);
             continue;
         }
-        if let Some((key, changes)) = message.looks_up() {
-            driver.prefetch_key(message.slot, key, changes);
-        }
+        driver.prefetch_borrowed(&message);
         parsed.push(message);
         if parsed.len() == PREFETCH_KEYS {
             driver.on_batch(peer, &parsed);

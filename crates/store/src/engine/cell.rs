@@ -264,6 +264,12 @@ impl Cell {
         self.trees.prefetch(place(slot));
     }
 
+    /// Prefetches the number of live keys of a slot.
+    #[inline]
+    pub(crate) fn prefetch_live(&self, slot: Slot) {
+        crate::prefetch::prefetch(self.live.get(place(slot)));
+    }
+
     /// Marks the sums of a slot as unknown, because they may be wrong.
     pub(crate) fn distrust(&mut self, slot: Slot) {
         if !slot.keeps_hints() {

@@ -22,6 +22,12 @@ impl Engine {
         }
     }
 
+    /// Prefetches what is needed to store or drop a proposal in a slot of this shard.
+    #[inline]
+    pub fn expect_proposal(&self, slot: Slot) {
+        self.cells[self.place(slot)].prefetch_live(slot.hints());
+    }
+
     /// Prefetches the entries of all queued keys.
     #[inline]
     pub(super) fn prefetch_expected(&mut self) {

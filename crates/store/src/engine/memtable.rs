@@ -33,7 +33,9 @@ const INLINE_BYTES: u32 = 512;
 const HEADER_BYTES: usize = 16;
 
 pub(crate) struct Memtable {
-    index: Index,
+    /// The keys of clients, and those of the slots for hints. The second index mostly holds a few short-lived proposals, and so stays in
+    /// the processor's cache.
+    indexes: [Index; 2],
     arena: Arena,
     large: LargeRecords,
     slots: slots::Slots,
@@ -149,10 +151,15 @@ pub(crate) fn hash(seed: u64, key: KeyRef<'_>) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(key.key, seed ^ u64::from(key.slot.number()))
 }
 
+#[inline]
+fn index_of(slot: Slot) -> usize {
+    usize::from(slot.keeps_hints())
+}
+
 impl Memtable {
     pub(crate) fn new() -> Memtable {
         let (arena, large, slots) = Default::default();
-        Memtable { index: Index::new(), arena, large, slots, last: Lsn(0) }
+        Memtable { indexes: [Index::new(), Index::new()], arena, large, slots, last: Lsn(0) }
     }
 
     /// The position of the last change; 0 if there is none.
@@ -166,7 +173,7 @@ impl Memtable {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.index.len()
+        self.indexes[0].len() + self.indexes[1].len()
     }
 
     /// Whether there was no change at all, so that there is nothing to flush.
@@ -188,7 +195,7 @@ impl Memtable {
 
     #[inline]
     fn find(&self, hash: u64, key: KeyRef<'_>) -> Option<Place> {
-        self.index.places(hash).find(|place| self.entry(*place).key() == key)
+        self.indexes[index_of(key.slot)].places(hash).find(|place| self.entry(*place).key() == key)
     }
 
     /// The newest change of a key.
@@ -200,13 +207,13 @@ impl Memtable {
     /// Prefetches the bucket, which a lookup visits first.
     #[inline]
     pub(crate) fn prefetch_bucket(&self, hash: u64) {
-        self.index.prefetch(hash);
+        self.indexes[0].prefetch(hash);
     }
 
     /// Prefetches the entry, which a lookup visits second. False: the key is not here.
     #[inline]
     pub(crate) fn prefetch_entry(&self, hash: u64) -> bool {
-        self.index.places(hash).next().inspect(|place| self.arena.prefetch(*place)).is_some()
+        self.indexes[0].places(hash).next().inspect(|place| self.arena.prefetch(*place)).is_some()
     }
 
     /// Puts a record, or a deletion marker if `record` is `None`.
@@ -229,7 +236,7 @@ impl Memtable {
         match only.filter(|_| self.slots.remove(key.slot, hash)) {
             Some(place) => {
                 let size = self.remove_record(place);
-                self.remove_key(hash, place, size);
+                self.remove_key(key.slot, hash, place, size);
                 self.last = lsn;
             }
             None => self.put(hash, key, None, lsn),
@@ -260,7 +267,7 @@ impl Memtable {
         let place = match old {
             Some((place, old_size)) if old_size == size => place,
             Some((place, old_size)) => {
-                self.remove_key(hash, place, old_size);
+                self.remove_key(key.slot, hash, place, old_size);
                 self.add_key(hash, key, size)
             }
             None => {
@@ -278,12 +285,12 @@ impl Memtable {
     fn add_key(&mut self, hash: u64, key: KeyRef<'_>, size: usize) -> Place {
         let place = self.arena.take(size);
         self.arena.at_mut(place)[HEADER_BYTES..][..key.key.len()].copy_from_slice(key.key);
-        self.index.insert(hash, place);
+        self.indexes[index_of(key.slot)].insert(hash, place);
         place
     }
 
-    fn remove_key(&mut self, hash: u64, place: Place, size: usize) {
-        self.index.remove(hash, place);
+    fn remove_key(&mut self, slot: Slot, hash: u64, place: Place, size: usize) {
+        self.indexes[index_of(slot)].remove(hash, place);
         self.arena.give_back(place, size);
     }
 
@@ -299,7 +306,9 @@ impl Memtable {
 
     /// The places of a slot's entries that may have this hash.
     fn places_in(&self, slot: Slot, hash: u64) -> impl Iterator<Item = Place> {
-        self.index.places(hash).filter(move |place| self.entry(*place).header.slot == slot.number())
+        self.indexes[index_of(slot)]
+            .places(hash)
+            .filter(move |place| self.entry(*place).header.slot == slot.number())
     }
 
     /// Removes all entries of a slot. The caller must hide the slot's entries in older memtables and in tables.
@@ -308,7 +317,7 @@ impl Memtable {
         for hash in self.slots.take(slot) {
             let place = self.places_in(slot, hash).next().expect("a key goes only with its slot");
             let size = self.remove_record(place);
-            self.remove_key(hash, place, size);
+            self.remove_key(slot, hash, place, size);
         }
         self.last = lsn;
     }
@@ -324,7 +333,7 @@ impl Memtable {
 
     /// All entries, in no particular order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = MemtableEntry<'_>> {
-        self.index.iter().map(|place| self.entry(place))
+        self.indexes.iter().flat_map(Index::iter).map(|place| self.entry(place))
     }
 
     /// How many entries a slot has.

@@ -29,7 +29,9 @@ fn place(entry: u64) -> Place {
 impl<'a> Sorted<'a> {
     pub(super) fn new(memtable: &'a Memtable) -> Sorted<'a> {
         let mut entries = Vec::with_capacity(memtable.len());
-        entries.extend(memtable.index.iter().map(|place| u64::from(place.0)));
+        for index in &memtable.indexes {
+            entries.extend(index.iter().map(|place| u64::from(place.0)));
+        }
         for at in 0..entries.len() {
             if let Some(&later) = entries.get(at + AHEAD) {
                 memtable.arena.prefetch_to(place(later), HEADER_BYTES);
