@@ -59,6 +59,10 @@ pub const RELAY_BYTES: usize = 16 * 1024 * 1024;
 pub const FORWARD_SILENT_MS: u64 = 20;
 /// A read that has asked only some owners asks the rest if an asked owner is silent for this long, in milliseconds.
 pub const HEDGE_READ_SILENT_MS: u64 = 5;
+/// Short waits for another owner grow by a millisecond for so many operations in flight.
+pub const QUEUED_OPERATIONS_A_MS: u64 = 8;
+/// Such waits grow by at most this, in milliseconds.
+pub const QUEUEING_MS: u64 = 15;
 /// Such a read asks the remaining owners after this time in any case, in milliseconds.
 pub const HEDGE_READ_MS: u64 = 50;
 /// After a read had to ask the remaining owners, all reads ask all owners for this long, in milliseconds.

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     ids::{Dot, Epoch, Lsn, MemberNumber},
-    limits::{ALL_OPERATIONS, LAST_START_MS, OPERATIONS, SLOTS},
+    limits::{ALL_OPERATIONS, LAST_START_MS, OPERATIONS, QUEUED_OPERATIONS_A_MS, QUEUEING_MS, SLOTS},
     message::{Body, OpId, Stamp},
     replica::Context,
     request::{Acks, Basis, Level, Op, Outcome, Receipt, Rejected, Request, Ticket},
@@ -385,6 +385,12 @@ impl Operations {
     /// Whether half of the capacity is in use. Then optional work is skipped, and forwarded requests are rejected.
     pub(crate) fn is_crowded(&self) -> bool {
         self.len() >= self.capacity / 2
+    }
+
+    /// How much longer than usual a healthy owner may take to answer, in milliseconds. Under load its answers come in batches. To treat
+    /// all operations of a batch as late would add to the load.
+    pub(crate) fn queueing_ms(&self) -> u64 {
+        (self.len() as u64 / QUEUED_OPERATIONS_A_MS).min(QUEUEING_MS)
     }
 
     #[inline]

@@ -1,7 +1,7 @@
 //! Speculative reads: a sloppy read asks only as many owners as it needs, and keeps the others *in reserve*. They are asked
 //!
 //! - immediately, if an owner that was asked fails or refuses, or if the answers differ;
-//! - after [`HEDGE_READ_SILENT_MS`], if an owner that was asked is silent: it may be stalled;
+//! - after [`HEDGE_READ_SILENT_MS`], if an owner that was asked is silent: it may be stalled. The time grows with the load;
 //! - after [`HEDGE_READ_MS`] in any case. The owner may wait for its disk, so reads then ask all owners for [`ASK_ALL_MS`].
 //!
 //! A read that `repair_sampling` chooses asks all owners.
@@ -72,8 +72,13 @@ impl SpeculativeReads {
     pub(super) fn tick(&mut self, operations: &mut Operations, hedged: &mut u64, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
         self.attended = cx.load.serving;
+        let silent_ms = HEDGE_READ_SILENT_MS + operations.queueing_ms();
         self.reads.retain(|&(asked_ms, op)| {
-            if now_ms < asked_ms + HEDGE_READ_SILENT_MS {
+            let is_silent = |member: MemberNumber| cx.liveness.is_silent(member, silent_ms, cx.now);
+            let is_late = now_ms >= asked_ms + HEDGE_READ_MS;
+            let stays_fast = matches!(operations.get(op).map(|operation| &operation.kind),
+                Some(OperationKind::Fast(fast)) if !is_late && !is_silent(fast.asked()));
+            if now_ms < asked_ms + silent_ms || stays_fast {
                 return operations.get(op).is_some();
             }
             let Some(operation) = operations.expand_mut(op) else { return false };
@@ -81,8 +86,8 @@ impl SpeculativeReads {
             if read.answered || read.reserve.is_empty() {
                 return false;
             }
-            let silent = read.outstanding.iter().any(|&member| is_silent(member, cx));
-            if !silent && now_ms < asked_ms + HEDGE_READ_MS {
+            let silent = read.outstanding.iter().any(|&member| is_silent(member));
+            if !silent && !is_late {
                 return true;
             }
             if !silent {
@@ -116,8 +121,4 @@ impl Operation {
 pub(super) fn rank(owner: MemberNumber, cx: &Context<'_>) -> (bool, bool, u32) {
     let is_doubtful = cx.liveness.is_silent(owner, ASK_LAST_MS, cx.now) || cx.is_slow(owner);
     (is_doubtful, !cx.is_near(owner), owner.0.wrapping_sub(cx.config.me.0))
-}
-
-fn is_silent(member: MemberNumber, cx: &Context<'_>) -> bool {
-    cx.liveness.is_silent(member, HEDGE_READ_SILENT_MS, cx.now)
 }

@@ -53,6 +53,20 @@ fn a_read_asks_one_of_two_others_and_now_and_then_both() {
 }
 
 #[test]
+fn an_owner_with_many_reads_to_answer_gets_more_time() {
+    let mut cluster = cluster();
+    cluster.cut = vec![(2, 1), (2, 3)];
+    // Keys of their own, so that the reads are not coalesced. Too few for one to be sampled.
+    let keys = (1..REPAIR_SAMPLE_READS.min(80)).map(|number| format!("k{number}"));
+    let tickets: Vec<Ticket> = keys.map(|key| cluster.begin(1, &key, Op::Get, Level::DEFAULT)).collect();
+    cluster.settle();
+    cluster.pass(10);
+    assert_eq!(cluster.servers[0].shard.stats().hedged, 0);
+    cluster.pass(ASK_LAST_MS - 10);
+    assert!(tickets.iter().all(|ticket| matches!(cluster.replies.get(ticket), Some(Outcome::Read(_)))));
+}
+
+#[test]
 fn a_frozen_server_delays_reads_by_a_few_milliseconds_and_only_a_few_of_them() {
     let mut cluster = cluster();
     // Nothing comes from it, but its link stays up.

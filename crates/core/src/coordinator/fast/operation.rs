@@ -48,6 +48,11 @@ impl FastOp {
     pub(crate) fn is_write(&self) -> bool {
         matches!(self.state, FastState::Write { .. })
     }
+
+    /// The owner that a read has asked.
+    pub(crate) fn asked(&self) -> MemberNumber {
+        self.others[0]
+    }
 }
 
 impl Operation {

@@ -165,9 +165,10 @@ impl Proposer<'_> {
         let (DeferredVotes { waiting, from_ms, attended }, now_ms) =
             (&mut self.paxos.deferred_votes, cx.now.mono_ms);
         *attended = cx.load.serving;
+        let wait_ms = SECOND_OWNER_MS + self.operations.queueing_ms();
         waiting.retain(|&(since_ms, op)| {
             let Some(operation) = self.operations.get_mut(op) else { return false };
-            let is_due = since_ms + SECOND_OWNER_MS <= now_ms;
+            let is_due = since_ms + wait_ms <= now_ms;
             if is_due
                 && let Some(Phase::Accept(accept)) = operation.kind.as_rmw().map(|rmw| &mut rmw.phase)
                 && accept.lacks_own_vote()
