@@ -80,6 +80,8 @@ pub struct Writing {
     pub ttl_ms: Option<u64>,
     /// Causal: the operations whose values came with the token.
     pub direct: Vec<u64>,
+    /// Plain: its place among plain writes, if the answer tells. A decided delete ranks by its arrival, before its own time (rule R38).
+    pub rank: Option<Hlc>,
 }
 
 /// One version in an answer.

@@ -30,7 +30,14 @@ fn operation(what: What, began_ms: u64, end: End) -> Operation {
 /// Returns the violations of the checker `expiry` for reads of a value that lives for two seconds. For each read,
 /// `reads` has its time in milliseconds and whether the value was hidden.
 fn found(reads: &[(u64, bool)]) -> Vec<String> {
-    let writing = Writing { plain: true, delete: false, expires: true, ttl_ms: Some(2_000), direct: vec![] };
+    let writing = Writing {
+        plain: true,
+        delete: false,
+        expires: true,
+        ttl_ms: Some(2_000),
+        direct: vec![],
+        rank: None,
+    };
     let mut operations = vec![operation(What::Write(writing), 1_000, End::Written(None))];
     let actor = Actor { member: MemberNumber(1), incarnation: 1 };
     for &(at_ms, expired) in reads {

@@ -16,7 +16,8 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
                 continue;
             }
             // A record keeps its highest plain time long after the value is gone.
-            if writing.plain && time_of(winner).is_some_and(|time| seen.time < time) {
+            let rank = over.rank.filter(|_| over.delete).or(time_of(winner));
+            if writing.plain && rank.is_some_and(|time| seen.time < time) {
                 found.push(format!("plain write {value} is back although write {by} beat it"));
             }
             // A plain write covers everything that its coordinator has seen. That includes all earlier writes through

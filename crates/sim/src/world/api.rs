@@ -115,7 +115,12 @@ impl World {
                 context: seal(&read.record.token()),
             },
             Outcome::Written(written) => {
-                ClientAnswer::Written { time: written.time, context: seal(&written.reply.token()) }
+                let token = written.reply.token();
+                ClientAnswer::Written {
+                    time: written.time,
+                    rank: token.mark.map(|(time, _)| time),
+                    context: seal(&token),
+                }
             }
             Outcome::Changed(changed) => ClientAnswer::Changed(list_in(&changed.reply)),
             Outcome::Explained(explained) => {

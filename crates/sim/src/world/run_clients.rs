@@ -94,7 +94,8 @@ impl World {
             None => (None, Vec::new()),
         };
         let expires = intent == Intent::SetExpiring;
-        let writing = (!nothing).then_some(Writing { plain, delete, expires, ttl_ms: None, direct });
+        let writing =
+            (!nothing).then_some(Writing { plain, delete, expires, ttl_ms: None, direct, rank: None });
         NextCall { key, level, writing, append: intent == Intent::Append, context: sealed }
     }
 
@@ -135,7 +136,8 @@ impl World {
         }
         let context = own.context.clone();
         let direct = context.as_ref().map(|context| context.direct.clone()).unwrap_or_default();
-        let writing = Writing { plain: false, delete: false, expires: false, ttl_ms: None, direct };
+        let writing =
+            Writing { plain: false, delete: false, expires: false, ttl_ms: None, direct, rank: None };
         let sealed = context.map(|context| context.sealed);
         NextCall { key: own.key, level, writing: Some(writing), append: false, context: sealed }
     }
@@ -242,7 +244,10 @@ impl World {
                 // A checked write whose context is outdated gets the current value instead.
                 if write { End::Rejected } else { End::Read(seen) }
             }
-            Some(ClientAnswer::Written { time, context: sealed }) => {
+            Some(ClientAnswer::Written { time, rank, context: sealed }) => {
+                if let What::Write(writing) = &mut operation.what {
+                    writing.rank = rank;
+                }
                 context = sealed.map(|sealed| Context { sealed, direct: vec![number] });
                 End::Written(Some(time))
             }

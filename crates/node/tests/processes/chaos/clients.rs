@@ -180,7 +180,8 @@ impl Client {
         let (token, direct) =
             context.map_or((None, Vec::new()), |context| (Some(context.token), context.direct));
         let expires = intent == Intent::SetExpiring;
-        let writing = (!nothing).then_some(Writing { plain, delete, expires, ttl_ms: None, direct });
+        let writing =
+            (!nothing).then_some(Writing { plain, delete, expires, ttl_ms: None, direct, rank: None });
         let name = String::from_utf8_lossy(&info.name).into_owned();
         Call { key, name, class: info.class, level, writing, token, own: false }
     }
@@ -207,7 +208,8 @@ impl Client {
         let context = own.context.clone().filter(|_| !reads);
         let (token, direct) =
             context.map_or((None, Vec::new()), |context| (Some(context.token), context.direct));
-        let writing = Writing { plain: false, delete: false, expires: false, ttl_ms: None, direct };
+        let writing =
+            Writing { plain: false, delete: false, expires: false, ttl_ms: None, direct, rank: None };
         let writing = (!reads).then_some(writing);
         let name = String::from_utf8_lossy(&own.info.name).into_owned();
         Call { key: own.key, name, class, level, writing, token, own: true }
