@@ -50,8 +50,13 @@ fn locks(files: &Files, more_flags: &str, blocks: &[&str]) {
         run(&format!("put cart:1 apple {}", login("shop", shop))).code == Some(0)
     });
     fails(&format!("put order:1 apple {}", login("shop", shop)), &["NOPERM"]);
-    let status = succeeds(&format!("status {}", login("probe", probe))).out;
-    assert!(status.contains("plain text is refused") && !status.contains("user secure"), "{status}");
+    let mut status = String::new();
+    // A server publishes the state of its links once a second.
+    eventually("the status shows encrypted links", PATIENCE, || {
+        status = succeeds(&format!("status {}", login("probe", probe))).out;
+        status.contains("plain text is refused")
+    });
+    assert!(!status.contains("user secure"), "{status}");
     fails(&format!("get cart:1 {}", login("probe", probe)), &["NOPERM"]);
     succeeds(&format!("backup {} --all {}", files.path("backup"), login("nightly", nightly)));
 
