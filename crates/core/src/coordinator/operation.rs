@@ -220,6 +220,8 @@ pub(crate) struct WriteOp {
     pub(crate) followers: Vec<OpId>,
     /// The write was decided, and is not in this server's record yet.
     pub(crate) decided: Option<Arc<Write>>,
+    /// An owner may have missed the proposal of a decided write, so the commit cannot just name it.
+    pub(crate) is_missed: bool,
     /// For a decided write: its read-modify-writes with their results. The first entry is this operation.
     pub(crate) results: Results,
 }
@@ -249,6 +251,7 @@ impl WriteOp {
             hedged: false,
             followers: Vec::new(),
             decided: None,
+            is_missed: false,
             results: Vec::new(),
         }
     }

@@ -240,6 +240,7 @@ impl Proposer<'_> {
             holders: Members::new(),
             uncovered: Members::new(),
             needs_prepare: false,
+            is_missed: false,
             attachment: None,
         }));
         if let Phase::Accept(accept) = &mut rmw.phase { Some(accept) } else { None }
@@ -287,6 +288,7 @@ impl Proposer<'_> {
         let Phase::Accept(accept) = &mut rmw.phase else { unreachable!("the caller has checked the phase") };
         accept.outstanding.retain(|member| *member != from);
         let was_holder = accept.holders.contains(&from);
+        accept.is_missed |= from != cx.config.me && matches!(vote, Some(Vote::Refused) | None);
         let is_refusal = vote.as_ref().is_some_and(|vote| *vote != Vote::Accepted);
         if is_refusal && !cx.config.bug.is(Bug::RefusalLeavesDoubt) {
             accept.holders.retain(|member| *member != from);
@@ -340,6 +342,7 @@ impl Proposer<'_> {
         let replaced = if has_voted { None } else { accept.replaced_base(slot, cx) };
         // The client of an outdated checked write gets a read.
         if matches!(accept.results[..], [(_, RmwResult::Outdated)])
+            || accept.is_missed
             || !decision::commit_early(slot, &accept.proposal.write, operation.level, replaced, cx)
         {
             return false;
@@ -383,6 +386,7 @@ impl Proposer<'_> {
         let write = WriteOp {
             existed,
             first_acks,
+            is_missed: accept.is_missed,
             decided: Some(accept.proposal.write),
             ..final_write(payload, epoch, accept.results)
         };

@@ -38,7 +38,8 @@ impl Coordinator {
         let (slot, level) = (operation.slot, operation.level);
         let OperationKind::Write(done) = &operation.kind else { return };
         let Some(write) = &done.decided else { return };
-        if done.results.is_empty() || !decision::commit_early(slot, write, level, None, cx) {
+        if done.results.is_empty() || done.is_missed || !decision::commit_early(slot, write, level, None, cx)
+        {
             return cx.look_up(slot, operation.key.clone(), Task::Commit(op));
         }
         let write = self.take_decided(op).expect("the write was just found");
@@ -79,8 +80,14 @@ impl Coordinator {
         // Before V7, lists of keys leave out proposals. Then an early reply requires that the key has a value before and after the write.
         let is_listed = existed && write.has_value() || cx.all_speak(ProtocolLevel::V7);
         let early = (is_stored && is_listed).then(|| self.early_reply(op, &write, cx)).flatten();
-        let level = self.operations.in_flight(op).level;
-        match early.as_ref().and_then(|_| decision::owners_to_notify(slot, &write, level, cx)) {
+        let operation = self.operations.in_flight(op);
+        let (level, is_missed) =
+            (operation.level, matches!(&operation.kind, OperationKind::Write(it) if it.is_missed));
+        match early
+            .as_ref()
+            .filter(|_| !is_missed)
+            .and_then(|_| decision::owners_to_notify(slot, &write, level, cx))
+        {
             Some(owners) => {
                 decision::notify_decided(owners, slot, &write, has_voted, cx);
                 self.operations.remove(op);

@@ -67,6 +67,7 @@ impl RmwOp {
             outstanding,
             uncovered: Members::new(),
             needs_prepare,
+            is_missed: false,
             attachment: Some(Attachment::new(digest)),
         }));
     }
