@@ -5,7 +5,7 @@
 
 use anyhow::{Context, Result};
 use rustix::{
-    process::{Pid, Signal, kill_process},
+    process::{Pid, Signal, kill_process, setpriority_process},
     time::{ClockId, clock_gettime},
 };
 use std::{
@@ -122,6 +122,18 @@ pub fn usage(roots: &[i32]) -> Usage {
         }
     }
     usage
+}
+
+/// Lets the threads of a process whose names begin like this run before its other threads. False: the system refuses, because that needs root.
+pub fn prefer_threads(pid: i32, prefixes: &[&str]) -> bool {
+    const NICE: i32 = -10;
+    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().all(|task| {
+        let name = fs::read_to_string(task.path().join("comm")).unwrap_or_default();
+        let thread = task.file_name().to_str().and_then(|id| Pid::from_raw(id.parse().ok()?));
+        thread
+            .filter(|_| prefixes.iter().any(|prefix| name.starts_with(prefix)))
+            .is_none_or(|thread| setpriority_process(Some(thread), NICE).is_ok())
+    })
 }
 
 /// CPU time of this thread.

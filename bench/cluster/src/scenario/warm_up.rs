@@ -1,13 +1,14 @@
 //! Warms Cassandra up. Until the JIT compiler is done with a kind of request, that request costs up to five times as much.
 //!
-//! At the top rate the compiler hardly gets a core. So while it has a backlog, runs at a lower rate come in between.
+//! At the top rate the compiler hardly gets a core. So its threads get a higher priority, and while it has a backlog, runs at a lower rate
+//! come in between.
 
 use crate::{
     load::{Faults, Load, Stretch},
     system::{COMPILER_THREADS, System},
 };
 use anyhow::Result;
-use harness::process::sum_by_prefix;
+use harness::process::{prefer_threads, sum_by_prefix};
 use std::time::{Duration, Instant};
 
 /// Three runs agree if the highest cost is at most this multiple of the lowest.
@@ -39,6 +40,11 @@ pub fn until_steady(
     left: &mut Duration,
     faults: &mut Faults,
 ) -> Result<bool> {
+    if !system.server_pids().into_iter().all(|pid| prefer_threads(pid, &COMPILER_THREADS)) {
+        eprintln!(
+            "    the compiler threads keep their priority, which only root may raise: the warm-up takes longer"
+        );
+    }
     let (began, mut costs) = (Instant::now(), Vec::new());
     let deadline = began + *left / 2;
     while !is_steady(&costs) && (costs.len() < 3 || Instant::now() < deadline) {
