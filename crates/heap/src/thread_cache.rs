@@ -58,9 +58,27 @@ pub(crate) fn take(class: SizeClass) -> Option<*mut u8> {
         let block = Some(head.get()).filter(|block| !block.is_null())?;
         // SAFETY: `keep` has written the address, and the list owns the block.
         head.set(unsafe { block.cast::<*mut u8>().read() });
+        prefetch(head.get(), class);
         lists.room.set(lists.room.get() + class.layout().size());
         Some(block)
     })
+}
+
+/// Begins to load the next block of a list. Blocks are freed in bursts, and have left the processor's cache by the time they are used again.
+#[inline]
+#[cfg_attr(
+    target_arch = "x86_64",
+    expect(unsafe_code, reason = "the instruction has no safe form for an address")
+)]
+fn prefetch(block: *mut u8, class: SizeClass) {
+    #[cfg(target_arch = "x86_64")]
+    for offset in [0, class.0 * STEP / 2, class.0 * STEP] {
+        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+        // SAFETY: a prefetch of any address, also of null, has no effect on the program.
+        unsafe { _mm_prefetch::<_MM_HINT_T0>(block.wrapping_add(offset).cast()) };
+    }
+    #[cfg(not(target_arch = "x86_64"))]
+    let _ = (block, class);
 }
 
 /// Frees a block: into this thread's list if that has room, otherwise to the system.
