@@ -6,7 +6,7 @@
 //!
 //! *Deletes*: at a sloppy level, a value that Paxos has not decided is deleted by a plain write (rule R38).
 
-use super::{Base, Phase, Proposer, attach::may_attach, next_number, queues::KeyMap, request::RmwRequest};
+use super::{Base, Phase, Proposer, attach::may_attach, key_map::KeyMap, next_number, request::RmwRequest};
 use crate::{
     bug::Bug,
     ids::{Actor, Dot},
