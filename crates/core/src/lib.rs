@@ -45,6 +45,7 @@
 //! | [`ids`], [`slot`] | names: nodes, members, actors, dots, epochs, log positions; slots |
 //! | [`key`], [`counts`] | stored keys: databases, and keys that clients cannot name; how many keys each database has |
 //! | [`copies`] | short-lived copies of records, without an allocation for each |
+//! | [`prefetch`] | loads memory into the processor's cache ahead of its use |
 //! | [`random`] | pseudorandom numbers from a seed |
 //! | `sip` | the keyed hash of keys and records |
 //! | [`varint`] | integers and byte strings in all formats |
@@ -84,6 +85,7 @@ mod liveness;
 pub mod message;
 pub mod outbox;
 pub mod point;
+pub mod prefetch;
 pub mod random;
 mod rate_limit;
 pub mod rebuild;

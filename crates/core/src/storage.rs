@@ -248,6 +248,9 @@ pub trait Storage {
         self.apply(slot, mutations)
     }
 
+    /// Says that the record of a key will soon be read and replaced. No result depends on that.
+    fn prefetch(&mut self, _slot: Slot, _key: &[u8]) {}
+
     /// The slot metadata as it was last applied. It is always in memory.
     fn slot_meta(&self, slot: Slot) -> Option<Bytes>;
 

@@ -41,7 +41,6 @@ pub mod manifest;
 pub mod meta;
 pub mod open;
 pub mod options;
-mod prefetch;
 pub mod spare;
 pub mod table;
 mod vacant;

@@ -8,6 +8,7 @@ use crate::{
     bug::Bug,
     ids::{Actor, Lsn, MemberNumber},
     message::{Body, Watermarks},
+    prefetch::prefetch,
     slot::Slot,
     task::{Attached, Proposal, Requester, Task},
     version::{RecordHeader, Write},
@@ -33,21 +34,40 @@ impl Context<'_> {
     /// Prefetches what this owner needs to vote on an encoded proposal.
     #[inline]
     pub(crate) fn prefetch_vote(&self, slot: Slot, encoded: &[u8]) {
-        let (Some(key), acceptor) = (Write::short_key_of(encoded), &self.replica.acceptor) else { return };
+        Write::short_key_of(encoded).into_iter().for_each(|key| self.prefetch_promise(slot, key));
+    }
+
+    /// Prefetches what this owner needs to promise for a key.
+    #[inline]
+    pub(crate) fn prefetch_promise(&self, slot: Slot, key: &[u8]) {
+        let acceptor = &self.replica.acceptor;
         acceptor.promises.prefetch(recent::hash(&self.layout.spec().digest_key, key));
-        core::hint::black_box(acceptor.proposals.of_slot(slot).len());
+        acceptor.proposals.prefetch(slot);
     }
 
     /// Prefetches the proposals of a slot, of which one will be committed.
     #[inline]
     pub(crate) fn prefetch_commit(&self, slot: Slot) {
         for accepted in self.replica.acceptor.proposals.of_slot(slot).iter().take(2) {
-            core::hint::black_box((
-                accepted.write.dot,
-                accepted.write.time,
-                accepted.write.key.first().copied(),
-            ));
+            prefetch(Some(&accepted.name));
+            self.prefetch_write(&accepted.write);
         }
+    }
+
+    /// Prefetches what this server needs to commit its own proposal.
+    #[inline]
+    pub(crate) fn prefetch_own_commit(&mut self, slot: Slot, proposal: &Write) {
+        self.prefetch_write(proposal);
+        self.store.prefetch(slot, &proposal.key);
+    }
+
+    /// Prefetches a proposal that will be committed, and what its commit needs besides the record.
+    #[inline]
+    fn prefetch_write(&self, proposal: &Write) {
+        prefetch(Some(&proposal.dot));
+        prefetch(proposal.ctx.ranges().first());
+        prefetch(proposal.key.first());
+        self.prefetch_observed(proposal);
     }
 
     /// Handles [`Body::Attached`]. `encoded`: the write as it was sent.
@@ -59,6 +79,7 @@ impl Context<'_> {
         encoded: &[u8],
     ) {
         let (Attached { watermarks, write, .. }, from) = (&attached, requester.from);
+        self.prefetch_observed(write);
         let number = write.dot.counter;
         let ballot = number - number % PROPOSALS_PER_PROMISE;
         // The proposer relies on a refusal. So a doubled message must neither be accepted after one, nor be refused after an acceptance.

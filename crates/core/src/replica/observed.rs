@@ -78,10 +78,24 @@ impl Context<'_> {
     /// Notes the fate of the plain write behind a mark. `seen`: the dots that the write or record with the mark knows.
     #[inline]
     pub(crate) fn observe(&mut self, key: &[u8], mark: Mark, seen: &DotSet, fate: Fate) {
-        if let Some(mark) = mark.filter(|(time, _)| time.wall_ms() + MAX_TIMEOUT_MS > self.now.wall_ms) {
-            let name = self.name_of(key, mark);
+        if let Some(name) = self.recent_name(key, mark) {
             self.replica.observed.note(name, fate, Some(seen));
         }
+    }
+
+    /// Prefetches what [`Self::observe`] needs for the plain write below a proposal.
+    #[inline]
+    pub(super) fn prefetch_observed(&self, proposal: &Write) {
+        if let Some((hash, _)) = self.recent_name(&proposal.key, proposal.cmark) {
+            self.replica.observed.fates.prefetch(hash);
+        }
+    }
+
+    /// The name of the plain write behind a mark, if that write may still be in flight.
+    #[inline]
+    fn recent_name(&self, key: &[u8], mark: Mark) -> Option<Name> {
+        let mark = mark.filter(|(time, _)| time.wall_ms() + MAX_TIMEOUT_MS > self.now.wall_ms)?;
+        Some(self.name_of(key, mark))
     }
 
     /// Notes that a plain write is beaten here.

@@ -4,7 +4,7 @@
 //! answers that.
 
 use super::Replaced;
-use crate::{ids::Lsn, limits::SLOTS, slot::Slot, version::Write};
+use crate::{ids::Lsn, limits::SLOTS, prefetch::prefetch, slot::Slot, version::Write};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use smallvec::SmallVec;
 
@@ -64,6 +64,12 @@ impl Proposals {
     #[inline]
     fn place(&self, slot: Slot) -> Option<usize> {
         usize::from(*self.places.get(usize::from(slot.number()))?).checked_sub(1)
+    }
+
+    /// Prefetches whether a slot has proposals.
+    #[inline]
+    pub(super) fn prefetch(&self, slot: Slot) {
+        prefetch(self.places.get(usize::from(slot.number())));
     }
 
     /// The proposals of a slot, sorted by key.

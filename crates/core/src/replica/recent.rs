@@ -3,7 +3,7 @@
 //! Entries are found by a keyed hash of 64 bits, and the table stores no keys. The order of the entries is never visible, except among
 //! entries with the same hash.
 
-use crate::version::DigestKey;
+use crate::{prefetch::prefetch, version::DigestKey};
 use alloc::vec::Vec;
 
 /// The bits of a bucket that hold the position of its entry plus one. The other bits are from the hash.
@@ -110,11 +110,11 @@ impl<V> Recent<V> {
         })
     }
 
-    /// Loads the buckets of a hash into the processor's cache. The cache misses of several such calls in a row overlap.
+    /// Prefetches the buckets of a hash.
     #[inline]
     pub(super) fn prefetch(&self, hash: u64) {
         for Generation { buckets, .. } in [&self.newer, &self.older] {
-            core::hint::black_box(buckets.get(hash as usize & buckets.len().wrapping_sub(1)).copied());
+            prefetch(buckets.get(hash as usize & buckets.len().wrapping_sub(1)));
         }
     }
 

@@ -9,7 +9,8 @@ use crate::{
     ids::{Actor, Dot, MemberNumber},
     key::Database,
     message::{
-        Body, BodyRef, Exchange, Message, MessageRef, OpId, ReadVerdict, Vote, Watermarks, WriteVerdict,
+        Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict, Vote, Watermarks,
+        WriteVerdict,
     },
     outbox::{Action, Outbox},
     rebuild::PageRequest,
@@ -84,6 +85,12 @@ impl Shard {
                 match message.body {
                     BodyRef::Attached { write, .. } => cx.prefetch_vote(message.slot, write),
                     BodyRef::Decided { .. } => cx.prefetch_commit(message.slot),
+                    BodyRef::Forward { key, request: OpRef::Rmw(_), .. } => {
+                        cx.prefetch_promise(message.slot, key)
+                    }
+                    BodyRef::AttachedAck { .. } => {
+                        machines.coordinator.proposer().prefetch_vote(message.op, cx)
+                    }
                     _ => {}
                 }
             }

@@ -13,7 +13,7 @@ const ALLOWED: [(&str, &[&str], Outside); 13] = [
     ("kernel", &[], Outside::Only(&["bytes", "io-uring", "libc"])),
     ("heap", &[], Outside::Only(&[])),
     ("tls", &[], Outside::Except(NETWORK)),
-    ("core", &[], Outside::Only(&["bytes", "siphasher", "smallvec"])),
+    ("core", &[], Outside::Only(&["bytes", "safe_arch", "siphasher", "smallvec"])),
     ("wire", &["core"], Outside::Only(&["base64", "bytes", "crc32c", "memchr", "smallvec"])),
     ("commands", &["core", "wire"], Outside::Only(&["base64", "bytes", "memchr", "smallvec"])),
     ("store", &["core", "kernel"], Outside::Except(NETWORK)),

@@ -156,6 +156,10 @@ impl Storage for Store {
         self.engine.apply_decided(slot, mutations)
     }
 
+    fn prefetch(&mut self, slot: Slot, key: &[u8]) {
+        self.engine.expect(slot, key, true);
+    }
+
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {
         self.engine.slot_meta(slot)
     }

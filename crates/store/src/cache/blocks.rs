@@ -3,8 +3,9 @@
 //! does a bounded amount of work, however many blocks there are.
 
 use super::pieces::Pieces;
-use crate::{linear_hash::LinearHashTable, prefetch::prefetch};
+use crate::linear_hash::LinearHashTable;
 use bytes::Bytes;
+use clockwise_core::prefetch::prefetch;
 use std::collections::VecDeque;
 
 /// Overhead of a block's allocation, in bytes: the reference count and the allocator's header.

@@ -10,8 +10,9 @@
 //! The budget is up to the cache: every record is accepted here.
 
 use super::pieces::Pieces;
-use crate::{linear_hash::LinearHashTable, prefetch::prefetch, table::KeyRef};
+use crate::{linear_hash::LinearHashTable, table::KeyRef};
 use bytes::Bytes;
+use clockwise_core::prefetch::prefetch;
 use std::collections::VecDeque;
 
 /// Most bytes of keys and records in a segment.

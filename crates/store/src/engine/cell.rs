@@ -267,7 +267,7 @@ impl Cell {
     /// Prefetches the number of live keys of a slot.
     #[inline]
     pub(crate) fn prefetch_live(&self, slot: Slot) {
-        crate::prefetch::prefetch(self.live.get(place(slot)));
+        clockwise_core::prefetch::prefetch(self.live.get(place(slot)));
     }
 
     /// Marks the sums of a slot as unknown, because they may be wrong.

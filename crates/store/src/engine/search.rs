@@ -10,11 +10,10 @@
 use super::{EngineStats, cell::Cell, cold_keys::ColdKeys};
 use crate::{
     cache::Cache,
-    prefetch::prefetch_all,
     table::{self, BlockValue, Guess, KeyRef, PageCacheReader, Place, Table, TableValue},
 };
 use bytes::Bytes;
-use clockwise_core::{copies::Copies, slot::Slot, storage::Probe};
+use clockwise_core::{copies::Copies, prefetch::prefetch_all, slot::Slot, storage::Probe};
 
 /// The result of a search in the tables, without waiting for the disk.
 #[derive(Clone)]

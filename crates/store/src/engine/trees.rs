@@ -5,10 +5,11 @@
 //! touches. The sums of a slot are therefore in one row. What a write reads first (the depths) is small, and is stored together for all
 //! slots. Only slots with many leaves or buckets have their own list.
 
-use crate::{limits::SLOT_SUMS, prefetch::prefetch};
+use crate::limits::SLOT_SUMS;
 use clockwise_core::{
     hlc::Hlc,
     limits::{CELLS, STORED_SLOTS, TREE_DEPTH, TREE_DEPTH_LEAST},
+    prefetch::prefetch,
     tree::{self, Sum},
 };
 use std::{borrow::Cow, ops::Range, sync::Arc};

@@ -10,7 +10,7 @@ use super::{
     block::{get_varint, put_varint},
     fences::Fences,
 };
-use crate::prefetch::prefetch;
+use clockwise_core::prefetch::prefetch;
 
 /// How many blocks a group has. The bytes of a group are about two cache lines.
 const GROUP_BLOCKS: usize = 16;

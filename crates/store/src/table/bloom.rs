@@ -3,8 +3,8 @@
 //! each key, about 1.2 % of absent keys are not excluded. A key that was added is never excluded.
 
 use super::KeyRef;
-use crate::prefetch::prefetch;
 use bytes::Bytes;
+use clockwise_core::prefetch::prefetch;
 
 const BLOCK_BYTES: usize = 64;
 /// Most bits that are set for a key. Each of them needs 9 of 64 hash bits.

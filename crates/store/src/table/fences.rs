@@ -5,8 +5,8 @@
 //! by numbers of eight bytes, and by whole keys only where the numbers are equal.
 
 use super::{IndexStep, KeyRef, key::slot_of};
-use crate::prefetch::prefetch;
 use clockwise_core::limits::{CELLS, STORED_SLOTS};
+use clockwise_core::prefetch::prefetch;
 
 /// From this many fences on, the list has an index by slot. Fewer fences are found about as fast by binary search alone.
 const BY_SLOT_FENCES: usize = 256;

@@ -17,6 +17,7 @@ use crate::{
     hlc::Hlc,
     ids::{Actor, MemberNumber},
     message::{Body, OpId, Watermarks},
+    prefetch::prefetch,
     replica::{Context, RecordUse, Replaced, decision},
     request::{Reply, WriteAnswer, narrow},
     slot::Slot,
@@ -143,6 +144,19 @@ impl Proposer<'_> {
             && !operation.is_late(cx.now.mono_ms)
             && self.paxos.queues.iter(key).nth(1).is_none();
         is_usual.then(|| Members::from_slice(&others))
+    }
+
+    /// Prefetches what [`Self::fast_accepted`] needs. Only the second vote commits.
+    #[inline]
+    pub(crate) fn prefetch_vote(&self, op: OpId, cx: &mut Context<'_>) {
+        let Some(operation) = self.operations.get(op) else { return };
+        let OperationKind::Rmw(rmw) = &operation.kind else { return };
+        let Phase::Fast(fast) = &rmw.phase else { return };
+        prefetch(Some(&fast.write.dot));
+        if fast.first.is_some() {
+            prefetch(fast.stored.first());
+            cx.prefetch_own_commit(operation.slot, &fast.write);
+        }
     }
 
     /// An owner has accepted the proposal with this number. `None`: nothing has changed, and the vote takes the slow path.
