@@ -91,8 +91,8 @@ pub(crate) struct Coordinator {
     sampler: repair_sampling::RepairSampler,
     /// Messages to send again at the next tick, because the receiver was not ready.
     resends: Vec<(OpId, MemberNumber)>,
-    /// Writes that an owner has reported as beaten, and that wait for the other owners.
-    contested: Vec<OpId>,
+    /// Writes that an owner has reported as beaten. Those that have ended are removed at the next tick.
+    contested: Vec<(Slot, OpId)>,
     /// How many writes have begun here without the fast path.
     writes: u64,
     /// How many list operations are in flight.

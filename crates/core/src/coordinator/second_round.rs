@@ -19,6 +19,7 @@ use crate::{
     slot::Slot,
     version::{Kind, Mark, Payload, Record, Token, Version, Write},
 };
+use alloc::vec::Vec;
 
 /// The status of the first round, according to the owners' answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,7 +73,7 @@ impl Coordinator {
             {
                 let is_listed = write.contested_ms.is_some();
                 write.contested_ms.get_or_insert(cx.now.mono_ms);
-                return self.contested.extend((!is_listed).then_some(op));
+                return self.contested.extend((!is_listed).then_some((slot, op)));
             }
             FirstRound::Open => {
                 // This server and the owners that reported the write as beaten accept no proposal over it. Other owners may have.
@@ -98,21 +99,55 @@ impl Coordinator {
         let key = operation.key.clone();
         // A new id, so that late answers to the first round do not count for the second.
         let op = self.operations.rename(op);
+        self.contested.push((slot, op));
         cx.out.events.push(Event::SecondRound);
         self.look_up_for_mint(op, slot, key, cx);
     }
 
     /// Time passed: writes that have waited long enough for the other owners go on without them.
     pub(super) fn contested_tick(&mut self, cx: &mut Context<'_>) {
-        for op in core::mem::take(&mut self.contested) {
+        for (slot, op) in core::mem::take(&mut self.contested) {
             let Some(OperationKind::Write(write)) = self.operations.get(op).map(|it| &it.kind) else {
                 continue;
             };
             if write.contested_ms.is_some_and(|since_ms| cx.now.mono_ms >= since_ms + CONTESTED_MS) {
                 self.first_round_beaten(op, false, cx);
             }
-            self.contested.push(op);
+            self.contested.push((slot, op));
         }
+    }
+
+    /// Whether the end of a write may end a beaten write too. The fast path cannot do that.
+    #[inline]
+    pub(super) fn may_end_beaten(&self, op: OpId) -> bool {
+        !self.contested.is_empty()
+            && self.slot_of(op).is_some_and(|slot| self.contested.iter().any(|(other, _)| *other == slot))
+    }
+
+    /// A write is about to complete. The beaten writes that it has replaced here become its followers, as in [`Self::write_overtaken`].
+    /// Afterwards nothing would show that they may be ordered before a write that is done.
+    pub(super) fn end_beaten_with(&mut self, leader: OpId, cx: &Context<'_>) {
+        let operation = self.operations.in_flight(leader);
+        let (slot, key, need) = (operation.slot, operation.key.clone(), operation.level.need);
+        let write = operation.kind.write();
+        let may_lead = write.basis == Basis::Plain && write.results.is_empty() && cx.overlaps(slot, need);
+        let Some(by) = write.minted.as_ref().filter(|_| may_lead).map(|minted| minted.write.dot) else {
+            return;
+        };
+        let is_replaced = |dot: Dot| dot.actor == by.actor && dot < by;
+        let follows = |&mut (other, op): &mut (Slot, OpId)| {
+            let Some(operation) = self.operations.get_mut(op).filter(|_| other == slot) else { return false };
+            let OperationKind::Write(write) = &mut operation.kind else { return false };
+            let follows = operation.key == key
+                && covers(need, operation.level.need)
+                && write.minted.as_ref().is_some_and(|minted| is_replaced(minted.write.dot));
+            if follows && !write.second_round {
+                (write.second_round, write.first_acks) = (true, core::mem::take(&mut write.acks));
+            }
+            follows
+        };
+        let followers: Vec<OpId> = self.contested.extract_if(.., follows).map(|(_, op)| op).collect();
+        self.operations.in_flight(leader).kind.write().followers.extend(followers);
     }
 
     /// Checks this server's record just before a write is minted. Returns true if the write had a first round and must not be minted again.

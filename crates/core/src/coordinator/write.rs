@@ -210,6 +210,7 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) {
         if beaten_by.is_none()
+            && !self.may_end_beaten(op)
             && self.operations.fast_acked(op, Ack { member: from, owner: true, durable }, cx)
         {
             return;
@@ -248,6 +249,9 @@ impl Coordinator {
 
     /// Completes a write: replies to its client and its followers, and sends hints for owners that are down.
     pub(super) fn write_done(&mut self, op: OpId, cx: &mut Context<'_>) {
+        if self.may_end_beaten(op) {
+            self.end_beaten_with(op, cx);
+        }
         let mut operation = self.operations.remove(op).expect(IN_FLIGHT);
         let write = operation.kind.write();
         for follower in take(&mut write.followers) {

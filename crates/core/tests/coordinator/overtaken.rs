@@ -10,7 +10,7 @@ use clockwise_core::{
     gossip::{ClusterProtocol, ProtocolLevel},
     ids::MemberNumber,
     outbox::Event,
-    request::{Basis, Level, Need, Op, Outcome},
+    request::{Basis, Detail, Level, Need, Op, Outcome, Ticket},
 };
 
 const ALL: Level = Level { need: Need::All, strict: true };
@@ -119,4 +119,45 @@ fn a_write_that_replaced_another_is_not_looked_for_among_other_keys() {
     // The later write was made with one copy only and lost to "fast". So nothing is known about the beaten write.
     assert_eq!(values(&cluster.get(2, "k", ALL).record), ["fast"]);
     assert_eq!(cluster.replies[&beaten], Outcome::Unknown { required: 2, acked: 0 });
+}
+
+/// `SET`s of one key through all three servers at once, over links of very different speeds. Nothing fails.
+#[test]
+fn sets_of_a_hot_key_through_all_servers_are_all_done() {
+    const SETS: usize = 40;
+    for seed in 0..100 {
+        let (mut cluster, mut rng) = (Cluster::new(3, 3, Bug::None), fastrand::Rng::with_seed(seed));
+        let detail = if seed % 2 == 0 { Detail::ValueOnly } else { Detail::Full };
+        let speeds: [[u8; 4]; 4] = [(); 4].map(|()| [(); 4].map(|()| rng.u8(1..=8)));
+        let (mut tickets, mut done_before_last) = (Vec::new(), Vec::new());
+        while tickets.len() < SETS || !cluster.queue.is_empty() {
+            let (from, to) = (rng.u32(1..=3), rng.u32(1..=3));
+            if from == to && tickets.len() < SETS && rng.u8(..3) == 0 {
+                done_before_last.clear();
+                done_before_last.extend((0..tickets.len()).filter(|at| is_done(&cluster, tickets[*at])));
+                let value = tickets.len().to_string().into();
+                let set = Op::Set { basis: Basis::Plain, value, expires_ms: None };
+                cluster.mono_ms += rng.u64(..3);
+                tickets.push(cluster.begin_for(detail, from, "k", set, Level::DEFAULT));
+            } else if from == to && rng.u8(..8) == 0 {
+                cluster.with(from, |shard, now, store, out| shard.on_tick(now, store, out));
+            } else if rng.u8(..8) < speeds[from as usize][to as usize]
+                && let Some(at) = cluster.queue.iter().position(|sent| (sent.0.0, sent.1.0) == (from, to))
+            {
+                cluster.queue.make_contiguous()[..=at].rotate_right(1);
+                cluster.deliver();
+            }
+        }
+        cluster.pass(50);
+        for ticket in &tickets {
+            assert!(is_done(&cluster, *ticket), "seed {seed}: {:?}", cluster.replies.get(ticket));
+        }
+        let last: usize = cluster.value(1, "k", ALL).and_then(|value| value.parse().ok()).expect("a value");
+        assert!(!done_before_last.contains(&last), "seed {seed}: write {last} is back");
+    }
+}
+
+fn is_done(cluster: &Cluster, ticket: Ticket) -> bool {
+    cluster.fast_replies.contains_key(&ticket)
+        || matches!(cluster.replies.get(&ticket), Some(Outcome::Written(_)))
 }
