@@ -121,34 +121,48 @@ fn a_write_that_replaced_another_is_not_looked_for_among_other_keys() {
     assert_eq!(cluster.replies[&beaten], Outcome::Unknown { required: 2, acked: 0 });
 }
 
-/// `SET`s of one key through all three servers at once, over links of very different speeds. Nothing fails.
+/// Requests on one key through all servers at once, over links of very different speeds. Nothing fails. Returns their tickets, and the
+/// numbers of the requests that were done before the last one began.
+fn race(cluster: &mut Cluster, seed: u64, request: impl Fn(usize, u8) -> Op) -> (Vec<Ticket>, Vec<usize>) {
+    const REQUESTS: usize = 40;
+    let (mut rng, servers) = (fastrand::Rng::with_seed(seed), cluster.servers.len() as u32);
+    let detail = if seed.is_multiple_of(2) { Detail::ValueOnly } else { Detail::Full };
+    let speeds: [[u8; 6]; 6] = [(); 6].map(|()| [(); 6].map(|()| rng.u8(1..=8)));
+    let (mut tickets, mut done_before_last) = (Vec::new(), Vec::new());
+    while tickets.len() < REQUESTS || !cluster.queue.is_empty() {
+        let (from, to) = (rng.u32(1..=servers), rng.u32(1..=servers));
+        if from == to && tickets.len() < REQUESTS && rng.u8(..3) == 0 {
+            done_before_last = (0..tickets.len()).filter(|at| is_done(cluster, tickets[*at])).collect();
+            cluster.mono_ms += rng.u64(..3);
+            let op = request(tickets.len(), rng.u8(..));
+            tickets.push(cluster.begin_for(detail, from, "k", op, Level::DEFAULT));
+        } else if from == to && rng.u8(..8) == 0 {
+            cluster.with(from, |shard, now, store, out| shard.on_tick(now, store, out));
+        } else if rng.u8(..8) < speeds[from as usize][to as usize]
+            && let Some(at) = cluster.queue.iter().position(|sent| (sent.0.0, sent.1.0) == (from, to))
+        {
+            cluster.queue.make_contiguous()[..=at].rotate_right(1);
+            cluster.deliver();
+        }
+    }
+    cluster.pass(300);
+    (tickets, done_before_last)
+}
+
+fn is_done(cluster: &Cluster, ticket: Ticket) -> bool {
+    cluster.fast_replies.contains_key(&ticket)
+        || matches!(cluster.replies.get(&ticket), Some(Outcome::Written(_) | Outcome::Changed(_)))
+}
+
+fn set_to(number: usize) -> Op {
+    Op::Set { basis: Basis::Plain, value: number.to_string().into(), expires_ms: None }
+}
+
 #[test]
 fn sets_of_a_hot_key_through_all_servers_are_all_done() {
-    const SETS: usize = 40;
     for seed in 0..100 {
-        let (mut cluster, mut rng) = (Cluster::new(3, 3, Bug::None), fastrand::Rng::with_seed(seed));
-        let detail = if seed % 2 == 0 { Detail::ValueOnly } else { Detail::Full };
-        let speeds: [[u8; 4]; 4] = [(); 4].map(|()| [(); 4].map(|()| rng.u8(1..=8)));
-        let (mut tickets, mut done_before_last) = (Vec::new(), Vec::new());
-        while tickets.len() < SETS || !cluster.queue.is_empty() {
-            let (from, to) = (rng.u32(1..=3), rng.u32(1..=3));
-            if from == to && tickets.len() < SETS && rng.u8(..3) == 0 {
-                done_before_last.clear();
-                done_before_last.extend((0..tickets.len()).filter(|at| is_done(&cluster, tickets[*at])));
-                let value = tickets.len().to_string().into();
-                let set = Op::Set { basis: Basis::Plain, value, expires_ms: None };
-                cluster.mono_ms += rng.u64(..3);
-                tickets.push(cluster.begin_for(detail, from, "k", set, Level::DEFAULT));
-            } else if from == to && rng.u8(..8) == 0 {
-                cluster.with(from, |shard, now, store, out| shard.on_tick(now, store, out));
-            } else if rng.u8(..8) < speeds[from as usize][to as usize]
-                && let Some(at) = cluster.queue.iter().position(|sent| (sent.0.0, sent.1.0) == (from, to))
-            {
-                cluster.queue.make_contiguous()[..=at].rotate_right(1);
-                cluster.deliver();
-            }
-        }
-        cluster.pass(50);
+        let mut cluster = Cluster::new(if seed < 80 { 3 } else { 5 }, 3, Bug::None);
+        let (tickets, done_before_last) = race(&mut cluster, seed, |number, _| set_to(number));
         for ticket in &tickets {
             assert!(is_done(&cluster, *ticket), "seed {seed}: {:?}", cluster.replies.get(ticket));
         }
@@ -157,7 +171,17 @@ fn sets_of_a_hot_key_through_all_servers_are_all_done() {
     }
 }
 
-fn is_done(cluster: &Cluster, ticket: Ticket) -> bool {
-    cluster.fast_replies.contains_key(&ticket)
-        || matches!(cluster.replies.get(&ticket), Some(Outcome::Written(_)))
+#[test]
+fn sets_changes_and_deletes_of_a_hot_key_are_all_done() {
+    for seed in 0..40 {
+        let mut cluster = Cluster::new(3, 3, Bug::None);
+        let (tickets, _) = race(&mut cluster, seed, |number, kind| match kind {
+            0..60 => Op::Rmw { change: "+1".into() },
+            60..120 => Op::Delete { basis: Basis::Plain },
+            _ => set_to(number),
+        });
+        for ticket in &tickets {
+            assert!(is_done(&cluster, *ticket), "seed {seed}: {:?}", cluster.replies.get(ticket));
+        }
+    }
 }
