@@ -1,0 +1,195 @@
+//! Golden bytes of frames.
+
+use super::{feed, frame, messages, ping};
+use clockwise_core::{
+    anti_entropy::{Exchange, Watermarks},
+    gossip::{Beat, GossipEntry, GossipMessage, GossipState, MemberProgress, Suspicion},
+    hlc::Hlc,
+    ids::{Epoch, MemberNumber},
+    layout::Addresses,
+    message::{Body, KeyList, Message, OpId, RoundStep},
+    point::{POINT_HASH_BITS, Point},
+    request::{Level, Need, Op, Request},
+    slot::Slot,
+    tree::Sum,
+};
+use clockwise_wire::peer::cluster_tag;
+use fastrand::Rng;
+
+/// Checksums of random frames, by kind. They reveal a change of the encoding, which passes every test that only decodes
+/// what it has encoded. The checksums also change with the generator in `messages`: then take new ones from a version
+/// whose encoding is unchanged.
+#[test]
+fn frames_of_every_kind_keep_their_bytes() {
+    let expected: [u32; messages::KINDS as usize] = [
+        0x84e60224, 0x5b6a50bb, 0x71c006b9, 0x1c884497, 0x54abde74, 0x7ba05577, 0x7323eb77, 0xea115dcf,
+        0x0adece2c, 0x781e8c98, 0xae799c93, 0x99f552fb, 0xf4420fb2, 0x7f06bd6c, 0xaa336949, 0x29f15341,
+        0xab6d45e1, 0xb0201b3e, 0xc05777a6, 0x0510ebb2, 0xeed5398c, 0x34ad7aa3, 0xf0f4da35, 0x022ef1ea,
+        0x5c1e9457, 0xc5c354e8, 0xbb210e7a, 0x53e25b0c, 0xa101add8, 0xad72eaae, 0x573aa5c0, 0x422e53c6,
+        0x23af1879, 0xa5d43125, 0x6bf0d32d, 0xcb702988, 0x4bb2271a, 0xe7cbb4c4, 0x37769bbf, 0x6740fc6d,
+        0x0fd866fc, 0x8cecb988,
+    ];
+    let checksum = |kind| {
+        let mut rng = Rng::with_seed(12);
+        let frames = (0..200).map(|_| frame(&messages::message(&mut rng, kind)));
+        frames.fold(0, |sum, bytes| crc32c::crc32c_append(sum, &bytes[..bytes.len() - 4]))
+    };
+    let sums: Vec<u32> = (0..messages::KINDS).map(checksum).collect();
+    assert_eq!(sums, expected, "{sums:#010x?}");
+}
+
+#[test]
+fn levels_keep_their_bytes() {
+    let needs = [
+        (Need::Count(3), [0, 3]),
+        (Need::One, [2, 0]),
+        (Need::Quorum, [4, 0]),
+        (Need::All, [6, 0]),
+        (Need::LocalQuorum, [8, 0]),
+        (Need::EachQuorum, [10, 0]),
+    ];
+    for (need, [flags, count]) in needs {
+        let level = Level { need, strict: true };
+        let request = Request { key: "ab".into(), level, timeout_ms: 5, op: Op::Get };
+        let message = Message { body: Body::Forward { op: OpId(1), request: request.into() }, ..ping() };
+        let bytes = frame(&message);
+        assert!(bytes[..bytes.len() - 4].ends_with(&[2, b'a', b'b', flags | 1, count, 5, 0]), "{need:?}");
+        assert_eq!(feed([&bytes[..]]).0, [message]);
+    }
+}
+
+#[test]
+fn golden_frames() {
+    let expected = [
+        &[29, 0, 0, 0, 1, 16][..],
+        &[0xef, 0xcd, 0xab, 0x89, 0x67, 0x45, 0x23, 0x01],
+        &[8, 7, 6, 5, 4, 3, 2, 1],
+        &[0xff, 0xff, 0],
+        &[3, 0, 0xac, 0x02],
+    ];
+    let bytes = frame(&ping());
+    let (content, checksum) = bytes.split_at(bytes.len() - 4);
+    assert_eq!(content, expected.concat());
+    assert_eq!(checksum, crc32c::crc32c(content).to_le_bytes());
+
+    let read = Body::Read { op: OpId(258), key: "ab".into(), digest: Some(5), durable: true };
+    let bytes = frame(&Message { body: read, slot: Slot::new(12182), deadline_ms: 5000, ..ping() });
+    let tail = [
+        &[0x96, 0x2f, 0, 3, 0x88, 0x27][..],
+        &[2, 1, 0, 0, 0, 0, 0, 0, 3, 2, b'a', b'b'],
+        &[5, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
+    ];
+    assert_eq!(bytes[22..bytes.len() - 4], tail.concat());
+    let sums = Some(vec![Sum { name: 17, value: 3 }]);
+    let watermarks = Watermarks { fence: Hlc(2), watermark: Hlc(1) };
+    let answer = Body::Exchange(Exchange::SlotSums { session: 300, watermarks, sums });
+    let bytes = frame(&Message { body: answer, slot: Slot::new(12182), deadline_ms: 0, ..ping() });
+    let tail = [
+        &[0x96, 0x2f, 0, 3, 0][..],
+        &[5, 0xac, 0x02, 2, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0],
+        &[1, 1, 17, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
+    ];
+    assert_eq!(bytes[5], 22);
+    assert_eq!(bytes[22..bytes.len() - 4], tail.concat());
+    golden_rounds();
+    assert_eq!(cluster_tag(&[1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]), 3);
+}
+
+/// Every step of a GC round once.
+fn golden_rounds() {
+    let (round, incarnation, root) = (300, 2, Some(3));
+    let watermarks = Watermarks { fence: Hlc(2), watermark: Hlc(1) };
+    let incarnations = vec![(MemberNumber(5), 2)];
+    let steps = [
+        RoundStep::Ask { round },
+        RoundStep::Floor { round, incarnation, floor: Some(Hlc(9)) },
+        RoundStep::Pull { round, upto: Hlc(9), watermark: Hlc(1), incarnations },
+        RoundStep::Pulled { round, incarnation, watermarks, root: None },
+        RoundStep::Push { round, watermarks, root },
+        RoundStep::Confirm { round, incarnation },
+        RoundStep::Void { round },
+        RoundStep::Fact { watermarks },
+    ];
+    let slot = Slot::new(12182).expect("a slot");
+    let body = Body::Rounds(steps.into_iter().map(|step| (slot, step)).collect());
+    let bytes = frame(&Message { body, slot: Some(slot), deadline_ms: 0, ..ping() });
+    let (name, one, two, nine) =
+        ([0xac, 0x02], [1, 0, 0, 0, 0, 0, 0, 0], [2, 0, 0, 0, 0, 0, 0, 0], [9, 0, 0, 0, 0, 0, 0, 0]);
+    let step = |code: u8, parts: &[&[u8]]| [&[0x96, 0x2f, code][..], &parts.concat()].concat();
+    let expected = [
+        vec![0x96, 0x2f, 0, 3, 0, 8],
+        step(0, &[&name]),
+        step(1, &[&name, &[2, 1], &nine]),
+        step(2, &[&name, &nine, &one, &[1, 5, 2]]),
+        step(3, &[&name, &[2], &two, &one, &[0]]),
+        step(4, &[&name, &two, &one, &[1, 3], &[0; 15]]),
+        step(5, &[&name, &[2]]),
+        step(6, &[&name]),
+        step(7, &[&two, &one]),
+    ];
+    assert_eq!(bytes[5], 24);
+    assert_eq!(bytes[22..bytes.len() - 4], expected.concat());
+}
+
+#[test]
+fn golden_lists() {
+    let [first, last] = [12182, 12198].map(|number| Slot::new(number).expect("a slot"));
+    let from = Point { slot: first, hash: 0x0102_0304 };
+    let body = |body: Body| {
+        let bytes = frame(&Message { body, slot: Some(first), deadline_ms: 0, ..ping() });
+        (bytes[5], bytes[27..bytes.len() - 4].to_vec())
+    };
+    let ask = Body::List { op: OpId(258), from, wanted: 300, ranges: vec![(first, last)] };
+    let (op, point) = ([2, 1, 0, 0, 0, 0, 0, 0], [0x96, 0x2f, 4, 3, 2, 1]);
+    let content = [&op[..], &point, &[0xac, 2, 1, 0x96, 0x2f, 0xa6, 0x2f]].concat();
+    assert_eq!(body(ask), (28, content));
+    let (ranges, database) = (vec![], clockwise_core::key::Database::new(3));
+    let ask = Body::ListDatabase { op: OpId(258), from, wanted: 1, ranges, database };
+    assert_eq!(body(ask), (61, [&op[..], &point, &[1, 0, 1, 3]].concat()));
+    let keys = clockwise_core::counts::DatabaseCounts::new(&[0, 300, 0]);
+    assert_eq!(body(Body::DatabasesAck { op: OpId(258), keys }), (60, [&op[..], &[2, 0, 0xac, 2]].concat()));
+    let list = KeyList { keys: vec![("ab".into(), 5)], upto: Some(from), lacking: vec![last] };
+    let keys = [1, 2, b'a', b'b', 5, 0, 0, 0, 0, 0, 0, 0];
+    let content = [&op[..], &[1], &keys, &[1], &point, &[1, 0xa6, 0x2f]].concat();
+    assert_eq!(body(Body::ListAck { op: OpId(258), list: Some(list) }), (29, content));
+    assert_eq!(body(Body::ListAck { op: OpId(258), list: None }), (29, [&op[..], &[0]].concat()));
+    // A hash with more bits than there are.
+    let beyond = Point { hash: 1 << POINT_HASH_BITS, ..from };
+    let ask = Body::List { op: OpId(1), from: beyond, wanted: 1, ranges: vec![] };
+    assert!(feed([&frame(&Message { body: ask, ..ping() })[..]]).1.is_some());
+}
+
+#[test]
+fn golden_gossip() {
+    let body = |said: GossipMessage| {
+        let long = said.bytes();
+        let bytes = frame(&Message { body: Body::Gossip(said), ..ping() });
+        let body = bytes[27..bytes.len() - 4].to_vec();
+        assert_eq!(bytes[5..6], [21]);
+        assert!(body.len() <= long, "gossip is longer than computed");
+        body
+    };
+    let (member, beat) = (MemberNumber(5), Beat { generation: 2, heartbeat: 300 });
+    let mark = MemberProgress { member, beat, held: 7 };
+    assert_eq!(
+        body(GossipMessage::Digest { marks: vec![mark; 2] }),
+        [0, 2, 5, 2, 0xac, 2, 7, 5, 2, 0xac, 2, 7]
+    );
+    let contents = GossipState {
+        epoch: Epoch(3),
+        layout: 0x0102_0304_0506_0708,
+        load: [1, 300].into_iter().collect(),
+        addresses: Addresses { peer: "a:1".into(), ..Addresses::default() },
+        suspects: vec![Suspicion { member: MemberNumber(6), beat }],
+    };
+    let entry = GossipEntry { member, written: beat, contents };
+    let written = [
+        &[5, 2, 0xac, 2, 3, 8, 7, 6, 5, 4, 3, 2, 1, 2, 1, 0xac, 2][..],
+        &[3, b'a', b':', b'1', 0, 0, 0, 1, 6, 2, 0xac, 2],
+    ]
+    .concat();
+    let news = GossipMessage::News { marks: vec![], entries: vec![entry.clone()], wants: vec![member] };
+    assert_eq!(body(news), [&[1, 0, 1][..], &written, &[1, 5]].concat());
+    let entries = GossipMessage::Entries { entries: vec![entry] };
+    assert_eq!(body(entries), [&[2, 1][..], &written].concat());
+}
