@@ -203,6 +203,17 @@ impl Layout {
         self.owners(slot)
     }
 
+    /// The two other owners of a slot with three, if `me` is one of the three.
+    #[inline]
+    pub(crate) fn two_other_owners(&self, slot: Slot, me: MemberNumber) -> Option<[MemberNumber; 2]> {
+        match *self.owner_set(slot) {
+            [owner, one, other] | [one, owner, other] | [one, other, owner] if owner == me => {
+                Some([one, other])
+            }
+            _ => None,
+        }
+    }
+
     /// How many owners every slot has.
     pub fn replicas(&self) -> usize {
         self.placement.owners.width

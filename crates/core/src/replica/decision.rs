@@ -92,17 +92,11 @@ pub(crate) fn owners_to_notify(slot: Slot, write: &Write, level: Level, cx: &Con
     let is_usual = cx.all_speak(ProtocolLevel::V7)
         && may_answer_early(slot, level, cx)
         && write.epoch == cx.layout.epoch();
-    let &[first, second, third] = cx.layout.owner_set(slot) else { return None };
-    let others = match cx.config.me {
-        me if me == first => [second, third],
-        me if me == second => [first, third],
-        me if me == third => [first, second],
-        _ => return None,
-    };
+    let others = cx.layout.two_other_owners(slot, cx.config.me)?;
     (is_usual && others.iter().all(|other| cx.liveness.is_live(*other))).then(|| Members::from_slice(&others))
 }
 
-/// What the disk space for a decided write is used for.
+/// What the disk space for a write is used for.
 pub(crate) fn space_use(write: &Write) -> SpaceUse {
     SpaceUse::of_write(write.has_value()).for_key(&write.key)
 }

@@ -2,7 +2,7 @@
 //!
 //! A write is either already known, refused, or joined as a whole (rule R4). Records are joined under rule R5.
 
-use super::{Context, Current, Fate};
+use super::{Context, Current, Fate, decision};
 use crate::{
     bug::Bug,
     hlc::Hlc,
@@ -28,7 +28,7 @@ impl Context<'_> {
         current: Current,
     ) {
         // Space for a decided write was reserved with its proposal.
-        let usage = SpaceUse::of_write(write.has_value()).for_key(&write.key);
+        let usage = decision::space_use(write);
         let has_space =
             self.admits_begun(usage) || self.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot);
         match self.take(slot, write, current, has_space) {

@@ -215,9 +215,7 @@ impl Coordinator {
 /// The two other owners of a [`FastOp`], for a slot that this server owns.
 #[inline]
 fn other_owners(client: ClientRequest<'_>, cx: &Context<'_>) -> Result<[MemberNumber; 2], SlowReason> {
-    let &[first, second, third] = cx.layout.owner_set(client.slot) else { return Err(SlowReason::Owners) };
-    let me = cx.config.me;
-    let others = [if first == me { second } else { first }, if third == me { second } else { third }];
+    let others = cx.layout.two_other_owners(client.slot, cx.config.me).ok_or(SlowReason::Owners)?;
     SlowReason::Command.unless(client.detail == Detail::ValueOnly)?;
     SlowReason::Level.unless(client.request.level.need.of(3) == REQUIRED)?;
     SlowReason::Owners.unless(are_live(others, cx))?;

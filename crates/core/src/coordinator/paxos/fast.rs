@@ -20,7 +20,6 @@ use crate::{
     prefetch::prefetch,
     replica::{Context, RecordUse, Replaced, decision},
     request::{Reply, WriteAnswer, narrow},
-    slot::Slot,
     task::{Members, Proposal},
     version::{Payload, Record, RecordHeader, Write},
 };
@@ -130,7 +129,7 @@ impl Proposer<'_> {
     fn fast_guard(&self, op: OpId, cx: &Context<'_>) -> Option<Members> {
         let (operation, _) = self.get(op);
         let (slot, key) = (operation.slot, &operation.key);
-        let others = other_owners(slot, cx)?;
+        let others = cx.layout.two_other_owners(slot, cx.config.me)?;
         let is_healthy = |owner: &MemberNumber| {
             cx.liveness.is_live(*owner)
                 && !cx.liveness.is_stopping(*owner)
@@ -194,16 +193,6 @@ impl Proposer<'_> {
         let queued = self.paxos.queues.remove(&operation.key, op);
         self.committed(&operation.key, dot, false, queued, cx);
         Some(())
-    }
-}
-
-/// The two other owners of a slot with three, if this server is one of them.
-fn other_owners(slot: Slot, cx: &Context<'_>) -> Option<[MemberNumber; 2]> {
-    match (cx.layout.owner_set(slot), &cx.config.me) {
-        ([owner, one, other] | [one, owner, other] | [one, other, owner], me) if owner == me => {
-            Some([*one, *other])
-        }
-        _ => None,
     }
 }
 
