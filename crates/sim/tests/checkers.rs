@@ -9,7 +9,8 @@ use clockwise_core::{
 use clockwise_sim::{
     catch::median,
     checkers,
-    history::{Class, End, History, Key, Operation, Seen, What, Writing},
+    clock::WALL_BASE_MS,
+    history::{Class, End, History, Key, Operation, Rank, Seen, What, Writing},
 };
 
 fn operation(what: What, began_ms: u64, end: End) -> Operation {
@@ -53,12 +54,17 @@ fn found(reads: &[(u64, bool)]) -> Vec<String> {
         };
         operations.push(operation(What::Read, at_ms, End::Read(vec![seen])));
     }
+    violations("expiry", operations)
+}
+
+/// What a checker finds in the operations on one key, with clocks that are 400 ms apart.
+fn violations(checker: &str, operations: Vec<Operation>) -> Vec<String> {
     let name = bytes::Bytes::from_static(b"k");
     let key =
         Key { name, class: Class::Mixed, phase: 0, deletes: false, deleted: false, all: false, dc: None };
     let history = History { keys: vec![key], operations, owners: 3, skew_us: 400_000, ..History::default() };
     let violations = checkers::check(&history).into_iter();
-    violations.filter(|it| it.checker == "expiry").map(|it| it.what).collect()
+    violations.filter(|it| it.checker == checker).map(|it| it.what).collect()
 }
 
 #[test]
@@ -69,6 +75,23 @@ fn an_expiry_that_is_off_by_more_than_the_clocks_is_found() {
     assert_eq!(found(&[(3_500, false)]), ["read 1 got write 0, which had expired"]);
     let back = "read 2 got write 0, which its server had hidden before";
     assert_eq!(found(&[(2_900, true), (3_000, false)]), [back]);
+}
+
+#[test]
+fn a_delete_that_ranks_before_it_was_sent_is_found() {
+    let found = |rank_ms: u64, strict: bool, existed: bool| {
+        let time = |ms| Hlc::from_wall_ms(WALL_BASE_MS + ms);
+        let rank = Some(Rank { time: time(rank_ms), existed });
+        let writing =
+            Writing { plain: true, delete: true, expires: false, ttl_ms: None, direct: vec![], rank };
+        let delete = operation(What::Write(writing), 1_000, End::Written(Some(time(1_001))));
+        violations("returned", vec![Operation { level: Level { need: Need::Quorum, strict }, ..delete }])
+    };
+    assert_eq!(found(600, false, true), [""; 0]);
+    assert_eq!(found(500, true, false), [""; 0]);
+    for (strict, existed) in [(false, false), (false, true), (true, true)] {
+        assert_eq!(found(500, strict, existed), ["delete 0 ranks before it was sent"]);
+    }
 }
 
 #[test]

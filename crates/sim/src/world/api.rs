@@ -4,7 +4,7 @@
 use crate::{
     client::ClientAnswer,
     event::Event,
-    history::{list_in, seen_in, writer_of},
+    history::{Rank, list_in, seen_in, writer_of},
     server::{ProcessState, ShardInput},
     world::World,
 };
@@ -118,7 +118,7 @@ impl World {
                 let token = written.reply.token();
                 ClientAnswer::Written {
                     time: written.time,
-                    rank: token.mark.map(|(time, _)| time),
+                    rank: token.mark.map(|(time, _)| Rank { time, existed: written.existed }),
                     context: seal(&token),
                 }
             }
