@@ -202,6 +202,8 @@ pub enum Bug {
     MissingProposalIgnored,
     /// A list of keys leaves out keys that have only a proposal.
     ProposalsNotListed,
+    /// An owner sends a slot for a rebuild although a proposal there is open.
+    RebuildIgnoresProposals,
 }
 
 impl Bug {
@@ -295,12 +297,13 @@ impl Bug {
         Bug::DecisionsNotAwaited,
     ];
 
-    /// Bugs in the commit without a value, which `core/tests/coordinator/commits.rs` catches step by step.
-    pub const OF_COMMITS: [Bug; 4] = [
+    /// Bugs in the commit without a value, which `commits.rs` and `open_proposals.rs` in `core/tests/coordinator` catch step by step.
+    pub const OF_COMMITS: [Bug; 5] = [
         Bug::AnyProposalCommitted,
         Bug::CommitOverChangedRecord,
         Bug::MissingProposalIgnored,
         Bug::ProposalsNotListed,
+        Bug::RebuildIgnoresProposals,
     ];
 
     /// Bugs in attached proposals, which `core/tests/coordinator/attached.rs` catches step by step.

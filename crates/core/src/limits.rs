@@ -321,7 +321,7 @@ pub const PROPOSALS: usize = 16_384;
 /// Another server completes a proposal that was accepted this long ago, in milliseconds.
 pub const SETTLE_MS: u64 = 1_000;
 /// Only slots with this many owners answer a read-modify-write as soon as a majority has accepted it. In such a slot a server that has lost
-/// data rebuilds from all other owners or not at all, and one of these owners has the write in its record.
+/// data rebuilds from all other owners or not at all, and one of these owners has the write, or waits for it (rule R44).
 pub const EARLY_OWNERS: usize = 3;
 /// Replaces [`SETTLE_MS`] if a read waits for the decision. Longer than a proposer needs, even from another data centre.
 pub const SETTLE_AWAITED_MS: u64 = 250;

@@ -42,6 +42,8 @@ mod layout_changes;
 mod layouts;
 #[path = "coordinator/lists.rs"]
 mod lists;
+#[path = "coordinator/open_proposals.rs"]
+mod open_proposals;
 #[path = "coordinator/overtaken.rs"]
 mod overtaken;
 #[path = "coordinator/paxos.rs"]

@@ -24,6 +24,7 @@
 //! | `receive` | storing the records that the other owners send |
 //! | `throttle` | how fast slots are copied while clients are served |
 //! | `serve` | sending a slot to another owner that rebuilds it |
+//! | `undecided` | when open proposals keep a slot from being sent |
 //! | `buffer` | writes that arrive during a rebuild |
 //! | `end` | how a slot becomes complete: when the records and the buffer are joined, or by an operator's command |
 //! | `stats` | progress, and which owners are waited for |
@@ -50,6 +51,7 @@ mod set_back;
 mod source;
 mod stats;
 mod throttle;
+mod undecided;
 mod vacant;
 mod work;
 

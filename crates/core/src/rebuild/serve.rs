@@ -1,7 +1,13 @@
 //! Sends a slot to an owner that rebuilds it. A complete copy sends its records, stamped with the watermarks from
-//! before the read. A copy that is being rebuilt itself sends its buffer. No state is kept between two pages.
+//! before the read. A copy that is being rebuilt itself sends its buffer. Each request names the place of its page.
 
-use super::{Rebuilds, buffer::buffered_writes, moved::is_copying, work::Phase};
+use super::{
+    Rebuilds,
+    buffer::buffered_writes,
+    moved::is_copying,
+    undecided::{BlockedOwners, Verdict},
+    work::Phase,
+};
 use crate::{
     ids::MemberNumber,
     limits::{
@@ -37,11 +43,13 @@ pub(crate) struct PageRequest {
     pub(crate) after: Option<Bytes>,
 }
 
-/// The pages that are being read for other owners, and requests that wait for the send budget.
+/// The pages that are being read for other owners, and requests that wait for the send budget or for a commit.
 #[derive(Debug, Default)]
 pub(crate) struct Served {
     pages: BTreeMap<JobId, PageRead>,
-    waiting: VecDeque<PageRequest>,
+    /// Each request with the time of its arrival, in monotonic milliseconds.
+    waiting: VecDeque<(PageRequest, u64)>,
+    blocked: BlockedOwners,
     /// Bytes that may be sent before the next tick.
     budget: i64,
     /// The average size of recent pages in bytes: the estimate for each page that is being read.
@@ -53,6 +61,7 @@ impl Served {
     pub(super) fn forget(&mut self) {
         self.pages.clear();
         self.waiting.clear();
+        self.blocked = BlockedOwners::default();
     }
 
     /// Whether requests are queued.
@@ -82,25 +91,39 @@ impl Rebuilds {
     /// Queues another owner's request for a page. Requests are served in order, as fast as the budget allows.
     pub(crate) fn asked_for(&mut self, question: PageRequest, cx: &mut Context<'_>) {
         // An owner that times out repeats its request, and ignores the reply to the earlier request.
-        let same = |other: &&mut PageRequest| (other.from, other.slot) == (question.from, question.slot);
+        let same =
+            |(other, _): &&mut (PageRequest, u64)| (other.from, other.slot) == (question.from, question.slot);
         let is_full = self.served.pages.len() + self.served.waiting.len() >= REBUILD_SERVED;
         match self.served.waiting.iter_mut().find(same) {
-            Some(earlier) => *earlier = question,
+            Some(earlier) => *earlier = (question, cx.now.mono_ms),
             None if is_full => {
                 let PageRequest { from, slot, session, .. } = question;
                 return self.answer_rebuild(from, slot, Exchange::Busy { session }, cx);
             }
-            None => self.served.waiting.push_back(question),
+            None => self.served.waiting.push_back((question, cx.now.mono_ms)),
         }
         self.serve_waiting(cx);
     }
 
     /// Serves queued requests while the budget lasts.
     pub(super) fn serve_waiting(&mut self, cx: &mut Context<'_>) {
-        while self.served.may_read()
-            && let Some(question) = self.served.waiting.pop_front()
-        {
-            self.serve(question, cx);
+        for _ in 0..self.served.waiting.len() {
+            if !self.served.may_read() {
+                return;
+            }
+            let Some((question, asked_ms)) = self.served.waiting.pop_front() else { return };
+            let PageRequest { from, slot, session, .. } = question;
+            // A buffer does not claim to have all writes.
+            let verdict = if cx.is_complete(slot) {
+                self.served.blocked.judge(&question, asked_ms, cx)
+            } else {
+                Verdict::Serve
+            };
+            match verdict {
+                Verdict::Serve => self.serve(question, cx),
+                Verdict::Wait => self.served.waiting.push_back((question, asked_ms)),
+                Verdict::Busy => self.answer_rebuild(from, slot, Exchange::Busy { session }, cx),
+            }
         }
     }
 
@@ -109,9 +132,6 @@ impl Rebuilds {
         // Replies for clients queue behind a whole page on the link, so a layout change uses small pages while clients are served.
         let bytes = if is_copying(cx) && cx.load.serving { REBUILD_LEAST_BYTES } else { EXCHANGE_BYTES };
         let limit = PageLimit { records: REBUILD_RECORDS, bytes };
-        if cx.has_unsettled(slot) || cx.is_complete(slot) && cx.misses_commit(slot) {
-            return self.answer_rebuild(from, slot, Exchange::Busy { session }, cx);
-        }
         let (place, stamp) = if cx.is_complete(slot) {
             // Rule R5: raise the watermarks first, then read.
             cx.raise_watermarks(slot, watermarks);

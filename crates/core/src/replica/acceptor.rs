@@ -14,7 +14,7 @@ use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::{Actor, Lsn, MemberNumber},
-    limits::{EARLY_OWNERS, RMW_TRIES, SETTLE_AWAITED_MS, SETTLE_MS},
+    limits::{RMW_TRIES, SETTLE_AWAITED_MS, SETTLE_MS},
     message::{Body, StampedRecord, Vote, Watermarks},
     slot::Slot,
     storage::{Mutation, Page, SpaceUse},
@@ -31,9 +31,6 @@ const FORMAT: u8 = 2;
 pub(crate) const PROPOSALS_PER_PROMISE: u64 = 256;
 
 const _: () = assert!((RMW_TRIES as u64) < PROPOSALS_PER_PROMISE);
-
-/// For how long a proposal that stays open holds up rebuilds, in milliseconds. The decision may need the vote of the owner that rebuilds.
-const REBUILD_PATIENCE_MS: u64 = 10 * SETTLE_MS;
 
 /// The acceptor's state in one shard.
 #[derive(Debug, Default)]
@@ -487,19 +484,20 @@ impl Context<'_> {
         self.replica.acceptor.proposals.of_slot(slot).iter().any(|accepted| accepted.unsettled)
     }
 
-    /// Whether a commit that is overdue here may be missing from the records of all other owners too (rule R44).
-    pub(crate) fn misses_commit(&self, slot: Slot) -> bool {
-        let (acceptor, age_ms) =
-            (&self.replica.acceptor, |since_ms| self.now.mono_ms.saturating_sub(since_ms));
-        let is_overdue = |it: &Accepted| {
-            !it.known && (SETTLE_AWAITED_MS..REBUILD_PATIENCE_MS).contains(&age_ms(it.accepted_ms))
+    /// When this server accepted the newest proposal of a slot whose decision may be missing from all records. Those are the unsettled
+    /// proposals, and those that may have been answered early by the time `answered_ms` (rule R44). Both times are monotonic milliseconds.
+    pub(crate) fn newest_uncommitted(&self, slot: Slot, answered_ms: Option<u64>) -> Option<u64> {
+        // A later proposal that adopts an answered one has replaced it here.
+        let may_be_answered = |it: &Accepted| {
+            !it.known && answered_ms.is_some_and(|by_ms| it.accepted_ms <= by_ms || it.adopts)
         };
-        let is_unread = match &acceptor.unread {
-            Some(unread) => unread.contains(&slot) && age_ms(acceptor.began_ms) < REBUILD_PATIENCE_MS,
-            None => self.live(slot.hints()) > 0,
-        };
-        self.layout.owner_set(slot).len() == EARLY_OWNERS
-            && (is_unread || acceptor.proposals.of_slot(slot).iter().any(is_overdue))
+        let proposals = self.replica.acceptor.proposals.of_slot(slot).iter();
+        proposals.filter(|it| it.unsettled || may_be_answered(it)).map(|it| it.accepted_ms).max()
+    }
+
+    /// Whether this server does not vote in a slot before the next layout, because stored proposals may be lost.
+    pub(crate) fn is_barred(&self, slot: Slot) -> bool {
+        self.replica.acceptor.barred.contains(&slot)
     }
 
     /// Notes the slots that may have stored proposals from before this process started.

@@ -1,5 +1,5 @@
 //! The commit that names its proposal (rule R44), and what held proposals mean for other keys and for lists of keys. Each bug of
-//! [`Bug::OF_COMMITS`] has a scene here that ends differently with it.
+//! [`Bug::OF_COMMITS`] has a scene here or in `open_proposals` that ends differently with it.
 
 use super::{
     cluster::{BLIND, Cluster, Sent, level},
@@ -24,7 +24,7 @@ use clockwise_core::{
 const DELETE: Op = Op::Delete { basis: Basis::Plain };
 
 /// A cluster with the owners of the key `k`, the proposer first.
-fn start_at(protocol: ProtocolLevel, servers: u32, bug: Bug) -> (Cluster, [u32; 3]) {
+pub(super) fn start_at(protocol: ProtocolLevel, servers: u32, bug: Bug) -> (Cluster, [u32; 3]) {
     let mut cluster = Cluster::new(servers, 3, bug);
     cluster.servers.iter_mut().for_each(|it| it.shard.set_protocol(ClusterProtocol::exactly(protocol)));
     cluster.pass(4_000);
@@ -32,12 +32,12 @@ fn start_at(protocol: ProtocolLevel, servers: u32, bug: Bug) -> (Cluster, [u32; 
     (cluster, owners)
 }
 
-fn start(bug: Bug) -> (Cluster, [u32; 3]) {
+pub(super) fn start(bug: Bug) -> (Cluster, [u32; 3]) {
     start_at(ProtocolLevel::V7, 3, bug)
 }
 
 /// Runs a request for `k` until it is answered, and returns its commits, which are not delivered.
-fn without_commit(cluster: &mut Cluster, at: u32, op: Op) -> Vec<Sent> {
+pub(super) fn without_commit(cluster: &mut Cluster, at: u32, op: Op) -> Vec<Sent> {
     let ticket = cluster.begin(at, "k", op, Level::DEFAULT);
     let commits = settle_without(cluster, |body| matches!(body, Body::Decided { .. } | Body::Write { .. }));
     let outcome = cluster.replies.get(&ticket);

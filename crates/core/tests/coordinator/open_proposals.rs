@@ -1,0 +1,174 @@
+//! A rebuild of a slot in which another owner holds an open proposal (rule R44).
+
+use super::{
+    cluster::{Cluster, layout, level},
+    commits::{start, without_commit},
+    paxos::{change, owners, rmw_reply, settle_without},
+};
+use clockwise_core::{
+    bug::Bug,
+    hlc::Hlc,
+    ids::MemberNumber,
+    message::{Body, Message, OpId},
+    request::{Level, Request},
+    shard::LinkState,
+    slot::Slot,
+};
+
+/// The record of `k` at an owner becomes unreadable.
+fn damage(cluster: &mut Cluster, at: u32) {
+    let slot = Slot::of(b"k");
+    cluster.servers[at as usize - 1].store.damage(slot, b"k");
+    cluster.with(at, |shard, now, store, out| shard.on_slots_damaged([slot].into_iter(), now, store, out));
+}
+
+fn is_rebuilt(cluster: &Cluster, at: u32) -> bool {
+    cluster.servers[at as usize - 1].shard.stats().rebuild.slots_rebuilt == 1
+}
+
+/// Cuts the link between two servers, and no other.
+fn part(cluster: &mut Cluster, one: u32, other: u32) {
+    cluster.cut = vec![(one, other), (other, one)];
+    cluster.link(one, other, LinkState::Down);
+    cluster.link(other, one, LinkState::Down);
+}
+
+fn heal(cluster: &mut Cluster) {
+    for (from, to) in std::mem::take(&mut cluster.cut) {
+        cluster.link(from, to, LinkState::Up);
+    }
+}
+
+/// The first increment of `k` is answered. The first owner has it in its record, the second as a proposal, and the third not at all.
+fn answered_without_commit(bug: Bug) -> (Cluster, [u32; 3]) {
+    let (mut cluster, [first, second, third]) = start(bug);
+    cluster.cut = vec![(first, third)];
+    without_commit(&mut cluster, first, change("+1"));
+    cluster.cut.clear();
+    (cluster, [first, second, third])
+}
+
+/// The reply to an increment.
+fn increment(cluster: &mut Cluster, at: u32) -> String {
+    let ticket = cluster.begin(at, "k", change("+1"), Level::DEFAULT);
+    cluster.pass_with_disks(100);
+    rmw_reply(cluster, ticket)
+}
+
+/// The proposer loses its record, while the other owners cannot decide the key again for this long. Returns the reply to the next
+/// increment, which the holder of the proposal does not see.
+fn count_after_a_rebuild(bug: Bug, apart_ms: u64) -> String {
+    let (mut cluster, [first, second, third]) = answered_without_commit(bug);
+    part(&mut cluster, second, third);
+    damage(&mut cluster, first);
+    let until_ms = cluster.mono_ms + apart_ms;
+    while cluster.mono_ms < until_ms && !is_rebuilt(&cluster, first) {
+        cluster.pass_with_disks(10);
+    }
+    if !is_rebuilt(&cluster, first) {
+        heal(&mut cluster);
+        cluster.pass_with_disks(4_000);
+        assert!(is_rebuilt(&cluster, first));
+    }
+    cluster.stop(second);
+    increment(&mut cluster, first)
+}
+
+#[test]
+fn an_answered_change_survives_the_rebuild_of_its_proposer() {
+    for apart_ms in [100, 12_000] {
+        assert_eq!(count_after_a_rebuild(Bug::None, apart_ms), "2");
+        assert_eq!(count_after_a_rebuild(Bug::RebuildIgnoresProposals, apart_ms), "1", "the bug shows");
+    }
+}
+
+#[test]
+fn a_rebuild_waits_for_an_open_proposal_without_a_limit() {
+    for restarts in [false, true] {
+        let (mut cluster, [first, second, third]) = answered_without_commit(Bug::None);
+        if restarts {
+            cluster.restart(second);
+        }
+        part(&mut cluster, second, third);
+        cluster.pass_with_disks(300);
+        damage(&mut cluster, first);
+        cluster.pass_with_disks(12_000);
+        assert!(!is_rebuilt(&cluster, first));
+    }
+}
+
+#[test]
+fn a_key_that_always_has_a_proposal_holds_up_no_rebuild() {
+    let (mut cluster, [first, second, third]) = start(Bug::None);
+    damage(&mut cluster, third);
+    let is_commit = |body: &Body| matches!(body, Body::Decided { .. } | Body::Write { .. });
+    let mut commits = Vec::new();
+    for round in 0..10 {
+        cluster.queue.extend(commits);
+        cluster.settle();
+        cluster.begin(first, "k", change("+1"), Level::DEFAULT);
+        commits = settle_without(&mut cluster, is_commit);
+        assert_eq!(cluster.servers[second as usize - 1].shard.stats().proposals, 1, "round {round}");
+        cluster.pass_with_disks(10);
+    }
+    assert!(is_rebuilt(&cluster, third));
+}
+
+#[test]
+fn a_rebuild_waits_for_a_later_proposal_that_has_replaced_an_answered_one() {
+    let (mut cluster, [first, second, third]) = answered_without_commit(Bug::None);
+    damage(&mut cluster, first);
+    cluster.pass_with_disks(20);
+    // The third owner has sent its copy by now. It adopts the proposal, and gets no vote.
+    cluster.with(third, |shard, now, store, out| {
+        let request = Request { key: "k".into(), op: change("+1"), level: Level::DEFAULT, timeout_ms: 5_000 };
+        let body = Body::Forward { op: OpId(1), request: request.into() };
+        let (epoch, time) = (shard.layout().epoch(), Hlc::from_wall_ms(now.wall_ms));
+        let message = Message { epoch, deadline_ms: 0, time, slot: Some(Slot::of(b"k")), body };
+        shard.on_message(MemberNumber(first), message, now, store, out);
+    });
+    let accepts = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
+    assert!(accepts.iter().any(|(_, to, _)| to.0 == second));
+    cluster.queue.extend(accepts);
+    cluster.lost = Some(|_, body| matches!(body, Body::Vote { .. }));
+    cluster.settle();
+    cluster.pass_with_disks(200);
+    assert!(!is_rebuilt(&cluster, first));
+}
+
+#[test]
+fn of_two_owners_that_rebuild_one_waits_for_the_decision() {
+    for (restarts, has_new_layout) in [(true, false), (true, true), (false, false)] {
+        let (mut cluster, [first, second, third]) = answered_without_commit(Bug::None);
+        if restarts {
+            cluster.restart(second);
+        }
+        if has_new_layout {
+            (1..=3).for_each(|at| cluster.install(at, layout(2, &[1, 2, 3], 3)));
+        }
+        [first, third].into_iter().for_each(|at| damage(&mut cluster, at));
+        cluster.lost = Some(|_, body| matches!(body, Body::Prepare { .. }));
+        cluster.pass_with_disks(3_000);
+        assert_eq!([first.min(third), first.max(third)].map(|at| is_rebuilt(&cluster, at)), [true, false]);
+        cluster.lost = None;
+        cluster.pass_with_disks(5_000);
+        assert!(is_rebuilt(&cluster, first) && is_rebuilt(&cluster, third));
+        cluster.stop(second);
+        assert_eq!(increment(&mut cluster, first), "2");
+    }
+}
+
+#[test]
+fn with_two_owners_a_rebuild_does_not_wait_for_its_own_vote() {
+    let mut cluster = Cluster::new(2, 2, Bug::None);
+    cluster.pass(4_000);
+    let [first, second] = owners(&cluster, "k")[..] else { panic!("two owners") };
+    cluster.begin(first, "k", change("+1"), level(2, false));
+    assert_eq!(settle_without(&mut cluster, |body| matches!(body, Body::Write { .. })).len(), 1);
+    [second, first].into_iter().for_each(|at| cluster.restart(at));
+    cluster.pass_with_disks(20);
+    damage(&mut cluster, first);
+    cluster.pass_with_disks(4_000);
+    assert!(is_rebuilt(&cluster, first));
+    assert_eq!(increment(&mut cluster, first), "2");
+}
