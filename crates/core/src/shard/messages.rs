@@ -220,9 +220,11 @@ impl Machines {
                 let others = pass_to.into_iter().filter(|&member| member != cx.config.me).collect();
                 let body = Body::PassedWrite { op, coordinator: from, write: write.clone() };
                 cx.send_all(others, Some(slot), left_ms, body);
+                self.coordinator.proposer().saw_proposal(&write);
                 self.task(slot, write.key.clone(), Task::TakeWrite(from, op, write), cx);
             }
             Body::PassedWrite { op, coordinator, write } => {
+                self.coordinator.proposer().saw_proposal(&write);
                 self.task(slot, write.key.clone(), Task::TakeWrite(coordinator, op, write), cx);
             }
             Body::Read { op, key, digest, durable } => {

@@ -264,6 +264,7 @@ impl Proposer<'_> {
             return;
         }
         let mut others = voters(slot, cx);
+        accept.is_missed |= others.len() < cx.counted_owners(slot).len();
         others.retain(|member| *member != cx.config.me);
         if cx.tally(slot, level, others.iter().chain(&accept.holders).copied()) < required {
             return self.round_refused(op, false, cx);

@@ -134,6 +134,7 @@ impl Proposer<'_> {
         let base = Base { record, watermarks, is_current: false, tries: 0 };
         let Some(accept) = self.begin_accept(op, number, base, (applied, &requests), cx) else { return };
         accept.attachment = Some(Attachment::new(digest));
+        accept.is_missed = others.len() + 1 < ATTACHING_OWNERS;
         (accept.outstanding, accept.holders) = (others.clone(), others.clone());
         let write = cx.encode_attached(&accept.proposal.write);
         cx.send_all(others, Some(slot), left_ms, Body::Attached { op, watermarks, digest, write });

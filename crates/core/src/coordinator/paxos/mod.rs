@@ -172,7 +172,7 @@ struct Accept {
     uncovered: Members,
     /// The promise is lost, or `base` was read under an older GC watermark. The next round must be a prepare.
     needs_prepare: bool,
-    /// Another owner may not have seen the proposal, for example because its link was full. The commit must bring the write itself: a
+    /// Another owner may not have seen the proposal, because its link was full or down. The commit must bring the write itself: a
     /// proposer there needs every proposal of the chain (rule R39).
     is_missed: bool,
     /// `Some` if the proposal was sent with its prepare.
