@@ -34,6 +34,8 @@ pub const SERVERS: u16 = 3;
 const LOADED_MARK: &str = "loaded";
 /// The distance from a port of Redis to its port for TLS.
 const TLS_PORT_OFFSET: u16 = 100;
+/// The distance between the first ports of clusters whose data has different sizes.
+const PORTS_OF_A_SIZE: u16 = 300;
 /// The flags for the files that `write_certificate` makes. Both programs have the same ones.
 const CERTIFICATE_FILES: [(&str, &str); 2] =
     [("--tls-cert-file", "server.crt"), ("--tls-key-file", "server.key")];
@@ -209,7 +211,9 @@ impl System {
                 return Ok(());
             }
             Setup::Clockwise(_) | Setup::Baseline(_) | Setup::Encrypted | Setup::ClockwiseTls => {
-                let first = free_ports(options.port, SERVERS, &PORT_OFFSETS)?;
+                // A kept folder starts only on its own ports, so these must not depend on what else runs.
+                let wanted = options.port + PORTS_OF_A_SIZE * self.data.size as u16;
+                let first = free_ports(wanted, SERVERS, &PORT_OFFSETS)?;
                 self.ports = (first..first + SERVERS).collect();
                 return self.start_clockwise(programs);
             }
