@@ -58,11 +58,11 @@ pub trait DiskFile: Send + Sync {
         false
     }
     /// Whether [`DiskFile::read_cached`] would leave the disk alone. If the page cache lacks the bytes, that call may ask the disk
-    /// for them. False if the system cannot tell.
-    fn is_cached(&self, _length: usize, _offset: u64) -> bool {
-        false
+    /// for them. `None` if the system cannot tell.
+    fn is_cached(&self, _length: usize, _offset: u64) -> Option<bool> {
+        None
     }
-    /// Asks the disk to prefetch these bytes. Never waits and never fails.
+    /// Asks the disk to prefetch these bytes. Never fails. The file system may first have to read where they are.
     fn will_read(&self, _length: usize, _offset: u64) {}
     /// Writes all bytes at an offset, growing the file if need be.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;

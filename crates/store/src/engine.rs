@@ -81,8 +81,8 @@ pub struct Engine {
     next_job: u64,
     /// Lookups that [`Engine::take_jobs`] will return as jobs.
     reads: Vec<Job>,
-    /// How many running lookups were prefetched from the disk when they started; see [`READS_BEGUN`](crate::limits::READS_BEGUN).
-    reads_begun: usize,
+    /// How many lookups are jobs and have not ended.
+    reads_running: usize,
     /// The part of [`Engine::pressure`] that the number of tables causes, as of the last planning.
     pressure_of_runs: u32,
     /// Drops of slots that are not durable yet: the positions of an early one and of the last one.
@@ -235,7 +235,7 @@ impl Engine {
             searches: search::Searches::default(),
             next_job: 1,
             reads: Vec::new(),
-            reads_begun: 0,
+            reads_running: 0,
             pressure_of_runs: 0,
             fresh_drops: None,
             slices: Vec::new(),

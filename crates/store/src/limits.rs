@@ -40,9 +40,8 @@ pub const SPARE_BYTES: u64 = 1024 * 1024;
 pub const SPARE_PIECE_BYTES: u64 = 32 * 1024;
 /// The disk's free space is checked once for this many bytes of the log.
 pub const SPACE_CHECK_BYTES: u64 = 8 * 1024 * 1024;
-/// How many lookups an engine prefetches from the disk before it hands them to a thread, so that the disk works while the
-/// thread wakes up. If more are in flight, the threads prefetch them: a full disk queue would delay the shard.
-pub const READS_BEGUN: usize = 48;
+/// With this many lookups on threads the disk's queue may be full, so the shard must not add to that queue.
+pub const BUSY_READS: usize = 48;
 /// Most keys that are queued for a prefetch of their memtable entries.
 pub const EXPECTED_KEYS: usize = 64;
 /// The fewest tables that a merge takes, unless it removes dropped or forgotten data.

@@ -249,9 +249,11 @@ impl DiskFile for RealFile {
         }
     }
 
-    fn is_cached(&self, length: usize, offset: u64) -> bool {
-        !self.lacks_nowait.load(Relaxed)
-            && clockwise_kernel::is_in_page_cache(self.file.as_fd(), offset, length).unwrap_or(false)
+    fn is_cached(&self, length: usize, offset: u64) -> Option<bool> {
+        if self.lacks_nowait.load(Relaxed) {
+            return None;
+        }
+        clockwise_kernel::is_in_page_cache(self.file.as_fd(), offset, length).ok()
     }
 
     fn will_read(&self, length: usize, offset: u64) {

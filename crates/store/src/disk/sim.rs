@@ -64,6 +64,7 @@ struct DiskState {
     total_bytes: u64,
     /// The share of reads that the page cache serves, and the random numbers that choose these reads.
     page_cache: (u8, SplitMix64),
+    reads_started: u64,
 }
 
 /// One name operation that no folder sync has covered yet.
@@ -102,6 +103,7 @@ impl SimDisk {
             full: false,
             total_bytes: 1 << 40,
             page_cache: (0, SplitMix64(!seed)),
+            reads_started: 0,
         };
         SimDisk { state: Arc::new(Mutex::new(state)) }
     }
@@ -161,6 +163,11 @@ impl SimDisk {
     /// How many of 100 calls of [`DiskFile::read_cached`] find their bytes in the page cache. On a new disk none does.
     pub fn set_page_cache(&self, percent: u8) {
         self.state().page_cache.0 = percent;
+    }
+
+    /// How many prefetches, and reads that missed the page cache, have started the disk. On a real file system such a call may wait.
+    pub fn reads_started(&self) -> u64 {
+        self.state().reads_started
     }
 
     /// The size of the disk, in bytes.

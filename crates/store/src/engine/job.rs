@@ -200,12 +200,9 @@ impl Job {
     }
 
     /// Prefetches the first block of a lookup from the disk, without waiting. A thread that has taken several jobs calls this
-    /// for all of them, so that the disk works on all of them concurrently. Usually the engine has prefetched the block
-    /// already: see [`READS_BEGUN`](crate::limits::READS_BEGUN).
+    /// for all of them, so that the disk works on all of them concurrently.
     pub fn prefetch(&self) {
-        if let Work::Read(job) = &self.work
-            && !job.begun
-        {
+        if let Work::Read(job) = &self.work {
             job.prefetch();
         }
     }

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     engine::job::{Job, ReadDone, ReadJob, Work},
-    limits::READS_BEGUN,
+    limits::BUSY_READS,
     table::{self, Guess, KeyRef, Place},
 };
 use bytes::Bytes;
@@ -98,8 +98,7 @@ impl Engine {
 
     /// Searches the tables for a key that no memtable has.
     fn search(&mut self, place: usize, key: KeyRef<'_>) -> Search {
-        // A read that misses the page cache may start the disk, like a prefetch. So it has the same limit.
-        self.searches.reader.is_disk_busy = self.reads_begun >= READS_BEGUN;
+        self.searches.reader.is_disk_busy = self.reads_running >= BUSY_READS;
         self.searches.cold_keys.note_search();
         let searcher = Searcher {
             cell: &self.cells[place],
@@ -133,7 +132,7 @@ impl Engine {
         let cell = &self.cells[place];
         let shown =
             cell.tables[unread.from..].iter().filter(|table| !cell.hides(key.slot, table.info().newest));
-        let mut job = ReadJob {
+        let job = ReadJob {
             id,
             slot: key.slot,
             key: Bytes::copy_from_slice(key.key),
@@ -144,20 +143,15 @@ impl Engine {
             drops_over: cell.drops_over,
             probe,
             alone_bytes: self.cache.alone_bytes(),
-            begun: false,
         };
-        if self.reads_begun < READS_BEGUN {
-            self.reads_begun += 1;
-            job.begun = true;
-            job.prefetch();
-        }
+        self.reads_running += 1;
         self.reads.push(Job::of(self.shard, Work::Read(job)));
     }
 
     /// Takes the result of a lookup that needed the disk.
     pub(super) fn read_done(&mut self, done: ReadDone, loaded: &mut Vec<Loaded>) {
         let ReadDone { job, result, probe, blocks, is_alone, false_blocks, damaged } = done;
-        self.reads_begun -= usize::from(job.begun);
+        self.reads_running -= 1;
         let place = self.place(job.slot);
         self.stats.blocks_read += blocks.len() as u64 + u64::from(is_alone);
         self.stats.bloom_skips += u64::from(probe.bloom_skips - job.probe.bloom_skips);

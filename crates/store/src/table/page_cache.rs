@@ -13,6 +13,8 @@ const MOST_BYTES: usize = 128 * 1024;
 const STEP_BYTES: usize = 8 * 1024 * 1024;
 /// What a read counts for at least, in bytes, because the system call takes time too.
 const LEAST_BYTES: usize = 4 * 1024;
+/// After a miss, the page cache is asked first until so many reads in a row have succeeded.
+const HITS_AFTER_MISS: u32 = 4_096;
 
 /// The buffers and the budget for one shard's reads from the page cache.
 #[derive(Default)]
@@ -22,6 +24,8 @@ pub(crate) struct PageCacheReader {
     raw: Vec<u8>,
     /// How much of [`STEP_BYTES`] this step has used.
     spent_bytes: usize,
+    /// How many of [`HITS_AFTER_MISS`] are left.
+    hits_needed: u32,
     /// So many reads wait for the disk that another request could wait for space in the disk's queue.
     pub(crate) is_disk_busy: bool,
 }
@@ -36,11 +40,14 @@ impl PageCacheReader {
         self.spent_bytes += length.max(LEAST_BYTES);
         let sealed = front(&mut self.sealed, length);
         let file = &table.body.as_ref().ok()?.file;
-        if self.is_disk_busy && !file.is_cached(length, place.offset)
-            || !file.read_cached(sealed, place.offset)
-        {
+        // A read that misses starts the disk. For that the file system may have to read where the block is, and waits for the answer.
+        let is_doubtful = self.is_disk_busy || self.hits_needed > 0;
+        let may_read = !is_doubtful || file.is_cached(length, place.offset).unwrap_or(!self.is_disk_busy);
+        if !(may_read && file.read_cached(sealed, place.offset)) {
+            self.hits_needed = HITS_AFTER_MISS;
             return None;
         }
+        self.hits_needed = self.hits_needed.saturating_sub(1);
         let Contents { kind, payload, raw_bytes } =
             envelope::verify(table.owner, place.offset, sealed, MOST_BYTES)?;
         if kind == PLAIN {

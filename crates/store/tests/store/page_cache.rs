@@ -7,7 +7,7 @@ use clockwise_core::{
 };
 use clockwise_store::{
     Disk, Options, SimDisk,
-    limits::{EXPECTED_KEYS, READS_BEGUN},
+    limits::{BUSY_READS, EXPECTED_KEYS},
 };
 use fastrand::Rng;
 use std::sync::Arc;
@@ -152,9 +152,22 @@ fn damage_and_errors_are_left_to_a_job() {
 fn a_busy_disk_does_not_delay_what_the_page_cache_has() {
     let (mut server, disk) = server();
     disk.set_page_cache(0);
-    for (slot, key) in (0..READS_BEGUN as u32 + 10).map(place) {
+    for (slot, key) in (0..BUSY_READS as u32 + 10).map(place) {
         assert!(matches!(server.engines[0].get(slot, &key), Lookup::Job(_)));
     }
+    disk.set_page_cache(100);
+    assert!(is_at_hand(&mut server, 1_000));
+}
+
+#[test]
+fn after_a_miss_only_threads_start_the_disk() {
+    let (mut server, disk) = server();
+    disk.set_page_cache(0);
+    let before = disk.reads_started();
+    for (slot, key) in (0..20).map(place) {
+        assert!(matches!(server.engines[0].get(slot, &key), Lookup::Job(_)));
+    }
+    assert!(disk.reads_started() <= before + 1, "{before} {}", disk.reads_started());
     disk.set_page_cache(100);
     assert!(is_at_hand(&mut server, 1_000));
 }

@@ -37,11 +37,16 @@ impl DiskFile for Handle {
 
     fn read_cached(&self, buffer: &mut [u8], offset: u64) -> bool {
         let is_cached = self.disk.state().is_cached();
+        self.disk.state().reads_started += u64::from(!is_cached);
         is_cached && self.read_at(buffer, offset).is_ok_and(|read| read == buffer.len())
     }
 
-    fn is_cached(&self, _length: usize, _offset: u64) -> bool {
-        self.disk.state().is_cached()
+    fn is_cached(&self, _length: usize, _offset: u64) -> Option<bool> {
+        Some(self.disk.state().is_cached())
+    }
+
+    fn will_read(&self, _length: usize, _offset: u64) {
+        self.disk.state().reads_started += 1;
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {

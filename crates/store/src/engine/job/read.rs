@@ -27,8 +27,6 @@ pub(crate) struct ReadJob {
     pub(crate) probe: Probe,
     /// The longest key with its record that returns without its block, in bytes.
     pub(crate) alone_bytes: usize,
-    /// Whether the engine has already prefetched the first block of the lookup.
-    pub(crate) begun: bool,
 }
 
 pub(crate) struct ReadDone {
