@@ -45,7 +45,8 @@ pub fn check(case: &Case<'_>, found: &mut Vec<String>) {
 fn check_ranks(case: &Case<'_>, found: &mut Vec<String>) {
     for (number, (delete, writing)) in case.writes.iter().filter(|(_, (_, it))| it.plain && it.delete) {
         let Some(rank) = writing.rank.filter(|rank| rank.existed || !delete.level.strict) else { continue };
-        let earliest_us = WALL_BASE_MS * 1_000 + delete.invoked_us - case.skew_us - ROUNDING_US;
+        let earliest_us =
+            (WALL_BASE_MS * 1_000 + delete.invoked_us - ROUNDING_US).saturating_sub(case.skew_us);
         if Some(rank.time) < time_of(delete) && rank.time.wall_ms() * 1_000 < earliest_us {
             found.push(format!("delete {number} ranks before it was sent"));
         }
