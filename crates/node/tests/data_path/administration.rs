@@ -81,7 +81,6 @@ fn slow_commands_are_logged_and_statistics_begin_again() {
 
 /// The bytes of the replies to commands with `; ` between them, up to the reply to a `PING` behind them.
 fn raw(client: &mut Client, line: &str) -> Vec<u8> {
-    use std::io::Read;
     const MARK: &[u8] = b"$9\r\nthat's it\r\n";
     let mut bytes = Vec::new();
     for command in line.split("; ") {
@@ -93,7 +92,7 @@ fn raw(client: &mut Client, line: &str) -> Vec<u8> {
     let mut reply = Vec::new();
     while !reply.ends_with(MARK) {
         let mut chunk = [0; 4096];
-        let read = client.stream.read(&mut chunk).unwrap();
+        let read = crate::read::read_some(&mut client.stream, &mut chunk).unwrap();
         assert!(read > 0, "{line}: closed after {:?}", String::from_utf8_lossy(&reply));
         reply.extend_from_slice(&chunk[..read]);
     }

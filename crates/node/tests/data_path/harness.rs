@@ -14,7 +14,7 @@ use clockwise_core::{
 };
 use clockwise_wire::resp::{Reply, ReplyParser, encode_command};
 use std::{
-    io::{Read, Write},
+    io::Write,
     net::{SocketAddr, TcpListener, TcpStream},
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
@@ -260,7 +260,7 @@ impl Client {
                 return Some(reply);
             }
             let mut chunk = [0; 16 * 1024];
-            match self.stream.read(&mut chunk).unwrap() {
+            match crate::read::read_some(&mut self.stream, &mut chunk).unwrap() {
                 0 => return None,
                 read => self.input.extend_from_slice(&chunk[..read]),
             }

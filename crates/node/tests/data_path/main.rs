@@ -23,6 +23,8 @@ mod old_maps;
 mod ordering;
 mod protocol;
 mod random;
+#[path = "../processes/harness/read.rs"]
+mod read;
 mod slow_syncs;
 mod users;
 mod watching;

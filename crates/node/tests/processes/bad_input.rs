@@ -1,11 +1,11 @@
 //! Sends invalid and excessive input to every port.
 
-use super::harness::{Pipe, TestCluster, alone, beside, clockwise, eventually, finish, ok};
+use super::harness::{Pipe, TestCluster, alone, beside, clockwise, eventually, finish, ok, read_some};
 use bytes::Bytes;
 use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
 use clockwise_wire::resp::Reply;
 use std::{
-    io::{Read, Write},
+    io::Write,
     net::{SocketAddr, TcpStream},
     process::Command,
     time::{Duration, Instant},
@@ -40,7 +40,7 @@ fn shout(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let _ = stream.write_all(bytes);
     let mut answer = Vec::new();
     let mut chunk = [0; 4096];
-    while let Ok(count @ 1..) = stream.read(&mut chunk) {
+    while let Ok(count @ 1..) = read_some(&mut stream, &mut chunk) {
         answer.extend_from_slice(&chunk[..count]);
     }
     answer
@@ -275,7 +275,7 @@ fn clients_beyond_the_limit_on_open_files_are_refused() {
             stream.set_read_timeout(Some(Duration::from_secs(8))).unwrap();
             let _ = stream.write_all(b"PING\r\n");
             let mut answer = [0];
-            let served = matches!(stream.read(&mut answer), Ok(1)) && answer == *b"+";
+            let served = matches!(read_some(&mut stream, &mut answer), Ok(1)) && answer == *b"+";
             (stream, served)
         })
         .collect();

@@ -95,7 +95,8 @@ fn redis_migrates_its_strings_to_either_port() {
     let password = cluster.folder.path().join("password");
     std::fs::write(&password, PASSWORD).unwrap();
     let password = password.to_str().unwrap();
-    cluster.start(0, &["--password-file", password]);
+    // Values of 1 MiB wait for a sync of the disk, which other tests keep busy.
+    cluster.start(0, &["--password-file", password, "--timeout-ms", "10000"]);
     let init = [cluster.init_command(), vec!["--password-file".to_owned(), password.to_owned()]].concat();
     let done = super::harness::finish(init);
     assert_eq!(done.code, Some(0), "{done:?}");

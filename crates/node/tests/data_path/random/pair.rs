@@ -7,7 +7,7 @@ use super::{
 use clockwise_wire::resp::encode_command;
 use std::{
     collections::BTreeSet,
-    io::{Read, Write},
+    io::Write,
     net::{SocketAddr, TcpStream},
     time::Duration,
 };
@@ -72,7 +72,7 @@ impl Side {
                 return self.input.drain(..length).collect();
             }
             let mut chunk = [0; 64 * 1024];
-            let read = self.stream.read(&mut chunk).unwrap();
+            let read = crate::read::read_some(&mut self.stream, &mut chunk).unwrap();
             assert!(read > 0, "the connection is closed");
             self.input.extend_from_slice(&chunk[..read]);
         }

@@ -4,12 +4,14 @@ mod cluster;
 mod pipe;
 mod ports;
 mod process;
+mod read;
 mod writers;
 
 pub use cluster::{SECRET, TestCluster, ok};
 pub use pipe::Pipe;
 pub use ports::Ports;
 pub use process::{Finished, Process, clockwise, clockwise_in, finish, send_signal};
+pub use read::read_some;
 pub use writers::{Acknowledged, Writers};
 
 use std::{

@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use clockwise_wire::resp::{Reply, ReplyParser, encode_command};
 use std::{
-    io::{self, Read, Write},
+    io::{self, Write},
     net::{SocketAddr, TcpStream},
     time::Duration,
 };
@@ -54,7 +54,7 @@ impl Pipe {
                 return Ok(reply);
             }
             let mut chunk = [0; 16 * 1024];
-            match self.stream.read(&mut chunk)? {
+            match super::read_some(&mut self.stream, &mut chunk)? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 count => self.input.extend_from_slice(&chunk[..count]),
             }

@@ -1,6 +1,6 @@
 //! A relay in front of the peer ports of a test's servers. It records what passes, and can take TLS away.
 
-use crate::harness::TestCluster;
+use crate::harness::{TestCluster, read_some};
 use bytes::BytesMut;
 use clockwise_tls::peer::PeerTls;
 use clockwise_wire::peer::{Handshake, HandshakeParser, encode_handshake};
@@ -134,7 +134,7 @@ fn carry(dialer: &TcpStream, target: SocketAddr, state: &Weak<Mutex<State>>) -> 
 
 fn record(mut from: &TcpStream, mut to: &TcpStream, state: &Weak<Mutex<State>>) {
     let mut buffer = [0; 16 * 1024];
-    while let Ok(bytes @ 1..) = from.read(&mut buffer) {
+    while let Ok(bytes @ 1..) = read_some(&mut from, &mut buffer) {
         state.upgrade().inspect(|state| state.lock().unwrap().recording.extend(&buffer[..bytes]));
         if to.write_all(&buffer[..bytes]).is_err() {
             break;

@@ -78,7 +78,7 @@ impl TlsClient {
                 return Ok(Some(reply));
             }
             let mut chunk = [0; 16 * 1024];
-            match self.stream.read(&mut chunk)? {
+            match crate::harness::read_some(&mut self.stream, &mut chunk)? {
                 0 => return Ok(None),
                 count => self.input.extend_from_slice(&chunk[..count]),
             }
