@@ -9,7 +9,7 @@ use crate::{
 const NETWORK: &[&str] = &["tokio", "mio", "socket2", "hyper", "axum"];
 
 /// Each crate, the crates of the workspace that it may use, and the outside ones. Dev-dependencies do not count.
-const ALLOWED: [(&str, &[&str], Outside); 13] = [
+const ALLOWED: [(&str, &[&str], Outside); 14] = [
     ("kernel", &[], Outside::Only(&["bytes", "io-uring", "libc"])),
     ("heap", &[], Outside::Only(&[])),
     ("tls", &[], Outside::Except(NETWORK)),
@@ -21,12 +21,17 @@ const ALLOWED: [(&str, &[&str], Outside); 13] = [
     ("policy", &["core", "wire", "commands"], Outside::Except(NETWORK)),
     ("sim", &["core", "wire", "commands", "store"], Outside::Except(NETWORK)),
     ("admin", &["core", "wire", "tls"], Outside::Except(&["tokio", "clap"])),
+    ("transfer", &["core", "wire", "tls", "admin"], Outside::Except(&["tokio", "clap"])),
     (
         "server",
         &["core", "wire", "commands", "store", "script", "policy", "tls", "admin", "heap", "kernel"],
         Outside::Except(&[]),
     ),
-    ("node", &["core", "wire", "store", "policy", "tls", "admin", "server", "heap"], Outside::Except(&[])),
+    (
+        "node",
+        &["core", "wire", "store", "policy", "tls", "admin", "transfer", "server", "heap"],
+        Outside::Except(&[]),
+    ),
 ];
 
 /// The crates from outside the workspace that a crate may use.

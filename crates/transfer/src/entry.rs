@@ -1,0 +1,112 @@
+//! A key with all its values, independent of any cluster, and the order in which keys are read.
+
+use bytes::Bytes;
+use clockwise_core::{
+    limits::{CELLS, SLOTS},
+    slot::Slot,
+};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+pub use clockwise_core::{key::Database, version::Kind};
+
+/// Slots in each cell.
+const CELL_SLOTS: u16 = SLOTS / CELLS;
+
+/// A key in its database. Keys are ordered by [rank](Key::rank), name and database: the same order in every cluster.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Key {
+    rank: u16,
+    name: Bytes,
+    database: Database,
+}
+
+impl Key {
+    /// The key with this name, as clients write it.
+    pub fn new(database: Database, name: Bytes) -> Key {
+        let slot = Slot::of_client(&name);
+        Key { rank: slot.cell() * CELL_SLOTS + slot.number() / CELLS, name, database }
+    }
+
+    /// The name, as clients write it.
+    pub fn name(&self) -> &Bytes {
+        &self.name
+    }
+
+    /// The database.
+    pub fn database(&self) -> Database {
+        self.database
+    }
+
+    /// The position of the key's slot, from 0 to 16,383. Slots are ordered by cell, because servers list keys cell by cell.
+    pub fn rank(&self) -> u16 {
+        self.rank
+    }
+}
+
+/// The content of a sibling.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Value {
+    /// A string of bytes.
+    String(Bytes),
+}
+
+impl Value {
+    /// The name of the type, as `TYPE` answers it.
+    pub fn type_name(&self) -> &'static str {
+        match self {
+            Value::String(_) => "string",
+        }
+    }
+
+    /// The size of the content.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Value::String(bytes) => bytes.len(),
+        }
+    }
+}
+
+/// One of the concurrent values of a key.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Sibling {
+    /// The content.
+    pub value: Value,
+    /// Whether a plain or a causal write created the value.
+    pub kind: Kind,
+    /// When the value expires, in milliseconds since 1970. `None`: never.
+    pub expires_ms: Option<u64>,
+}
+
+/// A key and its values.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Entry {
+    /// The key.
+    pub key: Key,
+    /// At least one, the oldest first. `GET` answers the last one.
+    pub siblings: Vec<Sibling>,
+}
+
+impl Entry {
+    /// A key with one string, as `SET` writes it.
+    pub fn plain(key: Key, value: Bytes, expires_ms: Option<u64>) -> Entry {
+        Entry {
+            key,
+            siblings: vec![Sibling { value: Value::String(value), kind: Kind::Register, expires_ms }],
+        }
+    }
+
+    /// The size of the name and all values.
+    pub fn bytes(&self) -> usize {
+        self.key.name.len() + self.siblings.iter().map(|sibling| sibling.value.bytes()).sum::<usize>()
+    }
+}
+
+/// Identifies the writes that made a key's values. If two digests of a key are equal, so are its values and expiries. The
+/// reverse does not hold: writing the same value again changes the digest. Only servers compute digests.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Digest(pub [u8; 16]);
+
+/// The time of this machine, in milliseconds since 1970.
+pub fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}

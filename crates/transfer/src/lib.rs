@@ -1,0 +1,25 @@
+//! Moves keys out of and into a running cluster, through its client ports. Calls block. This crate reads no flags and prints
+//! nothing.
+//!
+//! | module | owns |
+//! |---|---|
+//! | [`entry`] | a key with its values, and the order of keys |
+//! | [`cluster`] | the servers to talk to |
+//! | [`reader`], [`writer`] | reading and writing the entries of a cluster |
+//! | [`progress`], [`pace`] | how far a transfer is, and how fast it may go |
+#![forbid(unsafe_code)]
+
+pub mod cluster;
+pub mod entry;
+pub mod pace;
+pub mod progress;
+pub mod reader;
+pub mod writer;
+
+pub use clockwise_admin::error::{Error, ErrorKind, Result};
+pub use cluster::Cluster;
+pub use entry::{Digest, Entry, Key, Kind, Sibling, Value};
+pub use pace::Pace;
+pub use progress::Progress;
+pub use reader::Reader;
+pub use writer::Writer;

@@ -1,0 +1,55 @@
+//! How far a transfer is. The transfer counts, and another thread shows the counts.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The progress of a transfer. Clones share the counts.
+#[derive(Clone, Default, Debug)]
+pub struct Progress(Arc<Mutex<ProgressView>>);
+
+/// The progress at one moment.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct ProgressView {
+    /// What is being done, such as `reading`.
+    pub stage: &'static str,
+    /// Keys of this stage so far.
+    pub keys: u64,
+    /// Bytes of their names and values.
+    pub bytes: u64,
+    /// The work done and the whole work, in any unit. `None`: the whole is not known.
+    pub share: Option<(u64, u64)>,
+    /// The failure that is being retried, if any.
+    pub obstacle: Option<String>,
+}
+
+impl Progress {
+    /// Begins a stage, with all counts at zero.
+    pub fn begin(&self, stage: &'static str) {
+        *self.lock() = ProgressView { stage, ..ProgressView::default() };
+    }
+
+    /// Counts keys and their bytes.
+    pub fn add(&self, keys: u64, bytes: u64) {
+        let mut view = self.lock();
+        view.keys += keys;
+        view.bytes += bytes;
+    }
+
+    /// Notes that `done` of `whole` is done.
+    pub fn set_share(&self, done: u64, whole: u64) {
+        self.lock().share = Some((done.min(whole), whole));
+    }
+
+    /// Notes the failure that is being retried, or with `None` that the transfer goes on.
+    pub fn set_obstacle(&self, obstacle: Option<String>) {
+        self.lock().obstacle = obstacle;
+    }
+
+    /// The counts now.
+    pub fn view(&self) -> ProgressView {
+        self.lock().clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ProgressView> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
