@@ -233,6 +233,33 @@ fn an_owner_that_stops_waits_until_it_has_answered() {
     assert!(is_drained(&mut scene));
 }
 
+/// The first owner stops while it does not know what became of its proposal. Meanwhile the second owner makes a proposal that is never
+/// committed, and the third owner adopts that proposal.
+#[test]
+fn an_owner_that_stops_can_follow_the_chain_of_its_proposal() {
+    let (mut scene, [a, b, c]) = Scene::three(Bug::None);
+    let in_doubt = scene.first("+1");
+    let attached = scene.cluster.hold(is_attached);
+    scene.cluster.lost = Some(|_, body| matches!(body, Body::AttachedAck { .. }));
+    scene.deliver_to(b, &attached);
+    scene.cluster.lost = None;
+    scene.cluster.with(a, |shard, now, store, out| shard.begin_stop(now, store, out));
+    scene.cluster.settle();
+    let ticket = scene.second("+10");
+    assert_eq!(scene.reply(ticket), "11");
+
+    scene.cluster.lost = Some(|_, body| matches!(body, Body::AttachedAck { .. } | Body::Vote { .. }));
+    scene.second("+100");
+    scene.cluster.settle();
+    scene.cluster.lost = None;
+    scene.cluster.link(scene.others[0], b, LinkState::Down);
+    let ticket = scene.second("+1000");
+    assert_eq!(scene.reply(ticket), "1111");
+
+    scene.deliver_to(c, &attached);
+    assert_eq!(scene.reply(in_doubt), "1");
+}
+
 /// The second owner has missed a change, and computes the next one from nothing.
 fn count_from_an_old_record(bug: Bug) -> (String, Vec<String>) {
     let (mut scene, _) = Scene::three(bug);

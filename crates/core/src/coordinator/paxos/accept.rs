@@ -5,6 +5,7 @@
 
 use super::{
     Accept, Base, Phase, Proposer, Results, RmwResult,
+    attach::show_to_stopping,
     attempts::AttemptFate,
     commit::{accepted, final_write},
     prepare::{PrepareResult, known_watermarks, learn_watermarks, own},
@@ -272,6 +273,9 @@ impl Proposer<'_> {
         accept.outstanding.extend(others.iter().copied());
         accept.holders.extend(others.iter().copied());
         let Proposal { watermark, repeats, current, write } = accept.proposal.clone();
+        if accept.is_missed {
+            show_to_stopping(op, slot, &write, left_ms, cx);
+        }
         cx.send_all(others, Some(slot), left_ms, Body::Accept { op, watermark, repeats, current, write });
     }
 

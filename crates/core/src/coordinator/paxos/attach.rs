@@ -19,12 +19,12 @@ use crate::{
     gossip::ProtocolLevel,
     ids::{Actor, MemberNumber},
     limits::ATTACHING_OWNERS,
-    message::{Body, OpId, Vote},
+    message::{Body, OpId, Vote, Watermarks},
     replica::{Context, Current, RecordUse, Replaced},
     slot::Slot,
     storage::SpaceUse,
     task::{Members, Task},
-    version::{Payload, RecordHeader},
+    version::{Payload, RecordHeader, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
@@ -99,6 +99,17 @@ pub(super) fn may_attach(operation: &Operation, cx: &Context<'_>) -> bool {
         && cx.all_speak(ProtocolLevel::V7)
 }
 
+/// Shows a proposal to the owners that are stopping. They are not asked to vote, but a proposer among them needs every proposal for its
+/// chain (rule R39). The proposal is attached with a digest that no record has, so these owners decline it.
+pub(super) fn show_to_stopping(op: OpId, slot: Slot, write: &Write, left_ms: u32, cx: &mut Context<'_>) {
+    let stops = |owner: &MemberNumber| cx.liveness.is_up(*owner) && cx.liveness.is_stopping(*owner);
+    let stopping: Members = cx.counted_owners(slot).iter().copied().filter(stops).collect();
+    if !stopping.is_empty() && cx.all_speak(ProtocolLevel::V7) {
+        let (watermarks, write) = (Watermarks::default(), cx.encode_attached(write));
+        cx.send_all(stopping, Some(slot), left_ms, Body::Attached { op, watermarks, digest: 0, write });
+    }
+}
+
 impl Proposer<'_> {
     /// Applies a batch to this server's record, and sends the proposal with a prepare. Sends a prepare alone if the batch writes nothing,
     /// or if this server's record may not be the present value.
@@ -136,6 +147,9 @@ impl Proposer<'_> {
         accept.attachment = Some(Attachment::new(digest));
         accept.is_missed = others.len() + 1 < ATTACHING_OWNERS;
         (accept.outstanding, accept.holders) = (others.clone(), others.clone());
+        if accept.is_missed {
+            show_to_stopping(op, slot, &accept.proposal.write, left_ms, cx);
+        }
         let write = cx.encode_attached(&accept.proposal.write);
         cx.send_all(others, Some(slot), left_ms, Body::Attached { op, watermarks, digest, write });
         self.proposal_attached(op, cx);
